@@ -23,6 +23,11 @@ pub struct UsageError {
     pub message: String,
 }
 
+/// The user has not confirmed an action, and was told that nothing has happened. No error is printed.
+#[derive(Debug, thiserror::Error)]
+#[error("not confirmed")]
+pub struct Declined;
+
 /// Makes a usage error from a message.
 pub fn usage(message: impl Into<String>) -> anyhow::Error {
     UsageError { message: message.into() }.into()

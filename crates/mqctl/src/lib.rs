@@ -36,7 +36,7 @@ use mq_client::{ClientError, v1::ErrorReason};
 
 use crate::{
     cli::{Cli, Command},
-    exit::{Exit, UsageError},
+    exit::{Declined, Exit, UsageError},
     output::{Output, OutputFormat, print_message},
     session::ErrorWithHint,
 };
@@ -71,6 +71,7 @@ pub fn main() -> ExitCode {
     match ended {
         Ok(exit) => exit.into(),
         Err(error) if is_broken_pipe(&error) => Exit::Ok.into(),
+        Err(error) if error.is::<Declined>() => Exit::Error.into(),
         Err(error) => {
             print_message(&format!("mqctl: {error:#}"));
             if let Some(hint) = hint(&error, &globals) {

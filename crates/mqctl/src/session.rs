@@ -15,7 +15,7 @@ use mq_types::printable::printable;
 
 use crate::{
     cli::Globals,
-    exit::usage,
+    exit::{Declined, usage},
     output::{Output, joined, print_message},
     starting::LOCAL_HINT,
     suggest::nearest,
@@ -82,6 +82,15 @@ impl Session {
         if !self.quiet {
             print_message(message);
         }
+    }
+
+    /// Asks as [`confirm`] does. After a no, says `declined` and fails with [`Declined`].
+    pub fn confirm(&self, question: &str, yes: bool, declined: &str) -> anyhow::Result<()> {
+        if confirm(question, yes)? {
+            return Ok(());
+        }
+        self.say(declined);
+        Err(Declined.into())
     }
 
     /// Awaits a response, and prints on stderr why it takes long: the client silently repeats requests that are refused

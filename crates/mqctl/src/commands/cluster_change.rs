@@ -10,7 +10,7 @@ use crate::{
     exit::{Exit, usage},
     json,
     output::counted,
-    session::{Session, confirm},
+    session::Session,
 };
 
 /// `cluster drain`.
@@ -138,10 +138,7 @@ pub(super) async fn remove(session: &Session, args: ClusterRemove) -> anyhow::Re
         let replicas = counted(moves.len() as u64, "replica");
         let question =
             format!("Remove broker {broker_id} with {replicas} for good? It cannot return with its data.");
-        if !confirm(&question, args.yes)? {
-            session.say("nothing was removed");
-            return Ok(Exit::Error);
-        }
+        session.confirm(&question, args.yes, "nothing was removed")?;
         moves = json::converted(remove(false).await?);
     }
     let progress = async || removal_left(session, broker_id, &moves).await;
@@ -186,12 +183,11 @@ pub(super) async fn raise_level(session: &Session, args: ClusterRaiseLevel) -> a
         session.say(&format!("the cluster has level {level} already{why}"));
     } else if args.dry_run {
         session.say(&format!("would raise {step}"));
-    } else if confirm(&format!("Raise {step}? No broker can go back to a version without it."), args.yes)? {
+    } else {
+        let question = format!("Raise {step}? No broker can go back to a version without it.");
+        session.confirm(&question, args.yes, "the level was not raised")?;
         raise(level, false).await?;
         session.say(&format!("raised {step}"));
-    } else {
-        session.say("the level was not raised");
-        return Ok(Exit::Error);
     }
     session.output.print_json(&json::RaisedLevel { dry_run: args.dry_run, previous_level, level })?;
     Ok(Exit::Ok)

@@ -14,7 +14,7 @@ use crate::{
     exit::{Exit, usage},
     json::group::{Changes, Description, Lag, OffsetChange, Removal},
     output::counted,
-    session::{Session, confirm},
+    session::Session,
 };
 
 /// `group seek`: looks up the offsets, and sets all of them in one step, which `undo` takes back as a whole.
@@ -123,20 +123,16 @@ pub(super) async fn remove_member(session: &Session, args: GroupRemoveMember) ->
 /// `group delete`. It prints the offsets that are lost, so that they can be set again.
 pub(super) async fn delete(session: &Session, args: GroupDelete) -> anyhow::Result<Exit> {
     let GroupChange { group, dry_run, .. } = args.change;
-    let delete = |validate_only| {
-        call(
-            session,
-            &group,
-            session.client.delete_group(v1::DeleteGroupRequest { group: group.clone(), validate_only }),
-        )
-    };
+    let request = |validate_only| v1::DeleteGroupRequest { group: group.clone(), validate_only };
+    let delete = |validate_only| call(session, &group, session.client.delete_group(request(validate_only)));
     let mut lost = delete(true).await?;
     if !dry_run {
         let offsets = counted(lost.len() as u64, "committed offset");
-        if !confirm(&format!("Delete {group} with {offsets} for good?"), args.yes)? {
-            session.say("nothing was deleted");
-            return Ok(Exit::Error);
-        }
+        session.confirm(
+            &format!("Delete {group} with {offsets} for good?"),
+            args.yes,
+            "nothing was deleted",
+        )?;
         lost = delete(false).await?;
     }
     let changes = lost.into_iter().map(|offset| v1::OffsetChange {

@@ -8,7 +8,7 @@ use crate::{
     exit::Exit,
     json,
     output::joined,
-    session::{Session, confirm},
+    session::Session,
     table::{Table, or_dash},
 };
 
@@ -47,11 +47,9 @@ pub(super) async fn move_replicas(session: &Session, args: PartitionMove) -> any
     let mut planned = session.call(session.client.move_partition(request.clone())).await?;
     if !args.change.dry_run {
         let (before, after) = (planned.from_broker_ids.len(), planned.to_broker_ids.len());
-        if after < before
-            && !confirm(&format!("Move {what}, with {after} instead of {before} replicas?"), args.yes)?
-        {
-            session.say("nothing was moved");
-            return Ok(Exit::Error);
+        if after < before {
+            let question = format!("Move {what}, with {after} instead of {before} replicas?");
+            session.confirm(&question, args.yes, "nothing was moved")?;
         }
         let request = MovePartitionRequest { validate_only: false, ..request };
         planned = session.call(session.client.move_partition(request)).await?;

@@ -2,12 +2,7 @@
 
 use mq_client::v1::{RecoverPartitionRequest, RecoverPartitionResponse, TopicPartition};
 
-use crate::{
-    cli::cluster::PartitionRecover,
-    exit::Exit,
-    json,
-    session::{Session, confirm},
-};
+use crate::{cli::cluster::PartitionRecover, exit::Exit, json, session::Session};
 
 /// Says what would be lost before it asks.
 pub(super) async fn run(session: &Session, args: PartitionRecover) -> anyhow::Result<Exit> {
@@ -27,10 +22,7 @@ pub(super) async fn run(session: &Session, args: PartitionRecover) -> anyhow::Re
             true => format!("Give up {name} with all its records? That cannot be undone."),
             false => format!("Recover {name} from broker {}? That cannot be undone.", left.broker_id),
         };
-        if !confirm(&question, yes)? {
-            session.say("nothing was given up");
-            return Ok(Exit::Error);
-        }
+        session.confirm(&question, yes, "nothing was given up")?;
         let request =
             RecoverPartitionRequest { validate_only: false, expected_broker_id: left.broker_id, ..request };
         left = session.call(session.client.recover_partition(request)).await?;

@@ -15,7 +15,7 @@ use crate::{
         queue::{Altered, Change, Counts, Summary, TakenOver, config},
     },
     output::counted,
-    session::{Session, confirm},
+    session::Session,
 };
 
 /// The group of the queues that AMQP clients declare. A topic that was created for such a queue is deleted with it.
@@ -114,10 +114,8 @@ pub(super) async fn purge(session: &Session, args: QueuePurge) -> anyhow::Result
         return report(session, queue, true, expected, &format!("would purge {}", counted(expected, noun)));
     }
     let (topic, group) = (queue.topic.clone(), queue.group.clone());
-    if !confirm(&format!("Purge {} from the queue of {group} on {topic}?", counted(expected, noun)), yes)? {
-        session.say("nothing was purged");
-        return Ok(Exit::Error);
-    }
+    let question = format!("Purge {} from the queue of {group} on {topic}?", counted(expected, noun));
+    session.confirm(&question, yes, "nothing was purged")?;
     let count =
         session.call(session.client.purge_queue(PurgeRequest { topic, group, partition, dead })).await?;
     report(session, queue, false, count, &format!("purged {}", counted(count, noun)))
@@ -134,10 +132,7 @@ pub(super) async fn delete(session: &Session, args: QueueDelete) -> anyhow::Resu
     if args.dry_run {
         return report(session, &queue, true, count, &format!("would delete {what}"));
     }
-    if !confirm(&format!("Delete {what} for good?"), args.yes)? {
-        session.say("nothing was deleted");
-        return Ok(Exit::Error);
-    }
+    session.confirm(&format!("Delete {what} for good?"), args.yes, "nothing was deleted")?;
     session.call(session.client.delete_queue(&queue.topic, &queue.group)).await?;
     report(session, &queue, false, count, &format!("deleted {what}"))
 }

@@ -3,13 +3,7 @@
 use mq_client::v1::{DeleteTopicRequest, Topic};
 
 use super::topic::partial_failure;
-use crate::{
-    cli::TopicDelete,
-    exit::Exit,
-    json,
-    output::counted,
-    session::{Session, confirm},
-};
+use crate::{cli::TopicDelete, exit::Exit, json, output::counted, session::Session};
 
 /// Looks up all topics, asks once, and deletes them by id. A topic created meanwhile under the same name is not
 /// deleted.
@@ -21,9 +15,8 @@ pub(super) async fn run(session: &Session, args: TopicDelete) -> anyhow::Result<
     let names = args.topics.join(", ");
     let how =
         if args.purge { "for good" } else { "(to the trash: mqctl topic trash restore brings it back)" };
-    if !args.dry_run && !confirm(&format!("Delete {names} {how}?"), args.yes)? {
-        session.say("nothing was deleted");
-        return Ok(Exit::Error);
+    if !args.dry_run {
+        session.confirm(&format!("Delete {names} {how}?"), args.yes, "nothing was deleted")?;
     }
     let mut deleted: Vec<json::Topic> = Vec::with_capacity(topics.len());
     for topic in topics {

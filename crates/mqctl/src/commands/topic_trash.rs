@@ -3,13 +3,7 @@
 use anyhow::{anyhow, bail};
 use mq_client::v1::{DeleteTopicRequest, ListTopicsRequest, RestoreTopicRequest, Topic};
 
-use crate::{
-    cli::TrashPurge,
-    exit::Exit,
-    json,
-    session::{Session, confirm},
-    table::Table,
-};
+use crate::{cli::TrashPurge, exit::Exit, json, session::Session, table::Table};
 
 /// `topic trash list`.
 pub(super) async fn list(session: &Session) -> anyhow::Result<Exit> {
@@ -41,9 +35,8 @@ pub(super) async fn restore(session: &Session, name_or_id: &str) -> anyhow::Resu
 pub(super) async fn purge(session: &Session, args: TrashPurge) -> anyhow::Result<Exit> {
     let found = find(session, &args.topic).await?;
     let (name, id) = (&found.name, json::topic_id(&found.topic_id));
-    if !args.dry_run && !confirm(&format!("Remove {name} ({id}) for good?"), args.yes)? {
-        session.say("nothing was removed");
-        return Ok(Exit::Error);
+    if !args.dry_run {
+        session.confirm(&format!("Remove {name} ({id}) for good?"), args.yes, "nothing was removed")?;
     }
     let would = if args.dry_run { "would remove" } else { "removed" };
     let said = format!("{would} {name} ({id}) for good");

@@ -10,7 +10,7 @@ use crate::{
     exit::{Exit, usage},
     json,
     offset_range::OffsetBound,
-    session::{Session, confirm},
+    session::Session,
     table::{Table, or_dash},
 };
 
@@ -31,9 +31,8 @@ pub(super) async fn run(session: &Session, args: TopicTrim) -> anyhow::Result<Ex
         partitions.iter().zip(&offsets).map(|(p, offset)| format!("{p}: {offset}")).collect();
     let question =
         format!("Delete the records of {} before these offsets ({})?", args.topic, list.join(", "));
-    if !args.dry_run && !confirm(&question, args.yes)? {
-        session.say("nothing was deleted");
-        return Ok(Exit::Error);
+    if !args.dry_run {
+        session.confirm(&question, args.yes, "nothing was deleted")?;
     }
     let specs = partitions.iter().zip(&offsets).map(|(&partition, &offset)| PartitionOffsetSpec {
         topic_partition: Some(TopicPartition {

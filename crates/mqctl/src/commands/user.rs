@@ -10,7 +10,7 @@ use crate::{
     exit::{Exit, usage},
     json::access as json,
     output::yes_or_no,
-    session::{Session, confirm},
+    session::Session,
     table::Table,
     target::{ask, read_password},
 };
@@ -108,7 +108,7 @@ pub(super) async fn delete(session: &Session, args: &Deletion) -> anyhow::Result
     let request = |validate_only| v1::DeleteUserRequest { name: args.of.name.clone(), validate_only };
     let exit =
         delete_after_asking(session, args, "user", |only| session.client.delete_user(request(only))).await?;
-    if exit == Exit::Ok && !args.of.change.dry_run {
+    if !args.of.change.dry_run {
         session.say(
             "certificates with this name work again if a user of this name is created; do not use the name again \
              before they have expired",
@@ -157,10 +157,7 @@ async fn delete_after_asking<Sent: Future<Output = Result<(), mq_client::ClientE
     call(session, send(true)).await?;
     let what = format!("{noun} {name} with its rules");
     if !change.dry_run {
-        if !confirm(&format!("Delete {what}?"), *yes)? {
-            session.say("nothing was deleted");
-            return Ok(Exit::Error);
-        }
+        session.confirm(&format!("Delete {what}?"), *yes, "nothing was deleted")?;
         call(session, send(false)).await?;
     }
     report(session, *change, &format!("deleted {what}"), &format!("would delete {what}"))
