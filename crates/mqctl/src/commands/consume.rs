@@ -11,17 +11,12 @@ use std::{collections::BTreeMap, convert::Infallible, time::Duration};
 use anyhow::Context;
 use mq_client::{
     ClientError, ReaderOptions,
-    v1::{
-        FetchedPartition, HealthFinding, OffsetSpec, PartitionOffsetSpec, Topic, TopicPartition,
-        offset_spec::Spec,
-    },
+    v1::{FetchedPartition, HealthFinding, PartitionOffsetSpec, Topic},
 };
+use tokio::signal::unix::{Signal, SignalKind, signal};
 
-pub(super) use self::offsets::offsets;
-use self::{
-    offsets::offsets_clamped,
-    printer::{Printer, append_times},
-};
+pub(super) use self::offsets::{at_offset, offsets};
+use self::{offsets::offsets_clamped, printer::Printer};
 use crate::{
     cli::{Consume, Globals},
     exit::{Exit, usage},
@@ -35,6 +30,10 @@ use crate::{
 const BROKER_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The exit code after a second ctrl-C: 128 + SIGINT, as shells report it.
 const INTERRUPTED_EXIT_CODE: i32 = 130;
+/// 128 + SIGTERM, as shells report it.
+const TERMINATED_EXIT_CODE: i32 = 143;
+/// How long the last commit or ack may take after SIGTERM.
+const TERMINATE_PATIENCE: Duration = Duration::from_secs(5);
 
 /// Prints records until the range ends, the count is reached, or ctrl-C.
 pub(super) async fn run(globals: &Globals, output: Output, args: Consume) -> anyhow::Result<Exit> {
@@ -86,6 +85,35 @@ pub(super) async fn run(globals: &Globals, output: Output, args: Consume) -> any
         return Ok(Exit::Error);
     }
     Ok(Exit::Ok)
+}
+
+/// Returns the exit code when a member or a worker is to stop: at ctrl-C, at SIGTERM, or when stdout is closed. Reports
+/// outages until then. `not_closed` is printed if the program must end before it has closed its consumer.
+async fn until_stopped(session: &Session, has_count: bool, not_closed: &'static str) -> anyhow::Result<Exit> {
+    let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    tokio::spawn(exit_at_second_ctrl_c(not_closed));
+    tokio::spawn(exit_if_stuck(signal(SignalKind::terminate())?, not_closed));
+    tokio::select! {
+        biased;
+        _ = interrupt.recv() => {}
+        _ = terminate.recv() => {}
+        () = stdout_closed() => return Ok(Exit::Ok),
+        never = report_lost_broker(session) => match never {},
+    }
+    if !has_count {
+        return Ok(Exit::Ok);
+    }
+    session.say("interrupted before the end");
+    Ok(Exit::Error)
+}
+
+/// Lets SIGTERM end the program even while nobody reads stdout, or no broker answers.
+async fn exit_if_stuck(mut terminate: Signal, message: &str) {
+    if terminate.recv().await.is_some() {
+        tokio::time::sleep(TERMINATE_PATIENCE).await;
+        print_message(message);
+        std::process::exit(TERMINATED_EXIT_CODE);
+    }
 }
 
 /// Exits at the second ctrl-C. While nobody reads stdout, printing blocks, and so does the task that handles the first
@@ -150,10 +178,7 @@ impl ReadPlan {
             if stop.is_some_and(|stop| from >= stop) && !is_beyond {
                 continue;
             }
-            let named =
-                TopicPartition { topic: name.to_owned(), partition, topic_id: topic.topic_id.clone() };
-            let spec = Some(OffsetSpec { spec: Some(Spec::Offset(from)) });
-            self.starts.push(PartitionOffsetSpec { topic_partition: Some(named), spec });
+            self.starts.push(at_offset(name, &topic.topic_id, partition, from));
             self.stops.insert((name.to_owned(), partition), stop);
         }
         if args.partitions.is_empty() && args.offset.to.is_none() {
@@ -204,19 +229,14 @@ async fn read(session: &Session, plan: ReadPlan, printer: &mut Printer) -> anyho
         };
         let FetchedPartition { topic_partition, records, next_offset, .. } = fetched;
         let named = topic_partition.unwrap_or_default();
-        let (topic, partition) = (named.topic.clone(), named.partition);
-        let key = (topic, partition);
+        let key = (named.topic.clone(), named.partition);
         let stop = stops.get(&key).copied().flatten(); // None for partitions added later
         let selected = printer.select(&records, stop);
-        let times = match printer.needs_append_times() {
-            true => append_times(session, &named, selected).await?,
-            false => Vec::new(),
-        };
-        if printer.print(&key.0, partition, selected, &times).context(NOT_PRINTED)?.is_break() {
+        if printer.print(session, &named, selected).await?.is_break() {
             return Ok(());
         }
         if stop.is_some_and(|stop| next_offset >= stop) {
-            reader.remove(&key.0, partition);
+            reader.remove(&named.topic, named.partition);
             stops.remove(&key);
         }
         // Printing never awaits. Without this yield, ctrl-C would be handled only when no records are ready.

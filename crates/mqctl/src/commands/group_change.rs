@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, bail};
-use mq_client::v1::{self, ErrorReason, offset_spec::Spec};
+use mq_client::v1::{self, ErrorReason};
 
 use super::{
-    consume::offsets,
+    consume::{at_offset, offsets},
     group::{call, changes_text, members_text},
 };
 use crate::{
@@ -89,14 +89,7 @@ async fn targets(
                 format!("the group has no offsets in {topic} to move; set them with --to")
             })?,
         };
-    let target = |(partition, offset)| v1::PartitionOffsetSpec {
-        topic_partition: Some(v1::TopicPartition {
-            topic: topic.to_owned(),
-            partition,
-            topic_id: topic_id.clone(),
-        }),
-        spec: Some(v1::OffsetSpec { spec: Some(Spec::Offset(offset)) }),
-    };
+    let target = |(partition, offset)| at_offset(topic, &topic_id, partition, offset);
     Ok(numbers.into_iter().zip(found).map(target).collect())
 }
 

@@ -1,10 +1,8 @@
 //! `mqctl topic trim`: deletes the oldest records of a topic.
 
-use mq_client::v1::{
-    DeleteRecordsRequest, OffsetSpec, PartitionOffsetSpec, TopicPartition, offset_spec::Spec,
-};
+use mq_client::v1::DeleteRecordsRequest;
 
-use super::consume::offsets;
+use super::consume::{at_offset, offsets};
 use crate::{
     cli::TopicTrim,
     exit::{Exit, usage},
@@ -34,14 +32,8 @@ pub(super) async fn run(session: &Session, args: TopicTrim) -> anyhow::Result<Ex
     if !args.dry_run {
         session.confirm(&question, args.yes, "nothing was deleted")?;
     }
-    let specs = partitions.iter().zip(&offsets).map(|(&partition, &offset)| PartitionOffsetSpec {
-        topic_partition: Some(TopicPartition {
-            topic: args.topic.clone(),
-            partition,
-            topic_id: topic.topic_id.clone(),
-        }),
-        spec: Some(OffsetSpec { spec: Some(Spec::Offset(offset)) }),
-    });
+    let spec = |(&partition, &offset)| at_offset(&args.topic, &topic.topic_id, partition, offset);
+    let specs = partitions.iter().zip(&offsets).map(spec);
     let request = DeleteRecordsRequest { partitions: specs.collect(), validate_only: args.dry_run };
     let responses = session.wait_for(session.client.delete_records(request)).await?;
     let trimmed: Vec<json::Trimmed> = partitions

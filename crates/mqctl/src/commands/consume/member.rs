@@ -5,10 +5,9 @@ use std::{
     convert::Infallible,
     ops::ControlFlow,
     pin::pin,
-    time::{Duration, SystemTime},
+    time::SystemTime,
 };
 
-use anyhow::Context;
 use mq_client::{
     ClientError, Consumer, ConsumerEvent, ConsumerOptions,
     v1::{
@@ -16,25 +15,16 @@ use mq_client::{
         offset_spec::Spec,
     },
 };
-use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use super::{
-    exit_at_second_ctrl_c,
-    printer::{Printer, append_times},
-    report_lost_broker,
-};
+use super::{printer::Printer, until_stopped};
 use crate::{
     cli::{Consume, OutOfRange},
     exit::{Exit, usage},
     offset_range::OffsetBound,
-    output::{NOT_PRINTED, joined, print_message, stdout_closed},
+    output::{joined, print_message},
     session::{ErrorWithHint, Session, WAIT_REPORT_DELAY},
 };
 
-/// How long the last commit may take after SIGTERM.
-const TERMINATE_PATIENCE: Duration = Duration::from_secs(5);
-/// 128 + SIGTERM, as shells report it.
-const TERMINATED_EXIT_CODE: i32 = 143;
 const NOT_CLOSED: &str = "mqctl: ended before the last commit; the group may get the last records again";
 
 struct Member<'a> {
@@ -105,18 +95,11 @@ pub(super) async fn run(
 
 impl Member<'_> {
     async fn read(&mut self, printer: &mut Printer, has_count: bool) -> anyhow::Result<Exit> {
-        let (mut interrupt, mut terminate) =
-            (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
-        tokio::spawn(exit_at_second_ctrl_c(NOT_CLOSED));
-        tokio::spawn(exit_if_stuck(signal(SignalKind::terminate())?, NOT_CLOSED));
-        let (mut closed, mut outages) = (pin!(stdout_closed()), pin!(report_lost_broker(self.session)));
+        let mut stopped = pin!(until_stopped(self.session, has_count, NOT_CLOSED));
         loop {
             let event = tokio::select! {
                 biased;
-                _ = interrupt.recv() => break,
-                _ = terminate.recv() => break,
-                () = &mut closed => return Ok(Exit::Ok),
-                never = &mut outages => match never {},
+                exit = &mut stopped => return exit,
                 event = self.consumer.next_event() => event.map_err(with_hint)?,
             };
             match event {
@@ -140,11 +123,6 @@ impl Member<'_> {
                 ConsumerEvent::CommitFailed(error) => self.session.say(&format!("a commit failed: {error}")),
             }
         }
-        if !has_count {
-            return Ok(Exit::Ok);
-        }
-        self.session.say("interrupted before the end");
-        Ok(Exit::Error)
     }
 
     /// Prints and flushes records, which then count as processed. After an error none of them does.
@@ -155,11 +133,7 @@ impl Member<'_> {
     ) -> anyhow::Result<ControlFlow<()>> {
         let named = fetched.topic_partition.unwrap_or_default();
         let selected = printer.select(&fetched.records, None);
-        let times = match printer.needs_append_times() {
-            true => append_times(self.session, &named, selected).await?,
-            false => Vec::new(),
-        };
-        let flow = printer.print(&named.topic, named.partition, selected, &times).context(NOT_PRINTED)?;
+        let flow = printer.print(self.session, &named, selected).await?;
         if let Some(unprinted) = fetched.records.get(selected.len()) {
             self.consumer.seek(&named.topic, named.partition, unprinted.offset);
         }
@@ -201,15 +175,6 @@ async fn report_instance_in_use(session: &Session, group: &str, instance: Option
         ));
     }
     std::future::pending().await
-}
-
-/// Lets SIGTERM end the program even while nobody reads stdout, or no broker answers.
-pub(super) async fn exit_if_stuck(mut terminate: Signal, message: &str) {
-    if terminate.recv().await.is_some() {
-        tokio::time::sleep(TERMINATE_PATIENCE).await;
-        print_message(message);
-        std::process::exit(TERMINATED_EXIT_CODE);
-    }
 }
 
 fn with_hint(error: ClientError) -> anyhow::Error {

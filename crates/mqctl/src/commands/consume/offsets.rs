@@ -2,12 +2,25 @@
 
 use std::time::SystemTime;
 
-use mq_client::v1::{Anchor, OffsetSpec, offset_spec::Spec};
+use bytes::Bytes;
+use mq_client::v1::{Anchor, OffsetSpec, PartitionOffsetSpec, TopicPartition, offset_spec::Spec};
 
 use crate::{offset_range::OffsetBound, output::print_message, session::Session};
 
 /// The most partitions that one message names.
 const PARTITIONS_NAMED_MAX: usize = 5;
+
+/// An offset in a partition, as requests name it. An empty `topic_id` stands for whichever topic has the name.
+pub(in crate::commands) fn at_offset(
+    topic: &str,
+    topic_id: &Bytes,
+    partition: i32,
+    offset: i64,
+) -> PartitionOffsetSpec {
+    let named = TopicPartition { topic: topic.to_owned(), partition, topic_id: topic_id.clone() };
+    let spec = OffsetSpec { spec: Some(Spec::Offset(offset)) };
+    PartitionOffsetSpec { topic_partition: Some(named), spec: Some(spec) }
+}
 
 /// The offset of a bound in each partition. An offset given as a number is returned as it is, whether it exists or not.
 pub(in crate::commands) async fn offsets(

@@ -6,11 +6,14 @@ use std::{
     ops::ControlFlow,
 };
 
-use mq_client::v1::{OffsetSpec, PartitionOffsetSpec, Record, TopicPartition, offset_spec::Spec};
+use anyhow::Context;
+use mq_client::v1::{Record, TopicPartition};
 use mq_types::printable::printable_json;
 
+use super::at_offset;
 use crate::{
     json,
+    output::NOT_PRINTED,
     record_format::{RecordFormat, printable_record, timestamp_ms},
     session::Session,
 };
@@ -43,17 +46,24 @@ impl Printer {
         &records[..count.min(remaining)]
     }
 
-    /// Whether the format prints append times, which records do not carry.
-    pub(super) fn needs_append_times(&self) -> bool {
-        self.format.as_ref().is_some_and(RecordFormat::has_append_time)
+    /// Prints records of one partition. Returns `Break` once the count asked for is reached.
+    pub(super) async fn print(
+        &mut self,
+        session: &Session,
+        named: &TopicPartition,
+        records: &[Record],
+    ) -> anyhow::Result<ControlFlow<()>> {
+        let times = match self.format.as_ref().is_some_and(RecordFormat::has_append_time) {
+            true => append_times(session, named, records).await?,
+            false => Vec::new(),
+        };
+        self.write(named, records, &times).context(NOT_PRINTED)
     }
 
-    /// Prints records of one partition. `appended_at_ms` has their append times, if the format needs them. Returns
-    /// `Break` once the count asked for is reached.
-    pub(super) fn print(
+    /// `appended_at_ms` has the append times of the records, if the format needs them.
+    fn write(
         &mut self,
-        topic: &str,
-        partition: i32,
+        TopicPartition { topic, partition, .. }: &TopicPartition,
         records: &[Record],
         appended_at_ms: &[i64],
     ) -> io::Result<ControlFlow<()>> {
@@ -63,14 +73,14 @@ impl Printer {
                     let appended_at_ms = appended_at_ms.get(i).copied().unwrap_or(-1);
                     let escaped = self.is_terminal.then(|| printable_record(record));
                     let record = escaped.as_ref().unwrap_or(record);
-                    format.write(&mut self.out, topic, partition, record, appended_at_ms)?;
+                    format.write(&mut self.out, topic, *partition, record, appended_at_ms)?;
                 }
                 None if self.is_terminal => {
-                    let line = serde_json::to_string(&json::Record::new(topic, partition, record))?;
+                    let line = serde_json::to_string(&json::Record::new(topic, *partition, record))?;
                     writeln!(self.out, "{}", printable_json(&line))?;
                 }
                 None => {
-                    serde_json::to_writer(&mut self.out, &json::Record::new(topic, partition, record))?;
+                    serde_json::to_writer(&mut self.out, &json::Record::new(topic, *partition, record))?;
                     self.out.write_all(b"\n")?;
                 }
             }
@@ -88,17 +98,14 @@ impl Printer {
 
 /// The append time of each record of one partition, in ms since the Unix epoch; -1 if the record was deleted meanwhile.
 /// Records do not carry this time, so the broker looks up each one: this is slow for many records.
-pub(super) async fn append_times(
+async fn append_times(
     session: &Session,
-    topic_partition: &TopicPartition,
+    TopicPartition { topic, topic_id, partition }: &TopicPartition,
     records: &[Record],
 ) -> anyhow::Result<Vec<i64>> {
     let mut times = Vec::with_capacity(records.len());
     for records in records.chunks(TIMES_PER_CALL) {
-        let asked = records.iter().map(|record| PartitionOffsetSpec {
-            topic_partition: Some(topic_partition.clone()),
-            spec: Some(OffsetSpec { spec: Some(Spec::Offset(record.offset)) }),
-        });
+        let asked = records.iter().map(|record| at_offset(topic, topic_id, *partition, record.offset));
         let found = session.wait_for(session.client.list_offsets(asked.collect())).await?;
         times.extend(found.iter().map(|found| timestamp_ms(found.timestamp.as_ref())));
     }

@@ -2,24 +2,17 @@
 
 use std::{ops::ControlFlow, pin::pin, time::Duration};
 
-use anyhow::Context;
 use mq_client::{
     QueueConsumer, QueueEvent, QueueOptions,
     v1::{Ack, AckAction, LockedRecords},
 };
-use tokio::signal::unix::{SignalKind, signal};
 
-use super::{
-    exit_at_second_ctrl_c,
-    member::exit_if_stuck,
-    printer::{Printer, append_times},
-    report_lost_broker,
-};
+use super::{printer::Printer, until_stopped};
 use crate::{
     cli::Consume,
     commands::queue::{groups_on, warn_of_similar_queue},
     exit::Exit,
-    output::{NOT_PRINTED, counted, print_message, stdout_closed},
+    output::{counted, print_message},
     session::Session,
 };
 
@@ -71,17 +64,11 @@ async fn read(
     printer: &mut Printer,
     has_count: bool,
 ) -> anyhow::Result<Exit> {
-    let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
-    tokio::spawn(exit_at_second_ctrl_c(NOT_CLOSED));
-    tokio::spawn(exit_if_stuck(signal(SignalKind::terminate())?, NOT_CLOSED));
-    let (mut closed, mut outages) = (pin!(stdout_closed()), pin!(report_lost_broker(session)));
+    let mut stopped = pin!(until_stopped(session, has_count, NOT_CLOSED));
     loop {
         let event = tokio::select! {
             biased;
-            _ = interrupt.recv() => break,
-            _ = terminate.recv() => break,
-            () = &mut closed => return Ok(Exit::Ok),
-            never = &mut outages => match never {},
+            exit = &mut stopped => return exit,
             event = consumer.next_event() => event?,
         };
         match event {
@@ -101,11 +88,6 @@ async fn read(
             }
         }
     }
-    if !has_count {
-        return Ok(Exit::Ok);
-    }
-    session.say("interrupted before the end");
-    Ok(Exit::Error)
 }
 
 /// Prints and flushes records, and accepts them. Those beyond the count are given back, and after an error all of them.
@@ -120,14 +102,7 @@ async fn print(
     let (records, mut tokens): (Vec<_>, Vec<_>) =
         deliveries.map(|delivery| (delivery.record.unwrap_or_default(), delivery.lock_token)).unzip();
     let selected = printer.select(&records, None);
-    let printing = async {
-        let times = match printer.needs_append_times() {
-            true => append_times(session, &named, selected).await?,
-            false => Vec::new(),
-        };
-        printer.print(&named.topic, named.partition, selected, &times).context(NOT_PRINTED)
-    };
-    let printed = printing.await;
+    let printed = printer.print(session, &named, selected).await;
     if !matches!(printed, Ok(ControlFlow::Continue(()))) {
         consumer.stop();
     }
