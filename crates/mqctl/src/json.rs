@@ -242,7 +242,7 @@ pub struct BenchLatency {
 }
 
 /// The number of records with the same kind of error, and the first such error.
-#[derive(Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct BenchError {
     pub reason: &'static str,
     pub count: u64,

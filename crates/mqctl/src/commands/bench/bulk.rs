@@ -39,12 +39,7 @@ impl Connection {
             self.load.tally.lock().sent(records);
             self.count_when_acknowledged(delivery, records, begun)?;
         }
-        let Connection { producer, mut ack_tasks, .. } = self;
-        producer.close().await;
-        while let Some(ended) = ack_tasks.join_next().await {
-            ended.context(BROKE_DOWN)?;
-        }
-        Ok(())
+        self.close().await.context(BROKE_DOWN)
     }
 
     /// Builds a full batch, or a smaller one from the last records; `None` if all records are sent. `stamp` is that of

@@ -9,25 +9,27 @@ use std::{
     time::Instant,
 };
 
-use anyhow::Context;
+use bytes::Bytes;
 use mq_client::{
     Client, ReaderOptions,
-    v1::{BatchFormat, FetchedPartition, OffsetSpec, PartitionOffsetSpec, TopicPartition, offset_spec::Spec},
+    v1::{BatchFormat, FetchedPartition},
 };
-use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    explain_missing_topic,
+    explain_missing_topic, join_all,
     progress::ShownCount,
-    records::{self, Verification},
+    records,
     report::{self, BenchSetup},
     run_until_done,
     sequences::Sequences,
     tally::Tally,
 };
 use crate::{
-    cli::bench::BenchConsume, commands::consume::offsets, exit::Exit, offset_range::OffsetBound,
+    cli::bench::BenchConsume,
+    commands::consume::{at_offset, offsets},
+    exit::Exit,
+    offset_range::OffsetBound,
     session::Session,
 };
 
@@ -57,12 +59,7 @@ pub(super) async fn run(session: &Session, args: BenchConsume) -> anyhow::Result
     };
     let work = async {
         tally.lock().began = Instant::now();
-        let mut reading: JoinSet<anyhow::Result<()>> =
-            readers.into_iter().map(ConnectionReader::read).collect();
-        while let Some(ended) = reading.join_next().await {
-            ended.context("a task of the bench broke down")??;
-        }
-        Ok(())
+        join_all(readers.into_iter().map(ConnectionReader::read).collect()).await
     };
     let interrupted =
         run_until_done(session, &tally, ShownCount::Received, &stop, args.duration, work).await?;
@@ -117,14 +114,7 @@ impl ConnectionReader {
             format: BatchFormat::KafkaV2,
             ..ReaderOptions::default()
         };
-        let spec = |(&partition, &(from, _)): (&i32, &(i64, Option<i64>))| PartitionOffsetSpec {
-            topic_partition: Some(TopicPartition {
-                topic: self.topic.clone(),
-                partition,
-                ..TopicPartition::default()
-            }),
-            spec: Some(OffsetSpec { spec: Some(Spec::Offset(from)) }),
-        };
+        let spec = |(&partition, &(from, _))| at_offset(&self.topic, &Bytes::new(), partition, from);
         let mut reader = self.client.reader(self.partitions.iter().map(spec).collect(), options).await?;
         let mut sequences = Sequences::new(false);
         while !self.partitions.is_empty() {
@@ -174,10 +164,10 @@ impl ConnectionReader {
                 return false;
             }
             let place = (self.topic.as_str(), partition, offset);
-            let value = records::verify(value, place, None, sequences, &self.tally);
+            let stamp = records::verify(value, place, None, sequences, &self.tally);
             received += 1;
             received_bytes += bytes;
-            verified += u64::from(matches!(value, Verification::Intact(_)));
+            verified += u64::from(stamp.is_some());
             true
         });
         let mut counts = self.tally.lock();

@@ -1,117 +1,74 @@
 //! `mqctl bench e2e`: measures the time from when a record is due to be sent until it is read. Verifies that every
 //! record arrives once, in order and unchanged.
 
-use std::time::{Duration, Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use mq_client::{
     Reader, ReaderOptions,
-    v1::{BatchFormat, FetchedPartition, OffsetSpec, PartitionOffsetSpec, TopicPartition, offset_spec::Spec},
+    v1::{BatchFormat, FetchedPartition},
 };
-use tokio_util::sync::CancellationToken;
 
 use super::{
     create_topic,
     load::{Load, Senders},
     progress::ShownCount,
-    records::{self, Verification},
-    report::{self, BenchSetup},
-    run_until_done,
+    records, report, run_until_done,
     sequences::Sequences,
-    tally::Tally,
 };
 use crate::{
-    cli::bench::BenchEndToEnd, commands::consume::offsets, exit::Exit, offset_range::OffsetBound,
+    cli::bench::BenchEndToEnd,
+    commands::consume::{at_offset, offsets},
+    exit::Exit,
+    offset_range::OffsetBound,
     session::Session,
 };
 
-/// The most bytes without an ack.
-const WINDOW_BYTES: usize = 8 << 20;
 /// If no record arrives for this long after the last ack, the acknowledged records that were not read are missing.
 const ARRIVAL_GRACE: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(session: &Session, args: BenchEndToEnd) -> anyhow::Result<Exit> {
     create_topic(session, &args.load).await?;
-    let (tally, stop) = (Tally::new(), CancellationToken::new());
-    let setup = BenchSetup {
-        bench: "e2e",
-        topic: args.load.topic.clone(),
-        connections: 1,
-        record_size_bytes: Some(args.load.record_size),
-        rate: Some(args.rate),
-    };
-    let duration = args.load.duration();
-    let load = Load {
-        run: rand::random(),
-        connections: 1,
-        rate: Some(args.rate),
-        outstanding: None,
-        linger: args.linger,
-        window_bytes: WINDOW_BYTES,
-        backlog: None,
-        args: args.load,
-        tally: tally.clone(),
-        stop: stop.clone(),
-    };
+    let load = Arc::new(Load { rate: Some(args.rate), linger: args.linger, ..Load::new(args.load) });
     let receiver = Receiver::open(session, &load).await?;
-    let senders = Senders::open(session, load).await?;
-    let work = async {
-        let all_sent = CancellationToken::new();
-        let sending = async {
-            let sent = senders.run().await;
-            all_sent.cancel();
-            sent
-        };
-        let (sent, received) = tokio::join!(sending, receiver.run(&all_sent));
-        sent.and(received)
-    };
-    let interrupted = run_until_done(session, &tally, ShownCount::Received, &stop, duration, work).await?;
-    report::print(session, &tally, &setup, interrupted)
+    let senders = Senders::open(session, &load).await?;
+    let work = async { tokio::join!(senders.run(), receiver.run()).0 };
+    let interrupted =
+        run_until_done(session, &load.tally, ShownCount::Received, &load.stop, load.args.duration(), work)
+            .await?;
+    report::print(session, &load.tally, &load.setup("e2e"), interrupted)
 }
 
 /// Reads the records that the bench sends.
-struct Receiver {
+struct Receiver<'load> {
+    load: &'load Load,
     reader: Reader,
-    topic: String,
-    run: u32,
     sequences: Sequences,
-    tally: Tally,
-    stop: CancellationToken,
 }
 
-impl Receiver {
+impl<'load> Receiver<'load> {
     /// Starts to read at the present end of every partition.
-    async fn open(session: &Session, load: &Load) -> anyhow::Result<Receiver> {
+    async fn open(session: &Session, load: &'load Load) -> anyhow::Result<Self> {
         let name = &load.args.topic;
         let topic = session.client.describe_topic(name).await?;
         let partitions: Vec<i32> = (0..topic.partition_count).collect();
         let ends = offsets(session, name, &partitions, OffsetBound::End).await?;
-        let spec = |(partition, end)| PartitionOffsetSpec {
-            topic_partition: Some(TopicPartition {
-                topic: name.clone(),
-                partition,
-                topic_id: topic.topic_id.clone(),
-            }),
-            spec: Some(OffsetSpec { spec: Some(Spec::Offset(end)) }),
-        };
+        let spec = |(partition, end)| at_offset(name, &topic.topic_id, partition, end);
         let options = ReaderOptions { format: BatchFormat::KafkaV2, ..ReaderOptions::default() };
         let reader =
             session.client.reader(partitions.into_iter().zip(ends).map(spec).collect(), options).await?;
-        Ok(Receiver {
-            reader,
-            topic: name.clone(),
-            run: load.run,
-            sequences: Sequences::new(true),
-            tally: load.tally.clone(),
-            stop: load.stop.clone(),
-        })
+        Ok(Receiver { load, reader, sequences: Sequences::new(true) })
     }
 
     /// Reads until all acknowledged records have arrived, or no more arrive.
-    async fn run(mut self, all_sent: &CancellationToken) -> anyhow::Result<()> {
+    async fn run(mut self) {
+        let Load { tally, stop, all_sent, .. } = self.load;
         let mut all_answered = false;
         let mut deadline = Instant::now() + ARRIVAL_GRACE;
         loop {
-            if all_answered && (self.outstanding() == 0 || Instant::now() >= deadline) {
+            if all_answered && (tally.lock().outstanding() == 0 || Instant::now() >= deadline) {
                 break;
             }
             let fetched = tokio::select! {
@@ -130,36 +87,31 @@ impl Receiver {
                     }
                 }
                 Err(error) => {
-                    self.tally.lock().error(error.name(), 1, || error.to_string());
-                    self.stop.cancel();
+                    tally.lock().error(error.name(), 1, || error.to_string());
+                    stop.cancel();
                     break;
                 }
             }
         }
-        let missing = self.outstanding();
+        let missing = tally.lock().outstanding();
         if missing > 0 {
             let message = || format!("{missing} acknowledged records were not read");
-            self.tally.lock().error("MISSING", missing, message);
+            tally.lock().error("MISSING", missing, message);
         }
-        Ok(())
-    }
-
-    /// The number of acknowledged records that have not arrived.
-    fn outstanding(&self) -> u64 {
-        let counts = self.tally.lock();
-        counts.acknowledged.saturating_sub(counts.received)
     }
 
     /// Counts and verifies the records of one response. Returns how many of them this bench has sent.
     fn count(&mut self, fetched: &FetchedPartition) -> u64 {
         let partition = fetched.topic_partition.as_ref().map_or(0, |named| named.partition);
+        let (topic, tally) = (self.load.args.topic.as_str(), &self.load.tally);
         let now = Instant::now();
         let mut arrived = 0;
         let read = records::for_each(fetched, 0, |offset, bytes, value| {
-            let place = (self.topic.as_str(), partition, offset);
-            let value = records::verify(value, place, Some(self.run), &mut self.sequences, &self.tally);
-            if let Verification::Intact(stamp) = value {
-                let mut counts = self.tally.lock();
+            let place = (topic, partition, offset);
+            if let Some(stamp) =
+                records::verify(value, place, Some(self.load.run), &mut self.sequences, tally)
+            {
+                let mut counts = tally.lock();
                 let due = counts.began + Duration::from_micros(stamp.due_us);
                 counts.arrived(1, bytes, now.saturating_duration_since(due));
                 arrived += 1;
@@ -167,7 +119,7 @@ impl Receiver {
             true
         });
         if let Err(bad) = read {
-            self.tally.lock().error("DAMAGED", 1, || format!("{}/{partition}: {bad}", self.topic));
+            tally.lock().error("DAMAGED", 1, || format!("{topic}/{partition}: {bad}"));
         }
         arrived
     }

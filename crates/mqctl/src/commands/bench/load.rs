@@ -17,17 +17,19 @@ use mq_client::{ClientError, Delivery, Producer, ProducerOptions, ProducerRecord
 use tokio::{
     runtime::Handle,
     sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit, mpsc},
-    task::JoinSet,
+    task::{JoinError, JoinSet},
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{payload::Stamp, tally::Tally};
+use super::{join_all, payload::Stamp, report::BenchSetup, tally::Tally};
 use crate::{cli::bench::BenchLoad, commands::produce, session::Session};
 
 /// How long the client tries to deliver a record.
 pub(super) const DELIVERY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The most records of one connection and partition whose acks are not counted yet.
 const UNCOUNTED_ACKS_MAX: usize = 16_384;
+/// The most bytes without an ack, unless the bench has an option for that.
+const WINDOW_BYTES: usize = 8 << 20;
 /// The longest time that a sender sleeps before it checks whether the bench was stopped.
 const SLEEP_MAX: Duration = Duration::from_millis(50);
 
@@ -43,20 +45,58 @@ pub(super) struct Load {
     pub(super) linger: Duration,
     pub(super) window_bytes: usize,
     /// Keeps whole batches from running ahead of a consumer: each record takes a permit, which the consumer gives back.
-    pub(super) backlog: Option<Arc<Semaphore>>,
+    pub(super) backlog: Option<Semaphore>,
+    /// The number of records that all connections have begun to send.
+    pub(super) claimed: AtomicU64,
     pub(super) tally: Tally,
     pub(super) stop: CancellationToken,
+    /// Cancelled when the senders have ended.
+    pub(super) all_sent: CancellationToken,
 }
 
 impl Load {
+    /// One connection that sends at full speed.
+    pub(super) fn new(args: BenchLoad) -> Load {
+        Load {
+            run: rand::random(),
+            args,
+            connections: 1,
+            rate: None,
+            outstanding: None,
+            linger: Duration::ZERO,
+            window_bytes: WINDOW_BYTES,
+            backlog: None,
+            claimed: AtomicU64::new(0),
+            tally: Tally::new(),
+            stop: CancellationToken::new(),
+            all_sent: CancellationToken::new(),
+        }
+    }
+
+    pub(super) fn setup(&self, bench: &'static str) -> BenchSetup {
+        let Load { ref args, connections, rate, .. } = *self;
+        BenchSetup {
+            bench,
+            topic: args.topic.clone(),
+            connections,
+            record_size_bytes: Some(args.record_size),
+            rate,
+        }
+    }
+
     /// Counts records that were not acknowledged. Stops the bench if all further records would fail in the same way.
     pub(super) fn failed(&self, records: u64, error: &ClientError) {
         self.tally.lock().failed(records, error);
-        if let Some(backlog) = &self.backlog {
-            backlog.add_permits(records as usize); // a batch has fewer than 2^31
-        }
+        self.make_room(records);
         if is_permanent(error) {
             self.stop.cancel();
+        }
+    }
+
+    /// Takes records out of the backlog.
+    pub(super) fn make_room(&self, records: u64) {
+        if let Some(backlog) = &self.backlog {
+            backlog.add_permits(records as usize); // a batch has fewer than 2^31
         }
     }
 
@@ -75,7 +115,7 @@ pub(super) struct Senders {
 }
 
 impl Senders {
-    pub(super) async fn open(session: &Session, load: Load) -> anyhow::Result<Senders> {
+    pub(super) async fn open(session: &Session, load: &Arc<Load>) -> anyhow::Result<Senders> {
         let options = ProducerOptions {
             acks: produce::acks(load.args.acks),
             compression: load.args.compression.map_or(v1::Compression::Unspecified, produce::codec),
@@ -93,19 +133,17 @@ impl Senders {
                 Err(error) => return Err(session.explain(error, &load.args.topic).await),
             }
         }
-        Ok(Senders { load: Arc::new(load), producers })
+        Ok(Senders { load: Arc::clone(load), producers })
     }
 
     /// Sends records until all are sent or the bench is stopped. Returns when each has an ack or an error.
     pub(super) async fn run(self) -> anyhow::Result<()> {
-        let claimed = Arc::new(AtomicU64::new(0));
         let mut running = JoinSet::new();
         let began = Instant::now();
         self.load.tally.lock().began = began;
         for (connection, producer) in (0..).zip(self.producers) {
-            let (load, claimed) = (Arc::clone(&self.load), Arc::clone(&claimed));
-            let connection =
-                Connection { load, connection, producer, claimed, began, ack_tasks: JoinSet::new() };
+            let load = Arc::clone(&self.load);
+            let connection = Connection { load, connection, producer, began, ack_tasks: JoinSet::new() };
             match (self.load.rate, self.load.outstanding) {
                 // Each connection gets a thread, which sleeps until the next record is due. The timer of the runtime is
                 // a hundred times less precise.
@@ -114,10 +152,9 @@ impl Senders {
                 (None, None) => running.spawn(connection.run_in_bulk()),
             };
         }
-        while let Some(ended) = running.join_next().await {
-            ended.context("a task of the bench broke down")??;
-        }
-        Ok(())
+        let ended = join_all(running).await;
+        self.load.all_sent.cancel();
+        ended
     }
 }
 
@@ -126,8 +163,6 @@ pub(super) struct Connection {
     pub(super) load: Arc<Load>,
     pub(super) connection: u16,
     pub(super) producer: Producer,
-    /// The number of records that all connections have begun to send.
-    claimed: Arc<AtomicU64>,
     began: Instant,
     /// The tasks that wait for acks. Without batches there is one for each partition, since acks come in order only
     /// within a partition.
@@ -186,17 +221,21 @@ impl Connection {
             acks.send(sent).await.ok().context("the task that counts acks broke down")?;
         }
         drop(states);
-        let Connection { producer, mut ack_tasks, .. } = self;
-        producer.close().await;
-        while let Some(ended) = ack_tasks.join_next().await {
-            ended.context("the task that counts acks broke down")?;
+        self.close().await.context("the task that counts acks broke down")
+    }
+
+    /// Returns when every record has a response, and that is counted.
+    pub(super) async fn close(mut self) -> Result<(), JoinError> {
+        self.producer.close().await;
+        while let Some(ended) = self.ack_tasks.join_next().await {
+            ended?;
         }
         Ok(())
     }
 
     /// Claims one of the records that are still to be sent. Returns false if there are none.
     pub(super) fn claim_record(&self) -> bool {
-        let is_left = |records| self.claimed.fetch_add(1, Ordering::Relaxed) < records;
+        let is_left = |records| self.load.claimed.fetch_add(1, Ordering::Relaxed) < records;
         self.load.args.records.is_none_or(is_left)
     }
 

@@ -17,11 +17,12 @@ mod tally;
 
 use std::{pin::pin, time::Duration};
 
-use anyhow::anyhow;
+use anyhow::{Context, anyhow};
 use mq_client::{
     ClientError,
     v1::{CreateTopicRequest, ErrorReason, ListTopicsRequest},
 };
+use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use self::{load::DELIVERY_TIMEOUT, progress::ShownCount, tally::Tally};
@@ -93,6 +94,14 @@ async fn explain_missing_topic(
         Some(near) => anyhow!("{error}; did you mean {near:?}? {make}"),
         None => anyhow!("{error}; {make}"),
     }
+}
+
+/// Waits for all connections, or until one fails.
+async fn join_all(mut connections: JoinSet<anyhow::Result<()>>) -> anyhow::Result<()> {
+    while let Some(ended) = connections.join_next().await {
+        ended.context("a task of the bench broke down")??;
+    }
+    Ok(())
 }
 
 /// Runs `work` until it is done, the duration is over, or ctrl-C is pressed. In the last two cases, stops the work and

@@ -12,22 +12,17 @@ use mq_client::{
     v1::{AckResult, ConfigureQueueRequest, Delivery, LockedRecords},
 };
 use tokio::sync::Semaphore;
-use tokio_util::sync::CancellationToken;
 
 use super::{
     create_topic,
     load::{Load, Senders},
     payload::Stamp,
     progress::ShownCount,
-    report::{self, BenchSetup},
-    run_until_done,
+    report, run_until_done,
     sequences::{Arrival, Sequences},
-    tally::Tally,
 };
 use crate::{cli::bench::BenchQueue, exit::Exit, session::Session};
 
-/// The most bytes that the producer has sent without an ack.
-const WINDOW_BYTES: usize = 8 << 20;
 /// If records are outstanding and nothing arrives for this long, they are missing.
 const ARRIVAL_GRACE: Duration = Duration::from_secs(10);
 /// The queue of a bench that was killed is deleted after this time, in ms.
@@ -55,82 +50,43 @@ pub(super) async fn run(session: &Session, args: BenchQueue) -> anyhow::Result<E
 }
 
 async fn measure(session: &Session, args: BenchQueue, run: u32, group: &str) -> anyhow::Result<Exit> {
-    let (tally, stop) = (Tally::new(), CancellationToken::new());
-    let setup = BenchSetup {
-        bench: "queue",
-        topic: args.load.topic.clone(),
-        connections: 1,
-        record_size_bytes: Some(args.load.record_size),
-        rate: args.rate,
-    };
-    let duration = args.load.duration();
     // A backlog without room for one batch would stop the producer for ever.
-    let backlog =
-        Arc::new(Semaphore::new(args.backlog.max(args.load.batch_size) / args.load.record_size + 1));
+    let room_records = args.backlog.max(args.load.batch_size) / args.load.record_size + 1;
+    let backlog = args.rate.is_none().then(|| Semaphore::new(room_records));
+    let load = Arc::new(Load { run, rate: args.rate, backlog, ..Load::new(args.load) });
     let options = QueueOptions {
         records_max: args.prefetch,
         bytes_max: args.backlog as u64,
         ..QueueOptions::default()
     };
-    let worker = Worker {
-        consumer: session.call(session.client.queue_consumer(group, [&setup.topic], options)).await?,
-        run,
-        record_size_bytes: args.load.record_size,
-        sequences: Sequences::new(true),
-        unanswered: VecDeque::new(),
-        backlog: Arc::clone(&backlog),
-        tally: tally.clone(),
+    let consumer = session.call(session.client.queue_consumer(group, [&load.args.topic], options)).await?;
+    let worker =
+        Worker { load: &load, consumer, sequences: Sequences::new(true), unanswered: VecDeque::new() };
+    let senders = Senders::open(session, &load).await?;
+    let working = async {
+        worker.run().await;
+        load.stop.cancel();
     };
-    let load = Load {
-        run,
-        connections: 1,
-        rate: args.rate,
-        outstanding: None,
-        linger: Duration::ZERO,
-        window_bytes: WINDOW_BYTES,
-        backlog: args.rate.is_none().then_some(backlog),
-        args: args.load,
-        tally: tally.clone(),
-        stop: stop.clone(),
-    };
-    let senders = Senders::open(session, load).await?;
-    let work = async {
-        let all_sent = CancellationToken::new();
-        let sending = async {
-            let sent = senders.run().await;
-            all_sent.cancel();
-            sent
-        };
-        let working = async {
-            worker.run(&all_sent).await;
-            stop.cancel();
-        };
-        tokio::join!(sending, working).0
-    };
-    let interrupted = run_until_done(session, &tally, ShownCount::Received, &stop, duration, work).await?;
-    let missing = outstanding(&tally);
+    let work = async { tokio::join!(senders.run(), working).0 };
+    let interrupted =
+        run_until_done(session, &load.tally, ShownCount::Received, &load.stop, load.args.duration(), work)
+            .await?;
+    let missing = load.tally.lock().outstanding();
     if missing > 0 && !interrupted {
-        tally.lock().error("MISSING", missing, || format!("{missing} acknowledged records were not settled"));
+        load.tally
+            .lock()
+            .error("MISSING", missing, || format!("{missing} acknowledged records were not settled"));
     }
-    report::print(session, &tally, &setup, interrupted)
-}
-
-/// The number of records that the topic has taken and the consumer has not settled.
-fn outstanding(tally: &Tally) -> u64 {
-    let counts = tally.lock();
-    counts.acknowledged.saturating_sub(counts.received)
+    report::print(session, &load.tally, &load.setup("queue"), interrupted)
 }
 
 /// Takes the records that the bench sends from the queue, and accepts them.
-struct Worker {
+struct Worker<'load> {
+    load: &'load Load,
     consumer: QueueConsumer,
-    run: u32,
-    record_size_bytes: usize,
     sequences: Sequences,
     /// Records whose acks have no result yet, the oldest first.
     unanswered: VecDeque<Accepted>,
-    backlog: Arc<Semaphore>,
-    tally: Tally,
 }
 
 /// Records of the bench that were due at the same time, and are in the same ack.
@@ -140,11 +96,12 @@ struct Accepted {
     count: u64,
 }
 
-impl Worker {
+impl Worker<'_> {
     /// Works until all records that the topic has taken are settled, or no more arrive.
-    async fn run(mut self, all_sent: &CancellationToken) {
-        while !all_sent.is_cancelled() || outstanding(&self.tally) > 0 {
-            let was_waiting = outstanding(&self.tally) > 0;
+    async fn run(mut self) {
+        let Load { tally, all_sent, .. } = self.load;
+        while !all_sent.is_cancelled() || tally.lock().outstanding() > 0 {
+            let was_waiting = tally.lock().outstanding() > 0;
             let event = tokio::select! {
                 event = self.consumer.next_event() => event,
                 () = all_sent.cancelled(), if !all_sent.is_cancelled() => continue,
@@ -153,7 +110,7 @@ impl Worker {
             match event {
                 Ok(QueueEvent::Records(locked)) => self.accept(locked),
                 Ok(QueueEvent::Acknowledged(result)) => self.count(result),
-                Err(error) => return self.tally.lock().error(error.name(), 1, || error.to_string()),
+                Err(error) => return tally.lock().error(error.name(), 1, || error.to_string()),
             }
         }
     }
@@ -176,12 +133,11 @@ impl Worker {
     fn verify(&mut self, partition: i32, delivery: &Delivery) -> Option<u64> {
         let record = delivery.record.as_ref()?;
         let report = |reason, problem: &dyn std::fmt::Display| {
-            self.tally
-                .lock()
-                .error(reason, 1, || format!("partition {partition} @ {}: {problem}", record.offset));
+            let example = || format!("partition {partition} @ {}: {problem}", record.offset);
+            self.load.tally.lock().error(reason, 1, example);
         };
         let stamp = Stamp::read(record.value())?.inspect_err(|damaged| report("DAMAGED", damaged)).ok();
-        let stamp = stamp.filter(|stamp| stamp.run == self.run)?;
+        let stamp = stamp.filter(|stamp| stamp.run == self.load.run)?;
         match self.sequences.arrived(&stamp) {
             Arrival::InOrder | Arrival::Late => return Some(stamp.due_us),
             Arrival::Repeated if delivery.redelivered => {}
@@ -191,7 +147,7 @@ impl Worker {
     }
 
     fn count(&mut self, result: AckResult) {
-        let mut counts = self.tally.lock();
+        let mut counts = self.load.tally.lock();
         for failure in result.failures {
             let error = ClientError::from(failure.error.unwrap_or_default());
             counts.error(error.name(), failure.lock_tokens.len() as u64, || error.to_string());
@@ -201,8 +157,8 @@ impl Worker {
             self.unanswered.partition_point(|accepted| accepted.ack_number <= result.correlation_id);
         for Accepted { due_us, count, .. } in self.unanswered.drain(..answered) {
             let latency = elapsed.saturating_sub(Duration::from_micros(due_us));
-            counts.arrived(count, count as usize * self.record_size_bytes, latency);
-            self.backlog.add_permits(count as usize);
+            counts.arrived(count, count as usize * self.load.args.record_size, latency);
+            self.load.make_room(count);
         }
     }
 }

@@ -12,16 +12,6 @@ use super::{
 /// The largest batch that is decoded, in bytes after decompression.
 const BATCH_BYTES_MAX: usize = 64 << 20;
 
-/// The result of verifying a record.
-pub(super) enum Verification {
-    /// The record is from a bench, is unchanged, and was not read before.
-    Intact(Stamp),
-    /// The record was read before.
-    Repeated,
-    /// The record is damaged, or is not from a bench, or from another one than expected.
-    Other,
-}
-
 /// The batch cannot be decoded.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum BadBatch {
@@ -56,8 +46,8 @@ pub(super) fn for_each(
     Ok(())
 }
 
-/// Verifies one record, and counts an error if it is damaged, repeated or out of order. If `run` is given, records of
-/// other benches are ignored.
+/// Verifies one record, and counts an error if it is damaged, repeated or out of order. Returns its stamp if a bench
+/// has sent it, and it is unchanged and was not read before. If `run` is given, records of other benches are ignored.
 #[inline(always)]
 pub(super) fn verify(
     value: &[u8],
@@ -65,22 +55,21 @@ pub(super) fn verify(
     run: Option<u32>,
     sequences: &mut Sequences,
     tally: &Tally,
-) -> Verification {
+) -> Option<Stamp> {
     let (topic, partition, offset) = place;
-    let stamp = match Stamp::read(value) {
-        None => return Verification::Other,
-        Some(Err(damaged)) => {
+    let stamp = match Stamp::read(value)? {
+        Err(damaged) => {
             tally.lock().error("DAMAGED", 1, || format!("{topic}/{partition} @ {offset}: {damaged}"));
-            return Verification::Other;
+            return None;
         }
-        Some(Ok(stamp)) if run.is_some_and(|run| run != stamp.run) => return Verification::Other,
-        Some(Ok(stamp)) => stamp,
+        Ok(stamp) if run.is_some_and(|run| run != stamp.run) => return None,
+        Ok(stamp) => stamp,
     };
     let which = || format!("{topic}/{partition} @ {offset}: record {} of its connection", stamp.sequence);
     if stamp.partition.cast_signed() != partition {
         let message = || format!("{} was sent to partition {}", which(), stamp.partition);
         tally.lock().error("WRONG_PARTITION", 1, message);
-        return Verification::Other;
+        return None;
     }
     match sequences.arrived(&stamp) {
         Arrival::InOrder => {}
@@ -89,8 +78,8 @@ pub(super) fn verify(
         }
         Arrival::Repeated => {
             tally.lock().error("REPEATED", 1, || format!("{} came again", which()));
-            return Verification::Repeated;
+            return None;
         }
     }
-    Verification::Intact(stamp)
+    Some(stamp)
 }

@@ -46,12 +46,7 @@ pub(super) struct Counts {
     pub(super) ack: Latencies,
     /// The time from when a record was due until it was read.
     pub(super) end_to_end: Latencies,
-    errors: BTreeMap<&'static str, ErrorCount>,
-}
-
-struct ErrorCount {
-    count: u64,
-    first: String,
+    errors: BTreeMap<&'static str, BenchError>,
 }
 
 /// Latencies of the whole bench, and those since the last progress line.
@@ -127,7 +122,8 @@ impl Counts {
 
     /// Counts errors. The first one of each reason is kept as an example.
     pub(super) fn error(&mut self, reason: &'static str, count: u64, example: impl FnOnce() -> String) {
-        let place = self.errors.entry(reason).or_insert_with(|| ErrorCount { count: 0, first: example() });
+        let place =
+            self.errors.entry(reason).or_insert_with(|| BenchError { reason, count: 0, example: example() });
         place.count += count;
     }
 
@@ -136,17 +132,17 @@ impl Counts {
         self.last - self.began
     }
 
+    /// The number of acknowledged records that were not received.
+    pub(super) fn outstanding(&self) -> u64 {
+        self.acknowledged.saturating_sub(self.received)
+    }
+
     pub(super) fn error_count(&self) -> u64 {
         self.errors.values().map(|error| error.count).sum()
     }
 
     pub(super) fn errors(&self) -> Vec<BenchError> {
-        let shape = |(&reason, error): (&&'static str, &ErrorCount)| BenchError {
-            reason,
-            count: error.count,
-            example: error.first.clone(),
-        };
-        self.errors.iter().map(shape).collect()
+        self.errors.values().cloned().collect()
     }
 }
 
