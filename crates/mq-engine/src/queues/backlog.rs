@@ -5,7 +5,7 @@
 
 use super::command::Change;
 use mq_types::Offset;
-use prost::{Enumeration, Message};
+use prost::Enumeration;
 use rangemap::RangeMap;
 use std::ops::Range;
 
@@ -18,46 +18,40 @@ const RUN_BYTES: u64 = 64;
 /// What a parked record with a key counts for besides, in bytes: the leader keeps each one in the order of its key.
 const KEY_BYTES: u64 = 32;
 
-/// What is known of a record that is not settled. Without a due time or a death it is ready.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub(super) struct Status {
-    /// The record's priority plus 1. 0: the leader has not looked, or the queue has no priorities.
-    #[prost(uint32, tag = "1")]
-    pub(super) priority_level: u32,
-    /// How many deliveries have failed.
-    #[prost(uint32, tag = "2")]
-    pub(super) attempts: u32,
-    /// Whether a delivery has ended. Those that were going on when a leader failed are covered by the delivery bound.
-    #[prost(bool, tag = "3")]
-    pub(super) was_delivered: bool,
-    /// Until when the record is parked, in ms since the Unix epoch.
-    #[prost(int64, optional, tag = "4")]
-    pub(super) due_ms: Option<i64>,
-    /// The hash of a parked record's key, so that a new leader need not read the record to keep its order; or 0.
-    #[prost(fixed64, tag = "5")]
-    pub(super) key: u64,
-    #[prost(message, optional, boxed, tag = "6")]
-    pub(super) death: Option<Box<Death>>,
-    /// Whether the record has been a dead letter. Then it has no time to live, or it would die again at once.
-    #[prost(bool, tag = "7")]
-    pub(super) was_redriven: bool,
-    /// How many deliveries have ended without failing.
-    #[prost(uint32, tag = "8")]
-    pub(super) returns_count: u32,
-}
+messages! {
+    /// What is known of a record that is not settled. Without a due time or a death it is ready.
+    pub(super) struct Status {
+        /// The record's priority plus 1. 0: the leader has not looked, or the queue has no priorities.
+        pub(super) priority_level: u32 = 1,
+        /// How many deliveries have failed.
+        pub(super) attempts: u32 = 2,
+        /// Whether a delivery has ended. Those that were going on when a leader failed are covered by the delivery
+        /// bound.
+        pub(super) was_delivered: bool = 3,
+        /// Until when the record is parked, in ms since the Unix epoch.
+        pub(super) due_ms: Option<i64> = 4,
+        /// The hash of a parked record's key, so that a new leader need not read the record to keep its order; or 0.
+        #[prost(fixed64, tag = "5")]
+        pub(super) key: u64,
+        #[prost(message, optional, boxed, tag = "6")]
+        pub(super) death: Option<Box<Death>>,
+        /// Whether the record has been a dead letter. Then it has no time to live, or it would die again at once.
+        pub(super) was_redriven: bool = 7,
+        /// How many deliveries have ended without failing.
+        pub(super) returns_count: u32 = 8,
+    }
 
-/// Why a record has become a dead letter.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Message)]
-pub struct Death {
-    /// A [`Cause`].
-    #[prost(enumeration = "Cause", tag = "1")]
-    pub cause: i32,
-    /// What the consumer has said.
-    #[prost(string, tag = "2")]
-    pub reason: String,
-    /// When, in ms since the Unix epoch.
-    #[prost(int64, tag = "3")]
-    pub at_ms: i64,
+    /// Why a record has become a dead letter.
+    #[derive(PartialOrd, Ord)]
+    pub struct Death {
+        /// A [`Cause`].
+        #[prost(enumeration = "Cause", tag = "1")]
+        pub cause: i32,
+        /// What the consumer has said.
+        pub reason: String = 2,
+        /// When, in ms since the Unix epoch.
+        pub at_ms: i64 = 3,
+    }
 }
 
 /// The kinds of deaths.

@@ -2,7 +2,7 @@
 
 use super::Death;
 use mq_types::Offset;
-use prost::{Message, Oneof};
+use prost::Oneof;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -51,34 +51,34 @@ pub(super) enum Change {
     Subscribe(()),
 }
 
-/// Why and for how long records are put back.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Message)]
-pub(super) struct Deferral {
-    /// In ms since the Unix epoch; `None`: they are ready at once.
-    #[prost(int64, optional, tag = "1")]
-    pub(super) due_ms: Option<i64>,
-    /// The hash of their key if they are parked in a queue with key order, and otherwise 0.
-    #[prost(fixed64, tag = "2")]
-    pub(super) key: u64,
-    #[prost(bool, tag = "3")]
-    pub(super) was_delivered: bool,
-    #[prost(bool, tag = "4")]
-    pub(super) has_failed: bool,
-    /// Whether their count of returns rises.
-    #[prost(bool, tag = "5")]
-    pub(super) counts_return: bool,
-}
+messages! {
+    /// Why and for how long records are put back.
+    #[derive(Copy, PartialOrd, Ord)]
+    pub(super) struct Deferral {
+        /// In ms since the Unix epoch; `None`: they are ready at once.
+        pub(super) due_ms: Option<i64> = 1,
+        /// The hash of their key if they are parked in a queue with key order, and otherwise 0.
+        #[prost(fixed64, tag = "2")]
+        pub(super) key: u64,
+        pub(super) was_delivered: bool = 3,
+        pub(super) has_failed: bool = 4,
+        /// Whether their count of returns rises.
+        pub(super) counts_return: bool = 5,
+    }
 
-/// One change of one queue.
-#[derive(Clone, PartialEq, Message)]
-pub(super) struct QueueCommand {
-    #[prost(uint64, tag = "1")]
-    pub(super) queue: u64,
-    /// Ascending runs of offsets, each as its distance from the end of the one before, and its length.
-    #[prost(uint64, repeated, tag = "2")]
-    runs: Vec<u64>,
-    #[prost(oneof = "Change", tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15")]
-    pub(super) change: Option<Change>,
+    /// One change of one queue.
+    pub(super) struct QueueCommand {
+        pub(super) queue: u64 = 1,
+        /// Ascending runs of offsets, each as its distance from the end of the one before, and its length.
+        runs: Vec<u64> = 2,
+        #[prost(oneof = "Change", tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15")]
+        pub(super) change: Option<Change>,
+    }
+
+    /// The commands of one control entry.
+    pub struct QueueCommands {
+        pub(super) commands: Vec<QueueCommand> = 1,
+    }
 }
 
 impl QueueCommand {
@@ -90,13 +90,6 @@ impl QueueCommand {
             Some(Offset(start)..Offset(*end))
         })
     }
-}
-
-/// The commands of one control entry.
-#[derive(Clone, PartialEq, Message)]
-pub struct QueueCommands {
-    #[prost(message, repeated, tag = "1")]
-    pub(super) commands: Vec<QueueCommand>,
 }
 
 impl QueueCommands {

@@ -76,105 +76,148 @@ impl Request {
     }
 }
 
-/// Asks for records.
-#[derive(Clone, PartialEq, Message)]
-pub struct Pull {
-    /// Without this, the locks belong to nobody: they last until they expire, or until the leader changes.
-    #[prost(message, optional, tag = "1")]
-    pub presence: Option<Presence>,
-    /// How many records to lock at most. 0: only say whether there are any.
-    #[prost(uint32, tag = "2")]
-    pub records_max: u32,
-    /// How many bytes of records to lock at most. The first record may be larger.
-    #[prost(uint64, tag = "3")]
-    pub bytes_max: u64,
-    /// How long to wait if no record is ready; at most [`PULL_WAIT_MS_MAX`].
-    #[prost(uint32, tag = "4")]
-    pub wait_ms: u32,
-    /// How long the locks last. 0: as the queue's `lock.ms` says.
-    #[prost(uint32, tag = "5")]
-    pub lock_ms: u32,
-    /// A subscriber's prefetch, which holds until it sends another. Without a presence, and with no `records_max`: how
-    /// many records the caller will pull when it is told that there are any.
-    #[prost(message, optional, tag = "6")]
-    pub prefetch: Option<Prefetch>,
-    /// The [`Token::secret`] of the locks.
-    #[prost(fixed64, tag = "7")]
-    pub secret: u64,
-    /// Without a presence: the broker that hands the records out. If that is down, they expire without an attempt.
-    #[prost(uint32, optional, tag = "8")]
-    pub broker: Option<u32>,
-}
+messages! {
+    /// Asks for records.
+    pub struct Pull {
+        /// Without this, the locks belong to nobody: they last until they expire, or until the leader changes.
+        pub presence: Option<Presence> = 1,
+        /// How many records to lock at most. 0: only say whether there are any.
+        pub records_max: u32 = 2,
+        /// How many bytes of records to lock at most. The first record may be larger.
+        pub bytes_max: u64 = 3,
+        /// How long to wait if no record is ready; at most [`PULL_WAIT_MS_MAX`].
+        pub wait_ms: u32 = 4,
+        /// How long the locks last. 0: as the queue's `lock.ms` says.
+        pub lock_ms: u32 = 5,
+        /// A subscriber's prefetch, which holds until it sends another. Without a presence, and with no `records_max`:
+        /// how many records the caller will pull when it is told that there are any.
+        pub prefetch: Option<Prefetch> = 6,
+        /// The [`Token::secret`] of the locks.
+        #[prost(fixed64, tag = "7")]
+        pub secret: u64,
+        /// Without a presence: the broker that hands the records out. If that is down, they expire without an attempt.
+        pub broker: Option<u32> = 8,
+    }
 
-/// How much a consumer may hold. The leader takes the consumer's locks off, and so knows its credit between two pulls.
-#[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub struct Prefetch {
-    /// Records.
-    #[prost(uint64, tag = "1")]
-    pub records: u64,
-    /// Bytes of their keys, values and headers. The last record may exceed them.
-    #[prost(uint64, tag = "2")]
-    pub bytes: u64,
-    /// Rises with each change, since requests overtake each other.
-    #[prost(uint64, tag = "3")]
-    pub revision: u64,
-    /// The consumer takes no more than it holds: its client does not read, or other partitions have used up its credit.
-    #[prost(bool, tag = "4")]
-    pub is_stalled: bool,
-}
+    /// How much a consumer may hold. The leader takes the consumer's locks off, and so knows its credit between two
+    /// pulls.
+    #[derive(Copy)]
+    pub struct Prefetch {
+        /// Records.
+        pub records: u64 = 1,
+        /// Bytes of their keys, values and headers. The last record may exceed them.
+        pub bytes: u64 = 2,
+        /// Rises with each change, since requests overtake each other.
+        pub revision: u64 = 3,
+        /// The consumer takes no more than it holds: its client does not read, or other partitions have used up its
+        /// credit.
+        pub is_stalled: bool = 4,
+    }
 
-/// A consumer's new prefetch.
-#[derive(Clone, Copy, PartialEq, Message)]
-pub struct PrefetchChange {
-    /// The consumer.
-    #[prost(message, required, tag = "1")]
-    pub consumer: ConsumerId,
-    /// What it may hold.
-    #[prost(message, required, tag = "2")]
-    pub prefetch: Prefetch,
-}
+    /// A consumer's new prefetch.
+    #[derive(Copy)]
+    pub struct PrefetchChange {
+        /// The consumer.
+        pub consumer: ConsumerId = 1,
+        /// What it may hold.
+        pub prefetch: Prefetch = 2,
+    }
 
-/// A consumer's sign of life. [`Holder`](crate::client::holder::Holder) fills it in.
-#[derive(Clone, PartialEq, Message)]
-pub struct Presence {
-    /// The consumer.
-    #[prost(message, required, tag = "1")]
-    pub consumer: ConsumerId,
-    /// The number of this pull. A pull ends those before it, and one that comes late is ignored.
-    #[prost(uint64, tag = "2")]
-    pub sequence: u64,
-    /// The number of the last pull whose reply the consumer has got. What later replies have locked is taken back.
-    #[prost(uint64, tag = "3")]
-    pub answered: u64,
-    /// A [`Role`].
-    #[prost(enumeration = "Role", tag = "4")]
-    pub role: i32,
-    /// The locks that the consumer holds. Needed only by a leader that does not know the consumer.
-    #[prost(message, optional, tag = "5")]
-    pub held: Option<Tokens>,
-    /// Who the consumer is, for people. Sent together with `held`.
-    #[prost(string, tag = "6")]
-    pub label: String,
-    /// Consumers of lower priority get only the records for which this one has no credit.
-    #[prost(sint32, tag = "7")]
-    pub priority: i32,
-    /// With [`Role::Gone`]: the consumer has not failed, its broker has ended it. No attempt is counted.
-    #[prost(bool, tag = "8")]
-    pub is_interrupted: bool,
-    /// With [`Role::Holder`]: in a queue with a single consumer, its successor waits until it holds nothing.
-    #[prost(bool, tag = "9")]
-    pub is_finishing: bool,
-}
+    /// A consumer's sign of life. [`Holder`](crate::client::holder::Holder) fills it in.
+    pub struct Presence {
+        /// The consumer.
+        pub consumer: ConsumerId = 1,
+        /// The number of this pull. A pull ends those before it, and one that comes late is ignored.
+        pub sequence: u64 = 2,
+        /// The number of the last pull whose reply the consumer has got. What later replies have locked is taken back.
+        pub answered: u64 = 3,
+        /// A [`Role`].
+        #[prost(enumeration = "Role", tag = "4")]
+        pub role: i32,
+        /// The locks that the consumer holds. Needed only by a leader that does not know the consumer.
+        pub held: Option<Tokens> = 5,
+        /// Who the consumer is, for people. Sent together with `held`.
+        pub label: String = 6,
+        /// Consumers of lower priority get only the records for which this one has no credit.
+        #[prost(sint32, tag = "7")]
+        pub priority: i32,
+        /// With [`Role::Gone`]: the consumer has not failed, its broker has ended it. No attempt is counted.
+        pub is_interrupted: bool = 8,
+        /// With [`Role::Holder`]: in a queue with a single consumer, its successor waits until it holds nothing.
+        pub is_finishing: bool = 9,
+    }
 
-/// Identifies a consumer in the cluster. Ids are ordered by their numbers, which should rise with time.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Message)]
-pub struct ConsumerId {
-    /// Unique on its broker, also across restarts.
-    #[prost(uint64, tag = "1")]
-    pub number: u64,
-    /// The broker that the consumer is connected to. Its locks end when that broker is down.
-    #[prost(uint32, tag = "2")]
-    pub broker: u32,
+    /// Identifies a consumer in the cluster. Ids are ordered by their numbers, which should rise with time.
+    #[derive(Copy, PartialOrd, Ord)]
+    pub struct ConsumerId {
+        /// Unique on its broker, also across restarts.
+        pub number: u64 = 1,
+        /// The broker that the consumer is connected to. Its locks end when that broker is down.
+        pub broker: u32 = 2,
+    }
+
+    /// Identifies one delivery of a record. `(term, number)` only grows, so applications can fence with it.
+    #[derive(Copy, PartialOrd, Ord)]
+    pub struct Token {
+        /// The term of the leader that has locked the record.
+        pub term: u64 = 1,
+        /// The number of the lock in that term.
+        pub number: u64 = 2,
+        /// The record.
+        pub offset: u64 = 3,
+        /// How many attempts had failed before. A later leader sees by this whether the delivery has ended since.
+        pub attempts: u32 = 4,
+        /// A random number that only the consumer is told, so that nobody else can settle the record while it is
+        /// locked.
+        #[prost(fixed64, tag = "5")]
+        pub secret: u64,
+    }
+
+    /// Some tokens.
+    pub struct Tokens {
+        /// The tokens.
+        pub tokens: Vec<Token> = 1,
+    }
+
+    /// Some records.
+    pub struct Offsets {
+        /// Their offsets.
+        pub offsets: Vec<u64> = 1,
+    }
+
+    /// Acks, which are carried out in order.
+    pub struct Acknowledge {
+        /// The acks.
+        pub acks: Vec<Ack> = 1,
+    }
+
+    /// One verdict on some deliveries.
+    pub struct Ack {
+        /// The deliveries.
+        pub tokens: Vec<Token> = 1,
+        /// A [`Verdict`].
+        #[prost(enumeration = "Verdict", tag = "2")]
+        pub verdict: i32,
+        /// With `Release`, the time until the next delivery; with `Renew`, how long the lock lasts from now on. `None`:
+        /// as the queue's configs say.
+        pub delay_ms: Option<u32> = 3,
+        /// With `Reject`, why.
+        pub reason: String = 4,
+        /// With `Release`: the client has only gone away. If the leader has changed since the delivery, that may be
+        /// why, and no attempt is counted.
+        pub is_implied: bool = 5,
+    }
+
+    /// Asks which records a queue has not settled.
+    pub struct Peek {
+        /// The first offset to list.
+        pub from: u64 = 1,
+        /// How many to list at most; at most [`PEEK_ITEMS_MAX`].
+        pub items_max: u32 = 2,
+        /// A [`Selection`].
+        #[prost(enumeration = "Selection", tag = "3")]
+        pub selection: i32,
+    }
 }
 
 /// What a consumer is to its queue.
@@ -191,76 +234,10 @@ pub enum Role {
     Gone = 3,
 }
 
-/// Identifies one delivery of a record. `(term, number)` only grows, so applications can fence with it.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Message)]
-pub struct Token {
-    /// The term of the leader that has locked the record.
-    #[prost(uint64, tag = "1")]
-    pub term: u64,
-    /// The number of the lock in that term.
-    #[prost(uint64, tag = "2")]
-    pub number: u64,
-    /// The record.
-    #[prost(uint64, tag = "3")]
-    pub offset: u64,
-    /// How many attempts had failed before. A later leader sees by this whether the delivery has ended since.
-    #[prost(uint32, tag = "4")]
-    pub attempts: u32,
-    /// A random number that only the consumer is told, so that nobody else can settle the record while it is locked.
-    #[prost(fixed64, tag = "5")]
-    pub secret: u64,
-}
-
-/// Some tokens.
-#[derive(Clone, PartialEq, Message)]
-pub struct Tokens {
-    /// The tokens.
-    #[prost(message, repeated, tag = "1")]
-    pub tokens: Vec<Token>,
-}
-
-/// Some records.
-#[derive(Clone, PartialEq, Message)]
-pub struct Offsets {
-    /// Their offsets.
-    #[prost(uint64, repeated, tag = "1")]
-    pub offsets: Vec<u64>,
-}
-
 impl FromIterator<Offset> for Offsets {
     fn from_iter<I: IntoIterator<Item = Offset>>(offsets: I) -> Offsets {
         Offsets { offsets: offsets.into_iter().map(|offset| offset.0).collect() }
     }
-}
-
-/// Acks, which are carried out in order.
-#[derive(Clone, PartialEq, Message)]
-pub struct Acknowledge {
-    /// The acks.
-    #[prost(message, repeated, tag = "1")]
-    pub acks: Vec<Ack>,
-}
-
-/// One verdict on some deliveries.
-#[derive(Clone, PartialEq, Message)]
-pub struct Ack {
-    /// The deliveries.
-    #[prost(message, repeated, tag = "1")]
-    pub tokens: Vec<Token>,
-    /// A [`Verdict`].
-    #[prost(enumeration = "Verdict", tag = "2")]
-    pub verdict: i32,
-    /// With `Release`, the time until the next delivery; with `Renew`, how long the lock lasts from now on. `None`: as
-    /// the queue's configs say.
-    #[prost(uint32, optional, tag = "3")]
-    pub delay_ms: Option<u32>,
-    /// With `Reject`, why.
-    #[prost(string, tag = "4")]
-    pub reason: String,
-    /// With `Release`: the client has only gone away. If the leader has changed since the delivery, that may be why, and
-    /// no attempt is counted.
-    #[prost(bool, tag = "5")]
-    pub is_implied: bool,
 }
 
 impl Ack {
@@ -286,20 +263,6 @@ pub enum Verdict {
     Return = 4,
     /// The record has not reached the client, for example because it could not be read. It is looked up anew.
     Unsent = 5,
-}
-
-/// Asks which records a queue has not settled.
-#[derive(Clone, PartialEq, Message)]
-pub struct Peek {
-    /// The first offset to list.
-    #[prost(uint64, tag = "1")]
-    pub from: u64,
-    /// How many to list at most; at most [`PEEK_ITEMS_MAX`].
-    #[prost(uint32, tag = "2")]
-    pub items_max: u32,
-    /// A [`Selection`].
-    #[prost(enumeration = "Selection", tag = "3")]
-    pub selection: i32,
 }
 
 /// Which records a peek lists.

@@ -252,43 +252,29 @@ impl QueueState {
     }
 }
 
-#[derive(Clone, PartialEq, Message)]
-struct StateWire {
-    #[prost(message, repeated, tag = "20")]
-    backlogs: Vec<BacklogWire>,
-    #[prost(message, repeated, tag = "21")]
-    copies: Vec<RunWire>,
-    #[prost(message, optional, tag = "22")]
-    announced: Option<QueueCommand>,
-    #[prost(bool, tag = "23")]
-    has_missed_entries: bool,
-}
+messages! {
+    struct StateWire {
+        backlogs: Vec<BacklogWire> = 20,
+        copies: Vec<RunWire> = 21,
+        announced: Option<QueueCommand> = 22,
+        has_missed_entries: bool = 23,
+    }
 
-#[derive(Clone, PartialEq, Message)]
-struct BacklogWire {
-    #[prost(uint64, tag = "1")]
-    queue: u64,
-    #[prost(message, repeated, tag = "2")]
-    runs: Vec<RunWire>,
-    #[prost(uint64, tag = "3")]
-    delivery_bound: u64,
-    #[prost(uint64, tag = "4")]
-    trimmed_count: u64,
-    #[prost(bool, tag = "5")]
-    had_subscriber: bool,
-}
+    struct BacklogWire {
+        queue: u64 = 1,
+        runs: Vec<RunWire> = 2,
+        delivery_bound: u64 = 3,
+        trimmed_count: u64 = 4,
+        had_subscriber: bool = 5,
+    }
 
-/// A run of a backlog, with its status, or one of copies, with their distance.
-#[derive(Clone, PartialEq, Message)]
-struct RunWire {
-    #[prost(uint64, tag = "1")]
-    start: u64,
-    #[prost(uint64, tag = "2")]
-    count: u64,
-    #[prost(message, optional, tag = "3")]
-    status: Option<Status>,
-    #[prost(uint64, tag = "4")]
-    distance: u64,
+    /// A run of a backlog, with its status, or one of copies, with their distance.
+    struct RunWire {
+        start: u64 = 1,
+        count: u64 = 2,
+        status: Option<Status> = 3,
+        distance: u64 = 4,
+    }
 }
 
 impl RunWire {
