@@ -212,6 +212,11 @@ impl Engine {
         turn.into_effects()
     }
 
+    /// Recounts all small queues and groups, and panics if a count is wrong. Debug builds also do that at each change.
+    pub fn recount(&self) {
+        self.replicas.values().for_each(Replica::recount);
+    }
+
     /// Whether no request waits for a reply and all writes are durable.
     pub fn is_quiet(&self) -> bool {
         self.replicas.values().all(Replica::is_quiet)

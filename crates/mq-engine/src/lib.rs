@@ -25,6 +25,7 @@ mod event;
 pub mod fetch;
 pub mod groups;
 mod input;
+mod invariants;
 #[cfg(mq_next_level)]
 mod next_level;
 pub mod partition;

@@ -285,6 +285,10 @@ impl Replica {
         self.lifecycle == Lifecycle::Deleted
     }
 
+    pub(crate) fn recount(&self) {
+        self.machine.recount();
+    }
+
     /// Whether no request waits for a reply and no write is in flight.
     pub(crate) fn is_quiet(&self) -> bool {
         self.machine.is_quiet() && self.writes.is_quiet() && self.succession.is_quiet()

@@ -34,6 +34,9 @@ pub(crate) trait StateMachine {
     /// version cannot apply.
     fn raft_options(&self) -> (Kind, Limits, PayloadCheck);
 
+    /// Asserts that the counts which the machine keeps are those of what they count.
+    fn recount(&self) {}
+
     /// Whether no request waits for a reply.
     fn is_quiet(&self) -> bool;
 

@@ -24,6 +24,7 @@ pub(crate) struct Shard {
     /// The round that the disk is working on.
     pub(crate) round: Option<Vec<QueuedWrite>>,
     pub(crate) turn_is_due: bool,
+    pub(crate) turns_count: u64,
 }
 
 impl Shard {
@@ -37,6 +38,7 @@ impl Shard {
             suspended_effects: None,
             round: None,
             turn_is_due: false,
+            turns_count: 0,
         }
     }
 

@@ -16,6 +16,9 @@ use mq_types::{Body, QuorumId};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+/// An optimised engine does not recount by itself. A wrong count stays wrong, so one turn in so many is enough to see it.
+const TURNS_PER_RECOUNT_COUNT: u64 = 32;
+
 /// A fault between two effects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum EffectFault {
@@ -66,6 +69,10 @@ impl Broker {
             }
             None => running.engine.turn(now, inputs),
         };
+        running.turns_count += 1;
+        if running.turns_count.is_multiple_of(TURNS_PER_RECOUNT_COUNT) {
+            running.engine.recount();
+        }
         if self.config.heals() {
             self.check_healing_effects(shard, &effects).map_err(ExitReason::Violation)?;
         }

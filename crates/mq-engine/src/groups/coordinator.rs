@@ -11,6 +11,7 @@ use super::{Reply, Request};
 use crate::api::{self, Error};
 use crate::controller::DecodeError;
 use crate::fetch::RETRY_SOON_MS;
+use crate::invariants::Check;
 use crate::replica::{EntryBuilder, ReplicaStatus};
 use crate::shares::Watch;
 use crate::state_machine::{AppliedEntry, Context, StateMachine};
@@ -187,6 +188,10 @@ impl Coordinator {
 impl StateMachine for Coordinator {
     fn raft_options(&self) -> (Kind, Limits, PayloadCheck) {
         (Kind::Commands, Limits::PARTITION, check_payload)
+    }
+
+    fn recount(&self) {
+        self.committed.groups.values().for_each(|group| group.assert_counts(Check::Recount));
     }
 
     fn is_quiet(&self) -> bool {

@@ -3,6 +3,7 @@
 use super::command::{Fact, FirstSubscribed, Generation, GroupInfo, Holding, Member, Moves, Removal};
 use super::places::Places;
 use super::{GroupKind, Protocol, Subscription, TopicPartition};
+use crate::invariants::{Check, RECOUNTED_MAX_COUNT};
 use bytes::Bytes;
 use prost::Message;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,8 +17,6 @@ pub(super) const HOLDING_BYTES: usize = 320;
 pub(super) const NAME_BYTES: usize = 64;
 /// The memory that a member is charged with, besides its texts.
 const MEMBER_BYTES: usize = 1_024;
-/// Debug builds recount a group after each command if it has at most so many members and held partitions.
-const RECOUNTED_MAX_COUNT: usize = 64;
 
 #[derive(Clone, Default)]
 pub(super) struct Group {
@@ -180,11 +179,11 @@ impl Group {
     }
 
     /// Asserts that the counts and indexes fit the members and the holdings. True after any facts.
-    pub(super) fn assert_counts(&self) {
+    pub(super) fn assert_counts(&self, check: Check) {
         let counted = self.classic_counts.members.max(self.instances.len()).max(self.subscriptions.len());
         assert!(counted <= self.members.len(), "only members are counted");
         assert!(self.holdings.is_empty() || !self.members.is_empty(), "only members hold partitions");
-        if !cfg!(debug_assertions) || self.members.len() + self.holdings.len() > RECOUNTED_MAX_COUNT {
+        if check == Check::Counts || self.members.len() + self.holdings.len() > RECOUNTED_MAX_COUNT {
             return;
         }
         assert_eq!(

@@ -4,6 +4,7 @@ use super::charges::Charges;
 use super::command::{Command, Fact, GroupFacts};
 use super::group::Group;
 use super::transactions::Transactions;
+use crate::invariants::Check;
 use bytes::Bytes;
 use prost::Message;
 use std::collections::BTreeMap;
@@ -35,7 +36,7 @@ impl State {
         self.metadata_seen = command.metadata_seen;
         for group in &command.groups {
             group.facts().for_each(|fact| self.apply(&group.group, fact));
-            self.groups.get(&group.group).into_iter().for_each(|group| group.assert_counts());
+            self.groups.get(&group.group).into_iter().for_each(|group| group.assert_counts(Check::ALWAYS));
         }
     }
 

@@ -190,6 +190,10 @@ impl StateMachine for Partition {
         })
     }
 
+    fn recount(&self) {
+        self.queues.recount();
+    }
+
     fn is_quiet(&self) -> bool {
         self.pending_requests.is_empty()
             && self.reads.is_empty()

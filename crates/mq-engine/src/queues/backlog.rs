@@ -4,6 +4,7 @@
 //! is one run, and so is one that has no consumers. Appending a batch changes nothing here.
 
 use super::command::Change;
+use crate::invariants::{Check, RECOUNTED_MAX_COUNT};
 use mq_types::Offset;
 use prost::Enumeration;
 use rangemap::RangeMap;
@@ -241,9 +242,9 @@ impl QueueBacklog {
     }
 
     /// Asserts that the counts fit the runs.
-    pub(super) fn assert_counts(&self) {
+    pub(super) fn assert_counts(&self, check: Check) {
         assert!(self.parked_count + self.dead_count <= self.count, "parked and dead records are not settled");
-        if cfg!(debug_assertions) && self.runs.len() <= super::RECOUNTED_MAX_COUNT {
+        if check == Check::Recount && self.runs.len() <= RECOUNTED_MAX_COUNT {
             let mut recounted = QueueBacklog::default();
             self.runs.iter().for_each(|(run, status)| recounted.count_in(run, status, u64::wrapping_add));
             let counts = |it: &QueueBacklog| [it.count, it.parked_count, it.dead_count, it.extra_bytes];

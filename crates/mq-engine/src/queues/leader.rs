@@ -25,6 +25,7 @@ use super::state::Transitions;
 use super::{Operation, QueueCommands, QueueState, Reply, Request, Scan, Scanned, Summary};
 use crate::api::{self, Error};
 use crate::controller::QueueOfTopic;
+use crate::invariants::Check;
 use crate::partition::TopicState;
 use crate::turn::{NO_LEADER_RETRY_MS, Turn};
 use crate::{Effect, RequestId};
@@ -110,6 +111,10 @@ impl Leader {
     pub(super) fn is_quiet(&self) -> bool {
         let has_pulls = self.queues.values().any(|queue| !queue.pulls.is_empty());
         self.postponed.is_empty() && self.answers.is_empty() && !has_pulls
+    }
+
+    pub(super) fn recount(&self) {
+        self.queues.values().for_each(|queue| queue.assert_counts(Check::Recount));
     }
 
     /// Whether a queue is about to begin, at an offset that must stay in the log.

@@ -49,10 +49,6 @@ pub const PREFETCH_CHANGES: Feature = Feature { name: "a change of prefetch", le
 /// [`Delivery::returns_count`]. An older replica would not count.
 const RETURNS_COUNT: Feature = Feature { name: "the count of a record's returns", level: Level::SECOND };
 
-/// Debug builds recount a queue after each turn if it has at most so many runs, taken records or consumers. Recounting a
-/// larger one would make tests slow.
-const RECOUNTED_MAX_COUNT: usize = 64;
-
 /// After a search for expired locks, the next one waits a ms for each so many locks. Otherwise locks that expire one by one
 /// would cost the square of their number.
 pub(crate) const LOCKS_SEARCHED_PER_MS_COUNT: u64 = 1_024;

@@ -9,6 +9,7 @@ use super::command::{Change, CommandsBuilder};
 use super::leader::{Leader, TurnContext};
 use super::{Operation, QueueCommands, QueueState, Request, Scan, Scanned};
 use crate::api::Error;
+use crate::invariants::Check;
 use crate::partition::{Control, TopicState};
 use crate::replica::{EntryBuilder, ReplicaStatus};
 use crate::segments::Segments;
@@ -110,6 +111,11 @@ impl Queues {
         self.unconfirmed.is_empty()
             && self.requests.is_empty()
             && self.leader.as_ref().is_none_or(Leader::is_quiet)
+    }
+
+    pub(crate) fn recount(&self) {
+        self.state.backlogs.values().for_each(|backlog| backlog.assert_counts(Check::Recount));
+        self.leader.iter().for_each(Leader::recount);
     }
 
     pub(crate) fn has_work(&self) -> bool {

@@ -1,7 +1,8 @@
 //! The consumers of a queue that its leader has heard of within their leases, and how many records each could take.
 
 use super::taken::{HeldChange, Owner, TakenRecords};
-use crate::queues::{ConsumerId, LEASE_MS, Prefetch, RECOUNTED_MAX_COUNT, Role, Token};
+use crate::invariants::{Check, RECOUNTED_MAX_COUNT};
+use crate::queues::{ConsumerId, LEASE_MS, Prefetch, Role, Token};
 use mq_types::{BrokerId, Offset};
 use rangemap::RangeSet;
 use std::cmp::Reverse;
@@ -197,10 +198,10 @@ impl Consumers {
     }
 
     /// Asserts that the consumers' counts fit each other, and the locks.
-    pub(super) fn assert_counts(&self, taken: &TakenRecords) {
+    pub(super) fn assert_counts(&self, taken: &TakenRecords, check: Check) {
         assert_eq!(self.slots.len(), self.all.len(), "each consumer has one slot");
         assert!(self.subscribers.len() <= self.all.len(), "each subscriber is a consumer");
-        if !cfg!(debug_assertions) || self.all.len().max(taken.len()) > RECOUNTED_MAX_COUNT {
+        if check == Check::Counts || self.all.len().max(taken.len()) > RECOUNTED_MAX_COUNT {
             return;
         }
         let credit: u64 = self.all.values().map(Consumer::credit).sum();

@@ -9,6 +9,7 @@ use super::taken::{Hold, Outcome, TakenRecords};
 use super::waiting_pulls::WaitingPulls;
 use crate::api::Error;
 use crate::controller::{QueueConfig, QueueOfTopic};
+use crate::invariants::Check;
 use crate::queues::backlog::{ALL, END, QueueBacklog, Status, Transition};
 use crate::queues::command::{Change, Deferral};
 use crate::queues::{Cause, Death, Totals};
@@ -340,9 +341,13 @@ impl Queue {
         self.count_credit(context);
         self.expire_and_drop_head(context);
         self.scan_ahead(context);
-        context.backlog(self.id).assert_counts();
-        self.taken.assert_counts();
-        self.consumers.assert_counts(&self.taken);
+        context.backlog(self.id).assert_counts(Check::ALWAYS);
+        self.assert_counts(Check::ALWAYS);
+    }
+
+    pub(super) fn assert_counts(&self, check: Check) {
+        self.taken.assert_counts(check);
+        self.consumers.assert_counts(&self.taken, check);
     }
 
     /// Parks the records that wait in the window behind a parked one of their key. They would fill the window, and keep

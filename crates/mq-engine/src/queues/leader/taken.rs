@@ -2,8 +2,9 @@
 //! that a command on its way will change.
 
 use super::lookahead::Known;
+use crate::invariants::{Check, RECOUNTED_MAX_COUNT};
 use crate::queues::command::{Change, Deferral};
-use crate::queues::{LOCKS_SEARCHED_PER_MS_COUNT, RECOUNTED_MAX_COUNT, Token};
+use crate::queues::{LOCKS_SEARCHED_PER_MS_COUNT, Token};
 use mq_types::{BrokerId, Index, Offset};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -192,10 +193,10 @@ impl TakenRecords {
     }
 
     /// Asserts that the counts fit the records.
-    pub(super) fn assert_counts(&self) {
+    pub(super) fn assert_counts(&self, check: Check) {
         let counted = self.locked_count + self.returning_count;
         assert!(counted <= self.len() as u64, "each counted record is taken");
-        if cfg!(debug_assertions) && self.len() <= RECOUNTED_MAX_COUNT {
+        if check == Check::Recount && self.len() <= RECOUNTED_MAX_COUNT {
             let is_returning =
                 |record: &&TakenRecord| matches!(record.outcome(), Some(Outcome::Ready { .. }));
             assert_eq!(self.locked_count, self.locks().count() as u64, "the count of locks");
@@ -248,9 +249,9 @@ mod tests {
     fn a_lock_that_is_counted_twice_fails_the_assert() {
         let mut taken = TakenRecords::default();
         taken.hold(Offset(0), Hold::Locked(Lock::new(Token::default(), Owner::Anonymous(None), 0)), || None);
-        taken.assert_counts();
+        taken.assert_counts(Check::Counts);
         taken.locked_count += 1;
-        taken.assert_counts();
+        taken.assert_counts(Check::Counts);
     }
 
     #[test]
