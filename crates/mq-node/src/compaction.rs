@@ -64,7 +64,7 @@ impl Compaction {
             if !self.run_pass(&order) {
                 return;
             }
-            self.metrics.compaction.set_pending(self.waiting.len());
+            self.metrics.compaction_pending_logs.set(self.waiting.len() as i64);
         }
     }
 
@@ -82,11 +82,11 @@ impl Compaction {
                 tell_engine(&self.inboxes, order, CompactionReport::Failed);
                 break;
             }
-            self.metrics.compaction.set_pending(self.waiting.len() + 1);
+            self.metrics.compaction_pending_logs.set(self.waiting.len() as i64 + 1);
             let began = Instant::now();
             let step = self.compactor.step((began - pass_began).as_millis() as u64);
             let rest = (began.elapsed() * (100 - busy_percent) / busy_percent).min(REST_MAX);
-            self.metrics.compaction.count(&step);
+            self.metrics.count_compaction(&step);
             if let Some(error) = step.error {
                 let partition = events::partition_name(&self.images.current(), quorum);
                 tracing::warn!(partition, %error, "could not compact a log; nothing is lost, and it is tried again");

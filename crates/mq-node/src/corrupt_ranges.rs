@@ -73,7 +73,7 @@ impl CorruptRanges {
             return;
         }
         if self.change(quorum, replica, |known| known.remember(reader, range)) {
-            self.metrics.count_corrupt_frame();
+            self.metrics.log_corrupt_frames.inc();
             let partition = events::partition_name(&image, quorum);
             tracing::error!(partition, %quorum, %replica, "{range}; `mqctl cluster health` says whether it heals");
         }

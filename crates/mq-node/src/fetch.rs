@@ -58,19 +58,16 @@ impl LocalReads {
                 let read =
                     self.read(partition, from, move |reader| reader.read(from, until, bytes_max)).await?;
                 if let Some(appended_at_ms) = read.appended_at_ms.first().copied() {
-                    self.metrics.observe_delivery(clock::wall_ms().saturating_sub(appended_at_ms));
+                    // The age is negative if the clock of the batch's leader is ahead.
+                    let age_ms = clock::wall_ms().saturating_sub(appended_at_ms).max(0);
+                    self.metrics.delivery_seconds.observe(age_ms as f64 / 1e3);
                 }
                 (isolation.filter(view, read.batches)?, read.next_offset)
             }
         };
         assert!(next_offset <= until.max(from), "read up to {next_offset}, beyond {until}");
-        self.count_fetched(&batches);
+        self.metrics.count_fetched(&batches);
         Ok(Fetched { batches, next_offset, term, log_start, high_watermark, last_stable })
-    }
-
-    pub(crate) fn count_fetched(&self, batches: &[Batch]) {
-        let records = batches.iter().map(|batch| u64::from(batch.record_count())).sum();
-        self.metrics.count_fetched(records, batches.iter().map(|batch| batch.len_bytes() as u64).sum());
     }
 
     /// The bounds of a partition that this broker leads. While they are the `known` ones, waits for `POLL_WAIT`.

@@ -150,7 +150,8 @@ impl Healing {
                 self.waiting.push_back(order);
             }
             HealingJob::Supply { quorum, replica, entries } => {
-                self.metrics.healing.count_fetched(entries.as_deref().unwrap_or_default());
+                let size_bytes = entries.iter().flatten().map(|entry| entry.body.len_bytes() as u64).sum();
+                self.metrics.healing_fetched_bytes.inc_by(size_bytes);
                 let is_for =
                     |open: &&mut OpenPass| (open.order.quorum, open.order.replica) == (quorum, replica);
                 if let Some(open) = self.passes.iter_mut().find(is_for) {
@@ -172,7 +173,7 @@ impl Healing {
         let mut passes = std::mem::take(&mut self.passes);
         for OpenPass { order, pass, .. } in &mut passes {
             match pass.state() {
-                HealingState::Swapping => self.metrics.healing.count(&pass.step()),
+                HealingState::Swapping => self.metrics.count_healing(&pass.step()),
                 HealingState::NeedsEntries if self.reader(order.quorum, order.replica).is_none() => {
                     pass.supply(None);
                 }
@@ -209,7 +210,7 @@ impl Healing {
         open.idle_since = Instant::now();
         let rest = rest_after(open.idle_since - began, step.read_bytes, open.pass.size_bytes());
         let HealOrder { quorum, replica, segment } = open.order;
-        self.metrics.healing.count(&step);
+        self.metrics.count_healing(&step);
         if let Some(error) = step.error {
             let partition = events::partition_name(&self.images.current(), quorum);
             tracing::warn!(partition, %quorum, %error, "could not heal a segment; it is tried again");

@@ -108,8 +108,8 @@ impl Local {
         Ok(response::DiskUse {
             total_bytes: capacity.total_bytes,
             free_bytes: capacity.available_bytes,
-            reserve_bytes: self.reads.metrics.disk_reserve_bytes().unsigned_abs(),
-            ballast_bytes: self.reads.metrics.disk_ballast_bytes().unsigned_abs(),
+            reserve_bytes: self.reads.metrics.disk_reserve_bytes.get().unsigned_abs(),
+            ballast_bytes: self.reads.metrics.disk_ballast_bytes.get().unsigned_abs(),
             is_full: self.reads.metrics.is_disk_full(self.replicas.inboxes.len()),
             log_bytes: self
                 .replicas

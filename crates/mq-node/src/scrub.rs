@@ -41,7 +41,9 @@ impl Scrub {
                 ScrubStep::PassEnded { took_ms } => {
                     // The time is for people only, so a wrong wall clock does no harm.
                     let ended = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-                    self.metrics.count_scrub_pass(Duration::from_millis(took_ms), ended);
+                    self.metrics.scrub_passes.inc();
+                    self.metrics.scrub_last_pass_seconds.set(Duration::from_millis(took_ms).as_secs_f64());
+                    self.metrics.scrub_last_pass_timestamp_seconds.set(ended.as_secs_f64());
                 }
             }
         }
@@ -57,7 +59,7 @@ impl Scrub {
         let Some(reader) = self.views.reader(quorum) else { return (0, None) };
         match reader.scrub(from, bytes_max) {
             Ok(scrubbed) => {
-                self.metrics.count_scrubbed(scrubbed.read_bytes);
+                self.metrics.scrub_bytes.inc_by(scrubbed.read_bytes);
                 scrubbed.bad.iter().for_each(|range| self.corrupt_ranges.record(&reader, range));
                 (scrubbed.read_bytes, scrubbed.next)
             }

@@ -197,7 +197,7 @@ impl Shard {
                 }
                 Effect::Event(event) => {
                     if matches!(event, Event::BecameLeader { .. }) {
-                        self.metrics.count_leader_change();
+                        self.metrics.leader_changes.inc();
                     }
                     self.corrupt_ranges.follow(&event);
                     events::log(&event, &self.images.current());
@@ -257,10 +257,11 @@ impl Shard {
         let pending = self.pending.requests.remove(&id);
         let pending = pending.unwrap_or_else(|| panic!("request {} has two replies, or never came", id.0));
         if let Ok(Reply::Produced(produced)) = &outcome {
-            self.metrics.count_produced(produced.record_count, pending.batch_bytes);
+            self.metrics.produced_records.inc_by(produced.record_count.into());
+            self.metrics.produced_bytes.inc_by(pending.batch_bytes);
             self.read_pacer.count_produced(pending.batch_bytes);
             if produced.durability == api::Durability::MajorityFsync {
-                self.metrics.observe_commit(pending.submitted_at.elapsed());
+                self.metrics.commit_seconds.observe(pending.submitted_at.elapsed().as_secs_f64());
             }
             if produced.durability == api::Durability::None {
                 self.pending.unwritten.push(pending.permits);

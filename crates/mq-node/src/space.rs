@@ -85,7 +85,8 @@ impl Space {
 
 /// The warning for a disk that will soon reach its reserve.
 pub(crate) fn nearly_full_finding(broker: BrokerId, metrics: &Metrics) -> Option<Finding> {
-    let (available_bytes, reserve_bytes) = (metrics.disk_available_bytes(), metrics.disk_reserve_bytes());
+    let (available_bytes, reserve_bytes) =
+        (metrics.disk_available_bytes.get(), metrics.disk_reserve_bytes.get());
     (available_bytes < reserve_bytes.saturating_mul(NEARLY_FULL_RESERVES)).then(|| {
         let message = format!(
             "the disk has {} MiB free, and records will be refused below {} MiB; free space, lower retention or \

@@ -147,7 +147,7 @@ impl FetchedRecords {
             .map_err(|error| Error::CorruptLog { offset: base_offset, what: error.to_string() })?;
         let is_compressed = batch.compression() != Ok(Compression::None);
         let decompressed_bytes = if is_compressed { records.data_bytes() } else { 0 };
-        self.metrics.count_decompressed(decompressed_bytes as u64);
+        self.metrics.decompressed_bytes.inc_by(decompressed_bytes as u64);
         let leader_epoch = batch.leader_epoch();
         self.decompressed_bytes += decompressed_bytes;
         self.uses_stored |= !is_compressed;

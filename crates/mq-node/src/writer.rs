@@ -54,7 +54,9 @@ impl Writer {
             self.writer.check_files(&round, now_ms)?;
             let began = Instant::now();
             let done = self.writer.persist(round, now_ms, &mut self.context)?;
-            self.context.metrics.observe_round(began.elapsed(), &done);
+            self.context.metrics.round_seconds.observe(began.elapsed().as_secs_f64());
+            self.context.metrics.round_bytes.observe(done.written_bytes as f64);
+            self.context.metrics.file_system_syncs.inc_by(done.file_system_syncs.into());
             self.add_readers(&done);
             inputs = done.inputs;
         } else if self.writer.idle(now_ms, &mut self.context)? {
@@ -102,14 +104,18 @@ impl Writer {
 impl DiskSpace for WriterContext {
     fn has_room(&mut self, had_room: bool) -> bool {
         let has_room = self.space.has_room(had_room);
-        self.metrics.set_disk_space(self.space.available_bytes(), self.space.reserve_bytes());
-        self.metrics.set_disk_ballast(self.space.ballast_bytes());
+        // Some network file systems report 8 EiB or more.
+        self.metrics
+            .disk_available_bytes
+            .set(i64::try_from(self.space.available_bytes()).unwrap_or(i64::MAX));
+        self.metrics.disk_reserve_bytes.set(self.space.reserve_bytes() as i64);
+        self.metrics.disk_ballast_bytes.set(self.space.ballast_bytes() as i64);
         has_room
     }
 
     fn release_ballast(&mut self) -> bool {
         let is_released = self.space.release_ballast();
-        self.metrics.set_disk_ballast(self.space.ballast_bytes());
+        self.metrics.disk_ballast_bytes.set(self.space.ballast_bytes() as i64);
         is_released
     }
 }

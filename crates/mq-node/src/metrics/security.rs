@@ -24,12 +24,8 @@ impl Collector for SecurityMetrics {
 
         let (refused, observed) = security.authority.refusal_counts();
         let help = "Checks of connections, logins and permissions that have failed.";
-        ConstCounter::new(refused).encode(encoder.encode_descriptor(
-            "auth_refusals",
-            help,
-            None,
-            Counter,
-        )?)?;
+        let descriptor = encoder.encode_descriptor("auth_refusals", help, None, Counter)?;
+        ConstCounter::new(refused).encode(descriptor)?;
         let help = "Checks that would have failed if rules were enforced.";
         let descriptor = encoder.encode_descriptor("auth_observed_refusals", help, None, Counter)?;
         ConstCounter::new(observed).encode(descriptor)?;

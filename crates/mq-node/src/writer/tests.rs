@@ -13,8 +13,8 @@ fn the_metric_of_the_ballast_follows_its_release_and_its_return() {
     let metrics = Arc::new(Metrics::new(Vec::new()));
     let mut context =
         WriterContext { views, metrics: Arc::clone(&metrics), space, files_to_delete: Arc::default() };
-    assert_eq!((context.has_room(true), metrics.disk_ballast_bytes()), (true, 1 << 20));
-    assert_eq!((context.release_ballast(), metrics.disk_ballast_bytes()), (true, 256 << 10));
-    assert_eq!((context.release_ballast(), metrics.disk_ballast_bytes()), (false, 256 << 10));
-    assert_eq!((context.has_room(false), metrics.disk_ballast_bytes()), (true, 1 << 20));
+    assert_eq!((context.has_room(true), metrics.disk_ballast_bytes.get()), (true, 1 << 20));
+    assert_eq!((context.release_ballast(), metrics.disk_ballast_bytes.get()), (true, 256 << 10));
+    assert_eq!((context.release_ballast(), metrics.disk_ballast_bytes.get()), (false, 256 << 10));
+    assert_eq!((context.has_room(false), metrics.disk_ballast_bytes.get()), (true, 1 << 20));
 }
