@@ -124,7 +124,8 @@ impl Surveyor {
         let request = calls::Tails(positions.clone());
         let others =
             self.node.forwarding.ask(self.node.forwarding.connected(), session, &request, REPORT_WAIT);
-        let (mut tails, replies) = tokio::join!(self.node.tails(positions), others.collect::<Vec<_>>());
+        let (mut tails, replies) =
+            tokio::join!(self.node.local.tails.at(positions), others.collect::<Vec<_>>());
         for (_, reported) in replies {
             for (position, tail) in reported {
                 // A leader of an earlier term is deposed, whether it knows that or not.

@@ -71,7 +71,9 @@ impl Transactions {
             if quorum.is_coordinator()
                 && let Ok(Reply::Endings(page)) = self
                     .node
-                    .call_coordinator_here(quorum, String::new(), Action::ListStaged(()).on(""), view.term)
+                    .local
+                    .groups
+                    .call(quorum, String::new(), Action::ListStaged(()).on(""), view.term)
                     .await
             {
                 open.extend(page.endings.into_iter().map(|it| Open::Offsets {
@@ -170,7 +172,7 @@ impl Transactions {
                 None => None,
             };
             let first = OffsetSpec::Offset(seen.open_from.map_or(0, Offset::as_i64));
-            let first_ms = match self.node.find_offset_here(&partition, first).await {
+            let first_ms = match self.node.local.reads.find_offset(&partition, first).await {
                 Ok(found) => found.appended_at_ms,
                 Err(error)
                     if matches!(error.reason(), ErrorReason::OffsetOutOfRange | ErrorReason::CorruptLog) =>

@@ -24,7 +24,7 @@ impl Surveyor {
         while let Some((broker, report)) = replies.next().await {
             reports.insert(broker, report);
         }
-        reports.insert(self.node.meta.broker_id, self.node.report(&request));
+        reports.insert(self.node.meta.broker_id, self.node.local.report(&request));
         reports
     }
 }

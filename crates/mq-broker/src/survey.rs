@@ -128,8 +128,10 @@ impl Surveyor {
                 self.reports(session, ReportRequest { quorums: unknown, findings: false }, LEADERS_WAIT).await
             }
         };
-        reports
-            .insert(self.node.meta.broker_id, self.node.report(&ReportRequest { quorums, findings: false }));
+        reports.insert(
+            self.node.meta.broker_id,
+            self.node.local.report(&ReportRequest { quorums, findings: false }),
+        );
         Survey { image: self.node.images.current(), reports, directories: BTreeMap::new() }
     }
 

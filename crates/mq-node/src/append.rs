@@ -10,7 +10,6 @@ use mq_types::batch::{
     validate_in,
 };
 use mq_types::{Compression, Offset, Term};
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
@@ -22,7 +21,7 @@ pub fn deadline_after(timeout: Duration) -> Instant {
     Instant::now() + timeout.min(TIMEOUT_MAX)
 }
 
-/// A batch on its way to the leader. It is as the client sent it.
+/// A batch on its way to the leader, as the client sent it.
 #[derive(Clone, Debug)]
 pub struct Append {
     /// The partition to append to.
@@ -43,28 +42,14 @@ pub struct Append {
     pub provenance: Provenance,
 }
 
-/// Appends to the partitions that this broker leads.
-pub(crate) struct Appends {
-    pub(crate) replicas: Arc<Replicas>,
-}
-
-impl Appends {
+impl Replicas {
     /// Validates a batch and hands it to its shard, to be appended in `term`. Returns the future of the outcome.
-    pub(crate) async fn append(
+    pub(crate) async fn append_here(
         &self,
         append: Append,
         term: Term,
     ) -> Result<impl Future<Output = Result<Produced, Error>> + use<>, Error> {
-        let Append {
-            partition,
-            batch: sent,
-            acks,
-            expected_next_offset,
-            deadline,
-            when_full,
-            transaction,
-            ..
-        } = append;
+        let Append { partition, batch: sent, acks, deadline, when_full, transaction, .. } = append;
         let (quorum, config) = (partition.quorum, TopicConfig::of(&partition.topic));
         let batch = self.validate_and_compress(&sent, &config, transaction)?;
         let size_bytes = match when_full {
@@ -72,12 +57,11 @@ impl Appends {
             WhenFull::Refuse => batch.batch().len_bytes().max(sent.len_bytes()), // kept for the next leader
         };
         // Nothing awaits between acquiring the permits and submitting, so the batches of one caller keep their order.
-        let (permits, batch) = match self.replicas.permits(quorum, size_bytes, WhenFull::Refuse).await {
+        let (permits, batch) = match self.permits(quorum, size_bytes, WhenFull::Refuse).await {
             Err(_) if when_full == WhenFull::Wait => {
                 // Only the client's bytes are counted while they wait. A batch that has grown is built again later.
                 let kept = Some(batch).filter(|_| size_bytes <= sent.len_bytes());
-                let permits =
-                    timeout_at(deadline, self.replicas.permits(quorum, size_bytes, when_full)).await;
+                let permits = timeout_at(deadline, self.permits(quorum, size_bytes, when_full)).await;
                 let problem = "there was no room for this batch before its timeout".to_owned();
                 let permits =
                     permits.unwrap_or(Err(Error::Overloaded { problem, retry_after_ms: RETRY_SOON_MS }))?;
@@ -85,13 +69,13 @@ impl Appends {
             }
             permits => (permits?, batch),
         };
-        self.replicas.check_running()?;
+        self.check_running()?;
         let batch = batch.with_provenance(append.provenance);
-        let request = api::Request::Produce(api::Produce { quorum, batch, acks, expected_next_offset });
-        let submitted =
-            self.replicas.views.until_term(quorum, term, || self.replicas.submit(quorum, request, permits));
-        let outcome =
-            submitted.ok_or_else(|| self.replicas.live_view(&partition).err().unwrap_or(NO_LEADER))?;
+        let produce = api::Produce { quorum, batch, acks, expected_next_offset: append.expected_next_offset };
+        let submitted = self
+            .views
+            .until_term(quorum, term, || self.submit(quorum, api::Request::Produce(produce), permits));
+        let outcome = submitted.ok_or_else(|| self.live_view(&partition).err().unwrap_or(NO_LEADER))?;
         Ok(async move {
             match timeout_at(deadline, outcome).await {
                 Ok(Ok(outcome)) => outcome?.try_into(),
@@ -103,9 +87,9 @@ impl Appends {
         })
     }
 
-    /// Validates a batch, and compresses it as the topic's `compression.type` says. This runs on the client's task, so
+    /// Validates a batch, and compresses it as the topic's `compression.type` says. The work is done on the client's task, so
     /// shards spend no time on it and receive only valid batches.
-    pub(crate) fn validate_and_compress(
+    pub fn validate_and_compress(
         &self,
         batch: &Batch,
         topic: &TopicConfig,
@@ -113,7 +97,7 @@ impl Appends {
     ) -> Result<ValidatedBatch, Error> {
         let options = ValidateOptions {
             size_bytes_max: usize::try_from(topic.max_message_bytes).unwrap_or(usize::MAX),
-            decompressed_bytes_max: self.replicas.limits.decompressed_bytes_max,
+            decompressed_bytes_max: self.limits.decompressed_bytes_max,
         };
         let checked = validate_in(transaction, batch, &options).map_err(batch_error)?;
         check_timestamps(&checked, topic)?;

@@ -6,72 +6,79 @@
 use crate::corrupt_ranges::CorruptRanges;
 use crate::events;
 use crate::inbox::Inboxes;
-use crate::metrics::Metrics;
-use crate::routing::Images;
-use crate::views::Views;
+use crate::local::Local;
+use crate::options::Options;
+use crate::replicas::Replicas;
 use mq_engine::Input;
 use mq_engine::controller::TopicConfig;
-use mq_log::compaction::{CompactionError, Compactor};
+use mq_log::compaction::{CompactionError, Compactor, CompactorOptions};
 use mq_log::{OsDisk, ReadError};
 use mq_types::compaction::{CompactionOrder, CompactionReport};
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::time::{Duration, Instant};
 
 /// The orders that can arrive during one step. Further ones fail, and the engines repeat them.
-pub(crate) const ARRIVING_ORDERS_MAX: usize = 1_024;
+const ARRIVING_ORDERS_MAX: usize = 1_024;
 /// How much one step reads.
-pub(crate) const STEP_BYTES_MAX: usize = 1 << 20;
+const STEP_BYTES_MAX: usize = 1 << 20;
 /// How often a pass looks whether its shard has swapped the segments.
 const SWAP_POLL: Duration = Duration::from_millis(2);
 /// The longest rest, for a step during which the process was paused or the disk hung.
 const REST_MAX: Duration = Duration::from_secs(5);
 
-/// What compaction may take of a broker.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CompactionOptions {
-    /// The memory for the keys of one pass; a key takes 32 bytes. Default 48 MiB.
-    pub key_map_bytes_max: usize,
-    /// The share of the time in which compaction works, from 1 to 100. Default 15.
-    pub busy_percent_max: u32,
-}
-
-impl Default for CompactionOptions {
-    fn default() -> CompactionOptions {
-        CompactionOptions { key_map_bytes_max: 48 << 20, busy_percent_max: 15 }
-    }
-}
-
 /// The compactor, and everything that its thread needs to run it.
 pub(crate) struct Compaction {
-    pub(crate) compactor: Compactor<OsDisk>,
-    pub(crate) busy_percent_max: u32,
-    pub(crate) orders: Receiver<CompactionOrder>,
+    compactor: Compactor<OsDisk>,
+    busy_percent_max: u32,
+    orders: Receiver<CompactionOrder>,
     /// At most one for each replica.
-    pub(crate) waiting: VecDeque<CompactionOrder>,
-    pub(crate) inboxes: Inboxes,
-    pub(crate) views: Arc<Views>,
-    pub(crate) images: Arc<Images>,
-    pub(crate) corrupt_ranges: Arc<CorruptRanges>,
-    pub(crate) metrics: Arc<Metrics>,
+    waiting: VecDeque<CompactionOrder>,
+    replicas: Arc<Replicas>,
+    corrupt_ranges: Arc<CorruptRanges>,
 }
 
 impl Compaction {
+    /// Returns the thread's state, and the sender of its orders.
+    pub(crate) fn new(
+        local: &Local,
+        options: &Options,
+        reserve_bytes: u64,
+    ) -> (Compaction, SyncSender<CompactionOrder>) {
+        let limits = CompactorOptions {
+            key_map_bytes_max: options.compaction.key_map_bytes_max,
+            step_bytes_max: STEP_BYTES_MAX,
+            decompressed_bytes_max: options.limits.decompressed_bytes_max,
+            // Compaction may use half of the reserve, since it may be the only thing that makes room again.
+            free_bytes_min: reserve_bytes / 2,
+        };
+        let (sender, orders) = sync_channel(ARRIVING_ORDERS_MAX);
+        let compaction = Compaction {
+            compactor: Compactor::new(limits, rand::random()),
+            busy_percent_max: options.compaction.busy_percent_max,
+            orders,
+            waiting: VecDeque::new(),
+            replicas: Arc::clone(&local.replicas),
+            corrupt_ranges: Arc::clone(&local.corrupt_ranges),
+        };
+        (compaction, sender)
+    }
+
     /// Runs until all shards have ended.
     pub(crate) fn run(mut self) {
         while let Some(order) = self.waiting.pop_front().or_else(|| self.orders.recv().ok()) {
             if !self.run_pass(&order) {
                 return;
             }
-            self.metrics.compaction_pending_logs.set(self.waiting.len() as i64);
+            self.replicas.metrics.compaction_pending_logs.set(self.waiting.len() as i64);
         }
     }
 
     /// Returns false if the shards have ended meanwhile.
     fn run_pass(&mut self, order: &CompactionOrder) -> bool {
         let CompactionOrder { quorum, replica, .. } = *order;
-        let Some(reader) = self.views.reader(quorum).filter(|reader| reader.replica() == replica) else {
+        let Some(reader) = self.replicas.views.reader_of(quorum, replica) else {
             return true; // the replica is deleted
         };
         self.compactor.begin(reader.clone(), order.clone());
@@ -79,22 +86,22 @@ impl Compaction {
         while self.compactor.order().is_some() {
             if !self.is_wanted(order) {
                 self.compactor.cancel();
-                tell_engine(&self.inboxes, order, CompactionReport::Failed);
+                tell_engine(&self.replicas.inboxes, order, CompactionReport::Failed);
                 break;
             }
-            self.metrics.compaction_pending_logs.set(self.waiting.len() as i64 + 1);
+            self.replicas.metrics.compaction_pending_logs.set(self.waiting.len() as i64 + 1);
             let began = Instant::now();
             let step = self.compactor.step((began - pass_began).as_millis() as u64);
             let rest = (began.elapsed() * (100 - busy_percent) / busy_percent).min(REST_MAX);
-            self.metrics.count_compaction(&step);
+            self.replicas.metrics.count_compaction(&step);
             if let Some(error) = step.error {
-                let partition = events::partition_name(&self.images.current(), quorum);
+                let partition = events::partition_name(&self.replicas.images.current(), quorum);
                 tracing::warn!(partition, %error, "could not compact a log; nothing is lost, and it is tried again");
                 if let CompactionError::Read(ReadError::Corrupt(range)) = error {
                     self.corrupt_ranges.record(&reader, &range);
                 }
             }
-            step.report.into_iter().for_each(|report| tell_engine(&self.inboxes, order, report));
+            step.report.into_iter().for_each(|report| tell_engine(&self.replicas.inboxes, order, report));
             if !self.rest(if step.is_waiting { SWAP_POLL } else { rest }) {
                 return false;
             }
@@ -105,7 +112,7 @@ impl Compaction {
     /// Whether the topic is still a compacted one, and not in the trash. A pass may wait and run for hours, and must
     /// not go on removing records after an operator has taken a wrong `cleanup.policy` back.
     fn is_wanted(&self, order: &CompactionOrder) -> bool {
-        self.images.current().partition(order.quorum).is_some_and(|(topic, _)| {
+        self.replicas.images.current().partition(order.quorum).is_some_and(|(topic, _)| {
             topic.deleted_at_ms.is_none() && TopicConfig::of(topic).compaction.is_some()
         })
     }

@@ -5,10 +5,7 @@
 //! are kept in memory only, for the health check, until their file has left the log.
 
 use crate::events;
-use crate::inbox::Inboxes;
-use crate::metrics::Metrics;
-use crate::routing::Images;
-use crate::views::Views;
+use crate::replicas::Replicas;
 use mq_engine::{Event, Input};
 use mq_log::{CorruptRange, OsDisk, Reader};
 use mq_types::healing::{Hole, Place};
@@ -24,16 +21,13 @@ const RANGES_PER_REPLICA_MAX: usize = 16;
 /// The corrupt ranges in this broker's logs.
 pub(crate) struct CorruptRanges {
     pub(crate) data_dir: PathBuf,
-    pub(crate) inboxes: Inboxes,
-    pub(crate) views: Arc<Views>,
-    pub(crate) images: Arc<Images>,
-    pub(crate) metrics: Arc<Metrics>,
+    replicas: Arc<Replicas>,
     /// At most one entry for each replica of this broker.
-    pub(crate) by_quorum: Mutex<BTreeMap<QuorumId, ReplicaRanges>>,
+    by_quorum: Mutex<BTreeMap<QuorumId, ReplicaRanges>>,
 }
 
 /// The corrupt ranges in the log of one replica.
-pub(crate) struct ReplicaRanges {
+struct ReplicaRanges {
     replica: ReplicaId,
     ranges: BTreeMap<(PathBuf, Position), CorruptRange>,
     /// More ranges were found than are remembered.
@@ -62,10 +56,14 @@ pub(crate) struct CorruptionReport {
 }
 
 impl CorruptRanges {
+    pub(crate) fn new(replicas: Arc<Replicas>, data_dir: &Path) -> CorruptRanges {
+        CorruptRanges { data_dir: data_dir.to_owned(), replicas, by_quorum: Mutex::default() }
+    }
+
     /// Tells the engine of a corrupt range that a read or a scrub has found, and logs the range if it is new.
     pub(crate) fn record(&self, reader: &Reader<OsDisk>, range: &CorruptRange) {
-        let (quorum, replica, image) = (reader.quorum(), reader.replica(), self.images.current());
-        if !self.is_here(quorum, replica) || !reader.has_file_of(range) {
+        let (quorum, replica, image) = (reader.quorum(), reader.replica(), self.replicas.images.current());
+        if self.replicas.views.reader_of(quorum, replica).is_none() || !reader.has_file_of(range) {
             return; // the replica or the file was deleted after the read began
         }
         // Below level 3 the controller never learns that a replica is sound again, and reads can do without an index.
@@ -73,11 +71,11 @@ impl CorruptRanges {
             return;
         }
         if self.change(quorum, replica, |known| known.remember(reader, range)) {
-            self.metrics.log_corrupt_frames.inc();
+            self.replicas.metrics.log_corrupt_frames.inc();
             let partition = events::partition_name(&image, quorum);
             tracing::error!(partition, %quorum, %replica, "{range}; `mqctl cluster health` says whether it heals");
         }
-        self.inboxes.of(quorum).push([Input::Damaged { quorum, replica, place: range.place }]);
+        self.replicas.inboxes.of(quorum).push([Input::Damaged { quorum, replica, place: range.place }]);
     }
 
     /// Notes what an engine's event says of healing.
@@ -114,7 +112,7 @@ impl CorruptRanges {
     /// What is corrupt in the replica that is here now, as far as this process knows. What lies below `log_start` is
     /// left out: these records are deleted.
     pub(crate) fn report(&self, quorum: QuorumId, log_start: Offset) -> CorruptionReport {
-        let Some(reader) = self.views.reader(quorum) else { return CorruptionReport::default() };
+        let Some(reader) = self.replicas.views.reader(quorum) else { return CorruptionReport::default() };
         let all = self.by_quorum.lock();
         let Some(known) = all.get(&quorum).filter(|known| known.replica == reader.replica()) else {
             return CorruptionReport::default();
@@ -132,11 +130,6 @@ impl CorruptRanges {
         }
     }
 
-    /// The data directory, for messages to the operator.
-    pub(crate) fn data_dir(&self) -> &Path {
-        &self.data_dir
-    }
-
     /// Changes what is known of a replica, and forgets the replicas that have been deleted.
     fn change<T>(
         &self,
@@ -146,16 +139,11 @@ impl CorruptRanges {
     ) -> T {
         let mut all = self.by_quorum.lock();
         if all.get(&quorum).is_none_or(|known| known.replica != replica) {
-            all.retain(|quorum, known| self.is_here(*quorum, known.replica));
+            all.retain(|quorum, known| self.replicas.views.reader_of(*quorum, known.replica).is_some());
             let (ranges, obstacles) = Default::default();
             all.insert(quorum, ReplicaRanges { replica, ranges, has_more: false, obstacles });
         }
         change(all.get_mut(&quorum).expect("it was there, or was just made"))
-    }
-
-    /// Whether the log that is read here belongs to this replica.
-    fn is_here(&self, quorum: QuorumId, replica: ReplicaId) -> bool {
-        self.views.reader(quorum).is_some_and(|reader| reader.replica() == replica)
     }
 }
 

@@ -5,9 +5,7 @@
 //! which this broker does not know yet.
 
 use crate::logs::Logs;
-use crate::metrics::Metrics;
 use crate::partition::{Bounds, Fetched, FoundOffset, OffsetSpec, ResolvedPartition};
-use crate::refusals::NO_LEADER;
 use crate::replicas::Replicas;
 use crate::{clock, routing};
 use mq_engine::PartitionView;
@@ -22,10 +20,9 @@ use std::time::Duration;
 pub(crate) const POLL_WAIT: Duration = Duration::from_secs(5);
 
 /// Reads this broker's replicas.
-pub(crate) struct LocalReads {
+pub struct LocalReads {
     pub(crate) replicas: Arc<Replicas>,
     pub(crate) logs: Arc<Logs>,
-    pub(crate) metrics: Arc<Metrics>,
 }
 
 impl LocalReads {
@@ -60,13 +57,13 @@ impl LocalReads {
                 if let Some(appended_at_ms) = read.appended_at_ms.first().copied() {
                     // The age is negative if the clock of the batch's leader is ahead.
                     let age_ms = clock::wall_ms().saturating_sub(appended_at_ms).max(0);
-                    self.metrics.delivery_seconds.observe(age_ms as f64 / 1e3);
+                    self.replicas.metrics.delivery_seconds.observe(age_ms as f64 / 1e3);
                 }
                 (isolation.filter(view, read.batches)?, read.next_offset)
             }
         };
         assert!(next_offset <= until.max(from), "read up to {next_offset}, beyond {until}");
-        self.metrics.count_fetched(&batches);
+        self.replicas.metrics.count_fetched(&batches);
         Ok(Fetched { batches, next_offset, term, log_start, high_watermark, last_stable })
     }
 
@@ -92,11 +89,8 @@ impl LocalReads {
         // Subscribe before reading the present state, so that no change is missed in between.
         let mut images = self.replicas.images.watch();
         self.replicas.live_view(partition)?;
-        let mut views = self
-            .replicas
-            .views
-            .watch(partition.quorum)
-            .ok_or_else(|| self.replicas.unavailable_error(partition))?;
+        let views = self.replicas.views.watch(partition.quorum);
+        let mut views = views.ok_or_else(|| self.replicas.unavailable_error(partition))?;
         let waiting = async {
             loop {
                 let woken = views.wait_for(|view| !view.serving || should_wake(Bounds::of(view)));
@@ -116,7 +110,8 @@ impl LocalReads {
         }
     }
 
-    pub(crate) async fn find_offset(
+    /// Finds an offset in a partition that this broker leads, and asks no other replica.
+    pub async fn find_offset(
         &self,
         partition: &ResolvedPartition,
         spec: OffsetSpec,
@@ -206,25 +201,15 @@ impl LocalReads {
 
     /// The partition's bounds, confirmed by its leader. They include all that was committed before the call.
     async fn confirmed_bounds(&self, partition: &ResolvedPartition) -> Result<Bounds, Error> {
-        match self
-            .replicas
-            .submit_and_wait(partition.quorum, api::Request::ReadIndex { quorum: partition.quorum })
-            .await
-        {
-            Ok(Reply::ReadIndex { log_start, high_watermark, term }) => {
-                assert!(
-                    log_start <= high_watermark,
-                    "log start {log_start}, high watermark {high_watermark}"
-                );
-                // The engine publishes its view before it replies.
-                let last_stable = self.replicas.live_view(partition)?.last_stable.min(high_watermark);
-                Ok(Bounds { log_start, high_watermark, last_stable, term })
-            }
-            Ok(_) => Err(Error::Internal { what: "a read index was answered by something else" }),
-            // A read index changes nothing, so the client can simply ask again.
-            Err(Error::OutcomeUnknown { .. }) => Err(NO_LEADER),
-            Err(error) => Err(error),
-        }
+        let quorum = partition.quorum;
+        let reply = self.replicas.submit_and_wait(quorum, api::Request::ReadIndex { quorum }).await?;
+        let Reply::ReadIndex { log_start, high_watermark, term } = reply else {
+            return Err(Error::Internal { what: "a read index was answered by something else" });
+        };
+        assert!(log_start <= high_watermark, "log start {log_start}, high watermark {high_watermark}");
+        // The engine publishes its view before it replies.
+        let last_stable = self.replicas.live_view(partition)?.last_stable.min(high_watermark);
+        Ok(Bounds { log_start, high_watermark, last_stable, term })
     }
 
     /// Waits for a permit, and then reads the log on the blocking pool.

@@ -19,7 +19,7 @@ pub(crate) const GROUP_REQUEST_BYTES_MIN: u32 = 1 << 10;
 
 /// The permits are not those of the shards: heartbeats are held for seconds and must keep out nothing else, and members
 /// must not time out because producers have filled a shard.
-pub(crate) struct GroupRequests {
+pub struct GroupRequests {
     replicas: Arc<Replicas>,
     heartbeat_bytes: Arc<Semaphore>,
     held_join_bytes: Arc<Semaphore>,
@@ -34,7 +34,7 @@ impl GroupRequests {
     }
 
     /// Hands a request to this broker's replica of a coordinator, unless that has gone past `term`.
-    pub(crate) async fn call(
+    pub async fn call(
         &self,
         quorum: QuorumId,
         charged_to: String,
@@ -55,14 +55,8 @@ impl GroupRequests {
         let is_repeatable = is_repeatable(&request);
         let submit =
             || self.replicas.submit(quorum, api::Request::Group { quorum, charged_to, request }, permits);
-        let outcome = self
-            .replicas
-            .wait_for_outcome(self.replicas.views.until_term(quorum, term, submit).ok_or(NO_LEADER)?);
-        match outcome.await {
-            Ok(reply) => reply.try_into(),
-            Err(Error::OutcomeUnknown { .. }) if is_repeatable => Err(NO_LEADER),
-            Err(error) => Err(error),
-        }
+        let outcome = self.replicas.views.until_term(quorum, term, submit).ok_or(NO_LEADER)?;
+        self.replicas.wait_for_outcome(outcome, is_repeatable).await?.try_into()
     }
 }
 

@@ -1,15 +1,12 @@
 //! The thread that rewrites damaged segments, and verifies the logs of replicas that were damaged before a restart.
 //!
-//! It copies one segment at a time, in the order in which the engines ask for it. A pass that waits for entries or for
+//! The thread copies one segment at a time, in the order in which the engines ask for it. A pass that waits for entries or for
 //! its swap is set aside meanwhile. Logs are verified while no pass has work to do.
 
 use crate::corrupt_ranges::{CorruptRanges, HealingObstacle};
 use crate::events;
-use crate::inbox::Inboxes;
-use crate::metrics::Metrics;
-use crate::node::Node;
-use crate::routing::Images;
-use crate::views::Views;
+use crate::local::Local;
+use crate::replicas::Replicas;
 use mq_engine::Input;
 use mq_log::compaction::SWAP_WAIT_MS_MAX;
 use mq_log::healing::{HealingOptions, HealingPass, HealingState};
@@ -75,16 +72,13 @@ pub(crate) struct Healing {
     /// Oldest first.
     passes: Vec<OpenPass>,
     verifications: VecDeque<Verification>,
-    inboxes: Inboxes,
-    views: Arc<Views>,
-    images: Arc<Images>,
+    replicas: Arc<Replicas>,
     corrupt_ranges: Arc<CorruptRanges>,
-    metrics: Arc<Metrics>,
 }
 
 impl Healing {
     /// Returns the thread's state, and the sender of its jobs.
-    pub(crate) fn new(broker: &Node, reserve_bytes: u64) -> (Healing, Sender<HealingJob>) {
+    pub(crate) fn new(local: &Local, reserve_bytes: u64) -> (Healing, Sender<HealingJob>) {
         let (sender, jobs) = job_queue();
         let healing = Healing {
             options: HealingOptions { step_bytes_max: STEP_BYTES_MAX, free_bytes_min: reserve_bytes },
@@ -92,11 +86,8 @@ impl Healing {
             waiting: VecDeque::new(),
             passes: Vec::new(),
             verifications: VecDeque::new(),
-            inboxes: broker.replicas.inboxes.clone(),
-            views: Arc::clone(&broker.views),
-            images: Arc::clone(&broker.images),
-            corrupt_ranges: Arc::clone(&broker.corrupt_ranges),
-            metrics: Arc::clone(&broker.metrics),
+            replicas: Arc::clone(&local.replicas),
+            corrupt_ranges: Arc::clone(&local.corrupt_ranges),
         };
         (healing, sender)
     }
@@ -151,14 +142,14 @@ impl Healing {
             }
             HealingJob::Supply { quorum, replica, entries } => {
                 let size_bytes = entries.iter().flatten().map(|entry| entry.body.len_bytes() as u64).sum();
-                self.metrics.healing_fetched_bytes.inc_by(size_bytes);
+                self.replicas.metrics.healing_fetched_bytes.inc_by(size_bytes);
                 let is_for =
                     |open: &&mut OpenPass| (open.order.quorum, open.order.replica) == (quorum, replica);
                 if let Some(open) = self.passes.iter_mut().find(is_for) {
                     open.pass.supply(entries);
                 }
             }
-            HealingJob::Verify { quorum, replica } => match self.reader(quorum, replica) {
+            HealingJob::Verify { quorum, replica } => match self.replicas.views.reader_of(quorum, replica) {
                 Some(reader) => {
                     let paced_bytes = reader.size_bytes();
                     self.verifications.push_back(Verification { reader, cursor: None, paced_bytes });
@@ -170,21 +161,20 @@ impl Healing {
 
     /// Ends the passes whose swap is done or overdue, and gives up those whose replica was deleted while they waited.
     fn tend_waiting_passes(&mut self) {
-        let mut passes = std::mem::take(&mut self.passes);
-        for OpenPass { order, pass, .. } in &mut passes {
+        let Replicas { metrics, views, .. } = &*self.replicas;
+        for OpenPass { order, pass, .. } in &mut self.passes {
             match pass.state() {
-                HealingState::Swapping => self.metrics.count_healing(&pass.step()),
-                HealingState::NeedsEntries if self.reader(order.quorum, order.replica).is_none() => {
+                HealingState::Swapping => metrics.count_healing(&pass.step()),
+                HealingState::NeedsEntries if views.reader_of(order.quorum, order.replica).is_none() => {
                     pass.supply(None);
                 }
                 _ => {}
             }
         }
-        passes.retain(|open| match open.pass.state() {
+        self.passes.retain(|open| match open.pass.state() {
             HealingState::Swapping => open.idle_since.elapsed() < Duration::from_millis(SWAP_WAIT_MS_MAX),
             state => state != HealingState::Ended,
         });
-        self.passes = passes;
     }
 
     fn open_passes(&mut self) {
@@ -192,7 +182,7 @@ impl Healing {
             && let Some(order) = self.waiting.pop_front()
         {
             let HealOrder { quorum, replica, segment } = order;
-            match self.reader(quorum, replica) {
+            match self.replicas.views.reader_of(quorum, replica) {
                 Some(reader) => {
                     let pass = HealingPass::new(reader, segment, self.options, rand::random());
                     self.passes.push(OpenPass { order, pass, idle_since: Instant::now() });
@@ -210,16 +200,12 @@ impl Healing {
         open.idle_since = Instant::now();
         let rest = rest_after(open.idle_since - began, step.read_bytes, open.pass.size_bytes());
         let HealOrder { quorum, replica, segment } = open.order;
-        self.metrics.count_healing(&step);
+        self.replicas.metrics.count_healing(&step);
         if let Some(error) = step.error {
-            let partition = events::partition_name(&self.images.current(), quorum);
+            let partition = events::partition_name(&self.replicas.images.current(), quorum);
             tracing::warn!(partition, %quorum, %error, "could not heal a segment; it is tried again");
-            self.corrupt_ranges.set_obstacle(
-                quorum,
-                replica,
-                segment,
-                HealingObstacle::Failure(error.to_string()),
-            );
+            let obstacle = HealingObstacle::Failure(error.to_string());
+            self.corrupt_ranges.set_obstacle(quorum, replica, segment, obstacle);
         }
         if let Some(report) = step.report {
             self.tell(quorum, Input::Healing { quorum, replica, report });
@@ -252,13 +238,8 @@ impl Healing {
         Some(if paced_bytes > 0 { began.elapsed() * REST_FACTOR } else { Duration::ZERO })
     }
 
-    /// `None`: the replica is deleted.
-    fn reader(&self, quorum: QuorumId, replica: ReplicaId) -> Option<Reader<OsDisk>> {
-        self.views.reader(quorum).filter(|reader| reader.replica() == replica)
-    }
-
     fn tell(&self, quorum: QuorumId, input: Input) {
-        self.inboxes.of(quorum).push([input]);
+        self.replicas.inboxes.of(quorum).push([input]);
     }
 }
 

@@ -53,7 +53,7 @@ pub fn of_broker(node: &Node) -> Vec<Finding> {
     let (broker, image) = (node.meta.broker_id, node.images.current());
     let full = node
         .metrics
-        .is_disk_full(node.replicas.inboxes.len())
+        .is_disk_full(node.inboxes.len())
         .then(|| disk_full_finding(broker, node.metrics.disk_ballast_bytes.get()));
     let full = full.or_else(|| crate::space::nearly_full_finding(broker, &node.metrics));
     let jump = Some(node.clock.note()).filter(|note| !note.is_believed()).map(|note| {

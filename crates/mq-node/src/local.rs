@@ -1,12 +1,10 @@
 //! Everything that this broker can do without calling another one, and so all that it does for the calls of others.
 
-use crate::append::Appends;
 use crate::corrupt_ranges::CorruptRanges;
 use crate::fetch::LocalReads;
 use crate::finding::Finding;
 use crate::group_requests::GroupRequests;
 use crate::logs::Logs;
-use crate::metrics::Metrics;
 use crate::queue_requests::QueueRequests;
 use crate::refusals::semaphore;
 use crate::replicas::Replicas;
@@ -17,6 +15,7 @@ use mq_log::{Disk, OsDisk};
 use mq_peer::wire::{call, response};
 use mq_types::{ErrorReason, QuorumId};
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -53,31 +52,36 @@ pub struct BrokerReport {
 
 /// The parts that carry out requests on this broker's replicas.
 pub struct Local {
+    /// Reads for clients.
+    pub reads: LocalReads,
+    /// Measures the lag of groups.
+    pub tails: Arc<Tails>,
+    /// The way to the coordinators.
+    pub groups: GroupRequests,
+    /// The way to the queues.
+    pub queues: QueueRequests,
     pub(crate) replicas: Arc<Replicas>,
-    pub(crate) appends: Appends,
-    pub(crate) reads: LocalReads,
-    pub(crate) tails: Arc<Tails>,
-    pub(crate) groups: GroupRequests,
-    pub(crate) queues: QueueRequests,
+    pub(crate) corrupt_ranges: Arc<CorruptRanges>,
     /// Set before any other broker can call. Weak, since the services hold the node.
     pub(crate) services: OnceLock<Weak<dyn Services>>,
 }
 
 impl Local {
-    pub(crate) fn new(
-        replicas: &Arc<Replicas>,
-        corrupt_ranges: Arc<CorruptRanges>,
-        metrics: Arc<Metrics>,
-    ) -> Local {
-        let permits = semaphore(replicas.limits.fetch_reads_max);
-        let logs = Arc::new(Logs { views: Arc::clone(&replicas.views), corrupt_ranges, permits });
+    pub(crate) fn new(replicas: Replicas, data_dir: &Path) -> Local {
+        let replicas = Arc::new(replicas);
+        let corrupt_ranges = Arc::new(CorruptRanges::new(Arc::clone(&replicas), data_dir));
+        let logs = Arc::new(Logs {
+            views: Arc::clone(&replicas.views),
+            corrupt_ranges: Arc::clone(&corrupt_ranges),
+            permits: semaphore(replicas.limits.fetch_reads_max),
+        });
         Local {
-            replicas: Arc::clone(replicas),
-            appends: Appends { replicas: Arc::clone(replicas) },
             tails: Arc::new(Tails { logs: Arc::clone(&logs), append_times: Default::default() }),
-            reads: LocalReads { replicas: Arc::clone(replicas), logs, metrics },
-            groups: GroupRequests::new(Arc::clone(replicas)),
-            queues: QueueRequests::new(Arc::clone(replicas)),
+            reads: LocalReads { replicas: Arc::clone(&replicas), logs },
+            groups: GroupRequests::new(Arc::clone(&replicas)),
+            queues: QueueRequests::new(Arc::clone(&replicas)),
+            replicas,
+            corrupt_ranges,
             services: OnceLock::new(),
         }
     }
@@ -87,7 +91,8 @@ impl Local {
         self.services.get()?.upgrade()
     }
 
-    pub(crate) fn report(&self, request: &ReportRequest) -> BrokerReport {
+    /// This broker's own report.
+    pub fn report(&self, request: &ReportRequest) -> BrokerReport {
         let views =
             request.quorums.iter().filter_map(|&quorum| Some((quorum, self.replicas.views.view(quorum)?)));
         let findings = self.services().filter(|_| request.findings).map(|services| services.findings());
@@ -96,8 +101,8 @@ impl Local {
 
     /// Measures this broker's disk. The writers' last measurement would not do: they make none while a write waits for
     /// room.
-    pub(crate) async fn disk_use(&self) -> Result<response::DiskUse, Error> {
-        let data_dir = self.reads.logs.corrupt_ranges.data_dir().to_owned();
+    pub async fn disk_use(&self) -> Result<response::DiskUse, Error> {
+        let data_dir = self.corrupt_ranges.data_dir.clone();
         let measured = tokio::task::spawn_blocking(move || OsDisk::read_only(data_dir).capacity()).await;
         let capacity = measured.unwrap_or_else(|error| Err(error.into())).map_err(|error| Error::Remote {
             reason: ErrorReason::Internal,
@@ -105,19 +110,14 @@ impl Local {
             metadata: BTreeMap::new(),
             retry_after_ms: 0,
         })?;
+        let Replicas { metrics, inboxes, views, .. } = &*self.replicas;
         Ok(response::DiskUse {
             total_bytes: capacity.total_bytes,
             free_bytes: capacity.available_bytes,
-            reserve_bytes: self.reads.metrics.disk_reserve_bytes.get().unsigned_abs(),
-            ballast_bytes: self.reads.metrics.disk_ballast_bytes.get().unsigned_abs(),
-            is_full: self.reads.metrics.is_disk_full(self.replicas.inboxes.len()),
-            log_bytes: self
-                .replicas
-                .views
-                .all()
-                .into_iter()
-                .map(|(quorum, view)| (quorum.0, view.size_bytes))
-                .collect(),
+            reserve_bytes: metrics.disk_reserve_bytes.get().unsigned_abs(),
+            ballast_bytes: metrics.disk_ballast_bytes.get().unsigned_abs(),
+            is_full: metrics.is_disk_full(inboxes.len()),
+            log_bytes: views.all().into_iter().map(|(quorum, view)| (quorum.0, view.size_bytes)).collect(),
         })
     }
 }

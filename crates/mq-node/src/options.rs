@@ -59,7 +59,7 @@ pub struct Options {
     /// How fast, and how often, all logs are verified in the background. Default: 8 MiB/s, every 7 days.
     pub scrub: mq_log::ScrubOptions,
     /// What compaction may take of this broker.
-    pub compaction: crate::compaction::CompactionOptions,
+    pub compaction: CompactionOptions,
     /// Limits on what clients make this broker hold.
     pub limits: Limits,
     /// How clients log in.
@@ -70,6 +70,21 @@ pub struct Options {
     pub admin_password_file: Option<PathBuf>,
     /// Called when the disk has failed. Default: log the error and abort the process.
     pub fatal: FatalHook,
+}
+
+/// What compaction may take of a broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CompactionOptions {
+    /// The memory for the keys of one pass; a key takes 32 bytes. Default 48 MiB.
+    pub key_map_bytes_max: usize,
+    /// The share of the time in which compaction works, from 1 to 100. Default 15.
+    pub busy_percent_max: u32,
+}
+
+impl Default for CompactionOptions {
+    fn default() -> CompactionOptions {
+        CompactionOptions { key_map_bytes_max: 48 << 20, busy_percent_max: 15 }
+    }
 }
 
 /// Limits on what clients make a broker hold.
@@ -131,7 +146,7 @@ impl Options {
             cached_bytes_max: 64 << 20,
             syncfs: true,
             scrub: mq_log::ScrubOptions::default(),
-            compaction: crate::compaction::CompactionOptions::default(),
+            compaction: CompactionOptions::default(),
             limits: Limits::default(),
             auth: mq_auth::Options::default(),
             tls: None,

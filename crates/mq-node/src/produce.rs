@@ -44,7 +44,7 @@ impl Node {
         let hide_leader =
             move |error| if follows_leader && is_not_leading(&error) { NO_LEADER } else { error };
         if leader.broker == self.meta.broker_id {
-            let outcome = self.router.local.appends.append(append, leader.term).await.map_err(hide_leader)?;
+            let outcome = self.append_here(append, leader.term).await.map_err(hide_leader)?;
             return Ok(async move { outcome.await.map_err(hide_leader) }.boxed());
         }
         self.check_for_forwarding(&append)?;
@@ -64,7 +64,7 @@ impl Node {
         let (node, caller) = (Arc::clone(self), caller.clone());
         let submitted = match self.views.view(append.partition.quorum).filter(|view| view.serving && may_lead)
         {
-            Some(view) => self.router.local.appends.append(append.clone(), view.term).await,
+            Some(view) => self.append_here(append.clone(), view.term).await,
             None => Err(NO_LEADER),
         };
         let first = match submitted {

@@ -2,7 +2,7 @@
 
 use crate::inbox::Permits;
 use crate::partition::ResolvedPartition;
-use crate::refusals::{NO_LEADER, RETRY_SOON_MS, semaphore};
+use crate::refusals::{RETRY_SOON_MS, semaphore};
 use crate::replicas::Replicas;
 use mq_engine::api::{self, Error};
 use mq_engine::queues::{Operation, Pull, Reply, Request};
@@ -17,7 +17,7 @@ const REQUEST_BYTES_MIN: u32 = 1 << 10;
 
 /// The permits are not those of the shards: pulls are held for seconds and must keep out nothing else, and acks make
 /// room where producers have filled a shard.
-pub(crate) struct QueueRequests {
+pub struct QueueRequests {
     replicas: Arc<Replicas>,
     pull_bytes: Arc<Semaphore>,
     /// Pulls without a consumer are often left waiting by their callers, and must not keep out those that renew leases.
@@ -33,21 +33,14 @@ impl QueueRequests {
     }
 
     /// Hands a request to this broker's replica of a partition. The future only waits for the reply.
-    pub(crate) fn call(
+    pub fn call(
         &self,
         partition: &ResolvedPartition,
         request: Request,
     ) -> impl Future<Output = Result<Reply, Error>> + use<'_> {
         let is_repeatable = request.is_repeatable();
         let submitted = self.submit_to_queue(partition, request);
-        async move {
-            let outcome = submitted?;
-            match self.replicas.wait_for_outcome(outcome).await {
-                Ok(reply) => reply.try_into(),
-                Err(Error::OutcomeUnknown { .. }) if is_repeatable => Err(NO_LEADER),
-                Err(error) => Err(error),
-            }
-        }
+        async move { self.replicas.wait_for_outcome(submitted?, is_repeatable).await?.try_into() }
     }
 
     fn submit_to_queue(

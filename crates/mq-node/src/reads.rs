@@ -71,15 +71,6 @@ impl Node {
         }
     }
 
-    /// Finds an offset in a partition that this broker leads, and asks no other replica.
-    pub async fn find_offset_here(
-        &self,
-        partition: &ResolvedPartition,
-        spec: OffsetSpec,
-    ) -> Result<FoundOffset, Error> {
-        self.router.local.reads.find_offset(partition, spec).await
-    }
-
     /// Has the leader delete records. If the leader cannot search its log for a time, another replica does.
     pub async fn trim(
         &self,
@@ -124,13 +115,8 @@ impl Node {
         if from < bounds.log_start {
             return None;
         }
-        let fetched = self
-            .router
-            .local
-            .reads
-            .read_batches(partition, &view, from, bytes_max, caller.isolation)
-            .await
-            .ok()?;
+        let fetched =
+            self.local.reads.read_batches(partition, &view, from, bytes_max, caller.isolation).await.ok()?;
         Some(Fetched {
             log_start: fetched.log_start.max(bounds.log_start),
             high_watermark: fetched.high_watermark.max(bounds.high_watermark),
@@ -200,12 +186,12 @@ impl Node {
             now.end(caller.isolation) > offset || (now.term, now.log_start) != (before.term, before.log_start)
         };
         if !self.needs_watch(caller, partition) {
-            return self.router.local.reads.wait_here(partition, wait, should_wake).await;
+            return self.local.reads.wait_here(partition, wait, should_wake).await;
         }
         let mut bounds = self.router.watch_leader(caller, partition);
         let woken = bounds.wait_for(|now| now.is_some_and(&mut should_wake));
         match tokio::time::timeout(wait, woken).await {
-            Ok(Err(_)) => Err(self.replicas.unavailable_error(partition)),
+            Ok(Err(_)) => Err(self.unavailable_error(partition)),
             Ok(Ok(_)) | Err(_) => Ok(()),
         }
     }

@@ -1,6 +1,7 @@
-//! This broker's replicas as the tasks of clients see them: what their engines publish, and the way into their inboxes.
+//! This broker's replicas as all other threads and tasks see them: what their engines publish, and the way into their inboxes.
 
 use crate::inbox::{ClientRequest, Inboxes, Permits};
+use crate::metrics::Metrics;
 use crate::options::Limits;
 use crate::partition::{ResolvedPartition, WhenFull};
 use crate::refusals::{NO_LEADER, acquire};
@@ -20,20 +21,26 @@ use tokio_util::sync::CancellationToken;
 const RETRY_STOPPING_MS: u32 = 1_000;
 
 /// The replicas of all shards.
-pub(crate) struct Replicas {
+pub struct Replicas {
+    /// The limits from the options.
+    pub limits: Limits,
+    /// What the engines have published of each quorum.
+    pub views: Arc<Views>,
+    /// The cluster metadata.
+    pub images: Arc<Images>,
+    /// The metrics.
+    pub metrics: Arc<Metrics>,
+    /// Cancelled when the broker stops: new requests are refused, and waiting readers return.
+    pub stopping: CancellationToken,
     pub(crate) broker: BrokerId,
-    pub(crate) limits: Limits,
     pub(crate) inboxes: Inboxes,
-    pub(crate) views: Arc<Views>,
-    pub(crate) images: Arc<Images>,
     /// One permit for each byte of the batches that may be in flight: accepted, and without a reply from the engine.
     pub(crate) produce_bytes: Arc<Semaphore>,
-    pub(crate) stopping: CancellationToken,
 }
 
 impl Replicas {
     /// Fails while the broker is stopping.
-    pub(crate) fn check_running(&self) -> Result<(), Error> {
+    pub fn check_running(&self) -> Result<(), Error> {
         match self.stopping.is_cancelled() {
             true => Err(Error::NoLeader { retry_after_ms: RETRY_STOPPING_MS }),
             false => Ok(()),
@@ -82,23 +89,44 @@ impl Replicas {
     }
 
     /// Submits a request that has no timeout of its own, and waits for the outcome.
-    pub(crate) async fn submit_and_wait(&self, quorum: QuorumId, request: api::Request) -> api::Outcome {
+    pub async fn submit_and_wait(&self, quorum: QuorumId, request: api::Request) -> api::Outcome {
         self.check_running()?;
         let permits = self.permits(quorum, 0, WhenFull::Refuse).await?;
-        self.wait_for_outcome(self.submit(quorum, request, permits)).await
+        let is_repeatable = matches!(request, api::Request::ReadIndex { .. });
+        self.wait_for_outcome(self.submit(quorum, request, permits), is_repeatable).await
     }
 
-    /// Waits for the outcome of a submitted request that has no timeout of its own.
-    pub(crate) async fn wait_for_outcome(&self, outcome: oneshot::Receiver<api::Outcome>) -> api::Outcome {
-        match tokio::time::timeout(self.limits.request_timeout(), outcome).await {
+    /// The same as [`Replicas::submit_and_wait`], for a request with a batch of this size.
+    pub async fn submit_batch(
+        &self,
+        quorum: QuorumId,
+        request: api::Request,
+        size_bytes: usize,
+    ) -> api::Outcome {
+        let permits = self.permits(quorum, size_bytes, WhenFull::Refuse).await?;
+        self.wait_for_outcome(self.submit(quorum, request, permits), false).await
+    }
+
+    /// Waits for the outcome of a submitted request that has no timeout of its own. If the outcome stays unknown, the
+    /// caller of a repeatable request is told to try again.
+    pub(crate) async fn wait_for_outcome(
+        &self,
+        outcome: oneshot::Receiver<api::Outcome>,
+        is_repeatable: bool,
+    ) -> api::Outcome {
+        let outcome = match tokio::time::timeout(self.limits.request_timeout(), outcome).await {
             Ok(Ok(outcome)) => outcome,
             Ok(Err(_)) => Err(Error::OutcomeUnknown { why: "the broker stopped before it could answer" }),
             Err(_) => Err(Error::OutcomeUnknown { why: "there was no answer in time" }),
+        };
+        match outcome {
+            Err(Error::OutcomeUnknown { .. }) if is_repeatable => Err(NO_LEADER),
+            outcome => outcome,
         }
     }
 
     /// The published view, if the topic still exists and this broker serves the partition.
-    pub(crate) fn live_view(&self, partition: &ResolvedPartition) -> Result<PartitionView, Error> {
+    pub fn live_view(&self, partition: &ResolvedPartition) -> Result<PartitionView, Error> {
         self.check_running()?;
         let image = self.images.current();
         routing::check_live(&image, partition)?;
@@ -121,7 +149,7 @@ impl Replicas {
 
     /// Waits until this broker's partitions of these topics have leaders, so that a client's first request does not
     /// fail. Not for ever: one broken partition must not withhold the others, and its clients can retry.
-    pub(crate) async fn wait_for_leaders(&self, topics: &[Arc<Topic>]) {
+    pub async fn wait_for_leaders(&self, topics: &[Arc<Topic>]) {
         let partitions = topics.iter().flat_map(|topic| &topic.partitions);
         let here = partitions.filter(|partition| partition.assignment.on(self.broker).is_some());
         let all = async {

@@ -12,17 +12,13 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 /// The newest image. Every call reads it, and it is seldom replaced.
+#[derive(Default)]
 pub struct Images {
     current: ArcSwap<Image>,
     revision: watch::Sender<Index>,
 }
 
 impl Images {
-    /// Begins with an empty image.
-    pub(crate) fn new() -> Images {
-        Images { current: ArcSwap::from_pointee(Image::default()), revision: watch::Sender::new(Index(0)) }
-    }
-
     /// Replaces the image with a newer one.
     pub(crate) fn publish(&self, image: Arc<Image>) {
         let revision = image.revision;

@@ -1,16 +1,14 @@
-//! The thread of a shard. It gives the engine all waiting inputs in one turn, and carries out the effects in order.
+//! The thread of a shard, which gives the engine all waiting inputs in one turn, and carries out the effects in order.
 
 use crate::clock::{self, Clock};
 use crate::corrupt_ranges::CorruptRanges;
 use crate::healing::HealingJob;
-use crate::inbox::{ClientRequest, CloseOnDrop, Inbox, InboxContents, Inboxes, Permits, StopMode};
-use crate::metrics::Metrics;
+use crate::inbox::{ClientRequest, CloseOnDrop, Inbox, InboxContents, Permits, StopMode};
 use crate::options::{FatalError, FatalHook};
 use crate::peers::Peers;
 use crate::read_pacer::ReadPacer;
-use crate::routing::Images;
+use crate::replicas::Replicas;
 use crate::security::Security;
-use crate::views::Views;
 use crate::writer::Writer;
 use crate::{compaction, events};
 use mq_engine::api::{self, Reply};
@@ -29,8 +27,6 @@ use tokio::sync::oneshot;
 pub(crate) struct Shard {
     pub(crate) shard: ShardId,
     pub(crate) engine: Engine,
-    /// The inboxes of all shards, including this one.
-    pub(crate) inboxes: Inboxes,
     pub(crate) writer: Writer,
     pub(crate) peers: Arc<Peers>,
     pub(crate) security: Arc<Security>,
@@ -40,9 +36,7 @@ pub(crate) struct Shard {
     /// Called when the disk has failed.
     pub(crate) fatal: FatalHook,
     pub(crate) scans: Arc<crate::scans::ScanReader>,
-    pub(crate) views: Arc<Views>,
-    pub(crate) images: Arc<Images>,
-    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) replicas: Arc<Replicas>,
     pub(crate) corrupt_ranges: Arc<CorruptRanges>,
     pub(crate) clock: Arc<Clock>,
     /// Runs the log reads that the engine asks for.
@@ -73,7 +67,7 @@ struct PendingRequest {
 impl Shard {
     /// Runs until the shard has stopped as its `StopMode` says, or until the disk fails.
     pub(crate) fn run(mut self) -> Result<(), PersistError> {
-        let inbox = Arc::clone(&self.inboxes[usize::from(self.shard.0)]);
+        let inbox = Arc::clone(self.inbox());
         let _close = CloseOnDrop(Arc::clone(&inbox));
         let result = self.run_turns(&inbox);
         let result = result.and_then(|()| self.writer.close());
@@ -135,7 +129,7 @@ impl Shard {
 
     /// One turn of the engine, and a second one if the shard is told to stop.
     fn turn(&mut self, contents: InboxContents) {
-        self.metrics.observe_turn(self.shard, contents.requests.len() + contents.inputs.len());
+        self.replicas.metrics.observe_turn(self.shard, contents.requests.len() + contents.inputs.len());
         let mut inputs = contents.inputs;
         inputs.extend(contents.requests.into_iter().map(|client| self.pending.register(client)));
         let effects = self.engine.turn(self.now(), inputs);
@@ -155,7 +149,7 @@ impl Shard {
                 // The write is only queued here. It is made after this turn, and the engine holds back whatever depends
                 // on it until it receives `Persisted`.
                 Effect::Persist { number, write } => {
-                    self.views.timestamps.note(&write);
+                    self.replicas.views.timestamps.note(&write);
                     self.writer.push(number, write);
                 }
                 Effect::Send { to, message } => messages.push((to, message)),
@@ -164,7 +158,7 @@ impl Shard {
                 }
                 Effect::Compact(order) => {
                     if self.compaction_orders.try_send(order.clone()).is_err() {
-                        compaction::tell_engine(&self.inboxes, &order, CompactionReport::Failed);
+                        compaction::tell_engine(&self.replicas.inboxes, &order, CompactionReport::Failed);
                     }
                 }
                 Effect::Verify { quorum, replica } => self.heal(HealingJob::Verify { quorum, replica }),
@@ -172,40 +166,42 @@ impl Shard {
                 Effect::Supply { quorum, replica, entries } => {
                     self.heal(HealingJob::Supply { quorum, replica, entries });
                 }
-                Effect::Scan(scan) => {
-                    self.scans.scan(scan, &self.inboxes[usize::from(self.shard.0)], &self.runtime);
-                }
-                Effect::Queues { quorum, summaries } => self.views.queues.publish(quorum, summaries),
-                Effect::Publish { quorum, view } => self.views.publish(quorum, view),
+                Effect::Scan(scan) => self.scans.scan(scan, self.inbox(), &self.runtime),
+                Effect::Queues { quorum, summaries } => self.replicas.views.queues.publish(quorum, summaries),
+                Effect::Publish { quorum, view } => self.replicas.views.publish(quorum, view),
                 Effect::Reply { id, outcome } => self.reply(id, outcome),
                 Effect::Image(image) => {
-                    self.security.follow(&self.images.current(), &image);
-                    self.scans.cache.follow_cuts(&self.images.current(), &image);
-                    self.images.publish(Arc::clone(&image));
-                    for (shard, inbox) in self.inboxes.iter().enumerate() {
+                    self.security.follow(&self.replicas.images.current(), &image);
+                    self.scans.cache.follow_cuts(&self.replicas.images.current(), &image);
+                    self.replicas.images.publish(Arc::clone(&image));
+                    for (shard, inbox) in self.replicas.inboxes.iter().enumerate() {
                         if shard != usize::from(self.shard.0) {
                             inbox.image(Arc::clone(&image));
                         }
                     }
                 }
-                Effect::ReplicaDeleted { quorum } => self.views.remove(quorum),
+                Effect::ReplicaDeleted { quorum } => self.replicas.views.remove(quorum),
                 Effect::NoteClock(note) => self.clock.store(note),
                 Effect::Event(Event::MessageRefused { from, .. })
                     if !self.peers.refused_message(from.broker()) => {}
                 Effect::Event(Event::LimitsNear { quorum, warnings }) => {
-                    self.views.near_limits.set(quorum, warnings);
+                    self.replicas.views.near_limits.set(quorum, warnings);
                 }
                 Effect::Event(event) => {
                     if matches!(event, Event::BecameLeader { .. }) {
-                        self.metrics.leader_changes.inc();
+                        self.replicas.metrics.leader_changes.inc();
                     }
                     self.corrupt_ranges.follow(&event);
-                    events::log(&event, &self.images.current());
+                    events::log(&event, &self.replicas.images.current());
                 }
             }
         }
         // Sent before this shard's round, so that the disks of all brokers sync at the same time.
         self.peers.send(messages);
+    }
+
+    fn inbox(&self) -> &Arc<Inbox> {
+        &self.replicas.inboxes[usize::from(self.shard.0)]
     }
 
     fn heal(&self, job: HealingJob) {
@@ -222,14 +218,13 @@ impl Shard {
         range: std::ops::Range<Index>,
         size_bytes_max: usize,
     ) {
-        let reader = self.views.reader(quorum).filter(|reader| reader.replica() == replica);
-        let inbox = Arc::clone(&self.inboxes[usize::from(self.shard.0)]);
+        let reader = self.replicas.views.reader_of(quorum, replica);
+        let inbox = Arc::clone(self.inbox());
         let corrupt_ranges = Arc::clone(&self.corrupt_ranges);
         // Followers that lag share the cost: each of them needs all that producers write.
-        let lagging_count = self
-            .views
-            .view(quorum)
-            .map_or(0, |view| view.members.iter().filter(|member| !member.in_sync).count());
+        let view = self.replicas.views.view(quorum);
+        let lagging_count =
+            view.map_or(0, |view| view.members.iter().filter(|member| !member.in_sync).count());
         let work = move || {
             let read_entries = |reader: Reader<OsDisk>| {
                 let entries = reader.entries(range.start, range.end, size_bytes_max);
@@ -257,11 +252,11 @@ impl Shard {
         let pending = self.pending.requests.remove(&id);
         let pending = pending.unwrap_or_else(|| panic!("request {} has two replies, or never came", id.0));
         if let Ok(Reply::Produced(produced)) = &outcome {
-            self.metrics.produced_records.inc_by(produced.record_count.into());
-            self.metrics.produced_bytes.inc_by(pending.batch_bytes);
+            self.replicas.metrics.produced_records.inc_by(produced.record_count.into());
+            self.replicas.metrics.produced_bytes.inc_by(pending.batch_bytes);
             self.read_pacer.count_produced(pending.batch_bytes);
             if produced.durability == api::Durability::MajorityFsync {
-                self.metrics.commit_seconds.observe(pending.submitted_at.elapsed().as_secs_f64());
+                self.replicas.metrics.commit_seconds.observe(pending.submitted_at.elapsed().as_secs_f64());
             }
             if produced.durability == api::Durability::None {
                 self.pending.unwritten.push(pending.permits);

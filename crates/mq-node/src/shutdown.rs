@@ -2,7 +2,7 @@
 //! all threads.
 
 use crate::inbox::StopMode;
-use crate::node::{Node, Threads};
+use crate::node::{Node, Thread};
 use crate::options::StopError;
 use std::time::{Duration, Instant};
 
@@ -15,11 +15,13 @@ impl Node {
     /// Stops the node within about this time. After `Ok` the data directory is free, and a second call does nothing.
     pub async fn stop(&self, within: Duration) -> Result<(), StopError> {
         let mut threads = self.threads.lock().await;
-        let Some(running) = threads.take() else { return Ok(()) };
+        let running = std::mem::take(&mut *threads);
+        if running.is_empty() {
+            return Ok(());
+        }
         let deadline = Instant::now() + within;
         if self.peers.statuses().iter().any(|peer| peer.is_connected) {
-            let handed_over =
-                futures::future::join_all(self.replicas.inboxes.iter().map(|inbox| inbox.hand_over()));
+            let handed_over = futures::future::join_all(self.inboxes.iter().map(|inbox| inbox.hand_over()));
             if tokio::time::timeout(HAND_OVER_WAIT.min(within / 2), handed_over).await.is_err() {
                 tracing::warn!(
                     "stopping as the leader of some partitions: no other broker has taken them in time"
@@ -30,9 +32,9 @@ impl Node {
         let _ = tokio::time::timeout(within / 4, self.peers.store_roster(0)).await;
         // Before the shards stop: a leader may need this broker's replica to commit a batch that was forwarded to it.
         let _ = tokio::time::timeout_at(deadline.into(), self.forwarding.finished()).await;
-        self.replicas.inboxes.iter().for_each(|inbox| inbox.stop(StopMode::Drain(deadline)));
+        self.inboxes.iter().for_each(|inbox| inbox.stop(StopMode::Drain(deadline)));
         // Ticks continue until the shards have ended, because a shard checks its deadline only when it has a turn.
-        let joined = tokio::task::spawn_blocking(move || running.join());
+        let joined = tokio::task::spawn_blocking(move || join(running));
         let wait = within.saturating_add(CLOSE_WAIT);
         let result = match tokio::time::timeout(wait, joined).await {
             Ok(Ok(result)) => result,
@@ -49,24 +51,22 @@ impl Node {
     pub fn end_now(&self) {
         self.stopping.cancel();
         self.ended.cancel();
-        self.replicas.inboxes.iter().for_each(|inbox| inbox.stop(StopMode::Now));
+        self.inboxes.iter().for_each(|inbox| inbox.stop(StopMode::Now));
     }
 }
 
-impl Threads {
-    /// Waits for all threads. Returns the first failure.
-    pub(crate) fn join(self) -> Result<(), StopError> {
-        let joined = self.all.into_iter().map(|thread| {
-            let name = thread.thread().name().unwrap_or_default().to_owned();
-            match thread.join() {
-                Ok(closed) => closed.map_err(StopError::from),
-                Err(_) => Err(StopError::Panicked { name }),
-            }
-        });
-        // Collected first, so that a failure does not keep this from waiting for the other threads.
-        let joined: Vec<_> = joined.collect();
-        joined.into_iter().collect()
-    }
+/// Waits for all threads. Returns the first failure.
+fn join(threads: Vec<Thread>) -> Result<(), StopError> {
+    let joined = threads.into_iter().map(|thread| {
+        let name = thread.thread().name().unwrap_or_default().to_owned();
+        match thread.join() {
+            Ok(closed) => closed.map_err(StopError::from),
+            Err(_) => Err(StopError::Panicked { name }),
+        }
+    });
+    // Collected first, so that a failure does not keep this from waiting for the other threads.
+    let joined: Vec<_> = joined.collect();
+    joined.into_iter().collect()
 }
 
 /// For a start that fails before there is a handle.

@@ -2,46 +2,42 @@
 //! shard.
 
 use crate::clock::Clock;
-use crate::compaction::{self, Compaction};
-use crate::corrupt_ranges::CorruptRanges;
+use crate::compaction::Compaction;
 use crate::data_dir::{DataDir, Meta};
-use crate::healing::{Healing, HealingJob};
+use crate::forward::{Forwarding, Router};
+use crate::healing::Healing;
 use crate::health::StartProgress;
 use crate::inbox::Inboxes;
 use crate::local::{Local, Services};
 use crate::metrics::Metrics;
 use crate::metrics::peers::PeerMetrics;
 use crate::metrics::security::SecurityMetrics;
-use crate::node::{Node, Threads};
+use crate::node::{Node, Thread};
 use crate::options::{Options, StartError};
 use crate::peers::{Identity, Peers};
 use crate::read_pacer::ReadPacer;
 use crate::refusals::semaphore;
 use crate::replicas::Replicas;
 use crate::routing::Images;
-use crate::scrub::Scrub;
+use crate::scans::ScanReader;
 use crate::security::Security;
 use crate::shard::{PendingRequests, Shard};
 use crate::space::Space;
+use crate::unsent_records::UnsentRecords;
 use crate::views::Views;
 use crate::writer::{Writer, WriterContext};
-use crate::{cuts, deletion, health, readiness, ticker};
+use crate::{cuts, deletion, health, readiness, scrub, ticker};
 use mq_engine::controller::{BrokerInfo, Image};
 use mq_engine::{ClockNote, Engine};
-use mq_log::compaction::{Compactor, CompactorOptions};
-use mq_log::{OpenedShard, OsDisk};
+use mq_log::{OpenedShard, OsDisk, PersistError};
 use mq_peer::{Hello, Roster};
-use mq_types::compaction::CompactionOrder;
 use mq_types::{Levels, QuorumId, ShardId};
 use prometheus_client::collector::Collector;
-use std::io;
-use std::sync::mpsc::{Sender, SyncSender, sync_channel};
 use std::sync::{Arc, Weak};
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
-use tokio::sync::{Mutex, Notify};
+use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
 /// How long a new cluster's controller may take to publish its first image.
@@ -59,21 +55,6 @@ struct OpenedStorage {
     shards: Vec<OpenedShard<OsDisk>>,
     space: Space,
     clock: Clock,
-}
-
-/// What the shards' threads need and the broker's handles do not.
-struct ShardContext {
-    data_dir: Arc<DataDir>,
-    space: Arc<Space>,
-    read_pacer: Arc<ReadPacer>,
-    compaction_orders: SyncSender<CompactionOrder>,
-    healing_jobs: Sender<HealingJob>,
-    /// Notified when files may have been moved to `deleting/`.
-    files_to_delete: Arc<Notify>,
-    /// The zero point of the engines' monotonic time.
-    started_at: Instant,
-    /// The wall clock's note from the broker's last run.
-    clock: ClockNote,
 }
 
 /// Makes the collectors of the metrics of the crates above the node.
@@ -107,7 +88,7 @@ impl Starting {
     /// Connects to the other brokers, whose calls `services` help to answer, and waits for the cluster's metadata.
     pub async fn join(&self, options: &Options, services: Weak<dyn Services>) -> Result<(), StartError> {
         let node = &self.node;
-        assert!(node.router.local.services.set(services).is_ok(), "a broker starts once");
+        assert!(node.local.services.set(services).is_ok(), "a broker starts once");
         node.peers.start(Arc::clone(&node.router));
         wait_for_cluster(node, &self.data_dir, options.seeds.len()).await
     }
@@ -209,7 +190,7 @@ async fn assemble(
     let identity = identity(options, &opened);
     let OpenedStorage { data_dir, disk, shards, space, clock, .. } = opened;
     let limits = options.limits;
-    let (views, images) = (Arc::new(Views::new()), Arc::new(Images::new()));
+    let (views, images) = (Arc::<Views>::default(), Arc::<Images>::default());
     let inboxes = Inboxes::new(shards.len(), limits.shard_requests_max);
     let ended = CancellationToken::new().drop_guard();
     // From now on, since a broker may wait for its peers just because a certificate has to be replaced.
@@ -222,162 +203,109 @@ async fn assemble(
     collectors.push(Box::new(PeerMetrics(Arc::downgrade(&peers))));
     collectors.push(Box::new(SecurityMetrics(Arc::downgrade(&security))));
     let metrics = Arc::new(Metrics::new(collectors));
-    let corrupt_ranges = Arc::new(CorruptRanges {
-        data_dir: data_dir.path().to_owned(),
-        inboxes: inboxes.clone(),
-        views: Arc::clone(&views),
-        images: Arc::clone(&images),
-        metrics: Arc::clone(&metrics),
-        by_quorum: Default::default(),
-    });
     let meta = peers.find_cluster(&data_dir).await?;
-    let replicas = Arc::new(Replicas {
+    let replicas = Replicas {
         broker: meta.broker_id,
         limits,
         inboxes,
         views,
         images,
+        metrics,
         produce_bytes: semaphore(limits.produce_inflight_bytes_max),
         stopping: CancellationToken::new(),
-    });
-    let local = Local::new(&replicas, corrupt_ranges, metrics);
-    let mut node = Node::new(meta, local, peers, security, clock, ended.disarm());
-    let (threads, files_to_delete) = start_threads(options, &node, data_dir, space, shards)?;
-    node.threads = Mutex::new(Some(threads));
-    tokio::spawn(deletion::run(disk, files_to_delete, node.ended.clone()));
+    };
+    let local = Arc::new(Local::new(replicas, data_dir.path()));
+    let forwarding = Arc::new(Forwarding::new(&limits));
+    let router = Arc::new(Router { local: Arc::clone(&local), forwarding: Arc::clone(&forwarding) });
+    let mut node = Node {
+        meta,
+        local,
+        security,
+        peers,
+        forwarding,
+        unsent_records: UnsentRecords::new(limits.decompressed_bytes_max),
+        caught_up: CancellationToken::new(),
+        scans: Arc::new(ScanReader { router: Arc::clone(&router), cache: Default::default() }),
+        router,
+        clock: Arc::new(clock),
+        ended: ended.disarm(),
+        threads: Mutex::default(),
+    };
+    let writers = WriterContext {
+        views: Arc::clone(&node.views),
+        metrics: Arc::clone(&node.metrics),
+        space: Arc::new(space),
+        files_to_delete: Arc::default(),
+    };
+    node.threads = Mutex::new(start_threads(options, &node, &data_dir, &writers, shards)?);
+    tokio::spawn(deletion::run(disk, writers.files_to_delete, node.ended.clone()));
     start_tasks(options, &node);
     Ok(Arc::new(node))
 }
 
-/// Starts the shards, compaction and healing. Returns their threads, and [`ShardContext::files_to_delete`].
+/// Starts healing, compaction, and an engine for each shard. If a thread fails to start, dropping `node` ends the others.
 fn start_threads(
     options: &Options,
-    broker: &Node,
-    data_dir: Arc<DataDir>,
-    space: Space,
+    node: &Node,
+    data_dir: &Arc<DataDir>,
+    writers: &WriterContext,
     shards: Vec<OpenedShard<OsDisk>>,
-) -> Result<(Threads, Arc<Notify>), StartError> {
-    let mut threads = Threads::default();
-    let (healing, healing_jobs) = Healing::new(broker, space.reserve_bytes());
-    threads.all.push(spawn_locking("healing", &data_dir, move || healing.run())?);
-    let context = ShardContext {
-        healing_jobs,
-        compaction_orders: start_compaction(options, broker, &data_dir, &space, &mut threads)?,
-        data_dir,
-        space: Arc::new(space),
-        read_pacer: Arc::new(ReadPacer::new(options.catch_up_bytes_per_second)),
-        files_to_delete: Arc::new(Notify::new()),
-        started_at: Instant::now(),
-        clock: broker.clock.note(),
-    };
+) -> Result<Vec<Thread>, StartError> {
+    let reserve_bytes = writers.space.reserve_bytes();
+    let (healing, healing_jobs) = Healing::new(&node.local, reserve_bytes);
+    let (compaction, compaction_orders) = Compaction::new(&node.local, options, reserve_bytes);
+    let mut threads = vec![
+        spawn("healing", data_dir, move || {
+            healing.run();
+            Ok(())
+        })?,
+        spawn("compaction", data_dir, move || {
+            compaction.run();
+            Ok(())
+        })?,
+    ];
+    let read_pacer = Arc::new(ReadPacer::new(options.catch_up_bytes_per_second));
+    // All engines get the note of the broker's last run, which the first one may replace.
+    let (started_at, clock_note) = (Instant::now(), node.clock.note());
     for (shard, opened) in (0..).map(ShardId).zip(shards) {
-        start_shard(options, broker, &context, (shard, opened), &mut threads)?;
+        for replica in &opened.recovered {
+            let reader = opened.store.reader(replica.quorum).expect("recovery found this replica");
+            node.views.set_reader(replica.quorum, reader);
+        }
+        let shard_thread = Shard {
+            shard,
+            engine: Engine::new(engine_options(options, node, clock_note, shard), opened.recovered)?,
+            writer: Writer::new(shard, opened.store, writers.clone()),
+            peers: Arc::clone(&node.peers),
+            security: Arc::clone(&node.security),
+            read_pacer: Arc::clone(&read_pacer),
+            compaction_orders: compaction_orders.clone(),
+            healing_jobs: healing_jobs.clone(),
+            fatal: Arc::clone(&options.fatal),
+            scans: Arc::clone(&node.scans),
+            replicas: Arc::clone(&node.local.replicas),
+            corrupt_ranges: Arc::clone(&node.local.corrupt_ranges),
+            clock: Arc::clone(&node.clock),
+            runtime: Handle::current(),
+            started_at,
+            pending: PendingRequests::default(),
+        };
+        threads.push(spawn(&format!("shard-{shard}"), data_dir, move || shard_thread.run())?);
     }
-    Ok((threads, context.files_to_delete))
+    Ok(threads)
 }
 
-fn start_tasks(options: &Options, broker: &Node) {
+fn start_tasks(options: &Options, node: &Node) {
     // Nobody could take over from a single broker, so it waits for a hung disk.
     let if_hung = (!options.seeds.is_empty()).then(|| Arc::clone(&options.fatal));
-    tokio::spawn(ticker::run(broker.replicas.inboxes.clone(), if_hung, broker.ended.clone()));
-    let scrub = Scrub {
-        views: Arc::clone(&broker.views),
-        corrupt_ranges: Arc::clone(&broker.corrupt_ranges),
-        metrics: Arc::clone(&broker.metrics),
-    };
-    tokio::spawn(Arc::new(scrub).run(options.scrub, broker.stopping.clone()));
-    let report_cuts = cuts::report_cuts(Arc::clone(&broker.router), options.data_dir.clone());
-    tokio::spawn(broker.stopping.clone().run_until_cancelled_owned(report_cuts));
+    tokio::spawn(ticker::run(node.inboxes.clone(), if_hung, node.ended.clone()));
+    tokio::spawn(scrub::run(Arc::clone(&node.local), options.scrub));
+    let report_cuts = cuts::report_cuts(Arc::clone(&node.router), options.data_dir.clone());
+    tokio::spawn(node.stopping.clone().run_until_cancelled_owned(report_cuts));
 }
 
-/// Starts the thread of compaction. It ends when all senders of orders are dropped.
-fn start_compaction(
-    options: &Options,
-    broker: &Node,
-    data_dir: &Arc<DataDir>,
-    space: &Space,
-    threads: &mut Threads,
-) -> Result<SyncSender<CompactionOrder>, StartError> {
-    let limits = CompactorOptions {
-        key_map_bytes_max: options.compaction.key_map_bytes_max,
-        step_bytes_max: compaction::STEP_BYTES_MAX,
-        decompressed_bytes_max: options.limits.decompressed_bytes_max,
-        // Compaction may use half of the reserve, since it may be the only thing that makes room again.
-        free_bytes_min: space.reserve_bytes() / 2,
-    };
-    let (sender, orders) = sync_channel(compaction::ARRIVING_ORDERS_MAX);
-    let compaction = Compaction {
-        compactor: Compactor::new(limits, rand::random()),
-        busy_percent_max: options.compaction.busy_percent_max,
-        orders,
-        waiting: Default::default(),
-        inboxes: broker.replicas.inboxes.clone(),
-        views: Arc::clone(&broker.views),
-        images: Arc::clone(&broker.images),
-        corrupt_ranges: Arc::clone(&broker.corrupt_ranges),
-        metrics: Arc::clone(&broker.metrics),
-    };
-    threads.all.push(spawn_locking("compaction", data_dir, move || compaction.run())?);
-    Ok(sender)
-}
-
-/// Starts an engine on a thread of its own. If a later shard fails to start, dropping `broker` ends this thread.
-fn start_shard(
-    options: &Options,
-    broker: &Node,
-    context: &ShardContext,
-    (shard, opened): (ShardId, OpenedShard<OsDisk>),
-    threads: &mut Threads,
-) -> Result<(), StartError> {
-    for replica in &opened.recovered {
-        let reader = opened.store.reader(replica.quorum).expect("recovery found this replica");
-        broker.views.set_reader(replica.quorum, reader);
-    }
-    let engine = Engine::new(engine_options(options, broker, context, shard), opened.recovered)?;
-    let writer_context = WriterContext {
-        views: Arc::clone(&broker.views),
-        metrics: Arc::clone(&broker.metrics),
-        space: Arc::clone(&context.space),
-        files_to_delete: Arc::clone(&context.files_to_delete),
-    };
-    let shard_thread = Shard {
-        shard,
-        engine,
-        inboxes: broker.replicas.inboxes.clone(),
-        writer: Writer::new(shard, opened.store, writer_context),
-        peers: Arc::clone(&broker.peers),
-        security: Arc::clone(&broker.security),
-        read_pacer: Arc::clone(&context.read_pacer),
-        compaction_orders: context.compaction_orders.clone(),
-        healing_jobs: context.healing_jobs.clone(),
-        fatal: Arc::clone(&options.fatal),
-        scans: Arc::clone(&broker.scans),
-        views: Arc::clone(&broker.views),
-        images: Arc::clone(&broker.images),
-        metrics: Arc::clone(&broker.metrics),
-        corrupt_ranges: Arc::clone(&broker.corrupt_ranges),
-        clock: Arc::clone(&broker.clock),
-        runtime: Handle::current(),
-        started_at: context.started_at,
-        pending: PendingRequests::default(),
-    };
-    // The directory stays locked until the last shard has ended, even when all handles are dropped.
-    let locked = Arc::clone(&context.data_dir);
-    threads.all.push(spawn(format!("shard-{shard}"), move || {
-        let result = shard_thread.run();
-        drop(locked);
-        result
-    })?);
-    Ok(())
-}
-
-fn engine_options(
-    options: &Options,
-    broker: &Node,
-    context: &ShardContext,
-    shard: ShardId,
-) -> mq_engine::Options {
-    let meta = &broker.meta;
+fn engine_options(options: &Options, node: &Node, clock: ClockNote, shard: ShardId) -> mq_engine::Options {
+    let meta = &node.meta;
     mq_engine::Options {
         broker: meta.broker_id,
         directory: meta.directory_id,
@@ -394,13 +322,13 @@ fn engine_options(
             levels: Levels::SUPPORTED,
             disk_full: false,
         },
-        new_cluster_level: broker.peers.identity.hello().cluster_level.unwrap_or_default(),
+        new_cluster_level: node.peers.identity.hello().cluster_level.unwrap_or_default(),
         new_cluster_id: (!meta.cluster_created).then(|| meta.cluster_id.clone()),
         controller: options.controller,
         retention_interval_ms: options.retention_interval_ms,
         segment_bytes_default: options.segment_size_bytes_max,
         clock_pause_ms: options.clock_pause_ms,
-        clock: Some(context.clock),
+        clock: Some(clock),
         groups: options.groups,
         partition_inflight_bytes_max: options.limits.partition_inflight_bytes_max,
         queue_mark_ahead_count: 4_096,
@@ -408,24 +336,18 @@ fn engine_options(
     }
 }
 
-/// Starts a thread that writes files. The directory stays locked until the thread has ended.
-fn spawn_locking<E: Send + 'static>(
+/// Starts a thread that writes files. The directory stays locked until the thread has ended, even when all handles are
+/// dropped.
+fn spawn(
     name: &str,
     data_dir: &Arc<DataDir>,
-    run: impl FnOnce() + Send + 'static,
-) -> Result<JoinHandle<Result<(), E>>, StartError> {
+    run: impl FnOnce() -> Result<(), PersistError> + Send + 'static,
+) -> Result<Thread, StartError> {
     let locked = Arc::clone(data_dir);
-    spawn(name.to_owned(), move || {
-        run();
+    let spawned = std::thread::Builder::new().name(name.to_owned()).spawn(move || {
+        let result = run();
         drop(locked);
-        Ok(())
-    })
-}
-
-fn spawn<T: Send + 'static>(
-    name: String,
-    run: impl FnOnce() -> T + Send + 'static,
-) -> Result<JoinHandle<T>, StartError> {
-    let spawned: io::Result<_> = std::thread::Builder::new().name(name.clone()).spawn(run);
-    spawned.map_err(|error| StartError::Thread { name, error })
+        result
+    });
+    spawned.map_err(|error| StartError::Thread { name: name.to_owned(), error })
 }

@@ -27,7 +27,7 @@ pub struct Tail {
 }
 
 /// Measures tails.
-pub(crate) struct Tails {
+pub struct Tails {
     pub(crate) logs: Arc<Logs>,
     /// When records were appended, in ms since the Unix epoch.
     pub(crate) append_times: Mutex<HashMap<Position, i64>>,
@@ -35,7 +35,7 @@ pub(crate) struct Tails {
 
 impl Tails {
     /// The tails at those positions whose partitions this broker leads.
-    pub(crate) async fn at(self: &Arc<Self>, positions: BTreeSet<Position>) -> BTreeMap<Position, Tail> {
+    pub async fn at(self: &Arc<Self>, positions: BTreeSet<Position>) -> BTreeMap<Position, Tail> {
         let (tails, reads_until) = (Arc::clone(self), Instant::now() + READING_TIME_MAX);
         let tail = move |position| Some((position, tails.tail(position, Instant::now() < reads_until)?));
         self.logs

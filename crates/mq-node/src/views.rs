@@ -10,6 +10,7 @@ use std::collections::HashMap;
 use tokio::sync::watch;
 
 /// The views and readers of all shards.
+#[derive(Default)]
 pub struct Views {
     views: RwLock<HashMap<QuorumId, Watched>>,
     readers: RwLock<HashMap<QuorumId, Reader<OsDisk>>>,
@@ -39,17 +40,6 @@ fn leadership(view: &PartitionView) -> Leadership {
 }
 
 impl Views {
-    pub(crate) fn new() -> Views {
-        Views {
-            views: RwLock::default(),
-            readers: RwLock::default(),
-            quorum_changes: watch::Sender::new(0),
-            queues: Default::default(),
-            near_limits: Default::default(),
-            timestamps: Default::default(),
-        }
-    }
-
     /// Replaces a quorum's view and wakes everybody who watches it.
     pub(crate) fn publish(&self, quorum: QuorumId, view: PartitionView) {
         let views = self.views.read();
@@ -104,6 +94,11 @@ impl Views {
     /// The reader of a quorum's log.
     pub(crate) fn reader(&self, quorum: QuorumId) -> Option<Reader<OsDisk>> {
         self.readers.read().get(&quorum).cloned()
+    }
+
+    /// The reader of this replica's log; `None`: the replica is deleted.
+    pub(crate) fn reader_of(&self, quorum: QuorumId, replica: ReplicaId) -> Option<Reader<OsDisk>> {
+        self.reader(quorum).filter(|reader| reader.replica() == replica)
     }
 
     /// The number of logs on this broker.

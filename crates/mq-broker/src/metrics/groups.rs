@@ -138,7 +138,7 @@ impl LagMeter {
     async fn led_page(&self, quorum: QuorumId, after: String, with_details: bool) -> Option<GroupPage> {
         let term = self.node.views.view(quorum).filter(|view| view.serving)?.term;
         let request = groups::Request::List(groups::List { after, with_details, ..Default::default() });
-        match self.node.call_coordinator_here(quorum, String::new(), request, term).await {
+        match self.node.local.groups.call(quorum, String::new(), request, term).await {
             Ok(groups::Reply::Groups(page)) => Some(page),
             _ => None,
         }

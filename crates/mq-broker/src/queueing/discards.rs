@@ -64,7 +64,7 @@ impl UnreportedDiscards {
         let Some(of) = find_queue(&image, quorum, queue) else { return };
         let operation = Operation::CountDiscards(Discards { cause: cause.into(), count });
         if !image.has(REPORTS_TO_OTHER_BROKERS) {
-            return drop(queues.node.call_queue_here(&of.resolved(), operation.on(queue)).await);
+            return drop(queues.node.local.queues.call(&of.resolved(), operation.on(queue)).await);
         }
         let outcome = queues.call_queue(caller, &of, operation).await;
         if outcome

@@ -77,7 +77,7 @@ impl DiagnosisCalls<'_> {
         self.client.require(Permission::cluster(Describe))?;
         let brokers = self.client.count_if_error(self.client.parts.surveyor.brokers_to_ask(broker))?;
         let requests = brokers.into_iter().map(|broker| (broker, calls::MeasureDisk)).collect();
-        let own_reply = self.client.node().disk_use();
+        let own_reply = self.client.node().local.disk_use();
         let Answers { items, unanswered } =
             self.client.parts.surveyor.ask_each(self.client.session(), DISK_USE, requests, own_reply).await;
         let image = self.client.node().images.current();

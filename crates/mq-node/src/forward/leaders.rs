@@ -81,7 +81,7 @@ pub fn is_not_leading(error: &Error) -> bool {
 
 /// Takes each request to the broker that must carry it out, which may be this one.
 pub(crate) struct Router {
-    pub(crate) local: Local,
+    pub(crate) local: Arc<Local>,
     pub(crate) forwarding: Arc<Forwarding>,
 }
 

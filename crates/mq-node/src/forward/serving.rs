@@ -206,7 +206,7 @@ async fn append_pipelined(
     let mut tasks = JoinSet::new();
     loop {
         let (append, term, responder) = batches.recv().await.ok_or(PeerError::Closed)?;
-        let submitted = router.local.appends.append(append, term).await;
+        let submitted = router.local.replicas.append_here(append, term).await;
         responder.spawn::<Append>(&mut tasks, async move { submitted?.await });
     }
 }

@@ -11,7 +11,7 @@ use mq_types::FindingCode;
 /// One finding for each replica that is kept. The directory is listed every time, so that a finding ends as soon as the
 /// operator has moved the files away; nearly always it does not even exist.
 pub(super) fn findings(node: &Node, image: &Image) -> Vec<Finding> {
-    let (broker, data_dir) = (node.meta.broker_id, node.corrupt_ranges.data_dir());
+    let (broker, data_dir) = (node.meta.broker_id, node.local.corrupt_ranges.data_dir.as_path());
     let finding = |kept: KeptReplica| {
         let subject = partition_name(image, kept.quorum).unwrap_or_else(|| broker_subject(broker));
         let message = format!(

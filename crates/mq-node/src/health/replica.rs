@@ -29,9 +29,9 @@ pub(super) fn check_replica(
                 quorum,
                 assignment,
                 broker: node.meta.broker_id,
-                data_dir: node.corrupt_ranges.data_dir(),
+                data_dir: &node.local.corrupt_ranges.data_dir,
                 level: node.images.current().level,
-                report: node.corrupt_ranges.report(quorum, view.log_start),
+                report: node.local.corrupt_ranges.report(quorum, view.log_start),
             };
             Some(damaged.finding(&subject()))
         }
@@ -107,7 +107,7 @@ fn lost_message(
     };
     let message = format!(
         "{what}: {effect}. When the broker is stopped, `mqctl log repair {} --dry-run` says what is gone",
-        node.corrupt_ranges.data_dir().display()
+        node.local.corrupt_ranges.data_dir.display()
     );
     (Severity::Error, message)
 }

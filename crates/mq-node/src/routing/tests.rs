@@ -18,7 +18,7 @@ fn a_topic_is_unknown_only_after_metadata_without_it_have_arrived() {
 
 #[test]
 fn the_wait_for_a_newer_image_does_not_end_with_the_one_that_was_seen() {
-    let images = Images::new();
+    let images = Images::default();
     let mut waiting = std::pin::pin!(images.after(Index(5)));
     let mut image = Image::default();
     for (revision, expected) in [(5, Poll::Pending), (6, Poll::Ready(Index(6)))] {

@@ -1,9 +1,13 @@
 //! A shard that the test drives turn by turn: what holds between a turn and its round, stops, and log reads.
 
 use super::*;
+use crate::inbox::Inboxes;
+use crate::metrics::Metrics;
 use crate::options::Limits;
+use crate::routing::Images;
 use crate::space::Space;
 use crate::tests::{logged, replica_on};
+use crate::views::Views;
 use crate::writer::WriterContext;
 use mq_engine::controller::{self, BrokerInfo};
 use mq_log::CorruptRange;
@@ -54,7 +58,7 @@ fn shard() -> (TempDir, Shard) {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let disk = OsDisk::new(directory.path());
     let limits = Limits { disk_reserve_bytes: 0, disk_ballast_bytes: 0, ..Limits::default() };
-    let (views, images) = (Arc::new(Views::new()), Arc::new(Images::new()));
+    let (views, images) = (Arc::<Views>::default(), Arc::<Images>::default());
     let metrics = Arc::new(Metrics::new(Vec::new()));
     let inboxes = Inboxes::new(1, 1);
     let context = WriterContext {
@@ -65,49 +69,34 @@ fn shard() -> (TempDir, Shard) {
     };
     let store = mq_log::open(disk, mq_log::Options::new(1, [1; 32])).expect("it is writable").remove(0).store;
     let security = Security::new(Default::default(), None).expect("the system has a thread");
-    let corrupt_ranges = Arc::new(CorruptRanges {
-        data_dir: directory.path().to_owned(),
-        inboxes: inboxes.clone(),
-        views: Arc::clone(&views),
-        images: Arc::clone(&images),
-        metrics: Arc::clone(&metrics),
-        by_quorum: Default::default(),
-    });
-    let replicas = Arc::new(crate::replicas::Replicas {
+    let replicas = Replicas {
         broker: BrokerId(1),
         limits,
         inboxes: inboxes.clone(),
-        views: Arc::clone(&views),
+        views,
         images: Arc::clone(&images),
+        metrics,
         produce_bytes: crate::refusals::semaphore(1),
         stopping: Default::default(),
-    });
+    };
+    let local = Arc::new(crate::local::Local::new(replicas, directory.path()));
     let router = Arc::new(crate::forward::Router {
-        local: crate::local::Local::new(&replicas, Arc::clone(&corrupt_ranges), Arc::clone(&metrics)),
+        local: Arc::clone(&local),
         forwarding: Arc::new(crate::forward::Forwarding::new(&limits)),
     });
     let mut shard = Shard {
         shard: ShardId(0),
         engine: engine(),
-        peers: Peers::new(
-            Default::default(),
-            Arc::clone(&security),
-            inboxes.clone(),
-            Arc::clone(&images),
-            &Default::default(),
-        ),
+        peers: Peers::new(Default::default(), Arc::clone(&security), inboxes, images, &Default::default()),
         security,
         compaction_orders: std::sync::mpsc::sync_channel(1).0,
         healing_jobs: crate::healing::job_queue().0,
         read_pacer: Arc::new(ReadPacer::new(1)),
         writer: Writer::new(ShardId(0), store, context),
         fatal: Arc::new(|error| panic!("{error}")),
-        inboxes,
         scans: Arc::new(crate::scans::ScanReader { router, cache: Default::default() }),
-        corrupt_ranges,
-        views,
-        images,
-        metrics,
+        corrupt_ranges: Arc::clone(&local.corrupt_ranges),
+        replicas: Arc::clone(&local.replicas),
         clock: Arc::new(Clock::open(directory.path(), true, 0).expect("it is writable")),
         runtime: Handle::current(),
         started_at: Instant::now(),
@@ -121,7 +110,7 @@ fn shard() -> (TempDir, Shard) {
 fn settle(shard: &mut Shard) {
     for _ in 0..100 {
         let mut inputs = shard.writer.round().expect("the disk works");
-        inputs.extend(shard.inboxes[0].take_now().inputs);
+        inputs.extend(shard.replicas.inboxes[0].take_now().inputs);
         if inputs.is_empty() {
             return;
         }
@@ -144,7 +133,7 @@ async fn a_draining_shard_stops_when_its_writes_are_durable_or_its_time_is_up() 
 async fn a_shard_that_ends_cleanly_warns_of_nothing_and_closes_its_inbox() {
     let (_directory, mut shard) = shard();
     settle(&mut shard);
-    let inbox = Arc::clone(&shard.inboxes[0]);
+    let inbox = Arc::clone(&shard.replicas.inboxes[0]);
     inbox.stop(StopMode::Drain(Instant::now() + HOUR));
     let lines = logged(|| shard.run().expect("the disk works"));
     assert!(lines.lines().all(|line| line.starts_with("INFO")), "{lines}");
@@ -161,7 +150,7 @@ async fn turns_and_rounds_are_counted() {
         inputs: vec![Input::Tick, Input::Tick, Input::Tick],
         ..InboxContents::default()
     });
-    let page = shard.metrics.encode();
+    let page = shard.replicas.metrics.encode();
     for expected in [
         r#"mq_inbox_depth{shard="0"} 3"#,
         "mq_turn_inputs_count 2",
@@ -176,7 +165,7 @@ async fn turns_and_rounds_are_counted() {
 async fn every_log_read_is_answered_but_never_from_the_log_of_another_replica() {
     let (_directory, mut shard) = shard();
     settle(&mut shard);
-    let here = shard.views.reader(CONTROLLER).expect("it was created").replica();
+    let here = shard.replicas.views.reader(CONTROLLER).expect("it was created").replica();
     let (read, from, until) = (LogReadId(7), Index(2), Index(3));
     for (replica, expected) in [(here, Some(vec![Index(2)])), (replica_on(2), None)] {
         shard.carry_out(vec![Effect::ReadLog {
@@ -189,7 +178,7 @@ async fn every_log_read_is_answered_but_never_from_the_log_of_another_replica() 
         }]);
         let answered = async {
             loop {
-                match shard.inboxes[0].take_now().inputs.pop() {
+                match shard.replicas.inboxes[0].take_now().inputs.pop() {
                     Some(input) => return input,
                     None => tokio::task::yield_now().await,
                 }
@@ -211,7 +200,7 @@ async fn every_log_read_is_answered_but_never_from_the_log_of_another_replica() 
 async fn the_engine_is_not_told_of_corruption_in_a_replica_that_was_deleted_during_the_read() {
     let (_directory, mut shard) = shard();
     settle(&mut shard);
-    let reader = shard.views.reader(CONTROLLER).expect("it was created");
+    let reader = shard.replicas.views.reader(CONTROLLER).expect("it was created");
     let range = |at| CorruptRange {
         place: mq_types::healing::Place::Segment(mq_types::SegmentNumber(1)),
         file: "1.seg".into(),
@@ -220,15 +209,16 @@ async fn the_engine_is_not_told_of_corruption_in_a_replica_that_was_deleted_duri
         end_offset: Offset(0),
     };
     shard.corrupt_ranges.record(&reader, &range(100));
-    assert!(matches!(shard.inboxes[0].take_now().inputs[..], [Input::Damaged { .. }]));
+    assert!(matches!(shard.replicas.inboxes[0].take_now().inputs[..], [Input::Damaged { .. }]));
     shard.carry_out(vec![Effect::ReplicaDeleted { quorum: CONTROLLER }]);
     shard.corrupt_ranges.record(&reader, &range(200));
-    assert!(shard.inboxes[0].take_now().inputs.is_empty());
+    assert!(shard.replicas.inboxes[0].take_now().inputs.is_empty());
 }
 
 /// Gives the shard a turn with this request, which takes the inbox's only permit.
 fn submit(shard: &mut Shard, request: api::Request) -> oneshot::Receiver<api::Outcome> {
-    let permit = Arc::clone(&shard.inboxes[0].request_permits).try_acquire_owned().expect("there is room");
+    let permit =
+        Arc::clone(&shard.replicas.inboxes[0].request_permits).try_acquire_owned().expect("there is room");
     let (reply_to, outcome) = oneshot::channel();
     let request = ClientRequest {
         request,
@@ -254,7 +244,8 @@ async fn a_batch_that_is_answered_before_it_is_written_keeps_its_room() {
     };
     drop(submit(&mut shard, api::Request::Controller(create)));
     settle(&mut shard);
-    let quorum = shard.images.current().topic("orders").expect("it was created").partitions[0].quorum;
+    let quorum =
+        shard.replicas.images.current().topic("orders").expect("it was created").partitions[0].quorum;
     let mut builder = BatchBuilder::new();
     builder.push(&NewRecord::default()).expect("it fits");
     let limits = ValidateOptions { size_bytes_max: 1 << 20, decompressed_bytes_max: 1 << 20 };
@@ -262,5 +253,5 @@ async fn a_batch_that_is_answered_before_it_is_written_keeps_its_room() {
     let produce = api::Produce { quorum, batch, acks: api::Acks::None, expected_next_offset: None };
     let outcome = submit(&mut shard, api::Request::Produce(produce)).try_recv();
     assert!(matches!(outcome, Ok(Ok(Reply::Produced(_)))), "{outcome:?}");
-    assert_eq!(shard.inboxes[0].request_permits.available_permits(), 0);
+    assert_eq!(shard.replicas.inboxes[0].request_permits.available_permits(), 0);
 }

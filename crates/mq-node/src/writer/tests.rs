@@ -9,7 +9,7 @@ fn the_metric_of_the_ballast_follows_its_release_and_its_return() {
     let limits = Limits { disk_reserve_bytes: 0, disk_ballast_bytes: 1 << 20, ..Limits::default() };
     let space =
         Arc::new(Space::open(&OsDisk::new(directory.path()), &limits).expect("the file system works"));
-    let views = Arc::new(Views::new());
+    let views = Arc::<Views>::default();
     let metrics = Arc::new(Metrics::new(Vec::new()));
     let mut context =
         WriterContext { views, metrics: Arc::clone(&metrics), space, files_to_delete: Arc::default() };

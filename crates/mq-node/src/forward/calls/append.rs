@@ -35,7 +35,7 @@ impl Call for Append {
     }
 
     async fn serve(self, local: &Local, term: Term) -> Result<Self::Reply, Error> {
-        local.appends.append(self, term).await?.await
+        local.replicas.append_here(self, term).await?.await
     }
 
     fn encode(self, batches: &mut Vec<Batch>) -> WireRequest {
