@@ -201,7 +201,7 @@ fn options() -> Options {
         clock: None,
         groups: mq_engine::groups::Options::default(),
         partition_inflight_bytes_max: 1 << 20,
-        queue_mark_ahead_count: 4_096,
+        delivery_bound_ahead_count: 4_096,
         catch_up: CatchUpLimits { cached_bytes_max: 1 << 20, window_bytes_max: 1 << 20 },
     }
 }

@@ -64,9 +64,9 @@ pub struct Options {
     pub clock: Option<ClockNote>,
     /// How many bytes of records may wait to be committed in one partition. Beyond that, produces are refused.
     pub partition_inflight_bytes_max: usize,
-    /// How many offsets ahead of its deliveries a queue sets its mark. After a change of the leader, up to so many
-    /// records are called redelivered although they were not.
-    pub queue_mark_ahead_count: u64,
+    /// How many offsets ahead of its deliveries a queue sets its delivery bound. After a change of the leader, up to
+    /// so many records are called redelivered although they were not.
+    pub delivery_bound_ahead_count: u64,
     /// The memory for followers that lag.
     pub catch_up: CatchUpLimits,
 }

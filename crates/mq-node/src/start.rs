@@ -331,7 +331,7 @@ fn engine_options(options: &Options, node: &Node, clock: ClockNote, shard: Shard
         clock: Some(clock),
         groups: options.groups,
         partition_inflight_bytes_max: options.limits.partition_inflight_bytes_max,
-        queue_mark_ahead_count: 4_096,
+        delivery_bound_ahead_count: 4_096,
         catch_up: mq_engine::CatchUpLimits::default(),
     }
 }

@@ -21,7 +21,7 @@ pub(crate) const GREEDY_CREDIT: u64 = 1_000_000;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct JobOptions {
     pub(crate) queues: [QueueOptions; 2],
-    pub(crate) mark_ahead_count: u64,
+    pub(crate) bound_ahead_count: u64,
     /// Whether the topic has `cleanup.policy=acked`, unless it is compacted.
     pub(crate) deletes_acked: bool,
     /// Whether the operator purges the queues and deletes records. That excuses the loss of all older jobs.
@@ -89,7 +89,7 @@ impl JobOptions {
         };
         let mut options = JobOptions {
             queues: [true, false].map(queue),
-            mark_ahead_count: random.scaled(1..=31),
+            bound_ahead_count: random.scaled(1..=31),
             deletes_acked: !random.one_in(4),
             has_purges: random.one_in(3),
             fails_one_in: random.scaled(4..=40),

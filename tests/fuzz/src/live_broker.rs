@@ -130,7 +130,7 @@ fn options() -> Options {
         clock: None,
         groups: mq_engine::groups::Options::default(),
         partition_inflight_bytes_max: 4_096,
-        queue_mark_ahead_count: 4_096,
+        delivery_bound_ahead_count: 4_096,
         catch_up: mq_engine::CatchUpLimits::default(),
     }
 }

@@ -40,7 +40,7 @@ struct Progress {
 /// A dead letter to publish copies of.
 #[derive(Debug)]
 pub struct Letter {
-    /// Its offset in its queue.
+    /// The record's offset in its queue.
     pub offset: Offset,
     /// Why and when it has died.
     pub death: Death,
@@ -58,7 +58,8 @@ pub type CopyOutcomes = Result<Vec<(QuorumId, Result<(), Error>)>, DiscardCause>
 pub struct Settlement {
     /// The dead letters to cancel in their queue.
     pub offsets: Vec<Offset>,
-    /// Their size, to charge to the queue's user. Those that stay are tried every second, and would use up the quota.
+    /// The size of these letters, to charge to the queue's user. Letters that stay are tried every second, and would use up
+    /// the quota.
     pub moved_bytes: usize,
     /// One cause for each of them that a target goes without. They count once they are cancelled.
     pub discards: Vec<DiscardCause>,

@@ -51,7 +51,7 @@ pub enum Oversize {
 pub struct Queued<R> {
     /// Where its batch is answered.
     pub reply_to: R,
-    /// Its position in the batch.
+    /// The record's position in the batch.
     pub position: u32,
     /// How much the batch has grown, in bytes.
     pub added_bytes: usize,

@@ -61,9 +61,9 @@ messages! {
 pub enum Cause {
     /// A consumer has rejected the record.
     Rejected = 0,
-    /// Its last attempt has failed.
+    /// The record's last attempt has failed.
     Exhausted = 1,
-    /// Its time to live has passed.
+    /// The record's time to live has passed.
     Expired = 2,
     /// The queue was too long.
     Overflow = 3,

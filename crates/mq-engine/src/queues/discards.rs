@@ -7,11 +7,11 @@ use prost::{Enumeration, Message};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Enumeration)]
 #[repr(i32)]
 pub enum DiscardCause {
-    /// A consumer has rejected it. This and the next three: in a queue that keeps no dead letters.
+    /// A consumer has rejected the record. This cause and the next three: in a queue that keeps no dead letters.
     Rejected = 0,
-    /// Its last attempt has failed.
+    /// The record's last attempt has failed.
     Exhausted = 1,
-    /// Its time to live has passed.
+    /// The record's time to live has passed.
     Expired = 2,
     /// The queue was too long.
     Overflow = 3,

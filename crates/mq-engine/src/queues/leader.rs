@@ -87,9 +87,9 @@ pub(super) struct Leader {
     pub(super) term: Term,
     /// The queues that the image listed when the leader last looked.
     listed: Option<Arc<[QueueOfTopic]>>,
-    /// Those of them that are open.
+    /// The listed queues that are open.
     queues: BTreeMap<u64, Queue>,
-    /// The others, each with the offset at which it is about to begin.
+    /// The other listed queues, each with the offset at which it is about to begin.
     unopened: Vec<(QueueOfTopic, Offset)>,
     /// The entry that opens, closes or restarts queues. Until it is applied, requests for such queues wait.
     opening: Option<Index>,

@@ -148,7 +148,7 @@ messages! {
     pub struct Totals {
         /// Records that were locked.
         pub delivered: u64 = 1,
-        /// Those of them that may have been delivered before.
+        /// Locked records that may have been delivered before.
         pub redelivered: u64 = 2,
         /// Records that were discarded, for any [`DiscardCause`](super::DiscardCause).
         pub discarded: u64 = 3,

@@ -181,7 +181,7 @@ messages! {
 
     /// Some records.
     pub struct Offsets {
-        /// Their offsets.
+        /// The offsets of the records.
         pub offsets: Vec<u64> = 1,
     }
 
@@ -224,13 +224,13 @@ messages! {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Enumeration)]
 #[repr(i32)]
 pub enum Role {
-    /// It holds locks, and does not count among the queue's consumers.
+    /// The consumer holds locks, and does not count among the queue's consumers.
     Holder = 0,
-    /// It waits for records.
+    /// The consumer waits for records.
     Subscriber = 1,
-    /// It waits for records, and no other subscriber may.
+    /// The consumer waits for records, and no other subscriber may.
     Exclusive = 2,
-    /// It has ended. Its records are released.
+    /// The consumer has ended. Its records are released.
     Gone = 3,
 }
 
@@ -251,7 +251,7 @@ impl Ack {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Enumeration)]
 #[repr(i32)]
 pub enum Verdict {
-    /// It needs more time.
+    /// The consumer needs more time.
     Renew = 0,
     /// The record is done.
     Accept = 1,
@@ -259,7 +259,7 @@ pub enum Verdict {
     Release = 2,
     /// No attempt can succeed.
     Reject = 3,
-    /// It gives the record back without having failed. No attempt is counted.
+    /// The consumer gives the record back without having failed. No attempt is counted.
     Return = 4,
     /// The record has not reached the client, for example because it could not be read. It is looked up anew.
     Unsent = 5,
@@ -269,16 +269,16 @@ pub enum Verdict {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Enumeration)]
 #[repr(i32)]
 pub enum Selection {
-    /// All that are not settled.
+    /// All records that are not settled.
     All = 0,
-    /// Those that are ready, and not locked.
+    /// Records that are ready, and not locked.
     Ready = 1,
-    /// Those that are locked.
+    /// Records that are locked.
     Locked = 2,
-    /// Those that are parked.
+    /// Records that are parked.
     Parked = 3,
-    /// Those that are dead.
+    /// Records that are dead.
     Dead = 4,
-    /// Those that hold back so much of the log that they should be appended again.
+    /// Records that hold back so much of the log that they should be appended again.
     Pinning = 5,
 }

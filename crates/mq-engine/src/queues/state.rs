@@ -32,7 +32,9 @@ pub struct QueueState {
 
 impl Default for QueueState {
     fn default() -> QueueState {
-        QueueState::empty_at(TrimPoint::INITIAL.prev_index, TrimPoint::INITIAL.prev_term)
+        let TrimPoint { prev_index: index, prev_term: term, .. } = TrimPoint::INITIAL;
+        let (backlogs, copies) = Default::default();
+        QueueState { index, term, backlogs, copies, announced: None, has_missed_entries: false }
     }
 }
 
@@ -50,11 +52,6 @@ impl QueueState {
     /// The term of the last entry that the state covers.
     pub(crate) fn term(&self) -> Term {
         self.term
-    }
-
-    fn empty_at(index: Index, term: Term) -> QueueState {
-        let (backlogs, copies) = Default::default();
-        QueueState { index, term, backlogs, copies, announced: None, has_missed_entries: false }
     }
 
     /// The offset at which a record is read.
@@ -232,7 +229,7 @@ impl QueueState {
     /// Decodes a snapshot as of this entry; `None` if this version cannot have written it.
     pub(crate) fn decode(bytes: &[u8], index: Index, term: Term) -> Option<QueueState> {
         let StateWire { backlogs, copies, announced, has_missed_entries } = StateWire::decode(bytes).ok()?;
-        let mut state = QueueState { announced, has_missed_entries, ..QueueState::empty_at(index, term) };
+        let mut state = QueueState { index, term, announced, has_missed_entries, ..QueueState::default() };
         for BacklogWire { queue, runs, delivery_bound, trimmed_count, had_subscriber } in backlogs {
             let (mut backlog, mut end) = (QueueBacklog::default(), Offset(0));
             backlog.delivery_bound = Offset(delivery_bound);

@@ -113,7 +113,7 @@ pub(crate) fn options(broker: u32, shards: u16) -> Options {
         clock: None,
         groups: mq_engine::groups::Options::default(),
         partition_inflight_bytes_max: 4_096,
-        queue_mark_ahead_count: 4_096,
+        delivery_bound_ahead_count: 4_096,
         catch_up: mq_engine::CatchUpLimits { cached_bytes_max: 8_192, window_bytes_max: 4_096 },
     }
 }

@@ -47,7 +47,7 @@ fn engine() -> Engine {
         clock: None,
         groups: mq_engine::groups::Options::default(),
         partition_inflight_bytes_max: 1 << 20,
-        queue_mark_ahead_count: 4_096,
+        delivery_bound_ahead_count: 4_096,
         catch_up: mq_engine::CatchUpLimits::default(),
     };
     Engine::new(options, Vec::new()).expect("there is no state to refuse")

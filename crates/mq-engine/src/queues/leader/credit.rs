@@ -43,8 +43,13 @@ pub(super) struct FreeCredit {
     /// When how much of it has become free, the oldest first. No count is 0.
     parts: VecDeque<(Moment, u64)>,
     count: u64,
-    /// Callers without a consumer that are about to pull: until when each is expected, and its credit.
-    expected: VecDeque<(u64, u64)>,
+    expected: VecDeque<ExpectedCaller>,
+}
+
+/// A caller without a consumer that is about to pull.
+struct ExpectedCaller {
+    until_ms: u64,
+    credit: u64,
 }
 
 impl FreeCredit {
@@ -100,7 +105,7 @@ impl FreeCredit {
     /// A caller without a consumer was told that there are records.
     pub(super) fn expect_caller(&mut self, credit: u64, now_ms: u64) {
         if credit > 0 && self.expected.len() < EXPECTED_MAX_COUNT {
-            self.expected.push_back((now_ms + COMEBACK_MS_MAX, credit));
+            self.expected.push_back(ExpectedCaller { until_ms: now_ms + COMEBACK_MS_MAX, credit });
         }
     }
 
@@ -142,7 +147,7 @@ impl Queue {
     pub(super) fn count_credit(&mut self, context: &TurnContext<'_>) {
         let (backlog, now, now_ms) = (context.backlog(self.id), Moment::now(context), context.now_ms());
         self.count_held();
-        while self.credit.expected.pop_front_if(|(until_ms, _)| *until_ms <= now_ms).is_some() {}
+        while self.credit.expected.pop_front_if(|caller| caller.until_ms <= now_ms).is_some() {}
         let is_paused = context.locks_left == 0
             || self.has_too_many_dead(backlog)
             || self.is_backlog_full(backlog, context);
@@ -154,7 +159,7 @@ impl Queue {
             Receivers::Nobody => 0,
             Receivers::Only(active) => self.consumers.all[&active].credit(),
             Receivers::All => {
-                let expected = self.credit.expected.iter().map(|(_, credit)| *credit);
+                let expected = self.credit.expected.iter().map(|caller| caller.credit);
                 self.consumers.credit() + self.pulls.anonymous_credit() + expected.sum::<u64>()
             }
         };

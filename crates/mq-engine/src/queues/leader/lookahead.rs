@@ -208,7 +208,7 @@ impl Lookahead {
         self.is_held_up_by_keys()
     }
 
-    /// The same, unless a record was added or taken since [`Lookahead::waits_for_keys`].
+    /// What [`Lookahead::waits_for_keys`] has returned, unless a record was added or taken since.
     pub(super) fn is_held_up_by_keys(&self) -> bool {
         self.known_count > 0 && self.available_count() == 0
     }
@@ -219,7 +219,7 @@ impl Lookahead {
         Length { count: self.known_count + count, value_bytes: self.value_bytes + value_bytes }
     }
 
-    /// Those of them from this offset on. The size may be too large.
+    /// The ready records from this offset on that scans have seen. The size may be too large.
     pub(super) fn length_from(&self, offset: Offset) -> Length {
         let mut length = self.tally.as_ref().map(|tally| tally.length_from(offset)).unwrap_or_default();
         for (_, known) in self.lanes.values().flat_map(|lane| lane.window.range(offset..)) {

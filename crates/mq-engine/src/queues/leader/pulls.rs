@@ -36,7 +36,7 @@ pub(super) struct WaitingPull {
     pub(super) priority: i32,
     /// Whether its consumer is no subscriber, and asks for each record. A single consumer does not keep it out.
     pub(super) is_of_holder: bool,
-    /// That of the prefetch which it has come with.
+    /// The revision of the prefetch that the pull has come with.
     pub(super) revision: u64,
     pub(super) records_max: u32,
     /// If it has no consumer: how many records it takes, or its caller will come for.
@@ -48,7 +48,7 @@ pub(super) struct WaitingPull {
     pub(super) deadline_ms: u64,
     /// The end of the partition when it arrived.
     arrival_end: Offset,
-    /// It waits for this entry, or it would get later records before those that were given back before it came.
+    /// The pull waits for this entry. Otherwise later records would overtake those that were given back before it came.
     last_return: Index,
 }
 
@@ -396,7 +396,7 @@ impl Queue {
     }
 
     fn raise_delivery_bound(&mut self, offset: Offset, context: &mut TurnContext<'_>) {
-        let ahead = context.turn.options.queue_mark_ahead_count;
+        let ahead = context.turn.options.delivery_bound_ahead_count;
         if offset + ahead.div_ceil(2) > self.proposed_bound {
             self.proposed_bound = offset + ahead;
             context.commands.add_for_queue(self.id, Change::RaiseDeliveryBound(self.proposed_bound.0));

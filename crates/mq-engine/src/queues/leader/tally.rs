@@ -33,12 +33,12 @@ pub(super) struct Tally {
 }
 
 impl Tally {
-    /// These offsets have become unread.
+    /// Adds offsets that have become unread.
     pub(super) fn add(&mut self, offsets: Range<Offset>) {
         self.counted.gaps(&offsets).for_each(|run| self.uncounted.insert(run));
     }
 
-    /// These offsets are not unread any more.
+    /// Removes offsets that are not unread any more.
     pub(super) fn remove(&mut self, offsets: Range<Offset>) {
         self.forget_if_counted(&offsets);
         self.uncounted.remove(offsets);
