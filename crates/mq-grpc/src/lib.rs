@@ -2,9 +2,10 @@
 //! memory.
 //!
 //! `server` combines two halves: `services` (one file per service) and `transport` (logins, and the memory for
-//! requests and responses). `status` is the only place where an error becomes a gRPC status. Between calls, the
-//! services keep nothing but a counter that spreads records without keys over the partitions.
+//! requests and responses). `status` is the only place where an error becomes a gRPC status. A `call` is what
+//! the one half gives the other.
 
+mod call;
 mod server;
 mod services;
 mod starting;

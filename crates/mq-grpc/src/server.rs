@@ -1,18 +1,17 @@
 //! The gRPC server: all services on one port.
 
+use crate::call::{Call, Shared};
 use crate::services::access::Access;
 use crate::services::admin::Admin;
 use crate::services::cluster::Cluster;
 use crate::services::consumer::Consumer;
 use crate::services::exchange::Exchange;
 use crate::services::group::Group;
-use crate::services::group::budget::WaitingRequests;
 use crate::services::producer::Producer;
 use crate::services::queue::Queue;
 use crate::services::transaction::Transactions;
-use crate::transport::calls::{Call, Calls};
-use crate::transport::guard::Guarded;
-use crate::transport::logins::{HEALTH_CHECK, Logins};
+use crate::transport::calls::Calls;
+use crate::transport::logins::{self, HEALTH_CHECK};
 use crate::transport::request_body;
 use futures::future::BoxFuture;
 use http::{HeaderName, Method};
@@ -75,15 +74,11 @@ impl FrontEnd for Grpc {
 impl Grpc {
     async fn run(self, pool: Arc<Pool>, ports: Vec<TcpListener>, stopped: CancellationToken) {
         let Grpc { public_health_checks, http, socket, held } = self;
-        let limits = Arc::new(pool.limits);
         let broker = pool.broker.clone();
-        let stopping = CancellationToken::new();
+        let shared = Arc::new(Shared { limits: pool.limits, ..Shared::default() });
+        let stopping = shared.stopping.clone();
         let _end_streams = stopping.clone().drop_guard();
         let decode_bytes_max = pool.request_budget.message_bytes_max();
-        let producer = Producer::new(limits.clone(), stopping.clone());
-        let producer = ProducerServiceServer::new(producer).max_decoding_message_size(decode_bytes_max);
-        let consumer = || Consumer { limits: limits.clone(), stopping: stopping.clone() };
-        let waiting = WaitingRequests::default();
         let (reporter, health_service) = tonic_health::server::health_reporter();
         report(&reporter, if broker.is_ready() { ServingStatus::Serving } else { ServingStatus::NotServing })
             .await;
@@ -91,29 +86,27 @@ impl Grpc {
         let routes = Routes::new(health_service.max_decoding_message_size(HEALTH_REQUEST_BYTES_MAX))
             .add_service(reflection().build_v1().expect("our own descriptors are well formed"))
             .add_service(reflection().build_v1alpha().expect("our own descriptors are well formed"))
-            .add_service(producer)
+            .add_service(ProducerServiceServer::new(Producer).max_decoding_message_size(decode_bytes_max))
             .add_service(AccessServiceServer::new(Access))
             .add_service(ExchangeServiceServer::new(Exchange))
-            .add_service(ConsumerServiceServer::new(consumer()))
-            .add_service(AdminServiceServer::new(Admin { limits: limits.clone() }))
-            .add_service(ClusterServiceServer::new(Cluster { limits: limits.clone() }))
-            .add_service(GroupServiceServer::new(Group { consumer: consumer(), waiting: waiting.clone() }))
-            .add_service(QueueServiceServer::new(Queue { consumer: consumer(), waiting }))
+            .add_service(ConsumerServiceServer::new(Consumer))
+            .add_service(AdminServiceServer::new(Admin))
+            .add_service(ClusterServiceServer::new(Cluster))
+            .add_service(GroupServiceServer::new(Group))
+            .add_service(QueueServiceServer::new(Queue))
             .add_service(TransactionServiceServer::new(Transactions))
             .prepare();
         let request_budget = pool.request_budget.clone();
-        let (calls_max, budget_of_calls) = (limits.calls_max_count, Arc::clone(&pool.response_budget));
+        let routes =
+            ServiceBuilder::new().map_request(move |request| meter(&request_budget, request)).service(routes);
         let guard = Arc::new(HttpGuard::new("grpc", http));
         let cors = guard.cors([Method::POST]).expose_headers(EXPOSED_HEADERS.map(HeaderName::from_static));
         let calls = ServiceBuilder::new()
             .map_request(|request: http::Request<hyper::body::Incoming>| request.map(tonic::body::Body::new))
-            .layer_fn(|inner| Guarded { inner, guard: Arc::clone(&guard), broker: broker.clone() })
-            .layer_fn(|inner| Calls::new(inner, calls_max, Arc::clone(&budget_of_calls), broker.clone()))
+            .layer_fn(|inner| Calls::new(inner, &pool, Arc::clone(&guard), Arc::clone(&shared)))
             .layer(cors)
             .layer(tonic_web::GrpcWebLayer::new())
-            .layer_fn(move |inner| Logins { inner, public_health_checks })
-            .map_request(move |request: http::Request<tonic::body::Body>| meter(&request_budget, request))
-            .service(routes);
+            .service_fn(move |request| logins::serve(routes.clone(), request, public_health_checks));
         let stopped = async move {
             let becomes_ready = async {
                 if let Some(caught_up) = caught_up {

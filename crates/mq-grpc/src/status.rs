@@ -26,6 +26,42 @@ const RESPONSE_BYTES_MAX: usize = 3 << 10;
 /// After how long to try again when a broker has stopped, in ms. By then another broker leads, or this one is back.
 const RETRY_STOPPING_MS: u32 = 1_000;
 
+/// The result of a call, or of a part of its work.
+pub(crate) type Answer<T> = Result<T, Failure>;
+
+/// Why a call fails. The broker's metrics must count each error once.
+#[derive(Debug)]
+pub(crate) enum Failure {
+    /// The error is not counted yet: this front end has found it, or a lookup that counts nothing. `?` makes this.
+    Rejected(Error),
+    /// See [`counted`].
+    Counted(Error),
+    /// The status goes to the client as it is.
+    Status(Status),
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Failure {
+        Failure::Rejected(error)
+    }
+}
+
+impl Failure {
+    /// Counts the error, unless it is counted already.
+    pub(crate) fn into_status(self, broker: &BrokerSession) -> Status {
+        match self {
+            Failure::Rejected(error) => rejection_status(broker, &error),
+            Failure::Counted(error) => status(&error),
+            Failure::Status(status) => status,
+        }
+    }
+}
+
+/// The failure for an error that the broker has counted already, as it does with those of its calls.
+pub(crate) fn counted(error: Error) -> Failure {
+    Failure::Counted(error)
+}
+
 /// The status for an error that the broker has counted already.
 pub(crate) fn status(error: &Error) -> Status {
     build(error, None)
@@ -51,26 +87,29 @@ pub(crate) fn partly_appended(error: &Error, response: &v1::ProduceResponse) -> 
     build(error, fits.then(|| any("mq.v1.ProduceResponse", response)))
 }
 
-/// The status of a stream that ends because the broker stops. The client should try again, here or on another broker.
-pub(crate) fn stopping() -> Status {
-    status(&Error::NoLeader { retry_after_ms: RETRY_STOPPING_MS })
+/// The failure of a call that ends because the broker stops. The client should try again, here or on another broker.
+pub(crate) fn stopping() -> Failure {
+    counted(Error::NoLeader { retry_after_ms: RETRY_STOPPING_MS })
 }
 
-/// The status of a request with an invalid field.
-pub(crate) fn invalid(broker: &BrokerSession, field: &'static str, problem: impl Into<String>) -> Status {
-    rejection_status(broker, &Error::InvalidRequest { field, problem: problem.into() })
+/// The error of a request with an invalid field.
+pub(crate) fn invalid(field: &'static str, problem: impl Into<String>) -> Error {
+    Error::InvalidRequest { field, problem: problem.into() }
 }
 
-/// The status of a stream whose next request could not be read. A message that cannot be decoded is the client's
+pub(crate) fn bad_page_token() -> Error {
+    invalid("page_token", "it is not one that this call gave; begin with an empty one")
+}
+
+/// The failure of a stream whose next request could not be read. A message that cannot be decoded is the client's
 /// mistake, and is reported with a reason.
-pub(crate) fn unreadable(broker: &BrokerSession, broken: Status) -> Status {
+pub(crate) fn unreadable(broken: Status) -> Failure {
     match broken.code() {
         // OUT_OF_RANGE is how the gRPC library refuses a message above its size limit.
         Code::InvalidArgument | Code::OutOfRange if broken.metadata().get(REASON).is_none() => {
-            let problem = broken.message().to_owned();
-            rejection_status(broker, &Error::InvalidRequest { field: "message", problem })
+            invalid("message", broken.message()).into()
         }
-        _ => broken,
+        _ => Failure::Status(broken),
     }
 }
 
@@ -151,14 +190,11 @@ pub(crate) fn add_reason<Body>(
     let Some(failure) = Status::from_header_map(headers) else { return response };
     let error = match failure.code() {
         Code::Unimplemented => Error::Unimplemented { what: "this call".to_owned() },
-        Code::InvalidArgument => {
-            Error::InvalidRequest { field: "message", problem: "it cannot be read".to_owned() }
-        }
+        Code::InvalidArgument => invalid("message", "it cannot be read"),
         // The message is too large. The code is replaced too, because to our clients it means an offset.
         Code::OutOfRange => {
-            unreadable(broker, Status::out_of_range(failure.message()))
-                .add_header(headers)
-                .expect("our statuses are valid headers");
+            let refusal = rejection_status(broker, &invalid("message", failure.message()));
+            refusal.add_header(headers).expect("our statuses are valid headers");
             return response;
         }
         _ => return response,
@@ -181,6 +217,7 @@ fn grpc_code(reason: ErrorReason) -> Code {
         ErrorReason::Overloaded
         | ErrorReason::QuotaExceeded
         | ErrorReason::ResponsesNotRead
+        | ErrorReason::QueueFull
         | ErrorReason::DiskFull => Code::ResourceExhausted,
         ErrorReason::NotLeader | ErrorReason::NoLeader | ErrorReason::OffsetNotAvailable => Code::Unavailable,
         ErrorReason::OutcomeUnknown => Code::Unknown,
@@ -190,6 +227,7 @@ fn grpc_code(reason: ErrorReason) -> Code {
         | ErrorReason::UnknownBroker
         | ErrorReason::UnknownGroup
         | ErrorReason::UnknownMember
+        | ErrorReason::UnknownQueue
         | ErrorReason::UnknownUser
         | ErrorReason::UnknownRole => Code::NotFound,
         ErrorReason::TopicExists
@@ -208,8 +246,6 @@ fn grpc_code(reason: ErrorReason) -> Code {
         | ErrorReason::RebalanceInProgress
         | ErrorReason::QueueInUse
         | ErrorReason::LockLost => Code::FailedPrecondition,
-        ErrorReason::QueueFull => Code::ResourceExhausted,
-        ErrorReason::UnknownQueue => Code::NotFound,
         ErrorReason::PartlyAppended => Code::Aborted,
         ErrorReason::OffsetOutOfRange => Code::OutOfRange,
     }

@@ -1,13 +1,13 @@
 //! What unit tests share: a broker without a server, and bodies that arrive in given pieces.
 
-use crate::transport::calls::Call;
+use crate::call::{Call, Shared};
 use bytes::Bytes;
 use futures::FutureExt;
 use http_body::{Body, Frame, SizeHint};
 use mq_broker::api::Acks;
 use mq_broker::controller::Request;
 use mq_broker::{Broker, BrokerSession, Produce, Session, TopicPartition, WhenFull};
-use mq_port::{CallBudget, Connection, ResponseBudget};
+use mq_port::{CallBudget, Connection, Limits, ResponseBudget};
 use mq_proto::v1;
 use mq_types::batch::{BatchBuilder, NewRecord};
 use mq_types::{BrokerId, Compression};
@@ -92,7 +92,11 @@ impl Local {
         let budget = Arc::new(ResponseBudget::new(8_000_000, 1, 0));
         let connection = Arc::new(Connection::new(session(), budget.share_bytes(), 0));
         let budget = CallBudget::new(budget, Arc::clone(&connection));
-        (Call { broker: self.session.clone(), budget }, connection)
+        (Call { broker: self.session.clone(), budget, shared: Arc::default() }, connection)
+    }
+
+    pub(crate) fn call_with(&self, limits: Limits) -> Call {
+        Call { shared: Arc::new(Shared { limits, ..Shared::default() }), ..self.call().0 }
     }
 
     pub(crate) async fn stop(self) {

@@ -7,7 +7,7 @@
 
 use crate::connection::{Connection, ResponseId};
 use mq_broker::api::Error;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -122,6 +122,11 @@ impl CallBudget {
         CallBudget { budget, connection, handed_over: Arc::default() }
     }
 
+    /// The connection that the call is on.
+    pub fn connection(&self) -> &Connection {
+        &self.connection
+    }
+
     /// Waits for a permit of this many bytes, or of the connection's whole share if that is less. Callers that hold a
     /// permit and need a larger one drop theirs first: calls that wait with permits in hand would block each other.
     pub async fn acquire(&self, bytes: usize) -> ResponsePermit {
@@ -193,16 +198,12 @@ impl CallBudget {
 
     /// Gives the permit of a message to the response's body. Called when the message itself goes there.
     pub fn hand_over(&self, permit: ResponsePermit) {
-        self.lock().push(permit);
+        self.handed_over.lock().push(permit);
     }
 
     /// The permits of all messages that went into the body since the last call.
     pub fn take_handed_over(&self) -> Vec<ResponsePermit> {
-        std::mem::take(&mut *self.lock())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Vec<ResponsePermit>> {
-        self.handed_over.lock()
+        std::mem::take(&mut *self.handed_over.lock())
     }
 }
 

@@ -1,30 +1,22 @@
 //! The calls of ClusterService that list and close the connections of clients.
 
 use super::admin::page_size;
-use super::cluster::broker_id;
+use super::cluster::optional_broker_id;
 use super::describe;
-use crate::status::{invalid, status};
-use crate::transport::calls::Call;
-use mq_broker::{BrokerSession, ClientConnection, ConnectionFilter, ConnectionId, SelectedConnections};
-use mq_port::HttpClient;
+use crate::call::Call;
+use crate::status::{Answer, bad_page_token, counted, invalid};
+use mq_broker::api::Error;
+use mq_broker::{ClientConnection, ConnectionFilter, ConnectionId, SelectedConnections};
 use mq_proto::v1;
-use std::sync::Arc;
-use tonic::{Request, Status};
 
-pub(super) async fn list(
-    request: Request<v1::ListConnectionsRequest>,
-) -> Result<v1::ListConnectionsResponse, Status> {
-    let broker = Call::of(request.extensions()).broker;
-    let request = request.into_inner();
-    let (filter, page_size) = (filter(&broker, request.filter)?, page_size(&broker, request.page_size)?);
-    let bad_token =
-        || invalid(&broker, "page_token", "it is not one that this call gave; begin with an empty one");
-    let after = id(&request.page_token, bad_token)?;
-    let SelectedConnections { first, count } = broker
-        .operations()
-        .list_connections(&filter, after, page_size)
-        .await
-        .map_err(|error| status(&error))?;
+pub(super) async fn list_connections(
+    call: &Call,
+    request: v1::ListConnectionsRequest,
+) -> Answer<v1::ListConnectionsResponse> {
+    let (filter, page_size) = (filter(request.filter)?, page_size(request.page_size)?);
+    let after = id(&request.page_token, bad_page_token)?;
+    let listed = call.broker.operations().list_connections(&filter, after, page_size).await;
+    let SelectedConnections { first, count } = listed.map_err(counted)?;
     let last = first.items.last().filter(|_| count > first.items.len());
     Ok(v1::ListConnectionsResponse {
         next_page_token: last.map(|last| last.id.to_string()).unwrap_or_default(),
@@ -33,16 +25,17 @@ pub(super) async fn list(
     })
 }
 
-pub(super) async fn close(
-    request: Request<v1::CloseConnectionsRequest>,
-) -> Result<v1::CloseConnectionsResponse, Status> {
-    let broker = Call::of(request.extensions()).broker;
-    let own = request.extensions().get::<Arc<HttpClient>>().and_then(|client| client.connection.id());
-    let request = request.into_inner();
-    let filter = filter(&broker, request.filter)?;
-    let closed =
-        broker.operations().close_connections(&filter, &request.reason, own, request.validate_only).await;
-    let SelectedConnections { first, count } = closed.map_err(|error| status(&error))?;
+pub(super) async fn close_connections(
+    call: &Call,
+    request: v1::CloseConnectionsRequest,
+) -> Answer<v1::CloseConnectionsResponse> {
+    let (filter, own) = (filter(request.filter)?, call.budget.connection().id());
+    let closed = call
+        .broker
+        .operations()
+        .close_connections(&filter, &request.reason, own, request.validate_only)
+        .await;
+    let SelectedConnections { first, count } = closed.map_err(counted)?;
     Ok(v1::CloseConnectionsResponse {
         closed_count: i32::try_from(count).unwrap_or(i32::MAX),
         connections: first.items.into_iter().map(connection).collect(),
@@ -50,20 +43,19 @@ pub(super) async fn close(
     })
 }
 
-fn filter(broker: &BrokerSession, given: Option<v1::ConnectionFilter>) -> Result<ConnectionFilter, Status> {
+fn filter(given: Option<v1::ConnectionFilter>) -> Result<ConnectionFilter, Error> {
     let given = given.unwrap_or_default();
-    let bad_id =
-        || invalid(broker, "connection_id", "it is no id of a connection; expected one like 2-9f3a01c4");
+    let bad_id = || invalid("connection_id", "it is no id of a connection; expected one like 2-9f3a01c4");
     Ok(ConnectionFilter {
         id: id(&given.connection_id, bad_id)?,
-        broker: (given.broker_id != 0).then(|| broker_id(broker, given.broker_id)).transpose()?,
+        broker: optional_broker_id(given.broker_id)?,
         protocol: Some(given.protocol).filter(|protocol| !protocol.is_empty()),
         user: Some(given.user).filter(|user| !user.is_empty()),
     })
 }
 
 /// The id in a field that may be empty.
-fn id(text: &str, refusal: impl FnOnce() -> Status) -> Result<Option<ConnectionId>, Status> {
+fn id(text: &str, refusal: impl FnOnce() -> Error) -> Result<Option<ConnectionId>, Error> {
     (!text.is_empty()).then(|| ConnectionId::parse(text).ok_or_else(refusal)).transpose()
 }
 

@@ -13,16 +13,14 @@ use self::membership::{Membership, subscription};
 use self::outbox::{Outbox, Response};
 use self::partitions::Partitions;
 use self::round::{Outcome, Round};
-use super::consumer::{Consumer, partition_request};
-use super::convert::{isolation, partition};
+use super::consumer::partition_request;
+use super::convert::partition;
 use super::paced_requests::PacedRequests;
-use super::readers::{ChosenBy, Next, RESPONSES_WAITING_MAX_COUNT, Readers, correlation_id, credit_bytes};
-use super::response_stream;
-use crate::status::{invalid, rejection_status, status, stopping, unreadable};
-use crate::transport::calls::Call;
+use super::readers::{ChosenBy, Next, Readers, correlation_id, credit_bytes};
+use super::response_stream::{Responses, stream_with_permits};
+use crate::call::Call;
+use crate::status::{Answer, counted, invalid, rejected, stopping};
 use futures::future::{BoxFuture, OptionFuture};
-use futures::stream::BoxStream;
-use mq_broker::BrokerSession;
 use mq_broker::api::Error;
 use mq_port::ResponsePermit;
 use mq_proto::v1;
@@ -32,7 +30,7 @@ use std::pin::pin;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
-use tonic::{Status, Streaming};
+use tonic::Streaming;
 
 /// How long the last commits and their results may take when the broker stops.
 const STOPPING_PATIENCE: Duration = Duration::from_millis(500);
@@ -45,8 +43,7 @@ const HALF_CLOSE_PAUSE: Duration = Duration::from_millis(20);
 const SUBSCRIBE_BYTES_MAX: usize = 16 << 10;
 
 struct Stream {
-    consumer: Consumer,
-    broker: BrokerSession,
+    call: Call,
     requests: PacedRequests<v1::ConsumeRequest>,
     membership: Membership,
     partitions: Partitions,
@@ -75,59 +72,54 @@ enum Phase {
 }
 
 /// Serves one stream until its member leaves or is fenced, the client cancels the call, or the broker stops.
-pub(crate) fn serve(
-    consumer: Consumer,
+pub(super) async fn consume(
+    call: &Call,
     requests: Streaming<v1::ConsumeRequest>,
-    call: Call,
     client_id: String,
-) -> BoxStream<'static, Result<v1::ConsumeResponse, Status>> {
-    response_stream::stream_with_permits(
-        RESPONSES_WAITING_MAX_COUNT,
-        call.budget.clone(),
-        |responses| async {
-            let stop = consumer.stopping.clone();
-            let opened =
-                stop.run_until_cancelled(Stream::open(consumer, requests, call, client_id, responses));
-            let (mut stream, readers) = opened.await.ok_or_else(stopping)??;
-            if let Some(ended) = stop.run_until_cancelled(stream.run(readers)).await {
-                return ended;
-            }
-            // The member stays in the group: its client continues on another broker.
-            stream.phase = Phase::Stopping;
-            let _ = timeout(STOPPING_PATIENCE, stream.finish()).await;
-            Err(stopping())
-        },
-    )
+) -> Answer<Responses<v1::ConsumeResponse>> {
+    let requests = PacedRequests::new(requests);
+    Ok(stream_with_permits(call, |responses| {
+        serve(call.clone().for_reading(), requests, client_id, responses)
+    }))
+}
+
+async fn serve(
+    call: Call,
+    requests: PacedRequests<v1::ConsumeRequest>,
+    client_id: String,
+    responses: mpsc::Sender<Response>,
+) -> Answer<()> {
+    let opened = call.until_stopping(Stream::open(call.clone(), requests, client_id, responses));
+    let (mut stream, readers) = opened.await?;
+    if let Some(ended) = call.shared.stopping.run_until_cancelled(stream.run(readers)).await {
+        return ended;
+    }
+    // The member stays in the group: its client continues on another broker.
+    stream.phase = Phase::Stopping;
+    let _ = timeout(STOPPING_PATIENCE, stream.finish()).await;
+    Err(stopping())
 }
 
 impl Stream {
     async fn open(
-        consumer: Consumer,
-        mut requests: Streaming<v1::ConsumeRequest>,
         call: Call,
+        mut requests: PacedRequests<v1::ConsumeRequest>,
         client_id: String,
         responses: mpsc::Sender<Response>,
-    ) -> Result<(Stream, Readers), Status> {
-        let broker = call.broker.clone();
-        let first = requests.message().await.map_err(|broken| unreadable(&broker, broken))?;
-        let Some(Action::Subscribe(subscribe)) = first.and_then(|request| request.action) else {
-            return Err(invalid(&broker, "action", "the first message of Consume is `subscribe`"));
+    ) -> Answer<(Stream, Readers)> {
+        let Some(Action::Subscribe(subscribe)) = requests.message().await?.and_then(|request| request.action)
+        else {
+            return Err(invalid("action", "the first message of Consume is `subscribe`").into());
         };
-        let isolation = check_size(&subscribe).and_then(|()| isolation(subscribe.isolation_level));
-        let broker = broker.reading(isolation.map_err(|error| rejection_status(&broker, &error))?);
-        let rejected = |error| rejection_status(&broker, &error);
-        let call = Call { broker: broker.clone(), ..call };
-        let outbox = Outbox::new(responses, call.budget.clone(), consumer.limits.responses_unread_ms_max);
-        let readers =
-            Readers::new(consumer.clone(), call, ChosenBy::Group, subscribe.format, subscribe.credit_bytes)
-                .map_err(rejected)?;
+        check_size(&subscribe)?;
+        let call = call.with_isolation(subscribe.isolation_level)?;
+        let readers = Readers::new(call.clone(), ChosenBy::Group, subscribe.format, subscribe.credit_bytes)?;
         let stream = Stream {
-            partitions: Partitions::new(&subscribe, consumer.stream_bytes_max()).map_err(rejected)?,
-            membership: Membership::new(&broker, subscribe, client_id).map_err(rejected)?,
-            consumer,
-            broker,
-            requests: PacedRequests::new(requests),
-            outbox,
+            partitions: Partitions::new(&subscribe, call.stream_bytes_max())?,
+            membership: Membership::new(&call.broker, subscribe, client_id)?,
+            outbox: Outbox::new(responses, call.budget.clone(), call.shared.limits.responses_unread_ms_max),
+            call,
+            requests,
             fetched: None,
             granted_bytes: 0,
             round: None,
@@ -138,12 +130,12 @@ impl Stream {
         Ok((stream, readers))
     }
 
-    async fn run(&mut self, mut readers: Readers) -> Result<(), Status> {
+    async fn run(&mut self, mut readers: Readers) -> Answer<()> {
         let joined = self.membership.answered(Vec::new).await;
         self.reconcile(joined)?;
         while self.is_reading() {
             readers.grant(std::mem::take(&mut self.granted_bytes));
-            self.partitions.update(&mut readers).map_err(|error| rejection_status(&self.broker, &error))?;
+            self.partitions.update(&mut readers)?;
             // A read is not broken off for a change: a client that keeps granting credit would never get records.
             match self.step_during(readers.next_response(), |_| false).await? {
                 Some(Next::Response(fetched, permit)) => {
@@ -166,7 +158,7 @@ impl Stream {
     }
 
     /// Stores the last commits, leaves the group if the client wants to, and sends the remaining events.
-    async fn finish(&mut self) -> Result<(), Status> {
+    async fn finish(&mut self) -> Answer<()> {
         self.fetched = None;
         while self.round.is_some() || !self.next_round.is_empty() {
             self.step().await?;
@@ -182,7 +174,7 @@ impl Stream {
             _ => Ok(()),
         };
         self.outbox.flush().await;
-        left.map_err(|error| status(&error))
+        left.map_err(counted)
     }
 
     /// Takes steps until `work` is done. `None`: `is_over` said so before, or the client is leaving.
@@ -190,7 +182,7 @@ impl Stream {
         &mut self,
         work: impl Future<Output = T>,
         is_over: fn(&Stream) -> bool,
-    ) -> Result<Option<T>, Status> {
+    ) -> Answer<Option<T>> {
         let mut work = pin!(work);
         while self.is_reading() && !is_over(self) {
             tokio::select! {
@@ -203,7 +195,7 @@ impl Stream {
     }
 
     /// Waits for one thing to happen, and handles it. The future can be dropped at any time.
-    async fn step(&mut self) -> Result<(), Status> {
+    async fn step(&mut self) -> Answer<()> {
         if let Some((stale, _)) = self.fetched.take_if(|(fetched, _)| self.partitions.is_stale(fetched)) {
             self.grant(stale.credit_bytes.into());
             return Ok(());
@@ -217,7 +209,7 @@ impl Stream {
         let can_send = !self.outbox.is_empty() || (self.fetched.is_some() && self.membership.has_lease());
         tokio::select! {
             slot = self.outbox.reserve(has_room), if can_send => {
-                let slot = slot.map_err(|error| rejection_status(&self.broker, &error))?;
+                let slot = slot?;
                 let fetched = || {
                     let (fetched, permit) = self.fetched.take_if(|_| self.membership.has_lease())?;
                     Some((v1::ConsumeResponse { event: Some(Event::Fetched(*fetched)) }, permit))
@@ -226,10 +218,7 @@ impl Stream {
                     slot.send(response);
                 }
             }
-            request = self.requests.message(), if self.phase == Phase::Open && has_room => {
-                let request = request.map_err(|broken| unreadable(&self.broker, broken))?;
-                self.handle(request).map_err(|error| rejection_status(&self.broker, &error))?;
-            }
+            request = self.requests.message(), if self.phase == Phase::Open && has_room => self.handle(request?)?,
             answered = self.membership.answered(|| self.partitions.owned()) => self.reconcile(answered)?,
             Some(outcome) = OptionFuture::from(self.round.as_mut()) => self.end_round(outcome)?,
             () = sleep_until(self.start_at), if wants_starts && self.round.is_none() => {}
@@ -244,12 +233,10 @@ impl Stream {
             return Ok(());
         };
         if !matches!(request.action, Some(Action::Credit(_))) {
-            self.requests.charge(&self.broker);
+            self.requests.charge(&self.call.broker);
         }
-        match request
-            .action
-            .ok_or_else(|| Error::Unimplemented { what: "this action of Consume".to_owned() })?
-        {
+        let unknown = || Error::Unimplemented { what: "this action of Consume".to_owned() };
+        match request.action.ok_or_else(unknown)? {
             Action::Subscribe(changed) => {
                 check_size(&changed)?;
                 self.membership.subscribe(subscription(changed.topics, changed.topic_pattern));
@@ -257,19 +244,16 @@ impl Stream {
             Action::Credit(credit) => self.grant(credit_bytes(credit)?),
             Action::Commit(commit) => {
                 let result = self.outbox.expect_result(&commit);
-                let offsets = commit
-                    .offsets
-                    .into_iter()
-                    .map(|offset| self.partitions.to_commit(offset, self.membership.member()));
-                let offsets =
-                    offsets.collect::<Result<_, _>>().inspect_err(|error| self.broker.count_rejection(error));
+                let check = |offset| self.partitions.to_commit(offset, self.membership.member());
+                let offsets: Result<_, _> = commit.offsets.into_iter().map(check).collect();
+                let offsets = offsets.map_err(|error| rejected(&self.call.broker, error));
                 self.next_round.add_commit(result, offsets);
             }
             Action::Seek(seek) => {
                 let correlation_id = correlation_id(&seek)?;
                 for item in seek.partitions {
                     self.partitions
-                        .seek(&partition_request(item, self.consumer.stream_bytes_max())?, correlation_id);
+                        .seek(&partition_request(item, self.call.stream_bytes_max())?, correlation_id);
                 }
             }
             Action::Release(release) => {
@@ -287,8 +271,8 @@ impl Stream {
     }
 
     /// Follows the assignment after the answer to a heartbeat.
-    fn reconcile(&mut self, answered: Result<(), Error>) -> Result<(), Status> {
-        answered.map_err(|error| status(&error))?;
+    fn reconcile(&mut self, answered: Result<(), Error>) -> Answer<()> {
+        answered.map_err(counted)?;
         for revoked in self.partitions.reconcile(self.membership.assignment(), &mut self.next_round.releases)
         {
             self.outbox.push(Event::Revoked(revoked));
@@ -306,14 +290,14 @@ impl Stream {
         }
     }
 
-    fn end_round(&mut self, Outcome { results, releases, started }: Outcome) -> Result<(), Status> {
+    fn end_round(&mut self, Outcome { results, releases, started }: Outcome) -> Answer<()> {
         self.round = None;
         self.outbox.push_results(results);
         if !releases.is_empty() {
             self.partitions.remove(&releases);
             self.membership.beat_now();
         }
-        let started = started.map_err(|error| status(&error))?;
+        let started = started.map_err(counted)?;
         if started.is_incomplete {
             self.partitions.retry_starts();
             self.start_at = Instant::now() + START_RETRY_PAUSE;
@@ -337,8 +321,10 @@ impl Stream {
 
 fn check_size(subscribe: &v1::Subscribe) -> Result<(), Error> {
     let bytes = prost::Message::encoded_len(subscribe) + size_of_val(subscribe.topics.as_slice());
-    (bytes <= SUBSCRIBE_BYTES_MAX).then_some(()).ok_or_else(|| Error::InvalidRequest {
-        field: "subscribe",
-        problem: format!("it takes {bytes} bytes; the limit is {SUBSCRIBE_BYTES_MAX}: use a topic_pattern"),
+    (bytes <= SUBSCRIBE_BYTES_MAX).then_some(()).ok_or_else(|| {
+        invalid(
+            "subscribe",
+            format!("it takes {bytes} bytes; the limit is {SUBSCRIBE_BYTES_MAX}: use a topic_pattern"),
+        )
     })
 }

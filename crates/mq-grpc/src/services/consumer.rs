@@ -1,30 +1,31 @@
 //! ConsumerService: the long poll and offsets. The streams are in `read` and `fetch_stream`.
 
-use super::convert::{failed_partition, from_ms, isolation, offset_spec, partition, to_topic_partition};
+use super::convert::{
+    failed_partition, from_ms, isolation, offset_spec, partition, partition_spec, to_topic_partition,
+};
 use super::cursor;
+use super::cuts;
 use super::deadline::time_left;
+use super::fetch_stream::fetch_stream;
+use super::read::read;
 use super::record::FRAMING_BYTES;
-use super::{cuts, fetch_stream, read};
-use crate::status::{item_error, rejection_status, status};
-use crate::transport::calls::Call;
-use futures::stream::{self, BoxStream, StreamExt};
+use super::response_stream::Responses;
+use crate::call::{Call, FETCH_BYTES_DEFAULT};
+use crate::status::{Answer, invalid, item_error};
+use futures::stream::{self, StreamExt};
 use mq_broker::api::Error;
 use mq_broker::auth::Meter;
 use mq_broker::cursor::{Cursor, RETRY_PAUSE, wait_for_any};
 use mq_broker::{BrokerSession, OffsetSpec, ReadCharge, TopicPartition};
-use mq_port::{FollowedPartitions, Limits, ResponsePermit};
+use mq_port::{FollowedPartitions, ResponsePermit};
 use mq_proto::v1;
 use mq_proto::v1::consumer_service_server::ConsumerService;
 use mq_types::ErrorReason;
 use prost::Message;
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::Streaming;
 
-/// The size of a response if the request does not say, in bytes.
-pub(crate) const FETCH_BYTES_DEFAULT: usize = 1 << 20;
 /// How long a fetch waits if the request does not say, in ms.
 const FETCH_WAIT_DEFAULT_MS: u64 = 500;
 /// The memory that one partition takes in a response besides its records, in bytes. An error takes more, but has no
@@ -36,12 +37,7 @@ const READ_BYTES_MIN: usize = 512;
 const OFFSETS_CONCURRENT_MAX_COUNT: usize = 32;
 
 /// Serves ConsumerService.
-#[derive(Clone)]
-pub(crate) struct Consumer {
-    pub(crate) limits: Arc<Limits>,
-    /// Cancelled when the broker stops: long polls are answered, and streams end.
-    pub(crate) stopping: CancellationToken,
-}
+pub(crate) struct Consumer;
 
 /// A partition that a fetch names, with the start and the size limit for it.
 pub(crate) struct PartitionRequest {
@@ -88,133 +84,92 @@ struct FetchLimits {
     format: v1::BatchFormat,
 }
 
-#[tonic::async_trait]
-impl ConsumerService for Consumer {
-    type ReadStream = BoxStream<'static, Result<v1::ReadResponse, Status>>;
-
-    async fn read(&self, request: Request<v1::ReadRequest>) -> Result<Response<Self::ReadStream>, Status> {
-        let call = Call::of(request.extensions());
-        let stream = read::serve(self.clone(), request.into_inner(), call).await;
-        let stream = stream.map_err(|error| status(&error))?;
-        Ok(Response::new(stream))
-    }
-
-    async fn fetch(&self, request: Request<v1::FetchRequest>) -> Result<Response<v1::FetchResponse>, Status> {
-        let time_left = time_left(request.metadata().as_ref());
-        let call = Call::of(request.extensions()).for_reading();
-        call.broker.wait_for_quota(Meter::BytesOut).await;
-        let answered = self.long_poll(request.into_inner(), time_left, &call).await;
-        let (response, permit) = answered.map_err(|error| rejection_status(&call.broker, &error))?;
-        call.budget.hand_over(permit);
-        Ok(Response::new(response))
-    }
-
-    type FetchStreamStream = BoxStream<'static, Result<v1::FetchStreamResponse, Status>>;
-
-    async fn fetch_stream(
-        &self,
-        request: Request<Streaming<v1::FetchStreamRequest>>,
-    ) -> Result<Response<Self::FetchStreamStream>, Status> {
-        let call = Call::of(request.extensions()).for_reading();
-        Ok(Response::new(fetch_stream::serve(self.clone(), request.into_inner(), call)))
-    }
-
-    async fn list_offsets(
-        &self,
-        request: Request<v1::ListOffsetsRequest>,
-    ) -> Result<Response<v1::ListOffsetsResponse>, Status> {
-        let broker = Call::of(request.extensions()).broker;
-        let request = request.into_inner();
-        self.check_count(request.partitions.len()).map_err(|error| rejection_status(&broker, &error))?;
-        let broker = broker
-            .reading(isolation(request.isolation_level).map_err(|error| rejection_status(&broker, &error))?);
-        let parse =
-            |item: v1::PartitionOffsetSpec| Ok((partition(item.topic_partition)?, offset_spec(item.spec)?));
-        let parsed: Result<Vec<_>, Error> = request.partitions.into_iter().map(parse).collect();
-        let parsed = parsed.map_err(|error| rejection_status(&broker, &error))?;
-        let listed = stream::iter(parsed).map(|(to, spec)| list_one(&broker, to, spec));
-        let offsets = listed.buffered(OFFSETS_CONCURRENT_MAX_COUNT).collect().await;
-        Ok(Response::new(v1::ListOffsetsResponse { offsets }))
-    }
+service! {
+    impl ConsumerService for Consumer, ReadStream of v1::ReadResponse, FetchStreamStream of v1::FetchStreamResponse;
+    read(v1::ReadRequest) -> Responses<v1::ReadResponse>;
+    fetch_stream(Streaming<v1::FetchStreamRequest>) -> Responses<v1::FetchStreamResponse>;
+    fetch(v1::FetchRequest, time_left) -> v1::FetchResponse;
+    list_offsets(v1::ListOffsetsRequest) -> v1::ListOffsetsResponse;
 }
 
-impl Consumer {
-    /// Rejects a request that names no partition, or too many.
-    pub(crate) fn check_count(&self, count: usize) -> Result<(), Error> {
-        let most = self.limits.request_partitions_max_count;
-        if (1..=most).contains(&count) {
-            return Ok(());
+async fn fetch(
+    call: &Call,
+    request: v1::FetchRequest,
+    time_left: Option<Duration>,
+) -> Answer<v1::FetchResponse> {
+    let call = call.clone().for_reading();
+    call.broker.wait_for_quota(Meter::BytesOut).await;
+    let call = call.with_isolation(request.isolation_level)?;
+    let (response, permit) = long_poll(&call, request, time_left).await?;
+    call.budget.hand_over(permit);
+    Ok(response)
+}
+
+async fn list_offsets(call: &Call, request: v1::ListOffsetsRequest) -> Answer<v1::ListOffsetsResponse> {
+    call.check_count(request.partitions.len())?;
+    let broker = call.broker.reading(isolation(request.isolation_level)?);
+    let parsed = request.partitions.into_iter().map(partition_spec).collect::<Result<Vec<_>, _>>()?;
+    let listed = stream::iter(parsed).map(|(to, spec)| list_one(&broker, to, spec));
+    Ok(v1::ListOffsetsResponse { offsets: listed.buffered(OFFSETS_CONCURRENT_MAX_COUNT).collect().await })
+}
+
+fn limits(
+    call: &Call,
+    request: &v1::FetchRequest,
+    time_left: Option<Duration>,
+) -> Result<FetchLimits, Error> {
+    let most = call.shared.limits.response_bytes_max;
+    let wait_ms = request.max_wait_ms.map_or(Ok(FETCH_WAIT_DEFAULT_MS), u64::try_from);
+    let wait_ms = wait_ms.map_err(|_| invalid("max_wait_ms", "it is negative; give 0 not to wait"))?;
+    let wait = Duration::from_millis(wait_ms.min(call.shared.limits.fetch_wait_ms_max));
+    let bytes_max = bytes("max_bytes", request.max_bytes, FETCH_BYTES_DEFAULT)?.min(most);
+    Ok(FetchLimits {
+        bytes_max,
+        bytes_min: bytes("min_bytes", request.min_bytes, 1)?.min(bytes_max),
+        until: Instant::now() + time_left.map_or(wait, |left| left.min(wait)),
+        waits: wait_ms > 0,
+        format: format(request.format)?,
+    })
+}
+
+/// Reads all partitions of a fetch. While they have less than the client's minimum, waits for records and reads
+/// again.
+async fn long_poll(
+    call: &Call,
+    request: v1::FetchRequest,
+    time_left: Option<Duration>,
+) -> Result<(v1::FetchResponse, ResponsePermit), Error> {
+    let limits = limits(call, &request, time_left)?;
+    call.check_count(request.partitions.len())?;
+    let mut followed = FollowedPartitions::default();
+    call.budget.follow(request.partitions.len(), &mut followed)?;
+    let mut opened = Vec::with_capacity(request.partitions.len());
+    for item in request.partitions {
+        let asked = partition_request(item, limits.bytes_max)?;
+        opened.push(OpenedPartition { cursor: Err(Error::NoLeader { retry_after_ms: 0 }), asked });
+    }
+    loop {
+        // Start offsets are found only once. ANCHOR_LATEST would otherwise move past the very records that the call
+        // waits for.
+        for OpenedPartition { asked, cursor } in &mut opened {
+            if cursor.as_ref().is_err_and(lacks_leader) {
+                *cursor = Cursor::open(&call.broker, &asked.to, asked.start).await;
+            }
         }
-        Err(Error::InvalidRequest {
-            field: "partitions",
-            problem: format!("{count} are named; expected 1 to {most} (limits.request_partitions_max)"),
-        })
-    }
-
-    fn limits(&self, request: &v1::FetchRequest, time_left: Option<Duration>) -> Result<FetchLimits, Error> {
-        let most = self.limits.response_bytes_max;
-        let wait_ms = request.max_wait_ms.map_or(Ok(FETCH_WAIT_DEFAULT_MS), u64::try_from);
-        let wait_ms = wait_ms.map_err(|_| Error::InvalidRequest {
-            field: "max_wait_ms",
-            problem: "it is negative; give 0 not to wait".to_owned(),
-        })?;
-        let wait = Duration::from_millis(wait_ms.min(self.limits.fetch_wait_ms_max));
-        let bytes_max = bytes("max_bytes", request.max_bytes, FETCH_BYTES_DEFAULT)?.min(most);
-        Ok(FetchLimits {
-            bytes_max,
-            bytes_min: bytes("min_bytes", request.min_bytes, 1)?.min(bytes_max),
-            until: Instant::now() + time_left.map_or(wait, |left| left.min(wait)),
-            waits: wait_ms > 0,
-            format: format(request.format)?,
-        })
-    }
-
-    /// The largest response on a stream, in bytes.
-    pub(crate) fn stream_bytes_max(&self) -> usize {
-        FETCH_BYTES_DEFAULT.min(self.limits.response_bytes_max)
-    }
-
-    /// Reads all partitions of a fetch. While they have less than the client's minimum, waits for records and reads
-    /// again.
-    async fn long_poll(
-        &self,
-        request: v1::FetchRequest,
-        time_left: Option<Duration>,
-        call: &Call,
-    ) -> Result<(v1::FetchResponse, ResponsePermit), Error> {
-        let call = &Call { broker: call.broker.reading(isolation(request.isolation_level)?), ..call.clone() };
-        let limits = self.limits(&request, time_left)?;
-        self.check_count(request.partitions.len())?;
-        let mut followed = FollowedPartitions::default();
-        call.budget.follow(request.partitions.len(), &mut followed)?;
-        let mut opened = Vec::with_capacity(request.partitions.len());
-        for item in request.partitions {
-            let asked = partition_request(item, limits.bytes_max)?;
-            opened.push(OpenedPartition { cursor: Err(Error::NoLeader { retry_after_ms: 0 }), asked });
+        let permit = call.budget.acquire_in_time(held_bytes_max(&call.broker, &opened, &limits)).await?;
+        let pass = read_all(&call.broker, &opened, &limits).await;
+        let left = limits.until.saturating_duration_since(Instant::now());
+        let enough = pass.payload_bytes >= limits.bytes_min || pass.full || pass.failed;
+        if enough || left.is_zero() || call.shared.stopping.is_cancelled() {
+            return Ok((v1::FetchResponse { partitions: pass.partitions }, permit));
         }
-        loop {
-            // Start offsets are found only once. ANCHOR_LATEST would otherwise move past the very records that the call
-            // waits for.
-            for OpenedPartition { asked, cursor } in &mut opened {
-                if cursor.as_ref().is_err_and(lacks_leader) {
-                    *cursor = Cursor::open(&call.broker, &asked.to, asked.start).await;
-                }
-            }
-            let permit = call.budget.acquire_in_time(held_bytes_max(&call.broker, &opened, &limits)).await?;
-            let pass = read_all(&call.broker, &opened, &limits).await;
-            let left = limits.until.saturating_duration_since(Instant::now());
-            let enough = pass.payload_bytes >= limits.bytes_min || pass.full || pass.failed;
-            if enough || left.is_zero() || self.stopping.is_cancelled() {
-                return Ok((v1::FetchResponse { partitions: pass.partitions }, permit));
-            }
-            call.broker.refund(pass.charge);
-            drop(permit); // a call that waits for records does not keep memory from others
-            let wait = if pass.lacks_leader { left.min(RETRY_PAUSE) } else { left };
-            let partitions = pass.waiting.iter().map(|cursor| (&cursor.partition, cursor.offset())).collect();
-            tokio::select! {
-                () = wait_for_any(&call.broker, partitions, wait) => {}
-                () = self.stopping.cancelled() => {}
-            }
+        call.broker.refund(pass.charge);
+        drop(permit); // a call that waits for records does not keep memory from others
+        let wait = if pass.lacks_leader { left.min(RETRY_PAUSE) } else { left };
+        let partitions = pass.waiting.iter().map(|cursor| (&cursor.partition, cursor.offset())).collect();
+        tokio::select! {
+            () = wait_for_any(&call.broker, partitions, wait) => {}
+            () = call.shared.stopping.cancelled() => {}
         }
     }
 }
@@ -350,9 +305,7 @@ fn bytes(field: &'static str, asked: i32, default: usize) -> Result<usize, Error
     match usize::try_from(asked) {
         Ok(0) => Ok(default),
         Ok(asked) => Ok(asked),
-        Err(_) => {
-            Err(Error::InvalidRequest { field, problem: format!("{asked} is negative; give bytes, or 0") })
-        }
+        Err(_) => Err(invalid(field, format!("{asked} is negative; give bytes, or 0"))),
     }
 }
 
@@ -361,10 +314,7 @@ pub(crate) fn format(asked: i32) -> Result<v1::BatchFormat, Error> {
     match v1::BatchFormat::try_from(asked) {
         Ok(v1::BatchFormat::KafkaV2) => Ok(v1::BatchFormat::KafkaV2),
         Ok(_) => Ok(v1::BatchFormat::Records),
-        Err(_) => Err(Error::InvalidRequest {
-            field: "format",
-            problem: format!("{asked} is unknown; expected records (1) or kafka_v2 (2)"),
-        }),
+        Err(_) => Err(invalid("format", format!("{asked} is unknown; expected records (1) or kafka_v2 (2)"))),
     }
 }
 

@@ -1,6 +1,8 @@
 //! Converts partitions, offsets and timestamps between the API and the broker.
 
+use crate::status::invalid;
 use mq_broker::api::Error;
+use mq_broker::controller::Topic;
 use mq_broker::{BrokerSession, Isolation, OffsetSpec, ResolvedPartition, TopicPartition};
 use mq_proto::v1;
 use mq_types::TopicId;
@@ -13,9 +15,11 @@ pub(crate) fn topic_id(bytes: &[u8]) -> Result<Option<TopicId>, Error> {
     if bytes.is_empty() {
         return Ok(None);
     }
-    TopicId::from_slice(bytes).map(Some).ok_or_else(|| Error::InvalidRequest {
-        field: "topic_id",
-        problem: format!("a topic id has 16 bytes, this one has {}; leave it empty to mean any", bytes.len()),
+    TopicId::from_slice(bytes).map(Some).ok_or_else(|| {
+        invalid(
+            "topic_id",
+            format!("a topic id has 16 bytes, this one has {}; leave it empty to mean any", bytes.len()),
+        )
     })
 }
 
@@ -24,10 +28,10 @@ pub(crate) fn topic_name(name: String) -> Result<String, Error> {
     if name.len() <= NAME_BYTES_MAX {
         return Ok(name);
     }
-    Err(Error::InvalidRequest {
-        field: "topic",
-        problem: format!("no topic's name has more than {NAME_BYTES_MAX} bytes; this one has {}", name.len()),
-    })
+    Err(invalid(
+        "topic",
+        format!("no topic's name has more than {NAME_BYTES_MAX} bytes; this one has {}", name.len()),
+    ))
 }
 
 /// The isolation that a request asks for. Without one, only committed transactions are read.
@@ -35,10 +39,10 @@ pub(crate) fn isolation(level: i32) -> Result<Isolation, Error> {
     match v1::IsolationLevel::try_from(level) {
         Ok(v1::IsolationLevel::ReadUncommitted) => Ok(Isolation::Uncommitted),
         Ok(_) => Ok(Isolation::Committed),
-        Err(_) => Err(Error::InvalidRequest {
-            field: "isolation_level",
-            problem: format!("{level} is unknown; expected read_uncommitted (1) or read_committed (2)"),
-        }),
+        Err(_) => Err(invalid(
+            "isolation_level",
+            format!("{level} is unknown; expected read_uncommitted (1) or read_committed (2)"),
+        )),
     }
 }
 
@@ -67,13 +71,22 @@ pub(crate) fn offset_spec(spec: Option<v1::OffsetSpec>) -> Result<OffsetSpec, Er
     }
 }
 
+/// A partition with the offset that a request names for it.
+pub(crate) fn partition_spec(item: v1::PartitionOffsetSpec) -> Result<(TopicPartition, OffsetSpec), Error> {
+    Ok((partition(item.topic_partition)?, offset_spec(item.spec)?))
+}
+
 /// A partition as responses name it, with the topic's id.
-pub(crate) fn to_topic_partition(partition: &ResolvedPartition) -> v1::TopicPartition {
+pub(crate) fn topic_partition(topic: &Topic, partition: u32) -> v1::TopicPartition {
     v1::TopicPartition {
-        topic: partition.topic.name.clone(),
-        partition: i32::try_from(partition.partition).unwrap_or(i32::MAX),
-        topic_id: topic_id_bytes(partition.topic.id),
+        topic: topic.name.clone(),
+        partition: i32::try_from(partition).unwrap_or(i32::MAX),
+        topic_id: topic_id_bytes(topic.id),
     }
+}
+
+pub(crate) fn to_topic_partition(partition: &ResolvedPartition) -> v1::TopicPartition {
+    topic_partition(&partition.topic, partition.partition)
 }
 
 /// The partition as a failed item names it: with the topic's id if the partition exists, else as in the request.
@@ -97,13 +110,13 @@ pub(crate) fn topic_id_bytes(id: TopicId) -> bytes::Bytes {
 /// Go, Python and Java cannot read or print responses with them.
 pub(crate) fn to_ms(field: &'static str, time: &Timestamp) -> Result<i64, Error> {
     let Timestamp { seconds, nanos } = *time;
-    let invalid = |problem| Err(Error::InvalidRequest { field, problem });
+    let refuse = |problem: String| Err(invalid(field, problem));
     if !(0..1_000_000_000).contains(&nanos) {
-        return invalid(format!("its nanos are {nanos}; expected 0 to 999999999, added to the seconds"));
+        return refuse(format!("its nanos are {nanos}; expected 0 to 999999999, added to the seconds"));
     }
     match seconds.checked_mul(1_000).filter(|ms| is_timestamp_ms(*ms)) {
         Some(ms) => Ok(ms + i64::from(nanos / 1_000_000)),
-        None => invalid(format!(
+        None => refuse(format!(
             "its seconds are {seconds}, outside the years 1 to 9999; is this in milliseconds? Timestamp wants seconds \
              since 1970, and the rest in nanos"
         )),
@@ -118,7 +131,7 @@ pub(crate) fn from_ms(ms: i64) -> Timestamp {
 }
 
 fn missing(field: &'static str, what: &str) -> Error {
-    Error::InvalidRequest { field, problem: format!("it is missing; {what}") }
+    invalid(field, format!("it is missing; {what}"))
 }
 
 #[cfg(test)]

@@ -2,8 +2,8 @@
 
 use super::convert::{failed_partition, to_topic_partition};
 use super::record::{self, Decoded};
+use crate::call::Call;
 use crate::status::{item_error, rejected};
-use crate::transport::calls::Call;
 use bytes::BytesMut;
 use mq_broker::api::Error;
 use mq_broker::controller::TopicConfig;

@@ -1,6 +1,6 @@
 //! Converts topics, partitions, moves and findings into the messages that describe them.
 
-use super::convert::{from_ms, topic_id_bytes};
+use super::convert::{from_ms, topic_id_bytes, topic_partition};
 use mq_broker::controller::{PartitionInfo, Topic};
 use mq_broker::{BrokerSession, Finding, MoveProgress, QuorumState, ReplicaState, Severity, Survey};
 use mq_proto::v1;
@@ -60,11 +60,7 @@ pub(super) fn partition_status(
     info: &PartitionInfo,
     state: &QuorumState<'_>,
 ) -> v1::PartitionStatus {
-    let named = v1::TopicPartition {
-        topic: topic.name.clone(),
-        partition: info.id.0 as i32,
-        topic_id: topic_id_bytes(topic.id),
-    };
+    let named = topic_partition(topic, info.id.0);
     v1::PartitionStatus {
         moving: state.moving().map(|progress| partition_move(named.clone(), progress)),
         topic_partition: Some(named),

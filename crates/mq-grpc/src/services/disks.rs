@@ -1,32 +1,25 @@
 //! The call of ClusterService that describes the brokers' disks.
 
-use super::cluster::broker_id;
+use super::admin::count_up_to;
+use super::cluster::optional_broker_id;
 use super::describe::{self, signed};
-use crate::status::{invalid, status};
-use crate::transport::calls::Call;
+use crate::call::Call;
+use crate::status::{Answer, counted};
 use mq_broker::{DiskUse, PartitionDiskUse, TopicDiskUse};
 use mq_proto::v1;
-use tonic::{Request, Status};
 
 /// How many topics and partitions of each broker are named.
 const LARGEST_DEFAULT_COUNT: usize = 10;
 const LARGEST_MAX_COUNT: usize = 100;
 
-pub(super) async fn describe(
-    request: Request<v1::DescribeDisksRequest>,
-) -> Result<v1::DescribeDisksResponse, Status> {
-    let broker = Call::of(request.extensions()).broker;
-    let v1::DescribeDisksRequest { broker_id: id, largest_count } = request.into_inner();
-    let named = (id != 0).then(|| broker_id(&broker, id)).transpose()?;
-    let count = match usize::try_from(largest_count) {
-        Ok(0) => LARGEST_DEFAULT_COUNT,
-        Ok(count @ 1..=LARGEST_MAX_COUNT) => count,
-        _ => {
-            let problem = format!("{largest_count} is out of range; expected 1 to {LARGEST_MAX_COUNT}, or 0");
-            return Err(invalid(&broker, "largest_count", problem));
-        }
-    };
-    let answers = broker.diagnosis().disk_use(named, count).await.map_err(|error| status(&error))?;
+pub(super) async fn describe_disks(
+    call: &Call,
+    request: v1::DescribeDisksRequest,
+) -> Answer<v1::DescribeDisksResponse> {
+    let named = optional_broker_id(request.broker_id)?;
+    let count = count_up_to("largest_count", request.largest_count, LARGEST_MAX_COUNT)?;
+    let count = count.unwrap_or(LARGEST_DEFAULT_COUNT);
+    let answers = call.broker.diagnosis().disk_use(named, count).await.map_err(counted)?;
     Ok(v1::DescribeDisksResponse {
         disks: answers.items.into_iter().map(disk).collect(),
         unanswered: describe::unanswered(answers.unanswered),

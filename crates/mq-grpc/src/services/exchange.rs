@@ -1,16 +1,15 @@
 //! ExchangeService: shows AMQP's exchanges, their bindings, and the route of a message.
 
 use super::admin::page_size;
-use crate::status::{invalid, status};
-use crate::transport::calls::Call;
-use mq_broker::BrokerSession;
+use crate::call::Call;
+use crate::status::{Answer, bad_page_token, counted};
 use mq_broker::access::DEFAULT_HOST;
+use mq_broker::api::Error;
 use mq_broker::controller;
 use mq_exchanges::{Hop, Inspector, TracedMessage, Value, arguments_text};
 use mq_proto::v1;
 use mq_proto::v1::exchange_service_server::ExchangeService;
 use mq_proto::v1::route_header::Value as Given;
-use tonic::{Request, Response, Status};
 
 /// A page ends with the item that passes this size. The arguments of one item may have tens of KiB.
 const PAGE_BYTES_MAX: usize = 1 << 20;
@@ -18,55 +17,47 @@ const PAGE_BYTES_MAX: usize = 1 << 20;
 /// Serves ExchangeService.
 pub(crate) struct Exchange;
 
-#[tonic::async_trait]
-impl ExchangeService for Exchange {
-    async fn list_exchanges(
-        &self,
-        request: Request<v1::ListExchangesRequest>,
-    ) -> Result<Response<v1::ListExchangesResponse>, Status> {
-        let broker = Call::of(request.extensions()).broker;
-        let request = request.into_inner();
-        let page = Page::parse(&broker, request.page_size, &request.page_token)?;
-        let only_host = Some(request.virtual_host.as_str()).filter(|host| !host.is_empty());
-        let known = Inspector::new(&broker);
-        let listed = known.list(only_host, page.from).map(|(host, name, it)| describe(host, name, it));
-        let (exchanges, next_page_token) =
-            page.take(listed, |it| (it.virtual_host.as_str(), it.name.as_str()));
-        Ok(Response::new(v1::ListExchangesResponse { exchanges, next_page_token }))
-    }
+service! {
+    impl ExchangeService for Exchange;
+    list_exchanges(v1::ListExchangesRequest) -> v1::ListExchangesResponse;
+    describe_exchange(v1::DescribeExchangeRequest) -> v1::DescribeExchangeResponse;
+    trace_route(v1::TraceRouteRequest) -> v1::TraceRouteResponse;
+}
 
-    async fn describe_exchange(
-        &self,
-        request: Request<v1::DescribeExchangeRequest>,
-    ) -> Result<Response<v1::DescribeExchangeResponse>, Status> {
-        let broker = Call::of(request.extensions()).broker;
-        let request = request.into_inner();
-        let page = Page::parse(&broker, request.page_size, &request.page_token)?;
-        let (host, name) = (host_or_default(&request.virtual_host), request.exchange.as_str());
-        let known = Inspector::new(&broker);
-        let hops = known.bindings(host, name, page.from).map_err(|error| status(&error))?;
-        let (bindings, next_page_token) =
-            page.take(hops.map(|hop| binding(&hop)), |it| (it.routing_key.as_str(), it.destination.as_str()));
-        let exchange = Some(describe(host, name, known.find(host, name).map_err(|error| status(&error))?));
-        Ok(Response::new(v1::DescribeExchangeResponse { exchange, bindings, next_page_token }))
-    }
+async fn list_exchanges(call: &Call, request: v1::ListExchangesRequest) -> Answer<v1::ListExchangesResponse> {
+    let page = Page::parse(request.page_size, &request.page_token)?;
+    let only_host = Some(request.virtual_host.as_str()).filter(|host| !host.is_empty());
+    let known = Inspector::new(&call.broker);
+    let listed = known.list(only_host, page.from).map(|(host, name, it)| describe(host, name, it));
+    let (exchanges, next_page_token) = page.take(listed, |it| (it.virtual_host.as_str(), it.name.as_str()));
+    Ok(v1::ListExchangesResponse { exchanges, next_page_token })
+}
 
-    async fn trace_route(
-        &self,
-        request: Request<v1::TraceRouteRequest>,
-    ) -> Result<Response<v1::TraceRouteResponse>, Status> {
-        let broker = Call::of(request.extensions()).broker;
-        let v1::TraceRouteRequest { virtual_host, exchange, routing_key, cc, headers, page_size, page_token } =
-            request.into_inner();
-        let page = Page::parse(&broker, page_size, &page_token)?;
-        let traced = TracedMessage { routing_key, cc, headers: headers.into_iter().map(header).collect() };
-        let known = Inspector::new(&broker);
-        let hops = known.trace(host_or_default(&virtual_host), &exchange, traced).await;
-        let hops = hops.map_err(|error| status(&error))?;
-        // A route is not sorted, so its pages go by position alone.
-        let (bindings, next_page_token) = page.take(hops.iter().map(binding), |_| ("", ""));
-        Ok(Response::new(v1::TraceRouteResponse { bindings, next_page_token }))
-    }
+async fn describe_exchange(
+    call: &Call,
+    request: v1::DescribeExchangeRequest,
+) -> Answer<v1::DescribeExchangeResponse> {
+    let page = Page::parse(request.page_size, &request.page_token)?;
+    let (host, name) = (host_or_default(&request.virtual_host), request.exchange.as_str());
+    let known = Inspector::new(&call.broker);
+    let hops = known.bindings(host, name, page.from).map_err(counted)?;
+    let (bindings, next_page_token) =
+        page.take(hops.map(|hop| binding(&hop)), |it| (it.routing_key.as_str(), it.destination.as_str()));
+    let exchange = Some(describe(host, name, known.find(host, name).map_err(counted)?));
+    Ok(v1::DescribeExchangeResponse { exchange, bindings, next_page_token })
+}
+
+async fn trace_route(call: &Call, request: v1::TraceRouteRequest) -> Answer<v1::TraceRouteResponse> {
+    let v1::TraceRouteRequest { virtual_host, exchange, routing_key, cc, headers, page_size, page_token } =
+        request;
+    let page = Page::parse(page_size, &page_token)?;
+    let traced = TracedMessage { routing_key, cc, headers: headers.into_iter().map(header).collect() };
+    let known = Inspector::new(&call.broker);
+    let hops = known.trace(host_or_default(&virtual_host), &exchange, traced).await;
+    let hops = hops.map_err(counted)?;
+    // A route is not sorted, so its pages go by position alone.
+    let (bindings, next_page_token) = page.take(hops.iter().map(binding), |_| ("", ""));
+    Ok(v1::TraceRouteResponse { bindings, next_page_token })
 }
 
 /// A page of a list that is sorted by two names. Its token is `SKIPPED:LENGTH:NAMES`, with the length of the first name.
@@ -79,8 +70,8 @@ struct Page<'token> {
 }
 
 impl<'token> Page<'token> {
-    fn parse(broker: &BrokerSession, size: i32, token: &'token str) -> Result<Page<'token>, Status> {
-        let size = page_size(broker, size)?;
+    fn parse(size: i32, token: &'token str) -> Result<Page<'token>, Error> {
+        let size = page_size(size)?;
         let parsed = || {
             let (skipped, rest) = token.split_once(':')?;
             let (length, names) = rest.split_once(':')?;
@@ -88,9 +79,7 @@ impl<'token> Page<'token> {
             Some(Page { size, from, skipped: skipped.parse().ok()? })
         };
         let page = if token.is_empty() { Some(Page { size, from: ("", ""), skipped: 0 }) } else { parsed() };
-        page.ok_or_else(|| {
-            invalid(broker, "page_token", "it is not one that this call gave; begin with an empty one")
-        })
+        page.ok_or_else(bad_page_token)
     }
 
     /// The items of this page, and the token of the next. `items` begin at the names in `from`.

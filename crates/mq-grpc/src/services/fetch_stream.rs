@@ -2,22 +2,21 @@
 //!
 //! Each stream has one task, which handles the client's requests between the responses of its [`Readers`].
 
-use super::consumer::{Consumer, partition_request};
-use super::convert::{isolation, partition};
+use super::consumer::partition_request;
+use super::convert::partition;
 use super::paced_requests::PacedRequests;
-use super::readers::{ChosenBy, Next, RESPONSES_WAITING_MAX_COUNT, Readers, correlation_id, credit_bytes};
-use super::response_stream::{self, until_stopped};
-use crate::status::{rejection_status, unreadable};
-use crate::transport::calls::Call;
+use super::readers::{ChosenBy, Next, Readers, correlation_id, credit_bytes};
+use super::response_stream::{Responses, stream_with_permits, until_stopped};
+use crate::call::Call;
+use crate::status::{Answer, invalid};
 use futures::FutureExt;
-use futures::stream::BoxStream;
 use mq_broker::BrokerSession;
 use mq_broker::api::Error;
 use mq_port::ResponsePermit;
 use mq_proto::v1;
 use mq_proto::v1::fetch_stream_request::Action;
 use tokio::sync::mpsc;
-use tonic::{Status, Streaming};
+use tonic::Streaming;
 
 struct FetchStream {
     readers: Readers,
@@ -26,36 +25,27 @@ struct FetchStream {
 }
 
 /// Serves one stream until the client cancels the call, or half-closes it and has no credit left.
-pub(crate) fn serve(
-    consumer: Consumer,
+pub(super) async fn fetch_stream(
+    call: &Call,
     requests: Streaming<v1::FetchStreamRequest>,
-    call: Call,
-) -> BoxStream<'static, Result<v1::FetchStreamResponse, Status>> {
-    let stopping = consumer.stopping.clone();
-    response_stream::stream_with_permits(RESPONSES_WAITING_MAX_COUNT, call.budget.clone(), |responses| {
-        until_stopped(stopping, call.broker.clone(), run(consumer, requests, call, responses))
-    })
+) -> Answer<Responses<v1::FetchStreamResponse>> {
+    let (call, requests) = (call.clone().for_reading(), PacedRequests::new(requests));
+    Ok(stream_with_permits(&call, |responses| {
+        until_stopped(call.clone(), run(call.clone(), requests, responses))
+    }))
 }
 
 async fn run(
-    consumer: Consumer,
-    mut requests: Streaming<v1::FetchStreamRequest>,
     call: Call,
+    mut requests: PacedRequests<v1::FetchStreamRequest>,
     responses: mpsc::Sender<(v1::FetchStreamResponse, ResponsePermit)>,
-) -> Result<(), Status> {
-    let broker = call.broker.clone();
-    let first = requests
-        .message()
-        .await
-        .map_err(|broken| unreadable(&broker, broken))?
-        .and_then(|request| request.action);
-    let Some(Action::Start(start)) = first else {
-        let problem = "the first message of a FetchStream is `start`".to_owned();
-        return Err(rejection_status(&broker, &Error::InvalidRequest { field: "action", problem }));
+) -> Answer<()> {
+    let Some(Action::Start(start)) = requests.message().await?.and_then(|request| request.action) else {
+        return Err(invalid("action", "the first message of a FetchStream is `start`").into());
     };
-    let mut stream =
-        FetchStream::start(consumer, start, call).map_err(|error| rejection_status(&broker, &error))?;
-    let (mut requests, mut open) = (PacedRequests::new(requests), true);
+    let broker = call.broker.clone();
+    let mut stream = FetchStream::start(call, start)?;
+    let mut open = true;
     loop {
         let pause = match stream.readers.next_response().await {
             Next::Response(fetched, permit) => {
@@ -65,8 +55,11 @@ async fn run(
                 }
                 // First handle the requests that have arrived meanwhile. After a seek, records from the old offset are
                 // useless to the client.
-                while let Some(request) = ready(&broker, &mut requests, &mut open).await? {
-                    stream.handle(request).map_err(|error| rejection_status(&broker, &error))?;
+                while open && let Some(request) = next_request(&broker, &mut requests).now_or_never() {
+                    match request? {
+                        Some(request) => stream.handle(request)?,
+                        None => open = false,
+                    }
                 }
                 continue;
             }
@@ -77,7 +70,7 @@ async fn run(
         }
         tokio::select! {
             request = next_request(&broker, &mut requests), if open => match request? {
-                Some(request) => stream.handle(request).map_err(|error| rejection_status(&broker, &error))?,
+                Some(request) => stream.handle(request)?,
                 None => open = false,
             },
             () = stream.readers.wait(pause) => {}
@@ -85,26 +78,12 @@ async fn run(
     }
 }
 
-/// The next request, if it has arrived already.
-async fn ready(
-    broker: &BrokerSession,
-    requests: &mut PacedRequests<v1::FetchStreamRequest>,
-    open: &mut bool,
-) -> Result<Option<v1::FetchStreamRequest>, Status> {
-    if !*open {
-        return Ok(None);
-    }
-    let Some(request) = next_request(broker, requests).now_or_never().transpose()? else { return Ok(None) };
-    *open = request.is_some();
-    Ok(request)
-}
-
 /// The next request; `None`: the client has sent its last one. The future can be dropped at any time.
 async fn next_request(
     broker: &BrokerSession,
     requests: &mut PacedRequests<v1::FetchStreamRequest>,
-) -> Result<Option<v1::FetchStreamRequest>, Status> {
-    let request = requests.message().await.map_err(|broken| unreadable(broker, broken))?;
+) -> Answer<Option<v1::FetchStreamRequest>> {
+    let request = requests.message().await?;
     if let Some(Action::Seek(_)) = request.as_ref().and_then(|request| request.action.as_ref()) {
         requests.charge(broker);
     }
@@ -112,10 +91,10 @@ async fn next_request(
 }
 
 impl FetchStream {
-    fn start(consumer: Consumer, start: v1::FetchStart, mut call: Call) -> Result<FetchStream, Error> {
-        call.broker = call.broker.reading(isolation(start.isolation_level)?);
-        let bytes_max = consumer.stream_bytes_max();
-        let readers = Readers::new(consumer, call, ChosenBy::Client, start.format, start.credit_bytes)?;
+    fn start(call: Call, start: v1::FetchStart) -> Result<FetchStream, Error> {
+        let call = call.with_isolation(start.isolation_level)?;
+        let bytes_max = call.stream_bytes_max();
+        let readers = Readers::new(call, ChosenBy::Client, start.format, start.credit_bytes)?;
         let mut stream = FetchStream { readers, bytes_max };
         stream.seek(0, start.partitions)?;
         Ok(stream)
@@ -127,10 +106,9 @@ impl FetchStream {
             Some(Action::Credit(credit)) => credit_bytes(credit).map(|bytes| self.readers.grant(bytes)),
             Some(Action::Seek(seek)) => self.seek(correlation_id(&seek)?, seek.partitions),
             Some(Action::Remove(remove)) => self.remove(remove.partitions),
-            Some(Action::Start(_)) => Err(Error::InvalidRequest {
-                field: "action",
-                problem: "`start` comes once; use `seek` to add or move partitions".to_owned(),
-            }),
+            Some(Action::Start(_)) => {
+                Err(invalid("action", "`start` comes once; use `seek` to add or move partitions"))
+            }
             None => Err(Error::Unimplemented { what: "this action of a FetchStream".to_owned() }),
         }
     }

@@ -3,13 +3,38 @@
 //! `read`, `fetch_stream` and `produce_stream` are the streams of their services. Several services use `convert`
 //! (partitions, offsets, timestamps), `describe`, `record`, and `cursor` (builds responses from records).
 
+/// Implements a service from the list of its calls, each as `name(Request) -> Response;`. The function `name` answers
+/// the call: it takes the [`Call`](crate::call::Call) and the request, and returns an [`Answer`](crate::status::Answer).
+/// Each function that is listed after the request makes a further argument from the call's headers.
+macro_rules! service {
+    (
+        impl $service:ident for $server:ident $(, $stream:ident of $item:ty)*;
+        $($name:ident($request:ty $(, $header:ident)*) -> $response:ty;)+
+    ) => {
+        #[tonic::async_trait]
+        impl $service for $server {
+            $(type $stream = $crate::services::response_stream::Responses<$item>;)*
+
+            $(async fn $name(
+                &self,
+                request: tonic::Request<$request>,
+            ) -> Result<tonic::Response<$response>, tonic::Status> {
+                let call = $crate::call::Call::of(request.extensions());
+                $(let $header = $header(request.metadata().as_ref());)*
+                let answer = $name(&call, request.into_inner() $(, $header)*).await;
+                answer.map(tonic::Response::new).map_err(|failure| failure.into_status(&call.broker))
+            })+
+        }
+    };
+}
+
 pub(crate) mod access;
 pub(crate) mod admin;
 pub(crate) mod cluster;
 mod connections;
 mod consume;
 pub(crate) mod consumer;
-mod convert;
+pub(crate) mod convert;
 mod cursor;
 mod cuts;
 pub(crate) mod deadline;
@@ -27,13 +52,3 @@ mod readers;
 mod record;
 mod response_stream;
 pub(crate) mod transaction;
-
-use crate::status::rejection_status;
-use crate::transport::calls::Call;
-use mq_broker::api::Error;
-use tonic::{Request, Status};
-
-/// The status of a call that is not built yet.
-fn unimplemented<T>(request: &Request<T>, what: &str) -> Status {
-    rejection_status(&Call::of(request.extensions()).broker, &Error::Unimplemented { what: what.to_owned() })
-}

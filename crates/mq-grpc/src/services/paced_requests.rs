@@ -3,9 +3,10 @@
 //! A request is charged first, and the stream pauses afterwards. Waiting in a queue would not do: a stream stops waiting
 //! whenever it has something else to do, and the user's other calls would overtake it for ever.
 
+use crate::status::{Answer, unreadable};
 use mq_broker::BrokerSession;
 use tokio::time::{Instant, sleep_until};
-use tonic::{Status, Streaming};
+use tonic::Streaming;
 
 pub(super) struct PacedRequests<T> {
     requests: Streaming<T>,
@@ -18,11 +19,11 @@ impl<T> PacedRequests<T> {
     }
 
     /// The next request; `None`: the client has sent its last one. The future can be dropped at any time.
-    pub(super) async fn message(&mut self) -> Result<Option<T>, Status> {
+    pub(super) async fn message(&mut self) -> Answer<Option<T>> {
         if let Some(until) = self.paused_until.filter(|until| *until > Instant::now()) {
             sleep_until(until).await;
         }
-        self.requests.message().await
+        self.requests.message().await.map_err(unreadable)
     }
 
     /// Counts the last request towards the quota.

@@ -5,12 +5,12 @@
 //! receive, its stream is ended.
 
 use super::paced_requests::PacedRequests;
-use super::producer::{Producer, Submitted, payload_bytes};
-use super::response_stream;
-use crate::status::{item_error, rejection_status, status, stopping, unreadable};
-use crate::transport::calls::Call;
+use super::producer::{self, Submitted, payload_bytes};
+use super::response_stream::{self, Responses, client_gone};
+use crate::call::Call;
+use crate::status::{Answer, counted, invalid, item_error, stopping};
 use futures::future::BoxFuture;
-use futures::stream::{BoxStream, FuturesOrdered, StreamExt};
+use futures::stream::{FuturesOrdered, StreamExt};
 use mq_broker::api::Error;
 use mq_broker::auth::Meter;
 use mq_broker::{BrokerSession, WhenFull};
@@ -18,7 +18,7 @@ use mq_proto::v1;
 use mq_types::ErrorReason;
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tonic::{Status, Streaming};
+use tonic::Streaming;
 
 /// Responses that may wait for the client to receive them.
 const RESPONSES_WAITING_MAX_COUNT: usize = 64;
@@ -37,29 +37,26 @@ type InFlight = BoxFuture<'static, (v1::ProduceStreamResponse, usize)>;
 /// Serves one stream until the client half-closes it and all responses are sent, or until the connection breaks. When
 /// the broker stops or the client is no longer logged in, the stream accepts no more requests, and ends after the
 /// responses to those in flight.
-pub(crate) fn serve(
-    producer: Producer,
+pub(super) async fn produce_stream(
+    call: &Call,
     requests: Streaming<v1::ProduceStreamRequest>,
-    call: Call,
-) -> BoxStream<'static, Result<v1::ProduceStreamResponse, Status>> {
-    response_stream::stream(RESPONSES_WAITING_MAX_COUNT, |responses| {
-        run(producer, PacedRequests::new(requests), call, responses)
-    })
+) -> Answer<Responses<v1::ProduceStreamResponse>> {
+    let run = |responses| run(call.clone(), PacedRequests::new(requests), responses);
+    Ok(response_stream::stream(call, RESPONSES_WAITING_MAX_COUNT, run))
 }
 
 async fn run(
-    producer: Producer,
-    mut requests: PacedRequests<v1::ProduceStreamRequest>,
     call: Call,
+    mut requests: PacedRequests<v1::ProduceStreamRequest>,
     responses: mpsc::Sender<v1::ProduceStreamResponse>,
-) -> Result<(), Status> {
-    let window_bytes = producer.limits.produce_stream_window_bytes;
+) -> Answer<()> {
+    let window_bytes = call.shared.limits.produce_stream_window_bytes;
     let mut in_flight: FuturesOrdered<InFlight> = FuturesOrdered::new();
     let mut held_bytes = 0;
     let mut permits = Vec::new();
     let mut first = true;
     // The status with which the stream ends after the last response; `None` while more requests may come.
-    let mut ended: Option<Result<(), Status>> = None;
+    let mut ended: Option<Answer<()>> = None;
     let mut session_ends = std::pin::pin!(call.broker.until_session_ends());
     loop {
         if in_flight.is_empty()
@@ -82,21 +79,21 @@ async fn run(
                 if std::mem::take(&mut first) {
                     response.window_bytes = i32::try_from(window_bytes).unwrap_or(i32::MAX);
                 }
-                deliver(&producer, &call.broker, &responses, response).await?;
+                deliver(&call, &responses, response).await?;
             }
             request = next_request(&call.broker, &mut requests), if open && has_room => match request {
                 Ok(Some(request)) => {
                     let bytes = request.request.as_ref().map_or(0, payload_bytes);
                     requests.charge(&call.broker);
                     held_bytes += bytes;
-                    in_flight.push_back(submit(&producer, &call.broker, request, bytes).await);
+                    in_flight.push_back(submit(&call, request, bytes).await);
                 }
                 Ok(None) => ended = Some(Ok(())),
                 // The transport broke, or a message was malformed.
-                Err(broken) => ended = Some(Err(unreadable(&call.broker, broken))),
+                Err(broken) => ended = Some(Err(broken)),
             },
-            () = producer.stopping.cancelled(), if open => ended = Some(Err(stopping())),
-            error = &mut session_ends, if open => ended = Some(Err(status(&error))),
+            () = call.shared.stopping.cancelled(), if open => ended = Some(Err(stopping())),
+            error = &mut session_ends, if open => ended = Some(Err(counted(error))),
         }
     }
 }
@@ -105,24 +102,19 @@ async fn run(
 async fn next_request(
     broker: &BrokerSession,
     requests: &mut PacedRequests<v1::ProduceStreamRequest>,
-) -> Result<Option<v1::ProduceStreamRequest>, Status> {
+) -> Answer<Option<v1::ProduceStreamRequest>> {
     broker.wait_for_quota(Meter::BytesIn).await;
     requests.message().await
 }
 
 /// Submits one request to the broker. Responses are sent in the order in which requests are submitted.
-async fn submit(
-    producer: &Producer,
-    broker: &BrokerSession,
-    request: v1::ProduceStreamRequest,
-    bytes: usize,
-) -> InFlight {
+async fn submit(call: &Call, request: v1::ProduceStreamRequest, bytes: usize) -> InFlight {
     let correlation_id = request.correlation_id;
     let submitted = match request.request {
-        Some(request) => producer.submit(broker, request, WhenFull::Wait, None).await,
-        None => Err(Error::InvalidRequest { field: "request", problem: "it is missing".to_owned() }),
+        Some(request) => producer::submit(call, request, WhenFull::Wait, None).await,
+        None => Err(invalid("request", "it is missing")),
     };
-    let submitted = submitted.inspect_err(|error| broker.count_rejection(error));
+    let submitted = submitted.inspect_err(|error| call.broker.count_rejection(error));
     Box::pin(async move { (respond(correlation_id, submitted).await, bytes) })
 }
 
@@ -150,27 +142,24 @@ async fn respond(correlation_id: i64, submitted: Result<Submitted, Error>) -> v1
 /// The client does not receive its responses. The stream ends, and the outcome of the requests without a response is
 /// unknown to the client.
 async fn deliver(
-    producer: &Producer,
-    broker: &BrokerSession,
+    call: &Call,
     responses: &mpsc::Sender<v1::ProduceStreamResponse>,
     response: v1::ProduceStreamResponse,
-) -> Result<(), Status> {
-    let patience = Duration::from_millis(producer.limits.responses_unread_ms_max);
+) -> Answer<()> {
+    let patience = Duration::from_millis(call.shared.limits.responses_unread_ms_max);
     let stopping = async {
-        producer.stopping.cancelled().await;
+        call.shared.stopping.cancelled().await;
         tokio::time::sleep(STOPPING_PATIENCE).await;
     };
     let error = tokio::select! {
         biased;
-        sent = responses.send(response) => {
-            return sent.map_err(|_| Status::cancelled("the client has gone"));
-        }
+        sent = responses.send(response) => return sent.map_err(|_| client_gone()),
         () = tokio::time::sleep(patience) => Error::ResponsesNotRead {
             waiting: responses.max_capacity(),
-            waited_ms: producer.limits.responses_unread_ms_max,
+            waited_ms: call.shared.limits.responses_unread_ms_max,
         },
         () = stopping => Error::OutcomeUnknown { why: "the broker stopped before its responses were read" },
     };
-    tracing::warn!(%error, client = %broker.session(), "a produce stream is ended");
-    Err(rejection_status(broker, &error))
+    tracing::warn!(%error, client = %call.broker.session(), "a produce stream is ended");
+    Err(error.into())
 }

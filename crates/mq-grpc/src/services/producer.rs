@@ -1,200 +1,200 @@
 //! ProducerService: Produce, with one response for each request. The pipelined form is in `produce_stream`.
 
-use super::convert::{topic_id, topic_name};
+use super::convert::{to_topic_partition, topic_id, topic_name};
 use super::deadline::time_left;
-use super::produce_stream;
+use super::produce_stream::produce_stream;
 use super::record;
-use super::unimplemented;
-use crate::status::{item_error, partly_appended, rejection_status, status};
-use crate::transport::calls::Call;
+use super::response_stream::Responses;
+use crate::call::Call;
+use crate::status::{Answer, Failure, counted, invalid, item_error, partly_appended};
 use futures::future::join_all;
-use futures::stream::BoxStream;
 use mq_broker::api::{Acks, Durability, Error, Produced};
 use mq_broker::controller::TopicConfig;
-use mq_broker::{BrokerSession, Produce, QueuedBatch, ResolvedPartition, TopicPartition, WhenFull};
+use mq_broker::{Produce, QueuedBatch, ResolvedPartition, TopicPartition, WhenFull};
 use mq_port::Limits;
 use mq_proto::v1;
 use mq_proto::v1::producer_service_server::ProducerService;
 use mq_types::batch::ProducerIdentity;
 use mq_types::{Batch, BrokerId, Compression, ErrorReason, Offset, TopicId, partitioner};
-use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::Streaming;
 
 /// Requests without keys are counted for this many topics, deleted ones included. Then all counts begin anew.
 const KEYLESS_TOPICS_MAX: usize = 100_000;
 
 /// Serves ProducerService.
-#[derive(Clone)]
-pub(crate) struct Producer {
-    pub(crate) limits: Arc<Limits>,
-    /// Cancelled when the broker stops: streams accept nothing more.
-    pub(crate) stopping: CancellationToken,
-    /// For each topic, how many requests had records without keys. With one count for all topics, a client that
-    /// alternates between two of them would always hit the same partitions.
-    keyless_counts: Arc<Mutex<BTreeMap<TopicId, u32>>>,
+pub(crate) struct Producer;
+
+service! {
+    impl ProducerService for Producer, ProduceStreamStream of v1::ProduceStreamResponse;
+    produce(v1::ProduceRequest, time_left) -> v1::ProduceResponse;
+    produce_stream(Streaming<v1::ProduceStreamRequest>) -> Responses<v1::ProduceStreamResponse>;
+    init_producer(v1::InitProducerRequest) -> v1::InitProducerResponse;
 }
 
-/// The batches of one request that were handed to the broker.
+async fn produce(
+    call: &Call,
+    request: v1::ProduceRequest,
+    time_left: Option<Duration>,
+) -> Answer<v1::ProduceResponse> {
+    match submit(call, request, WhenFull::Refuse, time_left).await?.outcome().await {
+        (response, None) => Ok(response),
+        (response, Some(error)) if error.reason() == ErrorReason::PartlyAppended => {
+            Err(Failure::Status(partly_appended(&error, &response)))
+        }
+        (_, Some(error)) => Err(counted(error)),
+    }
+}
+
+async fn init_producer(call: &Call, request: v1::InitProducerRequest) -> Answer<v1::InitProducerResponse> {
+    if !request.transactional_id.is_empty() {
+        return Err(Error::Unimplemented { what: "a producer with a `transactional_id`".to_owned() }.into());
+    }
+    let producer_id = call.broker.new_producer_id().await.map_err(counted)?;
+    Ok(v1::InitProducerResponse { producer_id, producer_epoch: 0 })
+}
+
+/// The batches of one request that were handed to the broker or refused, each with the beginning of its response.
 pub(crate) struct Submitted {
-    batches: Vec<SubmittedBatch>,
+    batches: Vec<(v1::ProducedPartition, Result<QueuedBatch, Error>)>,
 }
 
-/// A batch that was handed to the broker, or refused, with what its response needs.
-struct SubmittedBatch {
-    to: v1::TopicPartition,
-    record_indexes: Vec<i32>,
-    record_count: u32,
-    accepted: Result<QueuedBatch, Error>,
+/// Checks a request and hands its batches to the broker. After an error, no batch was handed over. `time_left` is
+/// the time until the call's deadline, if it has one.
+pub(crate) async fn submit(
+    call: &Call,
+    request: v1::ProduceRequest,
+    when_full: WhenFull,
+    time_left: Option<Duration>,
+) -> Result<Submitted, Error> {
+    let broker = match u32::try_from(request.leader_id) {
+        Ok(0) => &call.broker,
+        Ok(leader) => &call.broker.only_led_by(BrokerId(leader)),
+        Err(_) => return Err(invalid("leader_id", "it is negative; give a broker's id, or 0 for any")),
+    };
+    let acks = acks(request.acks)?;
+    let timeout = timeout(&call.shared.limits, request.timeout_ms)?;
+    let (began, timeout) = (Instant::now(), time_left.map_or(timeout, |left| left.min(timeout)));
+    let expected_next_offset = expected(&request)?;
+    let topic_id = topic_id(&request.topic_id)?;
+    let topic = topic_name(request.topic.clone())?;
+    let to = |partition: i64| TopicPartition { topic: topic.clone(), partition, topic_id };
+    let batches = batches(call, request, &|partition| broker.resolve_for_writing(&to(partition)))?;
+    let mut submitted = Vec::with_capacity(batches.len());
+    for PartitionBatch { partition, batch, record_indexes } in batches {
+        let response = v1::ProducedPartition {
+            topic_partition: Some(to_topic_partition(&partition)),
+            record_indexes,
+            record_count: i32::try_from(batch.record_count()).unwrap_or(i32::MAX),
+            base_offset: -1,
+            log_start_offset: -1,
+            high_watermark: -1,
+            ..Default::default()
+        };
+        let produce = Produce {
+            // With the id, because the name may belong to a new topic by the time that this batch has its turn.
+            to: TopicPartition { topic_id: Some(partition.topic.id), ..to(i64::from(partition.partition)) },
+            batch,
+            acks,
+            expected_next_offset,
+            timeout: timeout.saturating_sub(began.elapsed()), // earlier batches may have waited for room
+        };
+        submitted.push((response, broker.produce(produce, when_full).await));
+    }
+    Ok(Submitted { batches: submitted })
 }
 
-impl Producer {
-    pub(crate) fn new(limits: Arc<Limits>, stopping: CancellationToken) -> Producer {
-        Producer { limits, stopping, keyless_counts: Arc::default() }
-    }
+fn timeout(limits: &Limits, timeout_ms: i32) -> Result<Duration, Error> {
+    let asked = u64::try_from(timeout_ms).map_err(|_| {
+        invalid(
+            "timeout_ms",
+            format!("{timeout_ms} is negative; give 0 for the broker's limit, or milliseconds"),
+        )
+    })?;
+    let most = limits.produce_timeout_ms_max;
+    Ok(Duration::from_millis(if asked == 0 { most } else { asked.min(most) }))
+}
 
-    /// Checks a request and hands its batches to the broker. After an error, no batch was handed over. `time_left` is
-    /// the time until the call's deadline, if it has one.
-    pub(crate) async fn submit(
-        &self,
-        broker: &BrokerSession,
-        request: v1::ProduceRequest,
-        when_full: WhenFull,
-        time_left: Option<Duration>,
-    ) -> Result<Submitted, Error> {
-        let broker = match u32::try_from(request.leader_id) {
-            Ok(0) => broker,
-            Ok(leader) => &broker.only_led_by(BrokerId(leader)),
-            Err(_) => return Err(field("leader_id", "it is negative; give a broker's id, or 0 for any")),
-        };
-        let acks = acks(request.acks)?;
-        let timeout = self.timeout(request.timeout_ms)?;
-        let (began, timeout) = (Instant::now(), time_left.map_or(timeout, |left| left.min(timeout)));
-        let expected_next_offset = expected(&request)?;
-        let topic_id = topic_id(&request.topic_id)?;
-        let topic = topic_name(request.topic.clone())?;
-        let to = |partition: i64| TopicPartition { topic: topic.clone(), partition, topic_id };
-        let batches = self.batches(request, &|partition| broker.resolve_for_writing(&to(partition)))?;
-        let mut submitted = Vec::with_capacity(batches.len());
-        for PartitionBatch { partition, batch, record_indexes } in batches {
-            let record_count = batch.record_count();
-            let produce = Produce {
-                // With the id, because the name may belong to a new topic by the time that this batch has its turn.
-                to: TopicPartition {
-                    topic_id: Some(partition.topic.id),
-                    ..to(i64::from(partition.partition))
-                },
-                batch,
-                acks,
-                expected_next_offset,
-                timeout: timeout.saturating_sub(began.elapsed()), // earlier batches may have waited for room
-            };
-            let accepted = broker.produce(produce, when_full).await;
-            submitted.push(SubmittedBatch {
-                to: super::convert::to_topic_partition(&partition),
-                record_indexes,
-                record_count,
-                accepted,
-            });
-        }
-        Ok(Submitted { batches: submitted })
-    }
-
-    fn timeout(&self, timeout_ms: i32) -> Result<Duration, Error> {
-        let asked = u64::try_from(timeout_ms).map_err(|_| Error::InvalidRequest {
-            field: "timeout_ms",
-            problem: format!("{timeout_ms} is negative; give 0 for the broker's limit, or milliseconds"),
-        })?;
-        let most = self.limits.produce_timeout_ms_max;
-        Ok(Duration::from_millis(if asked == 0 { most } else { asked.min(most) }))
-    }
-
-    /// Splits a request into one batch for each partition. `resolve` finds a partition of the request's topic.
-    fn batches(
-        &self,
-        request: v1::ProduceRequest,
-        resolve: &impl Fn(i64) -> Result<ResolvedPartition, Error>,
-    ) -> Result<Vec<PartitionBatch>, Error> {
-        let producer = identity(&request)?;
-        match (request.records.is_empty(), request.kafka_batch.is_empty()) {
-            (true, true) => Err(field("records", "give records, or one kafka_batch; both are empty")),
-            (false, false) => Err(field("kafka_batch", "give either records or a kafka_batch, not both")),
-            (true, false) => {
-                let number = request.partition.ok_or_else(|| {
-                    field("partition", "a kafka_batch needs one; the broker does not take it apart")
-                })?;
-                let partition = resolve(i64::from(number))?;
-                let batch = Batch::decode(request.kafka_batch)
-                    .map_err(|error| Error::CorruptBatch { problem: error.to_string() })?;
-                check_own_producer(&batch)?;
-                Ok(vec![PartitionBatch { partition, batch, record_indexes: Vec::new() }])
-            }
-            (false, true) => self.batches_of_records(&request, producer, resolve),
-        }
-    }
-
-    fn batches_of_records(
-        &self,
-        request: &v1::ProduceRequest,
-        producer: Option<ProducerIdentity>,
-        resolve: &impl Fn(i64) -> Result<ResolvedPartition, Error>,
-    ) -> Result<Vec<PartitionBatch>, Error> {
-        let compression = compression(request.compression)?;
-        let now_ms = mq_broker::wall_ms(); // the timestamp of records that come without one
-        if let Some(number) = request.partition {
+/// Splits a request into one batch for each partition. `resolve` finds a partition of the request's topic.
+fn batches(
+    call: &Call,
+    request: v1::ProduceRequest,
+    resolve: &impl Fn(i64) -> Result<ResolvedPartition, Error>,
+) -> Result<Vec<PartitionBatch>, Error> {
+    let producer = identity(&request)?;
+    match (request.records.is_empty(), request.kafka_batch.is_empty()) {
+        (true, true) => Err(invalid("records", "give records, or one kafka_batch; both are empty")),
+        (false, false) => Err(invalid("kafka_batch", "give either records or a kafka_batch, not both")),
+        (true, false) => {
+            let number = request.partition.ok_or_else(|| {
+                invalid("partition", "a kafka_batch needs one; the broker does not take it apart")
+            })?;
             let partition = resolve(i64::from(number))?;
-            let batch = self.build(&partition, request.records.iter(), producer, compression, now_ms)?;
-            return Ok(vec![PartitionBatch { partition, batch, record_indexes: Vec::new() }]);
+            let batch = Batch::decode(request.kafka_batch)
+                .map_err(|error| Error::CorruptBatch { problem: error.to_string() })?;
+            check_own_producer(&batch)?;
+            Ok(vec![PartitionBatch { partition, batch, record_indexes: Vec::new() }])
         }
-        let first = resolve(0)?;
-        let partition_count = first.topic.partitions.len() as u32;
-        let has_keyless = request.records.iter().any(|record| record.key.is_none());
-        let keyless = if has_keyless { self.count_keyless(first.topic.id) % partition_count } else { 0 };
-        let mut indexes: BTreeMap<u32, Vec<i32>> = BTreeMap::new();
-        for (i, record) in request.records.iter().enumerate() {
-            let partition = record
-                .key
-                .as_ref()
-                .map_or(keyless, |key| partitioner::partition_for_key(key, partition_count).0);
-            indexes.entry(partition).or_default().push(i as i32);
-        }
-        let one_partition = indexes.len() == 1;
-        let build = |(number, chosen): (u32, Vec<i32>)| {
-            let partition = resolve(i64::from(number))?;
-            let records = chosen.iter().map(|&i| &request.records[i as usize]);
-            let batch = self.build(&partition, records, None, compression, now_ms)?;
-            let record_indexes = if one_partition { Vec::new() } else { chosen };
-            Ok(PartitionBatch { partition, batch, record_indexes })
-        };
-        indexes.into_iter().map(build).collect()
+        (false, true) => batches_of_records(call, &request, producer, resolve),
     }
+}
 
-    /// Counts a request that has records without keys. Returns how many the topic had before.
-    fn count_keyless(&self, topic: TopicId) -> u32 {
-        let mut counts = self.keyless_counts.lock();
-        if counts.len() >= KEYLESS_TOPICS_MAX {
-            counts.clear();
-        }
-        *counts.entry(topic).and_modify(|count| *count = count.wrapping_add(1)).or_default()
+fn batches_of_records(
+    call: &Call,
+    request: &v1::ProduceRequest,
+    producer: Option<ProducerIdentity>,
+    resolve: &impl Fn(i64) -> Result<ResolvedPartition, Error>,
+) -> Result<Vec<PartitionBatch>, Error> {
+    let compression = compression(request.compression)?;
+    let now_ms = mq_broker::wall_ms(); // the timestamp of records that come without one
+    if let Some(number) = request.partition {
+        let partition = resolve(i64::from(number))?;
+        let batch = encode(&partition, request.records.iter(), producer, compression, now_ms)?;
+        return Ok(vec![PartitionBatch { partition, batch, record_indexes: Vec::new() }]);
     }
+    let first = resolve(0)?;
+    let partition_count = first.topic.partitions.len() as u32;
+    let has_keyless = request.records.iter().any(|record| record.key.is_none());
+    let keyless = if has_keyless { count_keyless(call, first.topic.id) % partition_count } else { 0 };
+    let mut indexes: BTreeMap<u32, Vec<i32>> = BTreeMap::new();
+    for (i, record) in request.records.iter().enumerate() {
+        let partition =
+            record.key.as_ref().map_or(keyless, |key| partitioner::partition_for_key(key, partition_count).0);
+        indexes.entry(partition).or_default().push(i as i32);
+    }
+    let one_partition = indexes.len() == 1;
+    let build = |(number, chosen): (u32, Vec<i32>)| {
+        let partition = resolve(i64::from(number))?;
+        let records = chosen.iter().map(|&i| &request.records[i as usize]);
+        let batch = encode(&partition, records, None, compression, now_ms)?;
+        let record_indexes = if one_partition { Vec::new() } else { chosen };
+        Ok(PartitionBatch { partition, batch, record_indexes })
+    };
+    indexes.into_iter().map(build).collect()
+}
 
-    /// Builds the batch of one partition, within the topic's limit before compression.
-    fn build<'a>(
-        &self,
-        partition: &ResolvedPartition,
-        records: impl Iterator<Item = &'a v1::Record>,
-        producer: Option<ProducerIdentity>,
-        compression: Option<Compression>,
-        now_ms: i64,
-    ) -> Result<Batch, Error> {
-        let config = TopicConfig::of(&partition.topic);
-        let compression = compression.unwrap_or(config.compression.unwrap_or_default());
-        record::encode(records, producer, compression, now_ms, config.max_message_bytes)
+/// Counts a request that has records without keys. Returns how many the topic had before.
+fn count_keyless(call: &Call, topic: TopicId) -> u32 {
+    let mut counts = call.shared.keyless_counts.lock();
+    if counts.len() >= KEYLESS_TOPICS_MAX {
+        counts.clear();
     }
+    *counts.entry(topic).and_modify(|count| *count = count.wrapping_add(1)).or_default()
+}
+
+/// Builds the batch of one partition, within the topic's limit before compression.
+fn encode<'a>(
+    partition: &ResolvedPartition,
+    records: impl Iterator<Item = &'a v1::Record>,
+    producer: Option<ProducerIdentity>,
+    compression: Option<Compression>,
+    now_ms: i64,
+) -> Result<Batch, Error> {
+    let config = TopicConfig::of(&partition.topic);
+    let compression = compression.unwrap_or(config.compression.unwrap_or_default());
+    record::encode(records, producer, compression, now_ms, config.max_message_bytes)
 }
 
 /// The records of a request that go to one partition, as a batch.
@@ -211,19 +211,18 @@ impl Submitted {
         let mut worst = None;
         let mut appended = 0;
         // All at once, or each batch would wait for the leader of the one before.
-        let outcomes = self.batches.into_iter().map(|batch| async move {
-            let SubmittedBatch { to, record_indexes, record_count, accepted } = batch;
-            (to, record_indexes, record_count, async { accepted?.outcome().await }.await)
-        });
-        for (to, record_indexes, record_count, outcome) in join_all(outcomes).await {
-            let count = i32::try_from(record_count).unwrap_or(i32::MAX);
+        let outcomes = self
+            .batches
+            .into_iter()
+            .map(|(response, accepted)| async { (response, async { accepted?.outcome().await }.await) });
+        for (response, outcome) in join_all(outcomes).await {
             partitions.push(match outcome {
                 Ok(produced) => {
                     appended += 1;
-                    produced_partition(to, record_indexes, &produced)
+                    produced_partition(response, &produced)
                 }
                 Err(error) => {
-                    let failed = failed_partition(to, record_indexes, count, &error);
+                    let failed = v1::ProducedPartition { error: Some(item_error(&error)), ..response };
                     worst = Some(worse(worst, error));
                     failed
                 }
@@ -252,55 +251,9 @@ fn worse(before: Option<Error>, error: Error) -> Error {
     }
 }
 
-#[tonic::async_trait]
-impl ProducerService for Producer {
-    async fn produce(
-        &self,
-        request: Request<v1::ProduceRequest>,
-    ) -> Result<Response<v1::ProduceResponse>, Status> {
-        let time_left = time_left(request.metadata().as_ref());
-        let broker = Call::of(request.extensions()).broker;
-        let submitted = self.submit(&broker, request.into_inner(), WhenFull::Refuse, time_left).await;
-        let submitted = submitted.map_err(|error| rejection_status(&broker, &error))?;
-        match submitted.outcome().await {
-            (response, None) => Ok(Response::new(response)),
-            (response, Some(error)) if error.reason() == ErrorReason::PartlyAppended => {
-                Err(partly_appended(&error, &response))
-            }
-            (_, Some(error)) => Err(status(&error)),
-        }
-    }
-
-    type ProduceStreamStream = BoxStream<'static, Result<v1::ProduceStreamResponse, Status>>;
-
-    async fn produce_stream(
-        &self,
-        request: Request<Streaming<v1::ProduceStreamRequest>>,
-    ) -> Result<Response<Self::ProduceStreamStream>, Status> {
-        let call = Call::of(request.extensions());
-        Ok(Response::new(produce_stream::serve(self.clone(), request.into_inner(), call)))
-    }
-
-    async fn init_producer(
-        &self,
-        request: Request<v1::InitProducerRequest>,
-    ) -> Result<Response<v1::InitProducerResponse>, Status> {
-        if !request.get_ref().transactional_id.is_empty() {
-            return Err(unimplemented(&request, "a producer with a `transactional_id`"));
-        }
-        let broker = Call::of(request.extensions()).broker;
-        let producer_id = broker.new_producer_id().await.map_err(|error| status(&error))?;
-        Ok(Response::new(v1::InitProducerResponse { producer_id, producer_epoch: 0 }))
-    }
-}
-
 /// The bytes of a request's records, which count against a stream's window.
 pub(crate) fn payload_bytes(request: &v1::ProduceRequest) -> usize {
     request.kafka_batch.len() + request.records.iter().map(record::size_bytes).sum::<usize>()
-}
-
-fn field(field: &'static str, problem: &str) -> Error {
-    Error::InvalidRequest { field, problem: problem.to_owned() }
 }
 
 fn acks(acks: i32) -> Result<Acks, Error> {
@@ -308,10 +261,10 @@ fn acks(acks: i32) -> Result<Acks, Error> {
         Ok(v1::Acks::None) => Ok(Acks::None),
         Ok(v1::Acks::Leader) => Ok(Acks::Leader),
         Ok(v1::Acks::Unspecified | v1::Acks::Majority) => Ok(Acks::Majority),
-        Err(_) => Err(Error::InvalidRequest {
-            field: "acks",
-            problem: format!("{acks} is none of ACKS_NONE (1), ACKS_LEADER (2), ACKS_MAJORITY (3)"),
-        }),
+        Err(_) => Err(invalid(
+            "acks",
+            format!("{acks} is none of ACKS_NONE (1), ACKS_LEADER (2), ACKS_MAJORITY (3)"),
+        )),
     }
 }
 
@@ -324,24 +277,21 @@ fn compression(asked: i32) -> Result<Option<Compression>, Error> {
         Ok(v1::Compression::Snappy) => Ok(Some(Compression::Snappy)),
         Ok(v1::Compression::Lz4) => Ok(Some(Compression::Lz4)),
         Ok(v1::Compression::Zstd) => Ok(Some(Compression::Zstd)),
-        Err(_) => Err(Error::InvalidRequest {
-            field: "compression",
-            problem: format!(
-                "{asked} is unknown; expected none (1), gzip (2), snappy (3), lz4 (4) or zstd (5)"
-            ),
-        }),
+        Err(_) => Err(invalid(
+            "compression",
+            format!("{asked} is unknown; expected none (1), gzip (2), snappy (3), lz4 (4) or zstd (5)"),
+        )),
     }
 }
 
 fn expected(request: &v1::ProduceRequest) -> Result<Option<Offset>, Error> {
     let Some(expected) = request.expected_next_offset else { return Ok(None) };
     if request.partition.is_none() {
-        return Err(field("expected_next_offset", "it needs `partition`: offsets are a partition's own"));
+        return Err(invalid("expected_next_offset", "it needs `partition`: offsets are a partition's own"));
     }
-    u64::try_from(expected).map(|offset| Some(Offset(offset))).map_err(|_| Error::InvalidRequest {
-        field: "expected_next_offset",
-        problem: format!("{expected} is negative; offsets begin at 0"),
-    })
+    u64::try_from(expected)
+        .map(|offset| Some(Offset(offset)))
+        .map_err(|_| invalid("expected_next_offset", format!("{expected} is negative; offsets begin at 0")))
 }
 
 fn identity(request: &v1::ProduceRequest) -> Result<Option<ProducerIdentity>, Error> {
@@ -350,20 +300,20 @@ fn identity(request: &v1::ProduceRequest) -> Result<Option<ProducerIdentity>, Er
         return Ok(None);
     };
     if request.partition.is_none() {
-        return Err(field("producer", "it needs `partition`: sequences are a partition's own"));
+        return Err(invalid("producer", "it needs `partition`: sequences are a partition's own"));
     }
     if !request.kafka_batch.is_empty() {
-        return Err(field("producer", "it is for `records`; a kafka_batch has the producer in its header"));
+        return Err(invalid("producer", "it is for `records`; a kafka_batch has the producer in its header"));
     }
     match (id, i16::try_from(producer_epoch), base_sequence) {
         (1.., Ok(epoch @ 0..), 0..) => Ok(Some(ProducerIdentity { id, epoch, base_sequence })),
-        _ => Err(Error::InvalidRequest {
-            field: "producer",
-            problem: format!(
+        _ => Err(invalid(
+            "producer",
+            format!(
                 "it has id {id}, epoch {producer_epoch} and sequence {base_sequence}; give an id from InitProducer, \
                  an epoch from 0 to 32767, and a sequence from 0 on"
             ),
-        }),
+        )),
     }
 }
 
@@ -378,47 +328,23 @@ fn check_own_producer(batch: &Batch) -> Result<(), Error> {
         }
         _ => return Ok(()),
     };
-    Err(field("kafka_batch", problem))
+    Err(invalid("kafka_batch", problem))
 }
 
-fn produced_partition(
-    to: v1::TopicPartition,
-    record_indexes: Vec<i32>,
-    produced: &Produced,
-) -> v1::ProducedPartition {
+fn produced_partition(response: v1::ProducedPartition, produced: &Produced) -> v1::ProducedPartition {
     let durability = match produced.durability {
         Durability::None => v1::Durability::None,
         Durability::LeaderFsync => v1::Durability::LeaderFsync,
         Durability::MajorityFsync => v1::Durability::MajorityFsync,
     };
     v1::ProducedPartition {
-        topic_partition: Some(to),
-        error: None,
-        record_indexes,
         base_offset: produced.base_offset.map_or(-1, Offset::as_i64),
         record_count: i32::try_from(produced.record_count).unwrap_or(i32::MAX),
         durability: durability.into(),
         log_start_offset: produced.log_start.as_i64(),
         high_watermark: produced.high_watermark.as_i64(),
         duplicate: produced.is_duplicate,
-    }
-}
-
-fn failed_partition(
-    to: v1::TopicPartition,
-    record_indexes: Vec<i32>,
-    record_count: i32,
-    error: &Error,
-) -> v1::ProducedPartition {
-    v1::ProducedPartition {
-        topic_partition: Some(to),
-        error: Some(item_error(error)),
-        record_indexes,
-        base_offset: -1,
-        record_count,
-        log_start_offset: -1,
-        high_watermark: -1,
-        ..Default::default()
+        ..response
     }
 }
 

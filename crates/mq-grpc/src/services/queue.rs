@@ -8,14 +8,16 @@ mod results;
 mod stream;
 
 use self::acks::Acks;
+use self::pull::pull;
+use self::stream::streaming_pull;
 use super::admin::page_size;
-use super::consumer::Consumer;
 use super::deadline::time_left;
-use super::group::budget::{RESPONSE_ESTIMATE_BYTES, SMALL_BYTES, WaitingRequests, within_budget};
+use super::group::budget::{RESPONSE_ESTIMATE_BYTES, SMALL_BYTES, within_budget};
 use super::group::messages::{client_id, not_negative};
-use crate::status::{invalid, rejection_status, status, stopping};
-use crate::transport::calls::Call;
-use futures::stream::{BoxStream, StreamExt, TryStreamExt, iter};
+use super::response_stream::Responses;
+use crate::call::Call;
+use crate::status::{Answer, counted, invalid};
+use futures::stream::{StreamExt, TryStreamExt, iter};
 use mq_broker::api::Error;
 use mq_broker::auth::Meter;
 use mq_broker::queues::{Offsets, Operation, PEEK_ITEMS_MAX, Peek};
@@ -24,8 +26,7 @@ use mq_port::COPIES;
 use mq_proto::v1;
 use mq_proto::v1::queue_service_server::QueueService;
 use prost::Message;
-use std::time::Duration;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::Streaming;
 
 /// How many partitions one call asks at the same time.
 const PARTITIONS_CONCURRENT_MAX_COUNT: usize = 32;
@@ -33,189 +34,134 @@ const PARTITIONS_CONCURRENT_MAX_COUNT: usize = 32;
 const OFFSETS_MAX_COUNT: usize = 10_000;
 
 /// Serves QueueService.
-#[derive(Clone)]
-pub(crate) struct Queue {
-    pub(crate) consumer: Consumer,
-    pub(crate) waiting: WaitingRequests,
+pub(crate) struct Queue;
+
+service! {
+    impl QueueService for Queue, StreamingPullStream of v1::StreamingPullResponse;
+    streaming_pull(Streaming<v1::StreamingPullRequest>, client_id) -> Responses<v1::StreamingPullResponse>;
+    pull(v1::PullRequest, time_left) -> v1::PullResponse;
+    acknowledge(v1::AcknowledgeRequest) -> v1::AcknowledgeResponse;
+    peek(v1::PeekRequest) -> v1::PeekResponse;
+    cancel(v1::CancelRequest) -> v1::CancelResponse;
+    redrive(v1::RedriveRequest) -> v1::RedriveResponse;
+    purge(v1::PurgeRequest) -> v1::PurgeResponse;
+    list_queues(v1::ListQueuesRequest) -> v1::ListQueuesResponse;
+    describe_queue(v1::DescribeQueueRequest) -> v1::DescribeQueueResponse;
+    configure_queue(v1::ConfigureQueueRequest) -> v1::ConfigureQueueResponse;
+    delete_queue(v1::DeleteQueueRequest) -> v1::DeleteQueueResponse;
 }
 
-#[tonic::async_trait]
-impl QueueService for Queue {
-    async fn pull(&self, request: Request<v1::PullRequest>) -> Result<Response<v1::PullResponse>, Status> {
-        let _admitted = self.waiting.admit(&request, request.get_ref().topics.len())?;
-        let call = Call::of(request.extensions());
-        call.broker.wait_for_quota(Meter::BytesOut).await;
-        let wait_max = Duration::from_millis(self.consumer.limits.fetch_wait_ms_max);
-        let wait_max = time_left(request.metadata().as_ref()).map_or(wait_max, |left| left.min(wait_max));
-        let pulling = pull::pull(&call, request.into_inner(), self.consumer.stream_bytes_max(), wait_max);
-        let pulled = self.consumer.stopping.run_until_cancelled(pulling).await.ok_or_else(stopping)?;
-        let (response, permit) = pulled.map_err(|error| status(&error))?;
-        call.budget.hand_over(permit);
-        Ok(Response::new(response))
-    }
-
-    async fn acknowledge(
-        &self,
-        request: Request<v1::AcknowledgeRequest>,
-    ) -> Result<Response<v1::AcknowledgeResponse>, Status> {
-        let Call { broker, budget } = &Call::of(request.extensions());
-        let v1::AcknowledgeRequest { ref group, acks } = request.into_inner();
-        let given = &Acks::parse(acks).map_err(|error| rejection_status(broker, &error))?;
-        let admitted = self.waiting.take((given.held_bytes() + group.len()).saturating_sub(SMALL_BYTES));
-        let _admitted = admitted.map_err(|error| rejection_status(broker, &error))?;
-        within_budget(broker, budget, 0, || async move {
-            let failures = iter(given.0.clone()).map(|(origin, acks)| async move {
-                let tokens = acks.iter().flat_map(|ack| &ack.tokens).copied().collect();
-                let outcome =
-                    async { broker.queues().acknowledge(&acks::resolve(broker, group, origin)?, acks).await };
-                acks::failure(origin, tokens, outcome.await)
-            });
-            let failures = failures.buffered(PARTITIONS_CONCURRENT_MAX_COUNT).flat_map(iter).collect().await;
-            Ok(v1::AcknowledgeResponse { failures })
-        })
-        .await
-    }
-
-    type StreamingPullStream = BoxStream<'static, Result<v1::StreamingPullResponse, Status>>;
-
-    async fn streaming_pull(
-        &self,
-        request: Request<Streaming<v1::StreamingPullRequest>>,
-    ) -> Result<Response<Self::StreamingPullStream>, Status> {
-        let (call, client_id) = (Call::of(request.extensions()), client_id(&request));
-        Ok(Response::new(stream::serve(self.clone(), request.into_inner(), call, client_id)))
-    }
-
-    async fn peek(&self, request: Request<v1::PeekRequest>) -> Result<Response<v1::PeekResponse>, Status> {
-        let Call { broker, budget } = &Call::of(request.extensions());
-        let (of, asked) = {
-            let request = request.into_inner();
-            let of = find(broker, &request.topic, &request.group)?.partition(request.partition.into());
-            let refuse = |error| rejection_status(broker, &error);
-            (of.map_err(refuse)?, parse_peek(&request).map_err(refuse)?)
-        };
-        broker.wait_for_quota(Meter::BytesOut).await;
-        let bytes_max = self.consumer.stream_bytes_max();
-        within_budget(broker, budget, bytes_max * COPIES, || peek(broker, &of, asked.clone(), bytes_max))
-            .await
-    }
-
-    async fn cancel(
-        &self,
-        request: Request<v1::CancelRequest>,
-    ) -> Result<Response<v1::CancelResponse>, Status> {
-        let _admitted = self.waiting.admit(&request, request.get_ref().offsets.len())?;
-        let broker = &Call::of(request.extensions()).broker;
-        let v1::CancelRequest { topic, group, partition, offsets } = request.into_inner();
-        if offsets.is_empty() {
-            return Err(invalid(broker, "offsets", "none is named; Purge settles all records"));
-        }
-        let cancel = Operation::Cancel(parse_offsets(broker, offsets)?);
-        let record_count = change(broker, &find(broker, &topic, &group)?, Some(partition), cancel).await?;
-        Ok(Response::new(v1::CancelResponse { record_count }))
-    }
-
-    async fn redrive(
-        &self,
-        request: Request<v1::RedriveRequest>,
-    ) -> Result<Response<v1::RedriveResponse>, Status> {
-        let _admitted = self.waiting.admit(&request, request.get_ref().offsets.len())?;
-        let broker = &Call::of(request.extensions()).broker;
-        let v1::RedriveRequest { topic, group, partition, offsets } = request.into_inner();
-        if partition.is_none() && !offsets.is_empty() {
-            return Err(invalid(
-                broker,
-                "partition",
-                "it is missing; say which partition the offsets are of",
-            ));
-        }
-        let redrive = Operation::Redrive(parse_offsets(broker, offsets)?);
-        let record_count = change(broker, &find(broker, &topic, &group)?, partition, redrive).await?;
-        Ok(Response::new(v1::RedriveResponse { record_count }))
-    }
-
-    async fn purge(&self, request: Request<v1::PurgeRequest>) -> Result<Response<v1::PurgeResponse>, Status> {
-        let broker = &Call::of(request.extensions()).broker;
-        let v1::PurgeRequest { topic, group, partition, dead } = request.into_inner();
-        let record_count =
-            change(broker, &find(broker, &topic, &group)?, partition, Operation::Purge(dead)).await?;
-        Ok(Response::new(v1::PurgeResponse { record_count }))
-    }
-
-    async fn list_queues(
-        &self,
-        request: Request<v1::ListQueuesRequest>,
-    ) -> Result<Response<v1::ListQueuesResponse>, Status> {
-        let _admitted = self.waiting.admit(&request, 0)?;
-        let Call { broker, budget } = &Call::of(request.extensions());
-        let request = &request.into_inner();
-        let page_size = page_size(broker, request.page_size)?;
-        within_budget(broker, budget, 0, || async move {
-            let (image, mut found) = (broker.image(), broker.queues().list());
-            found.retain(|queue| match request.topic.as_str() {
-                "" => !image.is_exclusive(&queue.topic),
-                topic => queue.topic.name == topic,
-            });
-            found.retain(|queue| page_key(queue) > request.page_token);
-            found.sort_by_cached_key(page_key);
-            let next_page_token = found.get(page_size).map(|_| page_key(&found[page_size - 1]));
-            let queues = found.iter().take(page_size).map(messages::queue).collect();
-            Ok(v1::ListQueuesResponse { queues, next_page_token: next_page_token.unwrap_or_default() })
-        })
-        .await
-    }
-
-    async fn describe_queue(
-        &self,
-        request: Request<v1::DescribeQueueRequest>,
-    ) -> Result<Response<v1::DescribeQueueResponse>, Status> {
-        // A partition without a leader is reported as such, and does not hold up the description of the others.
-        let Call { broker, budget } = &Call::of(request.extensions()).for_reading();
-        let queue = &find(broker, &request.get_ref().topic, &request.get_ref().group)?;
-        within_budget(broker, budget, RESPONSE_ESTIMATE_BYTES, || async move {
-            let described = iter(Vec::from_iter(queue.partitions())).map(|of| async move {
-                messages::partition(of.partition, broker.queues().describe(&of).await)
-            });
-            Ok(v1::DescribeQueueResponse {
-                queue: Some(messages::queue(queue)),
-                configs: messages::configs(queue),
-                partitions: described.buffered(PARTITIONS_CONCURRENT_MAX_COUNT).collect().await,
-                dead_letter_route: broker.queues().dead_letter_route(queue).map(messages::dead_letter_route),
-            })
-        })
-        .await
-    }
-
-    async fn configure_queue(
-        &self,
-        request: Request<v1::ConfigureQueueRequest>,
-    ) -> Result<Response<v1::ConfigureQueueResponse>, Status> {
-        let _admitted =
-            self.waiting.admit(&request, request.get_ref().set.len() + request.get_ref().unset.len())?;
-        let broker = Call::of(request.extensions()).broker;
-        let v1::ConfigureQueueRequest { topic, group, set, unset, take_over } = request.into_inner();
-        let configured = match take_over {
-            true => broker.queues().take_over(&find(&broker, &topic, &group)?, set, unset).await,
-            false => broker.queues().configure(&topic, &group, set, unset).await,
-        };
-        let queue = configured.map_err(|error| status(&error))?;
-        let (queue, configs) = (Some(messages::queue(&queue)), messages::configs(&queue));
-        Ok(Response::new(v1::ConfigureQueueResponse { queue, configs }))
-    }
-
-    async fn delete_queue(
-        &self,
-        request: Request<v1::DeleteQueueRequest>,
-    ) -> Result<Response<v1::DeleteQueueResponse>, Status> {
-        let broker = Call::of(request.extensions()).broker;
-        let queue = find(&broker, &request.get_ref().topic, &request.get_ref().group)?;
-        broker.queues().delete(&queue).await.map_err(|error| status(&error))?;
-        Ok(Response::new(v1::DeleteQueueResponse {}))
-    }
+async fn acknowledge(call: &Call, request: v1::AcknowledgeRequest) -> Answer<v1::AcknowledgeResponse> {
+    let v1::AcknowledgeRequest { ref group, acks } = request;
+    let (broker, given) = (&call.broker, &Acks::parse(acks)?);
+    let _admitted =
+        call.shared.waiting.take((given.held_bytes() + group.len()).saturating_sub(SMALL_BYTES))?;
+    within_budget(call, 0, || async move {
+        let failures = iter(given.0.clone()).map(|(origin, acks)| async move {
+            let tokens = acks.iter().flat_map(|ack| &ack.tokens).copied().collect();
+            let outcome =
+                async { broker.queues().acknowledge(&acks::resolve(broker, group, origin)?, acks).await };
+            acks::failure(origin, tokens, outcome.await)
+        });
+        let failures = failures.buffered(PARTITIONS_CONCURRENT_MAX_COUNT).flat_map(iter).collect().await;
+        Ok(v1::AcknowledgeResponse { failures })
+    })
+    .await
 }
 
-fn find(broker: &BrokerSession, topic: &str, group: &str) -> Result<ResolvedQueue, Status> {
-    broker.queues().find(topic, group).map_err(|error| rejection_status(broker, &error))
+async fn peek(call: &Call, request: v1::PeekRequest) -> Answer<v1::PeekResponse> {
+    let of =
+        call.broker.queues().find(&request.topic, &request.group)?.partition(request.partition.into())?;
+    let asked = parse_peek(&request)?;
+    drop(request); // no budget counts it while the call waits
+    call.broker.wait_for_quota(Meter::BytesOut).await;
+    let bytes_max = call.stream_bytes_max();
+    within_budget(call, bytes_max * COPIES, || read_items(&call.broker, &of, asked.clone(), bytes_max)).await
+}
+
+async fn cancel(call: &Call, request: v1::CancelRequest) -> Answer<v1::CancelResponse> {
+    let _admitted = call.shared.waiting.admit(&request, request.offsets.len())?;
+    let v1::CancelRequest { topic, group, partition, offsets } = request;
+    if offsets.is_empty() {
+        return Err(invalid("offsets", "none is named; Purge settles all records").into());
+    }
+    let cancel = Operation::Cancel(parse_offsets(offsets)?);
+    Ok(v1::CancelResponse { record_count: change(call, &topic, &group, Some(partition), cancel).await? })
+}
+
+async fn redrive(call: &Call, request: v1::RedriveRequest) -> Answer<v1::RedriveResponse> {
+    let _admitted = call.shared.waiting.admit(&request, request.offsets.len())?;
+    let v1::RedriveRequest { topic, group, partition, offsets } = request;
+    if partition.is_none() && !offsets.is_empty() {
+        return Err(invalid("partition", "it is missing; say which partition the offsets are of").into());
+    }
+    let redrive = Operation::Redrive(parse_offsets(offsets)?);
+    Ok(v1::RedriveResponse { record_count: change(call, &topic, &group, partition, redrive).await? })
+}
+
+async fn purge(call: &Call, request: v1::PurgeRequest) -> Answer<v1::PurgeResponse> {
+    let v1::PurgeRequest { topic, group, partition, dead } = request;
+    Ok(v1::PurgeResponse {
+        record_count: change(call, &topic, &group, partition, Operation::Purge(dead)).await?,
+    })
+}
+
+async fn list_queues(call: &Call, request: v1::ListQueuesRequest) -> Answer<v1::ListQueuesResponse> {
+    let _admitted = call.shared.waiting.admit(&request, 0)?;
+    let (request, page_size) = (&request, page_size(request.page_size)?);
+    within_budget(call, 0, || async move {
+        let (image, mut found) = (call.broker.image(), call.broker.queues().list());
+        found.retain(|queue| match request.topic.as_str() {
+            "" => !image.is_exclusive(&queue.topic),
+            topic => queue.topic.name == topic,
+        });
+        found.retain(|queue| page_key(queue) > request.page_token);
+        found.sort_by_cached_key(page_key);
+        let next_page_token = found.get(page_size).map(|_| page_key(&found[page_size - 1]));
+        let queues = found.iter().take(page_size).map(messages::queue).collect();
+        Ok(v1::ListQueuesResponse { queues, next_page_token: next_page_token.unwrap_or_default() })
+    })
+    .await
+}
+
+async fn describe_queue(call: &Call, request: v1::DescribeQueueRequest) -> Answer<v1::DescribeQueueResponse> {
+    // A partition without a leader is reported as such, and does not hold up the description of the others.
+    let call = &call.clone().for_reading();
+    let queue = &call.broker.queues().find(&request.topic, &request.group)?;
+    within_budget(call, RESPONSE_ESTIMATE_BYTES, || async move {
+        let described = iter(Vec::from_iter(queue.partitions())).map(|of| async move {
+            messages::partition(of.partition, call.broker.queues().describe(&of).await)
+        });
+        Ok(v1::DescribeQueueResponse {
+            queue: Some(messages::queue(queue)),
+            configs: messages::configs(queue),
+            partitions: described.buffered(PARTITIONS_CONCURRENT_MAX_COUNT).collect().await,
+            dead_letter_route: call.broker.queues().dead_letter_route(queue).map(messages::dead_letter_route),
+        })
+    })
+    .await
+}
+
+async fn configure_queue(
+    call: &Call,
+    request: v1::ConfigureQueueRequest,
+) -> Answer<v1::ConfigureQueueResponse> {
+    let _admitted = call.shared.waiting.admit(&request, request.set.len() + request.unset.len())?;
+    let v1::ConfigureQueueRequest { topic, group, set, unset, take_over } = request;
+    let queues = call.broker.queues();
+    let configured = match take_over {
+        true => queues.take_over(&queues.find(&topic, &group)?, set, unset).await,
+        false => queues.configure(&topic, &group, set, unset).await,
+    };
+    let queue = configured.map_err(counted)?;
+    let (queue, configs) = (Some(messages::queue(&queue)), messages::configs(&queue));
+    Ok(v1::ConfigureQueueResponse { queue, configs })
+}
+
+async fn delete_queue(call: &Call, request: v1::DeleteQueueRequest) -> Answer<v1::DeleteQueueResponse> {
+    let queue = call.broker.queues().find(&request.topic, &request.group)?;
+    call.broker.queues().delete(&queue).await.map_err(counted)?;
+    Ok(v1::DeleteQueueResponse {})
 }
 
 /// The key that pages of queues are sorted by. The space sorts before every character of a topic's name.
@@ -223,33 +169,34 @@ fn page_key(queue: &ResolvedQueue) -> String {
     format!("{} {}", queue.topic.name, queue.group)
 }
 
-fn parse_offsets(broker: &BrokerSession, given: Vec<i64>) -> Result<Offsets, Status> {
+fn parse_offsets(given: Vec<i64>) -> Result<Offsets, Error> {
     if given.len() > OFFSETS_MAX_COUNT {
         let problem = format!("{} are named; expected {OFFSETS_MAX_COUNT} at most", given.len());
-        return Err(invalid(broker, "offsets", problem));
+        return Err(invalid("offsets", problem));
     }
     let offsets = given.into_iter().map(|offset| not_negative("offsets", offset)).collect::<Result<_, _>>();
-    Ok(Offsets { offsets: offsets.map_err(|error| rejection_status(broker, &error))? })
+    Ok(Offsets { offsets: offsets? })
 }
 
 /// Changes one partition or all, and returns the number of records that were changed.
 async fn change(
-    broker: &BrokerSession,
-    queue: &ResolvedQueue,
+    call: &Call,
+    topic: &str,
+    group: &str,
     partition: Option<i32>,
     operation: Operation,
-) -> Result<i64, Status> {
+) -> Answer<i64> {
+    let broker = &call.broker;
+    let queue = broker.queues().find(topic, group)?;
     let partitions = match partition {
-        Some(number) => {
-            vec![queue.partition(number.into()).map_err(|error| rejection_status(broker, &error))?]
-        }
+        Some(number) => vec![queue.partition(number.into())?],
         None => queue.partitions().collect(),
     };
     let operation = &operation;
     let counts =
         iter(partitions).map(|of| async move { broker.queues().change(&of, operation.clone()).await });
     let counts = counts.buffer_unordered(PARTITIONS_CONCURRENT_MAX_COUNT).try_collect::<Vec<u64>>().await;
-    Ok(counts.map_err(|error| status(&error))?.into_iter().sum::<u64>().cast_signed())
+    Ok(counts.map_err(counted)?.into_iter().sum::<u64>().cast_signed())
 }
 
 fn parse_peek(request: &v1::PeekRequest) -> Result<Peek, Error> {
@@ -261,14 +208,14 @@ fn parse_peek(request: &v1::PeekRequest) -> Result<Peek, Error> {
 }
 
 /// Lists and reads records until the response has `bytes_max`. The first record may be larger.
-async fn peek(
+async fn read_items(
     broker: &BrokerSession,
     of: &QueuePartition,
     asked: Peek,
     bytes_max: usize,
-) -> Result<v1::PeekResponse, Status> {
+) -> Answer<v1::PeekResponse> {
     let items_max = asked.items_max as usize;
-    let items = broker.queues().peek(of, asked).await.map_err(|error| status(&error))?;
+    let items = broker.queues().peek(of, asked).await.map_err(counted)?;
     let last = items.last().filter(|_| items.len() == items_max);
     let mut next_offset = last.map_or(-1, |last| last.offset.cast_signed() + 1);
     let (mut records, mut size_bytes) = (Vec::new(), 0);

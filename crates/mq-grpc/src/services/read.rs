@@ -3,13 +3,11 @@
 //! Each call has one task. Only HTTP/2 flow control limits what is sent, so at most a few responses wait for the
 //! client.
 
-use super::consumer::Consumer;
-use super::convert::{isolation, offset_spec, topic_name};
+use super::convert::{offset_spec, topic_name};
 use super::cursor::read_with_permit;
-use super::response_stream::{self, until_stopped};
-use crate::status::{rejected, status};
-use crate::transport::calls::Call;
-use futures::stream::BoxStream;
+use super::response_stream::{Responses, stream_with_permits, until_stopped};
+use crate::call::Call;
+use crate::status::{Answer, counted, invalid};
 use mq_broker::api::Error;
 use mq_broker::auth::Meter;
 use mq_broker::cursor::{Cursor, RETRY_PAUSE, Stall, is_transient, wait_for_any};
@@ -21,16 +19,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
-use tonic::Status;
 
-/// Responses that may wait for the client to receive them.
-const RESPONSES_WAITING_MAX_COUNT: usize = 2;
 /// The longest wait for new records. Afterwards all partitions are checked again.
 const WAIT: Duration = Duration::from_secs(5);
 
 /// A Read call.
 struct ReadCall {
-    consumer: Consumer,
     call: Call,
     topic: String,
     topic_id: TopicId,
@@ -62,29 +56,20 @@ struct ReadRange {
 }
 
 /// Starts a Read call. An invalid request fails here, before the stream begins.
-pub(crate) async fn serve(
-    consumer: Consumer,
-    request: v1::ReadRequest,
-    mut call: Call,
-) -> Result<BoxStream<'static, Result<v1::ReadResponse, Status>>, Error> {
-    call.broker = call
-        .broker
-        .reading(isolation(request.isolation_level).map_err(|error| rejected(&call.broker, error))?);
-    let (topic, start, stop) = parse(&consumer, &request).map_err(|error| rejected(&call.broker, error))?;
+pub(super) async fn read(call: &Call, request: v1::ReadRequest) -> Answer<Responses<v1::ReadResponse>> {
+    let call = call.clone().with_isolation(request.isolation_level)?;
+    let (topic, start, stop) = parse(&call, &request)?;
     let chosen: BTreeSet<i64> = request.partitions.into_iter().map(i64::from).collect();
     let first = chosen.first().copied().unwrap_or(0);
     let seen = call.broker.revision();
     let to = TopicPartition { topic: topic.clone(), partition: first, topic_id: None };
-    let resolved = call.broker.resolve(&to)?.topic;
+    let resolved = call.broker.resolve(&to).map_err(counted)?.topic;
     let adds_new_partitions = chosen.is_empty() && stop.is_none();
-    let budget = call.budget.clone();
     // The latest offset must be found before the stream begins. Found later, it would be past records that the client
     // has produced since, and expects to read.
     let needs_leader = matches!(start, OffsetSpec::Latest);
-    let waiting = call.broker.clone();
     let mut read = ReadCall {
-        consumer,
-        call: call.for_reading(),
+        call: call.clone().for_reading(),
         topic,
         topic_id: resolved.id,
         adds_new_partitions,
@@ -96,59 +81,46 @@ pub(crate) async fn serve(
     for partition in partitions {
         read.add(partition, start, stop)?;
         let reader = read.readers.last_mut().expect("it was just added");
-        let broker = if needs_leader { &waiting } else { &read.call.broker };
+        let broker = if needs_leader { &call.broker } else { &read.call.broker };
         if let Err(error) = reader.find_range(broker).await
             && (needs_leader || !is_transient(&error))
         {
-            return Err(error);
+            return Err(counted(error));
         }
     }
-    let stopping = read.consumer.stopping.clone();
-    Ok(response_stream::stream_with_permits(RESPONSES_WAITING_MAX_COUNT, budget, |responses| {
-        until_stopped(
-            stopping,
-            waiting,
-            async move { read.run(&responses).await.map_err(|error| status(&error)) },
-        )
-    }))
+    Ok(stream_with_permits(&call, |responses| until_stopped(call.clone(), read.run(responses))))
 }
 
 /// Checks a request, and returns its topic, start and stop.
-fn parse(
-    consumer: &Consumer,
-    request: &v1::ReadRequest,
-) -> Result<(String, OffsetSpec, Option<OffsetSpec>), Error> {
+fn parse(call: &Call, request: &v1::ReadRequest) -> Result<(String, OffsetSpec, Option<OffsetSpec>), Error> {
     let start = request.start.map_or(Ok(OffsetSpec::Earliest), |start| offset_spec(Some(start)))?;
     let stop = request.stop.map(|stop| offset_spec(Some(stop))).transpose()?;
     if let Some(OffsetSpec::Offset(stop @ ..0)) = stop {
         let problem = format!("{stop} is no offset; leave it out to read on for ever");
-        return Err(Error::InvalidRequest { field: "stop", problem });
+        return Err(invalid("stop", problem));
     }
     if !request.partitions.is_empty() {
-        consumer.check_count(request.partitions.len())?;
+        call.check_count(request.partitions.len())?;
     }
     Ok((topic_name(request.topic.clone())?, start, stop))
 }
 
 impl ReadCall {
     fn add(&mut self, partition: i64, start: OffsetSpec, stop: Option<OffsetSpec>) -> Result<(), Error> {
-        self.call.budget.follow(1, &mut self.followed).map_err(|error| rejected(&self.call.broker, error))?;
+        self.call.budget.follow(1, &mut self.followed)?;
         let to = TopicPartition { topic: self.topic.clone(), partition, topic_id: Some(self.topic_id) };
         self.readers.push(PartitionReader { to, start, stop, range: None, stall: Stall::default() });
         Ok(())
     }
 
-    async fn run(
-        mut self,
-        responses: &mpsc::Sender<(v1::ReadResponse, ResponsePermit)>,
-    ) -> Result<(), Error> {
+    async fn run(mut self, responses: mpsc::Sender<(v1::ReadResponse, ResponsePermit)>) -> Answer<()> {
         loop {
             self.check_topic()?;
             let mut sent = false;
             let mut pause = None;
             for reader in self.readers.iter_mut().filter(|reader| !reader.done()) {
                 self.call.broker.wait_for_quota(Meter::BytesOut).await;
-                let read = reader.read(&self.call, self.consumer.stream_bytes_max()).await;
+                let read = reader.read(&self.call, self.call.stream_bytes_max()).await;
                 let is_hidden = reader.stall.hides(&read, Instant::now());
                 match read {
                     Ok(None) => {}
@@ -160,7 +132,7 @@ impl ReadCall {
                     }
                     // Errors such as those of an election are transient. The read waits, and the client is not told.
                     Err(_) if is_hidden => pause = Some(RETRY_PAUSE),
-                    Err(error) => return Err(error),
+                    Err(error) => return Err(counted(error)),
                 }
             }
             if sent {
@@ -178,7 +150,7 @@ impl ReadCall {
 
     /// Checks whether the topic has changed. Fails if the topic was deleted. New partitions are read from their
     /// beginning.
-    fn check_topic(&mut self) -> Result<(), Error> {
+    fn check_topic(&mut self) -> Answer<()> {
         let broker = &self.call.broker;
         let revision = broker.revision();
         if revision == self.seen {
@@ -186,7 +158,7 @@ impl ReadCall {
         }
         self.seen = revision;
         let to = TopicPartition { topic: self.topic.clone(), partition: 0, topic_id: Some(self.topic_id) };
-        let count = broker.resolve(&to)?.topic.partitions.len();
+        let count = broker.resolve(&to).map_err(counted)?.topic.partitions.len();
         if self.adds_new_partitions {
             for partition in self.readers.len()..count {
                 self.add(partition as i64, OffsetSpec::Earliest, None)?;

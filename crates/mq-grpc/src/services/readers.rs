@@ -4,10 +4,11 @@
 //! Records cost credit, and wait while there is none. Errors cost nothing and do not wait. After an error, the
 //! partition is not read until the client seeks it, except as [`ChosenBy::Group`] says. The other partitions continue.
 
-use super::consumer::{Consumer, PartitionRequest, format};
+use super::consumer::{PartitionRequest, format};
 use super::cursor;
 use super::cuts;
-use crate::transport::calls::Call;
+use crate::call::Call;
+use crate::status::invalid;
 use mq_broker::api::Error;
 use mq_broker::auth::Meter;
 use mq_broker::cursor::{Cursor, RETRY_PAUSE, Stall, is_transient, wait_for_any};
@@ -20,8 +21,6 @@ use std::ops::Bound;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Responses that may wait for the client to receive them.
-pub(crate) const RESPONSES_WAITING_MAX_COUNT: usize = 2;
 /// The memory for a response with an error, in bytes.
 const ERROR_BYTES: usize = 2 << 10;
 /// The longest wait for new records. Afterwards all partitions are checked again.
@@ -54,7 +53,6 @@ pub(crate) enum ChosenBy {
 
 /// The readers of all partitions of a stream.
 pub(crate) struct Readers {
-    consumer: Consumer,
     call: Call,
     chosen_by: ChosenBy,
     format: v1::BatchFormat,
@@ -78,20 +76,18 @@ pub(crate) enum Next {
 impl Readers {
     /// Readers without partitions, with the format and the first credit that a client has asked for.
     pub(crate) fn new(
-        consumer: Consumer,
         call: Call,
         chosen_by: ChosenBy,
         batch_format: i32,
         credit_bytes: i64,
     ) -> Result<Readers, Error> {
         if credit_bytes < 0 {
-            return Err(Error::InvalidRequest {
-                field: "credit_bytes",
-                problem: format!("{credit_bytes} is negative; give bytes, or 0 not to count"),
-            });
+            return Err(invalid(
+                "credit_bytes",
+                format!("{credit_bytes} is negative; give bytes, or 0 not to count"),
+            ));
         }
         Ok(Readers {
-            consumer,
             call,
             chosen_by,
             format: format(batch_format)?,
@@ -120,7 +116,7 @@ impl Readers {
             stall: Stall::default(),
         };
         self.readers.insert(key(&reader.asked.to), reader);
-        self.consumer.check_count(self.readers.len())
+        self.call.check_count(self.readers.len())
     }
 
     /// Acquires the permits for the partitions that seeks have added.
@@ -162,10 +158,8 @@ impl Readers {
                     Err(error) => {
                         reader.is_failed = !is_assigned || would_skip || !is_transient(&error);
                         reader.stall = Stall::default();
-                        (
-                            reader.failure(&self.call.broker, &error),
-                            self.call.budget.acquire(ERROR_BYTES).await,
-                        )
+                        let failure = reader.failure(&self.call.broker, &error);
+                        (failure, self.call.budget.acquire(ERROR_BYTES).await)
                     }
                 };
                 let cost = i32::try_from(cursor::payload_bytes(&response)).unwrap_or(i32::MAX);
@@ -239,17 +233,15 @@ impl PartitionReader {
 
 /// The bytes that a client grants.
 pub(crate) fn credit_bytes(credit: v1::Credit) -> Result<i64, Error> {
-    (credit.bytes >= 0).then_some(credit.bytes).ok_or_else(|| Error::InvalidRequest {
-        field: "credit.bytes",
-        problem: format!("{} is negative; credit is only ever added", credit.bytes),
+    (credit.bytes >= 0).then_some(credit.bytes).ok_or_else(|| {
+        invalid("credit.bytes", format!("{} is negative; credit is only ever added", credit.bytes))
     })
 }
 
 /// The client's number for a seek.
 pub(crate) fn correlation_id(seek: &v1::Seek) -> Result<i64, Error> {
-    (seek.correlation_id > 0).then_some(seek.correlation_id).ok_or_else(|| Error::InvalidRequest {
-        field: "seek.correlation_id",
-        problem: "give a number above 0; responses carry it from then on".to_owned(),
+    (seek.correlation_id > 0).then_some(seek.correlation_id).ok_or_else(|| {
+        invalid("seek.correlation_id", "give a number above 0; responses carry it from then on")
     })
 }
 

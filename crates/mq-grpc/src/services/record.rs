@@ -1,6 +1,7 @@
 //! Converts records between the API's messages and stored batches.
 
 use super::convert::{from_ms, to_ms};
+use crate::status::invalid;
 use bytes::{Bytes, BytesMut};
 use mq_broker::FetchedRecords;
 use mq_broker::api::{Error, SizeLimit};
@@ -111,9 +112,7 @@ pub(crate) fn encode<'a>(
             let (limit, size_bytes) = (SizeLimit::Batch, Some(size_bytes));
             return Err(Error::BatchTooLarge { limit, size_bytes, max_bytes: bytes_max });
         }
-        builder
-            .push(&record)
-            .map_err(|error| Error::InvalidRequest { field: "records", problem: error.to_string() })?;
+        builder.push(&record).map_err(|error| invalid("records", error.to_string()))?;
     }
     Ok(builder.finish_as(producer, compression))
 }

@@ -3,33 +3,37 @@
 //! The status does not go through the queue. So a stream that has failed never looks like one that has ended well, even
 //! when its client has left the queue full.
 
-use crate::status::status;
+use crate::call::Call;
+use crate::status::{Answer, Failure, counted, status};
 use futures::stream::{self, BoxStream, StreamExt};
-use mq_broker::BrokerSession;
 use mq_broker::api::Error;
-use mq_port::{CallBudget, ResponsePermit};
-use std::future::Future;
+use mq_port::ResponsePermit;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tokio_util::sync::CancellationToken;
 use tonic::Status;
+
+/// Responses with records that may wait for the client to receive them.
+const LARGE_RESPONSES_WAITING_MAX_COUNT: usize = 2;
+
+pub(crate) type Responses<Message> = BoxStream<'static, Result<Message, Status>>;
 
 /// A stream of the responses that `run` sends. At most `waiting_max` of them wait for the client. When the client
 /// cancels the call, `run` is dropped, so it must be safe to end it at every await.
 pub(crate) fn stream<Message, Run>(
+    call: &Call,
     waiting_max: usize,
     run: impl FnOnce(mpsc::Sender<Message>) -> Run,
-) -> BoxStream<'static, Result<Message, Status>>
+) -> Responses<Message>
 where
     Message: Send + 'static,
-    Run: Future<Output = Result<(), Status>> + Send + 'static,
+    Run: Future<Output = Answer<()>> + Send + 'static,
 {
     let (responses, queue) = mpsc::channel(waiting_max);
-    let client = responses.clone();
+    let (client, broker) = (responses.clone(), call.broker.clone());
     let running = run(responses);
     let task = tokio::spawn(async move {
         tokio::select! {
-            ended = running => ended,
+            ended = running => ended.map_err(|failure| failure.into_status(&broker)),
             () = client.closed() => Ok(()),
         }
     });
@@ -47,32 +51,33 @@ where
 /// The same as [`stream()`], for responses with permits for their memory. Each permit goes into the body with its
 /// response.
 pub(crate) fn stream_with_permits<Message, Run>(
-    waiting_max: usize,
-    budget: CallBudget,
+    call: &Call,
     run: impl FnOnce(mpsc::Sender<(Message, ResponsePermit)>) -> Run,
-) -> BoxStream<'static, Result<Message, Status>>
+) -> Responses<Message>
 where
     Message: Send + 'static,
-    Run: Future<Output = Result<(), Status>> + Send + 'static,
+    Run: Future<Output = Answer<()>> + Send + 'static,
 {
+    let budget = call.budget.clone();
     let hand_over = move |item: Result<(Message, ResponsePermit), Status>| {
         item.map(|(response, permit)| {
             budget.hand_over(permit);
             response
         })
     };
-    stream(waiting_max, run).map(hand_over).boxed()
+    stream(call, LARGE_RESPONSES_WAITING_MAX_COUNT, run).map(hand_over).boxed()
 }
 
 /// Runs a stream that only reads, and ends it when the broker stops or the client is no longer logged in.
-pub(crate) async fn until_stopped(
-    stopping: CancellationToken,
-    broker: BrokerSession,
-    run: impl Future<Output = Result<(), Status>>,
-) -> Result<(), Status> {
+pub(crate) async fn until_stopped(call: Call, run: impl Future<Output = Answer<()>>) -> Answer<()> {
     tokio::select! {
         biased;
-        error = broker.until_session_ends() => Err(status(&error)),
-        ended = stopping.run_until_cancelled(run) => ended.unwrap_or_else(|| Err(crate::status::stopping())),
+        error = call.broker.until_session_ends() => Err(counted(error)),
+        ended = call.until_stopping(run) => ended,
     }
+}
+
+/// The failure of a stream whose client has cancelled the call.
+pub(crate) fn client_gone() -> Failure {
+    Failure::Status(Status::cancelled("the client has gone"))
 }

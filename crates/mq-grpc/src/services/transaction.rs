@@ -1,104 +1,90 @@
 //! TransactionService: shows and aborts the transactions of Kafka's producers.
 
 use super::admin::page_size;
-use super::convert::{from_ms, topic_id_bytes, topic_name};
+use super::convert::{from_ms, topic_name, topic_partition};
 use super::describe;
-use crate::status::{invalid, rejection_status, status};
-use crate::transport::calls::Call;
+use crate::call::Call;
+use crate::status::{Answer, bad_page_token, counted};
 use mq_broker::ResolvedPartition;
 use mq_broker::controller::Image;
-use mq_broker::groups::{TransactionDescription, TransactionInfo, TransactionPhase};
+use mq_broker::groups::{TopicPartition, TransactionDescription, TransactionInfo, TransactionPhase};
 use mq_proto::v1::transaction_service_server::TransactionService;
 use mq_proto::v1::{self, TransactionState};
 use mq_types::name::check_group_name;
 use std::collections::BTreeSet;
-use tonic::{Request, Response, Status};
 
 /// Serves TransactionService.
 pub(crate) struct Transactions;
 
-#[tonic::async_trait]
-impl TransactionService for Transactions {
-    async fn list_transactions(
-        &self,
-        request: Request<v1::ListTransactionsRequest>,
-    ) -> Result<Response<v1::ListTransactionsResponse>, Status> {
-        let broker = Call::of(request.extensions()).broker;
-        let request = request.into_inner();
-        let page_size = page_size(&broker, request.page_size)?;
-        if !request.page_token.is_empty() && check_group_name(&request.page_token).is_err() {
-            return Err(invalid(
-                &broker,
-                "page_token",
-                "it is not one that this call gave; begin with an empty one",
-            ));
-        }
-        let is_wanted = |it: &TransactionDescription| {
-            !request.unfinished_only || it.info.phase() != TransactionPhase::Idle
-        };
-        // One transaction more than a page shows whether another page follows.
-        let listed = broker.transactions().list_after(&request.page_token, page_size + 1, is_wanted).await;
-        let mut listed = listed.map_err(|error| status(&error))?;
-        let next_page_token =
-            if listed.len() > page_size { listed[page_size - 1].id.clone() } else { String::new() };
-        listed.truncate(page_size);
-        let image = broker.image();
-        let transactions = listed.into_iter().map(|found| transaction(&image, found)).collect();
-        Ok(Response::new(v1::ListTransactionsResponse { transactions, next_page_token }))
-    }
+service! {
+    impl TransactionService for Transactions;
+    list_transactions(v1::ListTransactionsRequest) -> v1::ListTransactionsResponse;
+    describe_transaction(v1::DescribeTransactionRequest) -> v1::DescribeTransactionResponse;
+    abort_transaction(v1::AbortTransactionRequest) -> v1::AbortTransactionResponse;
+    explain_held_back(v1::ExplainHeldBackRequest) -> v1::ExplainHeldBackResponse;
+}
 
-    async fn describe_transaction(
-        &self,
-        request: Request<v1::DescribeTransactionRequest>,
-    ) -> Result<Response<v1::DescribeTransactionResponse>, Status> {
-        let broker = Call::of(request.extensions()).broker;
-        let id = request.into_inner().transactional_id;
-        let found = broker.transactions().describe(&id).await.map_err(|error| status(&error))?;
-        let transaction = found.map(|found| transaction(&broker.image(), found));
-        Ok(Response::new(v1::DescribeTransactionResponse { transaction }))
+async fn list_transactions(
+    call: &Call,
+    request: v1::ListTransactionsRequest,
+) -> Answer<v1::ListTransactionsResponse> {
+    let page_size = page_size(request.page_size)?;
+    if !request.page_token.is_empty() && check_group_name(&request.page_token).is_err() {
+        return Err(bad_page_token().into());
     }
+    let is_wanted =
+        |it: &TransactionDescription| !request.unfinished_only || it.info.phase() != TransactionPhase::Idle;
+    // One transaction more than a page shows whether another page follows.
+    let listed = call.broker.transactions().list_after(&request.page_token, page_size + 1, is_wanted).await;
+    let mut listed = listed.map_err(counted)?;
+    let next_page_token =
+        if listed.len() > page_size { listed[page_size - 1].id.clone() } else { String::new() };
+    listed.truncate(page_size);
+    let image = call.broker.image();
+    let transactions = listed.into_iter().map(|found| transaction(&image, found)).collect();
+    Ok(v1::ListTransactionsResponse { transactions, next_page_token })
+}
 
-    async fn abort_transaction(
-        &self,
-        request: Request<v1::AbortTransactionRequest>,
-    ) -> Result<Response<v1::AbortTransactionResponse>, Status> {
-        let broker = Call::of(request.extensions()).broker;
-        let v1::AbortTransactionRequest { transactional_id, validate_only } = request.into_inner();
-        let before = broker.transactions().abort(&transactional_id, validate_only).await;
-        let transaction = Some(transaction(&broker.image(), before.map_err(|error| status(&error))?));
-        Ok(Response::new(v1::AbortTransactionResponse { transaction }))
-    }
+async fn describe_transaction(
+    call: &Call,
+    request: v1::DescribeTransactionRequest,
+) -> Answer<v1::DescribeTransactionResponse> {
+    let found = call.broker.transactions().describe(&request.transactional_id).await.map_err(counted)?;
+    let transaction = found.map(|found| transaction(&call.broker.image(), found));
+    Ok(v1::DescribeTransactionResponse { transaction })
+}
 
-    async fn explain_held_back(
-        &self,
-        request: Request<v1::ExplainHeldBackRequest>,
-    ) -> Result<Response<v1::ExplainHeldBackResponse>, Status> {
-        let broker = Call::of(request.extensions()).broker;
-        let v1::ExplainHeldBackRequest { topic, partitions, include_short } = request.into_inner();
-        let name = topic_name(topic).map_err(|error| rejection_status(&broker, &error))?;
-        let topic = broker.topic(&name).map_err(|error| status(&error))?;
-        let numbers: BTreeSet<i64> = match partitions.is_empty() {
-            true => topic.partitions.iter().map(|info| i64::from(info.id.0)).collect(),
-            false => partitions.into_iter().map(i64::from).collect(),
-        };
-        let partitions: Result<Vec<_>, _> =
-            numbers.into_iter().map(|number| ResolvedPartition::of(&topic, number)).collect();
-        let partitions = partitions.map_err(|error| rejection_status(&broker, &error))?;
-        let findings = broker.diagnosis().explain_held_back(&partitions, include_short).await;
-        let findings = describe::findings(findings.map_err(|error| status(&error))?);
-        Ok(Response::new(v1::ExplainHeldBackResponse { findings }))
-    }
+async fn abort_transaction(
+    call: &Call,
+    request: v1::AbortTransactionRequest,
+) -> Answer<v1::AbortTransactionResponse> {
+    let v1::AbortTransactionRequest { transactional_id, validate_only } = request;
+    let before = call.broker.transactions().abort(&transactional_id, validate_only).await;
+    let transaction = Some(transaction(&call.broker.image(), before.map_err(counted)?));
+    Ok(v1::AbortTransactionResponse { transaction })
+}
+
+async fn explain_held_back(
+    call: &Call,
+    request: v1::ExplainHeldBackRequest,
+) -> Answer<v1::ExplainHeldBackResponse> {
+    let v1::ExplainHeldBackRequest { topic, partitions, include_short } = request;
+    let topic = call.broker.topic(&topic_name(topic)?).map_err(counted)?;
+    let numbers: BTreeSet<i64> = match partitions.is_empty() {
+        true => topic.partitions.iter().map(|info| i64::from(info.id.0)).collect(),
+        false => partitions.into_iter().map(i64::from).collect(),
+    };
+    let partitions = numbers.into_iter().map(|number| ResolvedPartition::of(&topic, number));
+    let partitions = partitions.collect::<Result<Vec<_>, _>>()?;
+    let findings = call.broker.diagnosis().explain_held_back(&partitions, include_short).await;
+    let findings = describe::findings(findings.map_err(counted)?);
+    Ok(v1::ExplainHeldBackResponse { findings })
 }
 
 fn transaction(image: &Image, found: TransactionDescription) -> v1::Transaction {
     let TransactionDescription { id, info, partitions } = found;
-    let partitions = partitions.into_iter().filter_map(|key| {
-        Some(v1::TopicPartition {
-            topic: image.topics.get(&key.topic())?.name.clone(),
-            partition: key.partition().0 as i32,
-            topic_id: topic_id_bytes(key.topic()),
-        })
-    });
+    let named =
+        |key: TopicPartition| Some(topic_partition(image.topics.get(&key.topic())?, key.partition().0));
     v1::Transaction {
         transactional_id: id,
         state: state(&info).into(),
@@ -107,7 +93,7 @@ fn transaction(image: &Image, found: TransactionDescription) -> v1::Transaction 
         timeout_ms: info.timeout_ms,
         begin_time: (info.began_at_ms != 0).then(|| from_ms(info.began_at_ms)),
         change_time: Some(from_ms(info.changed_at_ms)),
-        partitions: partitions.collect(),
+        partitions: partitions.into_iter().filter_map(named).collect(),
     }
 }
 

@@ -1,17 +1,18 @@
-//! The layer that all calls pass. It limits how many calls are open, and gives each call a handle of the broker and a
-//! budget for its responses. All calls are treated alike.
+//! The outermost layer: asks the `guard`, limits how many calls are open, and gives each call a handle of the broker and
+//! a budget for its responses. All calls are treated alike.
 
-use super::response_body;
+use super::{guard, response_body};
+use crate::call::{Call, Shared};
 use crate::services::deadline::time_left;
 use crate::status::{add_reason, rejection_status};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use http::header::USER_AGENT;
-use http::{Extensions, Request, Response};
+use http::{Request, Response};
 use mq_broker::access::Mode;
 use mq_broker::api::Error;
 use mq_broker::{Broker, BrokerSession};
-use mq_port::{CallBudget, Connection, HttpClient, RETRY_AFTER_MS, ResponseBudget};
+use mq_port::{CallBudget, Connection, HttpClient, HttpGuard, Pool, RETRY_AFTER_MS, ResponseBudget};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -25,45 +26,28 @@ const NO_FORWARD: &str = "mq-no-forward";
 /// The header in which a client names itself.
 pub(crate) const CLIENT_ID: &str = "mq-client-id";
 
-/// A call, as its request carries it to the services.
-#[derive(Clone)]
-pub(crate) struct Call {
-    /// The broker, as this call's client calls it.
-    pub(crate) broker: BrokerSession,
-    /// The memory that the call's responses may take.
-    pub(crate) budget: CallBudget,
-}
-
-impl Call {
-    /// The call that a request with these extensions has begun.
-    pub(crate) fn of(extensions: &Extensions) -> Call {
-        extensions.get::<Call>().expect("every request comes through the layer of calls").clone()
-    }
-
-    /// The same call, for reading many partitions in turn: one without a leader fails at once, and holds up no other.
-    pub(crate) fn for_reading(self) -> Call {
-        Call { broker: self.broker.waiting_for_leaders(Duration::ZERO), ..self }
-    }
-}
-
 /// Passes calls on to the services, as long as not too many are open.
 #[derive(Clone)]
 pub(crate) struct Calls<S> {
     inner: S,
     permits: Arc<Semaphore>,
-    open_max_count: usize,
+    guard: Arc<HttpGuard>,
+    shared: Arc<Shared>,
     budget: Arc<ResponseBudget>,
     broker: Broker,
 }
 
 impl<S> Calls<S> {
-    pub(crate) fn new(
-        inner: S,
-        open_max_count: usize,
-        budget: Arc<ResponseBudget>,
-        broker: Broker,
-    ) -> Calls<S> {
-        Calls { inner, permits: Arc::new(Semaphore::new(open_max_count)), open_max_count, budget, broker }
+    pub(crate) fn new(inner: S, pool: &Pool, guard: Arc<HttpGuard>, shared: Arc<Shared>) -> Calls<S> {
+        let permits = Arc::new(Semaphore::new(pool.limits.calls_max_count));
+        Calls {
+            inner,
+            permits,
+            guard,
+            shared,
+            budget: Arc::clone(&pool.response_budget),
+            broker: pool.broker.clone(),
+        }
     }
 
     /// One of the connection's reserved permits, or one of those that all connections share. Calls that wait to log in
@@ -72,7 +56,7 @@ impl<S> Calls<S> {
         let reserved = Arc::clone(&connection.reserved_calls).try_acquire_owned();
         let permit = reserved.ok().or_else(|| {
             let is_stranger = !connection.is_admitted() && self.broker.authority().mode() == Mode::Enforce;
-            let is_scarce = self.permits.available_permits() <= self.open_max_count / 2;
+            let is_scarce = self.permits.available_permits() <= self.shared.limits.calls_max_count / 2;
             Arc::clone(&self.permits).try_acquire_owned().ok().filter(|_| !(is_stranger && is_scarce))
         });
         match permit {
@@ -84,7 +68,8 @@ impl<S> Calls<S> {
 
     /// Rejects a call because too many are open.
     fn too_many_calls(&self, broker: &BrokerSession) -> tonic::Status {
-        let problem = format!("no more than {} calls may be open (limits.calls_max)", self.open_max_count);
+        let most = self.shared.limits.calls_max_count;
+        let problem = format!("no more than {most} calls may be open (limits.calls_max)");
         rejection_status(broker, &Error::Overloaded { problem, retry_after_ms: RETRY_AFTER_MS })
     }
 }
@@ -103,6 +88,9 @@ where
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        if let Some(refusal) = guard::refusal(&self.guard, &self.broker, &request) {
+            return std::future::ready(Ok(refusal.map(Body::new))).boxed();
+        }
         let connection = Arc::clone(&HttpClient::of(&request).connection);
         let headers = request.headers();
         connection
@@ -115,7 +103,8 @@ where
         let Some(permit) = self.acquire_permit(&connection) else {
             return std::future::ready(Ok(self.too_many_calls(&broker).into_http())).boxed();
         };
-        let call = Call { broker, budget: CallBudget::new(Arc::clone(&self.budget), connection) };
+        let budget = CallBudget::new(Arc::clone(&self.budget), connection);
+        let call = Call { broker, budget, shared: Arc::clone(&self.shared) };
         request.extensions_mut().insert(call.clone());
         let answered = self.inner.call(request);
         async move {

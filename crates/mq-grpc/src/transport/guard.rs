@@ -1,18 +1,12 @@
-//! The outermost layer: refuses requests of foreign web pages, requests that are no gRPC calls, and those with too many
+//! Refuses requests of foreign web pages, requests that are no gRPC calls, and those with too many
 //! headers. A refused request is not read, and takes none of the permits of calls.
 
-use futures::future::Either;
 use http::header::{ALLOW, CONTENT_TYPE};
 use http::{HeaderValue, Method, Request, Response, StatusCode};
 use mq_broker::Broker;
 use mq_port::{HttpClient, HttpGuard, HttpRefusal};
-use std::convert::Infallible;
-use std::future::{Ready, ready};
-use std::sync::Arc;
-use std::task::{Context, Poll};
 use tonic::Status;
 use tonic::body::Body;
-use tower::Service;
 
 const GRPC_TYPE: &[u8] = b"application/grpc";
 /// What may follow [`GRPC_TYPE`] in a call of grpc-web.
@@ -20,35 +14,15 @@ const WEB_ENDINGS: [&[u8]; 4] = [b"-web", b"-web+proto", b"-web-text", b"-web-te
 /// An open call keeps its headers, and each takes about 100 bytes of memory however short it is.
 const HEADERS_MAX_COUNT: usize = 256;
 
-/// Passes on calls and preflights that the [`HttpGuard`] allows.
-#[derive(Clone)]
-pub(crate) struct Guarded<S> {
-    pub(crate) inner: S,
-    pub(crate) guard: Arc<HttpGuard>,
-    pub(crate) broker: Broker,
-}
-
-impl<S> Service<Request<Body>> for Guarded<S>
-where
-    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
-{
-    type Response = Response<Body>;
-    type Error = Infallible;
-    type Future = Either<S::Future, Ready<Result<Response<Body>, Infallible>>>;
-
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        self.inner.poll_ready(context)
-    }
-
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let refused = match self.guard.check(&request, HttpClient::of(&request).protection(&self.broker)) {
-            Ok(()) => refuse_if_no_call(&request).or_else(|| refuse_if_too_many_headers(&request)),
-            Err(refusal) => Some(forbidden(&refusal)),
-        };
-        match refused {
-            None => Either::Left(self.inner.call(request)),
-            Some(response) => Either::Right(ready(Ok(response.map(Body::new)))),
-        }
+/// The response to a request that is neither a call nor a preflight that the [`HttpGuard`] allows.
+pub(super) fn refusal(
+    guard: &HttpGuard,
+    broker: &Broker,
+    request: &Request<Body>,
+) -> Option<Response<String>> {
+    match guard.check(request, HttpClient::of(request).protection(broker)) {
+        Ok(()) => refuse_if_no_call(request).or_else(|| refuse_if_too_many_headers(request)),
+        Err(refusal) => Some(forbidden(&refusal)),
     }
 }
 

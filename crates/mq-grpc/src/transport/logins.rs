@@ -2,68 +2,50 @@
 //!
 //! A call without a login ends here, whatever it asks for: reflection and unknown calls too. The request is not read.
 
-use super::calls::Call;
+use crate::call::Call;
 use crate::status::status;
 use futures::future::BoxFuture;
 use http::{Request, Response};
 use mq_broker::auth::Meter;
 use mq_port::HttpClient;
 use std::convert::Infallible;
-use std::task::{Context, Poll};
 use std::time::Duration;
+use tokio::time::timeout;
 use tonic::Status;
 use tonic::body::Body;
-use tower::Service;
+use tower::{Service, ServiceExt};
 
 /// The call that `Grpc::public_health_checks` opens to everybody.
 pub(crate) const HEALTH_CHECK: &str = "/grpc.health.v1.Health/Check";
 /// How long a stranger may keep such a call open.
 const PUBLIC_CALL_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// Gives each call the session of its credentials.
-#[derive(Clone)]
-pub(crate) struct Logins<S> {
-    pub(crate) inner: S,
-    pub(crate) public_health_checks: bool,
-}
-
-impl<S> Service<Request<Body>> for Logins<S>
+/// Gives a call the session of its credentials, and passes it on.
+pub(crate) fn serve<S>(
+    routes: S,
+    mut request: Request<Body>,
+    public_health_checks: bool,
+) -> BoxFuture<'static, Result<Response<Body>, Infallible>>
 where
-    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone + Send + 'static,
-    S::Future: Send + 'static,
+    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible, Future: Send> + Send + 'static,
 {
-    type Response = Response<Body>;
-    type Error = Infallible;
-    type Future = BoxFuture<'static, Result<Response<Body>, Infallible>>;
-
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        self.inner.poll_ready(context)
-    }
-
-    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        let unready = self.inner.clone();
-        let mut inner = std::mem::replace(&mut self.inner, unready);
-        let may_connect = !HttpClient::of(&request).lacks_tls();
-        let is_public = self.public_health_checks && request.uri().path() == HEALTH_CHECK && may_connect;
-        Box::pin(async move {
-            if is_public {
-                let late =
-                    |_| Ok(Status::deadline_exceeded("the request did not arrive in time").into_http());
-                return tokio::time::timeout(PUBLIC_CALL_TIME_MAX, inner.call(request))
-                    .await
-                    .unwrap_or_else(late);
-            }
-            match log_in(&mut request).await {
-                Ok(()) => inner.call(request).await,
-                Err(refusal) => Ok(refusal.into_http()),
-            }
-        })
-    }
+    let may_connect = !HttpClient::of(&request).lacks_tls();
+    let is_public = public_health_checks && request.uri().path() == HEALTH_CHECK && may_connect;
+    Box::pin(async move {
+        if is_public {
+            let late = |_| Ok(Status::deadline_exceeded("the request did not arrive in time").into_http());
+            return timeout(PUBLIC_CALL_TIME_MAX, routes.oneshot(request)).await.unwrap_or_else(late);
+        }
+        match log_in(&mut request).await {
+            Ok(()) => routes.oneshot(request).await,
+            Err(refusal) => Ok(refusal.into_http()),
+        }
+    })
 }
 
 async fn log_in(request: &mut Request<Body>) -> Result<(), Status> {
-    let Call { broker, budget } = request.extensions_mut().remove().expect("the layer of calls comes first");
-    let broker = HttpClient::log_in(request, broker).await.map_err(|error| status(&error))?;
+    let call: Call = request.extensions_mut().remove().expect("the layer of calls comes first");
+    let broker = HttpClient::log_in(request, call.broker).await.map_err(|error| status(&error))?;
     // The call is charged already, as the requests of streams are before their pause. Otherwise those would always go first.
     let pause = broker.quota_pause(Meter::Requests);
     if !pause.is_zero() {
@@ -72,6 +54,6 @@ async fn log_in(request: &mut Request<Body>) -> Result<(), Status> {
     if request.uri().path().ends_with("/Produce") {
         broker.wait_for_quota(Meter::BytesIn).await;
     }
-    request.extensions_mut().insert(Call { broker, budget });
+    request.extensions_mut().insert(Call { broker, ..call });
     Ok(())
 }

@@ -2,6 +2,7 @@
 
 use crate::services::describe::signed;
 use crate::services::group::messages::not_negative;
+use crate::status::invalid;
 use mq_broker::access::{
     Access, BUILT_IN_ROLES, Mode, Operation, Quota, Resource, ResourceType, Rule, built_in_rules,
 };
@@ -36,7 +37,7 @@ fn from_api<Api: Copy + Into<i32>, Own: Copy>(
     given: i32,
 ) -> Result<Own, Error> {
     let found = table.iter().find(|(api, _)| (*api).into() == given).map(|(_, own)| *own);
-    found.ok_or_else(|| Error::InvalidRequest { field, problem: "it is missing or unknown".to_owned() })
+    found.ok_or_else(|| invalid(field, "it is missing or unknown"))
 }
 
 fn to_api<Api: Copy, Own: Copy + PartialEq>(table: &[(Api, Own)], value: Own) -> Api {

@@ -14,6 +14,7 @@ use crate::services::consumer::PartitionRequest;
 use crate::services::convert::{offset_spec, partition};
 use crate::services::group::messages::{named, not_negative};
 use crate::services::readers::Readers;
+use crate::status::invalid;
 use mq_broker::api::Error;
 use mq_broker::groups::{
     Assignment, HeldPartition, METADATA_BYTES_MAX, PartitionOffset, TopicPartition as Key,
@@ -89,7 +90,7 @@ impl Partitions {
             Err(_) => {
                 let problem =
                     format!("{} is unknown; expected earliest (1) or latest (2)", subscribe.out_of_range);
-                return Err(Error::InvalidRequest { field: "out_of_range", problem });
+                return Err(invalid("out_of_range", problem));
             }
         };
         let has_start = subscribe.start.is_some_and(|start| start.spec.is_some());
@@ -241,7 +242,7 @@ impl Partitions {
         if metadata.len() > METADATA_BYTES_MAX {
             let problem =
                 format!("it has {} bytes; at most {METADATA_BYTES_MAX} are allowed", metadata.len());
-            return Err(Error::InvalidRequest { field: "metadata", problem });
+            return Err(invalid("metadata", problem));
         }
         Ok(PartitionOffset { partition, offset, leader_epoch, metadata })
     }

@@ -1,6 +1,6 @@
 //! What a connection to a single broker cannot show: errors of elections, and requests that have surely arrived.
 
-use super::{Action, Consumer, serve};
+use super::{Action, fetch_stream};
 use crate::tests::{LONG, Local, body_of, framed, from, with_value};
 use futures::StreamExt;
 use mq_broker::api::Error;
@@ -8,8 +8,6 @@ use mq_broker::cursor::is_transient;
 use mq_proto::v1;
 use mq_types::{BrokerId, Compression, Term};
 use prost::Message;
-use std::sync::Arc;
-use tokio_util::sync::CancellationToken;
 use tonic::Streaming;
 use tonic::codec::Codec;
 
@@ -39,8 +37,7 @@ async fn a_seek_does_not_wait_until_all_records_from_the_old_offset_are_sent() {
         .concat();
     let decoder = tonic_prost::ProstCodec::<(), v1::FetchStreamRequest>::default().decoder();
     let requests = Streaming::new_request(decoder, body_of(&sent, sent.len()), None, None);
-    let consumer = Consumer { limits: Arc::default(), stopping: CancellationToken::new() };
-    let responses = serve(consumer, requests, local.call().0).take(3);
+    let responses = fetch_stream(&local.call().0, requests).await.expect("it begins").take(3);
     let offsets =
         responses.map(|response| response.expect("no failure").fetched.expect("records").records[0].offset);
     assert_eq!(tokio::time::timeout(LONG, offsets.collect::<Vec<_>>()).await.expect("they come"), [0, 7, 8]);

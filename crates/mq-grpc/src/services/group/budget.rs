@@ -1,13 +1,12 @@
 //! The memory of the calls of groups and queues. They may wait for seconds, and a small request can ask for megabytes.
 
-use crate::status::rejection_status;
-use crate::transport::calls::Call;
-use mq_broker::BrokerSession;
+use crate::call::Call;
+use crate::status::Answer;
 use mq_broker::api::Error;
-use mq_port::{COPIES, CallBudget, RETRY_AFTER_MS, ResponsePermit};
+use mq_port::{COPIES, RETRY_AFTER_MS, ResponsePermit};
+use prost::Message;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tonic::{Request, Response, Status};
 
 /// A request or response of up to this many bytes is part of the memory of its call. So ordinary heartbeats and commits
 /// go on while the budgets are used up.
@@ -22,7 +21,6 @@ const REQUEST_COPIES: usize = 3;
 const ITEM_BYTES: usize = 64;
 
 /// The memory of requests that have arrived. The transport counts them only until then.
-#[derive(Clone)]
 pub(crate) struct WaitingRequests(Arc<Semaphore>);
 
 impl Default for WaitingRequests {
@@ -35,17 +33,7 @@ impl WaitingRequests {
     /// Takes the memory for a request with this many partitions and names, or refuses the request.
     pub(crate) fn admit(
         &self,
-        request: &Request<impl prost::Message>,
-        item_count: usize,
-    ) -> Result<OwnedSemaphorePermit, Status> {
-        let taken = self.take_for(request.get_ref(), item_count);
-        taken.map_err(|error| rejection_status(&Call::of(request.extensions()).broker, &error))
-    }
-
-    /// The same as [`WaitingRequests::admit`], for a message of a stream.
-    pub(crate) fn take_for(
-        &self,
-        message: &impl prost::Message,
+        message: &impl Message,
         item_count: usize,
     ) -> Result<OwnedSemaphorePermit, Error> {
         let bytes = (message.encoded_len() + item_count * ITEM_BYTES) * REQUEST_COPIES;
@@ -62,71 +50,57 @@ impl WaitingRequests {
 }
 
 /// Answers a call that may be repeated within the memory for responses.
-pub(crate) async fn within_budget<
-    Message: prost::Message,
-    Answer: Future<Output = Result<Message, Status>>,
->(
-    broker: &BrokerSession,
-    budget: &CallBudget,
+pub(crate) async fn within_budget<M: Message, F: Future<Output = Answer<M>>>(
+    call: &Call,
     estimate_bytes: usize,
-    answer: impl FnMut() -> Answer,
-) -> Result<Response<Message>, Status> {
-    let (message, permit) = with_permit(broker, budget, estimate_bytes, answer).await?;
-    Ok(respond(message, permit, budget))
+    answer: impl FnMut() -> F,
+) -> Answer<M> {
+    let (message, permit) = with_permit(call, estimate_bytes, answer).await?;
+    Ok(respond(call, message, permit))
 }
 
 /// Answers a call that must not be repeated. A dry run, `answer(true)`, shows how much memory its response needs.
-pub(super) async fn once_within_budget<
-    Message: prost::Message,
-    Answer: Future<Output = Result<Message, Status>>,
->(
-    broker: &BrokerSession,
-    budget: &CallBudget,
+pub(super) async fn once_within_budget<M: Message, F: Future<Output = Answer<M>>>(
+    call: &Call,
     validate_only: bool,
-    answer: impl Fn(bool) -> Answer,
-) -> Result<Response<Message>, Status> {
-    let (message, permit) = with_permit(broker, budget, RESPONSE_ESTIMATE_BYTES, || answer(true)).await?;
+    answer: impl Fn(bool) -> F,
+) -> Answer<M> {
+    let (message, permit) = with_permit(call, RESPONSE_ESTIMATE_BYTES, || answer(true)).await?;
     if validate_only {
-        return Ok(respond(message, permit, budget));
+        return Ok(respond(call, message, permit));
     }
     drop(message);
     let message = answer(false).await?;
-    if !permit.fits(charged_bytes(&message), budget) {
+    if !permit.fits(charged_bytes(&message), &call.budget) {
         let why = "the group grew during the call, and there was no memory for the response";
-        return Err(rejection_status(broker, &Error::OutcomeUnknown { why }));
+        return Err(Error::OutcomeUnknown { why }.into());
     }
-    Ok(respond(message, permit, budget))
+    Ok(respond(call, message, permit))
 }
 
 /// A response that is larger than expected is dropped, and made again when there is room for it.
-async fn with_permit<Message: prost::Message, Answer: Future<Output = Result<Message, Status>>>(
-    broker: &BrokerSession,
-    budget: &CallBudget,
+async fn with_permit<M: Message, F: Future<Output = Answer<M>>>(
+    call: &Call,
     mut reserved_bytes: usize,
-    mut answer: impl FnMut() -> Answer,
-) -> Result<(Message, ResponsePermit), Status> {
+    mut answer: impl FnMut() -> F,
+) -> Answer<(M, ResponsePermit)> {
     loop {
-        let permit =
-            budget.acquire_in_time(reserved_bytes).await.map_err(|error| rejection_status(broker, &error))?;
+        let permit = call.budget.acquire_in_time(reserved_bytes).await?;
         let message = answer().await?;
         let bytes = charged_bytes(&message);
-        if permit.fits(bytes, budget) {
+        if permit.fits(bytes, &call.budget) {
             return Ok((message, permit));
         }
         reserved_bytes = 2 * bytes;
     }
 }
 
-fn charged_bytes(message: &impl prost::Message) -> usize {
+fn charged_bytes(message: &impl Message) -> usize {
     (message.encoded_len() * COPIES).saturating_sub(SMALL_BYTES)
 }
 
-fn respond<Message: prost::Message>(
-    message: Message,
-    mut permit: ResponsePermit,
-    budget: &CallBudget,
-) -> Response<Message> {
+fn respond<M: Message>(call: &Call, message: M, mut permit: ResponsePermit) -> M {
     permit.shrink(charged_bytes(&message));
-    budget.hand_over(permit);
-    Response::new(message)
+    call.budget.hand_over(permit);
+    message
 }

@@ -2,21 +2,22 @@
 
 use crate::services::convert::{from_ms, partition, to_topic_partition, topic_id_bytes};
 use crate::services::describe::signed;
+use crate::status::invalid;
 use crate::transport::calls::CLIENT_ID;
+use http::HeaderMap;
 use mq_broker::api::Error;
 use mq_broker::controller::Image;
 use mq_broker::{BrokerSession, PartitionLag, groups};
 use mq_proto::v1;
 use mq_types::{Offset, PartitionId};
-use tonic::Request;
 
-pub(crate) fn client_id<T>(request: &Request<T>) -> String {
-    request.metadata().get(CLIENT_ID).and_then(|id| id.to_str().ok()).unwrap_or_default().to_owned()
+pub(crate) fn client_id(headers: &HeaderMap) -> String {
+    headers.get(CLIENT_ID).and_then(|id| id.to_str().ok()).unwrap_or_default().to_owned()
 }
 
 pub(crate) fn not_negative<T: TryFrom<i64>>(field: &'static str, given: impl Into<i64>) -> Result<T, Error> {
     let given = given.into();
-    T::try_from(given).map_err(|_| Error::InvalidRequest { field, problem: format!("{given} is negative") })
+    T::try_from(given).map_err(|_| invalid(field, format!("{given} is negative")))
 }
 
 /// The partition that a request names. A topic id is not looked up: the coordinator may have newer metadata.
@@ -47,17 +48,15 @@ pub(super) fn partition_offset(
 
 pub(super) fn heartbeat(
     broker: &BrokerSession,
-    request: Request<v1::GroupHeartbeatRequest>,
+    request: v1::GroupHeartbeatRequest,
+    client_id: String,
 ) -> Result<groups::Heartbeat, Error> {
-    let client_id = client_id(&request);
-    let request = request.into_inner();
     // By stale metadata a name may mean another topic, and a partition that is still read would be released.
     let by_id = |named: v1::TopicPartition| match named.topic_id.is_empty() {
-        true => Err(Error::InvalidRequest {
-            field: "owned",
-            problem: "a partition has no topic_id; send the partitions as the assignment named them"
-                .to_owned(),
-        }),
+        true => Err(invalid(
+            "owned",
+            "a partition has no topic_id; send the partitions as the assignment named them",
+        )),
         false => group_partition(broker, Some(named)),
     };
     let owned = request.owned.map(|owned| owned.partitions.into_iter().map(by_id).collect()).transpose()?;

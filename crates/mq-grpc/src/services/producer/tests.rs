@@ -1,10 +1,8 @@
 //! The timeout of a request, and its error when several batches have failed.
 
-use super::{Producer, worse};
+use super::{timeout, worse};
 use mq_broker::api::Error;
-use std::sync::Arc;
 use std::time::Duration;
-use tokio_util::sync::CancellationToken;
 
 #[test]
 fn an_unknown_outcome_outweighs_a_final_error_and_that_a_retriable_one() {
@@ -20,8 +18,7 @@ fn an_unknown_outcome_outweighs_a_final_error_and_that_a_retriable_one() {
 
 #[test]
 fn a_request_may_shorten_the_brokers_timeout_but_not_lengthen_it() {
-    let producer = Producer::new(Arc::default(), CancellationToken::new());
     for (asked_ms, expected_ms) in [(0, 30_000), (7, 7), (30_001, 30_000)] {
-        assert_eq!(producer.timeout(asked_ms), Ok(Duration::from_millis(expected_ms)));
+        assert_eq!(timeout(&mq_port::Limits::default(), asked_ms), Ok(Duration::from_millis(expected_ms)));
     }
 }

@@ -2,7 +2,7 @@
 
 use super::lock_token::{self, Origin};
 use crate::services::group::messages::not_negative;
-use crate::status::{item_error, rejected};
+use crate::status::{invalid, item_error, rejected};
 use mq_broker::api::Error;
 use mq_broker::queues::{Ack, Token, Verdict};
 use mq_broker::{BrokerSession, QueuePartition, TopicPartition};
@@ -28,7 +28,7 @@ impl Acks {
         if count > TOKENS_MAX_COUNT {
             let problem =
                 format!("there are {count}; expected {TOKENS_MAX_COUNT} at most: send several requests");
-            return Err(Error::InvalidRequest { field: "lock_tokens", problem });
+            return Err(invalid("lock_tokens", problem));
         }
         let mut all = BTreeMap::<Origin, Vec<Ack>>::new();
         for ack in given {
@@ -62,10 +62,9 @@ fn verdict(action: i32) -> Result<Verdict, Error> {
         Ok(v1::AckAction::Reject) => Ok(Verdict::Reject),
         Ok(v1::AckAction::Renew) => Ok(Verdict::Renew),
         Ok(v1::AckAction::Return) => Ok(Verdict::Return),
-        Ok(v1::AckAction::Unspecified) | Err(_) => Err(Error::InvalidRequest {
-            field: "action",
-            problem: "it is missing or unknown; set ACCEPT, RELEASE, REJECT, RENEW or RETURN".to_owned(),
-        }),
+        Ok(v1::AckAction::Unspecified) | Err(_) => {
+            Err(invalid("action", "it is missing or unknown; set ACCEPT, RELEASE, REJECT, RENEW or RETURN"))
+        }
     }
 }
 
@@ -78,7 +77,7 @@ pub(super) fn resolve(broker: &BrokerSession, group: &str, origin: Origin) -> Re
         let queue = broker.queues().find(&broker.resolve_without_metrics(&by_id)?.topic.name, group)?;
         if queue.id != queue_id {
             let problem = "they are of another group, or of a queue that was deleted since".to_owned();
-            return Err(Error::InvalidRequest { field: "lock_tokens", problem });
+            return Err(invalid("lock_tokens", problem));
         }
         queue.partition(partition.into())
     };

@@ -7,6 +7,7 @@
 //! ```
 //! Big-endian. A lock without a secret has a token of version 1, which ends before it: brokers of level 1 know no other.
 
+use crate::status::invalid;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use mq_broker::QueuePartition;
 use mq_broker::api::Error;
@@ -58,7 +59,7 @@ pub(super) fn decode(mut bytes: &[u8]) -> Result<(Origin, Token), Error> {
         let problem = format!(
             "one of them ({size_bytes} bytes) is no lock token; send the lock_token of a delivery unchanged"
         );
-        return Err(Error::InvalidRequest { field: "lock_tokens", problem });
+        return Err(invalid("lock_tokens", problem));
     }
     let topic = TopicId(bytes.get_u128().to_be_bytes());
     let origin = Origin { topic, queue: bytes.get_u64(), partition: bytes.get_u32() };

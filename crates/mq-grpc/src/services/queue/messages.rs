@@ -2,9 +2,9 @@
 
 use super::lock_token::Origin;
 use crate::services::admin::config;
-use crate::services::convert::{from_ms, topic_id_bytes};
+use crate::services::convert::{from_ms, topic_partition};
 use crate::services::record::{copy_out, message};
-use crate::status::item_error;
+use crate::status::{invalid, item_error};
 use mq_broker::api::Error;
 use mq_broker::controller::QueueConfig;
 use mq_broker::queues::{Cause, Delivery, DiscardCause, Item, Selection, Summary};
@@ -41,14 +41,8 @@ pub(super) fn locked_records(locked: &Locked, read: Vec<(Delivery, Record)>) -> 
     if !is_run || locked.size_bytes() < SHARED_BYTES_MIN {
         copy_out(deliveries.iter_mut().filter_map(|delivery| delivery.record.as_mut()));
     }
-    let topic = &locked.from.queue.topic;
-    let topic_partition = v1::TopicPartition {
-        topic: topic.name.clone(),
-        partition: saturated(locked.from.partition),
-        topic_id: topic_id_bytes(topic.id),
-    };
     v1::LockedRecords {
-        topic_partition: Some(topic_partition),
+        topic_partition: Some(topic_partition(&locked.from.queue.topic, locked.from.partition)),
         deliveries,
         lock_ms: saturated(locked.lock_ms),
     }
@@ -61,7 +55,7 @@ pub(super) fn selection(state: i32) -> Result<Selection, Error> {
         Ok(v1::RecordState::Locked) => Ok(Selection::Locked),
         Ok(v1::RecordState::Parked) => Ok(Selection::Parked),
         Ok(v1::RecordState::Dead) => Ok(Selection::Dead),
-        Err(_) => Err(Error::InvalidRequest { field: "state", problem: format!("{state} is unknown") }),
+        Err(_) => Err(invalid("state", format!("{state} is unknown"))),
     }
 }
 

@@ -1,14 +1,15 @@
 //! Pull, and what it shares with StreamingPull: opening the queues that a worker names.
 
 use super::messages::{held_bytes, locked_records};
+use crate::call::Call;
 use crate::services::convert::topic_name;
 use crate::services::group::messages::not_negative;
-use crate::status::rejected;
-use crate::transport::calls::Call;
+use crate::status::{Answer, counted, invalid};
 use mq_broker::api::Error;
+use mq_broker::auth::Meter;
 use mq_broker::queues::{Ack, Verdict};
 use mq_broker::{BrokerSession, Credit, Locked, QueueDefaults, ResolvedQueue};
-use mq_port::{FollowedPartitions, ResponsePermit};
+use mq_port::FollowedPartitions;
 use mq_proto::v1;
 use std::time::Duration;
 
@@ -31,46 +32,55 @@ pub(super) async fn open_queues(
     call: &Call,
     group: &str,
     mut topics: Vec<String>,
-) -> Result<(Vec<ResolvedQueue>, FollowedPartitions), Error> {
-    let refuse = |error| rejected(&call.broker, error);
+) -> Answer<(Vec<ResolvedQueue>, FollowedPartitions)> {
     if !(1..=TOPICS_MAX_COUNT).contains(&topics.len()) {
         let problem = format!("{} are named; expected 1 to {TOPICS_MAX_COUNT}", topics.len());
-        return Err(refuse(Error::InvalidRequest { field: "topics", problem }));
+        return Err(invalid("topics", problem).into());
     }
     topics.sort_unstable();
     topics.dedup();
-    let topics: Vec<_> = topics.into_iter().map(topic_name).collect::<Result<_, _>>().map_err(refuse)?;
+    let topics: Vec<_> = topics.into_iter().map(topic_name).collect::<Result<_, _>>()?;
     let (mut queues, mut followed) = (Vec::new(), FollowedPartitions::default());
     for topic in topics {
-        let queue = call.broker.queues().open(&topic, group, QueueDefaults::Native).await?;
-        call.budget.follow(queue.topic.partitions.len(), &mut followed).map_err(refuse)?;
+        let queue = call.broker.queues().open(&topic, group, QueueDefaults::Native).await.map_err(counted)?;
+        call.budget.follow(queue.topic.partitions.len(), &mut followed)?;
         queues.push(queue);
     }
     Ok((queues, followed))
 }
 
-/// Locks records of at most `bytes_max`, waiting for the first one no longer than `wait_max`, and reads them.
 pub(super) async fn pull(
     call: &Call,
     request: v1::PullRequest,
-    bytes_max: usize,
+    time_left: Option<Duration>,
+) -> Answer<v1::PullResponse> {
+    let _admitted = call.shared.waiting.admit(&request, request.topics.len())?;
+    call.broker.wait_for_quota(Meter::BytesOut).await;
+    let wait_max = Duration::from_millis(call.shared.limits.fetch_wait_ms_max);
+    call.until_stopping(lock_and_read(call, request, time_left.map_or(wait_max, |left| left.min(wait_max))))
+        .await
+}
+
+/// Locks records, waiting for the first one no longer than `wait_max`, and reads them.
+async fn lock_and_read(
+    call: &Call,
+    request: v1::PullRequest,
     wait_max: Duration,
-) -> Result<(v1::PullResponse, ResponsePermit), Error> {
-    let Call { broker, budget } = call;
-    let refuse = |error| rejected(broker, error);
-    let records = record_count("max_records", request.max_records).map_err(refuse)?;
+) -> Answer<v1::PullResponse> {
+    let (Call { broker, budget, .. }, bytes_max) = (call, call.stream_bytes_max());
+    let records = record_count("max_records", request.max_records)?;
     let credit = Credit { records: records.min(RESPONSE_RECORDS_MAX_COUNT), bytes: bytes_max as u64 };
     let wait_ms = request.max_wait_ms.map_or(Ok(WAIT_DEFAULT_MS), |ms| not_negative("max_wait_ms", ms));
-    let wait = Duration::from_millis(wait_ms.map_err(refuse)?).min(wait_max);
-    let lock_ms = not_negative("lock_ms", request.lock_ms).map_err(refuse)?;
+    let wait = Duration::from_millis(wait_ms?).min(wait_max);
+    let lock_ms = not_negative("lock_ms", request.lock_ms)?;
     let (queues, _followed) = open_queues(call, &request.group, request.topics).await?;
     let partitions = Vec::from_iter(queues.iter().flat_map(ResolvedQueue::partitions));
-    let pulled = broker.queues().pull(&partitions, credit, wait, lock_ms).await?;
+    let pulled = broker.queues().pull(&partitions, credit, wait, lock_ms).await.map_err(counted)?;
     let permit = match budget.acquire_in_time(pulled.iter().map(held_bytes).sum()).await {
         Ok(permit) => permit,
         Err(error) => {
             give_back(broker, &pulled).await;
-            return Err(refuse(error));
+            return Err(error.into());
         }
     };
     let mut response = v1::PullResponse::default();
@@ -78,7 +88,8 @@ pub(super) async fn pull(
         response.locked.push(locked_records(locked, broker.queues().read_locked(locked).await));
     }
     response.locked.retain(|locked| !locked.deliveries.is_empty());
-    Ok((response, permit))
+    budget.hand_over(permit);
+    Ok(response)
 }
 
 /// Unlocks records that the client does not get. If that fails, their locks expire.

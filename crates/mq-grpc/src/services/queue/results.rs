@@ -4,13 +4,14 @@
 //! slow to receive, and its acks go on.
 
 use super::acks::{self, Acks};
-use crate::services::group::budget::{SMALL_BYTES, WaitingRequests};
+use crate::call::Call;
+use crate::services::group::budget::SMALL_BYTES;
 use crate::status::item_error;
 use futures::future::{BoxFuture, join_all};
 use futures::stream::FuturesOrdered;
 use futures::{FutureExt, StreamExt};
+use mq_broker::Subscription;
 use mq_broker::api::Error;
-use mq_broker::{BrokerSession, Subscription};
 use mq_proto::v1;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -28,8 +29,8 @@ struct Held {
     _permit: OwnedSemaphorePermit,
 }
 
+#[derive(Default)]
 pub(super) struct Results {
-    budget: WaitingRequests,
     /// The requests that leaders have yet to answer.
     pending: FuturesOrdered<BoxFuture<'static, (v1::AckResult, Held)>>,
     /// The result that waits for the client.
@@ -44,19 +45,6 @@ pub(super) struct Results {
 }
 
 impl Results {
-    pub(super) fn new(budget: WaitingRequests) -> Results {
-        let pending = FuturesOrdered::new();
-        Results {
-            budget,
-            pending,
-            unsent: None,
-            failed: Vec::new(),
-            failed_bytes: 0,
-            failed_since: None,
-            held_bytes: 0,
-        }
-    }
-
     pub(super) fn has_room(&self) -> bool {
         self.held_bytes < HELD_BYTES_MAX
     }
@@ -78,7 +66,7 @@ impl Results {
     /// Hands the acks of a request to the subscription, which gives their credit back at once.
     pub(super) fn submit(
         &mut self,
-        broker: &BrokerSession,
+        call: &Call,
         group: &str,
         subscription: &Subscription,
         request: v1::StreamingAck,
@@ -92,11 +80,11 @@ impl Results {
         let correlation_id = request.correlation_id;
         let bytes = REQUEST_BYTES + given.held_bytes();
         let is_small = self.held_bytes + bytes <= SMALL_BYTES;
-        let held = Held { bytes, _permit: self.budget.take(if is_small { 0 } else { bytes })? };
+        let held = Held { bytes, _permit: call.shared.waiting.take(if is_small { 0 } else { bytes })? };
         self.held_bytes += bytes;
         let mut outcomes = Vec::new();
         for (origin, acks) in given.0 {
-            let of = acks::resolve(broker, group, origin);
+            let of = acks::resolve(&call.broker, group, origin);
             for ack in acks {
                 let tokens = ack.tokens.clone();
                 let sent = of.as_ref().map(|of| subscription.acknowledge(of, ack)).map_err(Error::clone);
@@ -104,13 +92,8 @@ impl Results {
             }
         }
         let answered = join_all(outcomes).map(move |failures| {
-            (
-                v1::AckResult {
-                    correlation_id,
-                    failures: failures.into_iter().flatten().chain(refused).collect(),
-                },
-                held,
-            )
+            let failures = failures.into_iter().flatten().chain(refused).collect();
+            (v1::AckResult { correlation_id, failures }, held)
         });
         self.pending.push_back(answered.boxed());
         Ok(())

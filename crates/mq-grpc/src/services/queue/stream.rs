@@ -3,18 +3,15 @@
 //! Each stream has one task, in which reading records, taking acks and sending go on side by side, so that none can
 //! hold up another. However the task ends, the subscription is dropped, which releases its records.
 
-use super::Queue;
 use super::messages::{held_bytes, locked_records};
 use super::pull::{open_queues, record_count};
 use super::results::Results;
+use crate::call::Call;
 use crate::services::group::messages::not_negative;
 use crate::services::paced_requests::PacedRequests;
-use crate::services::readers::RESPONSES_WAITING_MAX_COUNT;
-use crate::services::response_stream;
-use crate::status::{invalid, rejection_status, status, stopping, unreadable};
-use crate::transport::calls::Call;
+use crate::services::response_stream::{Responses, client_gone, stream_with_permits};
+use crate::status::{Answer, counted, invalid, stopping};
 use futures::future::{BoxFuture, OptionFuture};
-use futures::stream::BoxStream;
 use mq_broker::api::Error;
 use mq_broker::auth::Meter;
 use mq_broker::queues::{Ack, Token, Verdict};
@@ -27,7 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
-use tonic::{Status, Streaming};
+use tonic::Streaming;
 
 /// The most records that one stream may hold.
 const OUTSTANDING_MAX_COUNT: u64 = 65_536;
@@ -69,7 +66,6 @@ struct Stream {
     credit_max: Credit,
     /// Whether the limit is 0.
     is_paused: bool,
-    unread_ms_max: u64,
     _followed: FollowedPartitions,
 }
 
@@ -84,79 +80,70 @@ enum Phase {
 }
 
 /// Serves one stream until the client ends it, one of its queues is deleted, or the broker stops.
-pub(super) fn serve(
-    service: Queue,
+pub(super) async fn streaming_pull(
+    call: &Call,
     requests: Streaming<v1::StreamingPullRequest>,
-    call: Call,
     client_id: String,
-) -> BoxStream<'static, Result<v1::StreamingPullResponse, Status>> {
-    response_stream::stream_with_permits(
-        RESPONSES_WAITING_MAX_COUNT,
-        call.budget.clone(),
-        |responses| async move {
-            let (stop, broker) = (&service.consumer.stopping, call.broker.clone());
-            let opened =
-                stop.run_until_cancelled(Stream::open(&service, requests, call, client_id, responses));
-            let mut stream = opened.await.ok_or_else(stopping)??;
-            tokio::select! {
-                biased;
-                error = broker.until_session_ends() => return Err(status(&error)),
-                Some(ended) = stop.run_until_cancelled(stream.run()) => return ended,
-                () = stop.cancelled() => {}
-            }
-            stream.end();
-            let _ = timeout(STOPPING_PATIENCE, stream.run()).await;
-            Err(stopping())
-        },
-    )
+) -> Answer<Responses<v1::StreamingPullResponse>> {
+    let requests = PacedRequests::new(requests);
+    Ok(stream_with_permits(call, |responses| serve(call.clone(), requests, client_id, responses)))
+}
+
+async fn serve(
+    call: Call,
+    requests: PacedRequests<v1::StreamingPullRequest>,
+    client_id: String,
+    responses: mpsc::Sender<Response>,
+) -> Answer<()> {
+    let mut stream = call.until_stopping(Stream::open(call.clone(), requests, client_id, responses)).await?;
+    let stop = &call.shared.stopping;
+    tokio::select! {
+        biased;
+        error = call.broker.until_session_ends() => return Err(counted(error)),
+        Some(ended) = stop.run_until_cancelled(stream.run()) => return ended,
+        () = stop.cancelled() => {}
+    }
+    stream.end();
+    let _ = timeout(STOPPING_PATIENCE, stream.run()).await;
+    Err(stopping())
 }
 
 impl Stream {
     async fn open(
-        service: &Queue,
-        mut requests: Streaming<v1::StreamingPullRequest>,
         call: Call,
+        mut requests: PacedRequests<v1::StreamingPullRequest>,
         client_id: String,
         responses: mpsc::Sender<Response>,
-    ) -> Result<Stream, Status> {
-        let broker = &call.broker;
-        let first = requests.message().await.map_err(|broken| unreadable(broker, broken))?;
-        let Some(Action::Start(start)) = first.and_then(|request| request.action) else {
-            return Err(invalid(broker, "action", "the first message of StreamingPull is `start`"));
+    ) -> Answer<Stream> {
+        let Some(Action::Start(start)) = requests.message().await?.and_then(|request| request.action) else {
+            return Err(invalid("action", "the first message of StreamingPull is `start`").into());
         };
-        let held = service.waiting.take_for(&start, start.topics.len());
-        let _held = held.map_err(|error| rejection_status(broker, &error))?;
-        let mut options = options(&start, client_id).map_err(|error| rejection_status(broker, &error))?;
+        let _held = call.shared.waiting.admit(&start, start.topics.len())?;
+        let mut options = options(&start, client_id)?;
         let credit_max = options.credit;
-        let credit = limited(credit_max, "first_limit", start.first_limit.unwrap_or(i32::MAX));
-        options.credit = credit.map_err(|error| rejection_status(broker, &error))?;
+        options.credit = limited(credit_max, "first_limit", start.first_limit.unwrap_or(i32::MAX))?;
         let is_paused = options.credit.records == 0;
-        let opened = open_queues(&call, &start.group, start.topics).await;
-        let (queues, followed) = opened.map_err(|error| status(&error))?;
-        let subscription =
-            broker.queues().subscribe(queues, options).await.map_err(|error| status(&error))?;
+        let (queues, followed) = open_queues(&call, &start.group, start.topics).await?;
+        let subscription = call.broker.queues().subscribe(queues, options).await.map_err(counted)?;
+        let started = Event::Started(v1::StreamingPullStarted { takes_limits: true });
         Ok(Stream {
             group: start.group,
             subscription: Arc::new(subscription),
-            requests: PacedRequests::new(requests),
+            requests,
             responses,
-            results: Results::new(service.waiting.clone()),
+            results: Results::default(),
             reading: None,
             in_hand: None,
-            unsent: Some(without_records(
-                &call,
-                Event::Started(v1::StreamingPullStarted { takes_limits: true }),
-            )),
+            unsent: Some(without_records(&call, started)),
             phase: Phase::Delivering,
             credit_max,
             is_paused,
-            unread_ms_max: service.consumer.limits.responses_unread_ms_max,
             _followed: followed,
             call,
         })
     }
 
-    async fn run(&mut self) -> Result<(), Status> {
+    async fn run(&mut self) -> Answer<()> {
         while self.phase != Phase::Ending || self.results.waiting_count() > 0 || self.unsent.is_some() {
             self.step().await?;
         }
@@ -165,7 +152,7 @@ impl Stream {
     }
 
     /// Waits for one thing to happen, and handles it.
-    async fn step(&mut self) -> Result<(), Status> {
+    async fn step(&mut self) -> Answer<()> {
         if self.phase == Phase::Stopping && self.is_idle() {
             self.unsent = Some(without_records(&self.call, Event::Stopped(v1::StreamingPullStopped {})));
             self.phase = Phase::Stopped;
@@ -173,11 +160,12 @@ impl Stream {
         let wants_records = self.phase == Phase::Delivering && self.is_idle();
         let (has_room, has_result) = (self.results.has_room(), self.results.has_unsent());
         let is_hoarding = self.results.holds_shared_memory();
-        let unread_until = self.results.failed_since.unwrap_or_else(Instant::now)
-            + Duration::from_millis(self.unread_ms_max);
+        let waited_ms = self.call.shared.limits.responses_unread_ms_max;
+        let unread_until =
+            self.results.failed_since.unwrap_or_else(Instant::now) + Duration::from_millis(waited_ms);
         tokio::select! {
             slot = self.responses.clone().reserve_owned(), if has_result || self.unsent.is_some() => {
-                let slot = slot.map_err(|_| Status::cancelled("the client has gone"))?;
+                let slot = slot.map_err(|_| client_gone())?;
                 let response = self.next_response();
                 if let (Some(Event::Locked(_)), Some(in_hand)) = (&response.0.event, &mut self.in_hand) {
                     in_hand.tokens.clear();
@@ -185,12 +173,11 @@ impl Stream {
                 slot.send(response);
             }
             request = self.requests.message(), if self.phase != Phase::Ending && has_room => {
-                let request = request.map_err(|broken| unreadable(&self.call.broker, broken))?;
-                self.handle(request).await.map_err(|error| rejection_status(&self.call.broker, &error))?;
+                self.handle(request?).await?;
             }
             () = self.results.collect() => {}
             locked = self.subscription.next(), if wants_records => {
-                let locked = locked.map_err(|error| status(&error))?;
+                let locked = locked.map_err(counted)?;
                 let tokens = locked.deliveries.iter().map(|delivery| delivery.token).collect();
                 self.in_hand = Some(InHand { subscription: Arc::clone(&self.subscription), from: locked.from.clone(), tokens });
                 self.reading = Some(Box::pin(read(self.call.clone(), Arc::clone(&self.subscription), locked)));
@@ -203,8 +190,7 @@ impl Stream {
             }
             // The client may be blocked sending, and would be so for ever.
             () = sleep_until(unread_until), if has_result && (!has_room || is_hoarding) => {
-                let (waiting, waited_ms) = (self.results.waiting_count(), self.unread_ms_max);
-                return Err(rejection_status(&self.call.broker, &Error::ResponsesNotRead { waiting, waited_ms }));
+                return Err(Error::ResponsesNotRead { waiting: self.results.waiting_count(), waited_ms }.into());
             }
         }
         Ok(())
@@ -229,9 +215,7 @@ impl Stream {
         };
         self.requests.charge(&self.call.broker);
         match request.action {
-            Some(Action::Ack(ack)) => {
-                self.results.submit(&self.call.broker, &self.group, &self.subscription, ack)
-            }
+            Some(Action::Ack(ack)) => self.results.submit(&self.call, &self.group, &self.subscription, ack),
             Some(Action::Stop(_)) => {
                 if self.phase == Phase::Delivering {
                     self.phase = Phase::Stopping;
@@ -249,9 +233,7 @@ impl Stream {
                 }
                 Ok(())
             }
-            Some(Action::Start(_)) => {
-                Err(Error::InvalidRequest { field: "action", problem: "`start` comes once".to_owned() })
-            }
+            Some(Action::Start(_)) => Err(invalid("action", "`start` comes once")),
             None => Err(Error::Unimplemented { what: "this action of StreamingPull".to_owned() }),
         }
     }
@@ -279,7 +261,7 @@ fn options(start: &v1::StreamingPullStart, label: String) -> Result<SubscribeOpt
     let records = record_count("max_outstanding_records", start.max_outstanding_records)?;
     if records > OUTSTANDING_MAX_COUNT {
         let problem = format!("it is {records}; expected {OUTSTANDING_MAX_COUNT} at most");
-        return Err(Error::InvalidRequest { field: "max_outstanding_records", problem });
+        return Err(invalid("max_outstanding_records", problem));
     }
     let bytes = match not_negative("max_outstanding_bytes", start.max_outstanding_bytes)? {
         0 => Credit::UNLIMITED.bytes,

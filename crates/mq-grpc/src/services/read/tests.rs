@@ -1,23 +1,20 @@
 //! A read that has fallen behind. Without a connection and its buffers, a few records are enough for that.
 
-use super::{Consumer, serve};
+use super::read;
 use crate::tests::{LONG, Local, orders, with_value};
 use futures::TryStreamExt;
 use mq_broker::OffsetSpec;
 use mq_port::Limits;
 use mq_proto::v1;
 use mq_types::Compression;
-use std::sync::Arc;
-use tokio_util::sync::CancellationToken;
 
 #[tokio::test]
 async fn a_read_that_a_trim_overtakes_fails_and_does_not_skip_records() {
     let local = Local::start().await;
     local.append(&with_value(b"a"), 10, Compression::None).await;
-    let limits = Arc::new(Limits { response_bytes_max: 1, ..Limits::default() });
-    let consumer = Consumer { limits, stopping: CancellationToken::new() };
+    let call = local.call_with(Limits { response_bytes_max: 1, ..Limits::default() });
     let request = v1::ReadRequest { topic: orders().topic, ..Default::default() };
-    let responses = serve(consumer, request, local.call().0).await.expect("the read begins");
+    let responses = read(&call, request).await.expect("the read begins");
     let partition = local.session.resolve(&orders()).expect("it exists");
     local.session.delete_records(&partition, OffsetSpec::Offset(9), false).await.expect("they are deleted");
     let ended = tokio::time::timeout(LONG, responses.try_collect::<Vec<_>>()).await.expect("it ends");

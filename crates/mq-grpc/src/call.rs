@@ -1,0 +1,77 @@
+//! A call, as the services get it: who calls, the memory for the responses, and what all calls share.
+
+use crate::services::convert::isolation;
+use crate::services::group::budget::WaitingRequests;
+use crate::status::{Answer, invalid, stopping};
+use http::Extensions;
+use mq_broker::BrokerSession;
+use mq_broker::api::Error;
+use mq_port::{CallBudget, Limits};
+use mq_types::TopicId;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio_util::sync::CancellationToken;
+
+/// The size of a response if the request does not say, in bytes.
+pub(crate) const FETCH_BYTES_DEFAULT: usize = 1 << 20;
+
+/// What all calls of a server share.
+#[derive(Default)]
+pub(crate) struct Shared {
+    pub(crate) limits: Limits,
+    /// Cancelled when the broker stops: long polls are answered, and streams end.
+    pub(crate) stopping: CancellationToken,
+    pub(crate) waiting: WaitingRequests,
+    /// For each topic, how many requests had records without keys. With one count for all topics, a client that
+    /// alternates between two of them would always hit the same partitions.
+    pub(crate) keyless_counts: Mutex<BTreeMap<TopicId, u32>>,
+}
+
+/// A call, as its request carries it to the services.
+#[derive(Clone)]
+pub(crate) struct Call {
+    /// The broker, as this call's client calls it.
+    pub(crate) broker: BrokerSession,
+    /// The memory that the call's responses may take.
+    pub(crate) budget: CallBudget,
+    pub(crate) shared: Arc<Shared>,
+}
+
+impl Call {
+    /// The call that a request with these extensions has begun.
+    pub(crate) fn of(extensions: &Extensions) -> Call {
+        extensions.get::<Call>().expect("every request comes through the layer of calls").clone()
+    }
+
+    /// The same call, for reading many partitions in turn: one without a leader fails at once, and holds up no other.
+    pub(crate) fn for_reading(self) -> Call {
+        Call { broker: self.broker.waiting_for_leaders(Duration::ZERO), ..self }
+    }
+
+    /// The same call, with the isolation level that its request asks for.
+    pub(crate) fn with_isolation(self, level: i32) -> Result<Call, Error> {
+        Ok(Call { broker: self.broker.reading(isolation(level)?), ..self })
+    }
+
+    /// Does work that is broken off when the broker stops.
+    pub(crate) async fn until_stopping<T>(&self, work: impl Future<Output = Answer<T>>) -> Answer<T> {
+        self.shared.stopping.run_until_cancelled(work).await.ok_or_else(stopping)?
+    }
+
+    /// Rejects a request that names no partition, or too many.
+    pub(crate) fn check_count(&self, count: usize) -> Result<(), Error> {
+        let most = self.shared.limits.request_partitions_max_count;
+        if (1..=most).contains(&count) {
+            return Ok(());
+        }
+        let problem = format!("{count} are named; expected 1 to {most} (limits.request_partitions_max)");
+        Err(invalid("partitions", problem))
+    }
+
+    /// The largest response on a stream, in bytes.
+    pub(crate) fn stream_bytes_max(&self) -> usize {
+        FETCH_BYTES_DEFAULT.min(self.shared.limits.response_bytes_max)
+    }
+}
