@@ -4,9 +4,8 @@ use crate::connection;
 use crate::memory::Budgets;
 use futures::future::BoxFuture;
 use mq_exchanges::Exchanges;
-use mq_port::{FrontEnd, Pool};
+use mq_port::{FrontEnd, Pool, Ports};
 use std::sync::{Arc, OnceLock};
-use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 /// The AMQP front end. The limits on connections, requests and responses are those of its [`Pool`].
@@ -38,21 +37,15 @@ pub(crate) struct Server {
 }
 
 impl FrontEnd for Amqp {
-    fn serve(
-        self: Box<Self>,
-        pool: Arc<Pool>,
-        listeners: Vec<TcpListener>,
-        stopping: CancellationToken,
-    ) -> BoxFuture<'static, ()> {
+    fn serve(self: Box<Self>, ports: Ports) -> BoxFuture<'static, ()> {
+        let (pool, stopping) = (Arc::clone(&ports.pool), ports.stopping.clone());
         let budgets = Budgets::new(self.state_bytes_max);
         budgets.show_in_health(&pool.broker);
         let exchanges = Arc::clone(self.exchanges.get().expect("the exchanges start before the front ends"));
         let server =
             Arc::new(Server { pool, exchanges, virtual_hosts: self.virtual_hosts, stopping, budgets });
-        Box::pin(async move {
-            let serve = |_, place, socket| connection::serve(Arc::clone(&server), place, socket);
-            server.pool.listen("amqp", listeners, &server.stopping, serve).await;
-        })
+        let serve = move |_, place, socket| connection::serve(Arc::clone(&server), place, socket);
+        Box::pin(ports.serve_tcp("amqp", serve))
     }
 
     /// Clients do not repeat their acks.

@@ -16,10 +16,7 @@ use crate::transport::request_body;
 use futures::future::BoxFuture;
 use http::{HeaderName, Method};
 use mq_broker::tls::Port;
-use mq_port::{
-    FrontEnd, HttpClient, HttpGuard, HttpListeners, HttpOptions, HttpProtocol, Pool, RequestBudget,
-    serve_http,
-};
+use mq_port::{FrontEnd, HttpClient, HttpGuard, HttpOptions, HttpProtocol, Ports, RequestBudget, serve_http};
 use mq_proto::v1::access_service_server::AccessServiceServer;
 use mq_proto::v1::admin_service_server::AdminServiceServer;
 use mq_proto::v1::cluster_service_server::ClusterServiceServer;
@@ -31,8 +28,7 @@ use mq_proto::v1::queue_service_server::QueueServiceServer;
 use mq_proto::v1::transaction_service_server::TransactionServiceServer;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use tokio::net::{TcpListener, TcpStream, UnixListener};
-use tokio_util::sync::CancellationToken;
+use tokio::net::{TcpStream, UnixListener};
 use tonic::server::NamedService;
 use tonic::service::Routes;
 use tonic_health::ServingStatus;
@@ -61,23 +57,20 @@ pub struct Grpc {
 }
 
 impl FrontEnd for Grpc {
-    fn serve(
-        self: Box<Self>,
-        pool: Arc<Pool>,
-        listeners: Vec<TcpListener>,
-        stopping: CancellationToken,
-    ) -> BoxFuture<'static, ()> {
-        Box::pin(self.run(pool, listeners, stopping))
+    fn serve(self: Box<Self>, ports: Ports) -> BoxFuture<'static, ()> {
+        Box::pin(self.run(ports))
     }
 }
 
 impl Grpc {
-    async fn run(self, pool: Arc<Pool>, ports: Vec<TcpListener>, stopped: CancellationToken) {
+    async fn run(self, mut ports: Ports) {
         let Grpc { public_health_checks, http, socket, held } = self;
-        let broker = pool.broker.clone();
+        let pool = Arc::clone(&ports.pool);
+        let broker = &pool.broker;
         let shared = Arc::new(Shared { limits: pool.limits, ..Shared::default() });
-        let stopping = shared.stopping.clone();
-        let _end_streams = stopping.clone().drop_guard();
+        // Streams and connections end only after the health has become NOT_SERVING.
+        let stopped = std::mem::replace(&mut ports.stopping, shared.stopping.clone());
+        let end_streams = shared.stopping.clone().drop_guard();
         let decode_bytes_max = pool.request_budget.message_bytes_max();
         let (reporter, health_service) = tonic_health::server::health_reporter();
         report(&reporter, if broker.is_ready() { ServingStatus::Serving } else { ServingStatus::NotServing })
@@ -107,22 +100,17 @@ impl Grpc {
             .layer(cors)
             .layer(tonic_web::GrpcWebLayer::new())
             .service_fn(move |request| logins::serve(routes.clone(), request, public_health_checks));
-        let stopped = async move {
-            let becomes_ready = async {
-                if let Some(caught_up) = caught_up {
-                    caught_up.await;
-                    report(&reporter, ServingStatus::Serving).await;
-                }
-                std::future::pending::<()>().await;
-            };
-            tokio::select! {
-                () = stopped.cancelled() => {}
-                () = becomes_ready => {}
+        let report_health = async move {
+            if let Some(caught_up) = caught_up
+                && stopped.run_until_cancelled(caught_up).await.is_some()
+            {
+                report(&reporter, ServingStatus::Serving).await;
             }
+            stopped.cancelled().await;
             stop_serving(reporter).await;
-            stopping.cancel();
+            drop(end_streams);
         };
-        serve_http(pool, PROTOCOL, HttpListeners { ports, socket, held }, calls, stopped).await;
+        tokio::join!(report_health, serve_http(ports, socket, held, PROTOCOL, calls));
     }
 }
 

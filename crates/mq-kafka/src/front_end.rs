@@ -3,10 +3,8 @@
 use crate::connection;
 use crate::server::Server;
 use futures::future::BoxFuture;
-use mq_port::{FrontEnd, Pool};
+use mq_port::{FrontEnd, Ports};
 use std::sync::Arc;
-use tokio::net::TcpListener;
-use tokio_util::sync::CancellationToken;
 
 /// The Kafka front end. Its listeners are in the order of the broker's `kafka_endpoints`: the clients of the n-th
 /// listener are told the n-th endpoint of every broker.
@@ -23,16 +21,11 @@ impl Default for Kafka {
 }
 
 impl FrontEnd for Kafka {
-    fn serve(
-        self: Box<Self>,
-        pool: Arc<Pool>,
-        listeners: Vec<TcpListener>,
-        stopping: CancellationToken,
-    ) -> BoxFuture<'static, ()> {
-        let server = Arc::new(Server::new(pool, self.auto_create_topics, stopping));
-        Box::pin(async move {
-            let serve = |number, place, socket| connection::serve(Arc::clone(&server), number, place, socket);
-            server.pool.listen("kafka", listeners, &server.stopping, serve).await;
-        })
+    fn serve(self: Box<Self>, ports: Ports) -> BoxFuture<'static, ()> {
+        let server =
+            Arc::new(Server::new(Arc::clone(&ports.pool), self.auto_create_topics, ports.stopping.clone()));
+        let serve =
+            move |number, place, socket| connection::serve(Arc::clone(&server), number, place, socket);
+        Box::pin(ports.serve_tcp("kafka", serve))
     }
 }

@@ -2,8 +2,9 @@
 
 use crate::connection::Connection;
 use crate::http_client::HttpClient;
+use crate::listeners::{accepted, on_port};
 use crate::pool::Pool;
-use futures::future::select_all;
+use futures::stream::{self, BoxStream, StreamExt};
 use mq_broker::Session;
 use mq_broker::auth::ConnectionLogins;
 use mq_broker::tls::{self, Accepted, Port};
@@ -17,50 +18,31 @@ use tokio_util::either::Either;
 /// A connection on the port or on the socket.
 pub(crate) type Stream = Either<tls::Stream, UnixStream>;
 
-/// Where clients connect.
-pub struct HttpListeners {
-    /// At least one.
-    pub ports: Vec<TcpListener>,
-    /// Here root and the user of this process are administrators without a login.
-    pub socket: Option<UnixListener>,
-    /// Connections to the port that were accepted while the broker started. Nothing was read from them.
-    pub held: Vec<(TcpStream, SocketAddr)>,
-}
-
 /// A new connection. It belongs to no runtime yet.
 pub(crate) enum Incoming {
     Port(std::net::TcpStream),
     Socket(StdUnixStream),
 }
 
-impl HttpListeners {
-    /// The next connection, and the session of its calls that have no credentials. The future can be dropped.
-    pub(crate) async fn accept(&mut self, name: &'static str) -> io::Result<(Incoming, Session)> {
-        if let Some((stream, address)) = self.held.pop() {
-            return on_port(stream, address, name);
-        }
-        let on_socket = async {
-            let Some(socket) = &self.socket else { return std::future::pending().await };
-            socket.accept().await
-        };
-        tokio::select! {
-            (accepted, ..) = select_all(self.ports.iter().map(|port| Box::pin(port.accept()))) => {
-                let (stream, address) = accepted?;
-                on_port(stream, address, name)
-            }
-            accepted = on_socket => {
-                let (stream, _) = accepted?;
-                check_owner(&stream)?;
-                Ok((Incoming::Socket(stream.into_std()?), Session::local("socket")))
-            }
-        }
-    }
-}
-
-fn on_port(stream: TcpStream, address: SocketAddr, name: &'static str) -> io::Result<(Incoming, Session)> {
-    // With Nagle's algorithm, a small response would wait until the previous one is acknowledged.
-    stream.set_nodelay(true)?;
-    Ok((Incoming::Port(stream.into_std()?), Session::anonymous(address, name)))
+/// The new connections, those in `held` first, each with the session of its calls that have no credentials.
+pub(crate) fn incoming(
+    ports: Vec<TcpListener>,
+    socket: Option<UnixListener>,
+    held: Vec<(TcpStream, SocketAddr)>,
+    protocol: &'static str,
+) -> BoxStream<'static, io::Result<(Incoming, Session)>> {
+    let on_ports = stream::iter(held).map(Ok).chain(stream::select_all(ports.into_iter().map(accepted)));
+    let on_ports = on_ports.map(move |accepted| {
+        let (stream, session) = on_port(accepted?, protocol)?;
+        Ok((Incoming::Port(stream), session))
+    });
+    let Some(socket) = socket else { return on_ports.boxed() };
+    let on_socket = stream::poll_fn(move |context| socket.poll_accept(context).map(Some)).map(|accepted| {
+        let (stream, _) = accepted?;
+        check_owner(&stream)?;
+        Ok((Incoming::Socket(stream.into_std()?), Session::local("socket")))
+    });
+    stream::select(on_ports, on_socket).boxed()
 }
 
 /// Refuses a client of the socket that is neither root nor the broker's user. The mode of the socket's file says the

@@ -6,8 +6,9 @@
 
 use crate::connection::Connection;
 use crate::handshake_stream::HandshakeStream;
-use crate::http_listeners::{HttpListeners, Incoming};
-use crate::pool::Pool;
+use crate::http_listeners::{Incoming, incoming};
+use crate::listeners::{Ports, serve_each};
+use crate::pool::{Place, Pool};
 use http::{Request, Response};
 use hyper::body::{Body, Incoming as RequestBody};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -15,14 +16,15 @@ use hyper_util::server::conn::auto::Builder;
 use hyper_util::service::TowerToHyperService;
 use mq_broker::tls::Port;
 use std::convert::Infallible;
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::net::{TcpStream, UnixListener};
 use tokio::sync::OwnedSemaphorePermit;
-use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
-use tower::{BoxError, Service};
+use tower::{BoxError, Service, ServiceExt};
 
 /// How long a stranger's calls may go on after it was asked to leave. They may be waiting to log in.
 const STRANGER_PATIENCE: Duration = Duration::from_secs(30);
@@ -65,55 +67,32 @@ pub struct HttpProtocol {
     pub wrong_port: &'static str,
 }
 
-/// Serves HTTP/2 and HTTP/1 until `stopped` is ready. Then accepts no more connections, and returns when the last one has
-/// ended. Each request carries its [`HttpClient`](crate::HttpClient). Dropping the future closes all connections.
+/// Serves HTTP/2 and HTTP/1 until the front end stops and the last connection has ended. Each request carries its
+/// [`HttpClient`](crate::HttpClient). On `socket`, root and the user of this process are administrators without a login.
+/// `held` are connections to the ports from which nothing was read yet.
 pub async fn serve_http<S, B>(
-    pool: Arc<Pool>,
+    Ports { pool, listeners, stopping }: Ports,
+    socket: Option<UnixListener>,
+    held: Vec<(TcpStream, SocketAddr)>,
     protocol: HttpProtocol,
-    mut listeners: HttpListeners,
     service: S,
-    stopped: impl Future<Output = ()>,
 ) where
     S: Service<Request<RequestBody>, Response = Response<B>, Error = Infallible> + Clone + Send + 'static,
     S::Future: Send + 'static,
     B: Body<Data: Send, Error: Into<BoxError>> + Send + 'static,
 {
-    let stopping = CancellationToken::new();
-    let mut open = JoinSet::new();
-    let mut stopped = pin!(stopped);
-    loop {
-        let accepted = tokio::select! {
-            biased;
-            () = &mut stopped => break,
-            Some(_) = open.join_next() => continue,
-            accepted = listeners.accept(protocol.name) => accepted,
-        };
-        let (incoming, session) = match accepted {
-            Ok(accepted) => accepted,
-            Err(error) => {
-                pool.accept_failed(&error).await;
-                continue;
-            }
-        };
-        let Some(place) = pool.admit(session).await else { continue };
-        let ((builder, window), runtime) = (builder(&pool), place.runtime());
-        let serving = Serving {
-            pool: Arc::clone(&pool),
-            protocol,
-            connection: Arc::clone(&place.connection),
-            builder,
-            stopping: stopping.clone(),
-        };
+    let (pool, stopping) = (&pool, &stopping);
+    let serve = move |place: Place, incoming| {
+        let (builder, window) = builder(pool);
+        let (pool, connection) = (Arc::clone(pool), Arc::clone(&place.connection));
+        let serving = Serving { pool, connection, builder, protocol, stopping: stopping.clone() };
         let service = service.clone();
-        let serving = async move {
+        async move {
             let _held = (place, window);
             serving.connection.close.run_until_cancelled(serving.run(incoming, service)).await;
-        };
-        open.spawn_on(serving, &runtime);
-    }
-    drop(listeners);
-    stopping.cancel();
-    while open.join_next().await.is_some() {}
+        }
+    };
+    serve_each(pool, incoming(listeners, socket, held, protocol.name), stopping, serve).await;
 }
 
 /// The HTTP settings of a new connection, with the permit for its flow-control window.
@@ -169,12 +148,10 @@ impl Serving {
             timeout_at(deadline, incoming.open(&self.pool, self.protocol.port, Arc::clone(&self.connection)));
         let Some(Ok(Ok((stream, client)))) = self.stopping.run_until_cancelled(opened).await else { return };
         let client = Arc::new(client);
-        let service = tower::ServiceBuilder::new()
-            .map_request(move |mut request: Request<RequestBody>| {
-                request.extensions_mut().insert(Arc::clone(&client));
-                request
-            })
-            .service(service);
+        let service = service.map_request(move |mut request: Request<RequestBody>| {
+            request.extensions_mut().insert(Arc::clone(&client));
+            request
+        });
         let handshake_done = CancellationToken::new();
         let stream = TokioIo::new(HandshakeStream::new(stream, handshake_done.clone()));
         let mut served = pin!(self.builder.serve_connection(stream, TowerToHyperService::new(service)));

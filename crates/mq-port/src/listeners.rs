@@ -1,64 +1,99 @@
-//! Accepts the connections of a protocol that runs directly on TCP.
+//! Accepts the connections of a front end, and gives each its place in the pool.
 
 use crate::pool::{Place, Pool};
 use futures::future::join_all;
+use futures::stream::{self, Stream, StreamExt};
 use mq_broker::Session;
 use socket2::{SockRef, TcpKeepalive};
 use std::io;
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 /// After this much silence, the system checks whether a client's machine is still there. Kafka's protocol has no ping,
 /// and AMQP's can be turned off.
 const KEEPALIVE_AFTER: Duration = Duration::from_secs(60);
+/// The pause after a connection could not be accepted, for example because no file descriptors are left.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-impl Pool {
-    /// Runs `serve` for each connection that gets a place, on that place's thread, with the number of its listener.
-    /// Returns when `stopping` is cancelled and all connections have ended. Dropping the future closes them.
-    pub async fn listen<F: Future<Output = ()> + Send + 'static>(
-        &self,
+/// The ports that a front end serves.
+pub struct Ports {
+    /// The connections of all front ends.
+    pub pool: Arc<Pool>,
+    /// Cancelled when the front end must stop.
+    pub stopping: CancellationToken,
+    pub(crate) listeners: Vec<TcpListener>,
+}
+
+impl Ports {
+    /// Serves a protocol that runs directly on TCP: runs `serve` for each connection, on the thread of its place and
+    /// with the number of its listener. Returns when the front end stops and all connections have ended.
+    pub async fn serve_tcp<F: Future<Output = ()> + Send + 'static>(
+        self,
         protocol: &'static str,
-        listeners: Vec<TcpListener>,
-        stopping: &CancellationToken,
-        serve: impl Fn(usize, Place, TcpStream) -> F,
+        serve: impl Fn(usize, Place, std::net::TcpStream) -> F,
     ) {
-        let serve = &serve;
-        let listen = |(number, listener)| async move {
-            let mut open = JoinSet::new();
-            let mut stopping = pin!(stopping.cancelled());
-            loop {
-                let accepted = tokio::select! {
-                    biased;
-                    () = &mut stopping => break,
-                    Some(_) = open.join_next() => continue,
-                    accepted = accept(&listener) => accepted,
-                };
-                match accepted {
-                    Ok((socket, address)) => {
-                        let Some(place) = self.admit(Session::anonymous(address, protocol)).await else {
-                            continue;
-                        };
-                        let runtime = place.runtime();
-                        open.spawn_on(serve(number, place, socket), &runtime);
-                    }
-                    Err(error) => self.accept_failed(&error).await,
-                }
-            }
-            drop(listener);
-            while open.join_next().await.is_some() {}
+        let accept = |accepted: io::Result<(TcpStream, SocketAddr)>| {
+            let (socket, session) = on_port(accepted?, protocol)?;
+            SockRef::from(&socket).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE_AFTER))?;
+            Ok((socket, session))
         };
-        join_all(listeners.into_iter().enumerate().map(listen)).await;
+        let serve = &serve;
+        let listen = |(number, listener)| {
+            let serve = move |place, socket| serve(number, place, socket);
+            serve_each(&self.pool, accepted(listener).map(accept), &self.stopping, serve)
+        };
+        join_all(self.listeners.into_iter().enumerate().map(listen)).await;
     }
 }
 
-async fn accept(listener: &TcpListener) -> io::Result<(TcpStream, SocketAddr)> {
-    let (socket, address) = listener.accept().await?;
+/// Runs `serve` for each connection that gets a place. Closes the listeners when `stopping` is cancelled, and returns
+/// when all connections have ended. Dropping the future closes them.
+pub(crate) async fn serve_each<Socket, F: Future<Output = ()> + Send + 'static>(
+    pool: &Pool,
+    mut incoming: impl Stream<Item = io::Result<(Socket, Session)>> + Unpin,
+    stopping: &CancellationToken,
+    serve: impl Fn(Place, Socket) -> F,
+) {
+    let mut open = JoinSet::new();
+    let mut stopping = pin!(stopping.cancelled());
+    loop {
+        let accepted = tokio::select! {
+            biased;
+            () = &mut stopping => break,
+            Some(_) = open.join_next() => continue,
+            Some(accepted) = incoming.next() => accepted,
+        };
+        match accepted {
+            Ok((socket, session)) => {
+                let Some(place) = pool.admit(session).await else { continue };
+                let runtime = place.runtime();
+                open.spawn_on(serve(place, socket), &runtime);
+            }
+            Err(error) => {
+                pool.warn(&format!("could not accept a connection: {error}"));
+                tokio::time::sleep(ACCEPT_PAUSE).await;
+            }
+        }
+    }
+    drop(incoming);
+    while open.join_next().await.is_some() {}
+}
+
+pub(crate) fn accepted(listener: TcpListener) -> impl Stream<Item = io::Result<(TcpStream, SocketAddr)>> {
+    stream::poll_fn(move |context| listener.poll_accept(context).map(Some))
+}
+
+/// A new connection on a port, which belongs to no runtime yet, and its session until somebody logs in.
+pub(crate) fn on_port(
+    (socket, address): (TcpStream, SocketAddr),
+    protocol: &'static str,
+) -> io::Result<(std::net::TcpStream, Session)> {
     // With Nagle's algorithm, a small response would wait until the previous one is acknowledged.
     socket.set_nodelay(true)?;
-    SockRef::from(&socket).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE_AFTER))?;
-    Ok((socket.into_std()?, address))
+    Ok((socket.into_std()?, Session::anonymous(address, protocol)))
 }

@@ -28,8 +28,6 @@ const LARGEST_REQUESTS_ARRIVING_MAX_COUNT: usize = 16;
 const LOCAL_CONNECTIONS_MAX_COUNT: usize = 16;
 /// How long a new connection waits for the stranger's connection that is closed for it.
 const EVICTION_WAIT: Duration = Duration::from_millis(100);
-/// The pause after a connection could not be accepted, for example because no file descriptors are left.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// How often the log says that connections are refused.
 const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -128,12 +126,6 @@ impl Pool {
         }
         newcomers.push(Arc::downgrade(&connection));
         Some(Place { connection, worker: self.workers.assign(), _permit: permit })
-    }
-
-    /// Logs that a listener has failed to accept a connection, and pauses.
-    pub async fn accept_failed(&self, error: &io::Error) {
-        self.warn(&format!("could not accept a connection: {error}"));
-        sleep(ACCEPT_PAUSE).await;
     }
 
     /// Makes the handshake of TLS, if the broker has certificates. The result belongs to the caller's runtime. The
