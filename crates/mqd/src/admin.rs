@@ -67,17 +67,16 @@ pub(crate) struct Admin {
     warned_at: Mutex<Option<Instant>>,
 }
 
-/// How the requests of a connection log in. `None`: the client should have used TLS.
-#[derive(Clone)]
-struct Client(Option<Arc<ConnectionLogins>>);
-
-/// Whether a connection has TLS.
-#[derive(Clone, Copy)]
-struct HasTls(bool);
+/// The client of a connection. Each of its requests carries it.
+struct Client {
+    /// `None`: the client should have used TLS.
+    logins: Option<ConnectionLogins>,
+    has_tls: bool,
+    has_user: HasUser,
+}
 
 /// Whether a user has made an allowed request on a connection.
-#[derive(Clone, Default)]
-struct HasUser(Arc<AtomicBool>);
+pub(crate) type HasUser = Arc<AtomicBool>;
 
 /// An open connection.
 struct Connection {
@@ -125,7 +124,6 @@ impl Admin {
 
 /// Serves this listener until `stopped` is cancelled.
 pub(crate) async fn serve(listener: TcpListener, admin: Arc<Admin>, stopped: CancellationToken) {
-    let routes = routes(Arc::clone(&admin));
     let mut connections = Vec::new();
     loop {
         let accepted = tokio::select! {
@@ -141,19 +139,13 @@ pub(crate) async fn serve(listener: TcpListener, admin: Arc<Admin>, stopped: Can
             }
         };
         make_room(&mut connections).await;
-        let (admin, stopped, has_user) = (Arc::clone(&admin), stopped.clone(), HasUser::default());
-        let routes = routes.clone().layer(Extension(has_user.clone()));
+        let (stopped, has_user) = (stopped.clone(), HasUser::default());
+        let served = serve_connection(Arc::clone(&admin), stream, address, Arc::clone(&has_user));
         let task = tokio::spawn(async move {
-            let served = serve_connection(&admin, stream, Session::anonymous(address, "admin"), routes);
             stopped.run_until_cancelled(tokio::time::timeout(CONNECTION_LIFE_MAX, served)).await;
         });
         connections.push(Connection { ip: address.ip(), has_user, task });
     }
-}
-
-/// Serves a connection that was accepted on another port.
-pub(crate) async fn serve_one(admin: &Arc<Admin>, stream: TcpStream, address: SocketAddr) {
-    serve_connection(admin, stream, Session::anonymous(address, "admin"), routes(Arc::clone(admin))).await;
 }
 
 /// If no place is free, ends the oldest connection of the address that has most. Those of users go last.
@@ -164,7 +156,7 @@ async fn make_room(connections: &mut Vec<Connection>) {
     }
     let all = 0..connections.len();
     let strangers =
-        Vec::from_iter(all.clone().filter(|at| !connections[*at].has_user.0.load(Ordering::Relaxed)));
+        Vec::from_iter(all.clone().filter(|at| !connections[*at].has_user.load(Ordering::Relaxed)));
     let candidates = if strangers.is_empty() { all.collect() } else { strangers };
     let chosen = choose_eviction(candidates.iter().map(|at| connections[*at].ip)).expect("the port is full");
     let task = connections.remove(candidates[chosen]).task;
@@ -173,8 +165,13 @@ async fn make_room(connections: &mut Vec<Connection>) {
 }
 
 /// Other errors than a wrong protocol are ignored: hyper has answered invalid requests already, and nothing else depends on them.
-async fn serve_connection(admin: &Admin, socket: TcpStream, session: Session, routes: Router) {
-    let address = session.address;
+pub(crate) async fn serve_connection(
+    admin: Arc<Admin>,
+    socket: TcpStream,
+    address: SocketAddr,
+    has_user: HasUser,
+) {
+    let session = Session::anonymous(address, "admin");
     let accepted = match &admin.tls {
         None => Accepted::Allowed(Stream::Left(socket)),
         Some(tls) => match tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.accept(Port::Admin, socket)).await {
@@ -186,14 +183,14 @@ async fn serve_connection(admin: &Admin, socket: TcpStream, session: Session, ro
             _ => return,
         },
     };
-    let (client, stream) = match accepted {
+    let (logins, stream) = match accepted {
         Accepted::Allowed(stream) => {
             (Some(ConnectionLogins::new(session, tls::certificate_of(&stream))), stream)
         }
         Accepted::NeedsTls(socket) => (None, Stream::Left(socket)),
     };
-    let has_tls = HasTls(matches!(stream, Stream::Right(_)));
-    let routes = routes.layer((Extension(Client(client.map(Arc::new))), Extension(has_tls)));
+    let client = Client { logins, has_tls: matches!(stream, Stream::Right(_)), has_user };
+    let routes = routes(Arc::clone(&admin)).layer(Extension(Arc::new(client)));
     let served = hyper::server::conn::http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(HEADERS_TIMEOUT)
@@ -222,7 +219,7 @@ fn routes(admin: Arc<Admin>) -> Router {
 /// Refuses the requests of foreign web pages, and answers the preflights of allowed ones, which carry no login.
 async fn guard(
     State(admin): State<Arc<Admin>>,
-    Extension(HasTls(has_tls)): Extension<HasTls>,
+    Extension(client): Extension<Arc<Client>>,
     request: Request,
     next: Next,
 ) -> Response {
@@ -231,7 +228,7 @@ async fn guard(
         // The mode is not known yet. A refused liveness probe would have a broker killed in the middle of its recovery.
         None => request.uri().path() == "/livez",
     };
-    let protection = match (has_tls, is_enforced) {
+    let protection = match (client.has_tls, is_enforced) {
         (true, _) => Protection::Tls,
         (false, true) => Protection::Login,
         (false, false) => Protection::None,
@@ -248,10 +245,15 @@ async fn guard(
 }
 
 /// Lets a request through, with its [`Session`], if its client has the permission. A public health check has none.
-async fn authorize(State(admin): State<Arc<Admin>>, mut request: Request, next: Next) -> Response {
+async fn authorize(
+    State(admin): State<Arc<Admin>>,
+    Extension(client): Extension<Arc<Client>>,
+    mut request: Request,
+    next: Next,
+) -> Response {
     let refuse =
         |status, why: &str| (status, [(header::CONNECTION, "close")], format!("{why}\n")).into_response();
-    let Some(Client(Some(logins))) = request.extensions_mut().remove() else {
+    let Some(logins) = &client.logins else {
         return refuse(StatusCode::BAD_REQUEST, "this port needs TLS: use https://");
     };
     let is_check = request.method() == Method::GET && matches!(request.uri().path(), "/livez" | "/readyz");
@@ -273,8 +275,8 @@ async fn authorize(State(admin): State<Arc<Admin>>, mut request: Request, next: 
     }
     match authority.authorize(&session, permission) {
         Ok(()) => {
-            if let (Some(HasUser(has_user)), Some(_)) = (request.extensions().get(), session.method()) {
-                has_user.store(true, Ordering::Relaxed);
+            if session.method().is_some() {
+                client.has_user.store(true, Ordering::Relaxed);
             }
             request.extensions_mut().insert(session);
             next.run(request).await

@@ -1,11 +1,10 @@
 //! The protocols for clients: which there are, and how they are started and stopped together.
 
 use crate::config::Config;
+use crate::running_broker::RunningBroker;
 use anyhow::{Context, anyhow};
 use futures::future::join_all;
-use mq_amqp::Amqp;
 use mq_exchanges::Exchanges;
-use mq_kafka::Kafka;
 use mq_port::{FrontEnd, Pool};
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
@@ -18,17 +17,40 @@ use tokio::time::timeout;
 /// How long connections may take to close once the broker has answered everything.
 const CONNECTIONS_WAIT: Duration = Duration::from_secs(1);
 
-/// The front ends with their ports bound. gRPC's is not among them: its port is in use while the broker starts.
-pub(crate) async fn bind_all(
-    Config { kafka, amqp, .. }: &Config,
-    exchanges: Arc<OnceLock<Arc<Exchanges>>>,
-) -> anyhow::Result<Vec<Bound>> {
-    let (auto_create_topics, virtual_hosts) = (kafka.auto_create_topics, amqp.vhosts.clone());
-    Ok(vec![
-        Bound::to("kafka.listen", &kafka.listen, "Kafka", Kafka { auto_create_topics }).await?,
-        Bound::to("amqp.listen", &amqp.listen, "AMQP", Amqp { virtual_hosts, exchanges, ..Amqp::default() })
-            .await?,
-    ])
+/// Declares the front ends, each as `section: "name" = settings;`. A front end listens at `section.listen`.
+macro_rules! front_ends {
+    (|$config:ident, $exchanges:ident| $($section:ident: $name:literal = $settings:expr;)+) => {
+        /// The front ends with their ports bound.
+        pub(crate) async fn bind_all(
+            $config: &Config,
+            $exchanges: Arc<OnceLock<Arc<Exchanges>>>,
+        ) -> anyhow::Result<Vec<Bound>> {
+            Ok(vec![$(Bound::to(stringify!($section), &$config.$section.listen, $name, $settings).await?),+])
+        }
+
+        /// Logs `ready`. The fields of a log entry are fixed when it is compiled, and each front end has one.
+        pub(crate) fn log_ready(config: &Config, running: &RunningBroker) {
+            tracing::info!(
+                target: "mqd::serve",
+                version = env!("CARGO_PKG_VERSION"),
+                broker = config.broker.id,
+                grpc = %running.grpc_address,
+                $($section = running.ports.iter().find(|it| it.0 == $name).map(|it| it.1.as_str()),)+
+                admin = %running.admin_address,
+                data = %config.broker.data_dir.display(),
+                partitions = running.partition_count,
+                start_ms = running.start_duration.as_millis(),
+                "ready"
+            );
+        }
+    };
+}
+
+// gRPC is not among them: its port is in use while the broker starts.
+front_ends! {
+    |config, exchanges|
+    kafka: "Kafka" = mq_kafka::Kafka { auto_create_topics: config.kafka.auto_create_topics };
+    amqp: "AMQP" = mq_amqp::Amqp { virtual_hosts: config.amqp.vhosts.clone(), exchanges, ..Default::default() };
 }
 
 /// A front end that has its ports, and does not serve them yet.
@@ -44,14 +66,14 @@ pub(crate) struct Bound {
 
 impl Bound {
     async fn to(
-        key: &str,
+        section: &str,
         wanted: &[SocketAddr],
         name: &'static str,
         front_end: impl FrontEnd + 'static,
     ) -> anyhow::Result<Bound> {
         let (mut listeners, mut addresses) = (Vec::new(), Vec::new());
         for address in wanted {
-            let (listener, address) = bind(key, *address).await?;
+            let (listener, address) = bind(&format!("{section}.listen"), *address).await?;
             listeners.push(listener);
             addresses.push(address);
         }

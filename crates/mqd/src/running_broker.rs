@@ -22,11 +22,14 @@ use tokio_util::sync::CancellationToken;
 /// A broker that is serving.
 pub(crate) struct RunningBroker {
     broker: Broker,
-    grpc_address: SocketAddr,
-    ports: Vec<(&'static str, Vec<SocketAddr>)>,
-    admin_address: SocketAddr,
-    partition_count: usize,
-    start_duration: Duration,
+    pub(crate) grpc_address: SocketAddr,
+    /// The other protocols that have ports: the name of each, and its addresses.
+    pub(crate) ports: Vec<(&'static str, String)>,
+    pub(crate) admin_address: SocketAddr,
+    /// The number of partitions found at the start.
+    pub(crate) partition_count: usize,
+    /// How long it took to recover and serve the partitions.
+    pub(crate) start_duration: Duration,
     front_ends: FrontEnds,
     admin_stop: CancellationToken,
     socket_file: Option<SocketFile>,
@@ -55,7 +58,9 @@ impl RunningBroker {
         let (grpc_listener, grpc_address) = bind("grpc.listen", config.grpc.listen).await?;
         let exchanges = Arc::default();
         let mut bound = bind_all(config, Arc::clone(&exchanges)).await?;
-        let ports = Vec::from_iter(bound.iter().map(|it| (it.name, it.addresses.clone())));
+        let shown =
+            |it: &Bound| (it.name, Vec::from_iter(it.addresses.iter().map(ToString::to_string)).join(" "));
+        let ports = bound.iter().filter(|it| !it.addresses.is_empty()).map(shown).collect();
         let (peer_listener, peer_address) = bind_peer(config, Config::default().peer.listen).await?;
         let (admin_listener, admin_address) = bind("admin.listen", config.admin.listen).await?;
         // The admin port already answers during recovery: alive, but not ready.
@@ -102,31 +107,6 @@ impl RunningBroker {
             admin_stop,
             socket_file,
         })
-    }
-
-    /// The address of the gRPC API.
-    pub(crate) fn grpc_address(&self) -> SocketAddr {
-        self.grpc_address
-    }
-
-    /// The other protocols for clients, each with its addresses.
-    pub(crate) fn ports(&self) -> &[(&'static str, Vec<SocketAddr>)] {
-        &self.ports
-    }
-
-    /// The address of the admin port.
-    pub(crate) fn admin_address(&self) -> SocketAddr {
-        self.admin_address
-    }
-
-    /// The number of partitions found at the start.
-    pub(crate) fn partition_count(&self) -> usize {
-        self.partition_count
-    }
-
-    /// How long it took to recover and serve the partitions.
-    pub(crate) fn start_duration(&self) -> Duration {
-        self.start_duration
     }
 
     /// Completes when the broker's replicas have caught up, which makes it ready.

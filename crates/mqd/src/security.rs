@@ -29,9 +29,8 @@ impl Security {
             let (broker_id, allow_plaintext) = (config.broker.id, config.tls.allow_plaintext);
             Tls::open(tls::Options { dir, peer_dir, broker_id, allow_plaintext }).map(Arc::new)
         });
-        let listeners = [config.grpc.listen, config.admin.listen];
-        let mut all = listeners.iter().chain(&config.kafka.listen).chain(&config.amqp.listen);
-        let is_exposed = all.any(|at| !at.ip().is_loopback());
+        let is_exposed =
+            config.listeners().iter().any(|(key, at)| *key != "peer.listen" && !at.ip().is_loopback());
         let auth = auth::Options {
             always_enforces: is_exposed && !config.security.allow_insecure_listeners,
             certificate_rules: config.tls.user_rules.parse().context("tls.user_rules")?,

@@ -2,6 +2,7 @@
 
 use crate::cli::Serve;
 use crate::config::{self, Config, LoadedConfig, LogFormat};
+use crate::front_ends::log_ready;
 use crate::running_broker::RunningBroker;
 use crate::security::{Security, path};
 use crate::signals::Signals;
@@ -113,34 +114,22 @@ async fn serve(
 /// Reports that the broker is ready, and its addresses: as a line on stdout for people and scripts, or as a log entry
 /// in JSON. Errors are ignored, because nobody has to read stdout.
 fn announce(config: &Config, running: &RunningBroker) {
-    let (version, broker) = (env!("CARGO_PKG_VERSION"), config.broker.id);
-    let (grpc, admin, data) =
-        (running.grpc_address(), running.admin_address(), config.broker.data_dir.display());
-    let (partitions, ms) = (running.partition_count(), running.start_duration().as_millis());
-    let ports = running.ports().iter().filter(|(_, addresses)| !addresses.is_empty());
-    let ports = Vec::from_iter(ports.map(|(name, addresses)| {
-        (*name, Vec::from_iter(addresses.iter().map(ToString::to_string)).join(" "))
-    }));
-    match config.telemetry.format {
-        LogFormat::Json => {
-            let [kafka, amqp] =
-                ["Kafka", "AMQP"].map(|name| ports.iter().find(|it| it.0 == name).map(|it| it.1.as_str()));
-            tracing::info!(version, broker, %grpc, kafka, amqp, %admin, %data, partitions, start_ms = ms, "ready");
-        }
-        LogFormat::Text => {
-            let recovered = match partitions {
-                0 => "no partitions yet".to_owned(),
-                1 => format!("1 partition recovered in {ms} ms"),
-                many => format!("{many} partitions recovered in {ms} ms"),
-            };
-            let (with_tls, scheme) =
-                if config.tls.dir.is_empty() { ("", "http") } else { (" (TLS)", "https") };
-            let ports =
-                String::from_iter(ports.iter().map(|(name, all)| format!(", {name} {all}{with_tls}")));
-            let line = format!(
-                "mqd {version} is ready: gRPC {grpc}{with_tls}{ports}, admin {scheme}://{admin}, broker {broker}, data {data}, {recovered}"
-            );
-            let _ = writeln!(std::io::stdout(), "{line}");
-        }
+    if config.telemetry.format == LogFormat::Json {
+        return log_ready(config, running);
     }
+    let (version, broker) = (env!("CARGO_PKG_VERSION"), config.broker.id);
+    let (grpc, admin, data) = (running.grpc_address, running.admin_address, config.broker.data_dir.display());
+    let ms = running.start_duration.as_millis();
+    let recovered = match running.partition_count {
+        0 => "no partitions yet".to_owned(),
+        1 => format!("1 partition recovered in {ms} ms"),
+        many => format!("{many} partitions recovered in {ms} ms"),
+    };
+    let (with_tls, scheme) = if config.tls.dir.is_empty() { ("", "http") } else { (" (TLS)", "https") };
+    let ports =
+        String::from_iter(running.ports.iter().map(|(name, all)| format!(", {name} {all}{with_tls}")));
+    let line = format!(
+        "mqd {version} is ready: gRPC {grpc}{with_tls}{ports}, admin {scheme}://{admin}, broker {broker}, data {data}, {recovered}"
+    );
+    let _ = writeln!(std::io::stdout(), "{line}");
 }

@@ -97,7 +97,8 @@ async fn hold(
     match started.run_until_cancelled(asks_for_readyz(&stream)).await {
         None => return Some((stream, address)),
         Some(true) => {
-            let served = timeout(READYZ_TIME_MAX, admin::serve_one(&admin, stream, address));
+            let served =
+                timeout(READYZ_TIME_MAX, admin::serve_connection(admin, stream, address, Arc::default()));
             started.run_until_cancelled(served).await;
         }
         Some(false) => {}

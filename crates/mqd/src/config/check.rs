@@ -8,13 +8,7 @@ impl LoadedConfig {
         let config = &self.config;
         let requires_tls = !config.tls.dir.is_empty() && !config.tls.allow_plaintext;
         let may_be_exposed = requires_tls || config.security.allow_insecure_listeners;
-        let mut listeners = vec![
-            ("grpc.listen", config.grpc.listen),
-            ("peer.listen", config.peer.listen),
-            ("admin.listen", config.admin.listen),
-        ];
-        listeners.extend(config.kafka.listen.iter().map(|address| ("kafka.listen", *address)));
-        listeners.extend(config.amqp.listen.iter().map(|address| ("amqp.listen", *address)));
+        let listeners = config.listeners();
         for (number, &(key, address)) in listeners.iter().enumerate() {
             let source = self.source(key);
             if !address.ip().is_loopback() && !may_be_exposed {

@@ -4,6 +4,8 @@
 //! this table.
 
 use super::declare::Key;
+use super::key::Field;
+use std::net::SocketAddr;
 use std::sync::LazyLock;
 
 mod admin;
@@ -45,6 +47,23 @@ macro_rules! sections {
 sections! {
     broker grpc kafka amqp peer admin http limits topic_defaults cluster groups
     retention log compaction scrub telemetry security tls oidc audit
+}
+
+impl Config {
+    /// The addresses of all keys `listen`, so that no new port escapes the checks. Those of every broker come first.
+    pub(crate) fn listeners(&self) -> Vec<(&'static str, SocketAddr)> {
+        let (mut config, mut always, mut optional) = (self.clone(), Vec::new(), Vec::new());
+        for key in KEYS.iter().filter(|key| key.split().1 == "listen") {
+            match key.field {
+                Field::Address(field) => always.push((key.name, *field(&mut config))),
+                Field::Addresses(field) => {
+                    optional.extend(field(&mut config).iter().map(|at| (key.name, *at)))
+                }
+                _ => unreachable!("{} is declared as an address, or as a list of them", key.name),
+            }
+        }
+        [always, optional].concat()
+    }
 }
 
 /// Whether a section of this name exists.

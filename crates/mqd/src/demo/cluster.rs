@@ -94,7 +94,7 @@ impl Embedded {
                 let running = tokio::time::timeout(START_WAIT, RunningBroker::start(&config, level_handle));
                 let running =
                     running.await.with_context(|| format!("it was in no cluster after {START_WAIT:?}"))??;
-                let _ = started.send(running.grpc_address());
+                let _ = started.send(running.grpc_address);
                 match stop_ordered.await {
                     Ok(()) => running.stop(STOP_WAIT).await,
                     Err(_) => Ok(()),
