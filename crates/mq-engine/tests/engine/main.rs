@@ -30,5 +30,6 @@ mod queues;
 mod real_log;
 mod refill;
 mod retention;
+mod shared_credit;
 mod shell;
 mod stale_metadata;
