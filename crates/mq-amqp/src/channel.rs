@@ -3,7 +3,7 @@
 use crate::acks::Acks;
 use crate::client::Client;
 use crate::consumer::Consumer;
-use crate::deliveries::{Source, UnackedDeliveries};
+use crate::deliveries::{LockHolder, UnackedDeliveries};
 use crate::prefetch::Prefetch;
 use crate::refusal::unexpected;
 use crate::transaction::{Transaction, not_transactional};
@@ -27,7 +27,7 @@ pub(crate) struct Channel {
     /// The tag of the latest consumer of direct replies, which may have ended.
     pub(crate) reply_tag: Option<String>,
     /// What holds the locks of `basic.get`, by the ids of the topic and the queue.
-    pub(crate) holders: BTreeMap<(TopicId, u64), Arc<Source>>,
+    pub(crate) holders: BTreeMap<(TopicId, u64), Arc<LockHolder>>,
     /// What an empty name of a queue stands for.
     pub(crate) last_queue: Option<String>,
     /// The number of the last message that was published; `None`: the client wants no confirms.
@@ -138,7 +138,7 @@ impl Channel {
 
     /// Ends holders that hold nothing, and fails if the client has kept a delivery for too long.
     pub(crate) fn tick(&mut self) -> Result<(), Refusal> {
-        self.holders.retain(|_, source| Arc::strong_count(source) > 1);
+        self.holders.retain(|_, holder| Arc::strong_count(holder) > 1);
         self.deliveries.check_in_time()
     }
 
@@ -154,19 +154,19 @@ impl Channel {
         }
         self.holders.clear();
         // Closed without a cancel before: that would let a successor begin while earlier messages are still locked.
-        let mut sources = self.deliveries.take_sources();
-        for source in &consumed {
-            sources.remove(&Source::address(source));
+        let mut holders = self.deliveries.take_holders();
+        for holder in &consumed {
+            holders.remove(&LockHolder::address(holder));
         }
-        let ending = join_all(consumed.iter().map(|source| close_consumed(client, source)));
-        let closing = join_all(sources.values().map(|source| source.subscription.close()));
+        let ending = join_all(consumed.iter().map(|holder| close_consumed(client, holder)));
+        let closing = join_all(holders.values().map(|holder| holder.subscription.close()));
         // With tokio's budget, each turn would poll all ready futures and finish 128: the square of their number.
         unconstrained(join(ending, closing)).await;
     }
 }
 
 /// Returns when an auto-delete queue has gone with its last consumer.
-async fn close_consumed(client: &Client, source: &Source) {
-    let subscribers_left = source.subscription.close().await;
-    client.host.consumer_ended(&source.queue, subscribers_left).await;
+async fn close_consumed(client: &Client, holder: &LockHolder) {
+    let subscribers_left = holder.subscription.close().await;
+    client.host.consumer_ended(&holder.queue, subscribers_left).await;
 }

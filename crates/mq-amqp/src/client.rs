@@ -17,7 +17,7 @@ pub(crate) struct Negotiated {
     pub(crate) heartbeat: Option<Duration>,
     /// Whether the client understands a `basic.cancel` from the broker.
     pub(crate) accepts_cancel: bool,
-    /// Whether it understands `connection.blocked`.
+    /// Whether the client understands `connection.blocked`.
     pub(crate) accepts_blocked: bool,
 }
 
@@ -38,6 +38,6 @@ pub(crate) struct Client {
 impl Client {
     /// A queue as texts name it.
     pub(crate) fn describe(&self, queue: &str) -> String {
-        format!("queue '{queue}' in vhost '{}'", self.negotiated.virtual_host)
+        self.host.named("queue", queue)
     }
 }

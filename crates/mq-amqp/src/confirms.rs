@@ -4,9 +4,11 @@
 
 use crate::client::Client;
 use crate::memory::CONFIRMER_BYTES;
+use crate::refusal::{BASIC_PUBLISH, Ending};
 use mq_amqp_wire::Method;
 use mq_broker::api::Error;
 use mq_exchanges::Published;
+use mq_exchanges::refusal::{INTERNAL_ERROR, Refusal};
 use mq_port::{RequestPermit, StatePermit};
 use mq_types::ErrorReason;
 use std::collections::BTreeMap;
@@ -23,30 +25,30 @@ const PENDING_MAX_COUNT: usize = 32_768;
 /// How often a message that waits is checked for waiting on a full disk.
 const BLOCKED_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// A message that the broker has taken.
-pub(crate) struct Pending {
+/// A message that is on its way into its queues.
+pub(crate) struct Unconfirmed {
     pub(crate) published: Published,
     /// The message's number in its channel; `None`: the client wants no confirm.
     pub(crate) confirm: Option<u64>,
-    /// `None`: there was none, and the dispatcher waits for this message.
+    /// `None`: the budget had no room, so the dispatcher waits for this message before it reads on.
     pub(crate) memory: Option<StatePermit>,
     pub(crate) _permit: RequestPermit,
 }
 
 enum Item {
-    Message(Pending),
-    /// Dropped when all before it is done.
-    Mark(oneshot::Sender<()>),
+    Message(Unconfirmed),
+    /// The sender is dropped when the confirms of all earlier messages are in the outbox.
+    Flush(oneshot::Sender<()>),
 }
 
-/// The dispatcher's side.
+/// The confirmers of a connection: one task for each channel that publishes.
 pub(crate) struct Confirms {
     client: Arc<Client>,
-    /// Of the channels that have published lately. Each has its own, so a queue without a leader delays no other channel.
+    /// By channel. Each channel has its own confirmer, so a queue without a leader delays no other channel.
     confirmers: BTreeMap<u16, Handle>,
     has_pending: bool,
     /// Why a message without a confirm was not stored. Closing the connection is the only way to say so.
-    failure: watch::Sender<Option<String>>,
+    failure: watch::Sender<Option<Refusal>>,
 }
 
 struct Handle {
@@ -54,26 +56,26 @@ struct Handle {
     has_pending: bool,
     /// The messages that the confirmer has not finished with.
     open_count: Arc<AtomicUsize>,
-    /// `None`: there was none, and the confirmer ends after its first message.
+    /// `None`: the budget had no room, so the confirmer ends after its first message.
     memory: Option<StatePermit>,
     _task: JoinSet<()>,
 }
 
-/// Room for one message.
+/// A reserved place in the queue of a channel's confirmer.
 pub(crate) struct Slot<'a> {
-    place: mpsc::Permit<'a, Item>,
+    permit: mpsc::Permit<'a, Item>,
     handle: &'a Handle,
 }
 
 impl Slot<'_> {
-    /// Whether the memory of the channel's confirmer is counted.
-    pub(crate) fn is_counted(&self) -> bool {
+    /// Whether the budget had room for the channel's confirmer.
+    pub(crate) fn has_memory(&self) -> bool {
         self.handle.memory.is_some()
     }
 
-    pub(crate) fn fill(self, pending: Pending) {
+    pub(crate) fn fill(self, pending: Unconfirmed) {
         self.handle.open_count.fetch_add(1, Ordering::Relaxed);
-        self.place.send(Item::Message(pending));
+        self.permit.send(Item::Message(pending));
     }
 }
 
@@ -92,18 +94,15 @@ impl Confirms {
             let (queue, items) = mpsc::channel(PENDING_MAX_COUNT);
             let (client, failure) = (Arc::clone(&self.client), self.failure.clone());
             let (mut task, open_count) = (JoinSet::new(), Arc::<AtomicUsize>::default());
-            let confirmer = Confirmer { client, channel, failure, unsent: None };
+            let confirmer = Confirmer { client, channel, failure, unsent: None, memory: None };
             task.spawn(confirmer.run(items, Arc::clone(&open_count)));
             let memory = self.client.memory.for_unconfirmed(CONFIRMER_BYTES);
             Handle { queue, has_pending: false, open_count, memory, _task: task }
         });
         self.has_pending = true;
         handle.has_pending = true;
-        let handle = &*handle;
-        Slot {
-            place: handle.queue.reserve().await.expect("the confirmer lives as long as its queue"),
-            handle,
-        }
+        let permit = handle.queue.reserve().await.expect("the confirmer lives as long as its queue");
+        Slot { permit, handle }
     }
 
     /// Ends the confirmers that have nothing to do. Each takes several times the memory of its channel.
@@ -113,22 +112,22 @@ impl Confirms {
 
     /// Waits for the outcomes of all messages, and ends the confirmers. [`Confirms::failure`] reports a lost message.
     pub(crate) async fn free_memory(&mut self) {
-        self.until_done().await;
+        let _ = self.until_done().await;
         self.confirmers.clear();
     }
 
-    /// Waits until the confirms of all messages so far are in the outbox. Returns the same as [`Confirms::failure`].
-    pub(crate) async fn until_done(&mut self) -> Option<String> {
+    /// Waits until the confirms of all messages so far are in the outbox. Fails as [`Confirms::failure`] does.
+    pub(crate) async fn until_done(&mut self) -> Result<(), Ending> {
         if self.has_pending {
             for handle in self.confirmers.values_mut().filter(|handle| handle.has_pending) {
-                let (mark, reached) = oneshot::channel();
-                let _ = handle.queue.send(Item::Mark(mark)).await;
+                let (flushed, reached) = oneshot::channel();
+                let _ = handle.queue.send(Item::Flush(flushed)).await;
                 let _ = reached.await;
                 handle.has_pending = false;
             }
             self.has_pending = false;
         }
-        self.failure.borrow().clone()
+        self.failure.borrow().clone().map_or(Ok(()), |refusal| Err(Ending::Refused(refusal, BASIC_PUBLISH)))
     }
 
     /// Ends the confirmer of a channel that is closed.
@@ -138,10 +137,10 @@ impl Confirms {
     }
 
     /// Completes when a message is lost whose client wants no confirms.
-    pub(crate) async fn failure(&self) -> String {
+    pub(crate) async fn failure(&self) -> Ending {
         let mut failure = self.failure.subscribe();
         let failure = failure.wait_for(Option::is_some).await;
-        failure.ok().and_then(|why| why.clone()).expect("`self` has a sender")
+        Ending::Refused(failure.ok().and_then(|why| why.clone()).expect("`self` has a sender"), BASIC_PUBLISH)
     }
 }
 
@@ -170,12 +169,15 @@ impl Client {
     }
 }
 
+/// Sends a channel's confirms in order. One `basic.ack` confirms all messages that were stored together.
 struct Confirmer {
     client: Arc<Client>,
     channel: u16,
-    failure: watch::Sender<Option<String>>,
-    /// The ack for the stored messages that are not confirmed yet, and the memory of the last.
-    unsent: Option<(Method, Option<StatePermit>)>,
+    failure: watch::Sender<Option<Refusal>>,
+    /// The ack for the stored messages that are not confirmed yet.
+    unsent: Option<Method>,
+    /// The memory of the last message that `unsent` confirms.
+    memory: Option<StatePermit>,
 }
 
 impl Confirmer {
@@ -197,19 +199,19 @@ impl Confirmer {
                     // After the ack: a confirmer without open messages may be ended.
                     open_count.fetch_sub(1, Ordering::Release);
                 }
-                Item::Mark(mark) => {
+                Item::Flush(flushed) => {
                     self.send_ack();
-                    drop(mark);
+                    drop(flushed);
                 }
             }
         }
     }
 
-    fn report(&mut self, Pending { confirm, memory, .. }: Pending, outcome: Result<(), Error>) {
+    fn report(&mut self, Unconfirmed { confirm, memory, .. }: Unconfirmed, outcome: Result<(), Error>) {
         match (confirm, outcome) {
             (Some(delivery_tag), Ok(())) => {
-                let ack = Method::BasicAck { delivery_tag, multiple: self.unsent.is_some() };
-                self.unsent = Some((ack, memory));
+                self.unsent = Some(Method::BasicAck { delivery_tag, multiple: self.unsent.is_some() });
+                self.memory = memory;
             }
             (Some(delivery_tag), Err(_)) => {
                 self.send_ack();
@@ -218,15 +220,16 @@ impl Confirmer {
             }
             // A queue that refuses messages when it is full was declared to lose them.
             (None, Err(error)) if error.reason() != ErrorReason::QueueFull => {
-                self.failure.send_replace(Some(format!("a message may not have been stored: {error}")));
+                let why = format!("a message may not have been stored: {error}");
+                self.failure.send_replace(Some(INTERNAL_ERROR.because(why)));
             }
             (None, _) => {}
         }
     }
 
     fn send_ack(&mut self) {
-        if let Some((ack, memory)) = self.unsent.take() {
-            self.client.outbox.send_confirm(self.channel, &ack, memory);
+        if let Some(ack) = self.unsent.take() {
+            self.client.outbox.send_confirm(self.channel, &ack, self.memory.take());
         }
     }
 }

@@ -66,7 +66,7 @@ pub(crate) async fn serve(server: Arc<Server>, place: Place, socket: std::net::T
                 outbox: Arc::clone(&socket.outbox),
                 is_told_blocked: AtomicBool::new(false),
             };
-            exchange(&server, Arc::new(client), &mut socket).await
+            serve_frames(&server, Arc::new(client), &mut socket).await
         }
         Err(ending) => ending,
     };
@@ -102,7 +102,7 @@ async fn in_time<T>(
 }
 
 /// Handles frames until the connection ends, and then gives up all that the client holds.
-async fn exchange(server: &Server, client: Arc<Client>, socket: &mut Socket) -> Ending {
+async fn serve_frames(server: &Server, client: Arc<Client>, socket: &mut Socket) -> Ending {
     let mut dispatcher = Dispatcher::new(Arc::clone(&client));
     let broken = async {
         socket.writer.join_next().await;
@@ -136,13 +136,13 @@ impl Socket {
     }
 
     async fn close(mut self, ending: &Ending) {
-        self.outbox.beat_after(None);
+        self.outbox.set_heartbeat(None);
         if let Some(close_method) = ending.close_method() {
             self.outbox.send(0, &close_method);
         }
         match ending {
             // Clients that find the socket closed before they have answered report that, and not the reason.
-            Ending::Refused(..) => _ = timeout(LINGER_TIME_MAX, self.input.until_agreed()).await,
+            Ending::Refused(..) => _ = timeout(LINGER_TIME_MAX, self.input.until_close_ok()).await,
             // lapin reports an error if it reads the end of the stream together with `connection.close-ok`.
             Ending::Asked => _ = timeout(LINGER_TIME_MAX, self.input.until_closed()).await,
             Ending::Dropped(_) | Ending::Lost => {}

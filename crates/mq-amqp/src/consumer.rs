@@ -1,9 +1,9 @@
 //! A consumer: a task that reads the records of a queue or a stream, and puts them into the outbox.
 
 use crate::client::Client;
-use crate::deliveries::{DeliveryKind, Source, UnackedDeliveries, overhead_bytes};
+use crate::deliveries::{DeliveryKind, LockHolder, UnackedDeliveries, overhead_bytes};
 use crate::memory::DELIVERY_BYTES;
-use crate::outbox::Charge;
+use crate::outbox::Permits;
 use crate::stream::StreamReader;
 use mq_broker::api::Error;
 use mq_broker::auth::Meter;
@@ -34,16 +34,12 @@ pub(crate) struct ConsumeArguments {
 }
 
 impl ConsumeArguments {
-    /// How many deliveries the client may have without acknowledging them.
-    pub(crate) fn held_max(&self) -> u16 {
-        held_max(self.prefetch)
-    }
-
     pub(crate) fn names_bytes(&self) -> usize {
         self.tag.len() + self.queue.len()
     }
 }
 
+/// How many deliveries a client with this prefetch may have without acknowledging them.
 pub(crate) fn held_max(prefetch: u16) -> u16 {
     if prefetch == 0 { u16::MAX } else { prefetch }
 }
@@ -58,8 +54,8 @@ pub(crate) fn credit(is_flowing: bool, no_ack: bool, prefetch: u16) -> Credit {
 }
 
 /// Where a consumer's records come from.
-pub(crate) enum Feed {
-    Queue(Arc<Source>),
+pub(crate) enum Source {
+    Queue(Arc<LockHolder>),
     Stream(Box<StreamReader>),
     Replies(ReplyAddress, StatePermit),
 }
@@ -73,17 +69,17 @@ pub(crate) struct Ended {
     pub(crate) stop: CancellationToken,
 }
 
-/// The channel's side of a consumer.
+/// The handle by which a channel pauses and stops a consumer.
 pub(crate) struct Consumer {
     pub(crate) requested: ConsumeArguments,
     /// `None` for a stream, and for replies.
-    source: Option<Arc<Source>>,
+    holder: Option<Arc<LockHolder>>,
     /// Closed when the task has ended.
     ended: oneshot::Receiver<()>,
     stop: CancellationToken,
 }
 
-/// The task's side.
+/// What the task of a consumer owns.
 pub(crate) struct Task {
     pub(crate) deliveries: Arc<UnackedDeliveries>,
     pub(crate) requested: ConsumeArguments,
@@ -95,22 +91,22 @@ impl Consumer {
     /// Starts the consumer's task.
     pub(crate) fn start(
         deliveries: Arc<UnackedDeliveries>,
-        feed: Feed,
+        source: Source,
         requested: ConsumeArguments,
         tasks: &mut JoinSet<Option<Ended>>,
     ) -> Consumer {
         let ((ends, ended), stop) = (oneshot::channel(), CancellationToken::new());
-        let source = if let Feed::Queue(source) = &feed { Some(Arc::clone(source)) } else { None };
+        let holder = if let Source::Queue(holder) = &source { Some(Arc::clone(holder)) } else { None };
         let turns = Arc::new(Semaphore::new(UNWRITTEN_PULLS_MAX_COUNT));
         let task = Task { deliveries, requested: requested.clone(), turns, _ended: ends };
-        tasks.spawn(task.run(feed, stop.clone()));
-        Consumer { requested, source, ended, stop }
+        tasks.spawn(task.run(source, stop.clone()));
+        Consumer { requested, holder, ended, stop }
     }
 
     /// Lets the consumer go on with this prefetch, or pauses it.
     pub(crate) fn allow(&self, is_flowing: bool, prefetch: u16) {
-        if let Some(source) = &self.source {
-            source.subscription.set_credit(credit(is_flowing, self.requested.no_ack, prefetch));
+        if let Some(holder) = &self.holder {
+            holder.subscription.set_credit(credit(is_flowing, self.requested.no_ack, prefetch));
         }
     }
 
@@ -120,35 +116,35 @@ impl Consumer {
     }
 
     /// Returns when nothing more is delivered. The queue still counts the consumer.
-    pub(crate) async fn stop(self) -> Option<Arc<Source>> {
+    pub(crate) async fn stop(self) -> Option<Arc<LockHolder>> {
         self.stop.cancel();
         let _ = self.ended.await;
-        self.source
+        self.holder
     }
 
     /// Returns when nothing more is delivered, and an auto-delete queue has gone with its last consumer.
     pub(crate) async fn cancel(self, client: &Client) {
-        if let Some(source) = self.stop().await {
-            let subscribers_left = source.subscription.cancel().await;
-            client.host.consumer_ended(&source.queue, subscribers_left).await;
+        if let Some(holder) = self.stop().await {
+            let subscribers_left = holder.subscription.cancel().await;
+            client.host.consumer_ended(&holder.queue, subscribers_left).await;
         }
     }
 }
 
 impl Task {
-    async fn run(self, feed: Feed, stop: CancellationToken) -> Option<Ended> {
+    async fn run(self, source: Source, stop: CancellationToken) -> Option<Ended> {
         // Boxed, or each consumer would take the memory of the largest kind, twice.
-        let error = match feed {
-            Feed::Stream(reader) => stop.run_until_cancelled(Box::pin(reader.deliver(&self))).await?,
-            Feed::Replies(address, _memory) => {
+        let error = match source {
+            Source::Stream(reader) => stop.run_until_cancelled(Box::pin(reader.deliver(&self))).await?,
+            Source::Replies(address, _memory) => {
                 stop.run_until_cancelled(Box::pin(self.deliver_replies(&address))).await?
             }
-            Feed::Queue(source) => {
-                let mut in_hand = None;
-                let ended = stop.run_until_cancelled(Box::pin(self.deliver(&source, &mut in_hand))).await;
-                if let Some(Locked { from, deliveries, .. }) = in_hand {
+            Source::Queue(holder) => {
+                let mut unsent = None;
+                let ended = stop.run_until_cancelled(Box::pin(self.deliver(&holder, &mut unsent))).await;
+                if let Some(Locked { from, deliveries, .. }) = unsent {
                     let tokens = deliveries.iter().map(|delivery| delivery.token).collect();
-                    drop(source.subscription.acknowledge(&from, Ack::new(Verdict::Unsent, tokens)));
+                    drop(holder.subscription.acknowledge(&from, Ack::new(Verdict::Unsent, tokens)));
                 }
                 ended?
             }
@@ -157,33 +153,33 @@ impl Task {
         Some(Ended { channel: self.deliveries.channel, tag, queue, error, stop })
     }
 
-    /// Delivers until the subscription fails. If this is cancelled, `in_hand` has what is locked and not sent.
-    async fn deliver(&self, source: &Arc<Source>, in_hand: &mut Option<Locked>) -> Error {
+    /// Delivers until the subscription fails. If this is cancelled, `unsent` has what is locked and not sent.
+    async fn deliver(&self, holder: &Arc<LockHolder>, unsent: &mut Option<Locked>) -> Error {
         loop {
             let turn = self.next_turn().await;
-            let locked = match in_hand {
+            let locked = match unsent {
                 Some(rest) => rest,
-                None => match source.subscription.next().await {
-                    Ok(locked) => in_hand.insert(locked),
+                None => match holder.subscription.next().await {
+                    Ok(locked) => unsent.insert(locked),
                     Err(error) => return error,
                 },
             };
             // Boxed, so that an idle consumer does not keep the memory for a read.
-            Box::pin(self.send_some(source, locked, turn)).await;
-            in_hand.take_if(|rest| rest.deliveries.is_empty());
+            Box::pin(self.send_some(holder, locked, turn)).await;
+            unsent.take_if(|rest| rest.deliveries.is_empty());
         }
     }
 
     /// Sends as many of the records as there is memory for, and removes them from `locked`.
-    async fn send_some(&self, source: &Arc<Source>, locked: &mut Locked, turn: OwnedSemaphorePermit) {
+    async fn send_some(&self, holder: &Arc<LockHolder>, locked: &mut Locked, turn: OwnedSemaphorePermit) {
         // Before the response's memory is taken: the dispatcher may need that to get to the frame that ends the wait.
         let (count, unacknowledged) = self.wait_for_room(locked.deliveries.len()).await;
         let deliveries = locked.deliveries[..count].to_vec();
         let part = Locked { from: locked.from.clone(), deliveries, ..*locked };
-        let (records, memory) = read(&self.deliveries.client, source, &part, &self.requested.tag).await;
-        let (kind, charge) =
-            (DeliveryKind::Consumer(&self.requested.tag), Charge { _memory: memory, _turn: Some(turn) });
-        self.deliveries.send_locked(kind, (source, &part), &records, unacknowledged, charge);
+        let (records, memory) = read(&self.deliveries.client, holder, &part, &self.requested.tag).await;
+        let kind = DeliveryKind::Consumer(&self.requested.tag);
+        let permits = Permits { _memory: memory, _turn: Some(turn) };
+        self.deliveries.send_locked(kind, holder, &part, &records, unacknowledged, permits);
         locked.deliveries.drain(..count);
     }
 
@@ -211,14 +207,14 @@ impl Task {
     }
 }
 
-/// Reads locked records within the response budget, and counts them against the client's quota.
+/// Reads locked records within the response budget.
 pub(crate) async fn read(
     client: &Client,
-    source: &Source,
+    holder: &LockHolder,
     locked: &Locked,
     tag: &str,
 ) -> (Vec<(Delivery, Record)>, ResponsePermit) {
-    let size_bytes = locked.size_bytes() + locked.deliveries.len() * overhead_bytes(tag, &source.queue.name);
+    let size_bytes = locked.size_bytes() + locked.deliveries.len() * overhead_bytes(tag, &holder.queue.name);
     let memory = client.budget.acquire(size_bytes * COPIES).await;
-    (source.subscription.read(locked).await, memory)
+    (holder.subscription.read(locked).await, memory)
 }

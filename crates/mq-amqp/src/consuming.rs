@@ -2,14 +2,15 @@
 
 use crate::channel::Channel;
 use crate::client::Client;
-use crate::consumer::{ConsumeArguments, Consumer, Ended, Feed, credit, held_max, read};
-use crate::deliveries::{DeliveryKind, Source};
-use crate::outbox::Charge;
+use crate::consumer::{ConsumeArguments, Consumer, Ended, Source, credit, held_max, read};
+use crate::deliveries::{DeliveryKind, LockHolder};
+use crate::outbox::Permits;
 use crate::refusal::{of_consumer, unexpected};
 use crate::replies::{DIRECT_REPLY_TO, declare_reply_queue};
 use crate::stream::StreamReader;
 use mq_amqp_wire::{Method, Table, Value};
 use mq_broker::SubscribeOptions;
+use mq_broker::amqp::QueueType;
 use mq_broker::api::Error;
 use mq_broker::auth::Meter;
 use mq_broker::queues::Role;
@@ -56,18 +57,20 @@ impl Channel {
             prefetch: self.prefetch.of_new(),
             is_for_replies,
         };
-        let feed = match address {
-            Some(address) => Feed::Replies(address, client.memory.for_consumer(1, requested.names_bytes())?),
-            None => self.open_feed(client, &requested, exclusive, &arguments).await?,
+        let source = match address {
+            Some(address) => {
+                Source::Replies(address, client.memory.for_consumer(1, requested.names_bytes())?)
+            }
+            None => self.open_source(client, &requested, exclusive, &arguments).await?,
         };
         // A stream locks nothing, so it cannot draw on the shared credit.
-        if let Feed::Stream(_) = feed {
-            requested.prefetch = requested.held_max().min(held_max(self.shared_prefetch));
+        if let Source::Stream(_) = source {
+            requested.prefetch = held_max(requested.prefetch).min(held_max(self.shared_prefetch));
         }
         if !no_wait {
             client.outbox.send(self.deliveries.channel, &Method::BasicConsumeOk { consumer_tag: tag });
         }
-        self.add_consumer(Consumer::start(Arc::clone(&self.deliveries), feed, requested, tasks));
+        self.add_consumer(Consumer::start(Arc::clone(&self.deliveries), source, requested, tasks));
         Ok(())
     }
 
@@ -88,19 +91,20 @@ impl Channel {
         self.consumers.insert(tag, Box::new(consumer));
     }
 
-    async fn open_feed(
+    async fn open_source(
         &self,
         client: &Client,
         requested: &ConsumeArguments,
         is_exclusive: bool,
         arguments: &Table,
-    ) -> Result<Feed, Refusal> {
+    ) -> Result<Source, Refusal> {
         let queue = client.host.queue(&requested.queue).await?;
         client.host.check_consumer(&queue, is_exclusive, arguments)?;
         let memory =
             client.memory.for_consumer(queue.queue.topic.partitions.len(), requested.names_bytes())?;
-        if queue.is_stream {
-            return Ok(Feed::Stream(Box::new(StreamReader::open(client, &queue, arguments, memory).await?)));
+        if queue.kind == QueueType::Stream {
+            let reader = StreamReader::open(client, &queue, arguments, memory).await?;
+            return Ok(Source::Stream(Box::new(reader)));
         }
         let options = SubscribeOptions {
             // Known to the leader before the client has its answer, or a message that cannot wait would be dropped.
@@ -112,35 +116,28 @@ impl Channel {
             is_auto_ack: requested.no_ack,
             shared_credit: (!requested.no_ack).then(|| self.shared_credit.clone()),
         };
-        let source = subscribe(client, queue, options, memory).await;
-        Ok(Feed::Queue(source.map_err(|error| of_consumer(&error, &client.describe(&requested.queue)))?))
-    }
-
-    /// Ends a consumer's deliveries. Those that the client has got can still be acknowledged.
-    pub(crate) async fn cancel(&mut self, client: &Client, tag: &str) {
-        if let Some(consumer) = self.consumers.remove(tag) {
-            consumer.cancel(client).await;
-        }
+        let holder = subscribe(client, queue, options, memory).await;
+        Ok(Source::Queue(holder.map_err(|error| of_consumer(&error, &client.describe(&requested.queue)))?))
     }
 
     /// Answers `basic.get`.
     pub(crate) async fn get(&mut self, client: &Client, name: &str, no_ack: bool) -> Result<(), Refusal> {
         let name = self.queue_name(name)?;
         let queue = client.host.queue(&name).await?;
-        if queue.is_stream {
+        if queue.kind == QueueType::Stream {
             let queue = client.describe(&name);
             return Err(
                 NOT_IMPLEMENTED.because(format_args!("basic.get not supported by stream queues {queue}"))
             );
         }
         let unacknowledged = (!no_ack).then(|| client.memory.for_get()).transpose()?;
-        let source = self.holder(client, queue).await?;
-        let got = self.get_from(client, &source, unacknowledged).await;
+        let holder = self.holder(client, queue).await?;
+        let got = self.get_from(client, &holder, unacknowledged).await;
         got.map_err(|error| of_consumer(&error, &client.describe(&name)))
     }
 
     /// What holds the locks of this channel's gets from a queue.
-    async fn holder(&mut self, client: &Client, queue: AmqpQueue) -> Result<Arc<Source>, Refusal> {
+    async fn holder(&mut self, client: &Client, queue: AmqpQueue) -> Result<Arc<LockHolder>, Refusal> {
         let new = match self.holders.entry((queue.queue.topic.id, queue.queue.id)) {
             Entry::Occupied(known) => return Ok(Arc::clone(known.get())),
             Entry::Vacant(new) => new,
@@ -152,23 +149,23 @@ impl Channel {
             ..SubscribeOptions::default()
         };
         let described = client.describe(&queue.name);
-        let source = subscribe(client, queue, options, memory).await;
-        Ok(Arc::clone(new.insert(source.map_err(|error| of_consumer(&error, &described))?)))
+        let holder = subscribe(client, queue, options, memory).await;
+        Ok(Arc::clone(new.insert(holder.map_err(|error| of_consumer(&error, &described))?)))
     }
 
     async fn get_from(
         &self,
         client: &Client,
-        source: &Arc<Source>,
+        holder: &Arc<LockHolder>,
         unacknowledged: Option<StatePermit>,
     ) -> Result<(), Error> {
         client.broker.wait_for_quota(Meter::BytesOut).await;
-        if let Some(locked) = source.subscription.get().await? {
-            let (records, memory) = read(client, source, &locked, "").await;
+        if let Some(locked) = holder.subscription.get().await? {
+            let (records, memory) = read(client, holder, &locked, "").await;
             if !records.is_empty() {
                 let left = DeliveryKind::Get(locked.ready_count.try_into().unwrap_or(u32::MAX));
-                let charge = Charge { _memory: memory, _turn: None };
-                self.deliveries.send_locked(left, (source, &locked), &records, unacknowledged, charge);
+                let permits = Permits { _memory: memory, _turn: None };
+                self.deliveries.send_locked(left, holder, &locked, &records, unacknowledged, permits);
                 return Ok(());
             }
         }
@@ -176,7 +173,7 @@ impl Channel {
         Ok(())
     }
 
-    /// The channel is about to be closed.
+    /// Stops all deliveries, because the channel is about to be closed.
     pub(crate) fn halt_consumers(&self) {
         self.consumers.values().for_each(|consumer| consumer.halt());
     }
@@ -185,7 +182,8 @@ impl Channel {
 /// As in RabbitMQ, a classic queue chooses its single active consumer without regard to priorities.
 fn priority(queue: &AmqpQueue, arguments: &Table) -> i32 {
     let priority = arguments.get("x-priority").and_then(Value::as_i64);
-    let priority = priority.filter(|_| queue.is_quorum || !queue.queue.config().has_single_consumer);
+    let priority =
+        priority.filter(|_| queue.kind == QueueType::Quorum || !queue.queue.config().has_single_consumer);
     priority.map_or(0, |priority| priority.clamp(i32::MIN.into(), i32::MAX.into()) as i32)
 }
 
@@ -201,9 +199,9 @@ async fn subscribe(
     queue: AmqpQueue,
     options: SubscribeOptions,
     memory: StatePermit,
-) -> Result<Arc<Source>, Error> {
+) -> Result<Arc<LockHolder>, Error> {
     let mut followed = FollowedPartitions::default();
     client.budget.follow(queue.queue.topic.partitions.len(), &mut followed)?;
     let subscription = client.broker.queues().subscribe(vec![queue.queue.clone()], options).await?;
-    Ok(Arc::new(Source { subscription, queue, _followed: followed, _memory: memory }))
+    Ok(Arc::new(LockHolder { subscription, queue, _followed: followed, _memory: memory }))
 }

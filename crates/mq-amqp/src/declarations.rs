@@ -5,10 +5,9 @@ use crate::client::Client;
 use crate::refusal::unexpected;
 use crate::replies::DIRECT_REPLY_TO;
 use mq_amqp_wire::Method;
+use mq_broker::controller::Exchange;
 use mq_exchanges::refusal::Refusal;
-use mq_exchanges::{
-    Counts, Destination, ExchangeDeclaration, QueueDeclaration, REPLY_ADDRESS_PREFIX, VirtualHost,
-};
+use mq_exchanges::{Counts, Destination, QueueDeclaration, REPLY_ADDRESS_PREFIX, VirtualHost};
 
 const CLASS_EXCHANGE: u16 = 40;
 const CLASS_QUEUE: u16 = 50;
@@ -17,7 +16,7 @@ const CLASS_QUEUE: u16 = 50;
 type Answer = Result<(Method, bool), Refusal>;
 
 /// Whether [`answer`] is for this method.
-pub(crate) fn is_one(method: &Method) -> bool {
+pub(crate) fn handles(method: &Method) -> bool {
     matches!(method.id().0, CLASS_EXCHANGE | CLASS_QUEUE)
 }
 
@@ -46,9 +45,15 @@ async fn about_exchange(host: &VirtualHost, request: Method) -> Answer {
             no_wait,
             arguments,
         } => {
-            let (is_durable, is_auto_delete, is_internal) = (durable, auto_delete, internal);
-            let declared = ExchangeDeclaration { kind, is_durable, is_auto_delete, is_internal, arguments };
-            host.declare_exchange(&exchange, (!passive).then_some(declared)).await?;
+            let declared = (!passive).then(|| Exchange {
+                kind,
+                is_durable: durable,
+                is_auto_delete: auto_delete,
+                is_internal: internal,
+                arguments: arguments.to_bytes(),
+                charged_to: String::new(),
+            });
+            host.declare_exchange(&exchange, declared).await?;
             Ok((Method::ExchangeDeclareOk, no_wait))
         }
         Method::ExchangeDelete { exchange, if_unused, no_wait } => {

@@ -3,8 +3,9 @@
 use crate::acks::Acks;
 use crate::client::Client;
 use crate::memory::DELIVERY_BYTES;
-use crate::outbox::Charge;
+use crate::outbox::Permits;
 use mq_amqp_wire::{Method, Table, Value, write_content, write_method};
+use mq_broker::amqp::QueueType;
 use mq_broker::queues::{Ack, Delivery, Token, Verdict};
 use mq_broker::{Locked, QueuePartition, Subscription};
 use mq_exchanges::refusal::{PRECONDITION_FAILED, Refusal};
@@ -26,32 +27,32 @@ pub(crate) fn overhead_bytes(tag: &str, queue: &str) -> usize {
     DELIVERY_OVERHEAD_BYTES + tag.len() + queue.len()
 }
 
-/// What holds locks in a queue for this channel. It outlives its consumer until all deliveries are acknowledged.
-pub(crate) struct Source {
+/// The subscription that holds a channel's locks in a queue. Outlives its consumer until all deliveries are acknowledged.
+pub(crate) struct LockHolder {
     pub(crate) subscription: Subscription,
     pub(crate) queue: AmqpQueue,
     pub(crate) _followed: FollowedPartitions,
     pub(crate) _memory: StatePermit,
 }
 
-impl Source {
-    /// Tells sources apart.
-    pub(crate) fn address(source: &Arc<Source>) -> usize {
-        Arc::as_ptr(source).addr()
+impl LockHolder {
+    /// Identifies a subscription, as a key for maps.
+    pub(crate) fn address(holder: &Arc<LockHolder>) -> usize {
+        Arc::as_ptr(holder).addr()
     }
 }
 
 /// What the deliveries of one pull have in common.
-pub(crate) struct Origin {
-    pub(crate) source: Arc<Source>,
+pub(crate) struct Pull {
+    pub(crate) holder: Arc<LockHolder>,
     pub(crate) from: QueuePartition,
     lock_ms: u32,
     expires_at: Instant,
 }
 
 /// A delivery that the client has yet to acknowledge.
-pub(crate) enum Held {
-    Lock(Arc<Origin>, Token),
+pub(crate) enum Unacked {
+    Lock(Arc<Pull>, Token),
     /// A record of a stream, which only takes a place in its consumer's prefetch.
     Place {
         _permit: OwnedSemaphorePermit,
@@ -63,7 +64,7 @@ pub(crate) struct Outgoing {
     pub(crate) message: Message,
     pub(crate) is_redelivered: bool,
     /// `None`: the client sends no ack.
-    pub(crate) held: Option<Held>,
+    pub(crate) held: Option<Unacked>,
 }
 
 /// Why messages are sent.
@@ -88,19 +89,19 @@ pub(crate) struct UnackedDeliveries {
 #[derive(Default)]
 struct Entries {
     last_tag: u64,
-    held: BTreeMap<u64, Held>,
+    held: BTreeMap<u64, Unacked>,
     /// What the open transaction has settled. `None`: the channel has no transactions.
-    uncommitted: Option<Vec<Judged>>,
+    uncommitted: Option<Vec<TxAck>>,
     /// No lock expires before this.
     check_at: Option<Instant>,
     /// For the deliveries in `held` and `uncommitted`.
     memory: Option<StatePermit>,
 }
 
-/// A delivery with the client's verdict.
-struct Judged {
+/// An ack, nack or reject that waits for its transaction's commit.
+struct TxAck {
     tag: u64,
-    held: Held,
+    held: Unacked,
     verdict: Verdict,
 }
 
@@ -113,10 +114,10 @@ impl Entries {
         }
     }
 
-    /// Where the locks are from that the channel holds.
-    fn origins(&self) -> impl Iterator<Item = &Origin> {
-        let uncommitted = self.uncommitted.iter().flatten().map(|judged| &judged.held);
-        self.held.values().chain(uncommitted).filter_map(Held::origin)
+    /// The pull of each lock that the channel holds.
+    fn pulls(&self) -> impl Iterator<Item = &Pull> {
+        let uncommitted = self.uncommitted.iter().flatten().map(|ack| &ack.held);
+        self.held.values().chain(uncommitted).filter_map(Unacked::pull)
     }
 }
 
@@ -154,27 +155,28 @@ impl UnackedDeliveries {
     pub(crate) fn send_locked(
         &self,
         kind: DeliveryKind<'_>,
-        (source, locked): (&Arc<Source>, &Locked),
+        holder: &Arc<LockHolder>,
+        locked: &Locked,
         records: &[(Delivery, Record)],
         unacknowledged: Option<StatePermit>,
-        charge: Charge,
+        permits: Permits,
     ) {
         let no_ack = unacknowledged.is_none();
         let Locked { ref from, lock_ms, .. } = *locked;
         let expires_at = Instant::now() + Duration::from_millis(lock_ms.into());
-        let origin = Arc::new(Origin { source: Arc::clone(source), from: from.clone(), lock_ms, expires_at });
+        let pull = Arc::new(Pull { holder: Arc::clone(holder), from: from.clone(), lock_ms, expires_at });
         let outgoing = records.iter().map(|(delivery, record)| {
-            let mut message = Message::of_record(record, &source.queue.name, source.queue.stamp);
-            if source.queue.is_quorum && delivery.is_redelivered {
+            let mut message = Message::of_record(record, &holder.queue.name, holder.queue.stamp);
+            if holder.queue.kind == QueueType::Quorum && delivery.is_redelivered {
                 set_counts(message.properties.headers.get_or_insert_default(), delivery);
             }
-            let held = (!no_ack).then(|| Held::Lock(Arc::clone(&origin), delivery.token));
+            let held = (!no_ack).then(|| Unacked::Lock(Arc::clone(&pull), delivery.token));
             Outgoing { message, is_redelivered: delivery.is_redelivered, held }
         });
-        self.send(kind, outgoing, locked.size_bytes(), unacknowledged, charge);
+        self.send(kind, outgoing, locked.size_bytes(), unacknowledged, permits);
         if no_ack {
             let tokens = records.iter().map(|(delivery, _)| delivery.token).collect();
-            drop(source.subscription.acknowledge(from, Ack::new(Verdict::Accept, tokens)));
+            drop(holder.subscription.acknowledge(from, Ack::new(Verdict::Accept, tokens)));
         } else {
             let check_at = &mut self.entries.lock().check_at;
             *check_at = Some(check_at.map_or(expires_at, |at| at.min(expires_at)));
@@ -188,16 +190,16 @@ impl UnackedDeliveries {
         outgoing: impl ExactSizeIterator<Item = Outgoing>,
         size_bytes: usize,
         unacknowledged: Option<StatePermit>,
-        charge: Charge,
+        permits: Permits,
     ) {
         // Locked throughout, so that tags go out in their order.
         let mut entries = self.entries.lock();
-        self.client.outbox.send_charged(charge, |out| {
+        self.client.outbox.send_messages(permits, |out| {
             out.reserve(size_bytes + outgoing.len() * DELIVERY_OVERHEAD_BYTES);
             for Outgoing { message, is_redelivered: redelivered, held } in outgoing {
                 entries.last_tag += 1;
-                let (delivery_tag, Message { exchange, routing_key, properties, body }) =
-                    (entries.last_tag, message);
+                let delivery_tag = entries.last_tag;
+                let Message { exchange, routing_key, properties, body } = message;
                 let method = match kind {
                     DeliveryKind::Consumer(tag) => {
                         let consumer_tag = tag.to_owned();
@@ -238,8 +240,8 @@ impl UnackedDeliveries {
     ) -> Result<(), Refusal> {
         let mut entries = self.entries.lock();
         let Entries { held, uncommitted, .. } = &mut *entries;
-        let mut add = |(tag, held): (u64, Held)| match uncommitted {
-            Some(uncommitted) => uncommitted.push(Judged { tag, held, verdict }),
+        let mut add = |(tag, held): (u64, Unacked)| match uncommitted {
+            Some(uncommitted) => uncommitted.push(TxAck { tag, held, verdict }),
             None => held.settle(verdict, acks),
         };
         match (tag, multiple) {
@@ -268,7 +270,7 @@ impl UnackedDeliveries {
     /// Passes on the verdicts of the open transaction.
     pub(crate) fn commit(&self, acks: &mut Acks) {
         let mut entries = self.entries.lock();
-        for Judged { held, verdict, .. } in entries.uncommitted.iter_mut().flat_map(std::mem::take) {
+        for TxAck { held, verdict, .. } in entries.uncommitted.iter_mut().flat_map(std::mem::take) {
             held.settle(verdict, acks);
         }
         entries.release_memory();
@@ -286,25 +288,25 @@ impl UnackedDeliveries {
         if entries.check_at.is_none_or(|at| at > now) {
             return Ok(());
         }
-        let first = entries.origins().min_by_key(|origin| origin.expires_at);
-        if let Some(origin) = first.filter(|origin| origin.expires_at <= now) {
+        let first = entries.pulls().min_by_key(|pull| pull.expires_at);
+        if let Some(pull) = first.filter(|pull| pull.expires_at <= now) {
             return Err(PRECONDITION_FAILED.because(format_args!(
                 "delivery acknowledgement on channel {} timed out. Timeout value used: {} ms. This timeout value can \
                  be configured with the argument x-consumer-timeout",
-                self.channel, origin.lock_ms
+                self.channel, pull.lock_ms
             )));
         }
-        entries.check_at = first.map(|origin| origin.expires_at);
+        entries.check_at = first.map(|pull| pull.expires_at);
         Ok(())
     }
 
-    /// Forgets all deliveries. Returns what holds their locks, by [`Source::address`].
-    pub(crate) fn take_sources(&self) -> BTreeMap<usize, Arc<Source>> {
-        let (entries, mut sources) = (std::mem::take(&mut *self.entries.lock()), BTreeMap::new());
-        for Origin { source, .. } in entries.origins() {
-            sources.entry(Source::address(source)).or_insert_with(|| Arc::clone(source));
+    /// Forgets all deliveries. Returns what holds their locks, by [`LockHolder::address`].
+    pub(crate) fn take_holders(&self) -> BTreeMap<usize, Arc<LockHolder>> {
+        let (entries, mut holders) = (std::mem::take(&mut *self.entries.lock()), BTreeMap::new());
+        for Pull { holder, .. } in entries.pulls() {
+            holders.entry(LockHolder::address(holder)).or_insert_with(|| Arc::clone(holder));
         }
-        sources
+        holders
     }
 }
 
@@ -317,19 +319,19 @@ fn set_counts(headers: &mut Table, delivery: &Delivery) {
     }
 }
 
-impl Held {
+impl Unacked {
     fn settle(self, verdict: Verdict, acks: &mut Acks) {
-        if let Held::Lock(origin, token) = self {
+        if let Unacked::Lock(pull, token) = self {
             // A classic queue has a limit or a backoff only if an operator has set one, who wants it for nacks too.
-            let counts = verdict == Verdict::Return && !origin.source.queue.is_quorum;
-            acks.add(origin, if counts { Verdict::Release } else { verdict }, token);
+            let is_failure = verdict == Verdict::Return && pull.holder.queue.kind != QueueType::Quorum;
+            acks.add(pull, if is_failure { Verdict::Release } else { verdict }, token);
         }
     }
 
-    fn origin(&self) -> Option<&Origin> {
+    fn pull(&self) -> Option<&Pull> {
         match self {
-            Held::Lock(origin, _) => Some(origin),
-            Held::Place { .. } => None,
+            Unacked::Lock(pull, _) => Some(pull),
+            Unacked::Place { .. } => None,
         }
     }
 }

@@ -4,7 +4,7 @@
 //! A method that asks about queues or changes them waits for these outcomes first: a client reads its own writes.
 
 use crate::acks::Acks;
-use crate::arrivals::Arrivals;
+use crate::assembler::Assembler;
 use crate::channel::Channel;
 use crate::client::Client;
 use crate::confirms::Confirms;
@@ -13,13 +13,13 @@ use crate::declarations;
 use crate::input::Input;
 use crate::memory::{CHANNEL_BYTES, table_bytes, table_of};
 use crate::refusal::{
-    BASIC_PUBLISH, Ending, Ends, MethodId, NO_METHOD, UPDATE_SECRET, is_soft, of_consumer, unexpected,
+    BASIC_PUBLISH, Ending, Failure, MethodId, NO_METHOD, UPDATE_SECRET, of_consumer, unexpected,
 };
 use futures::future::{OptionFuture, join_all};
 use mq_amqp_wire::{Frame, Method, Payload};
 use mq_broker::auth::Meter;
 use mq_broker::queues::Verdict;
-use mq_exchanges::refusal::{CHANNEL_ERROR, INTERNAL_ERROR, NOT_ALLOWED, NOT_IMPLEMENTED, Refusal};
+use mq_exchanges::refusal::{CHANNEL_ERROR, NOT_ALLOWED, NOT_IMPLEMENTED, Refusal};
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -40,7 +40,7 @@ pub(crate) struct Dispatcher {
     pub(crate) channels: BTreeMap<u16, Box<Channel>>,
     /// Channels that the broker has closed. Their frames are discarded until the client agrees.
     closing: BTreeSet<u16>,
-    pub(crate) arrivals: Arrivals,
+    pub(crate) assembler: Assembler,
     pub(crate) confirms: Confirms,
     pub(crate) acks: Acks,
     pub(crate) consumers: JoinSet<Option<Ended>>,
@@ -59,7 +59,7 @@ impl Dispatcher {
         Dispatcher {
             channels: BTreeMap::new(),
             closing: BTreeSet::new(),
-            arrivals: Arrivals::default(),
+            assembler: Assembler::default(),
             confirms: Confirms::new(Arc::clone(&client)),
             acks: Acks::default(),
             consumers: JoinSet::new(),
@@ -86,21 +86,15 @@ impl Dispatcher {
                 self.handle(frame).await?;
             }
             self.acks.send();
-            self.hold_back().await?;
+            self.throttle().await?;
             // Counted from here, because the client is not to blame for the time in which nobody listened.
             let silent_since = Instant::now();
             loop {
                 tokio::select! {
                     filled = input.fill() => break filled?,
-                    error = self.confirms.failure() => {
-                        return Err(Ending::Refused(INTERNAL_ERROR.because(error), BASIC_PUBLISH));
-                    }
-                    Some(ended) = self.consumers.join_next() => {
-                        Box::pin(self.consumer_ended(ended.map_err(|error| INTERNAL_ERROR.ends(error))?)).await?;
-                    }
-                    Some(number) = self.commits.join_next() => {
-                        Box::pin(self.check_commit(number.map_err(|error| INTERNAL_ERROR.ends(error))?)).await?;
-                    }
+                    ending = self.confirms.failure() => return Err(ending),
+                    Some(ended) = self.consumers.join_next() => Box::pin(self.consumer_ended(ended?)).await?,
+                    Some(number) = self.commits.join_next() => Box::pin(self.check_commit(number?)).await?,
                     Some(()) = OptionFuture::from(self.prefetch_due_at.map(sleep_until)) => self.apply_due_prefetches(),
                     _ = ticks.tick() => {
                         input.shrink();
@@ -114,11 +108,11 @@ impl Dispatcher {
     /// Gives up all that the client holds, and confirms what it has published.
     pub(crate) async fn close(mut self) {
         self.acks.send();
-        self.arrivals = Arrivals::default();
+        self.assembler = Assembler::default();
         let client = &self.client;
         // Other consumers get the records at once, however long the confirms take.
         let channels = join_all(self.channels.values_mut().map(|channel| channel.release(client)));
-        tokio::join!(channels, self.confirms.until_done(), self.acks.until_answered());
+        let _ = tokio::join!(channels, self.confirms.until_done(), self.acks.until_answered());
         client.host.close().await;
     }
 
@@ -140,7 +134,7 @@ impl Dispatcher {
             Payload::Heartbeat => return Ok(()),
             Payload::Method(Method::ConnectionClose { .. }) if number == 0 => {
                 self.channels.values().for_each(|channel| channel.halt_consumers());
-                self.catch_up().await?;
+                self.wait_for_outcomes().await?;
                 return Err(Ending::Asked);
             }
             Payload::Method(Method::ConnectionUpdateSecret { secret, .. }) if number == 0 => {
@@ -151,31 +145,32 @@ impl Dispatcher {
                 return Ok(());
             }
             Payload::Method(method) => {
-                self.arrivals.check_none(number)?;
-                (method.id(), self.handle_method(number, method).await?)
+                self.assembler.check_none(number)?;
+                (method.id(), self.handle_method(number, method).await)
             }
             Payload::Header { body_bytes, properties } => {
-                let begun = self.arrivals.header(number, body_bytes, &properties, &self.client);
-                (BASIC_PUBLISH, self.content_arrived(number, begun).await?)
+                let begun = self.assembler.header(number, body_bytes, &properties, &self.client);
+                (BASIC_PUBLISH, self.handle_content(number, begun).await)
             }
             Payload::Body(piece) => {
-                let continued = self.arrivals.body(number, piece);
-                (BASIC_PUBLISH, self.content_arrived(number, continued).await?)
+                let continued = self.assembler.body(number, piece);
+                (BASIC_PUBLISH, self.handle_content(number, continued).await)
             }
         };
         match handled {
             Ok(()) => Ok(()),
-            Err(refusal) => Box::pin(self.refuse(number, refusal, id)).await,
+            Err(Failure::Refused(refusal)) => Box::pin(self.refuse(number, refusal, id)).await,
+            Err(Failure::Fatal(ending)) => Err(ending),
         }
     }
 
     /// A task keeps its memory until it is joined, and a client that never pauses starts them faster than `run` joins them.
     async fn join_ended_tasks(&mut self) -> Result<(), Ending> {
         while let Some(ended) = self.consumers.try_join_next() {
-            self.consumer_ended(ended.map_err(|error| INTERNAL_ERROR.ends(error))?).await?;
+            self.consumer_ended(ended?).await?;
         }
         while let Some(number) = self.commits.try_join_next() {
-            self.check_commit(number.map_err(|error| INTERNAL_ERROR.ends(error))?).await?;
+            self.check_commit(number?).await?;
         }
         Ok(())
     }
@@ -183,14 +178,10 @@ impl Dispatcher {
     async fn update_secret(&mut self, secret: &[u8]) -> Result<(), Ending> {
         self.count_request();
         let Client { broker, outbox, .. } = &*self.client;
-        broker.authority().renew(broker.session(), &String::from_utf8_lossy(secret)).await.map_err(
-            |why| {
-                Ending::Refused(
-                    NOT_ALLOWED.because(format_args!("New secret was refused: {why}")),
-                    UPDATE_SECRET,
-                )
-            },
-        )?;
+        if let Err(why) = broker.authority().renew(broker.session(), &String::from_utf8_lossy(secret)).await {
+            let refusal = NOT_ALLOWED.because(format_args!("New secret was refused: {why}"));
+            return Err(Ending::Refused(refusal, UPDATE_SECRET));
+        }
         outbox.send(0, &Method::ConnectionUpdateSecretOk);
         Ok(())
     }
@@ -206,11 +197,13 @@ impl Dispatcher {
         }
     }
 
-    async fn handle_method(&mut self, number: u16, method: Method) -> Result<Result<(), Refusal>, Ending> {
-        let Some(channel) = self.channels.get(&number) else { return Ok(self.open_channel(number, &method)) };
+    async fn handle_method(&mut self, number: u16, method: Method) -> Result<(), Failure> {
+        let Some(channel) = self.channels.get(&number) else {
+            return Ok(self.open_channel(number, &method)?);
+        };
         let mut settle =
             |tag, multiple, verdict| channel.deliveries.settle(tag, multiple, verdict, &mut self.acks);
-        Ok(match method {
+        let handled = match method {
             Method::BasicAck { delivery_tag, multiple } => settle(delivery_tag, multiple, Verdict::Accept),
             Method::BasicNack { delivery_tag, multiple, requeue } => {
                 // As in RabbitMQ 4.3, a rejection counts towards the delivery limit, and a nack does not.
@@ -221,10 +214,11 @@ impl Dispatcher {
             }
             Method::BasicPublish { immediate: true, .. } => Err(NOT_IMPLEMENTED.because("immediate=true")),
             Method::BasicPublish { exchange, routing_key, mandatory, .. } => {
-                self.arrivals.begin(number, (exchange, routing_key), mandatory, &self.client)
+                self.assembler.begin(number, exchange, routing_key, mandatory, &self.client)
             }
-            request => Box::pin(self.answer(number, request)).await?,
-        })
+            request => return Box::pin(self.answer(number, request)).await,
+        };
+        Ok(handled?)
     }
 
     fn open_channel(&mut self, number: u16, method: &Method) -> Result<(), Refusal> {
@@ -247,7 +241,7 @@ impl Dispatcher {
     }
 
     /// Handles a method that may have an answer.
-    async fn answer(&mut self, number: u16, request: Method) -> Result<Result<(), Refusal>, Ending> {
+    async fn answer(&mut self, number: u16, request: Method) -> Result<(), Failure> {
         self.count_request();
         self.acks.send();
         // The answers to one read can be many times its size.
@@ -257,28 +251,31 @@ impl Dispatcher {
         }
         match request {
             Method::BasicQos { .. } | Method::BasicCancel { .. } | Method::ChannelFlow { .. } => {}
-            Method::TxCommit => return Ok(self.commit(number).await),
+            Method::TxCommit => return Ok(self.commit(number).await?),
             Method::TxRollback => {}
             // Records that are being accepted are still locked, so a loop of gets and acks need not wait for them.
-            Method::BasicGet { .. } if !self.acks.may_make_ready() => self.until_published().await?,
-            _ => self.catch_up().await?,
+            Method::BasicGet { .. } if !self.acks.may_make_ready() => self.confirms.until_done().await?,
+            _ => self.wait_for_outcomes().await?,
         }
         if let Method::ChannelClose { .. } = request {
             self.close_channel(number).await;
             self.client.outbox.send(number, &Method::ChannelCloseOk);
-            return Ok(Ok(()));
+            return Ok(());
         }
         let (client, channel) = (&self.client, self.channels.get_mut(&number).expect("it is open"));
         let answer = match request {
             Method::BasicConsume { .. } => {
-                return Ok(channel.consume(client, request, &mut self.consumers).await);
+                return Ok(channel.consume(client, request, &mut self.consumers).await?);
             }
-            Method::BasicGet { queue, no_ack } => return Ok(channel.get(client, &queue, no_ack).await),
+            Method::BasicGet { queue, no_ack } => return Ok(channel.get(client, &queue, no_ack).await?),
             Method::BasicCancel { consumer_tag, no_wait } => {
-                channel.cancel(client, &consumer_tag).await;
+                // The deliveries that the client has got can still be acknowledged.
+                if let Some(consumer) = channel.consumers.remove(&consumer_tag) {
+                    consumer.cancel(client).await;
+                }
                 Ok((!no_wait).then_some(Method::BasicCancelOk { consumer_tag }))
             }
-            _ if declarations::is_one(&request) => {
+            _ if declarations::handles(&request) => {
                 let answer = declarations::answer(client, channel, request).await;
                 channel.prefetch.postpone(time::Instant::now());
                 answer
@@ -286,7 +283,8 @@ impl Dispatcher {
             _ => channel.answer(&request, &mut self.acks),
         };
         self.prefetch_due_at = self.prefetch_due_at.or(channel.prefetch.due_at());
-        Ok(answer.map(|answer| answer.iter().for_each(|method| client.outbox.send(number, method))))
+        answer?.inspect(|method| client.outbox.send(number, method));
+        Ok(())
     }
 
     fn apply_due_prefetches(&mut self) {
@@ -300,37 +298,31 @@ impl Dispatcher {
     }
 
     /// Waits for the outcomes of all messages and acks so far.
-    async fn catch_up(&mut self) -> Result<(), Ending> {
+    async fn wait_for_outcomes(&mut self) -> Result<(), Ending> {
         self.acks.send();
-        self.until_published().await?;
+        self.confirms.until_done().await?;
         self.acks.until_answered().await;
         Ok(())
     }
 
-    async fn until_published(&mut self) -> Result<(), Ending> {
-        match self.confirms.until_done().await {
-            None => Ok(()),
-            Some(error) => Err(Ending::Refused(INTERNAL_ERROR.because(error), BASIC_PUBLISH)),
-        }
-    }
-
     /// Closes the channel, or for a hard error the connection.
     pub(crate) async fn refuse(&mut self, number: u16, refusal: Refusal, id: MethodId) -> Result<(), Ending> {
-        if !is_soft(&refusal) {
+        if refusal.closes_connection() {
             return Err(Ending::Refused(refusal, id));
         }
-        // Or the client would take messages for lost that are stored.
-        self.catch_up().await?;
+        // The confirms go first, or the client would think that stored messages are lost.
+        self.wait_for_outcomes().await?;
         self.until_answers_are_read().await?;
         self.close_channel(number).await;
         self.closing.insert(number);
-        let (Refusal { code, text }, (class, method)) = (refusal, id);
+        let Refusal { code, text } = refusal;
+        let (class, method) = id;
         self.client.outbox.send(number, &Method::ChannelClose { code, text, class, method });
         Ok(())
     }
 
     async fn close_channel(&mut self, number: u16) {
-        self.arrivals.forget(number);
+        self.assembler.forget(number);
         self.confirms.forget(number);
         if let Some(channel) = self.channels.get_mut(&number) {
             channel.release(&self.client).await;
@@ -355,17 +347,13 @@ impl Dispatcher {
     }
 
     async fn check_deadlines(&mut self, silent_since: Instant) -> Result<(), Ending> {
-        if let Some(heartbeat) =
-            self.client.negotiated.heartbeat.filter(|it| silent_since.elapsed() > 2 * *it)
-        {
-            return Err(Ending::Dropped(format!(
-                "it has missed two heartbeats of {} s",
-                heartbeat.as_secs()
-            )));
+        let heartbeat = self.client.negotiated.heartbeat;
+        if let Some(missed) = heartbeat.filter(|interval| silent_since.elapsed() > 2 * *interval) {
+            return Err(Ending::Dropped(format!("it has missed two heartbeats of {} s", missed.as_secs())));
         }
-        self.arrivals.tick(TICK)?;
+        self.assembler.tick(TICK)?;
         self.confirms.end_idle();
-        // A client that has heard it publishes nothing, so no message of its own would bring the news of the end.
+        // A blocked client publishes nothing, so no confirmer would tell it that it is unblocked.
         if self.client.is_told_blocked.load(Ordering::Relaxed) {
             self.client.tell_blocked();
         }
@@ -382,7 +370,7 @@ impl Dispatcher {
     }
 
     /// Waits before the next read if the client is over a quota, or does not read its answers.
-    async fn hold_back(&mut self) -> Result<(), Ending> {
+    async fn throttle(&mut self) -> Result<(), Ending> {
         if std::mem::take(&mut self.has_used_quota) {
             let broker = &self.client.broker;
             let pause = broker.quota_pause(Meter::Requests).max(broker.quota_pause(Meter::BytesIn));

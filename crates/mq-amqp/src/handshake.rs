@@ -49,10 +49,8 @@ pub(crate) async fn shake_hands(
     let Method::ConnectionStartOk { properties, mechanism, response, .. } = next_method(input).await? else {
         return Err(COMMAND_INVALID.ends("expected 'connection.start-ok'"));
     };
-    let (accepts_cancel, accepts_blocked) = (
-        has_capability(&properties, "consumer_cancel_notify"),
-        has_capability(&properties, "connection.blocked"),
-    );
+    let accepts_cancel = has_capability(&properties, "consumer_cancel_notify");
+    let accepts_blocked = has_capability(&properties, "connection.blocked");
     let text = |key: &str| properties.get(key)?.as_str().filter(|text| !text.is_empty());
     connection.note_client_name(|| text("connection_name").or_else(|| text("product")));
     // A decoded table may be forty times as large as its frame, and the client decides how long the handshake takes.
@@ -77,19 +75,17 @@ pub(crate) async fn shake_hands(
         return Err(Ending::Refused(NOT_ALLOWED.because(format_args!("vhost {virtual_host} not found")), id));
     }
     outbox.send(0, &Method::ConnectionOpenOk);
-    outbox.beat_after(heartbeat.map(|interval| interval / 2));
+    outbox.set_heartbeat(heartbeat.map(|interval| interval / 2));
     input.frame_bytes_max = frame_bytes_max;
-    Ok((
-        broker,
-        Negotiated {
-            virtual_host,
-            channels_max,
-            frame_bytes_max,
-            heartbeat,
-            accepts_cancel,
-            accepts_blocked,
-        },
-    ))
+    let negotiated = Negotiated {
+        virtual_host,
+        channels_max,
+        frame_bytes_max,
+        heartbeat,
+        accepts_cancel,
+        accepts_blocked,
+    };
+    Ok((broker, negotiated))
 }
 
 fn has_capability(properties: &Table, name: &str) -> bool {

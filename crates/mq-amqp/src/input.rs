@@ -82,7 +82,7 @@ impl<R: AsyncRead + Unpin> Input<R> {
     }
 
     /// Discards frames until the client agrees to close the connection, or has closed it.
-    pub(crate) async fn until_agreed(&mut self) {
+    pub(crate) async fn until_close_ok(&mut self) {
         loop {
             match self.next().await.map(|frame| frame.payload) {
                 Ok(Payload::Method(Method::ConnectionCloseOk | Method::ConnectionClose { .. })) | Err(_) => {

@@ -12,12 +12,12 @@
 //! Only the writer waits for the client to read, so a client that is behind with its deliveries is still heard.
 //!
 //! Reading order: `server`, `connection` (from the first byte to the last), `handshake`, `client`, `input`, `outbox`, `dispatcher`
-//! (which function handles which method), `channel`, `declarations`, `arrivals` and `publishing` and `confirms` (messages
+//! (which function handles which method), `channel`, `declarations`, `assembler` and `publishing` and `confirms` (messages
 //! in), `consuming` and `consumer` and `stream` and `replies` (messages out), `prefetch`, `deliveries` and `acks`, `transaction`,
 //! `memory` (what all this may hold), `refusal`.
 
 mod acks;
-mod arrivals;
+mod assembler;
 mod channel;
 mod client;
 mod confirms;

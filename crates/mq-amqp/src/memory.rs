@@ -8,7 +8,7 @@
 //! | uncommitted messages | refused with 406 or 506 |
 //!
 //! Besides, a connection holds at most 1 MiB: its reserves in these budgets (256 KiB), its `input` (256), its `outbox`
-//! (256), small `arrivals` (128), one small decoded table (32), and its tasks and TLS.
+//! (256), small `assembler` (128), one small decoded table (32), and its tasks and TLS.
 
 use mq_amqp_wire::{Method, Table, Value};
 use mq_broker::Broker;

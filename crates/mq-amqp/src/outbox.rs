@@ -14,12 +14,12 @@ use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::time::timeout;
 
 /// How much of answers and confirms may wait for a client that does not read. As much again may be in a write.
-const UNCHARGED_BYTES_MAX: usize = 128 << 10;
+const UNBUDGETED_BYTES_MAX: usize = 128 << 10;
 
-/// What messages hold until they are written.
-pub(crate) struct Charge {
+/// What messages in the outbox hold until they are written.
+pub(crate) struct Permits {
     pub(crate) _memory: ResponsePermit,
-    /// Lets their consumer read its next records.
+    /// When dropped, lets the consumer read its next records.
     pub(crate) _turn: Option<OwnedSemaphorePermit>,
 }
 
@@ -34,13 +34,21 @@ pub(crate) struct Outbox {
 #[derive(Default)]
 struct Waiting {
     bytes: BytesMut,
-    charges: Vec<Charge>,
+    permits: Vec<Permits>,
     /// The memory of the messages whose confirms have come while the outbox was full.
     confirmed: Option<StatePermit>,
-    uncharged_bytes: usize,
+    unbudgeted_bytes: usize,
     /// `None`: no heartbeats are sent.
     silence_max: Option<Duration>,
     is_finished: bool,
+}
+
+impl Waiting {
+    fn append_unbudgeted(&mut self, write: impl FnOnce(&mut BytesMut)) {
+        let before = self.bytes.len();
+        write(&mut self.bytes);
+        self.unbudgeted_bytes += self.bytes.len() - before;
+    }
 }
 
 impl Outbox {
@@ -49,21 +57,15 @@ impl Outbox {
     }
 
     pub(crate) fn send_bytes(&self, write: impl FnOnce(&mut BytesMut)) {
-        self.change(|waiting| {
-            let before = waiting.bytes.len();
-            write(&mut waiting.bytes);
-            waiting.uncharged_bytes += waiting.bytes.len() - before;
-        });
+        self.change(|waiting| waiting.append_unbudgeted(write));
     }
 
     /// Sends a confirm. Those of all open messages come although the dispatcher has stopped reading, so in a full outbox
     /// a confirm keeps the memory of its message.
     pub(crate) fn send_confirm(&self, channel: u16, confirm: &Method, memory: Option<StatePermit>) {
         self.change(|waiting| {
-            let before = waiting.bytes.len();
-            write_method(&mut waiting.bytes, channel, confirm);
-            waiting.uncharged_bytes += waiting.bytes.len() - before;
-            if let Some(memory) = memory.filter(|_| waiting.uncharged_bytes > UNCHARGED_BYTES_MAX) {
+            waiting.append_unbudgeted(|out| write_method(out, channel, confirm));
+            if let Some(memory) = memory.filter(|_| waiting.unbudgeted_bytes > UNBUDGETED_BYTES_MAX) {
                 match &mut waiting.confirmed {
                     Some(confirmed) => confirmed.merge(memory),
                     None => waiting.confirmed = Some(memory),
@@ -72,15 +74,15 @@ impl Outbox {
         });
     }
 
-    pub(crate) fn send_charged(&self, charge: Charge, write: impl FnOnce(&mut BytesMut)) {
+    pub(crate) fn send_messages(&self, permits: Permits, write: impl FnOnce(&mut BytesMut)) {
         self.change(|waiting| {
             write(&mut waiting.bytes);
-            waiting.charges.push(charge);
+            waiting.permits.push(permits);
         });
     }
 
     /// From now on, a heartbeat is sent after this much silence.
-    pub(crate) fn beat_after(&self, silence: Option<Duration>) {
+    pub(crate) fn set_heartbeat(&self, silence: Option<Duration>) {
         self.change(|waiting| waiting.silence_max = silence);
     }
 
@@ -95,7 +97,7 @@ impl Outbox {
     }
 
     pub(crate) fn is_full(&self) -> bool {
-        self.waiting.lock().uncharged_bytes > UNCHARGED_BYTES_MAX
+        self.waiting.lock().unbudgeted_bytes > UNBUDGETED_BYTES_MAX
     }
 
     pub(crate) async fn until_not_full(&self) {
@@ -107,13 +109,13 @@ impl Outbox {
     /// Writes until the outbox is finished.
     pub(crate) async fn write_to(&self, mut socket: impl AsyncWrite + Unpin) -> io::Result<()> {
         loop {
-            let Waiting { bytes, charges, confirmed, silence_max, is_finished, .. } = self.take();
+            let Waiting { bytes, permits, confirmed, silence_max, is_finished, .. } = self.take();
             if !bytes.is_empty() {
                 self.emptied.notify_one();
                 socket.write_all(&bytes).await?;
                 socket.flush().await?;
             }
-            drop((bytes, charges, confirmed));
+            drop((bytes, permits, confirmed));
             if is_finished {
                 return socket.shutdown().await;
             }

@@ -15,12 +15,12 @@ const CONSUMER_WAIT: Duration = Duration::from_millis(200);
 pub(crate) struct Prefetch {
     /// What the client has set last; 0: no limit.
     count: u16,
-    reach: Reach,
+    scope: Scope,
 }
 
 /// Whether `count` holds for the running consumers.
 #[derive(Clone, Copy, Default, PartialEq)]
-enum Reach {
+enum Scope {
     /// No: each has its own prefetch.
     #[default]
     Later,
@@ -35,11 +35,11 @@ enum Reach {
 impl Prefetch {
     pub(crate) fn set(&mut self, count: u16, has_consumers: bool, now: Instant) {
         self.count = count;
-        self.reach = match self.reach {
-            _ if !has_consumers => Reach::Later,
-            Reach::Later => Reach::Due(now + CONSUMER_WAIT),
-            Reach::Due(at) => Reach::Due(at),
-            Reach::Tentative | Reach::Running => Reach::Running,
+        self.scope = match self.scope {
+            _ if !has_consumers => Scope::Later,
+            Scope::Later => Scope::Due(now + CONSUMER_WAIT),
+            Scope::Due(at) => Scope::Due(at),
+            Scope::Tentative | Scope::Running => Scope::Running,
         };
     }
 
@@ -50,7 +50,7 @@ impl Prefetch {
 
     /// The prefetch of all running consumers; `None`: each has its own.
     pub(crate) fn of_all(&self) -> Option<u16> {
-        matches!(self.reach, Reach::Tentative | Reach::Running).then_some(self.count)
+        matches!(self.scope, Scope::Tentative | Scope::Running).then_some(self.count)
     }
 
     /// The prefetch of a running consumer that has begun with `own`.
@@ -60,25 +60,25 @@ impl Prefetch {
 
     /// A consumer begins. Returns the prefetch that the running ones have as their own from now on, if that changes.
     pub(crate) fn consumer_begins(&mut self) -> Option<u16> {
-        (std::mem::take(&mut self.reach) == Reach::Running).then_some(self.count)
+        (std::mem::take(&mut self.scope) == Scope::Running).then_some(self.count)
     }
 
     /// The client has declared or bound something, as it does before it consumes.
     pub(crate) fn postpone(&mut self, now: Instant) {
-        if let Reach::Due(at) = &mut self.reach {
+        if let Scope::Due(at) = &mut self.scope {
             *at = now + CONSUMER_WAIT;
         }
     }
 
     pub(crate) fn due_at(&self) -> Option<Instant> {
-        if let Reach::Due(at) = self.reach { Some(at) } else { None }
+        if let Scope::Due(at) = self.scope { Some(at) } else { None }
     }
 
     /// Lets a change that is due reach the running consumers. Returns whether there was one.
     pub(crate) fn apply_due(&mut self, now: Instant) -> bool {
         let is_due = self.due_at().is_some_and(|at| at <= now);
         if is_due {
-            self.reach = Reach::Tentative;
+            self.scope = Scope::Tentative;
         }
         is_due
     }

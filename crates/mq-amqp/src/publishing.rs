@@ -1,48 +1,39 @@
 //! Hands a message that has arrived to the broker, or returns it.
 
-use crate::arrivals::Arrival;
+use crate::assembler::Incoming;
 use crate::client::Client;
-use crate::confirms::Pending;
+use crate::confirms::Unconfirmed;
 use crate::dispatcher::Dispatcher;
 use crate::memory::table_bytes;
-use crate::outbox::Charge;
-use crate::refusal::Ending;
+use crate::outbox::Permits;
+use crate::refusal::Failure;
 use crate::replies::DIRECT_REPLY_TO;
 use mq_amqp_wire::{Method, write_content, write_method};
 use mq_exchanges::Message;
 use mq_exchanges::refusal::{PRECONDITION_FAILED, Refusal};
-use mq_port::RequestPermit;
 
 /// About what a message takes besides its properties and its body, until it is stored.
 pub(crate) const MESSAGE_OVERHEAD_BYTES: usize = 256;
 const NO_ROUTE: u16 = 312;
 
 impl Dispatcher {
-    /// Goes on after a frame of content.
-    pub(crate) async fn content_arrived(
+    /// Publishes a message after its last frame. After an earlier frame, reserves the memory for the rest.
+    pub(crate) async fn handle_content(
         &mut self,
         number: u16,
-        arrived: Result<Option<Arrival>, Refusal>,
-    ) -> Result<Result<(), Refusal>, Ending> {
-        Ok(match arrived {
-            Ok(Some(mut arrival)) => {
-                let (size_bytes, is_mandatory, permit) =
-                    (arrival.size_bytes(), arrival.is_mandatory, arrival.permit.take());
-                self.publish(number, arrival.into_message(&self.client)?, (size_bytes, permit), is_mandatory)
-                    .await
-            }
-            Ok(None) => self.arrivals.make_room(number, &self.client).await,
-            Err(refusal) => Err(refusal),
-        })
+        assembled: Result<Option<Incoming>, Refusal>,
+    ) -> Result<(), Failure> {
+        match assembled? {
+            Some(complete) => self.publish(number, complete).await,
+            None => Ok(self.assembler.make_room(number, &self.client).await?),
+        }
     }
 
-    async fn publish(
-        &mut self,
-        number: u16,
-        mut message: Message,
-        (size_bytes, permit): (usize, Option<RequestPermit>),
-        is_mandatory: bool,
-    ) -> Result<(), Refusal> {
+    async fn publish(&mut self, number: u16, mut complete: Incoming) -> Result<(), Failure> {
+        let size_bytes = complete.size_bytes() + MESSAGE_OVERHEAD_BYTES;
+        let (is_mandatory, permit) = (complete.is_mandatory, complete.permit.take());
+        let mut message = complete.into_message(&self.client)?;
+        self.has_used_quota = true;
         if self.client.host.is_blocked() {
             self.acks.send(); // they may be what makes room on the disk
         }
@@ -54,36 +45,32 @@ impl Dispatcher {
                 .ok_or_else(|| PRECONDITION_FAILED.because("fast reply consumer does not exist"))?;
             message.properties.reply_to = Some(address.to_owned().into());
         }
-        self.has_used_quota = true;
         let headers_bytes = message.properties.headers.as_ref().map_or(0, table_bytes);
         let _headers = client.memory.for_table(headers_bytes)?;
         if let Some(transaction) = &mut channel.transaction {
             let routed = Box::pin(client.host.route(&message, self.received_at)).await?;
-            return transaction.add(client, message, routed, is_mandatory);
+            return Ok(transaction.add(client, message, routed, is_mandatory)?);
         }
-        let size_bytes = size_bytes + MESSAGE_OVERHEAD_BYTES;
-        // All waiting comes first: a message that the broker has taken must get its confirm.
+        // Reserved before the message is queued: if the connection ends during a wait, a queued message must get its confirm.
         let slot = self.confirms.reserve(number).await;
         let mut permit = match permit {
             Some(permit) => permit,
-            None => self.arrivals.acquire(client, size_bytes).await?,
+            None => self.assembler.acquire(client, size_bytes).await?,
         };
         let published = client.host.publish(&message, self.received_at).await?;
-        // The broker bounds what it has taken. While a disk is full that stays, and must not keep out other requests.
+        // The broker limits queued messages itself. On a full disk they wait, and must not use up the budget of all requests.
         permit.keep_share_only();
-        match (published.is_routed(), is_mandatory) {
-            (true, _) => {}
-            (false, true) => Box::pin(send_return(client, number, message, size_bytes)).await?,
-            (false, false) => client.host.count_unroutable(),
+        if !published.is_routed() {
+            Box::pin(return_or_discard(client, number, message, size_bytes, is_mandatory)).await?;
         }
         let confirm = channel.published_count.as_mut().map(|count| {
             *count += 1;
             *count
         });
         let memory = client.memory.for_unconfirmed(MESSAGE_OVERHEAD_BYTES + published.size_bytes());
-        let is_counted = slot.is_counted() && memory.is_some();
-        slot.fill(Pending { published, confirm, memory, _permit: permit });
-        if !is_counted {
+        let has_memory = slot.has_memory() && memory.is_some();
+        slot.fill(Unconfirmed { published, confirm, memory, _permit: permit });
+        if !has_memory {
             self.acks.send();
             Box::pin(self.confirms.free_memory()).await;
         }
@@ -91,18 +78,23 @@ impl Dispatcher {
     }
 }
 
-/// Gives a message of about `size_bytes` back to its publisher, because no queue takes it.
-pub(crate) async fn send_return(
+/// Handles a message of about `size_bytes` that is routed to no queue. A mandatory one goes back to its publisher.
+pub(crate) async fn return_or_discard(
     client: &Client,
     channel: u16,
     message: Message,
     size_bytes: usize,
+    is_mandatory: bool,
 ) -> Result<(), Refusal> {
-    let charge = Charge { _memory: client.budget.acquire_in_time(size_bytes).await?, _turn: None };
+    if !is_mandatory {
+        client.host.count_unroutable();
+        return Ok(());
+    }
+    let permits = Permits { _memory: client.budget.acquire_in_time(size_bytes).await?, _turn: None };
     let Message { exchange, routing_key, mut properties, body } = message;
     properties.headers.as_mut().and_then(|headers| headers.remove("BCC"));
     let returned = Method::BasicReturn { code: NO_ROUTE, text: "NO_ROUTE".to_owned(), exchange, routing_key };
-    client.outbox.send_charged(charge, |out| {
+    client.outbox.send_messages(permits, |out| {
         write_method(out, channel, &returned);
         write_content(out, channel, &properties, &body, client.negotiated.frame_bytes_max);
     });

@@ -17,7 +17,7 @@ pub(crate) const UPDATE_SECRET: MethodId = (10, 70);
 pub(crate) const BASIC_PUBLISH: MethodId = (60, 40);
 pub(crate) const TX_COMMIT: MethodId = (90, 20);
 
-/// For the reply codes.
+/// Turns a reply code into the end of a connection.
 pub(crate) trait Ends {
     /// Ends the connection, whatever the code.
     fn ends(self, why: impl Display) -> Ending;
@@ -34,11 +34,6 @@ pub(crate) fn unexpected(method: &Method) -> Refusal {
     COMMAND_INVALID.because(format_args!("unexpected '{}'", method.name()))
 }
 
-/// Whether only the channel is closed.
-pub(crate) fn is_soft(refusal: &Refusal) -> bool {
-    refusal.code < 500
-}
-
 /// Why a consumer cannot begin or go on. `queue` is the queue as texts name it.
 pub(crate) fn of_consumer(error: &Error, queue: &str) -> Refusal {
     use ErrorReason::{Forbidden, Overloaded, QueueInUse, SessionExpired, Unauthenticated};
@@ -48,6 +43,25 @@ pub(crate) fn of_consumer(error: &Error, queue: &str) -> Refusal {
         Forbidden | Unauthenticated | SessionExpired => ACCESS_REFUSED.because(error),
         Overloaded => RESOURCE_ERROR.because(error),
         _ => INTERNAL_ERROR.because(error),
+    }
+}
+
+/// Why a frame was not carried out.
+pub(crate) enum Failure {
+    /// The reply code says whether the channel is closed, or the connection.
+    Refused(Refusal),
+    Fatal(Ending),
+}
+
+impl From<Refusal> for Failure {
+    fn from(refusal: Refusal) -> Failure {
+        Failure::Refused(refusal)
+    }
+}
+
+impl From<Ending> for Failure {
+    fn from(ending: Ending) -> Failure {
+        Failure::Fatal(ending)
     }
 }
 
@@ -88,6 +102,12 @@ impl Ending {
 impl From<std::io::Error> for Ending {
     fn from(_: std::io::Error) -> Ending {
         Ending::Lost
+    }
+}
+
+impl From<tokio::task::JoinError> for Ending {
+    fn from(error: tokio::task::JoinError) -> Ending {
+        INTERNAL_ERROR.ends(error)
     }
 }
 

@@ -4,7 +4,7 @@ use crate::channel::Channel;
 use crate::client::Client;
 use crate::consumer::Task;
 use crate::deliveries::{DeliveryKind, Outgoing};
-use crate::outbox::Charge;
+use crate::outbox::Permits;
 use mq_broker::api::Error;
 use mq_exchanges::refusal::{PRECONDITION_FAILED, Refusal};
 use mq_exchanges::{QueueDeclaration, ReplyAddress};
@@ -57,13 +57,13 @@ impl Task {
             memory.shrink(size_bytes);
             let outgoing =
                 replies.into_iter().map(|message| Outgoing { message, is_redelivered: false, held: None });
-            let charge = Charge { _memory: memory, _turn: Some(turn) };
+            let permits = Permits { _memory: memory, _turn: Some(turn) };
             self.deliveries.send(
                 DeliveryKind::Consumer(&self.requested.tag),
                 outgoing,
                 size_bytes,
                 None,
-                charge,
+                permits,
             );
         }
     }

@@ -2,9 +2,9 @@
 //! makes room in the prefetch.
 
 use crate::client::Client;
-use crate::consumer::Task;
-use crate::deliveries::{DeliveryKind, Held, Outgoing, overhead_bytes};
-use crate::outbox::Charge;
+use crate::consumer::{Task, held_max};
+use crate::deliveries::{DeliveryKind, Outgoing, Unacked, overhead_bytes};
+use crate::outbox::Permits;
 use crate::refusal::of_consumer;
 use bytes::Bytes;
 use mq_amqp_wire::{Table, Value};
@@ -98,21 +98,15 @@ impl StreamReader {
             client.budget.follow(1, &mut followed)?;
             let partition = ResolvedPartition::of(&queue.queue.topic, 0)?;
             let cursor = Cursor::near(&broker, partition, start).await?;
-            Ok(StreamReader {
-                broker,
-                cursor,
-                filter,
-                stamp: queue.stamp,
-                _followed: followed,
-                _memory: memory,
-            })
+            let stamp = queue.stamp;
+            Ok(StreamReader { broker, cursor, filter, stamp, _followed: followed, _memory: memory })
         };
         opening.await.map_err(|error| of_consumer(&error, &described))
     }
 
     /// Delivers until reading fails for good.
     pub(crate) async fn deliver(mut self: Box<Self>, task: &Task) -> Error {
-        let places = Arc::new(Semaphore::new(task.requested.held_max().into()));
+        let places = Arc::new(Semaphore::new(held_max(task.requested.prefetch).into()));
         loop {
             if let Err(error) = self.deliver_some(task, &places).await
                 && let Err(error) = self.cursor.recover(error).await
@@ -158,9 +152,9 @@ impl StreamReader {
             return self.broker.readable_after(&self.cursor.partition, self.cursor.offset(), WAIT_MAX).await;
         }
         memory.shrink(size_bytes);
-        let charge = Charge { _memory: memory, _turn: Some(turn) };
+        let permits = Permits { _memory: memory, _turn: Some(turn) };
         let kind = DeliveryKind::Consumer(&task.requested.tag);
-        task.deliveries.send(kind, outgoing.into_iter(), size_bytes, unacknowledged, charge);
+        task.deliveries.send(kind, outgoing.into_iter(), size_bytes, unacknowledged, permits);
         Ok(())
     }
 }
@@ -173,7 +167,7 @@ fn size_of_record(record: &Record) -> usize {
 fn outgoing_of(record: &Record, task: &Task, stamp: Option<i64>, place: OwnedSemaphorePermit) -> Outgoing {
     let mut message = Message::of_record(record, &task.requested.queue, stamp);
     message.properties.headers.get_or_insert_default().set(OFFSET_NAME, Value::I64(record.offset.0 as i64));
-    let held = (!task.requested.no_ack).then_some(Held::Place { _permit: place });
+    let held = (!task.requested.no_ack).then_some(Unacked::Place { _permit: place });
     Outgoing { message, is_redelivered: false, held }
 }
 

@@ -8,7 +8,7 @@ use crate::client::Client;
 use crate::deliveries::UnackedDeliveries;
 use crate::dispatcher::Dispatcher;
 use crate::memory::table_bytes;
-use crate::publishing::{MESSAGE_OVERHEAD_BYTES, send_return};
+use crate::publishing::{MESSAGE_OVERHEAD_BYTES, return_or_discard};
 use crate::refusal::{Ending, TX_COMMIT};
 use bytes::Bytes;
 use mq_amqp_wire::{Method, Properties};
@@ -92,10 +92,8 @@ impl Dispatcher {
             let properties = Properties::read(properties).expect("this broker has written them");
             let message = Message { exchange, routing_key, properties, body };
             let queued = self.client.host.publish_routed(&message, &routed).await?;
-            match (routed.has_queues() || queued.is_routed(), is_mandatory) {
-                (true, _) => {}
-                (false, true) => send_return(&self.client, number, message, size_bytes).await?,
-                (false, false) => self.client.host.count_unroutable(),
+            if !routed.has_queues() && !queued.is_routed() {
+                return_or_discard(&self.client, number, message, size_bytes, is_mandatory).await?;
             }
             published.push((queued, memory));
         }

@@ -144,7 +144,7 @@ impl Services for Parts {
     }
 
     fn deliver_reply(&self, call: call::DirectReply) -> bool {
-        self.queues.exchanges.connections().is_some_and(|it| it.deliver_reply(call))
+        self.queues.exchanges.get().is_some_and(|it| it.deliver_reply(call))
     }
 
     fn connections(&self, call: &call::Connections) -> response::Connections {

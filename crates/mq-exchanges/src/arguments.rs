@@ -8,6 +8,7 @@ use mq_broker::amqp::QueueType::{self, Classic, Quorum, Stream};
 use mq_broker::amqp::{DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY, DEAD_LETTER_STRATEGY, OVERFLOW, QUEUE_TYPE};
 use mq_broker::controller::Declare;
 use std::collections::BTreeMap;
+use std::fmt::Display;
 
 /// RabbitMQ's defaults: how long a consumer may hold a message, in ms, and how often a quorum queue delivers one again.
 const CONSUMER_TIMEOUT_MS: i64 = 30 * 60 * 1_000;
@@ -158,12 +159,8 @@ pub(crate) fn check_consumer(arguments: &Table, kind: QueueType, named: &str) ->
 /// Checks the declaration of a new queue. Returns its configs, those of its topic, and its number of replicas.
 pub(crate) fn plan(declared: &QueueDeclaration, named: &str) -> Result<Declare, Refusal> {
     let (arguments, kind) = (&declared.arguments, QueueType::of(&declared.arguments));
-    check(
-        OF_QUEUES.iter().chain(UNCOMPARED.iter().filter(|it| it.1.contains(&kind))),
-        arguments,
-        kind,
-        named,
-    )?;
+    let uncompared = UNCOMPARED.iter().filter(|(_, types, _)| types.contains(&kind));
+    check(OF_QUEUES.iter().chain(uncompared), arguments, kind, named)?;
     let flags = [
         ("exclusive-owner", declared.is_exclusive),
         ("auto-delete", declared.is_auto_delete),
@@ -221,9 +218,8 @@ fn queue_configs(declared: &QueueDeclaration, kind: QueueType) -> Configs {
         ("overflow", "refuse", overflow.is_some_and(|overflow| overflow != "drop-head")),
         ("single.consumer", "true", arguments.get("x-single-active-consumer") == Some(&Value::Bool(true))),
     ];
-    configs.extend(
-        words.into_iter().filter(|word| word.2).map(|(key, word, _)| (key.to_owned(), word.to_owned())),
-    );
+    let chosen = words.into_iter().filter(|(_, _, applies)| *applies);
+    configs.extend(chosen.map(|(key, word, _)| (key.to_owned(), word.to_owned())));
     configs
 }
 
@@ -262,6 +258,19 @@ pub(crate) fn check_same_queue(received: &Table, current: &Table, named: &str) -
     }
     let mut compared = OF_QUEUES[1..].iter().filter(|(_, types, _)| types.contains(&kind));
     compared.try_for_each(|(name, ..)| check_same_argument(name, received, current, named))
+}
+
+/// Checks that two declarations have the same type, or the same value of a flag.
+pub(crate) fn check_same_property<T: PartialEq + Display>(
+    name: &str,
+    received: &T,
+    current: &T,
+    named: &str,
+) -> Result<(), Refusal> {
+    if received == current {
+        return Ok(());
+    }
+    Err(Refusal::inequivalent(name, named, format_args!("'{received}'"), format_args!("'{current}'")))
 }
 
 /// Checks that two declarations have the same value for an argument, or both have none.

@@ -15,10 +15,10 @@ pub(crate) fn is_summary(name: &str) -> bool {
     name.starts_with("x-first-death-") || name.starts_with("x-last-death-")
 }
 
-/// Notes a death in a message's headers, and removes its time to live. `keys`: its routing keys, without the blind ones.
+/// Records a death in a message's headers, and removes its time to live. `keys`: its routing keys, without the blind ones.
 ///
-/// Returns the queues in which it has died since it was last rejected. It must not go to those again: without a
-/// consumer's doing, it would go round for ever.
+/// Returns the queues in which the message has died since it was last rejected. Routed to one of those again, it would
+/// go round for ever without any consumer.
 pub(crate) fn add(message: &mut Message, queue: &str, keys: Vec<Value>, death: &Death) -> BTreeSet<String> {
     let (reason, headers) = (death.cause().name(), message.properties.headers.get_or_insert_default());
     let earlier =
@@ -33,9 +33,9 @@ pub(crate) fn add(message: &mut Message, queue: &str, keys: Vec<Value>, death: &
             headers.set(&format!("x-{which}-death-{field}"), value.into());
         }
     }
-    let is_alike = |it: &mut Table| text(it, "queue") == queue && text(it, "reason") == reason;
+    let is_same_death = |it: &mut Table| text(it, "queue") == queue && text(it, "reason") == reason;
     let expiration = message.properties.expiration.take();
-    let mut newest = deaths.extract_if(.., is_alike).last().unwrap_or_else(|| {
+    let mut newest = deaths.extract_if(.., is_same_death).last().unwrap_or_else(|| {
         let fields = [
             ("reason", reason.into()),
             ("queue", queue.into()),
@@ -54,8 +54,8 @@ pub(crate) fn add(message: &mut Message, queue: &str, keys: Vec<Value>, death: &
         deaths.truncate(SHORTENED_DEATHS_COUNT);
         deaths.iter_mut().for_each(|death| death.set("routing-keys", Value::Array(Vec::new())));
     }
-    let unattended = deaths.iter().take_while(|death| text(death, "reason") != Cause::Rejected.name());
-    let visited = unattended.map(|death| text(death, "queue").to_owned()).collect();
+    let since_rejected = deaths.iter().take_while(|death| text(death, "reason") != Cause::Rejected.name());
+    let visited = since_rejected.map(|death| text(death, "queue").to_owned()).collect();
     headers.set(HISTORY, Value::Array(deaths.into_iter().map(Value::Table).collect()));
     visited
 }

@@ -1,6 +1,6 @@
 //! Declares and deletes exchanges and bindings.
 
-use crate::arguments::{canonical, check_same_argument};
+use crate::arguments::{canonical, check_same_argument, check_same_property};
 use crate::host::VirtualHost;
 use crate::refusal::{ACCESS_REFUSED, NOT_FOUND, PRECONDITION_FAILED, Refusal};
 use crate::routing::{self, ALTERNATE_EXCHANGE, DELAYED, DELAYED_TYPE, KINDS, MATCH_MODES};
@@ -17,21 +17,6 @@ const UNREAD_ARGUMENTS_BYTES_MAX: usize = 256;
 /// An older broker would look for the arguments themselves when it removes the binding.
 const HASHED_ARGUMENTS: Feature = Feature { name: "hashed arguments of bindings", level: Level::THIRD };
 
-/// What a client declares an exchange to be.
-#[derive(Clone, Debug, Default)]
-pub struct ExchangeDeclaration {
-    /// Its type.
-    pub kind: String,
-    /// Only compared: everything is durable.
-    pub is_durable: bool,
-    /// Whether it ends with its last binding.
-    pub is_auto_delete: bool,
-    /// Whether only other exchanges may publish to it.
-    pub is_internal: bool,
-    /// Its arguments.
-    pub arguments: Table,
-}
-
 /// Where a binding leads.
 #[derive(Clone, Copy, Debug)]
 pub enum Destination<'a> {
@@ -46,23 +31,20 @@ impl VirtualHost {
     ///
     /// # Errors
     /// The exchange differs from the declaration, or cannot be created.
-    pub async fn declare_exchange(
-        &self,
-        name: &str,
-        declared: Option<ExchangeDeclaration>,
-    ) -> Result<(), Refusal> {
+    pub async fn declare_exchange(&self, name: &str, declared: Option<Exchange>) -> Result<(), Refusal> {
         refuse_default(name)?;
         self.authorize(Describe, "exchange", name)?;
         let Some(declared) = declared else { return self.existing_exchange(name).await.map(drop) };
         let named = self.named("exchange", name);
-        check_kind(&declared)?;
+        let arguments = stored(&declared.arguments);
+        check_kind(&declared.kind, &arguments)?;
         if self.exchange(name).is_none() {
             if name.starts_with("amq.") {
                 return Err(ACCESS_REFUSED
                     .because(format_args!("exchange name '{name}' contains reserved prefix 'amq.*'")));
             }
             self.authorize(Create, "exchange", name)?;
-            if let Some(alternate) = declared.arguments.get(ALTERNATE_EXCHANGE) {
+            if let Some(alternate) = arguments.get(ALTERNATE_EXCHANGE) {
                 let invalid = || {
                     PRECONDITION_FAILED
                         .because(format_args!("invalid arg '{ALTERNATE_EXCHANGE}' for {named}"))
@@ -70,37 +52,15 @@ impl VirtualHost {
                 self.authorize(Read, "exchange", name)?;
                 self.authorize_publishing(alternate.as_str().ok_or_else(invalid)?, None)?;
             }
-            let ExchangeDeclaration { kind, is_durable, is_auto_delete, is_internal, arguments } =
-                declared.clone();
-            let exchange = Exchange {
-                kind,
-                is_durable,
-                is_auto_delete,
-                is_internal,
-                arguments: arguments.to_bytes(),
-                charged_to: String::new(),
-            };
-            self.change(name, QueueAction::DeclareExchange(exchange)).await?;
+            self.change(name, QueueAction::DeclareExchange(declared.clone())).await?;
         }
         // An exchange that another client has deleted at once was as declared.
         let Some(current) = self.exchange(name) else { return Ok(()) };
-        let properties = [
-            ("type", declared.kind, current.kind),
-            ("durable", declared.is_durable.to_string(), current.is_durable.to_string()),
-            ("auto_delete", declared.is_auto_delete.to_string(), current.is_auto_delete.to_string()),
-            ("internal", declared.is_internal.to_string(), current.is_internal.to_string()),
-        ];
-        if let Some((property, received, current)) =
-            properties.iter().find(|property| property.1 != property.2)
-        {
-            return Err(Refusal::inequivalent(
-                property,
-                &named,
-                format_args!("'{received}'"),
-                format_args!("'{current}'"),
-            ));
-        }
-        check_same_argument(ALTERNATE_EXCHANGE, &declared.arguments, &stored(&current.arguments), &named)
+        check_same_property("type", &declared.kind, &current.kind, &named)?;
+        check_same_property("durable", &declared.is_durable, &current.is_durable, &named)?;
+        check_same_property("auto_delete", &declared.is_auto_delete, &current.is_auto_delete, &named)?;
+        check_same_property("internal", &declared.is_internal, &current.is_internal, &named)?;
+        check_same_argument(ALTERNATE_EXCHANGE, &arguments, &stored(&current.arguments), &named)
     }
 
     /// Deletes an exchange with its bindings, if it exists.
@@ -116,12 +76,8 @@ impl VirtualHost {
         self.authorize(Delete, "exchange", name)?;
         if if_unused {
             self.catch_up().await?;
-            if self
-                .image()
-                .topology
-                .hosts
-                .get(&self.name)
-                .is_some_and(|host| !host.bindings(name, None).is_empty())
+            let image = self.image();
+            if image.topology.hosts.get(&self.name).is_some_and(|host| !host.bindings(name, None).is_empty())
             {
                 return Err(PRECONDITION_FAILED.because(format_args!("{named} in use")));
             }
@@ -152,21 +108,16 @@ impl VirtualHost {
             Err(refusal) if refusal.is(NOT_FOUND) && !is_bound => return Ok(()),
             checked => checked?,
         };
-        let (source, key, destination) = (source.to_owned(), key.to_owned(), destination.to_owned());
         let mut binding = Binding {
-            source,
-            key,
-            destination,
+            source: source.to_owned(),
+            key: key.to_owned(),
+            destination: destination.to_owned(),
             is_to_exchange: kind == "exchange",
             arguments: canonical(arguments),
             charged_to: String::new(),
         };
         let image = self.image();
-        let known = image
-            .topology
-            .hosts
-            .get(&self.name)
-            .map(|host| host.bindings(&binding.source, Some(&binding.key)));
+        let known = image.topology.hosts.get(&self.name).map(|host| host.bindings(source, Some(key)));
         let is_known = |binding: &Binding| known.is_some_and(|known| known.binary_search(binding).is_ok());
         let is_unread = !reads_arguments && binding.arguments.len() > UNREAD_ARGUMENTS_BYTES_MAX;
         // A binding from before the level was raised has kept its arguments.
@@ -190,7 +141,7 @@ impl VirtualHost {
     ) -> Result<bool, Refusal> {
         let source = self.existing_exchange(source).await?;
         match to {
-            Destination::Queue(name) => self.check_bindable(name).await?,
+            Destination::Queue(name) => drop(self.existing_queue(name).await?),
             Destination::Exchange(name) => drop(self.existing_exchange(name).await?),
         }
         let is_known = |mode: &Value| mode.as_str().is_some_and(|mode| MATCH_MODES.contains(&mode));
@@ -224,9 +175,9 @@ fn refuse_default(name: &str) -> Result<(), Refusal> {
     }
 }
 
-fn check_kind(declared: &ExchangeDeclaration) -> Result<(), Refusal> {
-    let routes_as = declared.arguments.get(DELAYED_TYPE).and_then(Value::as_str);
-    match declared.kind.as_str() {
+fn check_kind(kind: &str, arguments: &Table) -> Result<(), Refusal> {
+    let routes_as = arguments.get(DELAYED_TYPE).and_then(Value::as_str);
+    match kind {
         DELAYED if routes_as.is_some_and(|kind| KINDS.contains(&kind)) => Ok(()),
         DELAYED => Err(PRECONDITION_FAILED
             .because("Invalid argument, 'x-delayed-type' must be an existing exchange type")),

@@ -3,7 +3,7 @@
 //! A broker's image may be a moment behind. So before it says that something does not exist, it catches up with the
 //! controller.
 
-use crate::arguments::{self, QueueDeclaration};
+use crate::arguments::{self, QueueDeclaration, check_same_property};
 use crate::refusal::{
     ACCESS_REFUSED, NOT_FOUND, NOT_IMPLEMENTED, PRECONDITION_FAILED, RESOURCE_LOCKED, Refusal,
 };
@@ -46,10 +46,8 @@ pub struct AmqpQueue {
     pub name: String,
     /// The queue on its topic.
     pub queue: ResolvedQueue,
-    /// Whether its consumers read the topic as a log.
-    pub is_stream: bool,
-    /// Whether it was declared as a quorum queue.
-    pub is_quorum: bool,
+    /// The type that it was declared with.
+    pub kind: QueueType,
     /// Whether it ends with its last consumer.
     pub is_auto_delete: bool,
     /// For [`Message::of_record`](crate::Message::of_record).
@@ -66,7 +64,7 @@ pub struct Counts {
 }
 
 /// A queue that exists, and how it was declared.
-struct Found {
+pub(crate) struct Found {
     declared: DeclaredQueue,
     queue: ResolvedQueue,
 }
@@ -102,7 +100,7 @@ impl VirtualHost {
     ) -> Result<(String, Counts), Refusal> {
         let Some(declared) = declared else {
             self.authorize(Describe, "queue", name)?;
-            return Ok((name.to_owned(), self.counts(&self.existing(name).await?.queue).await?));
+            return Ok((name.to_owned(), self.counts(&self.existing_queue(name).await?.queue).await?));
         };
         let is_reserved = name.starts_with("amq.");
         let name =
@@ -166,11 +164,8 @@ impl VirtualHost {
                     self.named("queue", name)
                 )));
             }
-            self.authorize(
-                if QueueConfig::of(&planned.configs).refuses_overflow { AlterConfigs } else { Read },
-                "queue",
-                name,
-            )?;
+            let right = if QueueConfig::of(&planned.configs).refuses_overflow { AlterConfigs } else { Read };
+            self.authorize(right, "queue", name)?;
         } else if namesake.is_some() {
             topic = format!("{topic:.210}-{new_id}");
         }
@@ -218,23 +213,11 @@ impl VirtualHost {
         if current.owner != declared.is_exclusive.then_some(self.owner) {
             return Err(locked(&named));
         }
-        let flags = [
-            // No exclusive queue is durable in RabbitMQ, whatever its client has asked for.
-            (
-                "durable",
-                declared.is_durable && !declared.is_exclusive,
-                current.is_durable && !declared.is_exclusive,
-            ),
-            ("auto_delete", declared.is_auto_delete, current.is_auto_delete),
-        ];
-        if let Some((flag, received, current)) = flags.into_iter().find(|flag| flag.1 != flag.2) {
-            return Err(Refusal::inequivalent(
-                flag,
-                &named,
-                format_args!("'{received}'"),
-                format_args!("'{current}'"),
-            ));
+        // No exclusive queue is durable in RabbitMQ, whatever its client has asked for.
+        if !declared.is_exclusive {
+            check_same_property("durable", &declared.is_durable, &current.is_durable, &named)?;
         }
+        check_same_property("auto_delete", &declared.is_auto_delete, &current.is_auto_delete, &named)?;
         arguments::check_same_queue(&declared.arguments, &stored(&current.arguments), &named)
     }
 
@@ -248,14 +231,9 @@ impl VirtualHost {
         is_exclusive: bool,
         arguments: &Table,
     ) -> Result<(), Refusal> {
-        let kind = match queue {
-            AmqpQueue { is_stream: true, .. } => QueueType::Stream,
-            AmqpQueue { is_quorum: true, .. } => QueueType::Quorum,
-            _ => QueueType::Classic,
-        };
         let named = self.named("queue", &queue.name);
-        arguments::check_consumer(arguments, kind, &named)?;
-        if is_exclusive && kind == QueueType::Classic && queue.queue.config().has_single_consumer {
+        arguments::check_consumer(arguments, queue.kind, &named)?;
+        if is_exclusive && queue.kind == QueueType::Classic && queue.queue.config().has_single_consumer {
             return Err(ACCESS_REFUSED.because(format_args!("{named} in exclusive use")));
         }
         Ok(())
@@ -267,13 +245,11 @@ impl VirtualHost {
     /// There is none, or it belongs to another connection.
     pub async fn queue(&self, name: &str) -> Result<AmqpQueue, Refusal> {
         self.authorize(Read, "queue", name)?;
-        let Found { declared, queue } = self.existing(name).await?;
-        let kind = QueueType::of(&stored(&declared.arguments));
+        let Found { declared, queue } = self.existing_queue(name).await?;
         Ok(AmqpQueue {
             name: name.to_owned(),
             queue,
-            is_stream: kind == QueueType::Stream,
-            is_quorum: kind == QueueType::Quorum,
+            kind: QueueType::of(&stored(&declared.arguments)),
             is_auto_delete: declared.is_auto_delete,
             stamp: declared.stamp,
         })
@@ -285,7 +261,7 @@ impl VirtualHost {
     /// A condition does not hold, or the queue belongs to another connection.
     pub async fn delete_queue(&self, name: &str, if_unused: bool, if_empty: bool) -> Result<u32, Refusal> {
         self.authorize(Delete, "queue", name)?;
-        let queue = match self.existing(name).await {
+        let queue = match self.existing_queue(name).await {
             Err(refusal) if refusal.is(NOT_FOUND) => return Ok(0),
             found => found?.queue,
         };
@@ -294,9 +270,9 @@ impl VirtualHost {
             Err(error) if error.reason().is_gone() || !(if_unused || if_empty) => Counts::default(),
             counts => counts?,
         };
-        let unmet =
-            [("in use", if_unused && counts.consumers > 0), ("not empty", if_empty && counts.messages > 0)];
-        if let Some((why, _)) = unmet.iter().find(|condition| condition.1) {
+        let is_in_use = if_unused && counts.consumers > 0;
+        if is_in_use || (if_empty && counts.messages > 0) {
+            let why = if is_in_use { "in use" } else { "not empty" };
             return Err(PRECONDITION_FAILED.because(format_args!("{} {why}", self.named("queue", name))));
         }
         self.remove(&queue).await?;
@@ -309,7 +285,7 @@ impl VirtualHost {
     /// As for [`VirtualHost::queue`], or the client may only read the queue.
     pub async fn purge_queue(&self, name: &str) -> Result<u32, Refusal> {
         let (queue, mut count) = (self.queue(name).await?, 0);
-        if queue.is_stream {
+        if queue.kind == QueueType::Stream {
             return Err(NOT_IMPLEMENTED.because("queue.purge not supported by stream queues"));
         }
         for of in queue.queue.partitions() {
@@ -362,7 +338,8 @@ impl VirtualHost {
         found.declared.owner.is_some_and(|owner| self.exchanges.owners.has_ended(owner))
     }
 
-    async fn existing(&self, name: &str) -> Result<Found, Refusal> {
+    /// The queue with this name, unless it belongs to another connection.
+    pub(crate) async fn existing_queue(&self, name: &str) -> Result<Found, Refusal> {
         let find = || self.find(&self.image(), name).filter(|found| !self.is_orphan(found));
         if find().is_none() {
             self.catch_up().await?;
@@ -374,11 +351,6 @@ impl VirtualHost {
             }
             Some(found) => Ok(found),
         }
-    }
-
-    /// Checks that a queue exists, and that this connection may bind it.
-    pub(crate) async fn check_bindable(&self, name: &str) -> Result<(), Refusal> {
-        self.existing(name).await.map(drop)
     }
 
     pub(crate) fn image(&self) -> Arc<Image> {
@@ -400,7 +372,7 @@ impl VirtualHost {
     }
 
     /// A queue or an exchange as RabbitMQ's errors name it.
-    pub(crate) fn named(&self, kind: &str, name: &str) -> String {
+    pub fn named(&self, kind: &str, name: &str) -> String {
         format!("{kind} '{name}' in vhost '{}'", self.name)
     }
 

@@ -25,12 +25,12 @@ mod start;
 mod storing;
 
 pub use arguments::{QueueDeclaration, age_ms};
-pub use exchanges::{Destination, ExchangeDeclaration};
+pub use exchanges::Destination;
 pub use host::{AmqpQueue, Counts, VirtualHost};
 pub use inspection::{Inspector, TracedMessage, arguments_text};
 pub use mailboxes::ReplyAddress;
 pub use message::Message;
-pub use mq_amqp_wire::Value;
+pub use mq_amqp_wire::{Table, Value};
 pub use publishing::{Published, Routed};
 pub use replies::REPLY_ADDRESS_PREFIX;
 pub use routing::Hop;

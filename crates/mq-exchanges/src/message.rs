@@ -42,29 +42,29 @@ pub struct Message {
     pub body: Bytes,
 }
 
-/// What consumers do not see of a message, and what its dead letter needs.
+/// What a record keeps for the routing of its dead letter, hidden from consumers.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Notes {
     /// The header `BCC`.
     pub(crate) blind_copies: Option<Value>,
     /// Whether a queue has replaced its routing keys, so that the header `CC` routes no more.
     pub(crate) ignores_cc: bool,
-    /// Whether a client has written the header `x-death`. It is no history then.
+    /// Whether a client has written the header `x-death`, which then does not count as a history.
     pub(crate) has_published_deaths: bool,
 }
 
-/// How a message is stored in one queue.
-pub(crate) struct Storing<'a> {
-    pub(crate) now_ms: i64,
-    /// Whether the header `x-delay` counts.
+/// How a message is stored. `Target::with_record` fills in what depends on the queue.
+#[derive(Default)]
+pub(crate) struct RecordOptions<'a> {
+    /// Whether the message has passed an exchange that delays, so that its header `x-delay` counts.
     pub(crate) is_delayed: bool,
-    /// The priority that it has in this queue.
-    pub(crate) priority: Option<u8>,
     pub(crate) notes: Notes,
-    /// That of the queue.
-    pub(crate) stamp: Option<i64>,
     /// The record whose dead letter the message is.
     pub(crate) dead: Option<&'a Record>,
+    /// The message's priority in its queue.
+    pub(crate) priority: Option<u8>,
+    /// The queue's stamp: see [`has_stamp`].
+    pub(crate) stamp: Option<i64>,
 }
 
 impl Message {
@@ -72,7 +72,7 @@ impl Message {
     /// default exchange, with its headers as strings. Its key is the routing key if it can be one. Without the queue's
     /// `stamp` it has no `user_id`.
     pub fn of_record(record: &Record, queue: &str, stamp: Option<i64>) -> Message {
-        let mut message = Message::whole(record, queue, stamp);
+        let mut message = Message::of_record_unbounded(record, queue, stamp);
         if header(record, AMQP_HEADER).is_some_and(|own| own.len() > PROPERTIES_BYTES_MAX) {
             // What the publisher has sent counts for more than the history of a dead letter.
             for is_dropped in [|name: &str| name == deaths::HISTORY, deaths::is_summary] {
@@ -88,7 +88,7 @@ impl Message {
     }
 
     /// The same as [`Message::of_record`], but the properties may not fit into a frame.
-    pub(crate) fn whole(record: &Record, queue: &str, stamp: Option<i64>) -> Message {
+    pub(crate) fn of_record_unbounded(record: &Record, queue: &str, stamp: Option<i64>) -> Message {
         let key = routing_key(record);
         let (exchange, routing_key, mut properties) = match header(record, AMQP_HEADER).and_then(decode) {
             Some((exchange, properties)) => (exchange, key.unwrap_or_default(), properties),
@@ -133,7 +133,11 @@ impl Message {
     }
 
     /// Calls `take` with the record to append.
-    pub(crate) fn with_record<T>(&self, how: &Storing<'_>, take: impl FnOnce(&NewRecord<'_>) -> T) -> T {
+    pub(crate) fn with_record<T>(
+        &self,
+        how: &RecordOptions<'_>,
+        take: impl FnOnce(&NewRecord<'_>) -> T,
+    ) -> T {
         let mut own = Vec::with_capacity(128);
         own.put_u8(self.exchange.len() as u8);
         own.put_slice(self.exchange.as_bytes());
@@ -144,12 +148,13 @@ impl Message {
             }
             _ => self.properties.write(&mut own),
         }
+        let now_ms = mq_broker::wall_ms();
         let delay_ms = how.is_delayed.then(|| self.delay_ms()).flatten().filter(|ms| *ms > 0);
         let digits = |number: i64| Bytes::from(number.to_string());
         let optional = [
             (PRIORITY_HEADER, how.priority.map(|priority| digits(priority.into()))),
             (TTL_HEADER, self.ttl_ms().map(digits)),
-            (DELIVER_AT_HEADER, delay_ms.map(|ms| digits(how.now_ms.saturating_add(ms)))),
+            (DELIVER_AT_HEADER, delay_ms.map(|ms| digits(now_ms.saturating_add(ms)))),
             (NOTES_HEADER, how.notes.encode()),
             (STAMP_HEADER, how.stamp.filter(|_| self.properties.user_id.is_some()).map(digits)),
         ];
@@ -160,7 +165,7 @@ impl Message {
         }
         let key = Some(self.routing_key.as_bytes());
         let new =
-            NewRecord { timestamp_ms: how.now_ms, key, value: Some(&self.body), headers: &headers[..count] };
+            NewRecord { timestamp_ms: now_ms, key, value: Some(&self.body), headers: &headers[..count] };
         let Some(dead) = how.dead else { return take(&new) };
         let is_replaced = |key: &str| {
             OUTDATED_HEADERS.contains(&key) || (key == PRIORITY_HEADER && self.properties.priority.is_some())

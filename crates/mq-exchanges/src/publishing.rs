@@ -132,7 +132,7 @@ impl VirtualHost {
                 self.catch_up_since(received_at).await?;
                 continue;
             };
-            self.exchanges.store.check_size(&image, &self.name, &route, message)?;
+            self.exchanges.check_size(&image, &self.name, &route, message)?;
             let queues = route.queues.into_iter().map(str::to_owned).collect();
             return Ok(Routed { queues, is_delayed: route.is_delayed });
         }
@@ -216,7 +216,7 @@ impl VirtualHost {
         route: &Route<'_>,
         message: &Message,
     ) -> Result<Published, Refusal> {
-        let receipts = self.exchanges.store.queue_copies(image, &self.name, route, message).await;
+        let receipts = self.exchanges.queue_copies(image, &self.name, route, message).await;
         if let Some(error) = receipts.iter().find_map(Receipt::size_error) {
             return Err(error.clone().into());
         }
@@ -242,15 +242,10 @@ impl VirtualHost {
         self.exchanges.broker.is_blocked()
     }
 
+    /// Checks the permission to publish, and the properties.
     fn check(&self, message: &Message) -> Result<(), Refusal> {
         let properties = &message.properties;
-        let is_no_list = |name: &&str| {
-            properties
-                .headers
-                .as_ref()
-                .and_then(|it| it.get(name))
-                .is_some_and(|it| !matches!(it, Value::Array(_)))
-        };
+        let is_no_list = |name: &&str| message.header(name).is_some_and(|it| !matches!(it, Value::Array(_)));
         if let Some(name) = ["CC", "BCC"].into_iter().find(is_no_list) {
             return Err(PRECONDITION_FAILED
                 .because(format_args!("invalid message: {{unacceptable_type_in_header,\"{name}\"}}")));

@@ -8,7 +8,7 @@ use std::fmt::Display;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{text}")]
 pub struct Refusal {
-    /// AMQP's reply code. One from 500 up closes the connection, any other the channel.
+    /// AMQP's reply code.
     pub code: u16,
     /// The whole text, which begins with the name of the code.
     pub text: String,
@@ -53,6 +53,11 @@ impl Refusal {
     /// Whether the refusal has this code.
     pub fn is(&self, code: Code) -> bool {
         self.code == code.0
+    }
+
+    /// Whether the refusal closes the connection, and not only its channel.
+    pub fn closes_connection(&self) -> bool {
+        self.code >= 500
     }
 
     pub(crate) fn not_found(named: impl Display) -> Refusal {

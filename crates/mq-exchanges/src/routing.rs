@@ -51,11 +51,9 @@ pub(crate) struct Route<'a> {
 
 /// The routing keys of a message: its own, and those in its headers `CC` and `BCC`.
 pub(crate) fn keys(message: &Message) -> impl Iterator<Item = &str> {
-    let lists = ["CC", "BCC"].into_iter().filter_map(|name| {
-        match message.properties.headers.as_ref()?.get(name)? {
-            Value::Array(keys) => Some(keys),
-            _ => None,
-        }
+    let lists = ["CC", "BCC"].into_iter().filter_map(|name| match message.header(name)? {
+        Value::Array(keys) => Some(keys),
+        _ => None,
     });
     let further = lists.flatten().filter_map(Value::as_str).filter(|key| key.len() <= KEY_BYTES_MAX);
     std::iter::once(message.routing_key.as_str()).chain(further)

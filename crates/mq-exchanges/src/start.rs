@@ -4,11 +4,9 @@ use crate::dead_letters;
 use crate::mailboxes::Mailboxes;
 use crate::owners::Owners;
 use crate::server_named::QueuesWithoutRule;
-use crate::storing::Store;
+use crate::storing::ArgumentCache;
 use futures::future::{BoxFuture, select};
-use mq_broker::amqp::{
-    AmqpConnections, DeadLetter, DeadLetterSink, DirectReply, QueuedCopies, TrustedBroker,
-};
+use mq_broker::amqp::{DeadLetter, DirectReply, ExchangeCalls, QueuedCopies, TrustedBroker};
 use mq_broker::queues::ConsumerId;
 use mq_broker::{Broker, WhenFull};
 use std::fmt;
@@ -18,8 +16,8 @@ use std::sync::Arc;
 /// The exchanges of one broker. A connection uses them through a [`VirtualHost`](crate::VirtualHost).
 pub struct Exchanges {
     pub(crate) broker: TrustedBroker,
-    pub(crate) owners: Arc<Owners>,
-    pub(crate) store: Store,
+    pub(crate) owners: Owners,
+    pub(crate) arguments: ArgumentCache,
     pub(crate) mailboxes: Arc<Mailboxes>,
     pub(crate) without_rule: QueuesWithoutRule,
 }
@@ -31,16 +29,12 @@ impl Exchanges {
     /// # Panics
     /// The broker has exchanges already.
     pub fn start(broker: &Broker) -> Arc<Exchanges> {
-        let exchanges = broker.attach_exchanges(|broker| {
-            let owners = Arc::new(Owners::new(broker.clone()));
-            let store = Store::new(broker.clone(), Arc::clone(&owners));
-            Exchanges {
-                broker,
-                owners,
-                store,
-                mailboxes: Arc::default(),
-                without_rule: QueuesWithoutRule::default(),
-            }
+        let exchanges = broker.attach_exchanges(|broker| Exchanges {
+            owners: Owners::new(broker.clone()),
+            broker,
+            arguments: ArgumentCache::default(),
+            mailboxes: Arc::default(),
+            without_rule: QueuesWithoutRule::default(),
         });
         // The broker's own reference is weak, so this task keeps the exchanges alive.
         let (running, stopping) = (Arc::clone(&exchanges), broker.stopping());
@@ -57,13 +51,11 @@ impl fmt::Debug for Exchanges {
     }
 }
 
-impl DeadLetterSink for Exchanges {
+impl ExchangeCalls for Exchanges {
     fn pass_on<'a>(&'a self, letter: DeadLetter<'a>, when_full: WhenFull) -> BoxFuture<'a, QueuedCopies> {
-        Box::pin(dead_letters::pass_on(&self.store, letter, when_full))
+        Box::pin(dead_letters::pass_on(self, letter, when_full))
     }
-}
 
-impl AmqpConnections for Exchanges {
     fn has_ended(&self, owner: ConsumerId) -> bool {
         self.owners.has_ended(owner)
     }

@@ -1,16 +1,16 @@
-//! Stores a message in one queue of its route.
+//! Turns a message into a record for each queue of its route, and hands those to the broker's publisher.
 
 use crate::arguments::MAX_PRIORITY;
 use crate::deaths;
-use crate::message::{Message, Notes, Storing};
-use crate::owners::Owners;
+use crate::message::{Message, Notes, RecordOptions};
 use crate::routing::Route;
-use mq_broker::amqp::{DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY, QueueType, TrustedBroker, stored};
+use crate::start::Exchanges;
+use mq_broker::amqp::{DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY, QueueType, stored};
 use mq_broker::api::{Error, SizeLimit};
 use mq_broker::controller::{Configure, DeclaredQueue, Image, QueueAction, Topic, TopicConfig};
-use mq_broker::{Oversize, Receipt, Session, wall_ms};
+use mq_broker::{Oversize, Receipt, Session};
 use mq_types::TopicId;
-use mq_types::batch::{BatchBuilder, NewRecord, Record};
+use mq_types::batch::{BatchBuilder, NewRecord};
 use mq_types::partitioner::partition_for_key;
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -37,7 +37,7 @@ struct Arguments {
 
 /// The decoded arguments of queues, by the ids of the topic and the queue. They never change, and may be far larger than a message.
 #[derive(Default)]
-struct ArgumentCache(Mutex<HashMap<(TopicId, u64), Arguments>>);
+pub(crate) struct ArgumentCache(Mutex<HashMap<(TopicId, u64), Arguments>>);
 
 impl Arguments {
     fn of(queue: &DeclaredQueue) -> Arguments {
@@ -70,47 +70,38 @@ pub(crate) struct Target<'a> {
     cache: &'a ArgumentCache,
 }
 
-/// Where a message comes from. This is the same for all its queues.
-pub(crate) struct Source<'a> {
-    /// Whether it has passed an exchange that delays.
-    pub(crate) is_delayed: bool,
-    pub(crate) notes: Notes,
-    /// The record whose dead letter it is.
-    pub(crate) dead: Option<&'a Record>,
-}
-
-impl Source<'_> {
-    fn client(message: &Message, route: &Route<'_>) -> Source<'static> {
-        let notes = Notes {
-            blind_copies: message.header("BCC").cloned(),
-            ignores_cc: false,
-            has_published_deaths: message.header(deaths::HISTORY).is_some(),
-        };
-        Source { is_delayed: route.is_delayed, notes, dead: None }
-    }
+/// The options for a message that a client has published.
+fn client_options(message: &Message, route: &Route<'_>) -> RecordOptions<'static> {
+    let notes = Notes {
+        blind_copies: message.header("BCC").cloned(),
+        ignores_cc: false,
+        has_published_deaths: message.header(deaths::HISTORY).is_some(),
+    };
+    RecordOptions { is_delayed: route.is_delayed, notes, ..RecordOptions::default() }
 }
 
 impl Target<'_> {
-    /// Calls `take` with the record that a message is in this queue.
+    /// Calls `take` with the message as a record of this queue.
     fn with_record<T>(
         &self,
         message: &Message,
-        source: &Source<'_>,
+        options: &RecordOptions<'_>,
         take: impl FnOnce(&NewRecord<'_>) -> T,
     ) -> T {
-        let counts = |priority: &u8| {
+        let is_stored = |priority: &u8| {
             *priority > QUORUM_PRIORITY_NORMAL || (*priority > 0 && !self.arguments().has_quorum_priorities)
         };
         // Readers of the topic see the notes, so blind copies are named only where they are needed.
-        let blind_copies =
-            source.notes.blind_copies.as_ref().filter(|_| self.arguments().routes_dead_letters_by_their_keys);
-        let how = Storing {
-            now_ms: wall_ms(),
-            is_delayed: source.is_delayed,
-            priority: message.properties.priority.filter(counts),
-            notes: Notes { blind_copies: blind_copies.cloned(), ..source.notes },
+        let blind_copies = options
+            .notes
+            .blind_copies
+            .as_ref()
+            .filter(|_| self.arguments().routes_dead_letters_by_their_keys);
+        let how = RecordOptions {
+            priority: message.properties.priority.filter(is_stored),
+            notes: Notes { blind_copies: blind_copies.cloned(), ..options.notes },
             stamp: self.queue.stamp,
-            dead: source.dead,
+            ..*options
         };
         message.with_record(&how, take)
     }
@@ -120,18 +111,7 @@ impl Target<'_> {
     }
 }
 
-/// Turns messages into records, and hands those to the broker's publisher.
-pub(crate) struct Store {
-    broker: TrustedBroker,
-    owners: Arc<Owners>,
-    arguments: ArgumentCache,
-}
-
-impl Store {
-    pub(crate) fn new(broker: TrustedBroker, owners: Arc<Owners>) -> Store {
-        Store { broker, owners, arguments: ArgumentCache::default() }
-    }
-
+impl Exchanges {
     /// Queues a copy of a client's message for each queue of its route.
     pub(crate) async fn queue_copies(
         &self,
@@ -140,11 +120,11 @@ impl Store {
         route: &Route<'_>,
         message: &Message,
     ) -> Vec<Receipt> {
-        let (source, mut receipts) = (Source::client(message, route), Vec::new());
+        let (options, mut receipts) = (client_options(message, route), Vec::new());
         for name in &route.queues {
             if let Some(target) = self.target(image, host, name) {
                 self.prepare(&target, message).await;
-                receipts.push(self.queue_copy(&target, message, &source));
+                receipts.push(self.queue_copy(&target, message, &options));
             }
         }
         receipts
@@ -158,18 +138,13 @@ impl Store {
         route: &Route<'_>,
         message: &Message,
     ) -> Result<(), Error> {
-        let source = Source::client(message, route);
+        let options = client_options(message, route);
         for target in route.queues.iter().filter_map(|name| self.target(image, host, name)) {
-            let size_bytes = target
-                .with_record(message, &source, |record| BatchBuilder::new().size_bytes_with(record))
-                as u64;
+            let size_of_batch = |record: &NewRecord<'_>| BatchBuilder::new().size_bytes_with(record) as u64;
+            let size_bytes = Some(target.with_record(message, &options, size_of_batch));
             let max_bytes = TopicConfig::of(target.topic).max_message_bytes;
-            if size_bytes > max_bytes {
-                return Err(Error::BatchTooLarge {
-                    limit: SizeLimit::Batch,
-                    size_bytes: Some(size_bytes),
-                    max_bytes,
-                });
+            if size_bytes > Some(max_bytes) {
+                return Err(Error::BatchTooLarge { limit: SizeLimit::Batch, size_bytes, max_bytes });
             }
         }
         Ok(())
@@ -179,24 +154,16 @@ impl Store {
     pub(crate) fn target<'a>(&'a self, image: &'a Image, host: &str, name: &str) -> Option<Target<'a>> {
         let queue = image.topology.queue(host, name)?;
         let topic = image.topics.get(&queue.topic())?;
-        queue.owner.is_none_or(|owner| !self.owners.has_ended(owner)).then_some(Target {
-            topic,
-            queue,
-            cache: &self.arguments,
-        })
+        let is_live = queue.owner.is_none_or(|owner| !self.owners.has_ended(owner));
+        is_live.then_some(Target { topic, queue, cache: &self.arguments })
     }
 
-    /// Waits until the queue can do justice to the message, and until there is memory for it.
+    /// Enables the queue's priorities if the message needs them, and waits until the publisher has memory.
     pub(crate) async fn prepare(&self, target: &Target<'_>, message: &Message) {
         if message.properties.priority > Some(QUORUM_PRIORITY_NORMAL) {
             Box::pin(self.enable_priorities(target)).await;
         }
         self.broker.wait_for_room().await;
-    }
-
-    /// Whether there is memory for a copy whose caller cannot wait.
-    pub(crate) fn has_reserve(&self) -> bool {
-        self.broker.has_reserve()
     }
 
     /// Priorities cost a second sync before each delivery. So a quorum queue gets them with the first message that needs
@@ -224,14 +191,19 @@ impl Store {
     }
 
     /// Queues a copy of a message, behind all earlier ones for this queue.
-    pub(crate) fn queue_copy(&self, target: &Target<'_>, message: &Message, source: &Source<'_>) -> Receipt {
+    pub(crate) fn queue_copy(
+        &self,
+        target: &Target<'_>,
+        message: &Message,
+        options: &RecordOptions<'_>,
+    ) -> Receipt {
         let partition = match target.topic.partitions.len() as u32 {
             1 => 0,
             _ if target.arguments().is_stream => 0,
             count => partition_for_key(message.routing_key.as_bytes(), count).0,
         };
-        let oversize = if source.dead.is_some() { Oversize::Compress } else { Oversize::Refuse };
-        target.with_record(message, source, |record| {
+        let oversize = if options.dead.is_some() { Oversize::Compress } else { Oversize::Refuse };
+        target.with_record(message, options, |record| {
             self.broker.publish(target.topic, partition, record, oversize)
         })
     }

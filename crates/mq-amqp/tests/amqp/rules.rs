@@ -10,7 +10,7 @@ use mq_broker::api::Error;
 use mq_broker::auth::Credentials;
 use mq_broker::groups::{self, Heartbeat, Subscription};
 use mq_broker::{BrokerSession, ResolvedPartition, Session, queues};
-use mq_exchanges::{ExchangeDeclaration, QueueDeclaration, VirtualHost};
+use mq_exchanges::{QueueDeclaration, VirtualHost};
 use mq_types::ErrorReason;
 
 /// The broker as a client of another port calls it.
@@ -133,7 +133,7 @@ async fn no_topic_exchange_or_pattern_leads_into_another_virtual_host() {
     }
     let ada = session_of(&running, "ada").await;
     set_rules(&running, "allow all topic:prod.*, allow all topic:team_a.*, allow read group:g").await;
-    let fanout = ExchangeDeclaration { kind: "fanout".to_owned(), ..ExchangeDeclaration::default() };
+    let fanout = mq_broker::controller::Exchange { kind: "fanout".to_owned(), ..Default::default() };
     for (host, code) in [("prod", None), ("prod.eu", Some(403))] {
         let declared = VirtualHost::open(&running.exchanges, &ada, host)
             .declare_exchange("x", Some(fanout.clone()))

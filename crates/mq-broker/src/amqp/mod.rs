@@ -19,10 +19,9 @@ pub use declaration::{
 };
 pub use names::{EXCLUSIVE_PREFIX, Names, needs_no_rule, queue_permission, topic_name};
 pub(crate) use sink::AttachedExchanges;
-pub use sink::{AmqpConnections, DeadLetter, DeadLetterSink, QueuedCopies};
+pub use sink::{DeadLetter, ExchangeCalls, QueuedCopies};
 pub(crate) use streams::{check_added_partitions, correct_for_stream};
 pub use trusted::{DirectReply, ReplyMessage, TrustedBroker};
-pub(crate) use user_ids::check_user_ids;
-pub(crate) use user_ids::without_unchecked_user_id;
 pub use user_ids::{AMQP_HEADER, DECODED_BYTES_MAX, PROPERTIES_BYTES_MAX, STAMP_HEADER};
+pub(crate) use user_ids::{check_user_ids, without_unchecked_user_id};
 pub use user_ids::{decode, has_stamp, header, new_stamp};

@@ -30,14 +30,11 @@ pub struct DeadLetter<'a> {
 /// A receipt for each copy of a dead letter, or why no queue gets one. `None`: there was no memory for that copy.
 pub type QueuedCopies = Result<Vec<Option<Receipt>>, DiscardCause>;
 
-/// Routes dead letters.
-pub trait DeadLetterSink: Send + Sync {
-    /// Queues a copy for each queue that the exchange finds. With [`WhenFull::Refuse`] the call waits for no other write.
+/// The calls of the broker into its exchanges.
+pub trait ExchangeCalls: Send + Sync {
+    /// Queues a copy of a dead letter for each queue of its route. With [`WhenFull::Refuse`] the call waits for no other write.
     fn pass_on<'a>(&'a self, letter: DeadLetter<'a>, when_full: WhenFull) -> BoxFuture<'a, QueuedCopies>;
-}
 
-/// Knows the connections of AMQP's clients.
-pub trait AmqpConnections: Send + Sync {
     /// Whether the owner of an exclusive queue has ended, as far as this broker can tell.
     fn has_ended(&self, owner: ConsumerId) -> bool;
 
@@ -45,32 +42,25 @@ pub trait AmqpConnections: Send + Sync {
     fn deliver_reply(&self, reply: DirectReply) -> bool;
 }
 
-/// The exchanges of a broker. The references are weak, since the exchanges hold the broker.
+/// The exchanges of a broker. The reference is weak, since the exchanges hold the broker.
 #[derive(Default)]
-pub(crate) struct AttachedExchanges(SetOnce<(Weak<dyn DeadLetterSink>, Weak<dyn AmqpConnections>)>);
+pub(crate) struct AttachedExchanges(SetOnce<Weak<dyn ExchangeCalls>>);
 
 impl AttachedExchanges {
-    pub(super) fn attach<T: DeadLetterSink + AmqpConnections + 'static>(
-        &self,
-        build: impl FnOnce() -> T,
-    ) -> Arc<T> {
-        assert!(!self.0.initialized(), "a broker's exchanges are started once");
-        let exchanges = Arc::new(build());
-        let weak = Arc::downgrade(&exchanges);
-        assert!(self.0.set((weak.clone(), weak)).is_ok(), "a broker's exchanges are started once");
-        exchanges
-    }
-
-    /// Waits until the exchanges are attached. `None`: the broker stops, and dead letters must stay where they are.
-    pub(crate) async fn sink(&self, stopping: &CancellationToken) -> Option<Arc<dyn DeadLetterSink>> {
-        match self.0.get() {
-            Some((sink, _)) => sink.upgrade(),
-            None => stopping.run_until_cancelled(self.0.wait()).await?.0.upgrade(),
-        }
+    pub(super) fn attach(&self, exchanges: Weak<dyn ExchangeCalls>) {
+        assert!(self.0.set(exchanges).is_ok(), "a broker's exchanges are started once");
     }
 
     /// `None`: no AMQP client can be connected to this broker.
-    pub(crate) fn connections(&self) -> Option<Arc<dyn AmqpConnections>> {
-        self.0.get()?.1.upgrade()
+    pub(crate) fn get(&self) -> Option<Arc<dyn ExchangeCalls>> {
+        self.0.get()?.upgrade()
+    }
+
+    /// Waits until the exchanges are attached. `None`: the broker stops, and dead letters must stay where they are.
+    pub(crate) async fn wait(&self, stopping: &CancellationToken) -> Option<Arc<dyn ExchangeCalls>> {
+        if !self.0.initialized() {
+            stopping.run_until_cancelled(self.0.wait()).await;
+        }
+        self.get()
     }
 }

@@ -3,7 +3,7 @@
 //! Rules for AMQP name exchanges and queues: whoever may write to an exchange reaches the topics behind it. So the
 //! exchanges check the client's permission by that name, and then act with these calls.
 
-use super::sink::{AmqpConnections, DeadLetterSink};
+use super::sink::ExchangeCalls;
 use crate::api::Error;
 use crate::broker::Broker;
 use crate::queueing::Queues;
@@ -30,12 +30,14 @@ impl Broker {
     ///
     /// # Panics
     /// The broker has exchanges already.
-    pub fn attach_exchanges<T>(&self, build: impl FnOnce(TrustedBroker) -> T) -> Arc<T>
-    where
-        T: DeadLetterSink + AmqpConnections + 'static,
-    {
+    pub fn attach_exchanges<T: ExchangeCalls + 'static>(
+        &self,
+        build: impl FnOnce(TrustedBroker) -> T,
+    ) -> Arc<T> {
         let (queues, unroutable) = (Arc::clone(&self.parts.queues), self.parts.measured.unroutable.clone());
-        self.parts.queues.exchanges.attach(|| build(TrustedBroker { queues, unroutable }))
+        let exchanges = Arc::new(build(TrustedBroker { queues, unroutable }));
+        self.parts.queues.exchanges.attach(Arc::<T>::downgrade(&exchanges));
+        exchanges
     }
 }
 

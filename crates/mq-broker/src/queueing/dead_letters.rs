@@ -4,7 +4,7 @@
 
 use super::maintenance::{DEAD_LETTERS_WAIT, Maintenance, find_queue};
 use super::{Oversize, QueuePartition, Queues, Receipt, ResolvedQueue, publish};
-use crate::amqp::{DeadLetter, DeadLetterExchange, DeadLetterSink, Names, without_unchecked_user_id};
+use crate::amqp::{DeadLetter, DeadLetterExchange, ExchangeCalls, Names, without_unchecked_user_id};
 use crate::api::Error;
 use mq_auth::{Permission, Session};
 use mq_engine::client::copies::with_new_record;
@@ -28,7 +28,7 @@ enum Destination<'a> {
         /// Whether one of its queues passes dead letters on too, so that it may be part of a cycle.
         leads_on: bool,
     },
-    Exchange(DeadLetterExchange, Arc<dyn DeadLetterSink>),
+    Exchange(DeadLetterExchange, Arc<dyn ExchangeCalls>),
 }
 
 impl Destination<'_> {
@@ -47,7 +47,7 @@ impl Destination<'_> {
             return Some(Ok(Destination::Topic { topic, leads_on }));
         }
         let exchange = queue.dead_letter_exchange(image)?;
-        Some(Ok(Destination::Exchange(exchange, queues.exchanges.sink(&queues.node.stopping).await?)))
+        Some(Ok(Destination::Exchange(exchange, queues.exchanges.wait(&queues.node.stopping).await?)))
     }
 
     fn is_at_least_once(&self) -> bool {
@@ -130,10 +130,10 @@ impl Maintenance {
                     false => Ok(vec![self.publish_to_dead_letter_topic(of, offset.0, death, &record, to)]),
                 }
             }
-            Destination::Exchange(from, sink) => {
+            Destination::Exchange(from, exchanges) => {
                 let letter = DeadLetter { image, from, death, record, stored_in };
-                let queued = sink.pass_on(letter, WhenFull::Wait).await;
-                queued.map(|all| all.into_iter().map(|it| it.expect("the sink waits for room")).collect())
+                let queued = exchanges.pass_on(letter, WhenFull::Wait).await;
+                queued.map(|all| all.into_iter().map(|it| it.expect("the exchanges wait for room")).collect())
             }
         }
     }
@@ -208,7 +208,7 @@ pub(super) async fn dead_letter_refused(
     });
     let records = batch.records(usize::MAX).ok().filter(|all| may_move && all.clone().all(|it| it.is_ok()));
     let Some(records) = records else { return answer(false) };
-    let Some(sink) = queues.exchanges.sink(&queues.node.stopping).await else { return answer(false) };
+    let Some(exchanges) = queues.exchanges.wait(&queues.node.stopping).await else { return answer(false) };
     let image = queues.node.confirmed_image(caller).await.unwrap_or(image);
     let death = Death { cause: Cause::Overflow.into(), reason: String::new(), at_ms: wall_ms() };
     let (mut receipts, mut moved_bytes) = (Vec::new(), 0);
@@ -216,7 +216,7 @@ pub(super) async fn dead_letter_refused(
         moved_bytes += Facts::of(&record, 0).size_bytes as usize;
         let letter =
             DeadLetter { image: &image, from: &exchange, death: &death, record: &record, stored_in: &[] };
-        let copies = match sink.pass_on(letter, WhenFull::Refuse).await {
+        let copies = match exchanges.pass_on(letter, WhenFull::Refuse).await {
             Ok(copies) => copies,
             Err(cause) => {
                 queues.discards.add(quorum, queue, cause);

@@ -248,6 +248,6 @@ impl Sender {
     fn has_lost_owner(&self, queues: &Queues) -> bool {
         let image = queues.node.images.current();
         let owner = image.topics.get(&self.topic).and_then(|topic| image.declared_queue(topic)?.owner);
-        owner.zip(queues.exchanges.connections()).is_some_and(|(owner, known)| known.has_ended(owner))
+        owner.zip(queues.exchanges.get()).is_some_and(|(owner, known)| known.has_ended(owner))
     }
 }

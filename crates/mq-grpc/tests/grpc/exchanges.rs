@@ -1,13 +1,14 @@
 //! ExchangeService: lists, pages and traced routes, and what each user may see of them.
 
 use crate::running::{Running, start};
-use mq_exchanges::{Destination, ExchangeDeclaration, Message, QueueDeclaration, Value, VirtualHost};
+use mq_broker::controller::Exchange;
+use mq_exchanges::{Destination, Message, QueueDeclaration, Value, VirtualHost};
 use mq_proto::v1;
 use std::time::Instant;
 
 async fn declare_exchange(host: &VirtualHost, name: &str, kind: &str, arguments: &[(&str, Value)]) {
-    let arguments = arguments.iter().cloned().collect();
-    let declared = ExchangeDeclaration { kind: kind.to_owned(), arguments, ..Default::default() };
+    let arguments = mq_exchanges::Table::from_iter(arguments.iter().cloned());
+    let declared = Exchange { kind: kind.to_owned(), arguments: arguments.to_bytes(), ..Default::default() };
     host.declare_exchange(name, Some(declared)).await.expect("it is valid");
 }
 

@@ -15,8 +15,8 @@ use tokio::time::timeout;
 
 /// The largest body, as with RabbitMQ.
 const BODY_BYTES_MAX: usize = 16 << 20;
-/// Up to this size they need no permit: they are hardly more than the buffer that they are read into.
-const UNCHARGED_BYTES_MAX: usize = 128 << 10;
+/// Up to this size, unfinished messages need no permit: they are hardly more than the buffer that they are read into.
+const UNBUDGETED_BYTES_MAX: usize = 128 << 10;
 /// So many messages may be unfinished before they count against the memory for channels.
 const UNCOUNTED_MAX_COUNT: usize = 8;
 /// The exchanges and routing keys of all unfinished messages together: 128 bytes for each possible channel.
@@ -26,34 +26,36 @@ const ARRIVAL_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// The unfinished messages of a connection.
 #[derive(Default)]
-pub(crate) struct Arrivals {
-    by_channel: BTreeMap<u16, Arrival>,
-    /// Their sizes, as their headers have announced them.
+pub(crate) struct Assembler {
+    by_channel: BTreeMap<u16, Incoming>,
+    /// The sizes of the messages, as their headers have announced them.
     size_bytes: usize,
     names_bytes: usize,
-    /// How many of them have a permit of the request budget.
+    /// How many of the messages have a permit of the request budget.
     permits_count: usize,
 }
 
 /// A message that is arriving, or has arrived.
 #[derive(Default)]
-pub(crate) struct Arrival {
+pub(crate) struct Incoming {
     exchange: String,
     routing_key: String,
     pub(crate) is_mandatory: bool,
-    /// The properties, and the size of the body.
-    header: Option<(Bytes, usize)>,
+    /// As on the wire. `None`: the content header has not come yet.
+    properties: Option<Bytes>,
+    /// The size of the body, as the content header announces it.
+    body_bytes: usize,
     pieces: BytesMut,
     body: Bytes,
     pub(crate) permit: Option<RequestPermit>,
-    /// For how long it was awaited with a permit. Time in which the socket was not read does not count.
+    /// For how long the message has held its permit. Time in which the socket was not read does not count.
     awaited: Duration,
     _memory: Option<StatePermit>,
 }
 
-impl Arrival {
+impl Incoming {
     pub(crate) fn size_bytes(&self) -> usize {
-        self.header.as_ref().map_or(0, |(properties, body_bytes)| properties.len() + body_bytes)
+        self.properties.as_ref().map_or(0, Bytes::len) + self.body_bytes
     }
 
     fn names_bytes(&self) -> usize {
@@ -61,13 +63,12 @@ impl Arrival {
     }
 
     pub(crate) fn into_message(self, client: &Client) -> Result<Message, Ending> {
-        let Arrival { exchange, routing_key, header, body, .. } = self;
-        let (properties, _) = header.expect("it has arrived");
-        Ok(client.host.receive(exchange, routing_key, properties, body)?)
+        let Incoming { exchange, routing_key, properties, body, .. } = self;
+        Ok(client.host.receive(exchange, routing_key, properties.expect("it is complete"), body)?)
     }
 }
 
-impl Arrivals {
+impl Assembler {
     /// No method may come between the frames of a message.
     pub(crate) fn check_none(&self, channel: u16) -> Result<(), Ending> {
         match self.by_channel.contains_key(&channel) {
@@ -80,12 +81,13 @@ impl Arrivals {
     pub(crate) fn begin(
         &mut self,
         channel: u16,
-        (exchange, routing_key): (String, String),
+        exchange: String,
+        routing_key: String,
         is_mandatory: bool,
         client: &Client,
     ) -> Result<(), Refusal> {
-        let mut arrival = Arrival { exchange, routing_key, is_mandatory, ..Arrival::default() };
-        if self.names_bytes + arrival.names_bytes() > NAMES_BYTES_MAX {
+        let mut message = Incoming { exchange, routing_key, is_mandatory, ..Incoming::default() };
+        if self.names_bytes + message.names_bytes() > NAMES_BYTES_MAX {
             return Err(RESOURCE_ERROR.because(format_args!(
                 "the exchanges and routing keys of unfinished messages may have {NAMES_BYTES_MAX} bytes; \
                  send the content of a message before the next begins"
@@ -93,11 +95,11 @@ impl Arrivals {
         }
         if self.by_channel.len() >= UNCOUNTED_MAX_COUNT {
             // The nodes of a map may be half empty.
-            let size_bytes = 2 * size_of::<Arrival>() + arrival.names_bytes();
-            arrival._memory = Some(client.memory.for_object("an unfinished message", size_bytes)?);
+            let size_bytes = 2 * size_of::<Incoming>() + message.names_bytes();
+            message._memory = Some(client.memory.for_object("an unfinished message", size_bytes)?);
         }
-        self.names_bytes += arrival.names_bytes();
-        self.by_channel.insert(channel, arrival);
+        self.names_bytes += message.names_bytes();
+        self.by_channel.insert(channel, message);
         Ok(())
     }
 
@@ -108,9 +110,9 @@ impl Arrivals {
         body_bytes: u64,
         properties: &[u8],
         client: &Client,
-    ) -> Result<Option<Arrival>, Refusal> {
-        let arrival = self.by_channel.get_mut(&channel).filter(|arrival| arrival.header.is_none());
-        let arrival = arrival.ok_or_else(|| UNEXPECTED_FRAME.because("a content header was not expected"))?;
+    ) -> Result<Option<Incoming>, Refusal> {
+        let message = self.by_channel.get_mut(&channel).filter(|message| message.properties.is_none());
+        let message = message.ok_or_else(|| UNEXPECTED_FRAME.because("a content header was not expected"))?;
         // No permit is larger than the largest request.
         let bytes_max = BODY_BYTES_MAX.min(client.pool.request_budget.message_bytes_max());
         if body_bytes > bytes_max as u64 {
@@ -118,14 +120,15 @@ impl Arrivals {
             return Err(PRECONDITION_FAILED.because(why));
         }
         // Copied, because a slice would keep the whole buffer of its read for as long as the body takes.
-        arrival.header = Some((Bytes::copy_from_slice(properties), body_bytes as usize));
-        self.size_bytes += arrival.size_bytes();
+        message.properties = Some(Bytes::copy_from_slice(properties));
+        message.body_bytes = body_bytes as usize;
+        self.size_bytes += message.size_bytes();
         Ok(if body_bytes == 0 { self.forget(channel) } else { None })
     }
 
     /// Takes a piece of a body. Returns the message if that was its last.
-    pub(crate) fn body(&mut self, channel: u16, piece: Bytes) -> Result<Option<Arrival>, Refusal> {
-        let Some(Arrival { header: Some((_, body_bytes)), pieces, body, .. }) =
+    pub(crate) fn body(&mut self, channel: u16, piece: Bytes) -> Result<Option<Incoming>, Refusal> {
+        let Some(Incoming { properties: Some(_), body_bytes, pieces, body, .. }) =
             self.by_channel.get_mut(&channel)
         else {
             // Some clients send an empty piece after the header of an empty body.
@@ -154,27 +157,27 @@ impl Arrivals {
     }
 
     /// Removes a channel's message.
-    pub(crate) fn forget(&mut self, channel: u16) -> Option<Arrival> {
-        let arrival = self.by_channel.remove(&channel)?;
-        self.size_bytes -= arrival.size_bytes();
-        self.names_bytes -= arrival.names_bytes();
-        self.permits_count -= usize::from(arrival.permit.is_some());
-        Some(arrival)
+    pub(crate) fn forget(&mut self, channel: u16) -> Option<Incoming> {
+        let message = self.by_channel.remove(&channel)?;
+        self.size_bytes -= message.size_bytes();
+        self.names_bytes -= message.names_bytes();
+        self.permits_count -= usize::from(message.permit.is_some());
+        Some(message)
     }
 
     /// Waits until the unfinished message of this channel has its permit, if it needs one.
     pub(crate) async fn make_room(&mut self, channel: u16, client: &Client) -> Result<(), Refusal> {
         let (budget, count) = (&client.pool.request_budget, self.by_channel.len());
-        let arrival =
+        let message =
             self.by_channel.get_mut(&channel).filter(|it| it.permit.is_none() && it.pieces.is_empty());
-        let Some(arrival) = arrival.filter(|_| self.size_bytes > UNCHARGED_BYTES_MAX) else { return Ok(()) };
+        let Some(message) = message.filter(|_| self.size_bytes > UNBUDGETED_BYTES_MAX) else { return Ok(()) };
         let share_bytes = budget.share_bytes();
         if count > 1 && self.size_bytes > share_bytes {
             return Err(RESOURCE_ERROR.because(format_args!(
                 "the unfinished messages of all channels have more than {share_bytes} bytes"
             )));
         }
-        arrival.permit = Some(acquire_in_time(client, arrival.size_bytes()).await?);
+        message.permit = Some(acquire_in_time(client, message.size_bytes()).await?);
         self.permits_count += 1;
         Ok(())
     }
@@ -187,11 +190,11 @@ impl Arrivals {
         }
     }
 
-    /// Notes that the rest was awaited for so much longer. Fails if that is too long.
+    /// Fails if a message has held its permit for too long without becoming complete.
     pub(crate) fn tick(&mut self, passed: Duration) -> Result<(), Ending> {
-        for arrival in self.by_channel.values_mut().filter(|arrival| arrival.permit.is_some()) {
-            arrival.awaited += passed;
-            if arrival.awaited > ARRIVAL_TIME_MAX {
+        for message in self.by_channel.values_mut().filter(|message| message.permit.is_some()) {
+            message.awaited += passed;
+            if message.awaited > ARRIVAL_TIME_MAX {
                 return Err(
                     RESOURCE_ERROR.ends("a large message was begun, and the rest did not arrive in time")
                 );
