@@ -1,23 +1,31 @@
 //! The rules that involve several keys. They are checked once every single value is valid.
 
-use super::{LoadedConfig, Problem, Source};
+use super::{LoadedConfig, Source};
 
 impl LoadedConfig {
     /// Checks rules that involve several keys.
-    pub(super) fn check(&self, problems: &mut Vec<Problem>) {
+    pub(super) fn check(&self, problems: &mut Vec<String>) {
         let config = &self.config;
         let requires_tls = !config.tls.dir.is_empty() && !config.tls.allow_plaintext;
         let may_be_exposed = requires_tls || config.security.allow_insecure_listeners;
         let listeners = config.listeners();
         for (number, &(key, address)) in listeners.iter().enumerate() {
-            let source = self.source(key);
             if !address.ip().is_loopback() && !may_be_exposed {
-                problems.push(Problem::Insecure { at: source.clone(), key, address });
+                let at = self.source(key);
+                problems.push(format!(
+                    "{at}: {key} is {address}, which other machines may reach, and TLS is not required. Listen on \
+                     127.0.0.1; or set tls.dir (mqctl generate certs makes one), and clients must log in; or, where the \
+                     network itself keeps strangers out, set security.allow_insecure_listeners = true in the file or \
+                     MQ__SECURITY__ALLOW_INSECURE_LISTENERS=true in the environment"
+                ));
             }
             for &(other, its) in &listeners[..number] {
                 if address == its && address.port() != 0 {
                     let [key, other] = self.configured_first([key, other]);
-                    problems.push(Problem::SameAddress { at: self.source(key), key, other, address });
+                    let at = self.source(key);
+                    problems.push(format!(
+                        "{at}: {key} is {address}, and so is {other}; give them different ports"
+                    ));
                 }
             }
         }
@@ -38,29 +46,33 @@ impl LoadedConfig {
         for (section, callers, address, is_missing) in unadvertised.into_iter().chain(kafka) {
             if is_missing && address.ip().is_unspecified() && may_be_exposed {
                 let at = self.source(&format!("{section}.listen"));
-                problems.push(Problem::NothingToAdvertise { at, section, callers, address });
+                problems.push(format!(
+                    "{at}: {section}.listen is {address}, which is no address that {callers} could connect to; set \
+                     {section}.advertise to the host and port under which they reach this broker"
+                ));
             }
         }
         let (endpoints_count, listeners_count) = (config.kafka.advertise.len(), config.kafka.listen.len());
         if endpoints_count != 0 && endpoints_count != listeners_count {
-            problems.push(Problem::KafkaEndpoints {
-                at: self.source("kafka.advertise"),
-                endpoints_count,
-                listeners_count,
-            });
+            let at = self.source("kafka.advertise");
+            problems.push(format!(
+                "{at}: kafka.advertise has {endpoints_count} addresses, and kafka.listen has {listeners_count}; give one \
+                 for each listener, in the same order"
+            ));
         }
         if config.log.preallocate_bytes > config.log.segment_bytes {
             let [configured, _] = self.configured_first(["log.preallocate_bytes", "log.segment_bytes"]);
-            problems.push(Problem::PreallocatesTooMuch {
-                at: self.source(configured),
-                preallocate_bytes: config.log.preallocate_bytes,
-                segment_bytes: config.log.segment_bytes,
-            });
+            let at = self.source(configured);
+            problems.push(format!(
+                "{at}: log.preallocate_bytes is {} bytes, more than log.segment_bytes with {}; set \
+                 log.preallocate_bytes to at most as much",
+                config.log.preallocate_bytes, config.log.segment_bytes
+            ));
         }
     }
 
     /// Finds keys that need another one. An operator who has set such a key believes in a protection that is not there.
-    pub(super) fn check_needs(&self, problems: &mut Vec<Problem>) {
+    pub(super) fn check_needs(&self, problems: &mut Vec<String>) {
         let config = &self.config;
         let (tls_dir, issuer) = (("tls.dir", &config.tls.dir), ("oidc.issuer", &config.oidc.issuer));
         let audience = ("oidc.audience", &config.oidc.audience);
@@ -73,7 +85,7 @@ impl LoadedConfig {
         ];
         for ((key, value), (needed, its_value)) in needs {
             if !value.is_empty() && its_value.is_empty() {
-                problems.push(Problem::Needs { at: self.source(key), key, needed });
+                problems.push(format!("{}: {key} needs {needed}, which is not set", self.source(key)));
             }
         }
     }

@@ -1,9 +1,10 @@
 //! Reads the settings among the environment variables.
 
 use super::key::RawValue;
+use super::message::{did_you_mean, shown};
 use super::renamed::RENAMED;
 use super::table::KEYS;
-use super::{Problem, Setting, Source, Warning, suggest};
+use super::{Setting, Source, suggest};
 use std::ffi::OsString;
 
 /// The prefix of the variables that override the file. `MQ_BROKERS` belongs to mqctl.
@@ -17,11 +18,11 @@ pub(crate) fn variable(prefix: &str, key: &str) -> String {
     format!("{prefix}{}", key.replace('.', "__").to_uppercase())
 }
 
-/// Collects the variables with one of our prefixes. Others are ignored, but a lookalike gets a warning.
+/// Collects the variables with one of our prefixes. A lookalike may belong to another program, so it gets only a warning.
 pub(super) fn read(
     environment: impl IntoIterator<Item = (OsString, OsString)>,
-    problems: &mut Vec<Problem>,
-    warnings: &mut Vec<Warning>,
+    problems: &mut Vec<String>,
+    warnings: &mut Vec<String>,
 ) -> Vec<Setting> {
     let mut settings = Vec::new();
     for (name, value) in environment {
@@ -30,13 +31,15 @@ pub(super) fn read(
         else {
             let suggestion =
                 variables(PREFIX).chain(variables(DEFAULT_PREFIX)).find(|ours| is_lookalike(&name, ours));
-            warnings.extend(suggestion.map(|suggestion| Warning::IgnoredVariable { name, suggestion }));
+            warnings.extend(suggestion.map(|ours| {
+                format!("the environment variable {name} is not read; if it is meant for mqd, write {ours}")
+            }));
             continue;
         };
         let mut keys = KEYS.iter().map(|key| key.name).chain(RENAMED.iter().map(|renamed| renamed.old));
         let Some(key) = keys.find(|key| variable(prefix, key) == name) else {
             let near = suggest::nearest(&name, variables(prefix));
-            problems.push(Problem::UnknownVariable { name, near });
+            problems.push(format!("unknown environment variable {}{}", shown(&name), did_you_mean(&near)));
             continue;
         };
         match value.into_string() {
@@ -45,7 +48,7 @@ pub(super) fn read(
                     if prefix == PREFIX { Source::Environment(name) } else { Source::ImageDefault(name) };
                 settings.push(Setting { key: key.to_owned(), raw: RawValue::Untyped(value), source });
             }
-            Err(_) => problems.push(Problem::NotUtf8 { name }),
+            Err(_) => problems.push(format!("the environment variable {name} is not UTF-8 text")),
         }
     }
     settings

@@ -3,7 +3,8 @@
 //! Whether a key exists and its value is valid is decided in [`super`].
 
 use super::key::RawValue;
-use super::{Problem, Setting, Source, table};
+use super::message::shown;
+use super::{Setting, Source, table};
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
@@ -13,11 +14,11 @@ use toml::de::{DeTable, DeValue};
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// Reads all settings of the file, in order. If the file cannot be read or parsed, adds a problem and returns nothing.
-pub(super) fn read(path: &Path, problems: &mut Vec<Problem>) -> Vec<Setting> {
+pub(super) fn read(path: &Path, problems: &mut Vec<String>) -> Vec<Setting> {
     let text = match read_text(path) {
         Ok(text) => text,
         Err(source) => {
-            problems.push(Problem::Unreadable { path: path.to_owned(), source });
+            problems.push(format!("could not read the configuration file {}: {source}", path.display()));
             return Vec::new();
         }
     };
@@ -36,7 +37,7 @@ pub(super) fn read(path: &Path, problems: &mut Vec<Problem>) -> Vec<Setting> {
             let line = lines.number(error.span().map_or(0, |span| span.start));
             let mut message = error.message().replace('\n', ", ");
             message.extend(text.lines().nth(line - 1).and_then(lookalike_in));
-            problems.push(Problem::NotToml { path: path.to_owned(), line, message });
+            problems.push(format!("{}:{line}: this is not TOML: {}", path.display(), shown(&message)));
             Vec::new()
         }
     }

@@ -1,7 +1,8 @@
 //! Finds values of the file that undo an image's defaults by mistake. A copy of the example file does so: it sets every
 //! key, to values that suit a broker outside a container.
 
-use super::{Config, LoadedConfig, Problem, Source, Warning};
+use super::message::shown;
+use super::{Config, LoadedConfig, Source};
 use std::path::Path;
 
 /// The file that the data directory of every format has.
@@ -9,7 +10,7 @@ const META_FILE: &str = "broker.meta";
 
 impl LoadedConfig {
     /// `of_image` has the values that hold without file, environment and flags.
-    pub(super) fn compare_with_image(&mut self, of_image: &Config, problems: &mut Vec<Problem>) {
+    pub(super) fn compare_with_image(&mut self, of_image: &Config, problems: &mut Vec<String>) {
         let in_file = |key| Some(self.source(key)).filter(|source| matches!(source, Source::File { .. }));
         let has_broker = |directory: &Path| directory.join(META_FILE).exists();
         if let Some(at) = in_file("broker.data_dir")
@@ -17,16 +18,22 @@ impl LoadedConfig {
             && has_broker(&of_image.broker.data_dir)
             && !has_broker(&self.config.broker.data_dir)
         {
-            let (configured, of_image) =
-                (self.config.broker.data_dir.clone(), of_image.broker.data_dir.clone());
-            problems.push(Problem::DataLeftBehind { at, configured, of_image });
+            let [configured, of_image] =
+                [&self.config, of_image].map(|config| shown(&config.broker.data_dir.to_string_lossy()));
+            problems.push(format!(
+                "{at}: broker.data_dir is {configured}, which has no broker's data, while the image's {of_image} has; \
+                 remove the line to go on with that data, or pass --data-dir to start an empty broker"
+            ));
         }
         if let Some(at) = in_file("grpc.listen")
             && !of_image.grpc.listen.ip().is_loopback()
             && self.config.grpc.listen.ip().is_loopback()
         {
             let (configured, of_image) = (self.config.grpc.listen, of_image.grpc.listen);
-            self.warnings.push(Warning::LoopbackInImage { at, configured, of_image });
+            self.warnings.push(format!(
+                "{at}: grpc.listen is {configured}, which no client outside the container can reach; remove the line to \
+                 use the image's {of_image}"
+            ));
         }
     }
 }

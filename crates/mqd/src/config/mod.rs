@@ -2,6 +2,9 @@
 //! (`MQ_DEFAULT__SECTION__KEY`), one TOML file, `MQ__SECTION__KEY` in the environment, and flags.
 //!
 //! This is the only module that reads them. Whatever it returns has been checked; nothing is started here.
+//!
+//! A *problem* keeps mqd from starting, and a *warning* does not. Each is a message that says where the mistake is and
+//! what to write instead.
 
 mod check;
 pub(crate) mod declare;
@@ -10,26 +13,24 @@ mod file;
 mod image;
 mod key;
 mod log_level;
+mod message;
 mod print;
-mod problem;
 pub(crate) mod renamed;
 mod setting;
 mod suggest;
 pub(crate) mod table;
-mod warning;
 mod web;
 
 use key::RawValue;
 pub(crate) use log_level::{LogFormat, LogLevel};
+use message::{did_you_mean, shown};
 pub(crate) use print::print;
-pub(crate) use problem::{InvalidConfig, Problem};
 use setting::{Setting, Source};
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::Path;
 pub(crate) use table::Config;
 use table::KEYS;
-use warning::Warning;
 
 /// After this many problems the rest of the settings is not checked: the file is probably no configuration.
 const PROBLEMS_MAX_COUNT: usize = 100;
@@ -40,7 +41,7 @@ pub(crate) struct LoadedConfig {
     pub(crate) config: Config,
     /// The source of each key that is set. Keys without an entry have their default value.
     sources: BTreeMap<&'static str, Source>,
-    pub(crate) warnings: Vec<Warning>,
+    pub(crate) warnings: Vec<String>,
 }
 
 impl LoadedConfig {
@@ -51,10 +52,12 @@ impl LoadedConfig {
     }
 }
 
+/// The problems of a configuration, each shown on a line.
+#[derive(Debug, thiserror::Error)]
+#[error("{}", .0.join("\n"))]
+pub(crate) struct InvalidConfig(pub(crate) Vec<String>);
+
 /// Loads the file, the environment and the flags, and checks the result.
-///
-/// # Errors
-/// The configuration is invalid. The error lists all problems, not only the first.
 pub(crate) fn load(
     file: Option<&Path>,
     environment: impl IntoIterator<Item = (OsString, OsString)>,
@@ -93,20 +96,26 @@ pub(crate) fn load(
 }
 
 impl LoadedConfig {
-    fn set(&mut self, setting: Setting) -> Result<(), Problem> {
+    fn set(&mut self, setting: Setting) -> Result<(), String> {
         let Setting { key: name, raw, source } = setting;
         let renamed = renamed::find(&name);
         let present_name = renamed.map_or(name.as_str(), |renamed| renamed.new);
         let Some(key) = KEYS.iter().find(|key| key.name == present_name) else {
             if table::is_section(&name) {
-                return Err(Problem::NotASection { at: source, section: name });
+                return Err(format!(
+                    "{source}: \"{name}\" is a section; write [{name}] on a line of its own, and its keys below"
+                ));
             }
-            return Err(Problem::UnknownKey { near: suggest::keys(&name), key: name, at: source });
+            return Err(format!(
+                "{source}: unknown key \"{}\"{}",
+                shown(&name),
+                did_you_mean(&suggest::keys(&name))
+            ));
         };
         if !key.field.set(&mut self.config, &raw) {
             let written = renamed.map_or(key.name, |renamed| renamed.old);
             let expected = key.field.expects();
-            return Err(Problem::BadValue { at: source, key: written, value: raw.to_string(), expected });
+            return Err(format!("{source}: {written} is {}; expected {expected}", shown(&raw.to_string())));
         }
         self.sources.insert(key.name, source);
         Ok(())

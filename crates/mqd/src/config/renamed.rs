@@ -1,7 +1,7 @@
 //! The old names of keys. A name that was once offered works for ever, in the file and in the environment.
 
 use super::environment::{self, DEFAULT_PREFIX, PREFIX};
-use super::{Problem, Setting, Source, Warning};
+use super::{Setting, Source};
 use std::mem::discriminant;
 
 /// A key that has had another name.
@@ -25,14 +25,16 @@ pub(super) fn find(name: &str) -> Option<&'static Renamed> {
 }
 
 /// Warns of each old name. Both names in the file, or both in the environment, are a problem: either could be meant.
-pub(super) fn check(settings: &[Setting], problems: &mut Vec<Problem>, warnings: &mut Vec<Warning>) {
+pub(super) fn check(settings: &[Setting], problems: &mut Vec<String>, warnings: &mut Vec<String>) {
     for setting in settings {
         let Some(&Renamed { old, new }) = find(&setting.key) else { continue };
-        let at = setting.source.clone();
-        let is_rival =
-            |other: &&Setting| other.key == new && discriminant(&other.source) == discriminant(&at);
+        let at = &setting.source;
+        let is_rival = |other: &&Setting| other.key == new && discriminant(&other.source) == discriminant(at);
         if let Some(rival) = settings.iter().find(is_rival) {
-            problems.push(Problem::BothNames { at, old, new, new_at: rival.source.clone() });
+            let new_at = &rival.source;
+            problems.push(format!(
+                "{at}: {old} is the old name of {new}, which {new_at} sets too; remove the old one"
+            ));
             continue;
         }
         let replacement = match at {
@@ -40,6 +42,6 @@ pub(super) fn check(settings: &[Setting], problems: &mut Vec<Problem>, warnings:
             Source::ImageDefault(_) => format!("{} ({new})", environment::variable(DEFAULT_PREFIX, new)),
             _ => new.to_owned(),
         };
-        warnings.push(Warning::OldName { at, old, replacement });
+        warnings.push(format!("{at}: {old} is an old name, which still works; the new one is {replacement}"));
     }
 }
