@@ -71,7 +71,7 @@ pub(crate) async fn serve_each<Socket, F: Future<Output = ()> + Send + 'static>(
         match accepted {
             Ok((socket, session)) => {
                 let Some(place) = pool.admit(session).await else { continue };
-                let runtime = place.runtime();
+                let runtime = place.worker.runtime.clone();
                 open.spawn_on(serve(place, socket), &runtime);
             }
             Err(error) => {

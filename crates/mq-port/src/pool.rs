@@ -16,7 +16,6 @@ use std::io;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::net::TcpStream;
-use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -58,7 +57,7 @@ pub struct Pool {
 pub struct Place {
     /// The connection.
     pub connection: Arc<Connection>,
-    worker: WorkerSlot,
+    pub(crate) worker: WorkerSlot,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -66,13 +65,6 @@ impl Drop for Place {
     /// Work that outlives the socket may keep the [`Connection`], which must not be listed as open any more.
     fn drop(&mut self) {
         self.connection.close.cancel();
-    }
-}
-
-impl Place {
-    /// The runtime to serve the connection on.
-    pub fn runtime(&self) -> Handle {
-        self.worker.runtime.clone()
     }
 }
 

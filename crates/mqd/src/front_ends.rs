@@ -31,7 +31,7 @@ macro_rules! front_ends {
         /// Logs `ready`. The fields of a log entry are fixed when it is compiled, and each front end has one.
         pub(crate) fn log_ready(config: &Config, running: &RunningBroker) {
             tracing::info!(
-                target: "mqd::serve",
+                target: "mqd::serve", // operators filter by it
                 version = env!("CARGO_PKG_VERSION"),
                 broker = config.broker.id,
                 grpc = %running.grpc_address,

@@ -117,7 +117,7 @@ impl Stream {
         let stream = Stream {
             partitions: Partitions::new(&subscribe, call.stream_bytes_max())?,
             membership: Membership::new(&call.broker, subscribe, client_id)?,
-            outbox: Outbox::new(responses, call.budget.clone(), call.shared.limits.responses_unread_ms_max),
+            outbox: Outbox::new(responses, call.clone()),
             call,
             requests,
             fetched: None,
@@ -321,10 +321,10 @@ impl Stream {
 
 fn check_size(subscribe: &v1::Subscribe) -> Result<(), Error> {
     let bytes = prost::Message::encoded_len(subscribe) + size_of_val(subscribe.topics.as_slice());
-    (bytes <= SUBSCRIBE_BYTES_MAX).then_some(()).ok_or_else(|| {
-        invalid(
-            "subscribe",
-            format!("it takes {bytes} bytes; the limit is {SUBSCRIBE_BYTES_MAX}: use a topic_pattern"),
-        )
-    })
+    if bytes > SUBSCRIBE_BYTES_MAX {
+        let problem =
+            format!("it takes {bytes} bytes; the limit is {SUBSCRIBE_BYTES_MAX}: use a topic_pattern");
+        return Err(invalid("subscribe", problem));
+    }
+    Ok(())
 }

@@ -18,12 +18,6 @@ use mq_proto::v1::fetch_stream_request::Action;
 use tokio::sync::mpsc;
 use tonic::Streaming;
 
-struct FetchStream {
-    readers: Readers,
-    /// The largest response, in bytes.
-    bytes_max: usize,
-}
-
 /// Serves one stream until the client cancels the call, or half-closes it and has no credit left.
 pub(super) async fn fetch_stream(
     call: &Call,
@@ -43,11 +37,12 @@ async fn run(
     let Some(Action::Start(start)) = requests.message().await?.and_then(|request| request.action) else {
         return Err(invalid("action", "the first message of a FetchStream is `start`").into());
     };
-    let broker = call.broker.clone();
-    let mut stream = FetchStream::start(call, start)?;
+    let call = call.with_isolation(start.isolation_level)?;
+    let mut readers = Readers::new(call.clone(), ChosenBy::Client, start.format, start.credit_bytes)?;
+    seek(&call, &mut readers, 0, start.partitions)?;
     let mut open = true;
     loop {
-        let pause = match stream.readers.next_response().await {
+        let pause = match readers.next_response().await {
             Next::Response(fetched, permit) => {
                 let response = v1::FetchStreamResponse { fetched: Some(*fetched) };
                 if responses.send((response, permit)).await.is_err() {
@@ -55,9 +50,9 @@ async fn run(
                 }
                 // First handle the requests that have arrived meanwhile. After a seek, records from the old offset are
                 // useless to the client.
-                while open && let Some(request) = next_request(&broker, &mut requests).now_or_never() {
+                while open && let Some(request) = next_request(&call.broker, &mut requests).now_or_never() {
                     match request? {
-                        Some(request) => stream.handle(request)?,
+                        Some(request) => handle(&call, &mut readers, request)?,
                         None => open = false,
                     }
                 }
@@ -65,15 +60,15 @@ async fn run(
             }
             Next::Wait(pause) => pause,
         };
-        if !open && !stream.readers.has_credit() {
+        if !open && !readers.has_credit() {
             return Ok(()); // the client has half-closed the stream, so it can grant no more credit
         }
         tokio::select! {
-            request = next_request(&broker, &mut requests), if open => match request? {
-                Some(request) => stream.handle(request)?,
+            request = next_request(&call.broker, &mut requests), if open => match request? {
+                Some(request) => handle(&call, &mut readers, request)?,
                 None => open = false,
             },
-            () = stream.readers.wait(pause) => {}
+            () = readers.wait(pause) => {}
         }
     }
 }
@@ -90,42 +85,34 @@ async fn next_request(
     Ok(request)
 }
 
-impl FetchStream {
-    fn start(call: Call, start: v1::FetchStart) -> Result<FetchStream, Error> {
-        let call = call.with_isolation(start.isolation_level)?;
-        let bytes_max = call.stream_bytes_max();
-        let readers = Readers::new(call, ChosenBy::Client, start.format, start.credit_bytes)?;
-        let mut stream = FetchStream { readers, bytes_max };
-        stream.seek(0, start.partitions)?;
-        Ok(stream)
-    }
-
-    /// Handles a request of the client.
-    fn handle(&mut self, request: v1::FetchStreamRequest) -> Result<(), Error> {
-        match request.action {
-            Some(Action::Credit(credit)) => credit_bytes(credit).map(|bytes| self.readers.grant(bytes)),
-            Some(Action::Seek(seek)) => self.seek(correlation_id(&seek)?, seek.partitions),
-            Some(Action::Remove(remove)) => self.remove(remove.partitions),
-            Some(Action::Start(_)) => {
-                Err(invalid("action", "`start` comes once; use `seek` to add or move partitions"))
+/// Handles a request of the client.
+fn handle(call: &Call, readers: &mut Readers, request: v1::FetchStreamRequest) -> Result<(), Error> {
+    let unknown = || Error::Unimplemented { what: "this action of a FetchStream".to_owned() };
+    match request.action.ok_or_else(unknown)? {
+        Action::Credit(credit) => readers.grant(credit_bytes(credit)?),
+        Action::Seek(asked) => seek(call, readers, correlation_id(&asked)?, asked.partitions)?,
+        Action::Remove(remove) => {
+            for item in remove.partitions {
+                readers.remove(&partition(Some(item))?);
             }
-            None => Err(Error::Unimplemented { what: "this action of a FetchStream".to_owned() }),
+        }
+        Action::Start(_) => {
+            return Err(invalid("action", "`start` comes once; use `seek` to add or move partitions"));
         }
     }
+    Ok(())
+}
 
-    fn seek(&mut self, correlation_id: i64, partitions: Vec<v1::FetchPartition>) -> Result<(), Error> {
-        for item in partitions {
-            self.readers.seek(partition_request(item, self.bytes_max)?, correlation_id)?;
-        }
-        self.readers.follow()
+fn seek(
+    call: &Call,
+    readers: &mut Readers,
+    correlation_id: i64,
+    to: Vec<v1::FetchPartition>,
+) -> Result<(), Error> {
+    for item in to {
+        readers.seek(partition_request(item, call.stream_bytes_max())?, correlation_id)?;
     }
-
-    fn remove(&mut self, partitions: Vec<v1::TopicPartition>) -> Result<(), Error> {
-        for item in partitions {
-            self.readers.remove(&partition(Some(item))?);
-        }
-        Ok(())
-    }
+    readers.follow()
 }
 
 #[cfg(test)]

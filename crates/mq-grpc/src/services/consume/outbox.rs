@@ -3,9 +3,10 @@
 //! A client may commit many times before it receives again, so the outbox can grow, with memory from the budget for
 //! responses. While it is full, the stream takes no requests and begins no partitions.
 
+use crate::call::Call;
 use crate::status::item_error;
 use mq_broker::api::Error;
-use mq_port::{CallBudget, ResponsePermit};
+use mq_port::ResponsePermit;
 use mq_proto::v1;
 use mq_proto::v1::consume_response::Event;
 use std::collections::VecDeque;
@@ -37,25 +38,23 @@ enum Waiting {
 
 pub(super) struct Outbox {
     responses: mpsc::Sender<Response>,
-    budget: CallBudget,
+    call: Call,
     waiting: VecDeque<Waiting>,
     held_bytes: usize,
     permits: Vec<ResponsePermit>,
     /// Since when the first event has been the first.
     waiting_since: Instant,
-    unread_ms_max: u64,
 }
 
 impl Outbox {
-    pub(super) fn new(responses: mpsc::Sender<Response>, budget: CallBudget, unread_ms_max: u64) -> Outbox {
+    pub(super) fn new(responses: mpsc::Sender<Response>, call: Call) -> Outbox {
         Outbox {
             responses,
-            budget,
+            call,
             waiting: VecDeque::new(),
             held_bytes: 0,
             permits: Vec::new(),
             waiting_since: Instant::now(),
-            unread_ms_max,
         }
     }
 
@@ -73,7 +72,7 @@ impl Outbox {
         let wanted = self.held_bytes.min(HELD_BYTES_MAX) / PERMIT_BYTES;
         self.permits.truncate(wanted);
         self.permits
-            .extend((self.permits.len()..wanted).map_while(|_| self.budget.try_acquire(PERMIT_BYTES)));
+            .extend((self.permits.len()..wanted).map_while(|_| self.call.budget.try_acquire(PERMIT_BYTES)));
         self.permits.len() == wanted && self.held_bytes < HELD_BYTES_MAX
     }
 
@@ -115,7 +114,7 @@ impl Outbox {
             self.waiting.shrink_to(PERMIT_BYTES / EVENT_BYTES);
         }
         // Events never wait for the memory that other streams need for records.
-        let permit = self.budget.try_acquire(0).expect("an empty permit is always free");
+        let permit = self.call.budget.try_acquire(0).expect("an empty permit is always free");
         Some((v1::ConsumeResponse { event: Some(event) }, permit))
     }
 
@@ -124,7 +123,7 @@ impl Outbox {
     /// # Errors
     /// The outbox is full and the client receives nothing. It may be blocked sending, and would be so for ever.
     pub(super) async fn reserve(&self, has_room: bool) -> Result<mpsc::OwnedPermit<Response>, Error> {
-        let (waiting, waited_ms) = (self.waiting.len(), self.unread_ms_max);
+        let (waiting, waited_ms) = (self.waiting.len(), self.call.shared.limits.responses_unread_ms_max);
         let deadline = self.waiting_since + Duration::from_millis(waited_ms);
         tokio::select! {
             biased;

@@ -183,29 +183,22 @@ impl Partitions {
         let (mut added, mut resets) = (Vec::new(), Vec::new());
         for PartitionOffset { partition: key, offset, leader_epoch, metadata } in offsets {
             let Some(held) = self.held.get_mut(&key) else { continue };
-            let (topic_partition, correlation_id) =
-                (Some(named(held.topic.clone(), key)), held.correlation_id);
+            let topic_partition = Some(named(held.topic.clone(), key));
             let next_offset = i64::try_from(offset).unwrap_or(i64::MAX);
+            let reset = |(from_offset, correlation_id)| v1::OffsetReset {
+                topic_partition: topic_partition.clone(),
+                from_offset,
+                to_offset: next_offset,
+                correlation_id,
+            };
             match held.state {
                 State::Starting { .. } => {
                     added.push(v1::CommittedOffset { topic_partition, next_offset, leader_epoch, metadata });
                 }
-                State::Resetting { from_offset } => resets.push(v1::OffsetReset {
-                    topic_partition,
-                    from_offset,
-                    to_offset: next_offset,
-                    correlation_id,
-                }),
+                State::Resetting { from_offset } => resets.push(reset((from_offset, held.correlation_id))),
                 // The client must hear of this commit to take it back, or the next member skips what was sought.
                 State::Reading => {
-                    resets.extend(held.overtaken_reset.take().map(|(from_offset, correlation_id)| {
-                        v1::OffsetReset {
-                            topic_partition,
-                            from_offset,
-                            to_offset: next_offset,
-                            correlation_id,
-                        }
-                    }));
+                    resets.extend(held.overtaken_reset.take().map(reset));
                     continue;
                 }
                 State::Revoked | State::Releasing => continue,
