@@ -164,7 +164,7 @@ impl Hash {
     }
 
     fn keys_from(self, salted: &[u8], salt: &[u8], iterations: u32) -> ScramKeys {
-        let stored_key = self.digest(&self.hmac(salted, b"Client Key"));
+        let stored_key = self.of(&self.hmac(salted, b"Client Key"));
         ScramKeys {
             salt: salt.to_vec(),
             iterations,
@@ -175,10 +175,6 @@ impl Hash {
 
     pub(crate) fn hmac(self, key: &[u8], message: &[u8]) -> Vec<u8> {
         hmac::sign(&hmac::Key::new(self.algorithm(), key), message).as_ref().to_vec()
-    }
-
-    pub(crate) fn digest(self, message: &[u8]) -> Vec<u8> {
-        digest::digest(self.algorithm().digest_algorithm(), message).as_ref().to_vec()
     }
 
     fn algorithm(self) -> hmac::Algorithm {

@@ -158,7 +158,7 @@ impl Scram {
         let signature = self.hash.hmac(&self.keys.stored_key, signed.as_bytes());
         let proof = BASE64.decode(proof).ok().filter(|proof| is_ours && proof.len() == signature.len())?;
         let client_key = Vec::from_iter(proof.iter().zip(signature).map(|(one, other)| one ^ other));
-        let is_right: bool = self.hash.digest(&client_key).ct_eq(&self.keys.stored_key).into();
+        let is_right: bool = self.hash.of(&client_key).ct_eq(&self.keys.stored_key).into();
         is_right.then(|| self.hash.hmac(&self.keys.server_key, signed.as_bytes()))
     }
 }

@@ -39,14 +39,14 @@ pub use timestamps::FoundRecord;
 pub use transactions::{Enlisted, TransactionCalls};
 
 use crate::api::Error;
-use crate::audit::{self, audit_metadata_change, audited, begin_audit};
+use crate::audit::{self, audit_metadata_change, audited};
 use crate::broker::{Broker, Parts};
 use crate::metadata::change_metadata;
 use crate::metrics::count_error;
 use crate::produce::{Produce, QueuedBatch, queue_batch};
 use crate::quotas::ReadCharge;
 use crate::shutdown::EndOnDrop;
-use mq_auth::{Authority, Meter, Permission, Session};
+use mq_auth::{AuditedChange, Authority, Meter, Permission, Session};
 use mq_engine::PartitionView;
 use mq_engine::access::Operation::{self, Delete, Describe, Read, Write};
 use mq_engine::access::ResourceType;
@@ -212,7 +212,7 @@ impl BrokerSession {
         let resolved = self.resolve_without_metrics(to)?;
         // While rules are only observed, the produce itself is audited.
         if !self.permissions().allows(Permission::topic(Write, &resolved.topic.name)) {
-            self.permissions().authorize_partition(Write, &resolved)?;
+            self.permissions().authorize_topic(Write, &resolved.topic.name)?;
         }
         Ok(resolved)
     }
@@ -265,7 +265,7 @@ impl BrokerSession {
         from: i64,
         bytes_max: usize,
     ) -> Result<Fetched, Error> {
-        self.count_if_error(self.permissions().authorize_partition(Read, partition))?;
+        self.require_topic(Read, &partition.topic.name)?;
         let fetched =
             self.count_if_error(self.node().fetch(&self.caller, partition, from, bytes_max).await)?;
         self.charge(Meter::BytesOut, ReadCharge::of(&fetched).size_bytes);
@@ -284,7 +284,7 @@ impl BrokerSession {
         bytes_max: usize,
         take: impl FnOnce(&mut FetchedRecords) -> Result<T, Error>,
     ) -> Result<(T, ReadCharge), Error> {
-        self.count_if_error(self.permissions().authorize_partition(Read, partition))?;
+        self.require_topic(Read, &partition.topic.name)?;
         let mut records =
             self.count_if_error(self.node().fetch_records(&self.caller, partition, from, bytes_max).await)?;
         let taken = take(&mut records)?;
@@ -299,7 +299,7 @@ impl BrokerSession {
     /// # Errors
     /// The topic was deleted, or the partition has no leader.
     pub async fn bounds(&self, partition: &ResolvedPartition) -> Result<Bounds, Error> {
-        self.count_if_error(self.permissions().authorize_partition(Describe, partition))?;
+        self.require_topic(Describe, &partition.topic.name)?;
         self.count_if_error(self.node().bounds(&self.caller, partition).await)
     }
 
@@ -328,9 +328,10 @@ impl BrokerSession {
         wait: Duration,
     ) -> Result<(), Error> {
         // A failure is not counted: the read that follows meets it too.
+        let may_read = || self.permissions().authorize_topic(Read, &partition.topic.name);
         tokio::select! {
             biased;
-            error = self.authority().until_refused(|| self.permissions().authorize_partition(Read, partition)) => Err(error),
+            error = self.authority().until_refused(may_read) => Err(error),
             waited = self.node().readable_after(&self.caller, partition, offset, wait) => waited,
         }
     }
@@ -344,7 +345,7 @@ impl BrokerSession {
         partition: &ResolvedPartition,
         spec: OffsetSpec,
     ) -> Result<FoundOffset, Error> {
-        self.count_if_error(self.permissions().authorize_partition(Describe, partition))?;
+        self.require_topic(Describe, &partition.topic.name)?;
         let mut found =
             self.count_if_error(self.node().look_up_offset(&self.caller, partition, spec).await)?;
         if spec == OffsetSpec::Latest {
@@ -364,10 +365,8 @@ impl BrokerSession {
         before: OffsetSpec,
         validate_only: bool,
     ) -> Result<Offset, Error> {
-        self.count_if_error(self.permissions().authorize_partition(Delete, partition))?;
-        let audit = begin_audit(self.node(), self.session(), |_| {
-            (!validate_only).then(|| audit::trim(partition, before))
-        });
+        self.require_topic(Delete, &partition.topic.name)?;
+        let audit = self.begin_audit(|_| (!validate_only).then(|| audit::trim(partition, before)));
         let deleted = self.node().trim(&self.caller, partition, before, validate_only);
         self.count_if_error(audited(audit, deleted).await)
     }
@@ -452,6 +451,14 @@ impl BrokerSession {
 
     fn require(&self, permission: Permission<'_>) -> Result<(), Error> {
         self.count_if_error(self.permissions().authorize(permission))
+    }
+
+    fn require_topic(&self, operation: Operation, name: &str) -> Result<(), Error> {
+        self.count_if_error(self.permissions().authorize_topic(operation, name))
+    }
+
+    fn begin_audit(&self, action: impl FnOnce(&Image) -> Option<String>) -> AuditedChange {
+        audit::begin_audit(self.node(), self.session(), action)
     }
 
     async fn call_leader<C: Call>(&self, request: C) -> Result<C::Reply, Error> {

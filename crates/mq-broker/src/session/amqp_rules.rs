@@ -16,7 +16,7 @@ use mq_types::{BrokerId, ReplicaId};
 use std::ops::Bound;
 
 /// What health and plans call an exclusive queue, for those who may not know its name.
-pub(super) const HIDDEN_NAME: &str = "(exclusive)";
+const HIDDEN_NAME: &str = "(exclusive)";
 
 /// Calls `judge` with what a permission comes to, which differs from it if it is for the topic of an AMQP queue.
 /// `connection`: the AMQP connection that asks.
@@ -65,7 +65,7 @@ impl Permissions<'_> {
     /// instead: whoever may delete the topic may also change the queue. A rule that denies wins all the same.
     pub fn authorize_group_on(self, topic: &str, right: Operation, group: &str) -> Result<(), Error> {
         let may_delete = || {
-            let grants = |delete: Permission<'_>| self.node.security.authority.grants(self.session, delete);
+            let grants = |delete: Permission<'_>| self.authority().grants(self.session, delete);
             self.judge(Permission::topic(Delete, topic), grants)
         };
         let is_implied = group == DeclaredQueue::GROUP && (matches!(right, Describe | Read) || may_delete());
@@ -78,9 +78,7 @@ impl Permissions<'_> {
     pub(super) fn authorize_queues_under(self, prefix: &str) -> Result<(), Error> {
         let image = self.node.images.current();
         if prefix.is_empty()
-            || Names::new(&self.node.security.authority, &image)
-                .virtual_hosts()
-                .all(|host| host == DEFAULT_HOST)
+            || Names::new(self.authority(), &image).virtual_hosts().all(|host| host == DEFAULT_HOST)
         {
             return Ok(());
         }
@@ -118,7 +116,12 @@ impl Permissions<'_> {
         reply
     }
 
-    pub(super) fn hides(self, image: &Image, topic: &str) -> bool {
+    /// The name of a topic as this client may know it.
+    pub(super) fn shown_name<'topic>(self, image: &Image, topic: &'topic Topic) -> &'topic str {
+        if self.hides(image, &topic.name) { HIDDEN_NAME } else { &topic.name }
+    }
+
+    fn hides(self, image: &Image, topic: &str) -> bool {
         image.topic(topic).is_some_and(|topic| image.is_exclusive(topic) && !self.lists(image, topic))
     }
 

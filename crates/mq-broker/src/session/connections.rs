@@ -2,7 +2,8 @@
 
 use super::OperationCalls;
 use crate::api::Error;
-use crate::audit::{self, audited, begin_audit};
+use crate::audit::{self, audited};
+use crate::broker::Parts;
 use crate::each_broker::Answers;
 use crate::open_connections::{ConnectionId, PROTOCOLS};
 use mq_auth::Permission;
@@ -100,9 +101,8 @@ impl OperationCalls<'_> {
         self.client.require(Permission::cluster(Alter))?;
         self.client.count_if_error(filter.check().and_then(|()| check_close(filter, reason)))?;
         let close_reason = (!validate_only).then_some(reason);
-        let audit = begin_audit(self.client.node(), self.client.session(), |_| {
-            close_reason.map(|reason| audit::close_connections(filter, reason))
-        });
+        let audit =
+            self.client.begin_audit(|_| close_reason.map(|reason| audit::close_connections(filter, reason)));
         let selection =
             Selection { filter, after: None, count_max: CLOSED_NAMED_MAX_COUNT, close_reason, spared: own };
         self.client.count_if_error(audited(audit, self.select_connections(selection)).await)
@@ -110,20 +110,17 @@ impl OperationCalls<'_> {
 
     async fn select_connections(self, selection: Selection<'_>) -> Result<SelectedConnections, Error> {
         let named = selection.filter.broker.or(selection.filter.id.map(|id| id.broker));
-        let requests = self.client.parts.surveyor.brokers_to_ask(named)?.into_iter();
+        let Parts { surveyor, open_connections, .. } = &*self.client.parts;
+        let requests = surveyor.brokers_to_ask(named)?.into_iter();
         let requests = requests.filter_map(|broker| Some((broker, selection.call(broker)?)));
         let requests: BTreeMap<_, _> = requests.collect();
         let own_reply = async {
             let spared = selection.spared.map(|id| id.number);
-            let select = |call| self.client.parts.open_connections.select(&call, spared);
+            let select = |call| open_connections.select(&call, spared);
             Ok(selection.call(self.client.broker_id()).map(select).unwrap_or_default())
         };
-        let Answers { items: replies, unanswered } = self
-            .client
-            .parts
-            .surveyor
-            .ask_each(self.client.session(), CONNECTIONS, requests, own_reply)
-            .await;
+        let Answers { items: replies, unanswered } =
+            surveyor.ask_each(self.client.session(), CONNECTIONS, requests, own_reply).await;
         let (mut items, mut count) = (Vec::new(), 0);
         for (broker, selected) in replies {
             count += selected.selected_count as usize;

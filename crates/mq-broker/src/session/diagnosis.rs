@@ -1,7 +1,6 @@
 //! The calls that say how the cluster stands, and why something is stuck.
 
 use super::BrokerSession;
-use super::amqp_rules::HIDDEN_NAME;
 use crate::api::Error;
 use crate::stop_check::StopCheck;
 use crate::survey::{BrokerState, Survey};
@@ -36,11 +35,11 @@ impl DiagnosisCalls<'_> {
 
     /// Asks all brokers about these quorums. A broker that hangs delays this by a second and a half.
     pub async fn survey(self, quorums: Vec<QuorumId>) -> Survey {
-        self.client
-            .parts
-            .surveyor
-            .survey(self.client.session(), self.client.image(), ReportRequest { quorums, findings: false })
-            .await
+        self.survey_in(self.client.image(), ReportRequest { quorums, findings: false }).await
+    }
+
+    pub(super) async fn survey_in(self, image: Arc<Image>, request: ReportRequest) -> Survey {
+        self.client.parts.surveyor.survey(self.client.session(), image, request).await
     }
 
     /// A survey of the controller, for a client that may describe the cluster.
@@ -85,12 +84,7 @@ impl DiagnosisCalls<'_> {
         let image = self.client.node().images.current();
         let quorums =
             image.partitions().map(|(_, partition)| partition.quorum).chain([QuorumId::CONTROLLER]).collect();
-        let survey = self
-            .client
-            .parts
-            .surveyor
-            .survey(self.client.session(), image, ReportRequest { quorums, findings: true })
-            .await;
+        let survey = self.survey_in(image, ReportRequest { quorums, findings: true }).await;
         Ok(self.client.permissions().hide_exclusive_in(self.with_held_back(survey.health(), &survey).await))
     }
 
@@ -106,12 +100,7 @@ impl DiagnosisCalls<'_> {
     pub async fn explain(self, partition: &ResolvedPartition) -> Result<Vec<Finding>, Error> {
         self.client.require(Permission::cluster(Describe))?;
         let request = ReportRequest { quorums: vec![partition.quorum, QuorumId::CONTROLLER], findings: true };
-        let survey = self
-            .client
-            .parts
-            .surveyor
-            .survey(self.client.session(), self.client.node().images.current(), request)
-            .await;
+        let survey = self.survey_in(self.client.node().images.current(), request).await;
         let findings =
             survey.explain(&partition.topic, &partition.topic.partitions[partition.partition as usize]);
         Ok(self.with_held_back(findings, &survey).await)
@@ -160,14 +149,8 @@ impl DiagnosisCalls<'_> {
         let quorums =
             partitions.map(|(_, partition)| partition.quorum).chain([QuorumId::CONTROLLER]).collect();
         let request = ReportRequest { quorums, findings: false };
-        let survey =
-            self.client.parts.surveyor.survey(self.client.session(), Arc::clone(&image), request).await;
-        Ok(survey.check_stop(broker, is_confirmed, |topic| {
-            if self.client.permissions().hides(&image, &topic.name) {
-                HIDDEN_NAME
-            } else {
-                topic.name.as_str()
-            }
-        }))
+        let survey = self.survey_in(Arc::clone(&image), request).await;
+        Ok(survey
+            .check_stop(broker, is_confirmed, |topic| self.client.permissions().shown_name(&image, topic)))
     }
 }

@@ -1,7 +1,6 @@
 //! The call that says how full each broker's disk is, and what fills it.
 
 use super::DiagnosisCalls;
-use super::amqp_rules::HIDDEN_NAME;
 use crate::api::Error;
 use crate::each_broker::Answers;
 use mq_auth::Permission;
@@ -107,10 +106,7 @@ impl DiagnosisCalls<'_> {
         }
         topics.sort_by_key(|&(bytes, topic, _)| (Reverse(bytes), &topic.name));
         partitions.sort_by_key(|&(bytes, topic, partition)| (Reverse(bytes), &topic.name, partition));
-        let name = |topic: &Topic| match self.client.permissions().hides(image, &topic.name) {
-            true => HIDDEN_NAME.to_owned(),
-            false => topic.name.clone(),
-        };
+        let name = |topic: &Topic| self.client.permissions().shown_name(image, topic).to_owned();
         let topics = topics.into_iter().take(count).map(|(size_bytes, topic, replica_count)| TopicDiskUse {
             topic: name(topic),
             is_in_trash: topic.deleted_at_ms.is_some(),

@@ -2,7 +2,7 @@
 
 use super::BrokerSession;
 use crate::api::Error;
-use crate::audit::{audited, begin_audit, group_change};
+use crate::audit::{audited, group_change};
 use crate::group_lag::GroupStatus;
 use mq_auth::{AuditedChange, Permission};
 use mq_engine::access::{Operation, ResourceType};
@@ -59,11 +59,14 @@ impl GroupCalls<'_> {
             other => other,
         };
         let audit = self.audit_group_change(&request);
-        let mut reply = self.client.count_if_error(
-            audited(audit, self.client.parts.coordinators.call_group(&self.client.caller, request)).await,
-        )?;
+        let mut reply = self.client.count_if_error(audited(audit, self.ask_coordinator(request)).await)?;
         self.client.count_if_error(self.client.permissions().hide_in(&mut reply))?;
         Ok(reply)
+    }
+
+    /// Passes on a request whose permission is checked already.
+    pub(super) fn ask_coordinator(self, request: Request) -> impl Future<Output = Result<Reply, Error>> {
+        self.client.parts.coordinators.call_group(&self.client.caller, request)
     }
 
     async fn heartbeat(self, mut heartbeat: Heartbeat) -> Result<Reply, Error> {
@@ -71,12 +74,7 @@ impl GroupCalls<'_> {
         let mut seen = BTreeSet::new();
         heartbeat.subscription.iter_mut().for_each(|to| to.topics.retain(|topic| seen.insert(topic.clone())));
         let (group, member) = (heartbeat.group.clone(), heartbeat.member.clone());
-        let mut reply = self
-            .client
-            .parts
-            .coordinators
-            .call_group(&self.client.caller, Request::Heartbeat(heartbeat))
-            .await?;
+        let mut reply = self.ask_coordinator(Request::Heartbeat(heartbeat)).await?;
         if let Reply::Heartbeat(HeartbeatReply { subscription: Some(subscription), .. }) = &reply
             && let Err(refusal) = self.client.permissions().authorize_member(&group, Some(subscription))
         {
@@ -84,12 +82,7 @@ impl GroupCalls<'_> {
             // whose login has expired goes on with a new one.
             if refusal.reason() == ErrorReason::Forbidden {
                 let remove = RemoveMember { group, member, validate_only: false };
-                let _ = self
-                    .client
-                    .parts
-                    .coordinators
-                    .call_group(&self.client.caller, Request::RemoveMember(remove))
-                    .await;
+                let _ = self.ask_coordinator(Request::RemoveMember(remove)).await;
             }
             return Err(refusal);
         }
@@ -99,8 +92,7 @@ impl GroupCalls<'_> {
 
     /// Repeats a join or a sync until it is answered. The repetitions are the member's heartbeats meanwhile.
     async fn repeat_while_pending(self, mut request: Request) -> Result<Reply, Error> {
-        let mut reply =
-            self.client.parts.coordinators.call_group(&self.client.caller, request.clone()).await?;
+        let mut reply = self.ask_coordinator(request.clone()).await?;
         if let Request::Join(join) = &mut request {
             join.is_repeat = true;
         }
@@ -115,13 +107,10 @@ impl GroupCalls<'_> {
 
     /// Completes when the client may no longer be a member of this group with this subscription.
     pub async fn until_member_is_refused(self, group: &str, subscription: &Subscription) -> Error {
-        let refused = self
-            .client
-            .authority()
-            .until_refused(|| self.client.permissions().authorize_member(group, Some(subscription)));
+        let may_stay = || self.client.permissions().authorize_member(group, Some(subscription));
         tokio::select! {
             error = self.client.until_session_ends() => error,
-            error = refused => {
+            error = self.client.authority().until_refused(may_stay) => {
                 self.client.count_rejection(&error);
                 error
             }
@@ -131,12 +120,7 @@ impl GroupCalls<'_> {
     /// The first page with a group that the client may see. The next page begins after the last name in it.
     async fn list_groups(self, mut list: List) -> Result<Reply, Error> {
         loop {
-            let listed = self
-                .client
-                .parts
-                .coordinators
-                .call_group(&self.client.caller, Request::List(list.clone()))
-                .await;
+            let listed = self.ask_coordinator(Request::List(list.clone())).await;
             let mut reply = self.client.count_if_error(listed)?;
             let Reply::Groups(page) = &reply else { return Err(Error::WRONG_REPLY) };
             let next = page.groups.last().filter(|_| page.has_more).map(|group| group.name.clone());
@@ -149,8 +133,7 @@ impl GroupCalls<'_> {
     }
 
     fn audit_group_change(self, request: &Request) -> AuditedChange {
-        let audit =
-            begin_audit(self.client.node(), self.client.session(), |image| group_change(image, request));
+        let audit = self.client.begin_audit(|image| group_change(image, request));
         match request {
             // A consumer that chooses its own partitions commits without a member all day.
             Request::Commit(commit) => audit.once_a_minute(self.client.authority(), &commit.group),
@@ -168,13 +151,9 @@ impl GroupCalls<'_> {
         let Reply::Group(group) = reply else { return Err(Error::WRONG_REPLY) };
         let mut status = GroupStatus::new(&self.client.image(), group);
         let bytes = reply_bytes + size_of_val(status.partitions.as_slice());
-        let _permit =
-            self.client.count_if_error(self.client.parts.coordinators.admit_description(bytes).await)?;
-        self.client
-            .parts
-            .surveyor
-            .measure_lag(self.client.session(), std::slice::from_mut(&mut status))
-            .await;
+        let parts = &self.client.parts;
+        let _permit = self.client.count_if_error(parts.coordinators.admit_description(bytes).await)?;
+        parts.surveyor.measure_lag(self.client.session(), std::slice::from_mut(&mut status)).await;
         Ok(status)
     }
 
@@ -187,13 +166,7 @@ impl GroupCalls<'_> {
     /// The broker that leads a group's coordinator, if one is known.
     pub async fn coordinator_leader(self, group: &str) -> Option<BrokerId> {
         let quorum = self.client.node().images.current().coordinator_of(group)?;
-        Some(
-            self.client
-                .node()
-                .leader_for(&self.client.with_forwarding().caller, quorum, None)
-                .await
-                .ok()?
-                .broker,
-        )
+        let caller = self.client.with_forwarding().caller;
+        Some(self.client.node().leader_for(&caller, quorum, None).await.ok()?.broker)
     }
 }

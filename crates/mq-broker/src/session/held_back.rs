@@ -118,14 +118,10 @@ impl DiagnosisCalls<'_> {
         let now_ms = wall_ms();
         let mut findings = Vec::from_iter(held.iter().zip(&producer_ids).map(|(one, producer_id)| {
             let found = unfinished.iter().find(|it| unfinished_producer_id(&it.info) == *producer_id);
-            let holder = found.map(|it| Holder {
-                id: self
-                    .client
-                    .permissions()
-                    .allows(Permission::transaction(Describe, &it.id))
-                    .then_some(it.id.as_str()),
-                info: it.info,
-            });
+            let may_describe =
+                |id: &&str| self.client.permissions().allows(Permission::transaction(Describe, id));
+            let holder =
+                found.map(|it| Holder { id: Some(it.id.as_str()).filter(may_describe), info: it.info });
             one.finding(holder.as_ref(), now_ms)
         }));
         findings.extend(unnamed.first().map(|oldest| Finding {
@@ -167,14 +163,8 @@ impl DiagnosisCalls<'_> {
         let is_wanted = |it: &TransactionDescription| {
             unfinished_producer_id(&it.info).is_some_and(|id| producer_ids.contains(&Some(id)))
         };
-        let caller = self.diagnosing();
-        let listed = self.client.parts.transactions.transactions_in(
-            &caller,
-            quorum,
-            "",
-            producer_ids.len(),
-            &is_wanted,
-        );
+        let (caller, transactions) = (self.diagnosing(), &self.client.parts.transactions);
+        let listed = transactions.transactions_in(&caller, quorum, "", producer_ids.len(), &is_wanted);
         in_time(listed).await.unwrap_or_default()
     }
 

@@ -2,7 +2,7 @@
 
 use super::BrokerSession;
 use crate::api::Error;
-use crate::audit::{self, audit_metadata_change, audited, begin_audit};
+use crate::audit::{self, audit_metadata_change, audited};
 use crate::metadata::change_metadata;
 use mq_auth::Permission;
 use mq_engine::access::Operation::Alter;
@@ -54,15 +54,10 @@ impl OperationCalls<'_> {
         validate_only: bool,
     ) -> Result<BrokerId, Error> {
         self.client.require(Permission::cluster(Alter))?;
-        let audit = begin_audit(self.client.node(), self.client.session(), |_| {
-            (!validate_only).then(|| audit::leader_transfer(partition, to))
-        });
-        let moved = self.client.call_leader(calls::TransferLeader {
-            partition: partition.clone(),
-            to,
-            validate_only,
-        });
-        audited(audit, moved).await
+        let audit =
+            self.client.begin_audit(|_| (!validate_only).then(|| audit::leader_transfer(partition, to)));
+        let transfer = calls::TransferLeader { partition: partition.clone(), to, validate_only };
+        audited(audit, self.client.call_leader(transfer)).await
     }
 
     /// Gives up all replicas of a partition but the surviving one with the longest log, or all if none survives.
@@ -94,8 +89,7 @@ impl OperationCalls<'_> {
         image.require(Recovery::FEATURE)?;
         let (_, info) = image.partition(quorum).ok_or(NO_LEADER)?;
         let request = ReportRequest { quorums: vec![quorum], findings: false };
-        let survey =
-            self.client.parts.surveyor.survey(self.client.session(), Arc::clone(&image), request).await;
+        let survey = self.client.diagnosis().survey_in(Arc::clone(&image), request).await;
         survey
             .survivors(info)
             .map_err(|refused| invalid("topic_partition", format!("{refused}; nothing was given up")))

@@ -5,12 +5,12 @@
 
 use crate::api::Error;
 use crate::classic_members::redact_members;
-use mq_auth::{Need, Permission, Session};
+use mq_auth::{Authority, Need, Permission, Session};
 use mq_engine::access::Operation::{self, Alter, AlterConfigs, Create, Delete, Describe, Read};
 use mq_engine::controller::{self, Image};
 use mq_engine::groups::{self, GroupDescription, PartitionOffset, Subscription};
 use mq_engine::queues::ConsumerId;
-use mq_node::{Node, ResolvedPartition, TopicPartition};
+use mq_node::{Node, TopicPartition};
 use mq_types::{ErrorReason, TopicId};
 use std::sync::Arc;
 
@@ -26,30 +26,26 @@ pub struct Permissions<'a> {
     pub(super) owner: Option<ConsumerId>,
 }
 
-impl Permissions<'_> {
+impl<'a> Permissions<'a> {
     /// Checks that the caller has this permission.
     ///
     /// # Errors
     /// As for [`Authority::authorize`](crate::auth::Authority::authorize).
     pub fn authorize(self, permission: Permission<'_>) -> Result<(), Error> {
-        self.judge(permission, |permission| self.node.security.authority.authorize(self.session, permission))
+        self.judge(permission, |permission| self.authority().authorize(self.session, permission))
     }
 
     /// Whether the caller has this permission.
     pub fn allows(self, permission: Permission<'_>) -> bool {
-        self.judge(permission, |permission| self.node.security.authority.allows(self.session, permission))
+        self.judge(permission, |permission| self.authority().allows(self.session, permission))
     }
 
     pub(super) fn authorize_topic(self, operation: Operation, name: &str) -> Result<(), Error> {
         self.authorize_topic_known_as(operation, name, || name.to_owned())
     }
 
-    pub(super) fn authorize_partition(
-        self,
-        operation: Operation,
-        of: &ResolvedPartition,
-    ) -> Result<(), Error> {
-        self.authorize_topic(operation, &of.topic.name)
+    pub(super) fn authority(self) -> &'a Authority {
+        &self.node.security.authority
     }
 
     pub(super) fn authorize_named(self, operation: Operation, to: &TopicPartition) -> Result<(), Error> {
@@ -73,12 +69,9 @@ impl Permissions<'_> {
         match self.node.images.current().topics.get(&id) {
             Some(topic) => self.authorize_topic_known_as(operation, &topic.name, || id.to_string()),
             None if self.allows(Permission::all_topics(operation)) => Ok(()),
-            None => self
-                .node
-                .security
-                .authority
-                .admit(self.session)
-                .and(Err(Error::UnknownTopic { topic: id.to_string() })),
+            None => {
+                self.authority().admit(self.session).and(Err(Error::UnknownTopic { topic: id.to_string() }))
+            }
         }
     }
 
@@ -106,7 +99,7 @@ impl Permissions<'_> {
             DeleteTopic { name, topic_id, .. } => self.authorize_name_or_id(Delete, name, *topic_id),
             ConfigureBroker { .. } => self.authorize(Permission::cluster(AlterConfigs)),
             ChangeQueues(_) => Err(Error::Internal { what: "queues have calls of their own" }),
-            ChangeAccess { .. } => self.node.security.authority.authorize_administrator(self.session),
+            ChangeAccess { .. } => self.authority().authorize_administrator(self.session),
             ReassignPartition { .. }
             | RecoverPartition { .. }
             | DrainBroker { .. }
@@ -142,7 +135,7 @@ impl Permissions<'_> {
                 on_group(Read)
             }
             Asked::FetchOffsets(_) | Asked::History(_) | Asked::Describe(_) => on_group(Describe),
-            Asked::List(_) => self.node.security.authority.admit(self.session),
+            Asked::List(_) => self.authority().admit(self.session),
             Asked::Transaction(_) => Err(Error::Internal { what: "transactions have calls of their own" }),
         }
     }
@@ -253,6 +246,6 @@ impl Permissions<'_> {
             Done(()) | Joined(_) | Synced(_) | Pending(()) => {}
             Producer(_) | Enlisted(_) | Endings(_) | Transactions(_) | Ticket(_) => {}
         }
-        self.node.security.authority.admit(self.session)
+        self.authority().admit(self.session)
     }
 }

@@ -4,7 +4,7 @@
 
 use super::BrokerSession;
 use crate::api::Error;
-use crate::audit::{audited, begin_audit, records_change};
+use crate::audit::{audited, records_change};
 use crate::queueing::{
     Credit, DeadLetterRoute, Locked, QueueDefaults, QueuePartition, ResolvedQueue, SubscribeOptions,
     Subscription,
@@ -65,7 +65,7 @@ impl QueueCalls<'_> {
     /// # Errors
     /// There is no such topic, it has too many queues, or the controller has no leader.
     pub async fn open(self, topic: &str, group: &str, kind: QueueDefaults) -> Result<ResolvedQueue, Error> {
-        self.client.count_if_error(self.authorize_queue((Read, topic), (Read, group)))?;
+        self.authorize_queue((Read, topic), (Read, group))?;
         let found = self.client.topic(topic)?;
         if let Ok(queue) = ResolvedQueue::of(&found, group) {
             return Ok(queue);
@@ -101,27 +101,19 @@ impl QueueCalls<'_> {
         configure: Configure,
     ) -> Result<ResolvedQueue, Error> {
         let set = &configure.set;
-        self.client.count_if_error(self.authorize_queue((AlterConfigs, topic), (Alter, group)))?;
+        self.authorize_queue((AlterConfigs, topic), (Alter, group))?;
         // The broker will read the one and write to the other on this client's behalf.
         if let Some(target) = QueueConfig::dead_letter_topic(set) {
-            self.client.count_if_error(
-                self.client
-                    .permissions()
-                    .authorize_topic(Read, topic)
-                    .and_then(|()| self.client.permissions().authorize_topic(Write, target)),
-            )?;
+            self.client.require_topic(Read, topic)?;
+            self.client.require_topic(Write, target)?;
             self.client.count_if_error(self.client.topic(target))?;
         }
         if group == DeclaredQueue::GROUP && set.keys().any(|key| key == "idle.max.ms" || key == "auto.delete")
         {
-            self.client.count_if_error(self.client.permissions().authorize_topic(Delete, topic))?;
+            self.client.require_topic(Delete, topic)?;
         }
-        self.apply_configs(
-            topic,
-            group,
-            Configure { acting_user: Some(self.client.acting_user().into()), ..configure },
-        )
-        .await
+        let acting_user = Some(self.client.acting_user().into());
+        self.apply_configs(topic, group, Configure { acting_user, ..configure }).await
     }
 
     /// Sets and unsets configs of all queues of a group, also of those that it gets later.
@@ -156,8 +148,7 @@ impl QueueCalls<'_> {
     /// The controller has no leader, or the outcome is unknown.
     pub async fn delete(self, queue: &ResolvedQueue) -> Result<(), Error> {
         let on_topic = if queue.group == DeclaredQueue::GROUP { Delete } else { Describe };
-        self.client
-            .count_if_error(self.authorize_queue((on_topic, &queue.topic.name), (Delete, &queue.group)))?;
+        self.authorize_queue((on_topic, &queue.topic.name), (Delete, &queue.group))?;
         self.change_queues("", &queue.group, QueueAction::Delete(queue.id)).await
     }
 
@@ -168,12 +159,8 @@ impl QueueCalls<'_> {
     pub async fn describe(self, of: &QueuePartition) -> Result<Summary, Error> {
         self.authorize_on(of, Describe, Describe)?;
         let mut summary: Box<Summary> = self.call(of, Operation::Describe(false)).await?.try_into()?;
-        crate::amqp::correct_for_stream(
-            &mut summary,
-            &self.client.node().images.current(),
-            &of.queue.topic,
-            &of.queue.group,
-        );
+        let image = self.client.node().images.current();
+        crate::amqp::correct_for_stream(&mut summary, &image, &of.queue.topic, &of.queue.group);
         Ok(*summary)
     }
 
@@ -195,7 +182,7 @@ impl QueueCalls<'_> {
         self.authorize_on(of, Read, Alter)?;
         let action = records_change(of, &change)
             .ok_or(Error::Internal { what: "this request does not change a queue" })?;
-        let audit = begin_audit(self.client.node(), self.client.session(), |_| Some(action));
+        let audit = self.client.begin_audit(|_| Some(action));
         let count: u64 = audited(audit, self.call(of, change)).await?.try_into()?;
         Ok(count)
     }
@@ -314,10 +301,9 @@ impl QueueCalls<'_> {
         queues: Vec<ResolvedQueue>,
         options: SubscribeOptions,
     ) -> Result<Subscription, Error> {
-        let allowed = queues
-            .iter()
-            .try_for_each(|queue| self.authorize_queue((Read, &queue.topic.name), (Read, &queue.group)));
-        self.client.count_if_error(allowed)?;
+        for queue in &queues {
+            self.authorize_queue((Read, &queue.topic.name), (Read, &queue.group))?;
+        }
         let session =
             BrokerSession { caller: Caller::new(self.client.session().clone()), ..self.client.clone() };
         Subscription::start(session, &queues, options).await
@@ -384,12 +370,8 @@ impl QueueCalls<'_> {
         {
             return std::future::ready(Err(error)).left_future();
         }
-        self.client
-            .parts
-            .queues
-            .pull(&self.client.caller, from, pull)
-            .map(move |pulled| self.client.count_if_error(pulled))
-            .right_future()
+        let pulling = self.client.parts.queues.pull(&self.client.caller, from, pull);
+        pulling.map(move |pulled| self.client.count_if_error(pulled)).right_future()
     }
 
     /// Makes a change whose permission is checked already.
@@ -409,16 +391,16 @@ impl QueueCalls<'_> {
     }
 
     fn authorize_on(self, of: &QueuePartition, on_topic: Right, on_group: Right) -> Result<(), Error> {
-        self.client.count_if_error(
-            self.authorize_queue((on_topic, &of.queue.topic.name), (on_group, &of.queue.group)),
-        )
+        self.authorize_queue((on_topic, &of.queue.topic.name), (on_group, &of.queue.group))
     }
 
-    fn authorize_queue(self, topic: (Right, &str), group: (Right, &str)) -> Result<(), Error> {
-        self.client
-            .permissions()
-            .authorize_topic(topic.0, topic.1)
-            .and_then(|()| self.client.permissions().authorize_group_on(topic.1, group.0, group.1))
+    fn authorize_queue(
+        self,
+        (on_topic, topic): (Right, &str),
+        (on_group, group): (Right, &str),
+    ) -> Result<(), Error> {
+        self.client.require_topic(on_topic, topic)?;
+        self.client.count_if_error(self.client.permissions().authorize_group_on(topic, on_group, group))
     }
 
     /// Where the broker moves a queue's dead letters; `None`: they stay in the queue, or are discarded.

@@ -2,7 +2,7 @@
 
 use super::BrokerSession;
 use crate::api::{self, Error, ProducerState};
-use crate::audit::{self, audited, begin_audit};
+use crate::audit::{self, audited};
 use crate::held_back::unfinished_producer_id;
 use crate::produce::{Confirmed, Produce, QueuedBatch, queue_batch};
 use futures::future::join_all;
@@ -47,9 +47,7 @@ impl TransactionCalls<'_> {
     /// The coordinator has refused, or has no leader. OVERLOADED: the last transaction is still ending; call again.
     pub async fn init(self, id: &str, timeout_ms: i32, current: Option<Producer>) -> Result<Producer, Error> {
         self.client.require(Permission::transaction(Write, id))?;
-        let producer_id = self
-            .client
-            .count_if_error(self.client.parts.producer_ids.new_producer_id(&self.client.caller).await)?;
+        let producer_id = self.new_producer_id().await?;
         self.call_transaction(id, Action::Init(Init { producer_id, timeout_ms, current })).await?.try_into()
     }
 
@@ -61,30 +59,17 @@ impl TransactionCalls<'_> {
         let (producer, mut participants) = (enlist.producer, enlist.participants.clone());
         participants.partitions.sort_unstable();
         participants.groups.sort_unstable();
-        let allowed = self
-            .client
-            .permissions()
-            .authorize(Permission::transaction(Write, id))
-            .and_then(|()| {
-                self.client.permissions().authorize_partitions(Write, participants.partitions.iter().copied())
-            })
-            .and_then(|()| {
-                participants
-                    .groups
-                    .iter()
-                    .try_for_each(|it| self.client.permissions().authorize(Permission::group(Read, it)))
-            });
-        self.client.count_if_error(allowed)?;
-        match self.call_transaction(id, Action::Enlist(enlist)).await? {
-            Reply::Enlisted(number) => Ok(Enlisted {
-                id: id.to_owned(),
-                producer,
-                number,
-                participants,
-                high_watermarks: BTreeMap::new(),
-            }),
-            _ => Err(Error::WRONG_REPLY),
-        }
+        self.client.require(Permission::transaction(Write, id))?;
+        let partitions = participants.partitions.iter().copied();
+        self.client.count_if_error(self.client.permissions().authorize_partitions(Write, partitions))?;
+        participants
+            .groups
+            .iter()
+            .try_for_each(|group| self.client.require(Permission::group(Read, group)))?;
+        let Reply::Enlisted(number) = self.call_transaction(id, Action::Enlist(enlist)).await? else {
+            return Err(Error::WRONG_REPLY);
+        };
+        Ok(Enlisted { id: id.to_owned(), producer, number, participants, high_watermarks: BTreeMap::new() })
     }
 
     /// The same as [`TransactionCalls::enlist`], for partitions that get a batch now. However long that is delayed, they
@@ -129,18 +114,13 @@ impl TransactionCalls<'_> {
         let is_enlisted = batch.attributes().is_transactional()
             && (batch.producer_id(), batch.producer_epoch().into()) == (producer.id, producer.epoch)
             && participants.partitions.binary_search(&partition.key()).is_ok();
-        self.client.count_if_error(
-            self.client
-                .permissions()
-                .authorize_partition(Write, &partition)
-                .and_then(|()| check(is_enlisted, *producer)),
-        )?;
+        self.client.require_topic(Write, &partition.topic.name)?;
+        self.client.count_if_error(check(is_enlisted, *producer))?;
         let confirmed =
             Confirmed { number: *number, after: transaction.high_watermarks.get(&partition.quorum).copied() };
-        self.client.count_if_error(
-            queue_batch(self.client.node(), &self.client.caller, produce, WhenFull::Wait, Some(confirmed))
-                .await,
-        )
+        let queued =
+            queue_batch(self.client.node(), &self.client.caller, produce, WhenFull::Wait, Some(confirmed));
+        self.client.count_if_error(queued.await)
     }
 
     /// Stages offsets, which their group gets if the transaction is committed.
@@ -150,20 +130,14 @@ impl TransactionCalls<'_> {
     pub async fn stage_offsets(self, transaction: &Enlisted, commit: Commit) -> Result<(), Error> {
         let Enlisted { id, producer, number, participants, .. } = transaction;
         let is_enlisted = participants.groups.binary_search(&commit.group).is_ok();
-        self.client.count_if_error(
-            self.client.permissions().authorize_commit(&commit).and_then(|()| check(is_enlisted, *producer)),
-        )?;
+        self.client.count_if_error(self.client.permissions().authorize_commit(&commit))?;
+        self.client.count_if_error(check(is_enlisted, *producer))?;
         let mut ticket = 0;
         for _ in 0..TICKETS_MAX_COUNT {
             let (commit, group) = (commit.clone(), &commit.group);
             let stage =
                 StageOffsets { commit, producer_id: producer.id, number: *number, ticket: Some(ticket) };
-            let staged = self
-                .client
-                .parts
-                .coordinators
-                .call_group(&self.client.caller, Action::StageOffsets(stage).on(group))
-                .await;
+            let staged = self.client.groups().ask_coordinator(Action::StageOffsets(stage).on(group)).await;
             let Reply::Ticket(present) = self.client.count_if_error(staged)? else { return Ok(()) };
             ticket = present;
             let verify =
@@ -189,10 +163,7 @@ impl TransactionCalls<'_> {
         raises_epoch: bool,
     ) -> Result<Producer, Error> {
         self.client.require(Permission::transaction(Write, id))?;
-        let successor = match raises_epoch {
-            true => Some(self.client.count_if_error(self.successor_of(producer, is_commit).await)?),
-            false => None,
-        };
+        let successor = if raises_epoch { Some(self.successor_of(producer, is_commit).await?) } else { None };
         self.call_transaction(id, Action::End(End { producer, is_commit, successor })).await?.try_into()
     }
 
@@ -202,10 +173,11 @@ impl TransactionCalls<'_> {
         if is_commit && producer.epoch < Producer::EPOCH_MAX {
             return Ok(Producer { epoch: producer.epoch + 1, ..producer });
         }
-        Ok(Producer {
-            id: self.client.parts.producer_ids.new_producer_id(&self.client.caller).await?,
-            epoch: 0,
-        })
+        Ok(Producer { id: self.new_producer_id().await?, epoch: 0 })
+    }
+
+    async fn new_producer_id(self) -> Result<i64, Error> {
+        self.client.count_if_error(self.client.parts.producer_ids.new_producer_id(&self.client.caller).await)
     }
 
     /// A transactional id, if a coordinator knows it.
@@ -226,18 +198,8 @@ impl TransactionCalls<'_> {
         Ok(found)
     }
 
-    /// The transactional ids that the client may describe and `is_wanted` accepts, without their partitions.
-    ///
-    /// # Errors
-    /// A coordinator has no leader.
-    pub async fn list(
-        self,
-        is_wanted: impl Fn(&TransactionDescription) -> bool + Sync,
-    ) -> Result<Vec<TransactionDescription>, Error> {
-        self.list_after("", usize::MAX, is_wanted).await
-    }
-
-    /// The first `count_max` of [`TransactionCalls::list`] whose ids sort after `after`, in their order.
+    /// The first `count_max` transactional ids after `after` that the client may describe and `is_wanted` accepts, in
+    /// their order and without their partitions.
     ///
     /// # Errors
     /// A coordinator has no leader.
@@ -262,13 +224,9 @@ impl TransactionCalls<'_> {
     ) -> Result<Vec<TransactionDescription>, Error> {
         let (caller, mut all) = (self.client.with_forwarding().caller, Vec::new());
         for quorum in Vec::from_iter(self.client.node().images.current().coordinators()) {
-            let found = self
-                .client
-                .parts
-                .transactions
-                .transactions_in(&caller, quorum, after, count_max, is_wanted)
-                .await;
-            all.extend(self.client.count_if_error(found)?);
+            let found =
+                self.client.parts.transactions.transactions_in(&caller, quorum, after, count_max, is_wanted);
+            all.extend(self.client.count_if_error(found.await)?);
         }
         all.sort_unstable_by(|one, other| one.id.cmp(&other.id));
         all.truncate(count_max);
@@ -287,9 +245,7 @@ impl TransactionCalls<'_> {
         let found = self.describe(id).await?.ok_or_else(unknown);
         let found = self.client.count_if_error(found)?;
         if self.client.count_if_error(needs_abort(&found.info))? && !validate_only {
-            let audit = begin_audit(self.client.node(), self.client.session(), |_| {
-                Some(audit::abort_transaction(id))
-            });
+            let audit = self.client.begin_audit(|_| Some(audit::abort_transaction(id)));
             audited(audit, Box::pin(self.fence_and_abort(id, found.info.producer))).await?;
         }
         Ok(found)
@@ -298,9 +254,8 @@ impl TransactionCalls<'_> {
     /// The coordinator decides, as for the producer's own abort, so a commit that comes first is not split. The successor
     /// fences the producer, which would otherwise go on and commit the second half of its work.
     async fn fence_and_abort(self, id: &str, producer: Producer) -> Result<(), Error> {
-        let successor = Some(self.client.count_if_error(
-            self.client.with_forwarding().transactions().successor_of(producer, false).await,
-        )?);
+        let successor =
+            Some(self.client.with_forwarding().transactions().successor_of(producer, false).await?);
         self.call_transaction(id, Action::End(End { producer, is_commit: false, successor })).await.map(drop)
     }
 
@@ -312,15 +267,14 @@ impl TransactionCalls<'_> {
         self,
         partition: &ResolvedPartition,
     ) -> Result<Vec<ProducerState>, Error> {
-        self.client.count_if_error(self.client.permissions().authorize_partition(Read, partition))?;
-        let quorum = partition.quorum;
-        self.client.count_if_error(match self.client.node().views.view(quorum) {
-            Some(_) => routing::check_live(&self.client.node().images.current(), partition).map(drop),
-            None => self.client.node().live_view(partition).map(drop),
+        self.client.require_topic(Read, &partition.topic.name)?;
+        let (node, quorum) = (self.client.node(), partition.quorum);
+        self.client.count_if_error(match node.views.view(quorum) {
+            Some(_) => routing::check_live(&node.images.current(), partition),
+            None => node.live_view(partition).map(drop),
         })?;
-        match self.client.count_if_error(
-            self.client.node().submit_and_wait(quorum, api::Request::Producers { quorum }).await,
-        )? {
+        let reply = node.submit_and_wait(quorum, api::Request::Producers { quorum }).await;
+        match self.client.count_if_error(reply)? {
             api::Reply::Producers(producers) => Ok(producers),
             _ => Err(Error::WRONG_REPLY),
         }
@@ -333,9 +287,7 @@ impl TransactionCalls<'_> {
     /// The transaction is decided as committed, the partition or a coordinator has no leader, or the outcome is unknown.
     pub async fn abort_in(self, partition: &ResolvedPartition, producer: Producer) -> Result<(), Error> {
         self.client.require(Permission::cluster(Alter))?;
-        let audit = begin_audit(self.client.node(), self.client.session(), |_| {
-            Some(audit::abort(partition, producer.id))
-        });
+        let audit = self.client.begin_audit(|_| Some(audit::abort(partition, producer.id)));
         audited(audit, Box::pin(self.abort_known_and_mark(partition, producer))).await
     }
 
@@ -360,9 +312,8 @@ impl TransactionCalls<'_> {
             problem: "expected 1 to 249 bytes, without control characters or spaces at the ends".to_owned(),
         };
         self.client.count_if_error(check_group_name(id).map_err(invalid))?;
-        self.client.count_if_error(
-            self.client.parts.transactions.call_transaction(&self.client.caller, id, action).await,
-        )
+        let reply = self.client.parts.transactions.call_transaction(&self.client.caller, id, action).await;
+        self.client.count_if_error(reply)
     }
 }
 

@@ -168,7 +168,7 @@ pub(super) async fn list_transactions(
                 || producer_id_filters.binary_search(&info.producer.id).is_ok())
             && (duration_filter < 0 || open_ms > Some(duration_filter))
     };
-    let listed = call.broker.transactions().list(is_wanted).await.map_err(for_groups);
+    let listed = call.broker.transactions().list_after("", usize::MAX, is_wanted).await.map_err(for_groups);
     let error_code = code_of(&listed);
     let listed = listed.into_iter().flatten().map(|it| list_transactions::TransactionState {
         transactional_id: it.id,
