@@ -35,13 +35,7 @@ impl Brokers {
     /// The address of a broker, whether it is up or not; `None`: it lacks the client's listener.
     pub(crate) fn node(call: &Call, image: &Image, id: BrokerId) -> Option<Node> {
         let info = image.brokers.get(&id);
-        // The image may still have the endpoints from before a restart.
-        let endpoints = if id == call.broker.broker_id() {
-            call.broker.kafka_endpoints()
-        } else {
-            &info?.kafka_endpoints
-        };
-        let (host, port) = endpoints.get(call.client.listener)?.rsplit_once(':')?;
+        let (host, port) = endpoints(call, image, id).get(call.client.listener)?.rsplit_once(':')?;
         Some(Node {
             node_id: node_id(id),
             host: host.trim_matches(['[', ']']).to_owned(),
@@ -71,6 +65,15 @@ impl Brokers {
         let chosen = partition_for_key(name.as_bytes(), self.nodes.len().max(1) as u32);
         self.nodes.get(chosen.0 as usize).is_none_or(|node| node.node_id == node_id(self.own_id))
     }
+}
+
+/// The address of each of a broker's listeners.
+pub(crate) fn endpoints<'a>(call: &'a Call, image: &'a Image, broker: BrokerId) -> &'a [String] {
+    // The image may still have this broker's endpoints from before a restart.
+    if broker == call.broker.broker_id() {
+        return call.broker.kafka_endpoints();
+    }
+    image.brokers.get(&broker).map_or(&[], |info| &info.kafka_endpoints)
 }
 
 /// The configuration allows only ids that fit.

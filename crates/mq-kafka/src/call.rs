@@ -40,46 +40,29 @@ pub(crate) struct Client {
     /// The number of the listener that the client has connected to.
     pub(crate) listener: usize,
     pub(crate) connection: Arc<Connection>,
-    pub(crate) fetch_session: Kept<FetchSession>,
-    pub(crate) share_session: Kept<ShareSession>,
-    /// A hash of the assignment that the member of a share group was last told.
-    pub(crate) share_assignment: Kept<u64>,
-    pub(crate) membership: Kept<Membership>,
     /// Whether no more requests are read. Records that are locked for the client now would probably not reach it.
     pub(crate) is_closing: AtomicBool,
-    refused_batches: Mutex<RefusedBatches>,
+    state: Mutex<ClientState>,
 }
 
-/// What a request leaves for the next one of its kind. These never run at the same time.
-pub(crate) struct Kept<T>(Mutex<Option<T>>);
-
-impl<T> Kept<T> {
-    pub(crate) fn take(&self) -> Option<T> {
-        self.0.lock().take()
-    }
-
-    pub(crate) fn put(&self, value: T) {
-        *self.0.lock() = Some(value);
-    }
+/// What a request leaves for the next one of its kind on the same connection.
+#[derive(Default)]
+pub(crate) struct ClientState {
+    pub(crate) fetch_session: Option<FetchSession>,
+    pub(crate) share_session: Option<ShareSession>,
+    /// A hash of the assignment that the member of a share group was last told.
+    pub(crate) share_assignment: Option<u64>,
+    pub(crate) membership: Option<Membership>,
+    pub(crate) refused_batches: RefusedBatches,
 }
 
 impl Client {
     pub(crate) fn new(server: Arc<Server>, listener: usize, connection: Arc<Connection>) -> Client {
-        Client {
-            server,
-            listener,
-            connection,
-            fetch_session: Kept(Mutex::default()),
-            share_session: Kept(Mutex::default()),
-            share_assignment: Kept(Mutex::default()),
-            membership: Kept(Mutex::default()),
-            is_closing: AtomicBool::new(false),
-            refused_batches: Mutex::default(),
-        }
+        Client { server, listener, connection, is_closing: AtomicBool::new(false), state: Mutex::default() }
     }
 
-    pub(crate) fn refused_batches(&self) -> MutexGuard<'_, RefusedBatches> {
-        self.refused_batches.lock()
+    pub(crate) fn state(&self) -> MutexGuard<'_, ClientState> {
+        self.state.lock()
     }
 }
 
@@ -137,12 +120,8 @@ impl Call {
         let mut permits = self.budget.take_handed_over();
         if permits.is_empty() && frame.remaining() > SMALL_RESPONSE_BYTES {
             let waiting_bytes = frame.remaining().min(WAITING_RESPONSES_BYTES_MAX) as u32;
-            let _waiting = self
-                .client
-                .server
-                .waiting_responses
-                .try_acquire_many(waiting_bytes)
-                .or(Err(Fault::NoMemory))?;
+            let waiting = &self.client.server.waiting_responses;
+            let _waiting = waiting.try_acquire_many(waiting_bytes).or(Err(Fault::NoMemory))?;
             permits.push(self.budget.acquire_in_time(frame.remaining()).await.or(Err(Fault::NoMemory))?);
         }
         Ok(Reply { frame, _permits: permits })
@@ -232,6 +211,8 @@ pub(crate) fn isolation(level: i8) -> Isolation {
 
 /// A topic that a request names, or why it is refused.
 pub(crate) type FoundTopic = Result<Arc<Topic>, Refusal>;
+/// The same for a partition.
+pub(crate) type FoundPartition = Result<ResolvedPartition, Refusal>;
 
 pub(crate) fn check_name(topic: &str) -> Result<(), Refusal> {
     check_topic_name(topic)
@@ -239,12 +220,12 @@ pub(crate) fn check_name(topic: &str) -> Result<(), Refusal> {
 }
 
 /// A partition of a topic that may have been refused.
-pub(crate) fn partition_of(topic: &FoundTopic, number: i32) -> Result<ResolvedPartition, Refusal> {
+pub(crate) fn partition_of(topic: &FoundTopic, number: i32) -> FoundPartition {
     let topic = topic.as_ref().map_err(Refusal::clone)?;
     Ok(ResolvedPartition::of(topic, number.into())?)
 }
 
-/// A time as Kafka's messages have it.
-pub(crate) fn whole_ms(span: Duration) -> i32 {
-    i32::try_from(span.as_millis()).unwrap_or(i32::MAX)
+/// What a response tells of a pause for a quota.
+pub(crate) fn throttle_time_ms(pause: Duration) -> i32 {
+    pause.min(QUOTA_PAUSE_MAX).as_millis() as i32
 }

@@ -198,6 +198,11 @@ impl QueueCalls<'_> {
         Ok(lost.tokens)
     }
 
+    /// Gives back records that were not sent, which counts no attempt. If this fails, the locks expire.
+    pub async fn give_back(self, of: &QueuePartition, tokens: Vec<Token>) {
+        let _ = self.acknowledge(of, vec![Ack::new(Verdict::Unsent, tokens)]).await;
+    }
+
     /// Releases the records of a client that has gone. They count an attempt, unless this broker stops or their leader
     /// has changed: that may be why it has gone. If this fails, the locks expire.
     pub async fn release_left_behind(self, of: &QueuePartition, tokens: Vec<Token>) {
@@ -313,8 +318,7 @@ impl QueueCalls<'_> {
     pub async fn read_locked(self, locked: &Locked) -> Vec<(Delivery, Record)> {
         let (records, unread) = self.read_deliveries(locked).await;
         if !unread.is_empty() {
-            // If this fails too, the locks expire.
-            let _ = self.acknowledge(&locked.from, vec![Ack::new(Verdict::Unsent, unread)]).await;
+            self.give_back(&locked.from, unread).await;
         }
         records
     }

@@ -1,6 +1,6 @@
 //! IncrementalAlterConfigs: changes single settings of a resource.
 
-use crate::ErrorCode;
+use crate::alter_configs::AlterConfigsResourceResponse;
 use crate::table::{api, structs};
 
 api!(IncrementalAlterConfigs, key 44, versions 0..=1, flexible from 1);
@@ -26,12 +26,5 @@ structs! {
     Response {
         throttle_time_ms: i32;
         responses: Vec<AlterConfigsResourceResponse>;
-    }
-
-    AlterConfigsResourceResponse {
-        error_code: ErrorCode;
-        error_message: Option<String>;
-        resource_type: i8;
-        resource_name: String;
     }
 }

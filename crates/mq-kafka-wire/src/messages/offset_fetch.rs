@@ -60,14 +60,6 @@ structs! {
     OffsetFetchResponseTopics {
         name: String, versions ..=9;
         topic_id: Uuid, versions 10..;
-        partitions: Vec<OffsetFetchResponsePartitions>;
-    }
-
-    OffsetFetchResponsePartitions {
-        partition_index: i32;
-        committed_offset: i64;
-        committed_leader_epoch: i32 = -1;
-        metadata: Option<String>;
-        error_code: ErrorCode;
+        partitions: Vec<OffsetFetchResponsePartition>;
     }
 }

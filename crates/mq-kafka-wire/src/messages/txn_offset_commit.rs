@@ -1,6 +1,6 @@
 //! TxnOffsetCommit: stages a group's offsets in a transaction.
 
-use crate::ErrorCode;
+use crate::offset_commit::OffsetCommitResponsePartition;
 use crate::table::{api, structs};
 
 api!(TxnOffsetCommit, key 28, versions 0..=5, flexible from 3);
@@ -36,11 +36,6 @@ structs! {
 
     TxnOffsetCommitResponseTopic {
         name: String;
-        partitions: Vec<TxnOffsetCommitResponsePartition>;
-    }
-
-    TxnOffsetCommitResponsePartition {
-        partition_index: i32;
-        error_code: ErrorCode;
+        partitions: Vec<OffsetCommitResponsePartition>;
     }
 }

@@ -12,7 +12,7 @@ use mq_kafka_wire::create_acls::{self, AclCreation as Acl, AclCreationResult};
 use mq_kafka_wire::delete_acls::{
     self, DeleteAclsFilter as Filter, DeleteAclsFilterResult, DeleteAclsMatchingAcl,
 };
-use mq_kafka_wire::describe_acls::{self, AclDescription, DescribeAclsResource};
+use mq_kafka_wire::describe_acls::{self as describe, AclDescription, DescribeAclsResource};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -176,7 +176,10 @@ fn find(call: &Call, filter: &Filter) -> Result<Vec<Rule>, Refusal> {
     Ok(access(call)?.rules.iter().filter(|rule| passes(filter, operation, rule)).cloned().collect())
 }
 
-pub(super) async fn describe_acls(call: &Call, request: describe_acls::Request) -> describe_acls::Response {
+pub(super) async fn describe_acls(
+    call: &Call,
+    request: describe::Request,
+) -> Result<describe::Response, Refusal> {
     let filter = Filter {
         resource_type_filter: request.resource_type_filter,
         resource_name_filter: request.resource_name_filter,
@@ -186,25 +189,21 @@ pub(super) async fn describe_acls(call: &Call, request: describe_acls::Request) 
         operation: request.operation,
         permission_type: request.permission_type,
     };
-    let found = find(call, &filter);
-    let ((error_code, error_message), mut resources) = (status_of(&found), BTreeMap::<_, Vec<_>>::new());
-    for acl in found.iter().flatten().map(to_acl) {
-        let Acl {
-            resource_type,
-            resource_name,
-            resource_pattern_type,
+    let mut resources = BTreeMap::<_, Vec<_>>::new();
+    for acl in find(call, &filter)?.iter().map(to_acl) {
+        let Acl { principal, host, operation, permission_type, .. } = acl;
+        let resource = (acl.resource_type, acl.resource_name, acl.resource_pattern_type);
+        resources.entry(resource).or_default().push(AclDescription {
             principal,
             host,
             operation,
             permission_type,
-        } = acl;
-        let acls = resources.entry((resource_type, resource_name, resource_pattern_type)).or_default();
-        acls.push(AclDescription { principal, host, operation, permission_type });
+        });
     }
     let resources = resources.into_iter().map(|((resource_type, resource_name, pattern_type), acls)| {
         DescribeAclsResource { resource_type, resource_name, pattern_type, acls }
     });
-    describe_acls::Response { error_code, error_message, resources: resources.collect(), throttle_time_ms: 0 }
+    Ok(describe::Response { resources: resources.collect(), ..Default::default() })
 }
 
 pub(super) async fn create_acls(call: &Call, request: create_acls::Request) -> create_acls::Response {
@@ -236,11 +235,8 @@ pub(super) async fn delete_acls(call: &Call, request: delete_acls::Request) -> d
             permission_type: acl.permission_type,
             ..Default::default()
         });
-        filter_results.push(DeleteAclsFilterResult {
-            error_code,
-            error_message,
-            matching_acls: matching.collect(),
-        });
+        let matching_acls = matching.collect();
+        filter_results.push(DeleteAclsFilterResult { error_code, error_message, matching_acls });
     }
     delete_acls::Response { filter_results, ..Default::default() }
 }

@@ -2,7 +2,7 @@
 //! refuses it. `docs/reference/kafka-configs.md` is made from these tables.
 
 use super::config_values::{BOOLEAN, INT, LIST, LONG, SHORT, STRING};
-use crate::brokers::node_id;
+use crate::brokers::{endpoints, node_id};
 use crate::call::Call;
 use mq_broker::Settings;
 use mq_broker::controller::{ConfigDef, Image, TopicConfig, ValueType};
@@ -234,9 +234,6 @@ impl Subject<'_> {
 }
 
 fn listeners(of: &Subject<'_>) -> String {
-    let endpoints = match of.image.brokers.get(&of.broker) {
-        Some(info) if of.broker != of.call.broker.broker_id() => &info.kafka_endpoints,
-        _ => of.call.broker.kafka_endpoints(),
-    };
+    let endpoints = endpoints(of.call, of.image, of.broker);
     Vec::from_iter((1..).zip(endpoints).map(|(number, at)| format!("LISTENER{number}://{at}"))).join(",")
 }

@@ -10,7 +10,7 @@ use mq_broker::groups::{
 };
 use mq_kafka_wire::join_group::{self, JoinGroupResponseMember};
 use mq_kafka_wire::leave_group::{self, MemberIdentity, MemberResponse};
-use mq_kafka_wire::{ErrorCode, heartbeat, sync_group};
+use mq_kafka_wire::{ErrorCode, heartbeat, sync_group as sync};
 use std::time::Duration;
 use uuid::fmt::Hyphenated;
 use uuid::{Builder, Uuid};
@@ -82,16 +82,13 @@ async fn join(call: &Call, request: join_group::Request, member: String) -> Resu
     let session_timeout_ms = u32::try_from(request.session_timeout_ms).unwrap_or(0).max(1);
     let rebalance_timeout_ms = u32::try_from(request.rebalance_timeout_ms).unwrap_or(session_timeout_ms);
     let protocols = request.protocols.into_iter().map(|it| Protocol { name: it.name, metadata: it.metadata });
+    let profile = call.profile(request.group_instance_id);
     let join = Join {
         group: request.group_id,
         is_returning: !is_fresh(&member, session_timeout_ms),
         member,
         is_new,
-        profile: Profile {
-            session_timeout_ms,
-            rebalance_timeout_ms,
-            ..call.profile(request.group_instance_id)
-        },
+        profile: Profile { session_timeout_ms, rebalance_timeout_ms, ..profile },
         protocol_type: request.protocol_type,
         protocols: protocols.collect(),
         ..Default::default()
@@ -99,7 +96,7 @@ async fn join(call: &Call, request: join_group::Request, member: String) -> Resu
     call.group(join).await
 }
 
-pub(super) async fn sync_group(call: &Call, request: sync_group::Request) -> sync_group::Response {
+pub(super) async fn sync_group(call: &Call, request: sync::Request) -> Result<sync::Response, Refusal> {
     let assignments = request.assignments.into_iter();
     let assignments =
         assignments.map(|it| MemberAssignment { member: it.member_id, assignment: it.assignment });
@@ -113,15 +110,9 @@ pub(super) async fn sync_group(call: &Call, request: sync_group::Request) -> syn
         assignments: assignments.collect(),
         ..Default::default()
     };
-    match call.group(sync).await {
-        Ok(synced) => sync_group::Response {
-            protocol_type: Some(synced.protocol_type),
-            protocol_name: Some(synced.protocol),
-            assignment: synced.assignment,
-            ..Default::default()
-        },
-        Err(refusal) => sync_group::Response { error_code: refusal.code, ..Default::default() },
-    }
+    let synced = call.group(sync).await?;
+    let (protocol_type, protocol_name) = (Some(synced.protocol_type), Some(synced.protocol));
+    Ok(sync::Response { protocol_type, protocol_name, assignment: synced.assignment, ..Default::default() })
 }
 
 pub(super) async fn heartbeat(call: &Call, request: heartbeat::Request) -> heartbeat::Response {

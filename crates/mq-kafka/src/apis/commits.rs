@@ -10,10 +10,12 @@ use mq_broker::groups::{
 use mq_kafka_wire::offset_commit::{
     self, OffsetCommitRequestPartition, OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
-use mq_kafka_wire::offset_delete::{self, OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
+use mq_kafka_wire::offset_delete::{
+    self as delete, OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
+};
 use mq_kafka_wire::offset_fetch::{
     self, OffsetFetchRequestTopics, OffsetFetchResponseGroup, OffsetFetchResponsePartition,
-    OffsetFetchResponsePartitions, OffsetFetchResponseTopic, OffsetFetchResponseTopics,
+    OffsetFetchResponseTopic, OffsetFetchResponseTopics,
 };
 use mq_kafka_wire::{ErrorCode, Uuid};
 use mq_types::{Index, PartitionId};
@@ -26,6 +28,38 @@ const NO_OFFSET_EPOCH: i32 = i32::MIN;
 /// Committed offsets; `None`: a transaction may still change the offset, and the client wants to wait for that.
 type Offsets = BTreeMap<TopicPartition, Option<PartitionOffset>>;
 
+/// The partitions that a commit names in one topic: their numbers, each with its key or its own error.
+pub(super) struct Named(Vec<(i32, Result<TopicPartition, ErrorCode>)>);
+
+impl Named {
+    /// Adds the offsets of those partitions that are valid to `offsets`.
+    pub(super) async fn check(
+        call: &Call,
+        topic: &FoundTopic,
+        partitions: Vec<OffsetCommitRequestPartition>,
+        offsets: &mut BTreeMap<TopicPartition, PartitionOffset>,
+    ) -> Named {
+        let mut keys = Vec::new();
+        for asked in partitions {
+            let (number, position) = (asked.partition_index, position(call, topic, asked).await);
+            keys.push((number, position.as_ref().map(|it| it.partition).map_err(|refusal| refusal.code)));
+            offsets.extend(position.map(|position| (position.partition, position)));
+        }
+        Named(keys)
+    }
+
+    /// `outcome` is that of the commit for a valid partition.
+    pub(super) fn respond(
+        self,
+        outcome: impl Fn(TopicPartition) -> ErrorCode,
+    ) -> Vec<OffsetCommitResponsePartition> {
+        Vec::from_iter(self.0.into_iter().map(|(partition_index, key)| OffsetCommitResponsePartition {
+            partition_index,
+            error_code: key.map_or_else(|own| own, &outcome),
+        }))
+    }
+}
+
 fn key_of(topic: &FoundTopic, number: i32) -> Result<TopicPartition, Refusal> {
     partition_of(topic, number).map(|found| found.key())
 }
@@ -34,29 +68,20 @@ fn key_of(topic: &FoundTopic, number: i32) -> Result<TopicPartition, Refusal> {
 pub(super) async fn offset_commit(call: &Call, request: offset_commit::Request) -> offset_commit::Response {
     let (mut offsets, mut topics) = (BTreeMap::new(), Vec::new());
     for asked in request.topics {
-        let (topic, mut keys) = (call.readable_topic(&asked.name, asked.topic_id), Vec::new());
-        for asked in asked.partitions {
-            let (number, position) = (asked.partition_index, position(call, &topic, asked).await);
-            keys.push((number, position.as_ref().map(|it| it.partition).map_err(|refusal| refusal.code)));
-            offsets.extend(position.map(|position| (position.partition, position)));
-        }
-        topics.push((asked.name, asked.topic_id, keys));
+        let topic = call.readable_topic(&asked.name, asked.topic_id);
+        let named = Named::check(call, &topic, asked.partitions, &mut offsets).await;
+        topics.push((asked.name, asked.topic_id, named));
     }
     let sender = (request.generation_id_or_member_epoch, request.member_id, request.group_instance_id);
     let (code, not_held) = match commit_of(request.group_id, sender, offsets) {
         Ok(commit) => self::commit(call, commit).await,
         Err(refusal) => (refusal.code, BTreeSet::new()),
     };
-    let topics = topics.into_iter().map(|(name, topic_id, keys)| {
-        let partitions = keys.into_iter().map(|(partition_index, key)| OffsetCommitResponsePartition {
-            partition_index,
-            error_code: match key {
-                Ok(key) if not_held.contains(&key) => ErrorCode::STALE_MEMBER_EPOCH,
-                Ok(_) => code,
-                Err(code) => code,
-            },
-        });
-        OffsetCommitResponseTopic { name, topic_id, partitions: partitions.collect() }
+    let outcome = |key| if not_held.contains(&key) { ErrorCode::STALE_MEMBER_EPOCH } else { code };
+    let topics = topics.into_iter().map(|(name, topic_id, named)| OffsetCommitResponseTopic {
+        name,
+        topic_id,
+        partitions: named.respond(outcome),
     });
     offset_commit::Response { topics: topics.collect(), ..Default::default() }
 }
@@ -77,7 +102,7 @@ pub(super) fn commit_of(
     Ok(Commit { group, member, instance, epoch, offsets: offsets.into_values().collect() })
 }
 
-pub(super) async fn position(
+async fn position(
     call: &Call,
     topic: &FoundTopic,
     asked: OffsetCommitRequestPartition,
@@ -136,12 +161,8 @@ pub(super) async fn offset_fetch(call: &Call, request: offset_fetch::Request) ->
     let mut response = offset_fetch::Response::default();
     for group in request.groups {
         let found = committed(call, &group.group_id, group.topics, request.require_stable).await;
-        let (group_id, error_code) = (group.group_id, code_of(&found));
-        response.groups.push(OffsetFetchResponseGroup {
-            group_id,
-            error_code,
-            topics: found.unwrap_or_default(),
-        });
+        let (error_code, topics) = (code_of(&found), found.unwrap_or_default());
+        response.groups.push(OffsetFetchResponseGroup { group_id: group.group_id, error_code, topics });
     }
     if call.header.version >= 8 {
         return response;
@@ -159,7 +180,9 @@ pub(super) async fn offset_fetch(call: &Call, request: offset_fetch::Request) ->
     let topics = found.unwrap_or_else(|refusal| {
         asked.into_iter().flatten().map(|topic| describe_topic(topic, |_| Err(refusal.code))).collect()
     });
-    response.topics = topics.into_iter().map(before_version_8).collect();
+    let without_id =
+        |OffsetFetchResponseTopics { name, partitions, .. }| OffsetFetchResponseTopic { name, partitions };
+    response.topics = topics.into_iter().map(without_id).collect();
     response
 }
 
@@ -254,14 +277,13 @@ fn describe_topic<'offsets>(
         let found = find(partition_index);
         let stored = found.ok().flatten();
         let position = stored.filter(|position| position.leader_epoch != NO_OFFSET_EPOCH);
-        OffsetFetchResponsePartitions {
+        OffsetFetchResponsePartition {
             partition_index,
             committed_offset: position.map_or(-1, |position| position.offset as i64),
             // In gRPC, 0 means "unknown". A consumer that was told 0 would think that its records were truncated.
             committed_leader_epoch: position
-                .map(|it| it.leader_epoch)
-                .filter(|epoch| *epoch > 0)
-                .unwrap_or(-1),
+                .filter(|it| it.leader_epoch > 0)
+                .map_or(-1, |it| it.leader_epoch),
             metadata: Some(stored.map(|stored| stored.metadata.clone()).unwrap_or_default()),
             error_code: found.err().unwrap_or(ErrorCode::NONE),
         }
@@ -269,43 +291,33 @@ fn describe_topic<'offsets>(
     OffsetFetchResponseTopics { name: asked.name, topic_id: asked.topic_id, partitions: partitions.collect() }
 }
 
-fn before_version_8(topic: OffsetFetchResponseTopics) -> OffsetFetchResponseTopic {
-    let partitions = topic.partitions.into_iter().map(|partition| OffsetFetchResponsePartition {
-        partition_index: partition.partition_index,
-        committed_offset: partition.committed_offset,
-        committed_leader_epoch: partition.committed_leader_epoch,
-        metadata: partition.metadata,
-        error_code: partition.error_code,
-    });
-    OffsetFetchResponseTopic { name: topic.name, partitions: partitions.collect() }
-}
-
-pub(super) async fn offset_delete(call: &Call, request: offset_delete::Request) -> offset_delete::Response {
-    let mut response = offset_delete::Response::default();
+pub(super) async fn offset_delete(
+    call: &Call,
+    request: delete::Request,
+) -> Result<delete::Response, Refusal> {
+    let mut topics = Vec::new();
     for asked in request.topics {
         let topic = call.readable_topic(&asked.name, Uuid::ZERO);
         let keys = Vec::from_iter(asked.partitions.iter().map(|it| key_of(&topic, it.partition_index)));
         let partitions = keys.iter().flatten().copied().collect();
         let delete = Request::DeleteOffsets(DeleteOffsets { group: request.group_id.clone(), partitions });
-        let deleted = match code_of(&call.group(delete).await) {
-            ErrorCode::NONE => ErrorCode::NONE,
-            ErrorCode::NON_EMPTY_GROUP => ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC,
-            ErrorCode::INCONSISTENT_GROUP_PROTOCOL => {
-                return offset_delete::Response {
-                    error_code: ErrorCode::NON_EMPTY_GROUP,
-                    ..Default::default()
-                };
+        let deleted = match call.group(delete).await {
+            Ok(_) => ErrorCode::NONE,
+            Err(refusal) if refusal.code == ErrorCode::NON_EMPTY_GROUP => {
+                ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC
             }
-            error_code => return offset_delete::Response { error_code, ..Default::default() },
+            Err(refusal) => {
+                return Err(
+                    refusal.replacing(ErrorCode::INCONSISTENT_GROUP_PROTOCOL, ErrorCode::NON_EMPTY_GROUP)
+                );
+            }
         };
         let partitions =
             asked.partitions.iter().zip(keys).map(|(asked, key)| OffsetDeleteResponsePartition {
                 partition_index: asked.partition_index,
                 error_code: key.map_or_else(|refusal| refusal.code, |_| deleted),
             });
-        response
-            .topics
-            .push(OffsetDeleteResponseTopic { partitions: partitions.collect(), name: asked.name });
+        topics.push(OffsetDeleteResponseTopic { partitions: partitions.collect(), name: asked.name });
     }
-    response
+    Ok(delete::Response { topics, ..Default::default() })
 }

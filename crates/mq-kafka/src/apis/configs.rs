@@ -7,12 +7,13 @@ use crate::brokers::Brokers;
 use crate::call::Call;
 use crate::refusal::{Refusal, status_of};
 use mq_broker::controller::Image;
+use mq_kafka_wire::ErrorCode;
+use mq_kafka_wire::alter_configs::{self, AlterConfigsResourceResponse as Altered};
 use mq_kafka_wire::describe_configs::{
     self, DescribeConfigsResource, DescribeConfigsResourceResult as Config, DescribeConfigsResult,
 };
 use mq_kafka_wire::incremental_alter_configs::{self as incremental, AlterableConfig};
 use mq_kafka_wire::list_config_resources::{self as list, ConfigResource};
-use mq_kafka_wire::{ErrorCode, alter_configs};
 use std::collections::BTreeSet;
 
 // The types of resources.
@@ -83,22 +84,16 @@ fn describe(call: &Call, image: &Image, resource_type: i8, name: &str) -> Result
 /// Replaces all configs of each resource.
 pub(super) async fn alter_configs(call: &Call, request: alter_configs::Request) -> alter_configs::Response {
     let (image, mut responses) = (call.broker.image(), Vec::new());
-    for alter_configs::AlterConfigsResource { resource_type, resource_name, configs } in request.resources {
+    for resource in request.resources {
         let set = |alter_configs::AlterableConfig { name, value }| AlterableConfig {
             name,
             config_operation: SET,
             value,
         };
-        let operations = &Vec::from_iter(configs.into_iter().map(set));
+        let operations = &Vec::from_iter(resource.configs.into_iter().map(set));
         let alteration = Alteration { operations, replaces_all: true, validate_only: request.validate_only };
-        let (error_code, error_message) =
-            status_of(&alter(call, &image, resource_type, &resource_name, alteration).await);
-        responses.push(alter_configs::AlterConfigsResourceResponse {
-            error_code,
-            error_message,
-            resource_type,
-            resource_name,
-        });
+        let result = alter(call, &image, resource.resource_type, &resource.resource_name, alteration).await;
+        responses.push(altered(resource.resource_type, resource.resource_name, &result));
     }
     alter_configs::Response { responses, ..Default::default() }
 }
@@ -111,16 +106,15 @@ pub(super) async fn incremental_alter_configs(
     for incremental::AlterConfigsResource { resource_type, resource_name, configs } in request.resources {
         let alteration =
             Alteration { operations: &configs, replaces_all: false, validate_only: request.validate_only };
-        let (error_code, error_message) =
-            status_of(&alter(call, &image, resource_type, &resource_name, alteration).await);
-        responses.push(incremental::AlterConfigsResourceResponse {
-            error_code,
-            error_message,
-            resource_type,
-            resource_name,
-        });
+        let result = alter(call, &image, resource_type, &resource_name, alteration).await;
+        responses.push(altered(resource_type, resource_name, &result));
     }
     incremental::Response { responses, ..Default::default() }
+}
+
+fn altered(resource_type: i8, resource_name: String, result: &Result<(), Refusal>) -> Altered {
+    let (error_code, error_message) = status_of(result);
+    Altered { error_code, error_message, resource_type, resource_name }
 }
 
 async fn alter(

@@ -1,13 +1,11 @@
 //! The protocol of groups in which the coordinator assigns the partitions (KIP-848): ConsumerGroupHeartbeat and
 //! ConsumerGroupDescribe. Its members share their groups with those that come through gRPC.
 
-use super::acls::operations_if_asked;
 use super::classic_group::new_member_id;
 use super::groups::{self, by_topic};
 use super::membership::Membership;
 use crate::call::Call;
 use crate::refusal::{Refusal, status_of};
-use mq_broker::access::ResourceType;
 use mq_broker::groups::{
     GroupKind, Heartbeat, HeartbeatReply, HeldPartition, Leave, MemberDescription, Profile,
 };
@@ -26,7 +24,10 @@ pub(super) const SESSION_TIMEOUT_MS: u32 = 45_000;
 const CLASSIC_MEMBER: i8 = 0;
 const CONSUMER_MEMBER: i8 = 1;
 
-pub(super) async fn heartbeat(call: &Call, mut request: heartbeat::Request) -> heartbeat::Response {
+pub(super) async fn heartbeat(
+    call: &Call,
+    mut request: heartbeat::Request,
+) -> Result<heartbeat::Response, Refusal> {
     if request.member_id.is_empty() && request.member_epoch == 0 {
         request.member_id = new_member_id(call);
     }
@@ -36,33 +37,26 @@ pub(super) async fn heartbeat(call: &Call, mut request: heartbeat::Request) -> h
             .replacing(ErrorCode::ILLEGAL_GENERATION, ErrorCode::FENCED_MEMBER_EPOCH)
             .replacing(ErrorCode::FENCED_INSTANCE_ID, ErrorCode::UNRELEASED_INSTANCE_ID)
             .replacing(ErrorCode::INCONSISTENT_GROUP_PROTOCOL, ErrorCode::GROUP_ID_NOT_FOUND)
-    });
-    let (error_code, error_message) = status_of(&reply);
-    let Ok(reply) = reply else {
-        return heartbeat::Response { error_code, error_message, ..Default::default() };
-    };
+    })?;
     let assignment = reply.assignment.map(|assignment| {
         let topics = by_topic(&assignment.partitions);
         let topics =
             topics.map(|(id, _, partitions)| heartbeat::TopicPartitions { topic_id: Uuid(id.0), partitions });
         heartbeat::Assignment { topic_partitions: topics.collect() }
     });
-    heartbeat::Response {
+    Ok(heartbeat::Response {
         member_id,
         member_epoch: if epoch < 0 { epoch } else { reply.epoch },
         heartbeat_interval_ms: reply.interval_ms as i32,
         assignment,
         ..Default::default()
-    }
+    })
 }
 
 async fn beat(call: &Call, mut request: heartbeat::Request) -> Result<HeartbeatReply, Refusal> {
     let (group, member, epoch) = (request.group_id.clone(), request.member_id.clone(), request.member_epoch);
-    let kept = call
-        .client
-        .membership
-        .take()
-        .filter(|kept| epoch != 0 && kept.group == group && kept.member == member);
+    let kept = call.client.state().membership.take();
+    let kept = kept.filter(|kept| epoch != 0 && kept.group == group && kept.member == member);
     let mut kept =
         kept.unwrap_or(Membership { group: group.clone(), member: member.clone(), ..Default::default() });
     let is_leaving = epoch == LEAVING || epoch == LEAVING_FOR_A_WHILE;
@@ -88,7 +82,7 @@ async fn beat(call: &Call, mut request: heartbeat::Request) -> Result<HeartbeatR
         kept.assign(&assignment.partitions);
     }
     if kept.is_small() {
-        call.client.membership.put(kept);
+        call.client.state().membership = Some(kept);
     }
     Ok(reply)
 }
@@ -105,22 +99,19 @@ pub(super) async fn describe(call: &Call, request: describe::Request) -> describ
             }
         });
         let (error_code, error_message) = status_of(&found);
-        let authorized_operations =
-            operations_if_asked(call, ResourceType::Group, &group_id, request.include_authorized_operations);
-        let mut group = describe::DescribedGroup {
+        let group_state = found.as_ref().map_or("", groups::state).to_owned();
+        let found = found.unwrap_or_default();
+        described.push(describe::DescribedGroup {
             error_code,
             error_message,
+            authorized_operations: groups::operations(call, &group_id, request.include_authorized_operations),
             group_id,
-            authorized_operations,
-            ..Default::default()
-        };
-        if let Ok(found) = found {
-            group.group_state = groups::state(&found).to_owned();
-            (group.group_epoch, group.assignment_epoch, group.assignor_name) =
-                (found.epoch, found.epoch, found.assignor);
-            group.members = found.members.into_iter().map(describe_member).collect();
-        }
-        described.push(group);
+            group_state,
+            group_epoch: found.epoch,
+            assignment_epoch: found.epoch,
+            assignor_name: found.assignor,
+            members: found.members.into_iter().map(describe_member).collect(),
+        });
     }
     describe::Response { groups: described, ..Default::default() }
 }

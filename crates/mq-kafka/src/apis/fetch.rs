@@ -5,7 +5,7 @@
 //! For `read_committed` the broker leaves out the batches of aborted transactions, so no response lists any.
 
 use super::fetch_session::{Cursor, FetchSession};
-use crate::call::{Call, QUOTA_PAUSE_MAX, isolation, partition_of, whole_ms};
+use crate::call::{Call, isolation, partition_of, throttle_time_ms};
 use crate::refusal::Refusal;
 use bytes::Bytes;
 use futures::StreamExt;
@@ -50,12 +50,12 @@ struct Read {
 }
 
 pub(super) async fn fetch(call: &Call, request: Request) -> Response {
-    let wait_ms = u64::try_from(request.max_wait_ms).unwrap_or(0).min(call.limits().fetch_wait_ms_max);
-    let deadline = Instant::now() + Duration::from_millis(wait_ms);
+    let deadline = deadline(call, request.max_wait_ms);
     let [bytes_min, bytes_max] =
         [request.min_bytes, request.max_bytes].map(|it| usize::try_from(it).unwrap_or(0));
     let isolation = isolation(request.isolation_level);
-    let mut session = match FetchSession::resume(call.client.fetch_session.take(), request, &call.budget) {
+    let kept = call.client.state().fetch_session.take();
+    let mut session = match FetchSession::resume(kept, request, &call.budget) {
         Ok(session) => session,
         Err(error_code) => return Response { error_code, ..Default::default() },
     };
@@ -70,14 +70,16 @@ pub(super) async fn fetch(call: &Call, request: Request) -> Response {
     }
     let (responses, session_id) = (respond(&mut session, fetch.reads), session.id());
     if session_id.is_some() {
-        call.client.fetch_session.put(session);
+        call.client.state().fetch_session = Some(session);
     }
-    Response {
-        responses,
-        session_id: session_id.unwrap_or(0),
-        throttle_time_ms: whole_ms(pause.min(QUOTA_PAUSE_MAX)),
-        ..Default::default()
-    }
+    let session_id = session_id.unwrap_or(0);
+    Response { responses, session_id, throttle_time_ms: throttle_time_ms(pause), ..Default::default() }
+}
+
+/// When a fetch ends that asks to wait for so long.
+pub(super) fn deadline(call: &Call, wait_ms: i32) -> Instant {
+    let wait_ms = u64::try_from(wait_ms).unwrap_or(0).min(call.limits().fetch_wait_ms_max);
+    Instant::now() + Duration::from_millis(wait_ms)
 }
 
 /// Waits until the client is within its quota, or until the deadline. Returns the pause that is left. A client with

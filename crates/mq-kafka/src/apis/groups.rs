@@ -12,9 +12,9 @@ use mq_broker::groups::{
     Delete, Describe, GroupDescription, GroupKind, HeldPartition, List, MemberDescription, Profile,
 };
 use mq_kafka_wire::delete_groups::{self, DeletableGroupResult};
-use mq_kafka_wire::describe_groups::{self, DescribedGroup, DescribedGroupMember};
-use mq_kafka_wire::find_coordinator::{self, Coordinator};
-use mq_kafka_wire::list_groups::{self, ListedGroup};
+use mq_kafka_wire::describe_groups::{self as describe, DescribedGroup, DescribedGroupMember};
+use mq_kafka_wire::find_coordinator::{self as find, Coordinator};
+use mq_kafka_wire::list_groups::{self as list, ListedGroup};
 use mq_kafka_wire::{ErrorCode, consumer_protocol};
 use mq_types::{BrokerId, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,10 +27,7 @@ const TRANSACTION: i8 = 1;
 const SHARE: &str = "share";
 
 /// Before version 4, a request has one key, whose result is the response.
-pub(super) async fn find_coordinator(
-    call: &Call,
-    request: find_coordinator::Request,
-) -> find_coordinator::Response {
+pub(super) async fn find_coordinator(call: &Call, request: find::Request) -> find::Response {
     let keys = if call.header.version < 4 { vec![request.key] } else { request.coordinator_keys };
     let (brokers, mut coordinators) = (Brokers::of(call, &call.broker.image()), Vec::new());
     for key in keys {
@@ -46,15 +43,7 @@ pub(super) async fn find_coordinator(
     }
     let Coordinator { node_id, host, port, error_code, error_message, .. } =
         coordinators.first().cloned().unwrap_or_default();
-    find_coordinator::Response {
-        error_code,
-        error_message,
-        node_id,
-        host,
-        port,
-        coordinators,
-        throttle_time_ms: 0,
-    }
+    find::Response { error_code, error_message, node_id, host, port, coordinators, throttle_time_ms: 0 }
 }
 
 async fn find_leader(call: &Call, key_type: i8, key: &str) -> Result<Option<BrokerId>, Refusal> {
@@ -69,16 +58,15 @@ async fn find_leader(call: &Call, key_type: i8, key: &str) -> Result<Option<Brok
     Ok(call.broker.groups().find_coordinator(kind, key).await?)
 }
 
-pub(super) async fn list_groups(call: &Call, request: list_groups::Request) -> list_groups::Response {
+pub(super) async fn list_groups(call: &Call, request: list::Request) -> Result<list::Response, Refusal> {
     let [states, types] = [&request.states_filter, &request.types_filter]
         .map(|filter| BTreeSet::from_iter(filter.iter().map(|it| it.to_ascii_lowercase())));
     let passes = |filter: &BTreeSet<String>, value: &str| {
         filter.is_empty() || filter.contains(&value.to_ascii_lowercase())
     };
-    let listed = listed_here(call).await;
-    let (error_code, mut groups) = (code_of(&listed), listed.unwrap_or_default());
+    let mut groups = listed_here(call).await?;
     groups.retain(|group| passes(&states, &group.group_state) && passes(&types, &group.group_type));
-    list_groups::Response { error_code, groups, ..Default::default() }
+    Ok(list::Response { groups, ..Default::default() })
 }
 
 /// The groups that this broker lists. A queue that no share group has consumed is none.
@@ -117,10 +105,7 @@ fn as_in_kafka(mut group: GroupDescription) -> GroupDescription {
 }
 
 /// Describes every consumer group as a classic one, so that older tools show all members.
-pub(super) async fn describe_groups(
-    call: &Call,
-    request: describe_groups::Request,
-) -> describe_groups::Response {
+pub(super) async fn describe_groups(call: &Call, request: describe::Request) -> describe::Response {
     let mut groups = Vec::new();
     for group_id in request.groups {
         let found = describe_consumer_group(call, &group_id).await;
@@ -129,24 +114,20 @@ pub(super) async fn describe_groups(
         if error_code == ErrorCode::GROUP_ID_NOT_FOUND && call.header.version < 6 {
             error_code = ErrorCode::NONE;
         }
-        let authorized_operations =
-            operations_if_asked(call, ResourceType::Group, &group_id, request.include_authorized_operations);
-        let mut group = DescribedGroup {
+        let found = found.unwrap_or_default();
+        let kind = found.kind();
+        groups.push(DescribedGroup {
             error_code,
             error_message,
+            authorized_operations: operations(call, &group_id, request.include_authorized_operations),
             group_id,
             group_state,
-            authorized_operations,
-            ..Default::default()
-        };
-        if let Ok(found) = found {
-            let kind = found.kind();
-            (group.protocol_type, group.protocol_data) = (found.protocol_type, found.assignor);
-            group.members = found.members.into_iter().map(|member| describe_member(kind, member)).collect();
-        }
-        groups.push(group);
+            protocol_type: found.protocol_type,
+            protocol_data: found.assignor,
+            members: found.members.into_iter().map(|member| describe_member(kind, member)).collect(),
+        });
     }
-    describe_groups::Response { groups, ..Default::default() }
+    describe::Response { groups, ..Default::default() }
 }
 
 fn describe_member(kind: GroupKind, member: MemberDescription) -> DescribedGroupMember {
@@ -210,6 +191,11 @@ pub(super) async fn describe_consumer_group(call: &Call, group: &str) -> Result<
     }
 }
 
+/// See [`operations_if_asked`].
+pub(super) fn operations(call: &Call, group: &str, is_asked: bool) -> i32 {
+    operations_if_asked(call, ResourceType::Group, group, is_asked)
+}
+
 /// Kafka's name for the state of a group.
 pub(super) fn state(group: &GroupDescription) -> &'static str {
     match group.kind() {
@@ -224,10 +210,8 @@ pub(super) fn state(group: &GroupDescription) -> &'static str {
 
 /// A member's address as Kafka shows it.
 pub(super) fn host(profile: &Profile) -> String {
-    profile
-        .address
-        .parse()
-        .map_or_else(|_| profile.address.clone(), |address: SocketAddr| format!("/{}", address.ip()))
+    let address = profile.address.parse::<SocketAddr>();
+    address.map_or_else(|_| profile.address.clone(), |address| format!("/{}", address.ip()))
 }
 
 /// The id, the name and the numbers of the partitions of each topic.

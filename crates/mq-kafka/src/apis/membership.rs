@@ -43,16 +43,11 @@ impl Membership {
     /// heartbeats. The member then sees no change and reports nothing, and the partition would never be released.
     pub(super) fn own(&mut self, reported: Option<Vec<heartbeat::TopicPartitions>>) -> Option<Owned> {
         let Some(reported) = reported else {
-            return self
-                .may_own
-                .as_ref()
-                .map(|may_own| Owned { partitions: may_own.iter().copied().collect() });
+            return Some(Owned { partitions: self.may_own.as_ref()?.iter().copied().collect() });
         };
         let partitions = Vec::from_iter(reported.iter().flat_map(|topic| {
-            topic
-                .partitions
-                .iter()
-                .map(|number| TopicPartition::new(TopicId(topic.topic_id.0), PartitionId(*number as u32)))
+            let id = TopicId(topic.topic_id.0);
+            topic.partitions.iter().map(move |number| TopicPartition::new(id, PartitionId(*number as u32)))
         }));
         self.may_own = Some(partitions.iter().chain(&self.assigned).copied().collect());
         Some(Owned { partitions })

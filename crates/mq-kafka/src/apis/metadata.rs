@@ -9,13 +9,12 @@ use crate::refusal::{Refusal, code_of};
 use mq_broker::access::ResourceType;
 use mq_broker::controller::{self, Image, PartitionInfo, Topic};
 use mq_broker::{ReplicaState, Survey};
-use mq_kafka_wire::describe_cluster::{self, DescribeClusterBroker};
+use mq_kafka_wire::describe_cluster::{self as cluster, DescribeClusterBroker};
 use mq_kafka_wire::describe_topic_partitions::{
     self as pages, Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
 };
 use mq_kafka_wire::metadata::{self, MetadataResponsePartition, MetadataResponseTopic};
 use mq_kafka_wire::{ErrorCode, Uuid};
-use mq_types::QuorumId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,24 +40,24 @@ pub(super) async fn metadata(call: &Call, request: metadata::Request) -> metadat
     let may_create = request.allow_auto_topic_creation && call.client.server.auto_create_topics;
     let (mut found, mut seen, mut created_count) = (Vec::new(), BTreeSet::new(), 0);
     for (name, id) in asked {
-        let mut topic = call.topic_by(name.as_deref().unwrap_or_default(), id);
-        let is_listed = name.as_ref().is_some_and(|name| image.names.contains_key(name)); // and just deleted
-        let is_internal = name.as_deref().is_some_and(|name| INTERNAL_TOPICS.contains(&name));
-        if code_of(&topic) == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
-            && may_create
-            && !is_listed
-            && !is_internal
-        {
+        let text = name.as_deref().unwrap_or_default();
+        let mut topic = call.topic_by(text, id);
+        let is_unknown = code_of(&topic) == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
+        let was_just_deleted = image.names.contains_key(text);
+        if is_unknown && may_create && !was_just_deleted && !INTERNAL_TOPICS.contains(&text) {
             created_count += 1;
-            topic = create(call, name.as_deref().unwrap_or_default(), created_count).await;
+            topic = create(call, text, created_count).await;
         }
         // An id with many names would otherwise list its partitions once for each.
         if topic.as_ref().ok().is_none_or(|topic| seen.insert(topic.id)) {
             found.push((name, id, topic));
         }
     }
-    let survey = find_leaders(call, &Vec::from_iter(found.iter().flat_map(|(_, _, topic)| topic))).await;
+    let partitions = found.iter().flat_map(|(_, _, topic)| topic).flat_map(|topic| &topic.partitions);
+    let partitions = Vec::from_iter(partitions);
+    let survey = find_leaders(call, &partitions).await;
     let brokers = Brokers::of(call, &image);
+    let wants_operations = request.include_topic_authorized_operations;
     let topics = found.into_iter().map(|(name, topic_id, topic)| match topic {
         Err(refusal) => {
             MetadataResponseTopic { error_code: refusal.code, name, topic_id, ..Default::default() }
@@ -66,16 +65,12 @@ pub(super) async fn metadata(call: &Call, request: metadata::Request) -> metadat
         Ok(topic) => MetadataResponseTopic {
             name: Some(topic.name.clone()),
             topic_id: Uuid(topic.id.0),
-            partitions: topic
-                .partitions
-                .iter()
-                .map(|partition| describe(&survey, &brokers, partition))
-                .collect(),
+            partitions: topic.partitions.iter().map(|it| describe(&survey, &brokers, it)).collect(),
             topic_authorized_operations: operations_if_asked(
                 call,
                 ResourceType::Topic,
                 &topic.name,
-                request.include_topic_authorized_operations,
+                wants_operations,
             ),
             ..Default::default()
         },
@@ -84,15 +79,17 @@ pub(super) async fn metadata(call: &Call, request: metadata::Request) -> metadat
         topics: topics.collect(),
         cluster_id: Some(image.cluster_id.clone()),
         controller_id: brokers.controller_id(),
-        cluster_authorized_operations: operations_if_asked(
+        cluster_authorized_operations: cluster_operations(
             call,
-            ResourceType::Cluster,
-            "",
             request.include_cluster_authorized_operations,
         ),
         brokers: brokers.nodes,
         ..Default::default()
     }
+}
+
+fn cluster_operations(call: &Call, is_asked: bool) -> i32 {
+    operations_if_asked(call, ResourceType::Cluster, "", is_asked)
 }
 
 /// The names that a request for all topics gets. The topic of an exclusive AMQP queue is private to one connection.
@@ -101,13 +98,12 @@ pub(super) fn listed_topics(image: &Image) -> impl Iterator<Item = String> {
 }
 
 /// Waits a moment for partitions without a leader. In Kafka a new partition has one at once, and some clients fail otherwise.
-async fn find_leaders(call: &Call, topics: &[&Arc<Topic>]) -> Survey {
+async fn find_leaders(call: &Call, partitions: &[&PartitionInfo]) -> Survey {
     let deadline = Instant::now() + LEADERS_WAIT;
     loop {
-        let survey = call.broker.diagnosis().survey_leaders(quorums(topics.iter().copied())).await;
-        let has_leaders =
-            |topic: &&Arc<Topic>| topic.partitions.iter().all(|it| survey.partition(it).leader.is_some());
-        if topics.iter().all(has_leaders) || Instant::now() >= deadline {
+        let quorums = partitions.iter().map(|partition| partition.quorum).collect();
+        let survey = call.broker.diagnosis().survey_leaders(quorums).await;
+        if partitions.iter().all(|it| survey.partition(it).leader.is_some()) || Instant::now() >= deadline {
             return survey;
         }
         sleep(LEADERS_WAIT / 20).await;
@@ -136,20 +132,12 @@ async fn create(call: &Call, name: &str, number: usize) -> Result<Arc<Topic>, Re
     }
 }
 
-fn quorums<'topic>(topics: impl IntoIterator<Item = &'topic Arc<Topic>>) -> Vec<QuorumId> {
-    topics.into_iter().flat_map(|topic| &topic.partitions).map(|partition| partition.quorum).collect()
-}
-
 fn describe(survey: &Survey, brokers: &Brokers, partition: &PartitionInfo) -> MetadataResponsePartition {
     let state = survey.partition(partition);
     let leader = state.leader.and_then(|leader| brokers.node_for(leader));
     let nodes = |is_wanted: &dyn Fn(&ReplicaState<'_>) -> bool| {
-        state
-            .replicas
-            .iter()
-            .filter(|replica| is_wanted(replica))
-            .map(|replica| node_id(replica.id.broker()))
-            .collect()
+        let wanted = state.replicas.iter().filter(|replica| is_wanted(replica));
+        wanted.map(|replica| node_id(replica.id.broker())).collect()
     };
     // Only the leader knows who keeps up, and a survey of leaders does not ask it.
     let is_in_sync = |replica: &ReplicaState<'_>| match state.leader_view {
@@ -169,14 +157,11 @@ fn describe(survey: &Survey, brokers: &Brokers, partition: &PartitionInfo) -> Me
 
 pub(super) async fn describe_cluster(
     call: &Call,
-    request: describe_cluster::Request,
-) -> describe_cluster::Response {
+    request: cluster::Request,
+) -> Result<cluster::Response, Refusal> {
     if request.endpoint_type != BROKER_ENDPOINTS {
-        return describe_cluster::Response {
-            error_code: ErrorCode::MISMATCHED_ENDPOINT_TYPE,
-            error_message: Some("mq has no separate controllers; use bootstrap.servers".to_owned()),
-            ..Default::default()
-        };
+        let message = "mq has no separate controllers; use bootstrap.servers";
+        return Err(Refusal::new(ErrorCode::MISMATCHED_ENDPOINT_TYPE, message));
     }
     let image = call.broker.image();
     let brokers = Brokers::of(call, &image);
@@ -184,13 +169,11 @@ pub(super) async fn describe_cluster(
     let fenced = Vec::from_iter(down.filter_map(|id| Brokers::node(call, &image, *id)));
     let working = brokers.nodes.iter().filter(|node| !fenced.contains(node));
     let nodes = working.map(|node| (node, false)).chain(fenced.iter().map(|node| (node, true)));
-    describe_cluster::Response {
+    Ok(cluster::Response {
         cluster_id: image.cluster_id.clone(),
         controller_id: brokers.controller_id(),
-        cluster_authorized_operations: operations_if_asked(
+        cluster_authorized_operations: cluster_operations(
             call,
-            ResourceType::Cluster,
-            "",
             request.include_cluster_authorized_operations,
         ),
         brokers: Vec::from_iter(nodes.map(|(node, is_fenced)| DescribeClusterBroker {
@@ -201,7 +184,7 @@ pub(super) async fn describe_cluster(
             is_fenced,
         })),
         ..Default::default()
-    }
+    })
 }
 
 /// Tools ask this, so it asks the leaders which replicas are in sync.
@@ -239,10 +222,7 @@ pub(super) async fn describe_topic_partitions(call: &Call, request: pages::Reque
     let topics = page.into_iter().map(|(name, topic, partitions)| DescribeTopicPartitionsResponseTopic {
         error_code: code_of(&topic),
         topic_id: topic.map_or(Uuid::ZERO, |topic| Uuid(topic.id.0)),
-        partitions: partitions
-            .iter()
-            .map(|partition| on_page(describe(&survey, &brokers, partition)))
-            .collect(),
+        partitions: partitions.iter().map(|it| on_page(describe(&survey, &brokers, it))).collect(),
         topic_authorized_operations: allowed_operations(call, ResourceType::Topic, &name),
         name: Some(name),
         is_internal: false,

@@ -1,12 +1,12 @@
 //! The requests that find offsets in partitions: ListOffsets, OffsetForLeaderEpoch and DeleteRecords.
 
-use crate::call::{Call, isolation, partition_of};
+use crate::call::{Call, FoundPartition, isolation, partition_of};
 use crate::refusal::{Refusal, code_of};
 use mq_broker::access::{Operation, ResourceType};
 use mq_broker::controller::TopicConfig;
-use mq_broker::{BrokerSession, FoundRecord, OffsetSpec, ResolvedPartition};
+use mq_broker::{BrokerSession, FoundRecord, OffsetSpec};
 use mq_kafka_wire::ErrorCode;
-use mq_kafka_wire::delete_records::{self, DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
+use mq_kafka_wire::delete_records::{self as delete, DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
 use mq_kafka_wire::list_offsets::{self, ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use mq_kafka_wire::offset_for_leader_epoch::{self as epochs, EpochEndOffset, OffsetForLeaderTopicResult};
 use mq_types::Term;
@@ -41,15 +41,13 @@ pub(super) async fn list_offsets(call: &Call, request: list_offsets::Request) ->
                 false => Err(Refusal::new(ErrorCode::LEADER_NOT_AVAILABLE, "the request has taken too long")),
             };
             let (partition_index, error_code) = (asked.partition_index, code_of(&found));
-            let (offset, timestamp, leader_epoch) = found.ok().flatten().map_or((-1, -1, -1), |found| {
-                (found.offset.0 as i64, found.timestamp_ms, found.leader_epoch)
-            });
+            let found = found.ok().flatten();
             partitions.push(ListOffsetsPartitionResponse {
                 partition_index,
                 error_code,
-                timestamp,
-                offset,
-                leader_epoch,
+                timestamp: found.map_or(-1, |found| found.timestamp_ms),
+                offset: found.map_or(-1, |found| found.offset.as_i64()),
+                leader_epoch: found.map_or(-1, |found| found.leader_epoch),
             });
         }
         topics.push(ListOffsetsTopicResponse { name: asked.name, partitions });
@@ -59,7 +57,7 @@ pub(super) async fn list_offsets(call: &Call, request: list_offsets::Request) ->
 
 async fn find(
     broker: &BrokerSession,
-    partition: Result<ResolvedPartition, Refusal>,
+    partition: FoundPartition,
     timestamp: i64,
 ) -> Result<Option<FoundRecord>, Refusal> {
     let spec = match timestamp {
@@ -95,11 +93,7 @@ pub(super) async fn offset_for_leader_epoch(call: &Call, request: epochs::Reques
 
 /// The first offset of a later epoch, or the end of the log. -1: the epoch is yet to come, so it is that of an earlier
 /// topic of this name; told the end of the log, the consumer would skip all before it.
-async fn end_of_epoch(
-    broker: &BrokerSession,
-    partition: Result<ResolvedPartition, Refusal>,
-    epoch: i32,
-) -> Result<i64, Refusal> {
+async fn end_of_epoch(broker: &BrokerSession, partition: FoundPartition, epoch: i32) -> Result<i64, Refusal> {
     let partition = partition?;
     let end = broker.find_offset(&partition, OffsetSpec::Latest).await?;
     let (mut low, mut high) = (end.log_start.0 as i64, end.high_watermark.0 as i64);
@@ -119,10 +113,7 @@ async fn end_of_epoch(
     Ok(low)
 }
 
-pub(super) async fn delete_records(
-    call: &Call,
-    request: delete_records::Request,
-) -> delete_records::Response {
+pub(super) async fn delete_records(call: &Call, request: delete::Request) -> delete::Response {
     let (broker, mut topics) = (call.broker.waiting_for_leaders(LEADERS_WAIT), Vec::new());
     for asked in request.topics {
         let (topic, mut partitions) = (call.topic(&asked.name), Vec::new());
@@ -138,12 +129,12 @@ pub(super) async fn delete_records(
         }
         topics.push(DeleteRecordsTopicResult { name: asked.name, partitions });
     }
-    delete_records::Response { topics, ..Default::default() }
+    delete::Response { topics, ..Default::default() }
 }
 
 async fn delete(
     broker: &BrokerSession,
-    partition: Result<ResolvedPartition, Refusal>,
+    partition: FoundPartition,
     before: OffsetSpec,
 ) -> Result<i64, Refusal> {
     let partition = partition?;

@@ -4,7 +4,7 @@
 //! connection reads on meanwhile. `enlist` is for transactions only, and `resume` for producers that were forgotten.
 
 use super::transactions::producer;
-use crate::call::{Call, FoundTopic, QUOTA_PAUSE_MAX, partition_of, whole_ms};
+use crate::call::{Call, FoundTopic, QUOTA_PAUSE_MAX, partition_of, throttle_time_ms};
 use crate::fault::Fault;
 use crate::frames::PendingReply;
 use crate::refusal::Refusal;
@@ -96,7 +96,7 @@ pub(crate) async fn submit(call: Call, body: Bytes) -> Result<(PendingReply, Dur
     }
     permit.into_iter().for_each(|permit| call.budget.hand_over(permit));
     let pause = call.broker.quota_pause(Meter::BytesIn);
-    let (acks, throttle_time_ms) = (request.acks, whole_ms(pause.min(QUOTA_PAUSE_MAX)));
+    let (acks, throttle_time_ms) = (request.acks, throttle_time_ms(pause));
     let reply = Box::pin(async move {
         let mut responses = Vec::with_capacity(topics.len());
         let mut errors_left = RESPONSE_RECORD_ERRORS_MAX_COUNT;
@@ -280,9 +280,9 @@ fn refused(Refusal { code, message }: Refusal) -> PartitionProduceResponse {
 /// Remembers a refused batch, so that `resume` lets no later one of its producer overtake it.
 fn note_answer(call: &Call, batch: SentBatch<'_>, code: ErrorCode) {
     if [ErrorCode::NONE, ErrorCode::DUPLICATE_SEQUENCE_NUMBER].contains(&code) {
-        call.client.refused_batches().note_stored(batch);
+        call.client.state().refused_batches.note_stored(batch);
     } else {
-        call.client.refused_batches().note_refused(batch, Instant::now());
+        call.client.state().refused_batches.note_refused(batch, Instant::now());
     }
 }
 
@@ -364,7 +364,7 @@ async fn resume(
     let is_out_of_order = |error: &Error| error.reason() == ErrorReason::OutOfOrderSequence;
     let Some(identity) = batch.producer() else { return Err(refusal_of(error)) };
     let sent = SentBatch { topic: &partition.topic.name, partition: partition.partition as i32, identity };
-    let offer = call.client.refused_batches().offer(sent, Instant::now());
+    let offer = call.client.state().refused_batches.offer(sent, Instant::now());
     let knows_producer = error.expected_sequence().is_some_and(|sequence| sequence != 0);
     let Some(offer) = offer.filter(|offer| !knows_producer || *offer == Offer::Overdue) else {
         return Err(try_again(error));

@@ -14,7 +14,6 @@ use mq_kafka_wire::write_txn_markers::{
 use mq_kafka_wire::{ErrorCode, Uuid, list_transactions};
 use mq_types::Offset;
 use regex::bytes::Regex;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 /// How many producers, or partitions of transactions, a response may have before the rest of its request is refused.
 const ITEMS_MAX_COUNT: usize = 1 << 17;
@@ -47,6 +46,11 @@ fn state(info: &TransactionInfo) -> &'static str {
     }
 }
 
+/// When the transaction has begun, unless it has ended.
+fn began_at_ms(info: &TransactionInfo) -> Option<i64> {
+    (info.phase() != TransactionPhase::Idle).then_some(info.began_at_ms)
+}
+
 fn check_room(items_count: usize) -> Result<(), Refusal> {
     let full = || Refusal::new(ErrorCode::INVALID_REQUEST, "the response is too large; ask for less at once");
     (items_count < ITEMS_MAX_COUNT).then_some(()).ok_or_else(full)
@@ -60,14 +64,16 @@ pub(super) async fn describe_producers(
     for asked in request.topics {
         let (topic, mut partitions) = (call.topic(&asked.name), Vec::new());
         for partition_index in asked.partition_indexes {
-            let room =
-                check_room(items_count).and_then(|()| call.reserve_gathered(ErrorCode::REQUEST_TIMED_OUT));
-            let found = match room.and_then(|()| partition_of(&topic, partition_index)) {
-                Ok(partition) => {
-                    call.broker.transactions().describe_producers(&partition).await.map_err(Refusal::from)
-                }
-                Err(refusal) => Err(refusal),
+            let found = async {
+                check_room(items_count)?;
+                call.reserve_gathered(ErrorCode::REQUEST_TIMED_OUT)?;
+                Ok(call
+                    .broker
+                    .transactions()
+                    .describe_producers(&partition_of(&topic, partition_index)?)
+                    .await?)
             };
+            let found = found.await;
             let (error_code, error_message) = status_of(&found);
             let active_producers = Vec::from_iter(found.into_iter().flatten().map(|it| ProducerState {
                 producer_id: it.id,
@@ -119,11 +125,7 @@ pub(super) async fn describe_transactions(
             transactional_id,
             transaction_state: state(&info).to_owned(),
             transaction_timeout_ms: info.timeout_ms,
-            transaction_start_time_ms: if info.phase() == TransactionPhase::Idle {
-                -1
-            } else {
-                info.began_at_ms
-            },
+            transaction_start_time_ms: began_at_ms(&info).unwrap_or(-1),
             producer_id: info.producer.id,
             producer_epoch: info.producer.epoch as i16,
             topics: topics.collect(),
@@ -156,11 +158,10 @@ pub(super) async fn list_transactions(
         state_filters.into_iter().partition(|name| STATES.contains(&name.as_str()));
     states.sort_unstable();
     producer_id_filters.sort_unstable();
-    let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64);
+    let now_ms = mq_broker::wall_ms();
     let brokers = Brokers::of(call, &call.broker.image());
     let is_wanted = |TransactionDescription { id, info, .. }: &TransactionDescription| {
-        let open_ms =
-            (info.phase() != TransactionPhase::Idle).then(|| now_ms.saturating_sub(info.began_at_ms));
+        let open_ms = began_at_ms(info).map(|at_ms| now_ms.saturating_sub(at_ms));
         brokers.lists_group(id)
             && pattern.as_ref().is_none_or(|pattern| pattern.is_match(id.as_bytes()))
             && (is_any_state || states.binary_search_by(|name| name.as_str().cmp(state(info))).is_ok())
@@ -193,19 +194,18 @@ pub(super) async fn write_markers(
         for asked in marker.topics {
             let (topic, mut partitions) = (call.topic(&asked.name), Vec::new());
             for partition_index in asked.partition_indexes {
-                let written = match partition_of(&topic, partition_index) {
-                    _ if marker.transaction_result => {
-                        Err(Refusal::new(ErrorCode::INVALID_REQUEST, "only a producer can commit"))
+                let written = async {
+                    if marker.transaction_result {
+                        return Err(Refusal::new(ErrorCode::INVALID_REQUEST, "only a producer can commit"));
                     }
-                    Ok(partition) => {
-                        call.broker.transactions().abort_in(&partition, of).await.map_err(Refusal::from)
-                    }
-                    Err(refusal) => Err(refusal),
+                    Ok(call
+                        .broker
+                        .transactions()
+                        .abort_in(&partition_of(&topic, partition_index)?, of)
+                        .await?)
                 };
-                partitions.push(WritableTxnMarkerPartitionResult {
-                    partition_index,
-                    error_code: code_of(&written),
-                });
+                let error_code = code_of(&written.await);
+                partitions.push(WritableTxnMarkerPartitionResult { partition_index, error_code });
             }
             topics.push(WritableTxnMarkerTopicResult { name: asked.name, partitions });
         }

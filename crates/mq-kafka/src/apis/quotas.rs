@@ -16,12 +16,11 @@ const BYTES_OUT: &str = "consumer_byte_rate";
 const EXACT_NAME: i8 = 0;
 const DEFAULT_ENTITY: i8 = 1;
 
-pub(super) async fn describe_quotas(call: &Call, request: describe::Request) -> describe::Response {
-    let access = call.broker.access().all_to_describe().map_err(Refusal::from);
-    let (error_code, error_message) = status_of(&access);
-    let Ok(access) = access else {
-        return describe::Response { error_code, error_message, ..Default::default() };
-    };
+pub(super) async fn describe_quotas(
+    call: &Call,
+    request: describe::Request,
+) -> Result<describe::Response, Refusal> {
+    let access = call.broker.access().all_to_describe()?;
     let passes = |filter: &ComponentData, name: Option<&String>| match filter.match_type {
         _ if filter.entity_type != USER => false,
         EXACT_NAME => name.is_some() && filter.r#match.as_ref() == name,
@@ -37,11 +36,8 @@ pub(super) async fn describe_quotas(call: &Call, request: describe::Request) -> 
     };
     let mut seen = BTreeSet::new();
     filters.retain(|filter| seen.insert(key(filter)));
-    let quotas = access
-        .users
-        .iter()
-        .map(|(name, user)| (Some(name), user.quota))
-        .chain([(None, access.default_quota)]);
+    let of_users = access.users.iter().map(|(name, user)| (Some(name), user.quota));
+    let quotas = of_users.chain([(None, access.default_quota)]);
     let asked = quotas.filter(|(name, _)| filters.iter().all(|filter| passes(filter, *name)));
     let entries = asked.filter_map(|(name, quota)| {
         let rates = [(BYTES_IN, quota?.bytes_in_per_second), (BYTES_OUT, quota?.bytes_out_per_second)];
@@ -51,7 +47,7 @@ pub(super) async fn describe_quotas(call: &Call, request: describe::Request) -> 
         let entity = vec![describe::EntityData { entity_type: USER.to_owned(), entity_name: name.cloned() }];
         (!values.is_empty()).then_some(describe::EntryData { entity, values })
     });
-    describe::Response { entries: Some(entries.collect()), ..Default::default() }
+    Ok(describe::Response { entries: Some(entries.collect()), ..Default::default() })
 }
 
 pub(super) async fn alter_quotas(call: &Call, request: alter::Request) -> alter::Response {

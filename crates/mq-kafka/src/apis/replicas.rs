@@ -1,8 +1,9 @@
 //! The requests that concern replicas: their sizes, their leaders and their moves.
 
+use super::share_group::numbers;
 use super::topics::{broker_ids, change};
 use crate::brokers::node_id;
-use crate::call::{Call, partition_of};
+use crate::call::{Call, FoundPartition, partition_of};
 use crate::refusal::{Refusal, code_of, status_of};
 use mq_broker::access::{Operation, ResourceType};
 use mq_broker::controller::{Image, PartitionInfo, Request, Topic};
@@ -86,7 +87,7 @@ pub(super) async fn alter_log_dirs(call: &Call, request: log_dirs::Request) -> l
     for directory in request.dirs {
         for asked in directory.topics {
             let topic = allowed.clone().and_then(|()| call.topic(&asked.name));
-            let partitions = asked.partitions.into_iter().map(|partition_index| {
+            let result = |partition_index| {
                 let partition = partition_of(&topic, partition_index);
                 let error_code = match &partition {
                     Ok(_) if directory.path != LOG_DIR => ErrorCode::LOG_DIR_NOT_FOUND,
@@ -94,11 +95,9 @@ pub(super) async fn alter_log_dirs(call: &Call, request: log_dirs::Request) -> l
                     _ => code_of(&partition),
                 };
                 AlterReplicaLogDirPartitionResult { partition_index, error_code }
-            });
-            results.push(AlterReplicaLogDirTopicResult {
-                topic_name: asked.name,
-                partitions: partitions.collect(),
-            });
+            };
+            let partitions = asked.partitions.into_iter().map(result).collect();
+            results.push(AlterReplicaLogDirTopicResult { topic_name: asked.name, partitions });
         }
     }
     log_dirs::Response { results, ..Default::default() }
@@ -108,10 +107,8 @@ pub(super) async fn elect_leaders(call: &Call, request: elect::Request) -> Resul
     check_operator(call)?;
     let is_of_all = request.topic_partitions.is_none();
     let asked = request.topic_partitions.unwrap_or_else(|| {
-        let all = |topic: &Arc<Topic>| TopicPartitions {
-            topic: topic.name.clone(),
-            partitions: (0..topic.partitions.len() as i32).collect(),
-        };
+        let all =
+            |topic: &Arc<Topic>| TopicPartitions { topic: topic.name.clone(), partitions: numbers(topic) };
         live_topics(&call.broker.image()).map(all).collect()
     });
     let mut replica_election_results = Vec::new();
@@ -129,11 +126,7 @@ pub(super) async fn elect_leaders(call: &Call, request: elect::Request) -> Resul
     Ok(elect::Response { replica_election_results, ..Default::default() })
 }
 
-async fn elect(
-    call: &Call,
-    partition: Result<ResolvedPartition, Refusal>,
-    election_type: i8,
-) -> Result<(), Refusal> {
+async fn elect(call: &Call, partition: FoundPartition, election_type: i8) -> Result<(), Refusal> {
     let partition = partition?;
     let info = &partition.topic.partitions[partition.partition as usize];
     let preferred = info.assignment.brokers().first().copied();
@@ -172,7 +165,7 @@ pub(super) async fn alter_reassignments(call: &Call, request: alter::Request) ->
 /// Without `replicas`, takes a move back.
 async fn reassign(
     call: &Call,
-    partition: Result<ResolvedPartition, Refusal>,
+    partition: FoundPartition,
     replicas: Option<Vec<i32>>,
     may_change_count: bool,
 ) -> Result<(), Refusal> {

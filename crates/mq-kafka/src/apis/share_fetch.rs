@@ -3,11 +3,11 @@
 //! Kafka sends whole batches of its log, and says which of their records are acquired. Here batches are built from the
 //! locked records alone, so a record that comes again does not bring its neighbours. A fetch ends with its first records.
 
-use super::fetch::{ERROR_PAUSE, LEADERS_WAIT, wait_for_quota};
-use super::share_session::{FIRST_EPOCH, LAST_EPOCH, PartitionKey, ShareSession, key_of};
-use crate::call::{Call, QUOTA_PAUSE_MAX, whole_ms};
+use super::fetch::{ERROR_PAUSE, LEADERS_WAIT, deadline, wait_for_quota};
+use super::share_session::{FIRST_EPOCH, LAST_EPOCH, PartitionKey, ShareSession, key_of, named_in};
+use crate::call::{Call, throttle_time_ms};
 use crate::refusal::{Refusal, status_of};
-use mq_broker::queues::{Ack, Delivery, Verdict};
+use mq_broker::queues::Delivery;
 use mq_broker::{Credit, Locked, QueuePartition, ResolvedQueue};
 use mq_kafka_wire::share_acknowledge::{self as acknowledge, ShareAcknowledgeTopicResponse};
 use mq_kafka_wire::share_fetch::{
@@ -39,24 +39,20 @@ struct Fetch<'call> {
     records: BTreeMap<PartitionKey, Vec<(Delivery, Record)>>,
 }
 
-pub(super) async fn fetch(call: &Call, request: Request) -> Response {
+pub(super) async fn fetch(call: &Call, request: Request) -> Result<Response, Refusal> {
     let fetched = try_fetch(call, request).await;
-    let (error_code, error_message) = status_of(&fetched);
     if fetched.is_err() {
         sleep(ERROR_PAUSE).await;
     }
-    Response { error_code, error_message, ..fetched.unwrap_or_default() }
+    fetched
 }
 
 async fn try_fetch(call: &Call, mut request: Request) -> Result<Response, Refusal> {
-    let wait_ms = u64::try_from(request.max_wait_ms).unwrap_or(0).min(call.limits().fetch_wait_ms_max);
-    let (deadline, epoch) = (Instant::now() + Duration::from_millis(wait_ms), request.share_session_epoch);
+    let (deadline, epoch) = (deadline(call, request.max_wait_ms), request.share_session_epoch);
     let mut named = request.topics.iter().flat_map(|topic| &topic.partitions);
     if epoch == FIRST_EPOCH && named.any(|partition| !partition.acknowledgement_batches.is_empty()) {
-        return Err(Refusal::new(
-            ErrorCode::INVALID_REQUEST,
-            "a new session holds no records to acknowledge",
-        ));
+        let message = "a new session holds no records to acknowledge";
+        return Err(Refusal::new(ErrorCode::INVALID_REQUEST, message));
     }
     let mut session = ShareSession::resume(call, request.group_id.take(), request.member_id.take(), epoch)?;
     session.update(call, &request)?;
@@ -72,9 +68,8 @@ async fn try_fetch(call: &Call, mut request: Request) -> Result<Response, Refusa
     let is_fetching = epoch != LAST_EPOCH && !request.is_renew_ack && records_max > 0;
     let pause = if is_fetching { wait_for_quota(call, deadline).await } else { Duration::ZERO };
     if is_fetching && pause.is_zero() {
-        fetch
-            .collect(&partitions, records_max, bytes_max.min(call.limits().response_bytes_max), deadline)
-            .await;
+        let bytes_max = bytes_max.min(call.limits().response_bytes_max);
+        fetch.collect(&partitions, records_max, bytes_max, deadline).await;
     }
     for (key, records) in std::mem::take(&mut fetch.records) {
         put_records(fetch.answer(key), records);
@@ -82,7 +77,7 @@ async fn try_fetch(call: &Call, mut request: Request) -> Result<Response, Refusa
     let topics = by_topic_id(fetch.answers)
         .map(|(topic_id, partitions)| ShareFetchableTopicResponse { topic_id, partitions });
     let response = Response {
-        throttle_time_ms: whole_ms(pause.min(QUOTA_PAUSE_MAX)),
+        throttle_time_ms: throttle_time_ms(pause),
         acquisition_lock_timeout_ms: fetch.session.lock_ms as i32,
         responses: topics.collect(),
         ..Default::default()
@@ -140,21 +135,13 @@ impl Fetch<'_> {
             deadline = deadline.min(Instant::now() + ERROR_PAUSE);
         }
         while !self.call.client.is_closing.load(Ordering::Relaxed) {
-            let credit = Credit {
-                records: self.session.make_room(records_max) as u64,
-                bytes: bytes_max.max(1) as u64,
-            };
+            let records = self.session.make_room(records_max) as u64;
+            let credit = Credit { records, bytes: bytes_max.max(1) as u64 };
             let wait = deadline.saturating_duration_since(Instant::now()).min(PULL_WAIT_MAX);
             let began = Instant::now();
             if credit.records > 0 && !from.is_empty() {
-                match self
-                    .call
-                    .broker
-                    .waiting_for_leaders(LEADERS_WAIT)
-                    .queues()
-                    .pull(from, credit, wait, 0)
-                    .await
-                {
+                let broker = self.call.broker.waiting_for_leaders(LEADERS_WAIT);
+                match broker.queues().pull(from, credit, wait, 0).await {
                     Ok(locked) => self.read(locked).await,
                     Err(error) => {
                         let refusal = Refusal::from(error);
@@ -186,11 +173,7 @@ impl Fetch<'_> {
             _ => {
                 for locked in &all {
                     let tokens = locked.deliveries.iter().map(|delivery| delivery.token).collect();
-                    // If this fails, the locks expire.
-                    let _ = broker
-                        .queues()
-                        .acknowledge(&locked.from, vec![Ack::new(Verdict::Unsent, tokens)])
-                        .await;
+                    broker.queues().give_back(&locked.from, tokens).await;
                 }
                 return;
             }
@@ -237,10 +220,8 @@ fn batch_of(run: &[(Delivery, Record)]) -> Batch {
     for (_, record) in run {
         let headers = Vec::from_iter(record.headers.iter().map(|it| (it.key.as_str(), it.value.as_deref())));
         let (key, value) = (record.key.as_deref(), record.value.as_deref());
-        if builder
-            .push(&NewRecord { timestamp_ms: record.timestamp_ms, key, value, headers: &headers })
-            .is_err()
-        {
+        let record = NewRecord { timestamp_ms: record.timestamp_ms, key, value, headers: &headers };
+        if builder.push(&record).is_err() {
             break;
         }
     }
@@ -249,13 +230,7 @@ fn batch_of(run: &[(Delivery, Record)]) -> Batch {
     batch
 }
 
-pub(super) async fn acknowledge(call: &Call, request: acknowledge::Request) -> acknowledge::Response {
-    let acknowledged = try_acknowledge(call, request).await;
-    let (error_code, error_message) = status_of(&acknowledged);
-    acknowledge::Response { error_code, error_message, ..acknowledged.unwrap_or_default() }
-}
-
-async fn try_acknowledge(
+pub(super) async fn acknowledge(
     call: &Call,
     request: acknowledge::Request,
 ) -> Result<acknowledge::Response, Refusal> {
@@ -265,23 +240,12 @@ async fn try_acknowledge(
     }
     let mut session = ShareSession::resume(call, request.group_id, request.member_id, epoch)?;
     // Clients wait for an answer about each partition that they have named, also without acks.
-    let named = request
-        .topics
-        .iter()
-        .flat_map(|topic| topic.partitions.iter().map(|it| (topic.topic_id, it.partition_index)));
-    let mut results = BTreeMap::from_iter(named.map(|key| (key, Ok(()))));
+    let mut results = BTreeMap::from_iter(named_in(&request.topics).map(|key| (key, Ok(()))));
     results.extend(session.acknowledge(request.topics).await);
     let answers = results.into_iter().map(|(key, result)| {
         let (error_code, error_message) = status_of(&result.map_err(for_members));
-        (
-            key,
-            acknowledge::PartitionData {
-                partition_index: key.1,
-                error_code,
-                error_message,
-                ..Default::default()
-            },
-        )
+        let data = acknowledge::PartitionData { partition_index: key.1, ..Default::default() };
+        (key, acknowledge::PartitionData { error_code, error_message, ..data })
     });
     let topics = by_topic_id(answers)
         .map(|(topic_id, partitions)| ShareAcknowledgeTopicResponse { topic_id, partitions });
@@ -305,8 +269,8 @@ fn by_topic_id<T>(
     partitions: impl IntoIterator<Item = (PartitionKey, T)>,
 ) -> impl Iterator<Item = (Uuid, Vec<T>)> {
     let mut topics = BTreeMap::<Uuid, Vec<T>>::new();
-    partitions
-        .into_iter()
-        .for_each(|((topic_id, _), answer)| topics.entry(topic_id).or_default().push(answer));
+    for ((topic_id, _), answer) in partitions {
+        topics.entry(topic_id).or_default().push(answer);
+    }
     topics.into_iter()
 }

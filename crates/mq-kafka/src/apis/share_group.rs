@@ -3,13 +3,11 @@
 //! A share group on a topic is the queue of that group. The coordinator only keeps the members and their subscriptions.
 //! Each member is assigned all partitions of its topics, since their leaders deal out the records.
 
-use super::acls::operations_if_asked;
 use super::classic_group::new_member_id;
 use super::consumer_group::{LEAVING, SESSION_TIMEOUT_MS};
 use super::groups;
 use crate::call::Call;
 use crate::refusal::{Refusal, status_of};
-use mq_broker::access::ResourceType;
 use mq_broker::controller::{DeclaredQueue, Topic};
 use mq_broker::groups::{GroupDescription, Heartbeat, Leave, MemberDescription, Profile, Subscription};
 use mq_broker::{QueueDefaults, ResolvedQueue};
@@ -29,14 +27,10 @@ pub(super) struct Queues(BTreeMap<String, Vec<ResolvedQueue>>);
 impl Queues {
     pub(super) fn of(call: &Call) -> Queues {
         let mut groups = BTreeMap::<String, Vec<ResolvedQueue>>::new();
-        for queue in
-            call.broker.queues().list().into_iter().filter(|queue| queue.group != DeclaredQueue::GROUP)
-        {
+        let queues = call.broker.queues().list(); // sorted by topic
+        for queue in queues.into_iter().filter(|queue| queue.group != DeclaredQueue::GROUP) {
             groups.entry(queue.group.clone()).or_default().push(queue);
         }
-        groups
-            .values_mut()
-            .for_each(|queues| queues.sort_unstable_by(|one, other| one.topic.name.cmp(&other.topic.name)));
         Queues(groups)
     }
 
@@ -72,18 +66,13 @@ fn subscription_to(mut topics: Vec<String>) -> Subscription {
     Subscription { topics, pattern: String::new(), assignor: Subscription::SHARING.to_owned() }
 }
 
-pub(super) async fn heartbeat(call: &Call, request: heartbeat::Request) -> heartbeat::Response {
-    let answered = beat(call, request).await;
-    let answered =
-        answered.map_err(|it| it.replacing(ErrorCode::ILLEGAL_GENERATION, ErrorCode::FENCED_MEMBER_EPOCH));
-    let (error_code, error_message) = status_of(&answered);
-    heartbeat::Response { error_code, error_message, ..answered.unwrap_or_default() }
-}
-
-async fn beat(call: &Call, request: heartbeat::Request) -> Result<heartbeat::Response, Refusal> {
+pub(super) async fn heartbeat(
+    call: &Call,
+    request: heartbeat::Request,
+) -> Result<heartbeat::Response, Refusal> {
     let (is_leaving, is_subscribing) =
         (request.member_epoch == LEAVING, request.subscribed_topic_names.is_some());
-    let told = call.client.share_assignment.take().filter(|_| !is_subscribing);
+    let told = call.client.state().share_assignment.take().filter(|_| !is_subscribing);
     let subscription = request.subscribed_topic_names.map(subscription_to);
     let rack = request.rack_id.unwrap_or_default();
     let heartbeat = Heartbeat {
@@ -95,7 +84,9 @@ async fn beat(call: &Call, request: heartbeat::Request) -> Result<heartbeat::Res
         profile: Profile { session_timeout_ms: SESSION_TIMEOUT_MS, rack, ..call.profile(None) },
         ..Default::default()
     };
-    let reply = call.group(heartbeat).await?;
+    let reply = call.group(heartbeat).await;
+    let reply =
+        reply.map_err(|it| it.replacing(ErrorCode::ILLEGAL_GENERATION, ErrorCode::FENCED_MEMBER_EPOCH))?;
     let assignment = match reply.subscription.filter(Subscription::is_sharing) {
         Some(subscription) => Some(assign(call, &request.group_id, &subscription.topics).await?),
         None => None,
@@ -105,7 +96,7 @@ async fn beat(call: &Call, request: heartbeat::Request) -> Result<heartbeat::Res
     let counts = Vec::from_iter(topics.map(|topic| (topic.topic_id, topic.partitions.len())));
     let hash =
         BuildHasherDefault::<DefaultHasher>::new().hash_one((&request.group_id, &request.member_id, counts));
-    call.client.share_assignment.put(hash);
+    call.client.state().share_assignment = Some(hash);
     Ok(heartbeat::Response {
         member_id: Some(request.member_id),
         member_epoch: if is_leaving { LEAVING } else { reply.epoch },
@@ -155,23 +146,20 @@ pub(super) async fn describe(call: &Call, request: describe::Request) -> describ
             Err(refusal) => Err(refusal),
         };
         let (error_code, error_message) = status_of(&found);
-        let authorized_operations =
-            operations_if_asked(call, ResourceType::Group, &group_id, request.include_authorized_operations);
-        let mut group = describe::DescribedGroup {
+        let (group_state, assignor) =
+            found.as_ref().map_or(("", ""), |it| (groups::state(it), Subscription::SHARING));
+        let found = found.unwrap_or_default();
+        described.push(describe::DescribedGroup {
             error_code,
             error_message,
+            authorized_operations: groups::operations(call, &group_id, request.include_authorized_operations),
             group_id,
-            authorized_operations,
-            ..Default::default()
-        };
-        if let Ok(found) = found {
-            group.group_state = groups::state(&found).to_owned();
-            (group.group_epoch, group.assignment_epoch) = (found.epoch, found.epoch);
-            Subscription::SHARING.clone_into(&mut group.assignor_name);
-            group.members =
-                found.members.into_iter().map(|it| describe_member(call, it, &mut room)).collect();
-        }
-        described.push(group);
+            group_state: group_state.to_owned(),
+            group_epoch: found.epoch,
+            assignment_epoch: found.epoch,
+            assignor_name: assignor.to_owned(),
+            members: found.members.into_iter().map(|it| describe_member(call, it, &mut room)).collect(),
+        });
     }
     describe::Response { groups: described, ..Default::default() }
 }
@@ -181,11 +169,8 @@ fn describe_member(call: &Call, member: MemberDescription, room: &mut usize) -> 
     let assigned = subscription.topics.iter().filter_map(|name| {
         let topic = call.topic(name).ok()?;
         *room = room.checked_sub(topic.partitions.len())?;
-        Some(describe::TopicPartitions {
-            topic_id: Uuid(topic.id.0),
-            topic_name: name.clone(),
-            partitions: numbers(&topic),
-        })
+        let (topic_id, partitions) = (Uuid(topic.id.0), numbers(&topic));
+        Some(describe::TopicPartitions { topic_id, topic_name: name.clone(), partitions })
     });
     describe::Member {
         member_id: id,

@@ -44,33 +44,24 @@ async fn describe_topic(
     asked: describe::RequestTopic,
 ) -> describe::ResponseTopic {
     let topic = call.topic(&asked.topic_name);
+    let broker = || call.broker.waiting_for_leaders(LEADERS_WAIT);
     let summarize = async |number: i32| {
         topic.as_ref().map_err(Refusal::clone)?;
         let Some(queue) = queue else { return Ok(None) };
-        Ok(Some(
-            call.broker
-                .waiting_for_leaders(LEADERS_WAIT)
-                .queues()
-                .describe(&queue.partition(number.into())?)
-                .await?,
-        ))
+        Ok(Some(broker().queues().describe(&queue.partition(number.into())?).await?))
     };
     let mut partitions = Vec::new();
     for numbers in asked.partitions.chunks(CALLS_IN_FLIGHT_MAX_COUNT) {
         let summaries = join_all(Vec::from_iter(numbers.iter().map(|number| summarize(*number)))).await;
         for (&partition_index, summary) in numbers.iter().zip(summaries) {
             let (error_code, error_message) = status_of(&summary);
-            let (start_offset, lag) = summary.ok().flatten().map_or((-1, -1), |it| {
-                (
-                    it.oldest_offset.cast_signed(),
-                    (it.ready_count + it.locked_count + it.parked_count).cast_signed(),
-                )
-            });
+            let summary = summary.ok().flatten();
+            let lag = summary.as_ref().map(|it| it.ready_count + it.locked_count + it.parked_count);
             partitions.push(describe::ResponsePartition {
                 partition_index,
-                start_offset,
+                start_offset: summary.map_or(-1, |it| it.oldest_offset.cast_signed()),
                 leader_epoch: -1,
-                lag,
+                lag: lag.map_or(-1, u64::cast_signed),
                 error_code,
                 error_message,
             });
@@ -86,21 +77,12 @@ pub(super) async fn alter(call: &Call, request: alter::Request) -> alter::Respon
     for alter::RequestTopic { topic_name, partitions: asked } in
         request.topics.into_iter().filter(|_| allowed.is_ok())
     {
-        let opened = async {
-            call.topic(&topic_name)?;
-            Ok::<_, Refusal>(
-                call.broker.queues().open(&topic_name, &request.group_id, QueueDefaults::ShareGroup).await?,
-            )
-        };
-        let (queue, mut partitions) = (opened.await, Vec::new());
+        let (queue, mut partitions) = (open(call, &topic_name, &request.group_id).await, Vec::new());
         for alter::RequestPartition { partition_index, start_offset } in asked {
             let restarted = async {
                 let partition = queue.as_ref().map_err(Refusal::clone)?.partition(partition_index.into())?;
-                Ok(call
-                    .broker
-                    .queues()
-                    .change(&partition, queues::Operation::Restart(start_offset.cast_unsigned()))
-                    .await?)
+                let restart = queues::Operation::Restart(start_offset.cast_unsigned());
+                Ok(call.broker.queues().change(&partition, restart).await?)
             };
             let (error_code, error_message) = status_of(&restarted.await);
             partitions.push(alter::ResponsePartition { partition_index, error_code, error_message });
@@ -114,6 +96,11 @@ pub(super) async fn alter(call: &Call, request: alter::Request) -> alter::Respon
     }
     let (error_code, error_message) = status_of(&allowed);
     alter::Response { error_code, error_message, responses, ..Default::default() }
+}
+
+async fn open(call: &Call, topic: &str, group: &str) -> Result<ResolvedQueue, Refusal> {
+    call.topic(topic)?;
+    Ok(call.broker.queues().open(topic, group, QueueDefaults::ShareGroup).await?)
 }
 
 pub(super) async fn delete(call: &Call, request: delete::Request) -> delete::Response {

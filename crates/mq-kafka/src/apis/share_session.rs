@@ -68,7 +68,7 @@ impl ShareSession {
         if check_group_name(&group).is_err() || !(1..=NAME_BYTES_MAX).contains(&member.len()) {
             return Err(Refusal::new(ErrorCode::INVALID_REQUEST, "expected the ids of a group and a member"));
         }
-        let kept = call.client.share_session.take();
+        let kept = call.client.state().share_session.take();
         call.broker.refuse_early(Operation::Read, ResourceType::Group, &group)?;
         let mut session = match kept.filter(|kept| kept.group == group && kept.member == member) {
             _ if epoch == FIRST_EPOCH => ShareSession::new(call, group, member),
@@ -104,15 +104,13 @@ impl ShareSession {
     pub(super) async fn suspend(mut self, call: &Call, epoch: i32) {
         match epoch {
             LAST_EPOCH => self.release_all().await,
-            _ => call.client.share_session.put(self),
+            _ => call.client.state().share_session = Some(self),
         }
     }
 
     /// Adds and removes the partitions that a fetch names. Records of removed ones can still be acknowledged.
     pub(super) fn update(&mut self, call: &Call, request: &Request) -> Result<(), Refusal> {
-        for topic in &request.topics {
-            self.partitions.extend(topic.partitions.iter().map(|it| (topic.topic_id, it.partition_index)));
-        }
+        self.partitions.extend(named_in(&request.topics));
         for topic in &request.forgotten_topics_data {
             topic.partitions.iter().for_each(|number| _ = self.partitions.remove(&(topic.topic_id, *number)));
         }
@@ -263,6 +261,10 @@ fn verdict_of(kind: i8) -> Result<Verdict, Refusal> {
 fn not_held() -> Refusal {
     let message = "the member does not hold some of these records; their locks may have expired";
     Refusal::new(ErrorCode::INVALID_RECORD_STATE, message)
+}
+
+pub(super) fn named_in(topics: &[AcknowledgeTopic]) -> impl Iterator<Item = PartitionKey> {
+    topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| (topic.topic_id, it.partition_index)))
 }
 
 pub(super) fn key_of(partition: &QueuePartition) -> PartitionKey {

@@ -160,12 +160,8 @@ async fn add_partitions(
 /// Topics go to the trash, from where `mqctl topic restore` brings them back.
 pub(super) async fn delete_topics(call: &Call, request: delete_topics::Request) -> delete_topics::Response {
     let mut asked = request.topics;
-    asked.extend(
-        request
-            .topic_names
-            .into_iter()
-            .map(|name| DeleteTopicState { name: Some(name), topic_id: Uuid::ZERO }),
-    );
+    let by_name = |name| DeleteTopicState { name: Some(name), topic_id: Uuid::ZERO };
+    asked.extend(request.topic_names.into_iter().map(by_name));
     let mut responses = Vec::new();
     for DeleteTopicState { name, topic_id } in asked {
         let deleted = delete(call, name.as_deref().unwrap_or_default(), topic_id).await;

@@ -3,7 +3,7 @@
 //! With KIP-98 a client adds partitions and groups before it writes to them. With KIP-890 the write adds them, and each
 //! end raises the epoch. The version of each request says which one the client follows.
 
-use super::commits::{commit_of, position};
+use super::commits::{Named, commit_of};
 use crate::call::{Call, for_groups, partition_of};
 use crate::refusal::{Refusal, code_of};
 use mq_broker::access::{Operation, ResourceType};
@@ -13,9 +13,7 @@ use mq_kafka_wire::add_partitions_to_txn::{
     self, AddPartitionsToTxnPartitionResult, AddPartitionsToTxnTopicResult,
 };
 use mq_kafka_wire::offset_commit::OffsetCommitRequestPartition;
-use mq_kafka_wire::txn_offset_commit::{
-    self, TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
-};
+use mq_kafka_wire::txn_offset_commit::{self, TxnOffsetCommitResponseTopic};
 use mq_kafka_wire::{ErrorCode, Uuid, add_offsets_to_txn, end_txn, init_producer_id};
 use mq_types::ErrorReason;
 use std::collections::BTreeMap;
@@ -103,12 +101,7 @@ pub(super) async fn add_partitions(
             let producer = producer(request.v3_and_below_producer_id, request.v3_and_below_producer_epoch);
             let participants = Participants { partitions, groups: Vec::new() };
             let enlist = Enlist { producer, participants, verify_only: false };
-            let enlisted = unless_closed(
-                call,
-                call.broker.transactions().enlist(&request.v3_and_below_transactional_id, enlist),
-            )
-            .await;
-            code_of(&enlisted.map_err(|error| refusal(call, 2, error)))
+            add(call, &request.v3_and_below_transactional_id, enlist).await
         }
     };
     let topics = topics.into_iter().map(|(name, keys)| {
@@ -126,18 +119,18 @@ pub(super) async fn add_offsets(
     request: add_offsets_to_txn::Request,
 ) -> add_offsets_to_txn::Response {
     let enlist = of_group(producer(request.producer_id, request.producer_epoch), request.group_id, false);
-    let enlisted =
-        unless_closed(call, call.broker.transactions().enlist(&request.transactional_id, enlist)).await;
-    let error_code = code_of(&enlisted.map_err(|error| refusal(call, 2, error)));
+    let error_code = add(call, &request.transactional_id, enlist).await;
     add_offsets_to_txn::Response { error_code, throttle_time_ms: 0 }
 }
 
+async fn add(call: &Call, id: &str, enlist: Enlist) -> ErrorCode {
+    let enlisted = unless_closed(call, call.broker.transactions().enlist(id, enlist)).await;
+    code_of(&enlisted.map_err(|error| refusal(call, 2, error)))
+}
+
 fn of_group(producer: Producer, group: String, verify_only: bool) -> Enlist {
-    Enlist {
-        producer,
-        participants: Participants { partitions: Vec::new(), groups: vec![group] },
-        verify_only,
-    }
+    let participants = Participants { partitions: Vec::new(), groups: vec![group] };
+    Enlist { producer, participants, verify_only }
 }
 
 /// Partitions that are wrong get their own errors. The others are staged together.
@@ -147,33 +140,22 @@ pub(super) async fn stage_offsets(
 ) -> txn_offset_commit::Response {
     let (mut offsets, mut topics) = (BTreeMap::new(), Vec::new());
     for asked in std::mem::take(&mut request.topics) {
-        let (topic, mut codes) = (call.readable_topic(&asked.name, Uuid::ZERO), Vec::new());
-        for asked in asked.partitions {
-            let (partition_index, committed_offset) = (asked.partition_index, asked.committed_offset);
-            let (committed_leader_epoch, committed_metadata) =
-                (asked.committed_leader_epoch, asked.committed_metadata);
-            let asked = OffsetCommitRequestPartition {
-                partition_index,
-                committed_offset,
-                committed_leader_epoch,
-                committed_metadata,
-            };
-            let position = position(call, &topic, asked).await;
-            codes.push((partition_index, position.as_ref().err().map(|refusal| refusal.code)));
-            offsets.extend(position.map(|position| (position.partition, position)));
-        }
-        topics.push((asked.name, codes));
+        let partitions =
+            Vec::from_iter(asked.partitions.into_iter().map(|it| OffsetCommitRequestPartition {
+                partition_index: it.partition_index,
+                committed_offset: it.committed_offset,
+                committed_leader_epoch: it.committed_leader_epoch,
+                committed_metadata: it.committed_metadata,
+            }));
+        let topic = call.readable_topic(&asked.name, Uuid::ZERO);
+        topics.push((asked.name, Named::check(call, &topic, partitions, &mut offsets).await));
     }
     // A request that is refused as a whole must not open a transaction.
     let code =
         if offsets.is_empty() { ErrorCode::NONE } else { code_of(&stage(call, request, offsets).await) };
-    let topics = topics.into_iter().map(|(name, codes)| {
-        let partitions = codes.into_iter().map(|(partition_index, own)| TxnOffsetCommitResponsePartition {
-            partition_index,
-            error_code: own.unwrap_or(code),
-        });
-        TxnOffsetCommitResponseTopic { name, partitions: partitions.collect() }
-    });
+    let topics = topics
+        .into_iter()
+        .map(|(name, named)| TxnOffsetCommitResponseTopic { name, partitions: named.respond(|_| code) });
     txn_offset_commit::Response { topics: topics.collect(), throttle_time_ms: 0 }
 }
 

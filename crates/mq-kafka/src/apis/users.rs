@@ -35,32 +35,23 @@ fn no_credentials() -> Refusal {
     Refusal::new(ErrorCode::RESOURCE_NOT_FOUND, "there is no such user, or it has no such password")
 }
 
-pub(super) async fn describe_credentials(call: &Call, request: describe::Request) -> describe::Response {
-    let access = call.broker.access().all_to_describe().map_err(Refusal::from);
-    let (error_code, error_message) = status_of(&access);
-    let Ok(access) = access else {
-        return describe::Response { error_code, error_message, ..Default::default() };
-    };
+pub(super) async fn describe_credentials(
+    call: &Call,
+    request: describe::Request,
+) -> Result<describe::Response, Refusal> {
+    let access = call.broker.access().all_to_describe()?;
+    let with_password = access.users.iter().filter(|(_, user)| user.password.is_some());
     let names: BTreeSet<String> = match request.users.filter(|users| !users.is_empty()) {
         Some(users) => users.into_iter().map(|user| user.name).collect(),
-        None => access
-            .users
-            .iter()
-            .filter(|(_, user)| user.password.is_some())
-            .map(|(name, _)| name.clone())
-            .collect(),
+        None => with_password.map(|(name, _)| name.clone()).collect(),
     };
     let results = names.into_iter().map(|user| {
         let password = access.users.get(&user).and_then(|user| user.password.as_ref());
         let (error_code, error_message) = status_of(&password.ok_or_else(no_credentials));
-        DescribeUserScramCredentialsResult {
-            user,
-            error_code,
-            error_message,
-            credential_infos: credentials(password),
-        }
+        let credential_infos = credentials(password);
+        DescribeUserScramCredentialsResult { user, error_code, error_message, credential_infos }
     });
-    describe::Response { results: results.collect(), ..Default::default() }
+    Ok(describe::Response { results: results.collect(), ..Default::default() })
 }
 
 pub(super) async fn alter_credentials(call: &Call, request: alter::Request) -> alter::Response {
