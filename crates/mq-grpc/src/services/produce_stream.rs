@@ -8,7 +8,7 @@ use super::paced_requests::PacedRequests;
 use super::producer::{self, Submitted, payload_bytes};
 use super::response_stream::{self, Responses, client_gone};
 use crate::call::Call;
-use crate::status::{Answer, counted, invalid, item_error, stopping};
+use crate::status::{Answer, Failure, counted, invalid, item_error, stopping};
 use futures::future::BoxFuture;
 use futures::stream::{FuturesOrdered, StreamExt};
 use mq_broker::api::Error;
@@ -89,8 +89,8 @@ async fn run(
                     in_flight.push_back(submit(&call, request, bytes).await);
                 }
                 Ok(None) => ended = Some(Ok(())),
-                // The transport broke, or a message was malformed.
-                Err(broken) => ended = Some(Err(broken)),
+                // The transport broke, or a message was malformed. Counted at once: the client may leave before the end.
+                Err(broken) => ended = Some(Err(Failure::Status(broken.into_status(&call.broker)))),
             },
             () = call.shared.stopping.cancelled(), if open => ended = Some(Err(stopping())),
             error = &mut session_ends, if open => ended = Some(Err(counted(error))),
