@@ -2,8 +2,8 @@
 //! memory.
 //!
 //! `server` combines two halves: `services` (one file per service) and `transport` (logins, and the memory for
-//! requests and responses). `status` is the only place where an error becomes a gRPC status. A `call` is what
-//! the one half gives the other.
+//! requests and responses). `status` is the only place where an error becomes a gRPC status. `transport` makes a
+//! `call` of each request, and the services answer it.
 
 mod call;
 mod server;

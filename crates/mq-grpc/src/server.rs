@@ -58,60 +58,57 @@ pub struct Grpc {
 
 impl FrontEnd for Grpc {
     fn serve(self: Box<Self>, ports: Ports) -> BoxFuture<'static, ()> {
-        Box::pin(self.run(ports))
+        Box::pin(run(*self, ports))
     }
 }
 
-impl Grpc {
-    async fn run(self, mut ports: Ports) {
-        let Grpc { public_health_checks, http, socket, held } = self;
-        let pool = Arc::clone(&ports.pool);
-        let broker = &pool.broker;
-        let shared = Arc::new(Shared { limits: pool.limits, ..Shared::default() });
-        // Streams and connections end only after the health has become NOT_SERVING.
-        let stopped = std::mem::replace(&mut ports.stopping, shared.stopping.clone());
-        let end_streams = shared.stopping.clone().drop_guard();
-        let decode_bytes_max = pool.request_budget.message_bytes_max();
-        let (reporter, health_service) = tonic_health::server::health_reporter();
-        report(&reporter, if broker.is_ready() { ServingStatus::Serving } else { ServingStatus::NotServing })
-            .await;
-        let caught_up = (!broker.is_ready()).then(|| broker.caught_up());
-        let routes = Routes::new(health_service.max_decoding_message_size(HEALTH_REQUEST_BYTES_MAX))
-            .add_service(reflection().build_v1().expect("our own descriptors are well formed"))
-            .add_service(reflection().build_v1alpha().expect("our own descriptors are well formed"))
-            .add_service(ProducerServiceServer::new(Producer).max_decoding_message_size(decode_bytes_max))
-            .add_service(AccessServiceServer::new(Access))
-            .add_service(ExchangeServiceServer::new(Exchange))
-            .add_service(ConsumerServiceServer::new(Consumer))
-            .add_service(AdminServiceServer::new(Admin))
-            .add_service(ClusterServiceServer::new(Cluster))
-            .add_service(GroupServiceServer::new(Group))
-            .add_service(QueueServiceServer::new(Queue))
-            .add_service(TransactionServiceServer::new(Transactions))
-            .prepare();
-        let request_budget = pool.request_budget.clone();
-        let routes =
-            ServiceBuilder::new().map_request(move |request| meter(&request_budget, request)).service(routes);
-        let guard = Arc::new(HttpGuard::new("grpc", http));
-        let cors = guard.cors([Method::POST]).expose_headers(EXPOSED_HEADERS.map(HeaderName::from_static));
-        let calls = ServiceBuilder::new()
-            .map_request(|request: http::Request<hyper::body::Incoming>| request.map(tonic::body::Body::new))
-            .layer_fn(|inner| Calls::new(inner, &pool, Arc::clone(&guard), Arc::clone(&shared)))
-            .layer(cors)
-            .layer(tonic_web::GrpcWebLayer::new())
-            .service_fn(move |request| logins::serve(routes.clone(), request, public_health_checks));
-        let report_health = async move {
-            if let Some(caught_up) = caught_up
-                && stopped.run_until_cancelled(caught_up).await.is_some()
-            {
-                report(&reporter, ServingStatus::Serving).await;
-            }
-            stopped.cancelled().await;
-            stop_serving(reporter).await;
-            drop(end_streams);
-        };
-        tokio::join!(report_health, serve_http(ports, socket, held, PROTOCOL, calls));
-    }
+async fn run(Grpc { public_health_checks, http, socket, held }: Grpc, mut ports: Ports) {
+    let pool = Arc::clone(&ports.pool);
+    let broker = &pool.broker;
+    let shared = Arc::new(Shared { limits: pool.limits, ..Shared::default() });
+    // Streams and connections end only after the health has become NOT_SERVING.
+    let stopped = std::mem::replace(&mut ports.stopping, shared.stopping.clone());
+    let end_streams = shared.stopping.clone().drop_guard();
+    let decode_bytes_max = pool.request_budget.message_bytes_max();
+    let (reporter, health_service) = tonic_health::server::health_reporter();
+    report(&reporter, if broker.is_ready() { ServingStatus::Serving } else { ServingStatus::NotServing })
+        .await;
+    let caught_up = (!broker.is_ready()).then(|| broker.caught_up());
+    let routes = Routes::new(health_service.max_decoding_message_size(HEALTH_REQUEST_BYTES_MAX))
+        .add_service(reflection().build_v1().expect("our own descriptors are well formed"))
+        .add_service(reflection().build_v1alpha().expect("our own descriptors are well formed"))
+        .add_service(ProducerServiceServer::new(Producer).max_decoding_message_size(decode_bytes_max))
+        .add_service(AccessServiceServer::new(Access))
+        .add_service(ExchangeServiceServer::new(Exchange))
+        .add_service(ConsumerServiceServer::new(Consumer))
+        .add_service(AdminServiceServer::new(Admin))
+        .add_service(ClusterServiceServer::new(Cluster))
+        .add_service(GroupServiceServer::new(Group))
+        .add_service(QueueServiceServer::new(Queue))
+        .add_service(TransactionServiceServer::new(Transactions))
+        .prepare();
+    let request_budget = pool.request_budget.clone();
+    let routes =
+        ServiceBuilder::new().map_request(move |request| meter(&request_budget, request)).service(routes);
+    let guard = Arc::new(HttpGuard::new("grpc", http));
+    let cors = guard.cors([Method::POST]).expose_headers(EXPOSED_HEADERS.map(HeaderName::from_static));
+    let calls = ServiceBuilder::new()
+        .map_request(|request: http::Request<hyper::body::Incoming>| request.map(tonic::body::Body::new))
+        .layer_fn(|inner| Calls::new(inner, &pool, Arc::clone(&guard), Arc::clone(&shared)))
+        .layer(cors)
+        .layer(tonic_web::GrpcWebLayer::new())
+        .service_fn(move |request| logins::serve(routes.clone(), request, public_health_checks));
+    let report_health = async move {
+        if let Some(caught_up) = caught_up
+            && stopped.run_until_cancelled(caught_up).await.is_some()
+        {
+            report(&reporter, ServingStatus::Serving).await;
+        }
+        stopped.cancelled().await;
+        stop_serving(reporter).await;
+        drop(end_streams);
+    };
+    tokio::join!(report_health, serve_http(ports, socket, held, PROTOCOL, calls));
 }
 
 /// Gives a request a body that is read only as far as the budget allows.

@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 /// A broker that is serving.
 pub(crate) struct RunningBroker {
-    broker: Broker,
+    pub(crate) broker: Broker,
     pub(crate) grpc_address: SocketAddr,
     /// The other protocols that have ports: the name of each, and its addresses.
     pub(crate) ports: Vec<(&'static str, String)>,
@@ -107,11 +107,6 @@ impl RunningBroker {
             admin_stop,
             socket_file,
         })
-    }
-
-    /// Completes when the broker's replicas have caught up, which makes it ready.
-    pub(crate) fn caught_up(&self) -> impl Future<Output = ()> + use<> {
-        self.broker.caught_up()
     }
 
     /// Waits until the cluster expels this broker, or the front ends end without having been stopped. Returns the reason.

@@ -96,7 +96,7 @@ async fn serve(
                 tracing::info!(signal, timeout = ?config.broker.stop_timeout, "stopping: answering what is in flight");
                 break None;
             }
-            () = running.caught_up(), if !is_announced => is_announced = true,
+            () = running.broker.caught_up(), if !is_announced => is_announced = true,
             error = running.failed() => break Some(error),
         }
         announce(config, &running);

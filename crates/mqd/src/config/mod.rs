@@ -1,7 +1,7 @@
 //! Loads the configuration. Each source overrides those before it: the defaults, an image's defaults
 //! (`MQ_DEFAULT__SECTION__KEY`), one TOML file, `MQ__SECTION__KEY` in the environment, and flags.
 //!
-//! This is the only module that reads them. Whatever it returns has been checked; nothing is started here.
+//! No other module reads these sources. Whatever it returns has been checked; nothing is started here.
 //!
 //! A *problem* keeps mqd from starting, and a *warning* does not. Each is a message that says where the mistake is and
 //! what to write instead.

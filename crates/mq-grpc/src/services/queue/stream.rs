@@ -179,7 +179,8 @@ impl Stream {
             locked = self.subscription.next(), if wants_records => {
                 let locked = locked.map_err(counted)?;
                 let tokens = locked.deliveries.iter().map(|delivery| delivery.token).collect();
-                self.in_hand = Some(InHand { subscription: Arc::clone(&self.subscription), from: locked.from.clone(), tokens });
+                let subscription = Arc::clone(&self.subscription);
+                self.in_hand = Some(InHand { subscription, from: locked.from.clone(), tokens });
                 self.reading = Some(Box::pin(read(self.call.clone(), Arc::clone(&self.subscription), locked)));
                 if self.is_paused {
                     self.take_back_unsent();
