@@ -96,7 +96,7 @@ impl Pool {
     }
 
     /// A place for a new connection. `None`: there is none; close it, so that its client tries another broker at once.
-    pub async fn admit(&self, session: Session) -> Option<Place> {
+    pub(crate) async fn admit(&self, session: Session) -> Option<Place> {
         let permit = match session.is_local() {
             true => Arc::clone(&self.local_permits).try_acquire_owned().ok()?,
             false => self.acquire_permit().await?,

@@ -5,7 +5,7 @@
 //! fail all modest ones. Beyond that, the accounts of a user have one [share](mq_broker::shares) together.
 
 use mq_broker::shares::{Warning, is_near, room};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -135,7 +135,7 @@ impl Account {
     pub fn take(&self, size_bytes: usize) -> Result<StatePermit, Shortage> {
         let budget = &self.0.budget;
         let share_bytes = budget.limits.share_bytes;
-        let mut used_bytes = self.lock();
+        let mut used_bytes = self.0.used_bytes.lock();
         let after_bytes = used_bytes.saturating_add(size_bytes);
         if after_bytes > share_bytes {
             return Err(Shortage::Share(share_bytes));
@@ -162,17 +162,13 @@ impl Account {
     }
 
     fn give_back(&self, size_bytes: usize) {
-        let (budget, mut used_bytes) = (&self.0.budget, self.lock());
+        let (budget, mut used_bytes) = (&self.0.budget, self.0.used_bytes.lock());
         let after_bytes = used_bytes.checked_sub(size_bytes).expect("no more comes back than was taken");
         let freed_bytes = budget.beyond_reserve(*used_bytes) - budget.beyond_reserve(after_bytes);
         if freed_bytes > 0 {
             budget.remove(self.0.user.as_ref(), freed_bytes);
         }
         *used_bytes = after_bytes;
-    }
-
-    fn lock(&self) -> MutexGuard<'_, usize> {
-        self.0.used_bytes.lock()
     }
 }
 
@@ -228,7 +224,7 @@ mod tests {
         assert!(modest.take(3).is_ok());
         drop((share, rest, reserve));
         assert_eq!(budget.usage.lock().used_bytes, 0);
-        assert_eq!(*greedy.lock(), 0);
+        assert_eq!(*greedy.0.used_bytes.lock(), 0);
     }
 
     #[test]
