@@ -40,7 +40,7 @@ mod transactions;
 pub use broker::{Broker, Settings};
 pub use each_broker::Answers;
 pub use group_lag::{GroupStatus, PartitionLag};
-pub use mq_auth::{self as auth, Session};
+pub use mq_auth::Session;
 pub use mq_engine::fetch::Isolation;
 pub use mq_engine::partition::RESUMING_PRODUCERS;
 pub use mq_engine::{PartitionView, access, api, client, controller, groups, queues, shares};
@@ -67,6 +67,14 @@ pub use session::{
 pub use shared_limits::{Connections, CountedConnection};
 pub use stop_check::{AffectedQuorum, AffectedQuorums, StopCheck};
 pub use survey::{BrokerState, MoveProgress, QuorumState, ReplicaState, Survey};
+
+/// Logins and quotas. `Permission` is left out on purpose: a front end cannot name one, and so checks none.
+pub mod auth {
+    pub use mq_auth::{
+        AUDIT_TARGET, AuditedChange, Authority, CertificateRules, ConnectionLogins, Credentials, Hash, Meter,
+        OidcOptions, Options, Password, choose_eviction, sasl, yield_to_clients,
+    };
+}
 
 #[cfg(test)]
 #[path = "../../mq-node/src/tests.rs"]

@@ -5,12 +5,12 @@
 use crate::message::Message;
 use crate::routing::{self, Hop, KEY_STEPS_MAX_COUNT, KEYS_MAX_COUNT, OverBudget};
 use mq_amqp_wire::{Table, Value};
+use mq_auth::Permission;
 use mq_broker::BrokerSession;
 use mq_broker::access::DEFAULT_HOST;
 use mq_broker::access::Operation::Describe;
 use mq_broker::amqp::{self, Names};
 use mq_broker::api::Error;
-use mq_broker::auth::Permission;
 use mq_broker::controller::{Exchange, Host, Image};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;

@@ -32,7 +32,7 @@ const TABLE: &[(u8, &str, Imports)] = &[
     (7, "mq-amqp", Only(&["mq-amqp-wire", "mq-broker", "mq-exchanges", "mq-port", "mq-types"])),
     (7, "mq-testkit", Only(&["mq-broker", "mq-exchanges", "mq-port", "mq-types"])),
     (6, "mq-port", Only(&["mq-broker"])),
-    (6, "mq-exchanges", Only(&["mq-amqp-wire", "mq-broker", "mq-types"])),
+    (6, "mq-exchanges", Only(&["mq-amqp-wire", "mq-auth", "mq-broker", "mq-types"])),
     (5, "mq-broker", Lower),
     (4, "mq-node", Lower),
     (4, "mq-sim", Lower),

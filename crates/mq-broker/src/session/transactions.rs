@@ -15,7 +15,7 @@ use mq_engine::groups::{
 use mq_node::forward::calls;
 use mq_node::{RETRY_SOON_MS, ResolvedPartition, WhenFull, routing};
 use mq_types::name::check_group_name;
-use mq_types::{Offset, QuorumId};
+use mq_types::{ErrorReason, Offset, QuorumId};
 use std::collections::BTreeMap;
 
 /// How often offsets are sent to a group's coordinator that asks for a new ticket.
@@ -188,7 +188,7 @@ impl TransactionCalls<'_> {
         self.client.require(Permission::transaction(Describe, id))?;
         let mut found = match self.call_transaction(id, Action::Describe(())).await {
             Ok(Reply::Transactions(mut page)) => page.transactions.pop(),
-            Err(Error::UnknownGroup { .. }) => None, // there are no coordinators yet
+            Err(error) if error.reason() == ErrorReason::UnknownGroup => None, // there are no coordinators yet
             other => return other.and(Err(Error::WRONG_REPLY)),
         };
         if let Some(found) = &mut found {
