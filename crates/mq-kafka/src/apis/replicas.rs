@@ -31,23 +31,23 @@ const LOG_DIR: &str = "quorums";
 /// The other type of election would choose a replica that lacks acknowledged records.
 const PREFERRED_ELECTION: i8 = 0;
 
-/// The partitions that a request names; `None`: all.
-struct Selection(Option<BTreeSet<(mq_types::TopicId, i32)>>);
-
-impl Selection {
-    fn new(image: &Image, asked: Option<impl Iterator<Item = (String, Vec<i32>)>>) -> Selection {
-        let with_id = |(name, numbers): (String, Vec<i32>)| {
-            let id = *image.names.get(&name)?;
-            Some(numbers.into_iter().map(move |number| (id, number)))
-        };
-        Selection(asked.map(|asked| asked.filter_map(with_id).flatten().collect()))
-    }
-
-    fn of<'topic>(&self, topic: &'topic Topic) -> impl Iterator<Item = &'topic PartitionInfo> {
+/// Describes the partitions that a request names, by topic; without `asked`, all. Topics without a result are left out.
+fn describe_each<T>(
+    image: &Image,
+    asked: Option<impl Iterator<Item = (String, Vec<i32>)>>,
+    describe: impl Fn(&PartitionInfo) -> Option<T>,
+) -> impl Iterator<Item = (String, Vec<T>)> {
+    let with_id = |(name, numbers): (String, Vec<i32>)| {
+        let id = *image.names.get(&name)?;
+        Some(numbers.into_iter().map(move |number| (id, number)))
+    };
+    let asked = asked.map(|asked| BTreeSet::from_iter(asked.filter_map(with_id).flatten()));
+    live_topics(image).filter_map(move |topic| {
         let is_asked =
-            move |number: u32| self.0.as_ref().is_none_or(|asked| asked.contains(&(topic.id, number as i32)));
-        topic.partitions.iter().filter(move |partition| is_asked(partition.id.0))
-    }
+            |it: &&PartitionInfo| asked.as_ref().is_none_or(|all| all.contains(&(topic.id, it.id.0 as i32)));
+        let described = Vec::from_iter(topic.partitions.iter().filter(is_asked).filter_map(&describe));
+        (!described.is_empty()).then(|| (topic.name.clone(), described))
+    })
 }
 
 fn live_topics(image: &Image) -> impl Iterator<Item = &Arc<Topic>> {
@@ -65,18 +65,14 @@ pub(super) async fn describe_log_dirs(
 ) -> Result<describe::Response, Refusal> {
     let sizes = call.broker.diagnosis().replica_sizes()?;
     let image = call.broker.image();
-    let asked =
-        Selection::new(&image, request.topics.map(|all| all.into_iter().map(|it| (it.topic, it.partitions))));
+    let asked = request.topics.map(|all| all.into_iter().map(|it| (it.topic, it.partitions)));
     let describe = |partition: &PartitionInfo| {
         let (partition_index, partition_size) =
             (partition.id.0 as i32, *sizes.get(&partition.quorum)? as i64);
         Some(DescribeLogDirsPartition { partition_index, partition_size, ..Default::default() })
     };
-    let topics = live_topics(&image).map(|topic| DescribeLogDirsTopic {
-        name: topic.name.clone(),
-        partitions: asked.of(topic).filter_map(describe).collect(),
-    });
-    let topics = topics.filter(|topic| !topic.partitions.is_empty()).collect();
+    let topics = describe_each(&image, asked, describe);
+    let topics = topics.map(|(name, partitions)| DescribeLogDirsTopic { name, partitions }).collect();
     let directory = DescribeLogDirsResult { log_dir: LOG_DIR.to_owned(), topics, ..Default::default() };
     Ok(describe::Response { results: vec![directory], ..Default::default() })
 }
@@ -141,9 +137,7 @@ async fn elect(call: &Call, partition: FoundPartition, election_type: i8) -> Res
         _ => {}
     }
     let moved = call.broker.operations().transfer_leader(&partition, preferred, false).await;
-    moved
-        .map(drop)
-        .map_err(|error| Refusal::new(ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE, error.to_string()))
+    moved.map(drop).map_err(|error| Refusal::new(ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE, error))
 }
 
 pub(super) async fn alter_reassignments(call: &Call, request: alter::Request) -> alter::Response {
@@ -205,7 +199,6 @@ pub(super) async fn list_reassignments(
     let image = call.broker.image();
     let survey = call.broker.diagnosis().survey_topics(&image).await?;
     let asked = request.topics.map(|all| all.into_iter().map(|it| (it.name, it.partition_indexes)));
-    let asked = Selection::new(&image, asked);
     let describe = |partition: &PartitionInfo| {
         let MoveProgress { from, to, .. } = survey.partition(partition).moving()?;
         let only_in = |these: &[BrokerId], others: &[BrokerId]| {
@@ -218,11 +211,8 @@ pub(super) async fn list_reassignments(
             removing_replicas: only_in(&from, &to),
         })
     };
-    let topics = live_topics(&image).map(|topic| OngoingTopicReassignment {
-        name: topic.name.clone(),
-        partitions: asked.of(topic).filter_map(describe).collect(),
-    });
-    let topics = topics.filter(|topic| !topic.partitions.is_empty()).collect();
+    let topics = describe_each(&image, asked, describe);
+    let topics = topics.map(|(name, partitions)| OngoingTopicReassignment { name, partitions }).collect();
     Ok(list::Response { topics, ..Default::default() })
 }
 
