@@ -40,7 +40,7 @@ use mq_kafka_wire::api_versions::{self, ApiVersion, FinalizedFeatureKey, Support
 use mq_kafka_wire::{self as wire, Api, ErrorCode, Frame, RequestHeader, write_response};
 
 /// The APIs that a connection handles while it reads.
-static HANDLED_AT_ONCE: [Api; 4] =
+static HANDLED_WHILE_READING: [Api; 4] =
     [wire::produce::API, api_versions::API, wire::sasl_handshake::API, wire::sasl_authenticate::API];
 
 /// The features with their levels. Clients follow KIP-932 and KIP-890 only if they are told of these.
@@ -133,7 +133,7 @@ apis! {
 
 /// The APIs that are served, each with its versions.
 pub fn served_apis() -> impl Iterator<Item = &'static Api> {
-    HANDLED_AT_ONCE.iter().chain(HANDLED_IN_TURN)
+    HANDLED_WHILE_READING.iter().chain(HANDLED_IN_TURN)
 }
 
 /// The API of a request, if it is served in this version.

@@ -215,8 +215,7 @@ pub(crate) type FoundTopic = Result<Arc<Topic>, Refusal>;
 pub(crate) type FoundPartition = Result<ResolvedPartition, Refusal>;
 
 pub(crate) fn check_name(topic: &str) -> Result<(), Refusal> {
-    check_topic_name(topic)
-        .map_err(|error| Refusal::new(ErrorCode::INVALID_TOPIC_EXCEPTION, error.to_string()))
+    check_topic_name(topic).map_err(|error| Refusal::new(ErrorCode::INVALID_TOPIC_EXCEPTION, error))
 }
 
 /// A partition of a topic that may have been refused.

@@ -108,7 +108,7 @@ async fn answer_requests(
     written
 }
 
-/// Starts each request, and queues its reply for the writer.
+/// Starts each request, and queues its reply for [`answer_requests`].
 async fn read_requests(
     client: &Arc<Client>,
     mut login: Login,
@@ -122,7 +122,7 @@ async fn read_requests(
             read = read_frame(&mut input, &client.server.pool, &client.connection) => read?,
             fault = login.until_ended() => return Err(fault),
         };
-        let (header, body) = match answer_at_once(&mut login, frame).await? {
+        let (header, body) = match answer_without_login(&mut login, frame).await? {
             Received::Answered(frame) => {
                 slot.send(future::ready(Ok(Some(Reply::from(frame)))).boxed());
                 continue;
@@ -139,6 +139,7 @@ async fn read_requests(
             slot.send(reply.inspect(move |_| drop(permit)).boxed());
             pause = pause.max(pause_for_bytes);
         } else {
+            // Dropping `answering` tells that the request is answered, and the next may be read.
             let (answering, answered) = oneshot::channel::<()>();
             slot.send(answer_while_logged_in(call, body).inspect(move |_| drop((permit, answering))).boxed());
             tokio::select! {
@@ -174,7 +175,7 @@ enum Received {
 }
 
 /// Answers what a client may send before it is logged in.
-async fn answer_at_once(login: &mut Login, mut frame: Bytes) -> Result<Received, Fault> {
+async fn answer_without_login(login: &mut Login, mut frame: Bytes) -> Result<Received, Fault> {
     if login.expects_bare_message() {
         return Ok(Received::Answered(login.bare_message(&frame).await?));
     }

@@ -12,7 +12,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufWriter};
 use tokio::sync::mpsc::Receiver;
 use tokio::time::timeout;
 
-/// The largest frame of a client that has yet to log in. It needs none of the memory that requests share.
+/// The largest frame of a client that has yet to log in. Such frames need none of the memory that requests share.
 const FRAME_BEFORE_LOGIN_BYTES_MAX: usize = 64 << 10;
 /// Frames up to this size need no shared memory, so heartbeats get through while large requests wait.
 const SMALL_FRAME_BYTES: usize = 1 << 10;
@@ -44,10 +44,11 @@ pub(crate) async fn read_frame(
     connection: &Connection,
 ) -> Result<(Bytes, Option<RequestPermit>), Fault> {
     let prefix = input.read_u32().await?;
-    let (size_bytes, is_stranger) = (prefix as usize, pool.is_stranger(connection));
+    let (size_bytes, needs_login) = (prefix as usize, pool.is_stranger(connection));
     let max_bytes =
-        if is_stranger { FRAME_BEFORE_LOGIN_BYTES_MAX } else { pool.request_budget.message_bytes_max() };
+        if needs_login { FRAME_BEFORE_LOGIN_BYTES_MAX } else { pool.request_budget.message_bytes_max() };
     if size_bytes > max_bytes {
+        // The first bytes of other protocols read as a huge length.
         return Err(match prefix.to_be_bytes() {
             first if mq_broker::tls::begins_like_tls(&first) => Fault::UnexpectedTls,
             [b'A', b'M', b'Q', b'P'] => Fault::Amqp,
@@ -55,7 +56,7 @@ pub(crate) async fn read_frame(
             _ => Fault::TooLarge { size_bytes, max_bytes },
         });
     }
-    if size_bytes <= SMALL_FRAME_BYTES || is_stranger {
+    if size_bytes <= SMALL_FRAME_BYTES || needs_login {
         return Ok((read_exactly(input, size_bytes).await?, None));
     }
     let permit = pool.request_budget.acquire(connection, size_bytes).await;
@@ -84,7 +85,7 @@ pub(crate) async fn write_replies(
         let mut next = pin!(async { Some(queue.recv().await?.await) });
         let next = match poll_immediate(&mut next).await {
             Some(next) => next,
-            // The reply goes on meanwhile. It may have its turn for something that other clients wait for.
+            // The reply is polled during the flush: it may hold a place in a queue in which other clients wait.
             None => {
                 let (flushed, next) = tokio::join!(in_time(output.flush()), next);
                 flushed?;

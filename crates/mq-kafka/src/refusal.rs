@@ -4,6 +4,7 @@
 use mq_broker::api::Error;
 use mq_kafka_wire::ErrorCode;
 use mq_types::ErrorReason;
+use std::fmt::Display;
 
 /// Why a request, or one of its parts, was not carried out.
 #[derive(Clone, Debug)]
@@ -13,8 +14,8 @@ pub(crate) struct Refusal {
 }
 
 impl Refusal {
-    pub(crate) fn new(code: ErrorCode, message: impl Into<String>) -> Refusal {
-        Refusal { code, message: message.into() }
+    pub(crate) fn new(code: ErrorCode, message: impl Display) -> Refusal {
+        Refusal { code, message: message.to_string() }
     }
 
     /// The same refusal with the code `to` in the place of `from`, for an API that has its own.
@@ -71,7 +72,7 @@ impl From<Error> for Refusal {
                 ErrorCode::UNKNOWN_SERVER_ERROR
             }
         };
-        Refusal::new(code, error.to_string())
+        Refusal::new(code, error)
     }
 }
 

@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 /// How much of responses that are built already may wait for room in the budget.
 pub(crate) const WAITING_RESPONSES_BYTES_MAX: usize = 64 << 20;
 /// How much of responses may be gathered by requests that wait for their next part.
-const GATHERED_BYTES_MAX: usize = 64 << 20;
+const ALL_GATHERED_BYTES_MAX: usize = 64 << 20;
 
 /// The running front end of one broker.
 pub(crate) struct Server {
@@ -16,7 +16,7 @@ pub(crate) struct Server {
     pub(crate) auto_create_topics: bool,
     /// One permit for each byte of [`WAITING_RESPONSES_BYTES_MAX`].
     pub(crate) waiting_responses: Semaphore,
-    /// One permit for each byte of [`GATHERED_BYTES_MAX`].
+    /// One permit for each byte of [`ALL_GATHERED_BYTES_MAX`].
     pub(crate) gathered: Arc<Semaphore>,
     /// Cancelled when no more requests are to be read.
     pub(crate) stopping: CancellationToken,
@@ -28,7 +28,7 @@ impl Server {
             pool,
             auto_create_topics,
             waiting_responses: Semaphore::new(WAITING_RESPONSES_BYTES_MAX),
-            gathered: Arc::new(Semaphore::new(GATHERED_BYTES_MAX)),
+            gathered: Arc::new(Semaphore::new(ALL_GATHERED_BYTES_MAX)),
             stopping,
         }
     }

@@ -128,5 +128,5 @@ fn to_store(name: &str, value: &str) -> Result<String, Refusal> {
 
 /// Kafka has this code for all that is wrong with the configs of a broker.
 fn refused(problem: impl std::fmt::Display) -> Refusal {
-    Refusal::new(ErrorCode::INVALID_REQUEST, problem.to_string())
+    Refusal::new(ErrorCode::INVALID_REQUEST, problem)
 }

@@ -116,8 +116,7 @@ async fn position(
         Ok(offset) => (offset, asked.committed_leader_epoch.max(0)),
         Err(_) => {
             let bounds = Box::pin(call.broker.bounds(&partition_of(topic, asked.partition_index)?)).await;
-            let bounds = bounds
-                .map_err(|error| Refusal::new(ErrorCode::COORDINATOR_NOT_AVAILABLE, error.to_string()))?;
+            let bounds = bounds.map_err(|error| Refusal::new(ErrorCode::COORDINATOR_NOT_AVAILABLE, error))?;
             (bounds.log_start.0, NO_OFFSET_EPOCH)
         }
     };

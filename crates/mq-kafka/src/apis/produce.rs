@@ -1,7 +1,7 @@
 //! Produce: appends batches, after a transaction's coordinator has confirmed them if they belong to one.
 //!
-//! `submit` queues a request's batches in the broker, and returns a future that gives each its result (`respond`). The
-//! connection reads on meanwhile. `enlist` is for transactions only, and `resume` for producers that were forgotten.
+//! `submit` queues a request's batches in the broker, and returns a future that waits for their outcomes (`respond`). The
+//! connection reads the next request meanwhile. `add_to_transaction` and `retry_for_forgotten_producer` are side paths.
 
 use super::transactions::producer;
 use crate::call::{Call, FoundTopic, QUOTA_PAUSE_MAX, partition_of, throttle_time_ms};
@@ -19,7 +19,8 @@ use mq_broker::{
     TopicPartition, WhenFull,
 };
 use mq_kafka_wire::produce::{
-    BatchIndexAndErrorMessage, PartitionProduceResponse, Request, Response, TopicProduceResponse,
+    BatchIndexAndErrorMessage, PartitionProduceData, PartitionProduceResponse, Request, Response,
+    TopicProduceResponse,
 };
 use mq_kafka_wire::{ErrorCode, Records};
 use mq_types::batch::{Batch, Offer, ProducerIdentity};
@@ -38,24 +39,33 @@ const RECORD_ERRORS_MAX_COUNT: usize = 256;
 const RESPONSE_RECORD_ERRORS_MAX_COUNT: usize = 4 * RECORD_ERRORS_MAX_COUNT;
 /// Some clients send a timeout of 0, or less.
 const TIMEOUT_MS_MIN: u64 = 1_000;
-/// A batch is copied if its request is so many times larger. The broker counts only the batch, and may keep it long.
-const PINNED_FACTOR_MAX_COUNT: usize = 16;
+/// A batch shares the buffer of its request, and keeps all of it alive, while the broker counts only the batch's memory.
+/// So a batch is copied if its request is so many times larger.
+const REQUEST_TO_BATCH_RATIO_MAX: usize = 16;
 
 /// What all batches of a request are appended with.
 struct AppendOptions {
     acks: Acks,
     timeout: Duration,
     request_bytes: usize,
-    /// Taken when it is first needed, and only once: leaving out the topics that a client may not see takes long.
+    /// The cluster metadata, taken at most once: leaving out the topics that a client may not see takes long.
     image: OnceLock<Arc<Image>>,
     transaction: Option<Enlisted>,
+}
+
+/// One partition of a request, until it has its response.
+struct PendingPartition {
+    index: i32,
+    /// `None`: the producer is not idempotent.
+    identity: Option<ProducerIdentity>,
+    submitted: Result<Submitted, Refusal>,
 }
 
 /// A batch that has reached the broker.
 struct Submitted {
     partition: ResolvedPartition,
     queued: Result<QueuedBatch, Error>,
-    /// Kept to offer it again, and to name the records without a key.
+    /// Kept for a retry, and to name the records without a key.
     batch: Batch,
 }
 
@@ -73,51 +83,31 @@ pub(crate) async fn submit(call: Call, body: Bytes) -> Result<(PendingReply, Dur
     if let Some(id) = &request.transactional_id
         && let Ok(plain) = options
     {
-        options = Box::pin(enlist(&call, id, &request, &found))
-            .await
-            .map(|transaction| AppendOptions { transaction, ..plain });
+        let added = Box::pin(add_to_transaction(&call, id, &request, &found)).await;
+        options = added.map(|transaction| AppendOptions { transaction, ..plain });
     }
     let mut topics = Vec::with_capacity(request.topic_data.len());
-    for (data, topic) in request.topic_data.into_iter().zip(found) {
-        let mut batches = Vec::with_capacity(data.partition_data.len());
-        for data in data.partition_data {
-            let identity = identity_of(data.records.as_ref());
-            let submitted = match (&options, partition_of(&topic, data.index)) {
-                (Ok(options), Ok(partition)) => submit_batch(&call, partition, data.records, options).await,
+    for (asked, topic) in request.topic_data.into_iter().zip(found) {
+        let mut partitions = Vec::with_capacity(asked.partition_data.len());
+        for PartitionProduceData { index, records } in asked.partition_data {
+            let identity = identity_of(records.as_ref());
+            let submitted = match (&options, partition_of(&topic, index)) {
+                (Ok(options), Ok(partition)) => submit_batch(&call, partition, records, options).await,
                 (Err(refusal), _) => Err(refusal.clone()),
                 (_, Err(refusal)) => Err(refusal),
             };
-            batches.push((data.index, identity, submitted));
+            partitions.push(PendingPartition { index, identity, submitted });
         }
-        topics.push((
-            TopicProduceResponse { name: data.name, topic_id: data.topic_id, ..Default::default() },
-            batches,
-        ));
+        let response =
+            TopicProduceResponse { name: asked.name, topic_id: asked.topic_id, ..Default::default() };
+        topics.push((response, partitions));
     }
+    // The memory of the decoded request counts until its response is sent.
     permit.into_iter().for_each(|permit| call.budget.hand_over(permit));
     let pause = call.broker.quota_pause(Meter::BytesIn);
     let (acks, throttle_time_ms) = (request.acks, throttle_time_ms(pause));
     let reply = Box::pin(async move {
-        let mut responses = Vec::with_capacity(topics.len());
-        let mut errors_left = RESPONSE_RECORD_ERRORS_MAX_COUNT;
-        for (mut response, batches) in topics {
-            for (index, identity, submitted) in batches {
-                let resolved = submitted.as_ref().ok().map(|it| Arc::clone(&it.partition.topic));
-                let answer = match (&options, submitted) {
-                    (Ok(options), Ok(submitted)) => {
-                        respond(&call, options, submitted, &mut errors_left).await
-                    }
-                    (Err(refusal), _) => refused(refusal.clone()),
-                    (_, Err(refusal)) => refused(refusal),
-                };
-                let topic = resolved.as_ref().map_or(&response.name, |topic| &topic.name);
-                if let Some(identity) = identity {
-                    note_answer(&call, SentBatch { topic, partition: index, identity }, answer.error_code);
-                }
-                response.partition_responses.push(PartitionProduceResponse { index, ..answer });
-            }
-            responses.push(response);
-        }
+        let responses = respond(&call, &options, topics).await;
         if acks == 0 {
             return check_topics_known(&responses).map(|()| None);
         }
@@ -126,33 +116,56 @@ pub(crate) async fn submit(call: Call, body: Bytes) -> Result<(PendingReply, Dur
     Ok((reply, pause))
 }
 
+/// Waits for the outcomes of all batches of a request, in their order.
+async fn respond(
+    call: &Call,
+    options: &Result<AppendOptions, Refusal>,
+    topics: Vec<(TopicProduceResponse, Vec<PendingPartition>)>,
+) -> Vec<TopicProduceResponse> {
+    let mut responses = Vec::with_capacity(topics.len());
+    let mut errors_left = RESPONSE_RECORD_ERRORS_MAX_COUNT;
+    for (mut response, partitions) in topics {
+        for PendingPartition { index, identity, submitted } in partitions {
+            let resolved = submitted.as_ref().ok().map(|it| Arc::clone(&it.partition.topic));
+            let answer = match (options, submitted) {
+                (Ok(options), Ok(batch)) => respond_to_batch(call, options, batch, &mut errors_left).await,
+                (Err(refusal), _) => refused(refusal.clone()),
+                (_, Err(refusal)) => refused(refusal),
+            };
+            let topic = resolved.as_ref().map_or(&response.name, |topic| &topic.name);
+            if let Some(identity) = identity {
+                note_answer(call, SentBatch { topic, partition: index, identity }, answer.error_code);
+            }
+            response.partition_responses.push(PartitionProduceResponse { index, ..answer });
+        }
+        responses.push(response);
+    }
+    responses
+}
+
 fn append_options(call: &Call, request: &Request, request_bytes: usize) -> Result<AppendOptions, Refusal> {
     let acks = match request.acks {
         0 => Acks::None,
         // 1 is the default of older clients, whose users have not chosen to lose records.
         1 | -1 => Acks::Majority,
         acks => {
-            return Err(Refusal::new(
-                ErrorCode::INVALID_REQUIRED_ACKS,
-                format!("acks is {acks}; expected all, 1 or 0"),
-            ));
+            let message = format!("acks is {acks}; expected all, 1 or 0");
+            return Err(Refusal::new(ErrorCode::INVALID_REQUIRED_ACKS, message));
         }
     };
-    // Pauses have a limit, and a new connection has none. Without this, a debt could grow for ever.
+    // A pause is at most `QUOTA_PAUSE_MAX`, so pauses alone would let a producer get ever further over its quota.
     if acks != Acks::None && call.broker.quota_pause(Meter::BytesIn) > QUOTA_PAUSE_MAX {
-        return Err(Refusal::new(
-            ErrorCode::NOT_ENOUGH_REPLICAS,
-            "the user is far over its quota; try again later",
-        ));
+        let message = "the user is far over its quota; try again later";
+        return Err(Refusal::new(ErrorCode::NOT_ENOUGH_REPLICAS, message));
     }
     let timeout_ms = u64::try_from(request.timeout_ms).unwrap_or(0).max(TIMEOUT_MS_MIN);
     let timeout = Duration::from_millis(timeout_ms.min(call.limits().produce_timeout_ms_max));
     Ok(AppendOptions { acks, timeout, request_bytes, image: OnceLock::new(), transaction: None })
 }
 
-/// Asks the coordinator to confirm the partitions that the request may write to. `None`: there are none. This is done for
-/// every request: what a connection remembered could be of a transaction that has ended through another broker.
-async fn enlist(
+/// Asks the coordinator to confirm the partitions that the request may write to. `None`: there are none. Every request
+/// asks: what a connection remembered could be of a transaction that has ended through another broker.
+async fn add_to_transaction(
     call: &Call,
     id: &str,
     request: &Request,
@@ -174,17 +187,15 @@ async fn enlist(
     let enlisted =
         call.broker.transactions().enlist_for_batches(id, producer, &partitions, verify_only).await;
     enlisted.map(Some).map_err(|error| match error.reason() {
-        ErrorReason::UnknownProducer => {
-            Refusal::new(ErrorCode::INVALID_PRODUCER_ID_MAPPING, error.to_string())
-        }
+        ErrorReason::UnknownProducer => Refusal::new(ErrorCode::INVALID_PRODUCER_ID_MAPPING, error),
         reason if reason.retriable() || reason == ErrorReason::OutcomeUnknown => {
-            Refusal::new(ErrorCode::NOT_ENOUGH_REPLICAS, error.to_string())
+            Refusal::new(ErrorCode::NOT_ENOUGH_REPLICAS, error)
         }
         _ => error.into(),
     })
 }
 
-/// A client without responses looks a topic up again only when it is disconnected.
+/// With `acks=0` there is no response, so only a closed connection makes the client look an unknown topic up again.
 fn check_topics_known(responses: &[TopicProduceResponse]) -> Result<(), Fault> {
     let unknown = [ErrorCode::UNKNOWN_TOPIC_ID, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION];
     let mut partitions = responses.iter().flat_map(|topic| &topic.partition_responses);
@@ -260,12 +271,12 @@ fn decode_batch(records: Option<Records>, request_bytes: usize) -> Result<Batch,
         let message = format!("the records have format {magic}; use a client for Kafka 0.11 or later");
         return Err(Refusal::new(ErrorCode::UNSUPPORTED_FOR_MESSAGE_FORMAT, message));
     }
-    let bytes = if bytes.len() * PINNED_FACTOR_MAX_COUNT < request_bytes {
+    let bytes = if bytes.len() * REQUEST_TO_BATCH_RATIO_MAX < request_bytes {
         Bytes::copy_from_slice(&bytes)
     } else {
         bytes
     };
-    Batch::decode(bytes).map_err(|error| Refusal::new(ErrorCode::INVALID_RECORD, error.to_string()))
+    Batch::decode(bytes).map_err(|error| Refusal::new(ErrorCode::INVALID_RECORD, error))
 }
 
 fn refused(Refusal { code, message }: Refusal) -> PartitionProduceResponse {
@@ -277,7 +288,7 @@ fn refused(Refusal { code, message }: Refusal) -> PartitionProduceResponse {
     }
 }
 
-/// Remembers a refused batch, so that `resume` lets no later one of its producer overtake it.
+/// Remembers a refused batch, so that no later one of its producer overtakes it by a retry.
 fn note_answer(call: &Call, batch: SentBatch<'_>, code: ErrorCode) {
     if [ErrorCode::NONE, ErrorCode::DUPLICATE_SEQUENCE_NUMBER].contains(&code) {
         call.client.state().refused_batches.note_stored(batch);
@@ -287,7 +298,7 @@ fn note_answer(call: &Call, batch: SentBatch<'_>, code: ErrorCode) {
 }
 
 /// Waits until a batch is committed or refused. `errors_left` is how many more faulty records the response may name.
-async fn respond(
+async fn respond_to_batch(
     call: &Call,
     options: &AppendOptions,
     submitted: Submitted,
@@ -299,7 +310,7 @@ async fn respond(
     let outcome = match async { queued?.outcome().await }.await {
         Ok(produced) => Ok(produced),
         Err(error) if matches!(error.reason(), DuplicateSequence | OutOfOrderSequence | UnknownProducer) => {
-            Box::pin(resume(call, options, &partition, &batch, error)).await
+            Box::pin(retry_for_forgotten_producer(call, options, &partition, &batch, error)).await
         }
         Err(error) => {
             record_errors = records_without_key(&batch, &error, RECORD_ERRORS_MAX_COUNT.min(*errors_left));
@@ -323,14 +334,10 @@ async fn respond(
             }
         }
         // Without a log start, Java takes UNKNOWN_PRODUCER_ID for a passing error.
-        Err(refusal) => PartitionProduceResponse {
-            log_start_offset: call
-                .broker
-                .known_bounds(&partition)
-                .map_or(0, |bounds| bounds.log_start.0 as i64),
-            record_errors,
-            ..refused(refusal)
-        },
+        Err(refusal) => {
+            let log_start_offset = call.broker.known_bounds(&partition).map_or(0, |it| it.log_start.as_i64());
+            PartitionProduceResponse { log_start_offset, record_errors, ..refused(refusal) }
+        }
     }
 }
 
@@ -349,9 +356,9 @@ async fn append_time_ms(call: &Call, partition: &ResolvedPartition, offset: i64)
     found.ok().and_then(|found| found.appended_at_ms).unwrap_or(-1)
 }
 
-/// Offers a batch again that the partition has refused for its sequence, if its producer may have been forgotten. Most
+/// Submits a batch again that the partition has refused for its sequence, if its producer may have been forgotten. Most
 /// clients do not survive UNKNOWN_PRODUCER_ID. All earlier batches of the connection have been answered by now.
-async fn resume(
+async fn retry_for_forgotten_producer(
     call: &Call,
     options: &AppendOptions,
     partition: &ResolvedPartition,
@@ -360,7 +367,7 @@ async fn resume(
 ) -> Result<Produced, Refusal> {
     // A gap after a refused batch closes when the client sends both again. Told OUT_OF_ORDER_SEQUENCE_NUMBER, librdkafka
     // would raise its epoch instead, and write duplicates to other partitions.
-    let try_again = |error: Error| Refusal::new(ErrorCode::NOT_LEADER_OR_FOLLOWER, error.to_string());
+    let try_again = |error: Error| Refusal::new(ErrorCode::NOT_LEADER_OR_FOLLOWER, error);
     let is_out_of_order = |error: &Error| error.reason() == ErrorReason::OutOfOrderSequence;
     let Some(identity) = batch.producer() else { return Err(refusal_of(error)) };
     let sent = SentBatch { topic: &partition.topic.name, partition: partition.partition as i32, identity };
@@ -374,7 +381,7 @@ async fn resume(
         options.transaction.is_some() && call.header.version >= KIP_890_VERSION && identity.base_sequence > 0;
     if lacks_beginning || !options.image.get_or_init(|| call.broker.image()).has(RESUMING_PRODUCERS) {
         return Err(match is_out_of_order(&error) && !knows_producer {
-            true => Refusal::new(ErrorCode::UNKNOWN_PRODUCER_ID, error.to_string()),
+            true => Refusal::new(ErrorCode::UNKNOWN_PRODUCER_ID, error),
             false => refusal_of(error),
         });
     }
@@ -391,5 +398,5 @@ fn refusal_of(error: Error) -> Refusal {
         _ if error.invalid_field().is_some_and(|field| field == "level") => ErrorCode::INVALID_RECORD,
         _ => return error.into(),
     };
-    Refusal::new(code, error.to_string())
+    Refusal::new(code, error)
 }

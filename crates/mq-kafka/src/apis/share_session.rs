@@ -119,7 +119,7 @@ impl ShareSession {
         }
         let missing = self.partitions.len().saturating_sub(self.followed.count());
         let followed = call.budget.follow(missing, &mut self.followed);
-        followed.map_err(|error| Refusal::new(ErrorCode::SHARE_SESSION_LIMIT_REACHED, error.to_string()))
+        followed.map_err(|error| Refusal::new(ErrorCode::SHARE_SESSION_LIMIT_REACHED, error))
     }
 
     /// Room for up to `wanted` more records. Expired locks are forgotten only to make room, since a late ack may count.

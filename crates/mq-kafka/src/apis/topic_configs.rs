@@ -131,7 +131,7 @@ pub(super) async fn alter(
 }
 
 fn invalid(problem: impl std::fmt::Display) -> Refusal {
-    Refusal::new(ErrorCode::INVALID_CONFIG, problem.to_string())
+    Refusal::new(ErrorCode::INVALID_CONFIG, problem)
 }
 
 #[cfg(test)]

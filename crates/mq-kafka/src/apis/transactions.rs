@@ -41,7 +41,7 @@ fn refusal(call: &Call, fenced_version: i16, error: Error) -> Refusal {
         }
         _ => return for_groups(error),
     };
-    Refusal::new(code, error.to_string())
+    Refusal::new(code, error)
 }
 
 /// Gives up a call of a coordinator that still waits when its client has closed the connection. The client sends it again
