@@ -10,7 +10,7 @@ use mq_broker::access::{
     Change, CreateUser, Operation, Quota, Resource, ResourceType, Rule, Rules, SetQuota,
 };
 use mq_broker::auth::{Credentials, Meter};
-use mq_broker::{BrokerSession, ResolvedQueue, Session};
+use mq_broker::{BrokerSession, FetchedRecords, ReadCharge, ResolvedQueue, Session, TopicPartition};
 use mq_exchanges::VirtualHost;
 use mq_types::batch::NewRecord;
 use std::collections::BTreeMap;
@@ -137,6 +137,42 @@ async fn nobody_takes_over_what_it_could_not_move() {
     change(&running, Change::AddRules(rule(true, Operation::Write, ResourceType::Topic, "dead"))).await;
     let taken = log_in(&running, "ada").await.queues().take_over(&queue, BTreeMap::new(), Vec::new()).await;
     assert!(taken.unwrap_err().to_string().contains("write topic:dead"));
+}
+
+/// At one byte per second, the pause in seconds is the number of bytes that were charged.
+#[tokio::test]
+async fn a_session_is_charged_for_the_records_that_it_produces_and_takes() {
+    const RECORD_BYTES: u64 = 100_000;
+    let (running, _admin) = start().await;
+    create_topic(&running.local(), "jobs", 1).await;
+    let quota = Some(Quota { bytes_in_per_second: 1, bytes_out_per_second: 1, ..Quota::default() });
+    change(&running, Change::SetQuota(SetQuota { user: "ada".to_owned(), quota })).await;
+    let ada = log_in(&running, "ada").await;
+    let record = NewRecord { value: Some(&[0; RECORD_BYTES as usize]), ..NewRecord::default() };
+    for _ in 0..2 {
+        produce(&ada, "jobs", &record).await.unwrap();
+    }
+    assert!(!ada.quota_pause(Meter::BytesIn).is_zero());
+
+    let jobs =
+        ada.resolve(&TopicPartition { topic: "jobs".to_owned(), partition: 0, topic_id: None }).unwrap();
+    let fetched = ada.fetch(&jobs, 0, 1 << 20).await.unwrap();
+    assert!(!ada.quota_pause(Meter::BytesOut).is_zero());
+    ada.refund(ReadCharge::of(&fetched));
+    assert!(ada.quota_pause(Meter::BytesOut).is_zero());
+
+    let take_one = |records: &mut FetchedRecords| {
+        records.next_record()?;
+        if let Some((second, _)) = records.next_record()? {
+            records.put_back(second.offset);
+        }
+        Ok(())
+    };
+    for (offset, charged_count) in [(0, 1), (1, 2)] {
+        ada.fetch_records(&jobs, offset, 1 << 20, take_one).await.unwrap();
+        let charged_bytes = ada.quota_pause(Meter::BytesOut).as_secs();
+        assert_eq!((charged_bytes + RECORD_BYTES / 2) / RECORD_BYTES, charged_count);
+    }
 }
 
 #[tokio::test]

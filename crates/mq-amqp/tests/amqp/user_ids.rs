@@ -17,14 +17,7 @@ async fn claim(producer: &BrokerSession, topic: &str, user_id: &'static str) -> 
     Properties { user_id: Some(user_id.into()), app_id: Some("app".into()), ..Properties::default() }
         .write(&mut header);
     let record = NewRecord { headers: &[("mq-amqp", Some(&header))], ..NewRecord::default() };
-    let outcome = produce(producer, topic, &record).await;
-    if outcome.is_err() {
-        let to =
-            producer.resolve(&TopicPartition { topic: topic.to_owned(), partition: 0, topic_id: None })?;
-        let published = producer.publisher().publish(&to, &record).await;
-        assert_eq!(published.map(drop), outcome, "a single record is refused like a batch");
-    }
-    outcome
+    produce(producer, topic, &record).await
 }
 
 /// Appends a record as the other ports do.

@@ -4,8 +4,11 @@ use crate::running::{
     batch, client, compressed, create, create_with, directory, partition, produce, read_all, request,
 };
 use crate::running::{start, stop};
+use futures::future::BoxFuture;
+use mq_broker::amqp::{DeadLetter, DirectReply, ExchangeCalls, QueuedCopies, TrustedBroker};
 use mq_broker::api::{Acks, Durability, Error};
-use mq_broker::{Produce, WhenFull};
+use mq_broker::queues::ConsumerId;
+use mq_broker::{Oversize, Produce, WhenFull};
 use mq_types::batch::{Batch, NewRecord};
 use mq_types::{Compression, Offset};
 use std::time::Duration;
@@ -159,17 +162,35 @@ async fn the_outcome_of_a_produce_is_unknown_after_its_timeout() {
     stop(&broker).await;
 }
 
+/// Only a broker's exchanges may publish single records.
+struct Exchanges(TrustedBroker);
+
+impl ExchangeCalls for Exchanges {
+    fn pass_on<'a>(&'a self, _: DeadLetter<'a>, _: WhenFull) -> BoxFuture<'a, QueuedCopies> {
+        unreachable!("the topic has no queue")
+    }
+
+    fn has_ended(&self, _: ConsumerId) -> bool {
+        false
+    }
+
+    fn deliver_reply(&self, _: DirectReply) -> bool {
+        false
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn single_records_are_stored_in_the_order_of_their_publishing() {
     let directory = directory();
     let broker = start(directory.path()).await;
     create(&broker, "orders", 1).await;
-    let (session, to) = (client(&broker), crate::running::resolved(&broker, "orders", 0));
+    let (exchanges, to) =
+        (broker.attach_exchanges(Exchanges), crate::running::resolved(&broker, "orders", 0));
     let (expected, mut receipts) =
         (Vec::from_iter((0..100_u64).map(|number| (number, number.to_string()))), Vec::new());
     for (_, value) in &expected {
         let record = NewRecord { value: Some(value.as_bytes()), ..NewRecord::default() };
-        receipts.push(session.publisher().publish(&to, &record).await.expect("the client may write"));
+        receipts.push(exchanges.0.publish(&to.topic, 0, &record, Oversize::Refuse));
     }
     for receipt in receipts {
         receipt.outcome().await.expect("it is stored");
