@@ -159,15 +159,20 @@ impl Coordinators {
         Ok(())
     }
 
-    async fn list_groups(&self, caller: &Caller, list: &groups::List) -> Result<GroupPage, Error> {
+    /// The quorums of all coordinators. An image without any may be stale, so the controller must confirm it.
+    pub(crate) async fn quorums(&self, caller: &Caller) -> Result<Vec<QuorumId>, Error> {
         let mut image = self.node.images.current();
         if image.coordinators_topic.is_none() {
             image = self.node.confirmed_image(caller).await?;
         }
+        Ok(image.coordinators().collect())
+    }
+
+    async fn list_groups(&self, caller: &Caller, list: &groups::List) -> Result<GroupPage, Error> {
         let page_of = |quorum| async move {
             self.call_coordinator(caller, quorum, groups::Request::List(list.clone())).await?.try_into()
         };
-        let pages = Vec::from_iter(image.coordinators().map(page_of));
+        let pages = Vec::from_iter(self.quorums(caller).await?.into_iter().map(page_of));
         Ok(merge_pages(try_join_all(pages).await?, list.page_size as usize))
     }
 }

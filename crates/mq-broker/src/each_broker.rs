@@ -2,7 +2,8 @@
 
 use crate::api::Error;
 use crate::survey::Surveyor;
-use futures::future::join_all;
+use futures::TryFutureExt;
+use futures::future::{OptionFuture, join_all};
 use mq_auth::Session;
 use mq_engine::controller::Feature;
 use mq_node::REPORT_WAIT;
@@ -45,14 +46,12 @@ impl Surveyor {
         mut requests: BTreeMap<BrokerId, C>,
         own_reply: impl Future<Output = Result<C::Reply, Error>>,
     ) -> Answers<(BrokerId, C::Reply)> {
-        let is_asked = requests.remove(&self.node.meta.broker_id).is_some();
-        let own = async {
-            if !is_asked {
-                return None;
-            }
-            let reply = in_time(async { own_reply.await.map_err(|error| error.to_string()) }).await;
-            Some((self.node.meta.broker_id, reply))
-        };
+        let own_id = self.node.meta.broker_id;
+        let own = OptionFuture::from(
+            requests
+                .remove(&own_id)
+                .map(|_| async { (own_id, in_time(own_reply.map_err(|error| error.to_string())).await) }),
+        );
         let others = requests.into_iter().map(|(broker, request)| async move {
             (broker, in_time(self.ask_other(session, feature, broker, request)).await)
         });
@@ -81,11 +80,8 @@ impl Surveyor {
             Error::InvalidRequest { problem, .. } => problem,
             error => error.to_string(),
         })?;
-        let outcome =
-            match self.node.forwarding.send(Leader { broker, term: Term(0) }, session, request).await {
-                Ok(outcome) => outcome.await,
-                Err(error) => Err(error),
-            };
+        let to = Leader { broker, term: Term(0) };
+        let outcome = async { self.node.forwarding.send(to, session, request).await?.await }.await;
         // The errors of forwarding speak of a leader.
         outcome.map_err(|error| match error {
             Error::Remote { message, .. } => message,

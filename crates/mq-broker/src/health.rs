@@ -14,12 +14,10 @@ pub(crate) fn check(parts: &Parts) -> Vec<Finding> {
 /// The problems that only this broker can see.
 pub(crate) fn own_findings(parts: &Parts) -> Vec<Finding> {
     let image = parts.node.images.current();
-    let all = of_broker(&parts.node).into_iter().chain(crate::shared_limits::findings(
-        &parts.node,
-        &parts.connections,
-        &parts.watched_limits,
-    ));
-    let all =
-        all.chain(of_replicas(&parts.node, &image)).chain(parts.queues.paused_dead_letter_findings(&image));
-    all.take(FINDINGS_MAX).collect()
+    let mut all = of_broker(&parts.node);
+    all.extend(crate::shared_limits::findings(&parts.node, &parts.connections, &parts.watched_limits));
+    all.extend(of_replicas(&parts.node, &image));
+    all.extend(parts.queues.paused_dead_letter_findings(&image));
+    all.truncate(FINDINGS_MAX);
+    all
 }

@@ -52,12 +52,8 @@ impl HeldBack {
             "{name} holds readers back at offset {last_stable}, and the log ends at {high_watermark}; {}",
             self.advice(holder, now_ms)
         );
-        Finding::new(severity, FindingCode::OpenTransaction, self.subject(), message)
+        Finding::new(severity, FindingCode::OpenTransaction, self.partition.to_string(), message)
             .since(Some(now_ms.saturating_sub(self.age_ms)))
-    }
-
-    fn subject(&self) -> String {
-        format!("{}/{}", self.partition.topic.name, self.partition.partition)
     }
 
     fn advice(&self, holder: Option<&Holder<'_>>, now_ms: i64) -> String {

@@ -28,7 +28,6 @@ mod produce;
 mod producer_ids;
 mod queueing;
 mod quotas;
-mod reports;
 mod session;
 mod shared_limits;
 mod shutdown;

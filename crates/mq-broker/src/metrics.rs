@@ -4,42 +4,72 @@ mod groups;
 mod partitions;
 mod queues;
 
-pub(crate) use groups::LagMeter;
-
 use crate::api::Error;
 use mq_auth::Session;
 use mq_node::routing::Images;
 use mq_node::{Metrics, Views};
 use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{
+    DescriptorEncoder, EncodeCounterValue, EncodeGaugeValue, EncodeLabelSet, NoLabelSet,
+};
+use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::Counter;
+use std::fmt;
 use std::sync::Arc;
 
-/// The values that cannot be read from the views.
-#[derive(Default)]
+/// The values that cannot be read from the views. Clones share them.
+#[derive(Clone, Default)]
 pub(crate) struct Measured {
     pub(crate) groups: groups::GroupMetrics,
     /// AMQP's messages that no queue has got, and that were not returned.
     pub(crate) unroutable: Counter,
 }
 
-impl Measured {
-    /// The collectors, in the order of the output.
-    pub(crate) fn collectors(
-        &self,
-        views: &Arc<Views>,
-        images: &Arc<Images>,
-        partitions_max: usize,
-    ) -> Vec<Box<dyn Collector>> {
-        let (views, images, unroutable) = (Arc::clone(views), Arc::clone(images), self.unroutable.clone());
-        let queues = queues::QueueMetrics {
-            views: Arc::clone(&views),
-            images: Arc::clone(&images),
-            queues_max: partitions_max,
-            unroutable,
-        };
-        let partitions = partitions::Partitions { views, images, partitions_max };
-        vec![Box::new(queues), Box::new(partitions), Box::new(self.groups.clone())]
+/// Reads the metrics when they are scraped.
+pub(crate) struct BrokerMetrics {
+    pub(crate) views: Arc<Views>,
+    pub(crate) images: Arc<Images>,
+    pub(crate) measured: Measured,
+    /// How many partitions have series of their own, and how many queues. Sums are always of all partitions.
+    pub(crate) series_max: usize,
+}
+
+impl fmt::Debug for BrokerMetrics {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("BrokerMetrics").finish_non_exhaustive()
     }
+}
+
+impl Collector for BrokerMetrics {
+    fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
+        queues::encode(self, &mut encoder)?;
+        partitions::encode(self, &mut encoder)?;
+        self.measured.groups.encode(&mut encoder)
+    }
+}
+
+/// Encodes a gauge with one series for each set of labels.
+fn gauges(
+    encoder: &mut DescriptorEncoder,
+    name: &str,
+    help: &str,
+    mut series: impl Iterator<Item = (impl EncodeLabelSet, impl EncodeGaugeValue)>,
+) -> fmt::Result {
+    let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+    series.try_for_each(|(labels, value)| family.encode_family(&labels)?.encode_gauge(&value))
+}
+
+/// Encodes a counter with one series for each set of labels.
+fn counters<V: EncodeCounterValue>(
+    encoder: &mut DescriptorEncoder,
+    name: &str,
+    help: &str,
+    mut series: impl Iterator<Item = (impl EncodeLabelSet, V)>,
+) -> fmt::Result {
+    let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
+    series.try_for_each(|(labels, value)| {
+        family.encode_family(&labels)?.encode_counter::<NoLabelSet, V, u64>(&value, None)
+    })
 }
 
 /// Counts a failed call. At level debug, the log says whose call it was and why it failed.

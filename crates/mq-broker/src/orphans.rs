@@ -8,7 +8,7 @@ use crate::api::{self, Error, ProducerState};
 use crate::transactions::Transactions;
 use mq_auth::Session;
 use mq_engine::groups::{
-    Action, Marker, Producer, Reply, TransactionDescription, TransactionPage, orphan_outcome_in_group,
+    Action, Marker, Producer, Reply, TransactionDescription, orphan_outcome_in_group,
     orphan_outcome_in_partition,
 };
 use mq_node::forward::Caller;
@@ -68,13 +68,9 @@ impl Transactions {
                 open.push(Open::Records { quorum, last_stable: view.last_stable });
             }
             // Never forwarded: an older broker does not know this request.
+            let (groups, request) = (&self.node.local.groups, Action::ListStaged(()).on(""));
             if quorum.is_coordinator()
-                && let Ok(Reply::Endings(page)) = self
-                    .node
-                    .local
-                    .groups
-                    .call(quorum, String::new(), Action::ListStaged(()).on(""), view.term)
-                    .await
+                && let Ok(Reply::Endings(page)) = groups.call(quorum, String::new(), request, view.term).await
             {
                 open.extend(page.endings.into_iter().map(|it| Open::Offsets {
                     group: it.id,
@@ -129,23 +125,13 @@ impl Transactions {
 
     /// Fails unless every coordinator answers, since a producer that none of them knows is aborted.
     async fn owners(&self, caller: &Caller, producer_ids: &BTreeSet<i64>) -> Result<Owners, Error> {
-        let mut image = self.node.images.current();
-        if image.coordinators_topic.is_none() {
-            image = self.node.confirmed_image(caller).await?;
-        }
+        let is_wanted =
+            |it: &TransactionDescription| it.info.producer_ids().any(|id| producer_ids.contains(&id));
         let mut owners = Owners::new();
-        for quorum in Vec::from_iter(image.coordinators()) {
-            let mut after = String::new();
-            loop {
-                let listed =
-                    self.coordinators.call_coordinator(caller, quorum, Action::List(()).on(&after)).await?;
-                let page: TransactionPage = listed.try_into()?;
-                let Some(last) = page.transactions.last() else { break };
-                after.clone_from(&last.id);
-                for owner in &page.transactions {
-                    let wanted = owner.info.producer_ids().filter(|id| producer_ids.contains(id));
-                    owners.extend(wanted.map(|id| (id, owner.clone())));
-                }
+        for quorum in self.coordinators.quorums(caller).await? {
+            for owner in self.transactions_in(caller, quorum, "", usize::MAX, &is_wanted).await? {
+                let wanted = owner.info.producer_ids().filter(|id| producer_ids.contains(id));
+                owners.extend(wanted.map(|id| (id, owner.clone())));
             }
         }
         Ok(owners)

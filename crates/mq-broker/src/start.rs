@@ -3,7 +3,7 @@
 use crate::broker::{Broker, Parts, Settings};
 use crate::coordinators::Coordinators;
 use crate::first_administrator::create_first_administrator;
-use crate::metrics::{LagMeter, Measured};
+use crate::metrics::{BrokerMetrics, Measured};
 use crate::producer_ids::ProducerIds;
 use crate::queueing::{Maintenance, Queues};
 use crate::shutdown::EndOnDrop;
@@ -13,6 +13,7 @@ use futures::future::BoxFuture;
 use mq_node::health::StartProgress;
 use mq_node::routing::Images;
 use mq_node::{Options, StartError, Starting, Views};
+use prometheus_client::collector::Collector;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
@@ -62,8 +63,10 @@ async fn start(
     progress: StartProgress,
 ) -> Result<Broker, StartError> {
     let measured = Measured::default();
-    let collectors = |views: &Arc<Views>, images: &Arc<Images>| {
-        measured.collectors(views, images, options.limits.metrics_partitions_max)
+    let collectors = |views: &Arc<Views>, images: &Arc<Images>| -> Vec<Box<dyn Collector>> {
+        let (views, images, measured) = (Arc::clone(views), Arc::clone(images), measured.clone());
+        let series_max = options.limits.metrics_partitions_max;
+        vec![Box::new(BrokerMetrics { views, images, measured, series_max })]
     };
     let starting = Starting::open(&options, peer_port, &progress, &collectors).await?;
     let node = || Arc::clone(&starting.node);
@@ -104,11 +107,10 @@ async fn start(
 }
 
 fn start_tasks(options: &Options, parts: &Parts) {
-    let (node, surveyor) = (Arc::clone(&parts.node), Arc::clone(&parts.surveyor));
-    let lag = LagMeter { node, surveyor, metrics: parts.measured.groups.clone() };
     let interval = Duration::from_millis(options.group_metrics_interval_ms);
+    let measuring = parts.measured.groups.clone().measure(Arc::clone(&parts.surveyor), interval);
     let (stopping, transactions) = (|| parts.node.stopping.clone(), || Arc::clone(&parts.transactions));
-    tokio::spawn(stopping().run_until_cancelled_owned(lag.update_group_metrics(interval)));
+    tokio::spawn(stopping().run_until_cancelled_owned(measuring));
     tokio::spawn(stopping().run_until_cancelled_owned(transactions().end_overdue_transactions()));
     tokio::spawn(stopping().run_until_cancelled_owned(transactions().end_orphans()));
     tokio::spawn(stopping().run_until_cancelled_owned(Maintenance::run(Arc::clone(&parts.queues))));

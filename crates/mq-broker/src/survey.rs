@@ -3,6 +3,7 @@
 //! The image says where replicas should be. Only the replicas know who leads and votes, and only a leader knows who is
 //! in sync. A *survey* asks the brokers for their views, and puts them together.
 
+use futures::StreamExt;
 use mq_auth::Session;
 use mq_engine::PartitionView;
 use mq_engine::controller::{
@@ -18,7 +19,7 @@ use tokio::sync::Semaphore;
 
 /// Full surveys that may run at the same time. Each holds the views of up to all partitions.
 const SURVEYS_MAX: usize = 16;
-/// The same if only leaders are wanted. Clients look them up just when one of them hangs.
+/// How long a survey of leaders waits for the brokers. Clients look leaders up just when one of them hangs.
 const LEADERS_WAIT: Duration = Duration::from_millis(250);
 
 /// What the brokers have said about some quorums.
@@ -111,7 +112,8 @@ impl Surveyor {
         request: ReportRequest,
     ) -> Survey {
         let _permit = self.permits.acquire().await;
-        let reports = self.reports(session, request, REPORT_WAIT).await;
+        let mut reports = self.reports_of_others(session, &request, REPORT_WAIT).await;
+        reports.insert(self.node.meta.broker_id, self.node.local.report(&request));
         let connected = self.node.peers.statuses().into_iter().filter(|peer| peer.is_connected);
         let directories = connected.filter_map(|peer| Some((peer.broker, peer.directory?))).collect();
         Survey { image, reports, directories }
@@ -122,17 +124,24 @@ impl Surveyor {
         let is_unknown =
             |quorum: &QuorumId| self.node.views.view(*quorum).is_none_or(|view| view.leader.is_none());
         let unknown: Vec<_> = quorums.iter().copied().filter(is_unknown).collect();
-        let mut reports = match unknown.is_empty() {
-            true => BTreeMap::new(),
-            false => {
-                self.reports(session, ReportRequest { quorums: unknown, findings: false }, LEADERS_WAIT).await
-            }
-        };
-        reports.insert(
-            self.node.meta.broker_id,
-            self.node.local.report(&ReportRequest { quorums, findings: false }),
-        );
+        let own = ReportRequest { quorums, findings: false };
+        let mut reports = BTreeMap::new();
+        if !unknown.is_empty() {
+            let request = ReportRequest { quorums: unknown, findings: false };
+            reports = self.reports_of_others(session, &request, LEADERS_WAIT).await;
+        }
+        reports.insert(self.node.meta.broker_id, self.node.local.report(&own));
         Survey { image: self.node.images.current(), reports, directories: BTreeMap::new() }
+    }
+
+    /// The reports of the connected brokers that answer within `wait`.
+    async fn reports_of_others(
+        &self,
+        session: &Session,
+        request: &ReportRequest,
+        wait: Duration,
+    ) -> BTreeMap<BrokerId, BrokerReport> {
+        self.node.forwarding.ask(self.node.forwarding.connected(), session, request, wait).collect().await
     }
 
     pub(crate) fn broker_states(&self, image: &Image) -> BTreeMap<BrokerId, BrokerState> {

@@ -10,7 +10,7 @@ use crate::queueing::Queues;
 use crate::{BrokerSession, Oversize, QueuePartition, Receipt, ResolvedQueue};
 use mq_auth::{Meter, Session};
 use mq_engine::controller::{Image, QueueAction, QueueChange, Topic};
-use mq_engine::queues::{self, ConsumerId, Operation, Summary};
+use mq_engine::queues::{ConsumerId, Operation, Summary};
 use mq_node::forward::{Caller, Leader};
 pub use mq_peer::wire::call::{DirectReply, ReplyMessage};
 use mq_types::batch::NewRecord;
@@ -91,11 +91,8 @@ impl TrustedBroker {
     }
 
     /// The counts of a queue in one partition, with all records that were appended before the call.
-    pub async fn summary(&self, client: &Session, of: &QueuePartition) -> Result<Summary, Error> {
-        match self.queues.call_queue(&Caller::new(client.clone()), of, Operation::Describe(true)).await? {
-            queues::Reply::Described(summary) => Ok(*summary),
-            _ => Err(Error::WRONG_REPLY),
-        }
+    pub async fn summary(&self, client: &Session, of: &QueuePartition) -> Result<Box<Summary>, Error> {
+        self.queues.call_queue(&Caller::new(client.clone()), of, Operation::Describe(true)).await?.try_into()
     }
 
     /// Waits a little until a queue that is about to end has passed its dead letters on. Returns whether it has none left.

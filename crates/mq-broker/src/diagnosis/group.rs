@@ -40,34 +40,29 @@ impl GroupStatus {
         let lag: u64 = self.partitions.iter().filter_map(PartitionLag::lag_records).sum();
         let assignable = members.iter().filter(|member| !member.subscription.is_sharing());
         let idle_count = assignable.filter(|member| member.assignment.partitions.is_empty()).count();
-        let (severity, code, message) = if members.is_empty() {
-            let severity = if lag > 0 { Severity::Warning } else { Severity::Info };
-            (
-                severity,
-                FindingCode::NoMembers,
-                "nobody reads; start a consumer, or `mqctl group delete` if the group is no longer needed"
-                    .to_owned(),
-            )
-        } else if self.group.is_rebalancing && self.group.kind() == GroupKind::Classic {
+        let finding = |severity, code, message: &str| {
+            Some(Finding::new(severity, code, "group", message).since(Some(self.group.changed_at_ms)))
+        };
+        if members.is_empty() {
             let message =
-                "partitions are being assigned anew; unless the assignor is cooperative, none is read";
-            (Severity::Info, FindingCode::Rebalancing, message.to_owned())
+                "nobody reads; start a consumer, or `mqctl group delete` if the group is no longer needed";
+            finding(if lag > 0 { Severity::Warning } else { Severity::Info }, FindingCode::NoMembers, message)
         } else if self.group.is_rebalancing {
-            (
-                Severity::Info,
-                FindingCode::Rebalancing,
-                "partitions are being assigned anew; those that stay are read as usual".to_owned(),
-            )
+            let effect = match self.group.kind() {
+                GroupKind::Classic => "unless the assignor is cooperative, none is read",
+                _ => "those that stay are read as usual",
+            };
+            let message = format!("partitions are being assigned anew; {effect}");
+            finding(Severity::Info, FindingCode::Rebalancing, &message)
         } else if idle_count > 0 && self.group.protocol_type == GroupDescription::CONSUMER {
             let message = format!(
                 "there is no partition for {idle_count} of the {} members; check what they subscribe to, or add partitions",
                 members.len()
             );
-            (Severity::Info, FindingCode::IdleMembers, message)
+            finding(Severity::Info, FindingCode::IdleMembers, &message)
         } else {
-            return None;
-        };
-        Some(Finding::new(severity, code, "group", message).since(Some(self.group.changed_at_ms)))
+            None
+        }
     }
 }
 
@@ -79,12 +74,8 @@ fn member_finding(member: &MemberDescription, now_ms: i64) -> Option<Finding> {
         let what = if member.is_away { "has left to come back" } else { "sends no heartbeats" };
         let problem =
             format!("{what}, and holds {}", names(assignment.partitions.iter().chain(&assignment.revoking)));
-        (
-            FindingCode::MemberSilent,
-            problem,
-            profile.session_timeout_ms,
-            now_ms.saturating_sub_unsigned(member.silent_ms),
-        )
+        let since_ms = now_ms.saturating_sub_unsigned(member.silent_ms);
+        (FindingCode::MemberSilent, problem, profile.session_timeout_ms, since_ms)
     } else {
         let revoked_at_ms = assignment.revoking.iter().map(|held| held.changed_at_ms).min();
         let since_ms = revoked_at_ms.filter(|at_ms| now_ms.saturating_sub(*at_ms) >= SLOW_RELEASE_MS)?;
@@ -120,7 +111,7 @@ fn awaited_finding(group: &GroupDescription, member: &MemberDescription, now_ms:
 
 /// The messages name nothing that differs between partitions with the same problem, so that they can be merged.
 fn partition_finding(lag: &PartitionLag, now_ms: i64) -> Option<Finding> {
-    let subject = format!("{}/{}", lag.partition.topic.name, lag.partition.partition);
+    let subject = lag.partition.to_string();
     let Some(bounds) = lag.bounds else {
         let message = "no leader answers, so the lag is unknown; `mqctl explain partition` says why";
         return Some(Finding::new(Severity::Error, FindingCode::PartitionUnavailable, subject, message));

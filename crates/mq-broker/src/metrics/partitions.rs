@@ -1,51 +1,22 @@
 //! The gauges of partitions and of their replication. They are read from the views when the metrics are encoded.
 
+use super::{BrokerMetrics, gauges};
 use crate::survey;
 use mq_engine::PartitionView;
-use mq_engine::controller::{Image, PartitionInfo};
-use mq_node::routing::Images;
-use mq_node::{Views, wall_ms};
-use mq_types::QuorumId;
+use mq_engine::controller::{Image, PartitionInfo, Topic};
+use mq_node::wall_ms;
 use mq_types::persist::ReplicaHealth;
-use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, EncodeLabelSet};
+use mq_types::{BrokerId, QuorumId};
+use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType::Gauge;
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
-use std::sync::Arc;
-
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, EncodeLabelSet)]
-struct ByPeer {
-    peer: u32,
-}
-
-#[derive(EncodeLabelSet)]
-struct ByPartition {
-    topic: String,
-    partition: u32,
-}
-
-/// A collector of all these gauges.
-pub(super) struct Partitions {
-    pub(super) views: Arc<Views>,
-    pub(super) images: Arc<Images>,
-    /// Partitions with gauges of their own. Sums are always of all partitions.
-    pub(super) partitions_max: usize,
-}
-
-impl fmt::Debug for Partitions {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Partitions").field("partitions_max", &self.partitions_max).finish_non_exhaustive()
-    }
-}
 
 /// This broker's replica of a partition.
 struct LocalReplica<'a> {
-    labels: ByPartition,
+    topic: &'a Topic,
     partition: &'a PartitionInfo,
     view: &'a PartitionView,
-    /// Whether it is an exclusive AMQP queue, whose name is private.
-    is_exclusive: bool,
 }
 
 // A gauge's name, its help text, and its value in a view. The registry adds a period to the help texts of its own
@@ -63,33 +34,32 @@ const PARTITION_GAUGES: [PartitionGauge; 4] = [
     ("partition_size_bytes", "Bytes of the log on this broker.", |view| view.size_bytes),
 ];
 
-impl Collector for Partitions {
-    fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
-        let views: HashMap<_, _> = self.views.all().into_iter().collect();
-        let image = self.images.current();
-        // A topic in the trash and a new topic may have the same name, and two series must not have the same labels.
-        let live = image.partitions().filter(|(topic, _)| topic.deleted_at_ms.is_none());
-        let replicas = Vec::from_iter(live.filter_map(|(topic, partition)| {
-            let view = views.get(&partition.quorum)?;
-            let labels = ByPartition { topic: topic.name.clone(), partition: partition.id.0 };
-            Some(LocalReplica { labels, partition, view, is_exclusive: image.is_exclusive(topic) })
-        }));
-        encode_counts(&mut encoder, &image, &replicas, views.get(&QuorumId::CONTROLLER))?;
-        encode_follower_lag(&mut encoder, views.values())?;
+pub(super) fn encode(metrics: &BrokerMetrics, encoder: &mut DescriptorEncoder) -> fmt::Result {
+    let views: HashMap<_, _> = metrics.views.all().into_iter().collect();
+    let image = metrics.images.current();
+    // A topic in the trash and a new topic may have the same name, and two series must not have the same labels.
+    let live = image.partitions().filter(|(topic, _)| topic.deleted_at_ms.is_none());
+    let replicas = Vec::from_iter(live.filter_map(|(topic, partition)| {
+        Some(LocalReplica { topic, partition, view: views.get(&partition.quorum)? })
+    }));
+    encode_counts(encoder, &image, &replicas, views.get(&QuorumId::CONTROLLER))?;
+    encode_follower_lag(encoder, views.values())?;
 
-        // The logs of topics in the trash take space too.
-        let size_bytes: u64 = views.values().map(|view| view.size_bytes).sum();
-        let help = "Bytes of all logs on this broker.";
-        encoder.encode_descriptor("logs_size_bytes", help, None, Gauge)?.encode_gauge(&size_bytes)?;
+    // The logs of topics in the trash take space too.
+    let size_bytes: u64 = views.values().map(|view| view.size_bytes).sum();
+    let help = "Bytes of all logs on this broker.";
+    encoder.encode_descriptor("logs_size_bytes", help, None, Gauge)?.encode_gauge(&size_bytes)?;
 
-        for (name, help, value) in PARTITION_GAUGES {
-            let mut family = encoder.encode_descriptor(name, help, None, Gauge)?;
-            for replica in replicas.iter().filter(|it| !it.is_exclusive).take(self.partitions_max) {
-                family.encode_family(&replica.labels)?.encode_gauge(&value(replica.view))?;
-            }
-        }
-        Ok(())
+    // The name of an exclusive AMQP queue is private.
+    let shown =
+        Vec::from_iter(replicas.iter().filter(|it| !image.is_exclusive(it.topic)).take(metrics.series_max));
+    for (name, help, value) in PARTITION_GAUGES {
+        let series = shown.iter().map(|LocalReplica { topic, partition, view }| {
+            ([("topic", topic.name.clone()), ("partition", partition.id.0.to_string())], value(view))
+        });
+        gauges(encoder, name, help, series)?;
     }
+    Ok(())
 }
 
 fn encode_counts(
@@ -162,24 +132,19 @@ fn encode_follower_lag<'a>(
     views: impl Iterator<Item = &'a PartitionView>,
 ) -> fmt::Result {
     let now_ms = wall_ms();
-    let mut lags = BTreeMap::<ByPeer, Lag>::new();
+    let mut lags = BTreeMap::<BrokerId, Lag>::new();
     for view in views.filter(|view| view.serving) {
         for follower in view.members.iter().filter(|member| member.replica != view.replica) {
-            let lag = lags.entry(ByPeer { peer: follower.replica.broker().0 }).or_default();
+            let lag = lags.entry(follower.replica.broker()).or_default();
             lag.entries += follower.lag_entries;
             lag.longest_ms = lag.longest_ms.max(now_ms - follower.behind_since_ms.unwrap_or(now_ms));
         }
     }
     let help = "Committed entries that the peer has not acknowledged, in all quorums that this broker leads.";
-    let mut family = encoder.encode_descriptor("follower_lag_entries", help, None, Gauge)?;
-    for (peer, lag) in &lags {
-        family.encode_family(peer)?.encode_gauge(&lag.entries)?;
-    }
+    let entries = lags.iter().map(|(peer, lag)| ([("peer", peer.0)], lag.entries));
+    gauges(encoder, "follower_lag_entries", help, entries)?;
     let help =
         "The longest time for which a follower on the peer has been out of sync; 0 if all are in sync.";
-    let mut family = encoder.encode_descriptor("follower_out_of_sync_seconds", help, None, Gauge)?;
-    for (peer, lag) in &lags {
-        family.encode_family(peer)?.encode_gauge(&(lag.longest_ms as f64 / 1_000.0))?;
-    }
-    Ok(())
+    let seconds = lags.iter().map(|(peer, lag)| ([("peer", peer.0)], lag.longest_ms as f64 / 1_000.0));
+    gauges(encoder, "follower_out_of_sync_seconds", help, seconds)
 }

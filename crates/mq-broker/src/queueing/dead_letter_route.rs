@@ -129,11 +129,8 @@ impl Queues {
     /// names a right that it lacks.
     pub(super) fn authorize_move(&self, image: &Image, queue: &ResolvedQueue) -> bool {
         let Some(session) = queue.acting_user().map(Session::acting_for) else { return true };
-        queue
-            .check_dead_letter_rights(&self.node, image, &session, |it| {
-                self.node.security.authority.authorize(&session, it)
-            })
-            .is_ok()
+        let check = |permission: Permission<'_>| self.node.security.authority.authorize(&session, permission);
+        queue.check_dead_letter_rights(&self.node, image, &session, check).is_ok()
     }
 
     /// Counts records as read and as written by a queue's user. Returns the pause that is due.
@@ -148,7 +145,7 @@ impl Queues {
         let finding = |(quorum, id)| {
             let of = find_queue(image, quorum, id)?;
             let obstacle = self.dead_letter_route(image, &of.queue)?.obstacle?;
-            let subject = format!("{}/{}", of.queue.topic.name, of.partition);
+            let subject = of.resolved().to_string();
             Some(Finding::new(Severity::Warning, FindingCode::DeadLettersPaused, subject, obstacle))
         };
         self.node.views.queues.with_dead_letters().into_iter().filter_map(finding).collect()

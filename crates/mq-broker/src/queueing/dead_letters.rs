@@ -16,17 +16,17 @@ use mq_engine::queues::{
 };
 use mq_node::forward::Caller;
 use mq_node::{WhenFull, wall_ms};
-use mq_types::TopicId;
 use mq_types::batch::{Batch, Record};
 use mq_types::partitioner::partition_for_key;
+use mq_types::{Offset, TopicId};
 use std::sync::Arc;
 
 /// Where a queue's dead letters go.
 enum Destination<'a> {
     Topic {
         topic: &'a Arc<Topic>,
-        /// Whether one of its queues passes dead letters on too, so that it may be part of a cycle.
-        leads_on: bool,
+        /// Whether a queue of the topic passes dead letters on too, so that there may be a cycle.
+        may_cycle: bool,
     },
     Exchange(DeadLetterExchange, Arc<dyn ExchangeCalls>),
 }
@@ -43,8 +43,8 @@ impl Destination<'_> {
                 return Some(Err(Error::UnknownTopic { topic: name.to_owned() }));
             };
             let mut queues = topic.queues.keys().filter_map(|group| ResolvedQueue::of(topic, group).ok());
-            let leads_on = queues.any(|queue| queue.dead_letter_target(image).is_some());
-            return Some(Ok(Destination::Topic { topic, leads_on }));
+            let may_cycle = queues.any(|queue| queue.dead_letter_target(image).is_some());
+            return Some(Ok(Destination::Topic { topic, may_cycle }));
         }
         let exchange = queue.dead_letter_exchange(image)?;
         Some(Ok(Destination::Exchange(exchange, queues.exchanges.wait(&queues.node.stopping).await?)))
@@ -76,7 +76,7 @@ impl Maintenance {
                 return Ok(());
             };
             let _step = self.steps.acquire().await;
-            let dead = self.read_selected(of, Selection::Dead, from.0).await?;
+            let dead = self.read_selected(of, Selection::Dead, from).await?;
             if dead.is_empty() {
                 return Ok(());
             }
@@ -93,11 +93,11 @@ impl Maintenance {
             if !self.queues.authorize_move(&image, &of.queue) {
                 return Ok(());
             }
-            let mut sent = Vec::new();
+            let mut queued = Vec::new();
             for letter in state.read(dead, destination.is_at_least_once()) {
-                sent.push(self.publish_copies(of, &image, &destination, &letter).await);
+                queued.push(self.publish_copies(of, &image, &destination, &letter).await);
             }
-            for receipts in sent {
+            for receipts in queued {
                 if let Some(error) = state.copied(outcomes(receipts).await) {
                     tracing::debug!(%error, "a dead letter stays in its queue for now");
                 }
@@ -120,15 +120,14 @@ impl Maintenance {
         Letter { offset, death, record, stored_in }: &Letter,
     ) -> Result<Vec<Receipt>, DiscardCause> {
         match destination {
-            Destination::Topic { topic, leads_on } => {
+            Destination::Topic { topic, may_cycle } => {
                 let path = DeadPath::of(record, &of.queue.topic.name, death.cause());
-                let header = leads_on.then(|| path.header_for(&topic.name));
-                let record = without_unchecked_user_id(image, record, &of.queue.topic, topic);
-                let to = (*topic, header.as_deref());
-                match path.closes_cycle(&topic.name) {
-                    true => Err(DiscardCause::Cycle),
-                    false => Ok(vec![self.publish_to_dead_letter_topic(of, offset.0, death, &record, to)]),
+                if path.closes_cycle(&topic.name) {
+                    return Err(DiscardCause::Cycle);
                 }
+                let path = may_cycle.then(|| path.header_for(&topic.name));
+                let record = without_unchecked_user_id(image, record, &of.queue.topic, topic);
+                Ok(vec![self.publish_to_topic(of, *offset, death, &record, topic, path.as_deref())])
             }
             Destination::Exchange(from, exchanges) => {
                 let letter = DeadLetter { image, from, death, record, stored_in };
@@ -138,13 +137,14 @@ impl Maintenance {
         }
     }
 
-    fn publish_to_dead_letter_topic(
+    fn publish_to_topic(
         &self,
         of: &QueuePartition,
-        offset: u64,
+        offset: Offset,
         death: &Death,
         record: &Record,
-        (topic, path): (&Arc<Topic>, Option<&str>),
+        topic: &Arc<Topic>,
+        path: Option<&str>,
     ) -> Receipt {
         let count = topic.partitions.len() as u32;
         let partition =
@@ -154,7 +154,7 @@ impl Maintenance {
                 publish(&self.queues, topic, partition, record, Oversize::Compress)
             })
         };
-        let origin = format!("{}/{}@{offset}", of.queue.topic.name, of.partition);
+        let origin = format!("{}@{offset}", of.resolved());
         let facts = Facts::of(record, 0);
         let [ttl_ms, due_ms] = [facts.ttl_ms, facts.due_ms].map(|ms| ms.map(|ms| ms.to_string()));
         // These would delay the dead letter, or let it die again.
@@ -172,7 +172,7 @@ impl Maintenance {
             ("mq-dead-deliver-at", due_ms.as_deref()),
         ]);
         let receipt = publish_with(&changes);
-        // The record counts for more than the story of its death.
+        // A record that is too large with the headers about its death goes without them.
         if receipt.size_error().is_some() { publish_with(&changes[..needed_count]) } else { receipt }
     }
 }
@@ -180,11 +180,12 @@ impl Maintenance {
 /// Makes dead letters of the records that a full queue has refused, if its overflow is `reject-publish-dlx`. Calls
 /// `answer` with whether it has done so: when they are stored, or a little later at the latest.
 ///
-/// This returns without waiting for them: the caller is a sender, and two full queues may pass dead letters to each other.
+/// Returns without waiting for the dead letters: the caller is a sender, and two full queues may pass dead letters to each other.
 pub(super) async fn dead_letter_refused(
     queues: &Arc<Queues>,
     caller: &Caller,
-    (topic, partition): (TopicId, u32),
+    topic: TopicId,
+    partition: u32,
     batch: &Batch,
     stored_count: u32,
     answer: impl FnOnce(bool) + Send + 'static,

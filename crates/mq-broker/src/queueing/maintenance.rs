@@ -98,11 +98,11 @@ impl Maintenance {
             true => self.pass_dead_letters_on(&of, state).await,
             false => Ok(()),
         };
-        let mut from = summary.is_pinning.then_some(0);
+        let mut from = summary.is_pinning.then_some(Offset(0));
         while let Some(first) = from {
             let _step = self.steps.acquire().await;
             let records = self.read_selected(&of, Selection::Pinning, first).await?;
-            from = records.last().map(|(item, _)| item.offset + 1);
+            from = records.last().map(|(item, _)| Offset(item.offset + 1));
             self.append_again(&of, records).await?;
         }
         if summary.is_abandoned {
@@ -125,12 +125,8 @@ impl Maintenance {
             "deleting a queue that its consumers have abandoned"
         );
         let action = Some(QueueAction::Delete(queue.id));
-        self.queues
-            .change_queues(
-                &self.caller,
-                QueueChange { name: queue.group.clone(), host: String::new(), action },
-            )
-            .await
+        let change = QueueChange { name: queue.group.clone(), host: String::new(), action };
+        self.queues.change_queues(&self.caller, change).await
     }
 
     /// Reads about [`STEP_BYTES`] of the selected records from this offset on. Some offsets have no record.
@@ -138,12 +134,13 @@ impl Maintenance {
         &self,
         of: &QueuePartition,
         selection: Selection,
-        from: u64,
+        from: Offset,
     ) -> Result<Vec<(Item, Option<Record>)>, Error> {
-        let peek = Operation::Peek(Peek { from, items_max: PEEK_ITEMS_MAX, selection: selection.into() });
-        let peeked: Peeked = self.queues.call_queue(&self.caller, of, peek).await?.try_into()?;
-        let (mut reader, mut records, mut size_bytes) =
-            (self.queues.node.record_reader(&self.caller, of.resolved()), Vec::new(), 0);
+        let peek = Peek { from: from.0, items_max: PEEK_ITEMS_MAX, selection: selection.into() };
+        let peeked: Peeked =
+            self.queues.call_queue(&self.caller, of, Operation::Peek(peek)).await?.try_into()?;
+        let mut reader = self.queues.node.record_reader(&self.caller, of.resolved());
+        let (mut records, mut size_bytes) = (Vec::new(), 0);
         for item in peeked.items {
             // A record that cannot be read must not hold up those behind it.
             let record = match reader.read(item.location, 1).await {

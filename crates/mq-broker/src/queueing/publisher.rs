@@ -49,8 +49,9 @@ struct Sender {
 #[derive(Default)]
 struct State {
     batches: Batches<Arc<BatchResult>>,
-    /// The topic's `max.message.bytes`, and the state of the topic that it is from.
-    limit: Option<(Arc<Topic>, usize)>,
+    /// The topic's `max.message.bytes`, parsed once for each version of the topic.
+    max_bytes: usize,
+    parsed_from: Option<Arc<Topic>>,
 }
 
 type BatchResult = SetOnce<Result<(), Refusal>>;
@@ -154,11 +155,11 @@ pub(crate) fn publish(
     let quorum = topic.partitions[partition as usize].quorum;
     let sender = Arc::clone(queues.publisher.senders.lock().entry(quorum).or_insert_with(new));
     let mut state = sender.state.lock();
-    state.limit.take_if(|(of, _)| !Arc::ptr_eq(of, topic));
-    let max_bytes = state
-        .limit
-        .get_or_insert_with(|| (Arc::clone(topic), TopicConfig::of(topic).max_message_bytes as usize))
-        .1;
+    if !state.parsed_from.as_ref().is_some_and(|parsed| Arc::ptr_eq(parsed, topic)) {
+        state.max_bytes = TopicConfig::of(topic).max_message_bytes as usize;
+        state.parsed_from = Some(Arc::clone(topic));
+    }
+    let max_bytes = state.max_bytes;
     let queued = match state.batches.push(record, max_bytes, oversize) {
         Ok(queued) => queued,
         Err(error) => return Receipt::refused(quorum, error),
@@ -180,7 +181,7 @@ impl Sender {
             let (mut append, result) = queued.into_append(self.topic, 0);
             let (whole, mut step) = (append.batch().clone(), append.attempt());
             let outcome = loop {
-                let taken = match step {
+                let next_step = match step {
                     Step::GetProducerId => queues
                         .producer_ids
                         .new_producer_id(&caller)
@@ -198,26 +199,23 @@ impl Sender {
                     }
                     Step::Answer(outcome) => break outcome,
                 };
-                step = taken.unwrap_or_else(|error| {
-                    let (now_ms, is_stopping) =
-                        (began.elapsed().as_millis() as u64, queues.node.check_running().is_err());
-                    append.failed(
-                        error,
-                        FailureContext { now_ms, is_stopping, has_lost_owner: self.has_lost_owner(&queues) },
-                    )
+                step = next_step.unwrap_or_else(|error| {
+                    let context = FailureContext {
+                        now_ms: began.elapsed().as_millis() as u64,
+                        is_stopping: queues.node.check_running().is_err(),
+                        has_lost_owner: self.has_lost_owner(&queues),
+                    };
+                    append.failed(error, context)
                 });
             };
-            let full_from = outcome
-                .as_ref()
-                .err()
-                .filter(|it| it.error.reason() == ErrorReason::QueueFull)
-                .map(|it| it.stored_count);
+            let overflow = outcome.as_ref().err().filter(|it| it.error.reason() == ErrorReason::QueueFull);
+            let first_refused = overflow.map(|it| it.stored_count);
             let answer = move |are_dead_letters| {
                 drop(result.set(outcome.map_err(|shortfall| Refusal { shortfall, are_dead_letters })));
             };
-            match full_from {
+            match first_refused {
                 Some(from) => {
-                    dead_letter_refused(&queues, &caller, (self.topic, self.partition), &whole, from, answer)
+                    dead_letter_refused(&queues, &caller, self.topic, self.partition, &whole, from, answer)
                         .await;
                 }
                 None => answer(false),
@@ -248,6 +246,6 @@ impl Sender {
     fn has_lost_owner(&self, queues: &Queues) -> bool {
         let image = queues.node.images.current();
         let owner = image.topics.get(&self.topic).and_then(|topic| image.declared_queue(topic)?.owner);
-        owner.zip(queues.exchanges.get()).is_some_and(|(owner, known)| known.has_ended(owner))
+        owner.zip(queues.exchanges.get()).is_some_and(|(owner, exchanges)| exchanges.has_ended(owner))
     }
 }

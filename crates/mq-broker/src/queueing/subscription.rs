@@ -136,12 +136,11 @@ impl Subscription {
             queues.iter().flat_map(ResolvedQueue::partitions).filter_map(|of| shared.add_feed(of)),
         );
         if role != Role::Holder {
-            let greeted = join_all(feeds.iter().map(|feed| feed.announce(&shared))).await;
-            greeted
-                .into_iter()
-                .filter_map(Result::err)
-                .find(|error| !error.reason().is_transient())
-                .map_or(Ok(()), Err)?;
+            let announced = join_all(feeds.iter().map(|feed| feed.announce(&shared))).await;
+            let mut errors = announced.into_iter().filter_map(Result::err);
+            if let Some(error) = errors.find(|error| !error.reason().is_transient()) {
+                return Err(error);
+            }
         }
         feeds.into_iter().for_each(|feed| feed.spawn(&shared));
         Ok(subscription)
