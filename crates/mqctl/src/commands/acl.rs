@@ -6,7 +6,7 @@ use mq_types::printable::printable;
 use super::auth::{call, report};
 use crate::{
     cli::access::{AclExplain, Effect, Rules},
-    exit::{Exit, usage},
+    exit::usage,
     json::access as json,
     output::yes_or_no,
     rule::{operation_text, resource_text, rule_text},
@@ -14,14 +14,14 @@ use crate::{
     table::{Table, or_dash},
 };
 
-pub(super) async fn add(session: &Session, effect: Effect, args: &Rules) -> anyhow::Result<Exit> {
+pub(super) async fn add(session: &Session, effect: Effect, args: &Rules) -> anyhow::Result<()> {
     let rules = rules(effect, args);
     let request = v1::AddRulesRequest { rules: rules.clone(), validate_only: args.change.dry_run };
     call(session, session.client.add_rules(request)).await?;
     report(session, args.change, &lines("added", &rules), &lines("would add", &rules))
 }
 
-pub(super) async fn remove(session: &Session, effect: Effect, args: &Rules) -> anyhow::Result<Exit> {
+pub(super) async fn remove(session: &Session, effect: Effect, args: &Rules) -> anyhow::Result<()> {
     let rules = rules(effect, args);
     let request = v1::RemoveRulesRequest { rules: rules.clone(), validate_only: args.change.dry_run };
     call(session, session.client.remove_rules(request)).await?;
@@ -47,7 +47,7 @@ fn lines(verb: &str, rules: &[v1::Rule]) -> String {
     Vec::from_iter(rules.iter().map(|rule| format!("{verb}: {}", rule_text(rule.clone())))).join("\n")
 }
 
-pub(super) async fn list(session: &Session, subject: Option<String>) -> anyhow::Result<Exit> {
+pub(super) async fn list(session: &Session, subject: Option<String>) -> anyhow::Result<()> {
     let mut access = call(session, session.client.describe_access()).await?;
     if let Some(subject) = subject {
         let user = access.users.iter().find(|user| user.name == subject);
@@ -69,11 +69,10 @@ pub(super) async fn list(session: &Session, subject: Option<String>) -> anyhow::
             .column("HOST", |rule| or_dash(rule.host.as_ref()))
             .column("BUILT-IN", |rule| yes_or_no(rule.built_in))
             .text()
-    })?;
-    Ok(Exit::Ok)
+    })
 }
 
-pub(super) async fn explain(session: &Session, args: AclExplain) -> anyhow::Result<Exit> {
+pub(super) async fn explain(session: &Session, args: AclExplain) -> anyhow::Result<()> {
     let what = format!("{} {}", operation_text(args.operation), resource_text(&args.resource));
     let request = v1::ExplainAccessRequest {
         user: args.name.clone(),
@@ -88,6 +87,5 @@ pub(super) async fn explain(session: &Session, args: AclExplain) -> anyhow::Resu
             format!("by the rule {}", printable(&rule_text(rule)))
         });
         format!("{} {} {what}: {why}", args.name, if allowed { "may" } else { "may not" })
-    })?;
-    Ok(Exit::Ok)
+    })
 }

@@ -8,7 +8,6 @@ use mq_types::printable::printable;
 
 use crate::{
     cli::access::Change,
-    exit::Exit,
     json::access as json,
     session::{ErrorWithHint, Session},
     suggest::nearest,
@@ -17,7 +16,7 @@ use crate::{
 const ALWAYS_ENFORCED: &str = "this broker enforces rules in every mode, because other machines can reach it and \
                                security.allow_insecure_listeners is not set";
 
-pub(super) async fn status(session: &Session) -> anyhow::Result<Exit> {
+pub(super) async fn status(session: &Session) -> anyhow::Result<()> {
     let status = json::Status::from(session.call(session.client.describe_session()).await?);
     session.output.print(&status, |_| {
         let who = match (&status.user, &status.method, &status.login_error) {
@@ -34,11 +33,10 @@ pub(super) async fn status(session: &Session) -> anyhow::Result<Exit> {
             _ => "everybody may do everything, except to manage access",
         };
         format!("user   {who}\nmode   {}: {meaning}", status.mode)
-    })?;
-    Ok(Exit::Ok)
+    })
 }
 
-pub(super) async fn set_mode(session: &Session, mode: Mode, change: Change) -> anyhow::Result<Exit> {
+pub(super) async fn set_mode(session: &Session, mode: Mode, change: Change) -> anyhow::Result<()> {
     let request = SetModeRequest { mode: mode.into(), validate_only: change.dry_run };
     call(session, session.client.set_mode(request)).await?;
     let what = match mode {
@@ -46,11 +44,11 @@ pub(super) async fn set_mode(session: &Session, mode: Mode, change: Change) -> a
         Mode::Observe => "observe: nothing is refused, and the audit log says who would be",
         _ => "let everybody read, write and delete everything",
     };
-    let exit = report(session, change, &format!("the brokers now {what}"), &format!("would {what}"))?;
+    report(session, change, &format!("the brokers now {what}"), &format!("would {what}"))?;
     if mode != Mode::Enforce && !change.dry_run && session.client.describe_session().await?.enforced {
         session.say(&format!("but {ALWAYS_ENFORCED}"));
     }
-    Ok(exit)
+    Ok(())
 }
 
 /// Like [`Session::call`], with the most similar name if a user or a role does not exist.
@@ -76,11 +74,10 @@ pub(super) async fn call<T>(
 }
 
 /// Reports a change that has succeeded, or would. The texts may have several lines, so they quote only the user's arguments.
-pub(super) fn report(session: &Session, change: Change, done: &str, would: &str) -> anyhow::Result<Exit> {
+pub(super) fn report(session: &Session, change: Change, done: &str, would: &str) -> anyhow::Result<()> {
     let text = if change.dry_run { would } else { done };
     text.lines().for_each(|line| session.say(line));
-    session.output.print_json(&json::Changed { dry_run: change.dry_run, password: None })?;
-    Ok(Exit::Ok)
+    session.output.print_json(&json::Changed { dry_run: change.dry_run, password: None })
 }
 
 /// Names as one word, or "-" for none.

@@ -23,7 +23,7 @@ use mq_tls::{BrokerName, CA_FILE, Holder, Issuer, KeyPair, read_certificates_pem
 use super::user::random_password;
 use crate::{
     cli::{Globals, access::GenerateCerts},
-    exit::{Exit, usage},
+    exit::usage,
     output::print_message,
     text_input::read_text,
 };
@@ -36,7 +36,7 @@ const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 const PRIVATE: u32 = 0o600;
 const READABLE: u32 = 0o644;
 
-pub(super) fn run(globals: &Globals, args: &GenerateCerts) -> anyhow::Result<Exit> {
+pub(super) fn run(globals: &Globals, args: &GenerateCerts) -> anyhow::Result<()> {
     let brokers = brokers(&globals.connection.brokers, &args.dir)?;
     check_names(&brokers, args)?;
     let dir = &args.dir;
@@ -95,7 +95,7 @@ pub(super) fn run(globals: &Globals, args: &GenerateCerts) -> anyhow::Result<Exi
         lines.iter().for_each(|line| print_message(line));
         print_message(&format!("the certificates are valid for {} days", args.days));
     }
-    Ok(Exit::Ok)
+    Ok(())
 }
 
 /// Parses `HOST` and `ID=HOST`. A host keeps the id that it has in `dir`; a new one gets the next after all others.

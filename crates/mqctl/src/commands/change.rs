@@ -9,7 +9,6 @@ use tokio::time::Instant;
 
 use crate::{
     cli::cluster::SlowChange,
-    exit::Exit,
     json,
     output::{Spinner, counted, joined},
     session::{REMINDER_INTERVAL, Session},
@@ -41,7 +40,7 @@ pub(super) async fn follow(
     action: &str,
     moves: &[json::Move],
     progress: impl AsyncFn() -> Result<Progress, ClientError>,
-) -> anyhow::Result<Exit> {
+) -> anyhow::Result<()> {
     if !session.output.is_json() && !moves.is_empty() {
         session.output.print(&moves, |_| move_table(moves))?;
     }
@@ -58,8 +57,7 @@ pub(super) async fn follow(
         };
         session.say(&format!("done: {}", result?));
     }
-    session.output.print_json(&json::Change { dry_run: options.dry_run, complete, moves })?;
-    Ok(Exit::Ok)
+    session.output.print_json(&json::Change { dry_run: options.dry_run, complete, moves })
 }
 
 /// Returns the result of the change. Until then, `left` holds what is left to do.

@@ -24,7 +24,7 @@ use crate::{
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 
 /// `cluster info`: prints the cluster and its brokers.
-pub(super) async fn info(session: &Session) -> anyhow::Result<Exit> {
+pub(super) async fn info(session: &Session) -> anyhow::Result<()> {
     let cluster = describe(session).await?;
     if !session.output.is_json() {
         let json::Cluster { cluster_id, metadata_revision, level, features, .. } = &cluster;
@@ -38,15 +38,13 @@ pub(super) async fn info(session: &Session) -> anyhow::Result<Exit> {
         );
         writeln!(io::stdout(), "{head}").context(NOT_PRINTED)?;
     }
-    session.output.print(&cluster, |wide| broker_table(&cluster.brokers, wide))?;
-    Ok(Exit::Ok)
+    session.output.print(&cluster, |wide| broker_table(&cluster.brokers, wide))
 }
 
 /// `cluster brokers`: prints the brokers alone.
-pub(super) async fn brokers(session: &Session) -> anyhow::Result<Exit> {
+pub(super) async fn brokers(session: &Session) -> anyhow::Result<()> {
     let brokers = describe(session).await?.brokers;
-    session.output.print(&brokers, |wide| broker_table(&brokers, wide))?;
-    Ok(Exit::Ok)
+    session.output.print(&brokers, |wide| broker_table(&brokers, wide))
 }
 
 async fn describe(session: &Session) -> anyhow::Result<json::Cluster> {

@@ -7,14 +7,14 @@ use crate::{
     cli::cluster::{
         BrokerChoice, ClusterDrain, ClusterRaiseLevel, ClusterRemove, ClusterUndrain, SlowChange,
     },
-    exit::{Exit, usage},
+    exit::usage,
     json,
     output::counted,
     session::Session,
 };
 
 /// `cluster drain`.
-pub(super) async fn drain(session: &Session, args: ClusterDrain) -> anyhow::Result<Exit> {
+pub(super) async fn drain(session: &Session, args: ClusterDrain) -> anyhow::Result<()> {
     let ClusterDrain { broker, leaders_only, change } = args;
     let broker_id = chosen_id(session, broker).await?;
     let request = v1::DrainBrokerRequest { broker_id, leaders_only, validate_only: change.dry_run };
@@ -95,7 +95,7 @@ async fn leadership_left(session: &Session, id: i32) -> Result<Progress, ClientE
 }
 
 /// `cluster undrain`.
-pub(super) async fn undrain(session: &Session, args: ClusterUndrain) -> anyhow::Result<Exit> {
+pub(super) async fn undrain(session: &Session, args: ClusterUndrain) -> anyhow::Result<()> {
     let (broker_id, dry_run) = (chosen_id(session, args.broker).await?, args.dry_run);
     let brokers = session.call(session.client.describe_cluster(&[])).await?.brokers;
     let before = brokers.iter().find(|broker| broker.broker_id == broker_id).map(v1::Broker::drain);
@@ -113,8 +113,7 @@ pub(super) async fn undrain(session: &Session, args: ClusterUndrain) -> anyhow::
             format!("undrained broker {broker_id}; mqctl cluster rebalance moves replicas back to it")
         }
     });
-    session.output.print_json(&json::Change { dry_run, complete: !dry_run, moves: &[] })?;
-    Ok(Exit::Ok)
+    session.output.print_json(&json::Change { dry_run, complete: !dry_run, moves: &[] })
 }
 
 pub(super) async fn chosen_id(session: &Session, choice: BrokerChoice) -> anyhow::Result<i32> {
@@ -128,7 +127,7 @@ pub(super) async fn chosen_id(session: &Session, choice: BrokerChoice) -> anyhow
 }
 
 /// `cluster remove`. The request is checked first, so that nobody is asked to confirm what would be refused.
-pub(super) async fn remove(session: &Session, args: ClusterRemove) -> anyhow::Result<Exit> {
+pub(super) async fn remove(session: &Session, args: ClusterRemove) -> anyhow::Result<()> {
     let broker_id = args.broker;
     let remove = async |validate_only| {
         session.call(session.client.remove_broker(v1::RemoveBrokerRequest { broker_id, validate_only })).await
@@ -156,14 +155,13 @@ async fn removal_left(session: &Session, id: i32, moves: &[json::Move]) -> Resul
 }
 
 /// `cluster rebalance`.
-pub(super) async fn rebalance(session: &Session, change: SlowChange) -> anyhow::Result<Exit> {
+pub(super) async fn rebalance(session: &Session, change: SlowChange) -> anyhow::Result<()> {
     let request = v1::RebalanceRequest { validate_only: change.dry_run };
     let moves = json::converted(session.call(session.client.rebalance(request)).await?);
     if moves.is_empty() {
         session.say("nothing to move");
         let dry_run = change.dry_run;
-        session.output.print_json(&json::Change { dry_run, complete: !dry_run, moves: &[] })?;
-        return Ok(Exit::Ok);
+        return session.output.print_json(&json::Change { dry_run, complete: !dry_run, moves: &[] });
     }
     let partitions = counted(moves.len() as u64, "partition");
     let (action, result) = (format!("move {partitions}"), format!("moved {partitions}"));
@@ -171,7 +169,7 @@ pub(super) async fn rebalance(session: &Session, change: SlowChange) -> anyhow::
 }
 
 /// `cluster raise-level`.
-pub(super) async fn raise_level(session: &Session, args: ClusterRaiseLevel) -> anyhow::Result<Exit> {
+pub(super) async fn raise_level(session: &Session, args: ClusterRaiseLevel) -> anyhow::Result<()> {
     let raise = async |level, validate_only| {
         session.call(session.client.raise_level(v1::RaiseLevelRequest { level, validate_only })).await
     };
@@ -189,6 +187,5 @@ pub(super) async fn raise_level(session: &Session, args: ClusterRaiseLevel) -> a
         raise(level, false).await?;
         session.say(&format!("raised {step}"));
     }
-    session.output.print_json(&json::RaisedLevel { dry_run: args.dry_run, previous_level, level })?;
-    Ok(Exit::Ok)
+    session.output.print_json(&json::RaisedLevel { dry_run: args.dry_run, previous_level, level })
 }

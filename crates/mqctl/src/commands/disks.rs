@@ -6,14 +6,13 @@ use mq_client::v1::DescribeDisksRequest;
 use super::change::size;
 use crate::{
     cli::cluster::ClusterDisks,
-    exit::Exit,
     json::disks::{Disk, Disks},
     output::print_message,
     session::Session,
     table::{Table, coloured},
 };
 
-pub(super) async fn run(session: &Session, args: ClusterDisks) -> anyhow::Result<Exit> {
+pub(super) async fn run(session: &Session, args: ClusterDisks) -> anyhow::Result<()> {
     let request = DescribeDisksRequest { broker_id: args.broker.unwrap_or(0), largest_count: args.count };
     let found = Disks::from(session.call(session.client.describe_disks(request)).await?);
     session.output.print(&found, |_| {
@@ -30,7 +29,7 @@ pub(super) async fn run(session: &Session, args: ClusterDisks) -> anyhow::Result
     for broker in &found.unanswered {
         print_message(&format!("mqctl: {broker}"));
     }
-    Ok(Exit::Ok)
+    Ok(())
 }
 
 fn disk_table(disks: &[Disk]) -> String {

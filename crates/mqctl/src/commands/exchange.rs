@@ -4,7 +4,6 @@ use mq_client::v1::TraceRouteRequest;
 
 use crate::{
     cli::exchange::{ExchangeDescribe, ExchangeList},
-    exit::Exit,
     json::exchange::{Binding, Description, Exchange, Route},
     output::counted,
     session::Session,
@@ -15,15 +14,14 @@ use crate::{
 const DEFAULT_EXCHANGE: &str = "amq.default";
 
 /// `exchange list`.
-pub(super) async fn list(session: &Session, args: ExchangeList) -> anyhow::Result<Exit> {
+pub(super) async fn list(session: &Session, args: ExchangeList) -> anyhow::Result<()> {
     let listed = session.call(session.client.list_exchanges(args.vhost.as_deref())).await?;
     let exchanges = Vec::from_iter(listed.into_iter().map(Exchange::from));
-    session.output.print(&exchanges, |_| exchange_table(&exchanges))?;
-    Ok(Exit::Ok)
+    session.output.print(&exchanges, |_| exchange_table(&exchanges))
 }
 
 /// `exchange describe`.
-pub(super) async fn describe(session: &Session, args: ExchangeDescribe) -> anyhow::Result<Exit> {
+pub(super) async fn describe(session: &Session, args: ExchangeDescribe) -> anyhow::Result<()> {
     let name = if args.exchange == DEFAULT_EXCHANGE { "" } else { args.exchange.as_str() };
     let (exchange, bindings) = session.call(session.client.describe_exchange(&args.vhost, name)).await?;
     let bindings = bindings.into_iter().map(Binding::from).collect();
@@ -47,8 +45,7 @@ pub(super) async fn describe(session: &Session, args: ExchangeDescribe) -> anyho
             None => binding_table(&described.bindings),
         };
         format!("{}\n\n{below}", exchange_table(std::slice::from_ref(&described.exchange)))
-    })?;
-    Ok(Exit::Ok)
+    })
 }
 
 fn route_text(route: &Route) -> String {

@@ -10,21 +10,19 @@ use anyhow::Context;
 use clap::CommandFactory;
 use clap_complete::Shell;
 
-use crate::{cli::Cli, exit::Exit, output::NOT_PRINTED};
+use crate::{cli::Cli, output::NOT_PRINTED};
 
 /// Prints a shell's completion script.
-pub(super) fn completion(shell: Shell) -> anyhow::Result<Exit> {
+pub(super) fn completion(shell: Shell) -> anyhow::Result<()> {
     // Generated into memory first, because the generator panics when stdout is closed.
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut Cli::command(), "mqctl", &mut script);
-    io::stdout().write_all(&script).context(NOT_PRINTED)?;
-    Ok(Exit::Ok)
+    io::stdout().write_all(&script).context(NOT_PRINTED)
 }
 
 /// Writes a man page for each command.
-pub(super) fn man_pages(dir: &Path) -> anyhow::Result<Exit> {
+pub(super) fn man_pages(dir: &Path) -> anyhow::Result<()> {
     fs::create_dir_all(dir)
         .and_then(|()| clap_mangen::generate_to(Cli::command(), dir))
-        .with_context(|| format!("cannot write the man pages into {}", dir.display()))?;
-    Ok(Exit::Ok)
+        .with_context(|| format!("cannot write the man pages into {}", dir.display()))
 }

@@ -10,7 +10,6 @@ use mq_client::{
 use super::cluster::age_text;
 use crate::{
     cli::group::{GroupHistory, GroupList},
-    exit::Exit,
     json::group::{Description, Lag, Member, OffsetChange, Partitions, PastChange, Summary},
     output::{counted, joined},
     session::{ErrorWithHint, Session},
@@ -50,7 +49,7 @@ pub(super) async fn call<T>(
 }
 
 /// `group list`.
-pub(super) async fn list(session: &Session, args: GroupList) -> anyhow::Result<Exit> {
+pub(super) async fn list(session: &Session, args: GroupList) -> anyhow::Result<()> {
     let request = ListGroupsRequest { name_pattern: args.pattern.unwrap_or_default(), ..Default::default() };
     let groups = session.call(session.client.list_groups(request)).await?;
     let groups: Vec<_> = groups.into_iter().map(Summary::from).collect();
@@ -63,12 +62,11 @@ pub(super) async fn list(session: &Session, args: GroupList) -> anyhow::Result<E
             .column_if(wide, "REBALANCES", |group| group.rebalance_count)
             .column_if(wide, "CHANGED", |group| time_text(Some(group.changed_at_ms)))
             .text()
-    })?;
-    Ok(Exit::Ok)
+    })
 }
 
 /// `group describe`: prints a group with its partitions and its members.
-pub(super) async fn describe(session: &Session, group: &str) -> anyhow::Result<Exit> {
+pub(super) async fn describe(session: &Session, group: &str) -> anyhow::Result<()> {
     let found = Description::from(call(session, group, session.client.describe_group(group)).await?);
     session.output.print(&found, |wide| {
         let Summary { state, member_count, .. } = found.summary;
@@ -81,12 +79,11 @@ pub(super) async fn describe(session: &Session, group: &str) -> anyhow::Result<E
         parts.extend((!found.partitions.is_empty()).then(|| lag_text(&found.partitions, wide)));
         parts.extend((!found.members.is_empty()).then(|| members_text(&found.members, wide)));
         parts.join("\n\n")
-    })?;
-    Ok(Exit::Ok)
+    })
 }
 
 /// `group history`.
-pub(super) async fn history(session: &Session, args: GroupHistory) -> anyhow::Result<Exit> {
+pub(super) async fn history(session: &Session, args: GroupHistory) -> anyhow::Result<()> {
     let request = ListGroupHistoryRequest {
         group: args.group.clone(),
         topic_partition: args.partition,
@@ -110,7 +107,7 @@ pub(super) async fn history(session: &Session, args: GroupHistory) -> anyhow::Re
     if has_more {
         session.say("there are older changes: --count shows more");
     }
-    Ok(Exit::Ok)
+    Ok(())
 }
 
 pub(super) fn changes_text(changes: &[OffsetChange]) -> String {

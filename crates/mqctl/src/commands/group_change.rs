@@ -11,14 +11,14 @@ use super::{
 };
 use crate::{
     cli::group::{GroupChange, GroupDelete, GroupRemoveMember, GroupSeek},
-    exit::{Exit, usage},
+    exit::usage,
     json::group::{Changes, Description, Lag, OffsetChange, Removal},
     output::counted,
     session::Session,
 };
 
 /// `group seek`: looks up the offsets, and sets all of them in one step, which `undo` takes back as a whole.
-pub(super) async fn seek(session: &Session, args: GroupSeek) -> anyhow::Result<Exit> {
+pub(super) async fn seek(session: &Session, args: GroupSeek) -> anyhow::Result<()> {
     let GroupChange { group, dry_run, .. } = &args.change;
     let may_create = !args.topics.is_empty() && args.to.is_some() && !args.out_of_range;
     let described = call(session, group, async {
@@ -94,7 +94,7 @@ async fn targets(
 }
 
 /// `group undo`.
-pub(super) async fn undo(session: &Session, args: GroupChange) -> anyhow::Result<Exit> {
+pub(super) async fn undo(session: &Session, args: GroupChange) -> anyhow::Result<()> {
     let request = v1::UndoSeekRequest { group: args.group.clone(), validate_only: args.dry_run };
     let changes = call(session, &args.group, session.client.undo_seek(request)).await?;
     let done = format!("moved {} back", counted(moved_count(&changes), "offset"));
@@ -102,7 +102,7 @@ pub(super) async fn undo(session: &Session, args: GroupChange) -> anyhow::Result
 }
 
 /// `group remove-member`.
-pub(super) async fn remove_member(session: &Session, args: GroupRemoveMember) -> anyhow::Result<Exit> {
+pub(super) async fn remove_member(session: &Session, args: GroupRemoveMember) -> anyhow::Result<()> {
     let GroupChange { group, dry_run, .. } = args.change;
     let request =
         v1::RemoveMemberRequest { group: group.clone(), member_id: args.member, validate_only: dry_run };
@@ -110,11 +110,11 @@ pub(super) async fn remove_member(session: &Session, args: GroupRemoveMember) ->
     let removal = Removal { dry_run, member };
     session.output.print(&removal, |wide| members_text(std::slice::from_ref(&removal.member), wide))?;
     say_result(session, dry_run, "removed the member; if it still runs, it joins again");
-    Ok(Exit::Ok)
+    Ok(())
 }
 
 /// `group delete`. It prints the offsets that are lost, so that they can be set again.
-pub(super) async fn delete(session: &Session, args: GroupDelete) -> anyhow::Result<Exit> {
+pub(super) async fn delete(session: &Session, args: GroupDelete) -> anyhow::Result<()> {
     let GroupChange { group, dry_run, .. } = args.change;
     let request = |validate_only| v1::DeleteGroupRequest { group: group.clone(), validate_only };
     let delete = |validate_only| call(session, &group, session.client.delete_group(request(validate_only)));
@@ -146,13 +146,13 @@ fn report(
     dry_run: bool,
     changes: Vec<v1::OffsetChange>,
     done: &str,
-) -> anyhow::Result<Exit> {
+) -> anyhow::Result<()> {
     let mut changes: Vec<_> = changes.into_iter().map(OffsetChange::from).collect();
     changes.sort_by_cached_key(|change| (change.topic.clone(), change.partition));
     let changed = Changes { dry_run, changes };
     session.output.print(&changed, |_| changes_text(&changed.changes))?;
     say_result(session, dry_run, done);
-    Ok(Exit::Ok)
+    Ok(())
 }
 
 fn say_result(session: &Session, dry_run: bool, done: &str) {

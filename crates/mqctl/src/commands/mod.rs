@@ -58,63 +58,65 @@ use crate::{
     session::Session,
 };
 
-/// Runs one command.
+/// Runs one command. A command returns an exit code only if it has others than those of success and of its error.
 pub async fn run(cli: Cli, output: Output) -> anyhow::Result<Exit> {
     let Cli { globals, command, .. } = cli;
     let open = || Session::open(&globals, output);
     match command {
-        Command::Topic(command) => topic(&open().await?, command).await,
-        Command::Produce(args) => produce::run(&globals, output, args).await,
-        Command::Consume(args) => consume::run(&globals, output, args).await,
-        Command::Group(command) => group(&open().await?, command).await,
-        Command::Queue(command) => queue(&open().await?, command).await,
-        Command::Transaction(command) => transaction::run(&open().await?, command).await,
-        Command::Exchange(Exchange::List(args)) => exchange::list(&open().await?, args).await,
-        Command::Exchange(Exchange::Describe(args)) => exchange::describe(&open().await?, args).await,
-        Command::Connection(command) => connection::run(&open().await?, command).await,
-        Command::Debug(Debugging::Bundle(args)) => bundle::run(&globals, output, args).await,
-        Command::Cluster(command) => cluster(&open().await?, command).await,
-        Command::Partition(command) => partition(&open().await?, command).await,
-        Command::Explain(Explain::Partition(args)) => explain::partition(&open().await?, args).await,
-        Command::Explain(Explain::Group(args)) => explain::group(&open().await?, &args.group).await,
-        Command::Explain(Explain::Queue(args)) => queue_explain::run(&open().await?, args).await,
-        Command::Auth(command) => auth(&open().await?, command).await,
-        Command::User(command) => user(&open().await?, command).await,
-        Command::Role(command) => role(&open().await?, command).await,
-        Command::Acl(command) => acl(&open().await?, command).await,
-        Command::Quota(command) => quota(&open().await?, command).await,
-        Command::Profile(Profile::Create(args)) => profile::create(&globals, args.name),
-        Command::Profile(Profile::Use(args)) => profile::use_from_now_on(&globals, args.name),
-        Command::Profile(Profile::List(_)) => profile::list(output),
-        Command::Profile(Profile::Delete(args)) => profile::delete(&globals, &args.name),
-        Command::Generate(Generate::Certs(args)) => certs::run(&globals, &args),
-        Command::Log(Log::Dump(args)) => log::dump(output, &args, globals.quiet),
-        Command::Log(Log::Verify(args)) => log::verify(output, &args, globals.quiet),
-        Command::Log(Log::Repair(args)) => log_repair::run(output, &args, globals.quiet),
-        Command::Mirror(args) => mirror::run(&open().await?, &args).await,
-        Command::Bench(command) => bench::run(&open().await?, command).await,
-        Command::Generate(Generate::Completion { shell }) => generate::completion(shell),
-        Command::Generate(Generate::Man { dir }) => generate::man_pages(&dir),
-        Command::Healthcheck(args) => healthcheck::run(&globals, output, args).await,
-        Command::Version(_) => version::run(output),
+        Command::Topic(command) => return topic(&open().await?, command).await,
+        Command::Produce(args) => return produce::run(&globals, output, args).await,
+        Command::Consume(args) => return consume::run(&globals, output, args).await,
+        Command::Group(command) => group(&open().await?, command).await?,
+        Command::Queue(command) => queue(&open().await?, command).await?,
+        Command::Transaction(command) => transaction::run(&open().await?, command).await?,
+        Command::Exchange(Exchange::List(args)) => exchange::list(&open().await?, args).await?,
+        Command::Exchange(Exchange::Describe(args)) => exchange::describe(&open().await?, args).await?,
+        Command::Connection(command) => return connection::run(&open().await?, command).await,
+        Command::Debug(Debugging::Bundle(args)) => return bundle::run(&globals, output, args).await,
+        Command::Cluster(command) => return cluster(&open().await?, command).await,
+        Command::Partition(command) => partition(&open().await?, command).await?,
+        Command::Explain(Explain::Partition(args)) => return explain::partition(&open().await?, args).await,
+        Command::Explain(Explain::Group(args)) => return explain::group(&open().await?, &args.group).await,
+        Command::Explain(Explain::Queue(args)) => return queue_explain::run(&open().await?, args).await,
+        Command::Auth(command) => auth(&open().await?, command).await?,
+        Command::User(command) => user(&open().await?, command).await?,
+        Command::Role(command) => role(&open().await?, command).await?,
+        Command::Acl(command) => acl(&open().await?, command).await?,
+        Command::Quota(command) => quota(&open().await?, command).await?,
+        Command::Profile(Profile::Create(args)) => profile::create(&globals, args.name)?,
+        Command::Profile(Profile::Use(args)) => profile::use_from_now_on(&globals, args.name)?,
+        Command::Profile(Profile::List(_)) => profile::list(output)?,
+        Command::Profile(Profile::Delete(args)) => profile::delete(&globals, &args.name)?,
+        Command::Generate(Generate::Certs(args)) => certs::run(&globals, &args)?,
+        Command::Log(Log::Dump(args)) => return log::dump(output, &args, globals.quiet),
+        Command::Log(Log::Verify(args)) => return log::verify(output, &args, globals.quiet),
+        Command::Log(Log::Repair(args)) => return log_repair::run(output, &args, globals.quiet),
+        Command::Mirror(args) => return mirror::run(&open().await?, &args).await,
+        Command::Bench(command) => return bench::run(&open().await?, command).await,
+        Command::Generate(Generate::Completion { shell }) => generate::completion(shell)?,
+        Command::Generate(Generate::Man { dir }) => generate::man_pages(&dir)?,
+        Command::Healthcheck(args) => return healthcheck::run(&globals, output, args).await,
+        Command::Version(_) => version::run(output)?,
     }
+    Ok(Exit::Ok)
 }
 
 async fn topic(session: &Session, command: Topic) -> anyhow::Result<Exit> {
     match command {
-        Topic::Create(args) => topic::create(session, args).await,
-        Topic::List(args) => topic::list(session, args).await,
-        Topic::Describe(args) => topic::describe(session, args).await,
-        Topic::Alter(args) => topic_alter::run(session, args).await,
-        Topic::Delete(args) => topic_delete::run(session, args).await,
-        Topic::Trim(args) => topic_trim::run(session, args).await,
-        Topic::Trash(Trash::List(_)) => topic_trash::list(session).await,
-        Topic::Trash(Trash::Restore(args)) => topic_trash::restore(session, &args.topic).await,
-        Topic::Trash(Trash::Purge(args)) => topic_trash::purge(session, args).await,
+        Topic::Create(args) => topic::create(session, args).await?,
+        Topic::List(args) => topic::list(session, args).await?,
+        Topic::Describe(args) => topic::describe(session, args).await?,
+        Topic::Alter(args) => topic_alter::run(session, args).await?,
+        Topic::Delete(args) => topic_delete::run(session, args).await?,
+        Topic::Trim(args) => return topic_trim::run(session, args).await,
+        Topic::Trash(Trash::List(_)) => topic_trash::list(session).await?,
+        Topic::Trash(Trash::Restore(args)) => topic_trash::restore(session, &args.topic).await?,
+        Topic::Trash(Trash::Purge(args)) => topic_trash::purge(session, args).await?,
     }
+    Ok(Exit::Ok)
 }
 
-async fn group(session: &Session, command: Group) -> anyhow::Result<Exit> {
+async fn group(session: &Session, command: Group) -> anyhow::Result<()> {
     match command {
         Group::List(args) => group::list(session, args).await,
         Group::Describe(args) => group::describe(session, &args.group).await,
@@ -126,7 +128,7 @@ async fn group(session: &Session, command: Group) -> anyhow::Result<Exit> {
     }
 }
 
-async fn queue(session: &Session, command: Queue) -> anyhow::Result<Exit> {
+async fn queue(session: &Session, command: Queue) -> anyhow::Result<()> {
     match command {
         Queue::List(args) => queue::list(session, args).await,
         Queue::Describe(args) => queue::describe(session, args).await,
@@ -142,20 +144,21 @@ async fn queue(session: &Session, command: Queue) -> anyhow::Result<Exit> {
 
 async fn cluster(session: &Session, command: Cluster) -> anyhow::Result<Exit> {
     match command {
-        Cluster::Info(_) => cluster::info(session).await,
-        Cluster::Brokers(_) => cluster::brokers(session).await,
-        Cluster::Disks(args) => disks::run(session, args).await,
-        Cluster::Health(args) => cluster::health(session, args.watch).await,
-        Cluster::CanStop(args) => can_stop::run(session, args).await,
-        Cluster::Drain(args) => cluster_change::drain(session, args).await,
-        Cluster::Undrain(args) => cluster_change::undrain(session, args).await,
-        Cluster::Remove(args) => cluster_change::remove(session, args).await,
-        Cluster::Rebalance(args) => cluster_change::rebalance(session, args).await,
-        Cluster::RaiseLevel(args) => cluster_change::raise_level(session, args).await,
+        Cluster::Info(_) => cluster::info(session).await?,
+        Cluster::Brokers(_) => cluster::brokers(session).await?,
+        Cluster::Disks(args) => disks::run(session, args).await?,
+        Cluster::Health(args) => return cluster::health(session, args.watch).await,
+        Cluster::CanStop(args) => return can_stop::run(session, args).await,
+        Cluster::Drain(args) => cluster_change::drain(session, args).await?,
+        Cluster::Undrain(args) => cluster_change::undrain(session, args).await?,
+        Cluster::Remove(args) => cluster_change::remove(session, args).await?,
+        Cluster::Rebalance(args) => cluster_change::rebalance(session, args).await?,
+        Cluster::RaiseLevel(args) => cluster_change::raise_level(session, args).await?,
     }
+    Ok(Exit::Ok)
 }
 
-async fn partition(session: &Session, command: Partition) -> anyhow::Result<Exit> {
+async fn partition(session: &Session, command: Partition) -> anyhow::Result<()> {
     match command {
         Partition::List(args) => partition::list(session, args).await,
         Partition::Move(args) => partition::move_replicas(session, args).await,
@@ -164,7 +167,7 @@ async fn partition(session: &Session, command: Partition) -> anyhow::Result<Exit
     }
 }
 
-async fn auth(session: &Session, command: Auth) -> anyhow::Result<Exit> {
+async fn auth(session: &Session, command: Auth) -> anyhow::Result<()> {
     match command {
         Auth::Status(_) => auth::status(session).await,
         Auth::Enforce(change) => auth::set_mode(session, Mode::Enforce, change).await,
@@ -173,7 +176,7 @@ async fn auth(session: &Session, command: Auth) -> anyhow::Result<Exit> {
     }
 }
 
-async fn user(session: &Session, command: User) -> anyhow::Result<Exit> {
+async fn user(session: &Session, command: User) -> anyhow::Result<()> {
     match command {
         User::Create(args) => user::create(session, args).await,
         User::List(_) => user::list(session).await,
@@ -182,7 +185,7 @@ async fn user(session: &Session, command: User) -> anyhow::Result<Exit> {
     }
 }
 
-async fn role(session: &Session, command: Role) -> anyhow::Result<Exit> {
+async fn role(session: &Session, command: Role) -> anyhow::Result<()> {
     match command {
         Role::Create(args) => user::create_role(session, args).await,
         Role::List(_) => user::list_roles(session).await,
@@ -190,7 +193,7 @@ async fn role(session: &Session, command: Role) -> anyhow::Result<Exit> {
     }
 }
 
-async fn acl(session: &Session, command: Acl) -> anyhow::Result<Exit> {
+async fn acl(session: &Session, command: Acl) -> anyhow::Result<()> {
     match command {
         Acl::Allow(rules) => acl::add(session, Effect::Allow, &rules).await,
         Acl::Deny(rules) => acl::add(session, Effect::Deny, &rules).await,
@@ -200,7 +203,7 @@ async fn acl(session: &Session, command: Acl) -> anyhow::Result<Exit> {
     }
 }
 
-async fn quota(session: &Session, command: Quota) -> anyhow::Result<Exit> {
+async fn quota(session: &Session, command: Quota) -> anyhow::Result<()> {
     match command {
         Quota::Set(args) => quota::set(session, args).await,
         Quota::List(_) => quota::list(session).await,

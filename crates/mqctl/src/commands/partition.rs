@@ -5,7 +5,6 @@ use mq_client::v1::{ListPartitionsRequest, MovePartitionRequest, TopicPartition,
 use super::change::{follow, progress_of};
 use crate::{
     cli::cluster::{PartitionList, PartitionMove, PartitionTransfer},
-    exit::Exit,
     json,
     output::joined,
     session::Session,
@@ -13,7 +12,7 @@ use crate::{
 };
 
 /// `partition list`.
-pub(super) async fn list(session: &Session, args: PartitionList) -> anyhow::Result<Exit> {
+pub(super) async fn list(session: &Session, args: PartitionList) -> anyhow::Result<()> {
     // The coordinators' quorums have no topic to look up.
     for topic in args.topics.iter().filter(|topic| *topic != "@groups") {
         session.topic(topic).await?;
@@ -31,12 +30,11 @@ pub(super) async fn list(session: &Session, args: PartitionList) -> anyhow::Resu
             || (args.moving && partition.moving.is_some())
     };
     let partitions: Vec<_> = listed.into_iter().map(json::Partition::from).filter(is_wanted).collect();
-    session.output.print(&partitions, |wide| partition_table(&partitions, wide))?;
-    Ok(Exit::Ok)
+    session.output.print(&partitions, |wide| partition_table(&partitions, wide))
 }
 
 /// `partition move`. Asks before it drops replicas: who writes `--to 4` may mean to move only one of three.
-pub(super) async fn move_replicas(session: &Session, args: PartitionMove) -> anyhow::Result<Exit> {
+pub(super) async fn move_replicas(session: &Session, args: PartitionMove) -> anyhow::Result<()> {
     let what =
         format!("{}/{} to {}", args.partition.topic, args.partition.partition, joined(args.to.clone()));
     let request = MovePartitionRequest {
@@ -60,7 +58,7 @@ pub(super) async fn move_replicas(session: &Session, args: PartitionMove) -> any
 }
 
 /// `partition transfer`.
-pub(super) async fn transfer(session: &Session, args: PartitionTransfer) -> anyhow::Result<Exit> {
+pub(super) async fn transfer(session: &Session, args: PartitionTransfer) -> anyhow::Result<()> {
     let TopicPartition { topic, partition, .. } = args.partition.clone();
     let request = TransferLeaderRequest {
         topic_partition: Some(args.partition),
@@ -70,8 +68,7 @@ pub(super) async fn transfer(session: &Session, args: PartitionTransfer) -> anyh
     let leader_id = session.call(session.client.transfer_leader(request)).await?;
     let leads = if args.dry_run { "would lead" } else { "leads" };
     session.say(&format!("broker {leader_id} {leads} {topic}/{partition}"));
-    session.output.print_json(&json::Transfer { dry_run: args.dry_run, topic, partition, leader_id })?;
-    Ok(Exit::Ok)
+    session.output.print_json(&json::Transfer { dry_run: args.dry_run, topic, partition, leader_id })
 }
 
 /// A table with one line per partition. It has columns for moves if there are any.

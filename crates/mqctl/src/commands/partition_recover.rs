@@ -2,10 +2,10 @@
 
 use mq_client::v1::{RecoverPartitionRequest, RecoverPartitionResponse, TopicPartition};
 
-use crate::{cli::cluster::PartitionRecover, exit::Exit, json, session::Session};
+use crate::{cli::cluster::PartitionRecover, json, session::Session};
 
 /// Says what would be lost before it asks.
-pub(super) async fn run(session: &Session, args: PartitionRecover) -> anyhow::Result<Exit> {
+pub(super) async fn run(session: &Session, args: PartitionRecover) -> anyhow::Result<()> {
     let PartitionRecover { give_up, dry_run, yes, .. } = args;
     let TopicPartition { topic, partition, .. } = args.partition.clone();
     let name = format!("{topic}/{partition}");
@@ -40,8 +40,7 @@ pub(super) async fn run(session: &Session, args: PartitionRecover) -> anyhow::Re
         high_watermark,
         next_offset,
         given_up: json::converted(given_up),
-    })?;
-    Ok(Exit::Ok)
+    })
 }
 
 fn consequences(name: &str, give_up: bool, left: &RecoverPartitionResponse) -> Vec<String> {

@@ -6,7 +6,7 @@ use super::auth::listed;
 use crate::{
     cli::Globals,
     endpoint::endpoints,
-    exit::{Exit, usage},
+    exit::usage,
     output::{Output, print_message, yes_or_no},
     profile::{Connection, Profiles},
     table::Table,
@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// Checks the files that the profile names, but does not connect: the cluster need not run yet.
-pub(super) fn create(globals: &Globals, name: String) -> anyhow::Result<Exit> {
+pub(super) fn create(globals: &Globals, name: String) -> anyhow::Result<()> {
     let given = &globals.connection;
     if name.trim().is_empty() || globals.local.is_some() || globals.profile.is_some() {
         return Err(usage("a profile needs a name, and cannot have --local or --profile"));
@@ -40,13 +40,13 @@ pub(super) fn create(globals: &Globals, name: String) -> anyhow::Result<Exit> {
     switch(globals, profiles, &format!("{verb} profile {name}, and using it from now on"), name)
 }
 
-pub(super) fn use_from_now_on(globals: &Globals, name: String) -> anyhow::Result<Exit> {
+pub(super) fn use_from_now_on(globals: &Globals, name: String) -> anyhow::Result<()> {
     let profiles = Profiles::read()?;
     profiles.get(&name)?;
     switch(globals, profiles, &format!("using profile {name} from now on"), name)
 }
 
-fn switch(globals: &Globals, profiles: Profiles, done: &str, name: String) -> anyhow::Result<Exit> {
+fn switch(globals: &Globals, profiles: Profiles, done: &str, name: String) -> anyhow::Result<()> {
     Profiles { current: Some(name), ..profiles }.write()?;
     if !globals.quiet {
         print_message(done);
@@ -54,10 +54,10 @@ fn switch(globals: &Globals, profiles: Profiles, done: &str, name: String) -> an
             print_message(&format!("but {set} is set, and comes first: unset {set}"));
         }
     }
-    Ok(Exit::Ok)
+    Ok(())
 }
 
-pub(super) fn list(output: Output) -> anyhow::Result<Exit> {
+pub(super) fn list(output: Output) -> anyhow::Result<()> {
     let profiles = Profiles::read()?;
     output.print(&profiles, |_| {
         Table::of(&profiles.profiles)
@@ -67,8 +67,7 @@ pub(super) fn list(output: Output) -> anyhow::Result<Exit> {
             .column("TLS", |(_, it)| yes_or_no(it.tls || it.ca.is_some() || it.cert_dir.is_some()))
             .column("LOGIN", |(_, it)| login(it))
             .text()
-    })?;
-    Ok(Exit::Ok)
+    })
 }
 
 fn login(profile: &Connection) -> &str {
@@ -80,7 +79,7 @@ fn login(profile: &Connection) -> &str {
     }
 }
 
-pub(super) fn delete(globals: &Globals, name: &str) -> anyhow::Result<Exit> {
+pub(super) fn delete(globals: &Globals, name: &str) -> anyhow::Result<()> {
     let mut profiles = Profiles::read()?;
     profiles.get(name)?;
     profiles.profiles.remove(name);
@@ -89,5 +88,5 @@ pub(super) fn delete(globals: &Globals, name: &str) -> anyhow::Result<Exit> {
     if !globals.quiet {
         print_message(&format!("deleted profile {name}"));
     }
-    Ok(Exit::Ok)
+    Ok(())
 }

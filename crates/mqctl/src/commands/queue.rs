@@ -12,7 +12,7 @@ use mq_types::printable::printable;
 use super::{cluster::age_text, topic::config_table};
 use crate::{
     cli::queue::{OneQueue, QueueList, QueuePeek, State},
-    exit::{Exit, usage},
+    exit::usage,
     json::queue::{Counts, DeadLetterRoute, Description, Partition, Queued},
     output::{counted, yes_or_no},
     session::{ErrorWithHint, Session},
@@ -84,7 +84,7 @@ pub(super) fn warn_of_similar_queue(session: &Session, topic: &str, group: &str,
 }
 
 /// `queue list`.
-pub(super) async fn list(session: &Session, args: QueueList) -> anyhow::Result<Exit> {
+pub(super) async fn list(session: &Session, args: QueueList) -> anyhow::Result<()> {
     if let Some(topic) = &args.topic {
         session.topic(topic).await?;
     }
@@ -107,12 +107,11 @@ pub(super) async fn list(session: &Session, args: QueueList) -> anyhow::Result<E
         with_counts(table, |queue| (queue.counts, queue.unavailable_partition_count == 0))
             .column("CONSUMERS", |queue| queue.consumer_count)
             .text()
-    })?;
-    Ok(Exit::Ok)
+    })
 }
 
 /// `queue describe`.
-pub(super) async fn describe(session: &Session, args: OneQueue) -> anyhow::Result<Exit> {
+pub(super) async fn describe(session: &Session, args: OneQueue) -> anyhow::Result<()> {
     let found = find(session, &args).await?;
     session.output.print(&found, |wide| {
         let mut parts =
@@ -130,8 +129,7 @@ pub(super) async fn describe(session: &Session, args: OneQueue) -> anyhow::Resul
         parts.extend(consumers_text(&found.partitions));
         parts.push(config_table(&found.effective_configs, wide));
         parts.join("\n\n")
-    })?;
-    Ok(Exit::Ok)
+    })
 }
 
 /// Where dead letters go, and for whom: `to topic failed, for user "ada"`.
@@ -148,7 +146,7 @@ pub(super) fn route_text(route: &DeadLetterRoute) -> String {
 }
 
 /// `queue peek`: lists the records of one partition after the other.
-pub(super) async fn peek(session: &Session, args: QueuePeek) -> anyhow::Result<Exit> {
+pub(super) async fn peek(session: &Session, args: QueuePeek) -> anyhow::Result<()> {
     let queue = find(session, &args.queue).await?.summary;
     let state = args.state.map_or(RecordState::Unspecified, |state| match state {
         State::Ready => RecordState::Ready,
@@ -181,7 +179,7 @@ pub(super) async fn peek(session: &Session, args: QueuePeek) -> anyhow::Result<E
             counted(args.count as u64, "record")
         ));
     }
-    Ok(Exit::Ok)
+    Ok(())
 }
 
 /// Adds the columns of records that are not settled. `counts` also says whether all partitions have answered.

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     cli::queue::{OneQueue, OnlyPartition, QueueAlter, QueueCancel, QueueDelete, QueuePurge, QueueRedrive},
-    exit::{Exit, usage},
+    exit::usage,
     json::{
         Config,
         queue::{Altered, Change, Counts, Summary, TakenOver, config},
@@ -22,7 +22,7 @@ use crate::{
 const AMQP_GROUP: &str = "amqp";
 
 /// `queue alter`: prints the configs that were named.
-pub(super) async fn alter(session: &Session, args: QueueAlter) -> anyhow::Result<Exit> {
+pub(super) async fn alter(session: &Session, args: QueueAlter) -> anyhow::Result<()> {
     let (group, topic) = (group_of(session, &args.queue).await?, args.queue.topic);
     let keys: Vec<String> = args.set.iter().map(|(key, _)| key).chain(&args.unset).cloned().collect();
     let (set, unset) = (args.set.into_iter().collect(), args.unset);
@@ -40,12 +40,11 @@ pub(super) async fn alter(session: &Session, args: QueueAlter) -> anyhow::Result
     let named = response.configs.into_iter().filter(|config| keys.contains(&config.key));
     let named: Vec<Config> = named.map(config).collect();
     let altered = Altered { topic, group, configs: response.queue.unwrap_or_default().configs };
-    session.output.print(&altered, |wide| config_table(&named, wide))?;
-    Ok(Exit::Ok)
+    session.output.print(&altered, |wide| config_table(&named, wide))
 }
 
 /// `queue redrive`.
-pub(super) async fn redrive(session: &Session, args: QueueRedrive) -> anyhow::Result<Exit> {
+pub(super) async fn redrive(session: &Session, args: QueueRedrive) -> anyhow::Result<()> {
     let queue = find(session, &args.queue).await?.summary;
     let partition = match args.offsets.is_empty() {
         true => args.only.partition,
@@ -58,7 +57,7 @@ pub(super) async fn redrive(session: &Session, args: QueueRedrive) -> anyhow::Re
 }
 
 /// `queue take-over`.
-pub(super) async fn take_over(session: &Session, args: OneQueue) -> anyhow::Result<Exit> {
+pub(super) async fn take_over(session: &Session, args: OneQueue) -> anyhow::Result<()> {
     let before = find(session, &args).await?;
     let Summary { topic, group, .. } = &before.summary;
     if before.dead_letter_route.is_none() {
@@ -77,12 +76,11 @@ pub(super) async fn take_over(session: &Session, args: OneQueue) -> anyhow::Resu
     if let Some(route) = &route {
         session.say(&format!("the dead letters of {group} on {topic} go {}", route_text(route)));
     }
-    session.output.print_json(&TakenOver { topic, group, dead_letter_route: route })?;
-    Ok(Exit::Ok)
+    session.output.print_json(&TakenOver { topic, group, dead_letter_route: route })
 }
 
 /// `queue cancel`.
-pub(super) async fn cancel(session: &Session, args: QueueCancel) -> anyhow::Result<Exit> {
+pub(super) async fn cancel(session: &Session, args: QueueCancel) -> anyhow::Result<()> {
     let queue = find(session, &args.queue).await?.summary;
     let (topic, group, named_count) = (queue.topic.clone(), queue.group.clone(), args.offsets.len() as u64);
     let partition = partition_of_offsets(&queue, args.only)?;
@@ -92,7 +90,7 @@ pub(super) async fn cancel(session: &Session, args: QueueCancel) -> anyhow::Resu
 }
 
 /// `queue purge`.
-pub(super) async fn purge(session: &Session, args: QueuePurge) -> anyhow::Result<Exit> {
+pub(super) async fn purge(session: &Session, args: QueuePurge) -> anyhow::Result<()> {
     let QueuePurge { delete: QueueDelete { queue, yes, dry_run }, only: OnlyPartition { partition }, dead } =
         args;
     let found = find(session, &queue).await?;
@@ -122,7 +120,7 @@ pub(super) async fn purge(session: &Session, args: QueuePurge) -> anyhow::Result
 }
 
 /// `queue delete`.
-pub(super) async fn delete(session: &Session, args: QueueDelete) -> anyhow::Result<Exit> {
+pub(super) async fn delete(session: &Session, args: QueueDelete) -> anyhow::Result<()> {
     let queue = find(session, &args.queue).await?.summary;
     let count = queue.counts.total();
     let at_least = if queue.unavailable_partition_count > 0 { "at least " } else { "" };
@@ -150,8 +148,7 @@ fn report(
     dry_run: bool,
     record_count: i64,
     done: &str,
-) -> anyhow::Result<Exit> {
+) -> anyhow::Result<()> {
     session.say(done);
-    session.output.print_json(&Change { topic: &queue.topic, group: &queue.group, dry_run, record_count })?;
-    Ok(Exit::Ok)
+    session.output.print_json(&Change { topic: &queue.topic, group: &queue.group, dry_run, record_count })
 }

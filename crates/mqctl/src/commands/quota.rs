@@ -6,7 +6,7 @@ use mq_client::v1;
 use super::auth::{call, report};
 use crate::{
     cli::access::{Change, NamedChange, QuotaSet},
-    exit::{Exit, usage},
+    exit::usage,
     json::access as json,
     session::Session,
     table::{Table, or_dash},
@@ -15,7 +15,7 @@ use crate::{
 /// Stands for the default quota.
 const EACH_USER: &str = "*";
 
-pub(super) async fn set(session: &Session, args: QuotaSet) -> anyhow::Result<Exit> {
+pub(super) async fn set(session: &Session, args: QuotaSet) -> anyhow::Result<()> {
     let bytes = |size: Option<ByteSize>| size.map_or(0, |size| i64::try_from(size.0).unwrap_or(i64::MAX));
     let quota = v1::Quota {
         bytes_in_per_second: bytes(args.bytes_in),
@@ -31,7 +31,7 @@ pub(super) async fn set(session: &Session, args: QuotaSet) -> anyhow::Result<Exi
 pub(super) async fn remove(
     session: &Session,
     NamedChange { name, change }: NamedChange,
-) -> anyhow::Result<Exit> {
+) -> anyhow::Result<()> {
     let what = send(session, name, None, change).await?;
     report(session, change, &format!("removed {what}"), &format!("would remove {what}"))
 }
@@ -56,7 +56,7 @@ async fn send(
     Ok(what)
 }
 
-pub(super) async fn list(session: &Session) -> anyhow::Result<Exit> {
+pub(super) async fn list(session: &Session) -> anyhow::Result<()> {
     let access = call(session, session.client.describe_access()).await?;
     let default = access.default_quota.map(|quota| json::Quota::of(EACH_USER.to_owned(), quota));
     let own = access.users.into_iter().filter_map(|user| Some(json::Quota::of(user.name, user.quota?)));
@@ -69,6 +69,5 @@ pub(super) async fn list(session: &Session) -> anyhow::Result<Exit> {
             .column("REQUESTS/S", |quota| or_dash(quota.requests_per_second))
             .column("CONNECTIONS/S", |quota| or_dash(quota.connections_per_second))
             .text()
-    })?;
-    Ok(Exit::Ok)
+    })
 }

@@ -8,7 +8,6 @@ use mq_client::v1::{
 use super::partition::partition_table;
 use crate::{
     cli::{TopicCreate, TopicDescribe, TopicList},
-    exit::Exit,
     json,
     output::counted,
     session::Session,
@@ -16,7 +15,7 @@ use crate::{
 };
 
 /// `topic create`: creates the topics in the order given, and stops at the first failure.
-pub(super) async fn create(session: &Session, args: TopicCreate) -> anyhow::Result<Exit> {
+pub(super) async fn create(session: &Session, args: TopicCreate) -> anyhow::Result<()> {
     let mut created = Vec::with_capacity(args.topics.len());
     let would = if args.dry_run { "would create" } else { "created" };
     for name in &args.topics {
@@ -43,8 +42,7 @@ pub(super) async fn create(session: &Session, args: TopicCreate) -> anyhow::Resu
             }
         }
     }
-    session.output.print_json(&created)?;
-    Ok(Exit::Ok)
+    session.output.print_json(&created)
 }
 
 /// Adds the topics already processed to the error, because after an error nothing else reports them.
@@ -54,15 +52,14 @@ pub(super) fn partial_failure(error: anyhow::Error, done: &str, topics: &[json::
 }
 
 /// `topic list`.
-pub(super) async fn list(session: &Session, args: TopicList) -> anyhow::Result<Exit> {
+pub(super) async fn list(session: &Session, args: TopicList) -> anyhow::Result<()> {
     let request = ListTopicsRequest { name_pattern: args.pattern.unwrap_or_default(), ..Default::default() };
     let topics = json::converted(session.wait_for(session.client.list_topics(request)).await?);
-    session.output.print(&topics, |wide| topic_table(&topics, wide))?;
-    Ok(Exit::Ok)
+    session.output.print(&topics, |wide| topic_table(&topics, wide))
 }
 
 /// `topic describe`: prints topics with their partitions and configs.
-pub(super) async fn describe(session: &Session, args: TopicDescribe) -> anyhow::Result<Exit> {
+pub(super) async fn describe(session: &Session, args: TopicDescribe) -> anyhow::Result<()> {
     let mut described = Vec::with_capacity(args.topics.len());
     for name in &args.topics {
         described.push(describe_one(session, name).await?);
@@ -75,8 +72,7 @@ pub(super) async fn describe(session: &Session, args: TopicDescribe) -> anyhow::
             [topic, partitions, configs].join("\n\n")
         };
         described.iter().map(one).collect::<Vec<_>>().join("\n\n")
-    })?;
-    Ok(Exit::Ok)
+    })
 }
 
 async fn describe_one(session: &Session, name: &str) -> anyhow::Result<json::TopicDescription> {

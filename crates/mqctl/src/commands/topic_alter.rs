@@ -3,11 +3,11 @@
 use mq_client::v1::{AddPartitionsRequest, AlterConfigsRequest, Config, ConfigScope, ConfigSource, Topic};
 
 use super::topic::config_table;
-use crate::{cli::TopicAlter, exit::Exit, json, output::counted, session::Session};
+use crate::{cli::TopicAlter, json, output::counted, session::Session};
 
 /// Changes configs before adding partitions, so that a refused config leaves the topic unchanged. The JSON is the topic
 /// as it is after the change; with `--dry-run`, as it would be.
-pub(super) async fn run(session: &Session, args: TopicAlter) -> anyhow::Result<Exit> {
+pub(super) async fn run(session: &Session, args: TopicAlter) -> anyhow::Result<()> {
     let TopicAlter { topic: name, set, unset, partitions, dry_run, .. } = args;
     let mut topic = session.topic(&name).await?;
     let would = if dry_run { "would change" } else { "changed" };
@@ -51,7 +51,7 @@ pub(super) async fn run(session: &Session, args: TopicAlter) -> anyhow::Result<E
         let configs: Vec<json::Config> = configs.into_iter().map(Into::into).collect();
         session.output.print(&[json::Topic::from(topic)], |wide| config_table(&configs, wide))?;
     }
-    Ok(Exit::Ok)
+    Ok(())
 }
 
 /// Applies changed configs to a topic that was described before the change.

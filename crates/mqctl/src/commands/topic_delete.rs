@@ -3,11 +3,11 @@
 use mq_client::v1::{DeleteTopicRequest, Topic};
 
 use super::topic::partial_failure;
-use crate::{cli::TopicDelete, exit::Exit, json, output::counted, session::Session};
+use crate::{cli::TopicDelete, json, output::counted, session::Session};
 
 /// Looks up all topics, asks once, and deletes them by id. A topic created meanwhile under the same name is not
 /// deleted.
-pub(super) async fn run(session: &Session, args: TopicDelete) -> anyhow::Result<Exit> {
+pub(super) async fn run(session: &Session, args: TopicDelete) -> anyhow::Result<()> {
     let mut topics: Vec<Topic> = Vec::with_capacity(args.topics.len());
     for name in &args.topics {
         topics.push(session.topic(name).await?);
@@ -31,6 +31,5 @@ pub(super) async fn run(session: &Session, args: TopicDelete) -> anyhow::Result<
         session.say(&said);
         deleted.push(topic.into());
     }
-    session.output.print_json(&deleted)?;
-    Ok(Exit::Ok)
+    session.output.print_json(&deleted)
 }

@@ -3,10 +3,10 @@
 use anyhow::{anyhow, bail};
 use mq_client::v1::{DeleteTopicRequest, ListTopicsRequest, RestoreTopicRequest, Topic};
 
-use crate::{cli::TrashPurge, exit::Exit, json, session::Session, table::Table};
+use crate::{cli::TrashPurge, json, session::Session, table::Table};
 
 /// `topic trash list`.
-pub(super) async fn list(session: &Session) -> anyhow::Result<Exit> {
+pub(super) async fn list(session: &Session) -> anyhow::Result<()> {
     let topics: Vec<json::Topic> = deleted(session).await?.into_iter().map(Into::into).collect();
     session.output.print(&topics, |_| {
         let to_the_second = |ms: i64| prost_types::Timestamp { seconds: ms.div_euclid(1000), nanos: 0 };
@@ -16,23 +16,21 @@ pub(super) async fn list(session: &Session) -> anyhow::Result<Exit> {
             .column("PARTITIONS", |topic| topic.partition_count)
             .column("DELETED", |topic| to_the_second(topic.deleted_at_ms.unwrap_or(0)))
             .text()
-    })?;
-    Ok(Exit::Ok)
+    })
 }
 
 /// `topic trash restore`.
-pub(super) async fn restore(session: &Session, name_or_id: &str) -> anyhow::Result<Exit> {
+pub(super) async fn restore(session: &Session, name_or_id: &str) -> anyhow::Result<()> {
     let topic = find(session, name_or_id).await?;
     let restored = session
         .wait_for(session.client.restore_topic(RestoreTopicRequest { topic_id: topic.topic_id }))
         .await?;
     session.say(&format!("restored {}", restored.name));
-    session.output.print_json(&json::Topic::from(restored))?;
-    Ok(Exit::Ok)
+    session.output.print_json(&json::Topic::from(restored))
 }
 
 /// `topic trash purge`: removes a deleted topic for good.
-pub(super) async fn purge(session: &Session, args: TrashPurge) -> anyhow::Result<Exit> {
+pub(super) async fn purge(session: &Session, args: TrashPurge) -> anyhow::Result<()> {
     let found = find(session, &args.topic).await?;
     let (name, id) = (&found.name, json::topic_id(&found.topic_id));
     if !args.dry_run {
@@ -49,8 +47,7 @@ pub(super) async fn purge(session: &Session, args: TrashPurge) -> anyhow::Result
     };
     session.wait_for(session.client.delete_topic(request)).await?;
     session.say(&said);
-    session.output.print_json(&json::Topic::from(found))?;
-    Ok(Exit::Ok)
+    session.output.print_json(&json::Topic::from(found))
 }
 
 async fn deleted(session: &Session) -> anyhow::Result<Vec<Topic>> {

@@ -8,13 +8,12 @@ use mq_client::v1::{AbortTransactionRequest, ListTransactionsRequest, Transactio
 use super::group::{partitions_text, time_text};
 use crate::{
     cli::transaction::{Transaction, TransactionAbort},
-    exit::Exit,
     json::transaction::{Abort, Description, Summary},
     session::Session,
     table::Table,
 };
 
-pub(super) async fn run(session: &Session, command: Transaction) -> anyhow::Result<Exit> {
+pub(super) async fn run(session: &Session, command: Transaction) -> anyhow::Result<()> {
     match command {
         Transaction::List(args) => list(session, args.unfinished).await,
         Transaction::Describe(args) => describe(session, &args.id).await,
@@ -22,26 +21,24 @@ pub(super) async fn run(session: &Session, command: Transaction) -> anyhow::Resu
     }
 }
 
-async fn list(session: &Session, unfinished_only: bool) -> anyhow::Result<Exit> {
+async fn list(session: &Session, unfinished_only: bool) -> anyhow::Result<()> {
     let request = ListTransactionsRequest { unfinished_only, ..Default::default() };
     let listed = session.call(session.client.list_transactions(request)).await?;
     let listed = Vec::from_iter(listed.iter().map(Summary::from));
-    session.output.print(&listed, |_| summary_table(&listed).text())?;
-    Ok(Exit::Ok)
+    session.output.print(&listed, |_| summary_table(&listed).text())
 }
 
-async fn describe(session: &Session, id: &str) -> anyhow::Result<Exit> {
+async fn describe(session: &Session, id: &str) -> anyhow::Result<()> {
     let Some(found) = session.call(session.client.describe_transaction(id)).await? else {
         bail!("there is no transactional id {id:?}; mqctl transaction list shows those that exist");
     };
     let found = Description::from(found);
     session.output.print(&found, |_| {
         summary_table([&found.summary]).column("PARTITIONS", |_| partitions_text(&found.partitions)).text()
-    })?;
-    Ok(Exit::Ok)
+    })
 }
 
-async fn abort(session: &Session, args: TransactionAbort) -> anyhow::Result<Exit> {
+async fn abort(session: &Session, args: TransactionAbort) -> anyhow::Result<()> {
     let TransactionAbort { id, dry_run, .. } = args;
     let request = AbortTransactionRequest { transactional_id: id.clone(), validate_only: dry_run };
     let before = session.call(session.client.abort_transaction(request)).await?;
@@ -56,7 +53,7 @@ async fn abort(session: &Session, args: TransactionAbort) -> anyhow::Result<Exit
     };
     session.output.print_json(&Abort { dry_run, transaction: before.into() })?;
     session.say(&said);
-    Ok(Exit::Ok)
+    Ok(())
 }
 
 fn summary_table<'a>(summaries: impl IntoIterator<Item = &'a Summary>) -> Table<&'a Summary> {

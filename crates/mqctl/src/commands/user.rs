@@ -7,7 +7,7 @@ use rand::distr::{Alphanumeric, SampleString};
 use super::auth::{call, listed, report};
 use crate::{
     cli::access::{Change, Deletion, NamedChange, NewPassword, UserAlter, UserCreate},
-    exit::{Exit, usage},
+    exit::usage,
     json::access as json,
     output::yes_or_no,
     session::Session,
@@ -18,7 +18,7 @@ use crate::{
 /// About 143 bits.
 const GENERATED_PASSWORD_CHARS: usize = 24;
 
-pub(super) async fn create(session: &Session, args: UserCreate) -> anyhow::Result<Exit> {
+pub(super) async fn create(session: &Session, args: UserCreate) -> anyhow::Result<()> {
     let UserCreate { user: NamedChange { name, change }, roles, password: source } = args;
     let mut request =
         v1::CreateUserRequest { name: name.clone(), password: None, roles, validate_only: true };
@@ -34,10 +34,10 @@ pub(super) async fn create(session: &Session, args: UserCreate) -> anyhow::Resul
             "the brokers now observe: their audit logs say who would be refused; then run mqctl auth enforce",
         );
     }
-    Ok(Exit::Ok)
+    Ok(())
 }
 
-pub(super) async fn alter(session: &Session, args: UserAlter) -> anyhow::Result<Exit> {
+pub(super) async fn alter(session: &Session, args: UserAlter) -> anyhow::Result<()> {
     let UserAlter { user: NamedChange { name, change }, grant, revoke, password: source } = args;
     let password = new_password(&source, &name, false)?;
     if password.is_none() && !source.no_password && grant.is_empty() && revoke.is_empty() {
@@ -79,19 +79,16 @@ fn report_user(
     verb: &str,
     name: &str,
     generated: Option<&str>,
-) -> anyhow::Result<Exit> {
+) -> anyhow::Result<()> {
     let done = format!("{verb}d user {name}");
     let Some(password) = generated.filter(|_| !change.dry_run) else {
         return report(session, change, &done, &format!("would {verb} user {name}"));
     };
     session.say(&format!("{done}; its password is on stdout, and cannot be shown again"));
-    session
-        .output
-        .print(&json::Changed { dry_run: false, password: Some(password) }, |_| password.to_owned())?;
-    Ok(Exit::Ok)
+    session.output.print(&json::Changed { dry_run: false, password: Some(password) }, |_| password.to_owned())
 }
 
-pub(super) async fn list(session: &Session) -> anyhow::Result<Exit> {
+pub(super) async fn list(session: &Session) -> anyhow::Result<()> {
     let users = call(session, session.client.describe_access()).await?.users.into_iter();
     let users = Vec::from_iter(users.map(json::User::from));
     session.output.print(&users, |_| {
@@ -100,31 +97,29 @@ pub(super) async fn list(session: &Session) -> anyhow::Result<Exit> {
             .column("PASSWORD", |user| yes_or_no(user.has_password))
             .column("ROLES", |user| listed(&user.roles))
             .text()
-    })?;
-    Ok(Exit::Ok)
+    })
 }
 
-pub(super) async fn delete(session: &Session, args: &Deletion) -> anyhow::Result<Exit> {
+pub(super) async fn delete(session: &Session, args: &Deletion) -> anyhow::Result<()> {
     let request = |validate_only| v1::DeleteUserRequest { name: args.of.name.clone(), validate_only };
-    let exit =
-        delete_after_asking(session, args, "user", |only| session.client.delete_user(request(only))).await?;
+    delete_after_asking(session, args, "user", |only| session.client.delete_user(request(only))).await?;
     if !args.of.change.dry_run {
         session.say(
             "certificates with this name work again if a user of this name is created; do not use the name again \
              before they have expired",
         );
     }
-    Ok(exit)
+    Ok(())
 }
 
-pub(super) async fn create_role(session: &Session, args: NamedChange) -> anyhow::Result<Exit> {
+pub(super) async fn create_role(session: &Session, args: NamedChange) -> anyhow::Result<()> {
     let NamedChange { name, change } = args;
     let request = v1::CreateRoleRequest { name: name.clone(), validate_only: change.dry_run };
     call(session, session.client.create_role(request)).await?;
     report(session, change, &format!("created role {name}"), &format!("would create role {name}"))
 }
 
-pub(super) async fn list_roles(session: &Session) -> anyhow::Result<Exit> {
+pub(super) async fn list_roles(session: &Session) -> anyhow::Result<()> {
     let v1::DescribeAccessResponse { users, roles, .. } =
         call(session, session.client.describe_access()).await?;
     let roles = Vec::from_iter(roles.into_iter().map(|v1::Role { name, built_in }| {
@@ -138,11 +133,10 @@ pub(super) async fn list_roles(session: &Session) -> anyhow::Result<Exit> {
             .column("BUILT-IN", |role| yes_or_no(role.built_in))
             .column("USERS", |role| listed(&role.users))
             .text()
-    })?;
-    Ok(Exit::Ok)
+    })
 }
 
-pub(super) async fn delete_role(session: &Session, args: &Deletion) -> anyhow::Result<Exit> {
+pub(super) async fn delete_role(session: &Session, args: &Deletion) -> anyhow::Result<()> {
     let request = |validate_only| v1::DeleteRoleRequest { name: args.of.name.clone(), validate_only };
     delete_after_asking(session, args, "role", |only| session.client.delete_role(request(only))).await
 }
@@ -153,7 +147,7 @@ async fn delete_after_asking<Sent: Future<Output = Result<(), mq_client::ClientE
     Deletion { of: NamedChange { name, change }, yes }: &Deletion,
     noun: &str,
     send: impl Fn(bool) -> Sent,
-) -> anyhow::Result<Exit> {
+) -> anyhow::Result<()> {
     call(session, send(true)).await?;
     let what = format!("{noun} {name} with its rules");
     if !change.dry_run {

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use crate::{exit::Exit, output::Output};
+use crate::output::Output;
 
 #[derive(Serialize)]
 struct Version {
@@ -10,8 +10,7 @@ struct Version {
 }
 
 /// Prints the version of this program, without asking a broker.
-pub(super) fn run(output: Output) -> anyhow::Result<Exit> {
+pub(super) fn run(output: Output) -> anyhow::Result<()> {
     let version = Version { mqctl: env!("CARGO_PKG_VERSION") };
-    output.print(&version, |_| format!("mqctl {}", version.mqctl))?;
-    Ok(Exit::Ok)
+    output.print(&version, |_| format!("mqctl {}", version.mqctl))
 }
