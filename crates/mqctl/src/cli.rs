@@ -24,7 +24,7 @@ pub use self::produce::{Acks, Codec, Produce};
 use crate::{
     examples,
     offset_range::{OffsetBound, OffsetRange},
-    output::OutputFormat,
+    output::{OutputFormat, print_message},
     profile::Connection,
     units::config_value,
 };
@@ -65,6 +65,15 @@ pub struct Globals {
     /// Print more messages
     #[arg(short, long, global = true)]
     pub verbose: bool,
+}
+
+impl Globals {
+    /// Prints one line on stderr, unless `-q` is given.
+    pub(crate) fn say(&self, message: &str) {
+        if !self.quiet {
+            print_message(message);
+        }
+    }
 }
 
 /// The output format, given after the command.

@@ -6,7 +6,7 @@ use anyhow::{Context, anyhow};
 use clap::{Args, ValueHint};
 use serde::{Deserialize, Serialize};
 
-use crate::{exit::usage, suggest::nearest, text_input::read_text};
+use crate::{exit::usage, suggest::name_hint, text_input::read_text};
 
 /// How to reach a cluster: given as options, or stored as a profile.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Args, Serialize, Deserialize)]
@@ -87,10 +87,7 @@ impl Profiles {
     /// The profile of this name.
     pub fn get(&self, name: &str) -> anyhow::Result<&Connection> {
         self.profiles.get(name).ok_or_else(|| {
-            let near = nearest(name, self.profiles.keys().map(String::as_str));
-            let hint = near.map_or("mqctl profile list shows those that exist".to_owned(), |near| {
-                format!("did you mean {near:?}?")
-            });
+            let hint = name_hint(name, self.profiles.keys(), "profile list");
             usage(format!("there is no profile {name:?}; {hint}"))
         })
     }

@@ -59,14 +59,8 @@ impl Target {
             _ => (&profile, credentials(&profile, given.password_file.as_deref())?),
         };
         let tls = tls(given, &profile, login.cert_dir.as_deref())?;
-        if tls.is_none()
-            && credentials.is_some()
-            && !globals.quiet
-            && !endpoints.iter().all(|at| is_loopback(at))
-        {
-            print_message(
-                "mqctl: the password or token is sent without TLS, so others may read it; see --ca",
-            );
+        if tls.is_none() && credentials.is_some() && !endpoints.iter().all(|at| is_loopback(at)) {
+            globals.say("mqctl: the password or token is sent without TLS, so others may read it; see --ca");
         }
         Ok(Target { endpoints, options: Options { tls, credentials, ..options } })
     }

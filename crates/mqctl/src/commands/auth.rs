@@ -10,7 +10,7 @@ use crate::{
     cli::access::Change,
     json::access as json,
     session::{ErrorWithHint, Session},
-    suggest::nearest,
+    suggest::name_hint,
 };
 
 const ALWAYS_ENFORCED: &str = "this broker enforces rules in every mode, because other machines can reach it and \
@@ -66,10 +66,7 @@ pub(super) async fn call<T>(
         _ => ("role", access.roles.into_iter().map(|role| role.name).collect()),
     };
     let asked = error.failure().and_then(|failure| failure.metadata(noun)).unwrap_or_default();
-    let hint = match nearest(asked, names.iter().map(String::as_str)) {
-        Some(near) => format!("did you mean {near:?}?"),
-        None => format!("mqctl {noun} list shows those that exist"),
-    };
+    let hint = name_hint(asked, &names, &format!("{noun} list"));
     Err(ErrorWithHint { error, hint }.into())
 }
 

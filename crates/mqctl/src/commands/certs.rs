@@ -24,7 +24,6 @@ use super::user::random_password;
 use crate::{
     cli::{Globals, access::GenerateCerts},
     exit::usage,
-    output::print_message,
     text_input::read_text,
 };
 
@@ -91,10 +90,8 @@ pub(super) fn run(globals: &Globals, args: &GenerateCerts) -> anyhow::Result<()>
     } else if args.for_containers && password.exists() {
         fs::set_permissions(&password, Permissions::from_mode(mode))?;
     }
-    if !globals.quiet {
-        lines.iter().for_each(|line| print_message(line));
-        print_message(&format!("the certificates are valid for {} days", args.days));
-    }
+    lines.iter().for_each(|line| globals.say(line));
+    globals.say(&format!("the certificates are valid for {} days", args.days));
     Ok(())
 }
 

@@ -13,7 +13,7 @@ use crate::{
     json::group::{Description, Lag, Member, OffsetChange, Partitions, PastChange, Summary},
     output::{counted, joined},
     session::{ErrorWithHint, Session},
-    suggest::nearest,
+    suggest::name_hint,
     table::{Table, coloured, or_dash},
 };
 
@@ -30,10 +30,7 @@ pub(super) async fn call<T>(
     let hint = match error.reason() {
         ErrorReason::UnknownGroup => {
             let groups = session.client.list_groups(ListGroupsRequest::default()).await.unwrap_or_default();
-            let near = nearest(group, groups.iter().map(|summary| summary.group.as_str()));
-            near.map_or("mqctl group list shows those that exist".to_owned(), |name| {
-                format!("did you mean {name:?}?")
-            })
+            name_hint(group, groups.iter().map(|summary| &summary.group), "group list")
         }
         ErrorReason::GroupNotEmpty | ErrorReason::UnknownMember => {
             "mqctl group describe lists the members".to_owned()

@@ -20,9 +20,7 @@ pub(super) async fn run(globals: &Globals, output: Output, args: Healthcheck) ->
         let answers = matches!(described, Ok(Ok(_)));
         let error = match described {
             Ok(Ok(described)) if described.ready => {
-                if !globals.quiet {
-                    print_message(&format!("{endpoint} is ready"));
-                }
+                globals.say(&format!("{endpoint} is ready"));
                 continue;
             }
             Ok(Ok(_)) => format!("{endpoint} answers, but is catching up or stopping"),

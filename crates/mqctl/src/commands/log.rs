@@ -17,16 +17,16 @@ use mq_types::persist::{LostReason, ReplicaHealth};
 use serde_json::{Value, json};
 
 use crate::{
-    cli::log::LogDirectory,
+    cli::{Globals, log::LogDirectory},
     exit::Exit,
-    output::{NOT_PRINTED, Output, counted, print_message},
+    output::{NOT_PRINTED, Output, counted},
 };
 
 /// `log dump`: prints every item, in the order of files and positions, as a line or a JSON object each.
-pub(super) fn dump(output: Output, args: &LogDirectory, quiet: bool) -> anyhow::Result<Exit> {
+pub(super) fn dump(globals: &Globals, output: Output, args: &LogDirectory) -> anyhow::Result<Exit> {
     let mut out = BufWriter::new(io::stdout().lock());
     let mut broken = None;
-    let summary = inspect_log(args, quiet, |item| {
+    let summary = inspect_log(globals, args, |item| {
         if broken.is_none() {
             broken = write_item(&mut out, output, &args.dir, item).err();
         }
@@ -39,9 +39,9 @@ pub(super) fn dump(output: Output, args: &LogDirectory, quiet: bool) -> anyhow::
 }
 
 /// `log verify`: prints the findings, and how much was checked.
-pub(super) fn verify(output: Output, args: &LogDirectory, quiet: bool) -> anyhow::Result<Exit> {
+pub(super) fn verify(globals: &Globals, output: Output, args: &LogDirectory) -> anyhow::Result<Exit> {
     let mut findings = Vec::new();
-    let summary = inspect_log(args, quiet, |item| {
+    let summary = inspect_log(globals, args, |item| {
         if let Item::Finding(finding) = item {
             findings.push(finding);
         }
@@ -63,15 +63,17 @@ pub(super) fn verify(output: Output, args: &LogDirectory, quiet: bool) -> anyhow
             writeln!(out, "{}", finding_line(&args.dir, finding)).context(NOT_PRINTED)?;
         }
     }
-    if !quiet {
-        let Summary { segments, entries, records, bytes, findings } = summary;
-        let verdict = if findings == 0 { "clean".to_owned() } else { format!("{findings} found wrong") };
-        let entries = if entries == 1 { "1 entry".to_owned() } else { format!("{entries} entries") };
-        let [segments, records, bytes] =
-            [(segments, "segment"), (records, "record"), (bytes, "byte")].map(|(n, word)| counted(n, word));
-        print_message(&format!("{verdict}: {segments}, {entries}, {records}, {bytes} read"));
-    }
-    Ok(if findings.is_empty() { Exit::Ok } else { Exit::Unhealthy })
+    let Summary { segments, entries, records, bytes, findings } = summary;
+    let verdict = if findings == 0 { "clean".to_owned() } else { format!("{findings} found wrong") };
+    let entries = entry_count(entries);
+    let [segments, records, bytes] =
+        [(segments, "segment"), (records, "record"), (bytes, "byte")].map(|(n, word)| counted(n, word));
+    globals.say(&format!("{verdict}: {segments}, {entries}, {records}, {bytes} read"));
+    Ok(if findings == 0 { Exit::Ok } else { Exit::Unhealthy })
+}
+
+pub(super) fn entry_count(number: u64) -> String {
+    if number == 1 { "1 entry".to_owned() } else { format!("{number} entries") }
 }
 
 /// Reads the logs and passes each item of the wanted quorum to `sink`. Findings in files of unknown quorum are always
@@ -80,18 +82,20 @@ pub(super) fn verify(output: Output, args: &LogDirectory, quiet: bool) -> anyhow
 ///
 /// # Errors
 /// The logs cannot be read, or there are none: a mistyped path must not look like a clean log.
-fn inspect_log(args: &LogDirectory, quiet: bool, mut sink: impl FnMut(Item)) -> anyhow::Result<Summary> {
+fn inspect_log(
+    globals: &Globals,
+    args: &LogDirectory,
+    mut sink: impl FnMut(Item),
+) -> anyhow::Result<Summary> {
     let dir = &args.dir;
     let metadata = metadata(dir)?;
     let (root, path) = match (metadata.is_dir(), dir.file_name()) {
         (false, Some(name)) => (dir.parent().unwrap_or(Path::new("")).to_owned(), PathBuf::from(name)),
         _ => (dir.clone(), PathBuf::new()),
     };
-    if !quiet && is_in_use(dir) {
-        print_message(&format!(
-            "a broker is using {}: what it writes meanwhile may look damaged",
-            dir.display()
-        ));
+    if !globals.quiet && is_in_use(dir) {
+        globals
+            .say(&format!("a broker is using {}: what it writes meanwhile may look damaged", dir.display()));
     }
     let disk = OsDisk::read_only(root);
     let (mut found_any, mut findings) = (false, 0);

@@ -16,9 +16,9 @@ use mq_log::{
 use mq_types::persist::{LostReason, ReplicaHealth};
 use serde_json::{Value, json};
 
-use super::log::{metadata, standing};
+use super::log::{entry_count, metadata, standing};
 use crate::{
-    cli::log::LogRepair,
+    cli::{Globals, log::LogRepair},
     exit::Exit,
     json::Failure,
     output::{Output, counted, print_message},
@@ -29,7 +29,7 @@ const OFFSETS_ARE_REUSED: &str = "new records get the offsets that were cut off.
     to the cut when the broker starts; below it, seek them back. Set back each reader that keeps its own offsets";
 
 /// Plans the repair, asks for confirmation and repairs, holding the lock of the data directory throughout.
-pub(super) fn run(output: Output, args: &LogRepair, quiet: bool) -> anyhow::Result<Exit> {
+pub(super) fn run(globals: &Globals, output: Output, args: &LogRepair) -> anyhow::Result<Exit> {
     let dir = &args.dir;
     metadata(dir)?;
     match metadata(&dir.join("quorums")) {
@@ -48,14 +48,9 @@ pub(super) fn run(output: Output, args: &LogRepair, quiet: bool) -> anyhow::Resu
         // The error's cause is part of its message; as a source it would be printed twice.
         other => other.map_err(|error| anyhow!("could not plan a repair of {}: {error}", dir.display()))?,
     };
-    let say = |message: &str| {
-        if !quiet {
-            print_message(message);
-        }
-    };
     if plan == Plan::default() {
         output.print_json(&plan_json(dir, &plan, false))?;
-        say(
+        globals.say(
             "nothing to repair: the state and the end of every log are good (mqctl log verify checks every byte)",
         );
         return Ok(Exit::Ok);
@@ -68,11 +63,15 @@ pub(super) fn run(output: Output, args: &LogRepair, quiet: bool) -> anyhow::Resu
     }
     if args.dry_run || !is_of_use {
         output.print_json(&plan_json(dir, &plan, false))?;
-        say(if is_of_use { "nothing was changed: a dry run" } else { "nothing was changed: see above" });
+        globals.say(if is_of_use {
+            "nothing was changed: a dry run"
+        } else {
+            "nothing was changed: see above"
+        });
         return Ok(Exit::Unhealthy);
     }
     if !confirm(&question(dir, &plan), args.yes)? {
-        say("nothing was repaired");
+        globals.say("nothing was repaired");
         return Ok(Exit::Error);
     }
     // The number of shards given here is ignored: the directory keeps the one it has.
@@ -88,12 +87,12 @@ pub(super) fn run(output: Output, args: &LogRepair, quiet: bool) -> anyhow::Resu
         .filter(|outcome| outcome.health != ReplicaHealth::Sound)
         .map(|outcome| format!("quorum {} is {}", outcome.quorum, describe_health(outcome.health)))
         .collect();
-    say(&format!("repaired: {} cut, {refused} left as they are", cuts.len()));
+    globals.say(&format!("repaired: {} cut, {refused} left as they are", cuts.len()));
     if cuts_a_partition(&plan) {
-        say(OFFSETS_ARE_REUSED);
+        globals.say(OFFSETS_ARE_REUSED);
     }
     if !still.is_empty() {
-        say(&format!("not sound: {}", still.join("; ")));
+        globals.say(&format!("not sound: {}", still.join("; ")));
     }
     Ok(if still.is_empty() { Exit::Ok } else { Exit::Unhealthy })
 }
@@ -155,10 +154,6 @@ fn question(dir: &Path, plan: &Plan) -> String {
         parts.push(format!("cut {logs} and lose at least {records} ({}) for good", entry_count(entries)));
     }
     format!("In {}: {}?", dir.display(), parts.join(", and "))
-}
-
-fn entry_count(number: u64) -> String {
-    if number == 1 { "1 entry".to_owned() } else { format!("{number} entries") }
 }
 
 fn describe_plan(dir: &Path, plan: &Plan) -> String {

@@ -53,6 +53,7 @@ pub(super) struct Progress {
     pub(super) pending: u64,
 }
 
+#[derive(Default)]
 struct Tally {
     verbose: bool,
     sent: u64,
@@ -75,15 +76,7 @@ pub(super) async fn collect_acks(mut queue: mpsc::Receiver<SentRecord>, tally: S
 
 impl SharedTally {
     pub(super) fn new(topic: &str, verbose: bool) -> SharedTally {
-        SharedTally(Arc::new(Mutex::new(Tally {
-            verbose,
-            sent: 0,
-            acknowledged: 0,
-            bytes: 0,
-            missing: Vec::new(),
-            topic: topic.to_owned(),
-            partitions: BTreeMap::new(),
-        })))
+        SharedTally(Arc::new(Mutex::new(Tally { verbose, topic: topic.to_owned(), ..Tally::default() })))
     }
 
     fn lock(&self) -> MutexGuard<'_, Tally> {

@@ -7,7 +7,7 @@ use crate::{
     cli::Globals,
     endpoint::endpoints,
     exit::usage,
-    output::{Output, print_message, yes_or_no},
+    output::{Output, yes_or_no},
     profile::{Connection, Profiles},
     table::Table,
     target::{check_login, tls, variable},
@@ -48,11 +48,9 @@ pub(super) fn use_from_now_on(globals: &Globals, name: String) -> anyhow::Result
 
 fn switch(globals: &Globals, profiles: Profiles, done: &str, name: String) -> anyhow::Result<()> {
     Profiles { current: Some(name), ..profiles }.write()?;
-    if !globals.quiet {
-        print_message(done);
-        for set in ["MQ_BROKERS", "MQ_PROFILE"].into_iter().filter(|name| variable(name).is_some()) {
-            print_message(&format!("but {set} is set, and comes first: unset {set}"));
-        }
+    globals.say(done);
+    for set in ["MQ_BROKERS", "MQ_PROFILE"].into_iter().filter(|name| variable(name).is_some()) {
+        globals.say(&format!("but {set} is set, and comes first: unset {set}"));
     }
     Ok(())
 }
@@ -85,8 +83,6 @@ pub(super) fn delete(globals: &Globals, name: &str) -> anyhow::Result<()> {
     profiles.profiles.remove(name);
     profiles.current.take_if(|current| current == name);
     profiles.write()?;
-    if !globals.quiet {
-        print_message(&format!("deleted profile {name}"));
-    }
+    globals.say(&format!("deleted profile {name}"));
     Ok(())
 }

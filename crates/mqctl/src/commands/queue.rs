@@ -16,7 +16,7 @@ use crate::{
     json::queue::{Counts, DeadLetterRoute, Description, Partition, Queued},
     output::{counted, yes_or_no},
     session::{ErrorWithHint, Session},
-    suggest::nearest,
+    suggest::{name_hint, nearest},
     table::{Table, or_dash},
 };
 
@@ -59,10 +59,7 @@ pub(super) async fn find_described(
         return Err(error.into());
     }
     let groups = groups_on(session, topic).await.unwrap_or_default();
-    let hint = match nearest(&group, groups.iter().map(String::as_str)) {
-        Some(near) => format!("did you mean {near:?}?"),
-        None => format!("mqctl queue list {topic} shows those that exist"),
-    };
+    let hint = name_hint(&group, &groups, &format!("queue list {topic}"));
     Err(ErrorWithHint { error, hint }.into())
 }
 
