@@ -4,15 +4,20 @@
 use std::time::Duration;
 
 use mq_proto::v1::{
-    AddPartitionsRequest, AlterConfigsRequest, Anchor, CheckHealthRequest, CheckHealthResponse, Config,
+    self, AddPartitionsRequest, AlterConfigsRequest, Anchor, CheckHealthRequest, CheckHealthResponse, Config,
     CreateTopicRequest, DeleteRecordsRequest, DeleteTopicRequest, DeletedRecords, DescribeClusterRequest,
     DescribeClusterResponse, DescribeConfigsRequest, DescribeTopicRequest, ExplainRequest, HealthFinding,
     IsolationLevel, ListOffsetsRequest, ListPartitionsRequest, ListTopicsRequest, OffsetSpec,
     PartitionOffset, PartitionOffsetSpec, PartitionStatus, RestoreTopicRequest, Topic, TopicPartition,
     offset_spec::Spec,
 };
+use tonic::Request;
 
-use crate::{client::Client, error::ClientError};
+use crate::{
+    client::{Client, Reply, rpc},
+    connection::Connection,
+    error::ClientError,
+};
 
 /// The most pages of one list, which are a million entries. Without a limit, a faulty broker could keep a call busy for
 /// ever.
@@ -25,22 +30,19 @@ impl Client {
     /// exist.
     pub async fn describe_cluster(&self, topics: &[&str]) -> Result<DescribeClusterResponse, ClientError> {
         let topics = topics.iter().map(|&topic| topic.to_owned()).collect();
-        self.query(DescribeClusterRequest { topics, omit_replicas: false }, |c, r| async move {
-            c.cluster().describe_cluster(r).await
-        })
-        .await
+        self.query(DescribeClusterRequest { topics, omit_replicas: false }, rpc!(cluster.describe_cluster))
+            .await
     }
 
     /// Returns the problems that the broker's health check finds.
     pub async fn check_health(&self) -> Result<CheckHealthResponse, ClientError> {
-        self.query(CheckHealthRequest {}, |c, r| async move { c.cluster().check_health(r).await }).await
+        self.query(CheckHealthRequest {}, rpc!(cluster.check_health)).await
     }
 
     /// Explains why a partition or a group makes no progress, with the most likely cause first. The result is empty if
     /// no problem was found.
     pub async fn explain(&self, request: ExplainRequest) -> Result<Vec<HealthFinding>, ClientError> {
-        let response = self.query(request, |c, r| async move { c.cluster().explain(r).await }).await?;
-        Ok(response.findings)
+        Ok(self.query(request, rpc!(cluster.explain)).await?.findings)
     }
 
     /// Lists partitions with their offsets, sizes and moves. The page fields of `request` are ignored.
@@ -48,56 +50,53 @@ impl Client {
         &self,
         request: ListPartitionsRequest,
     ) -> Result<Vec<PartitionStatus>, ClientError> {
-        self.all_pages("a list of partitions without an end", usize::MAX, |page_token| {
-            let page = ListPartitionsRequest { page_size: PAGE_SIZE, page_token, ..request.clone() };
-            async move {
-                let response =
-                    self.query(page, |c, r| async move { c.cluster().list_partitions(r).await }).await?;
-                Ok((response.partitions, response.next_page_token))
-            }
-        })
+        let page = |page_token| ListPartitionsRequest { page_size: PAGE_SIZE, page_token, ..request.clone() };
+        let split = |page: v1::ListPartitionsResponse| (page.partitions, page.next_page_token);
+        self.all_pages(
+            "a list of partitions without an end",
+            usize::MAX,
+            page,
+            rpc!(cluster.list_partitions),
+            split,
+        )
         .await
     }
 
     /// Creates a topic.
     pub async fn create_topic(&self, request: CreateTopicRequest) -> Result<Topic, ClientError> {
-        let response = self.call(request, |c, r| async move { c.admin().create_topic(r).await }).await?;
+        let response = self.call(request, rpc!(admin.create_topic)).await?;
         response.topic.ok_or_else(|| self.unexpected("CreateTopic without its topic"))
     }
 
     /// Describes a topic with its partitions.
     pub async fn describe_topic(&self, topic: &str) -> Result<Topic, ClientError> {
         let request = DescribeTopicRequest { topic: topic.to_owned() };
-        let response = self.query(request, |c, r| async move { c.admin().describe_topic(r).await }).await?;
+        let response = self.query(request, rpc!(admin.describe_topic)).await?;
         response.topic.ok_or_else(|| self.unexpected("DescribeTopic without its topic"))
     }
 
     /// Lists topics without their partitions. The page fields of `request` are ignored.
     pub async fn list_topics(&self, request: ListTopicsRequest) -> Result<Vec<Topic>, ClientError> {
-        self.all_pages("a list of topics without an end", usize::MAX, |page_token| {
-            let page = ListTopicsRequest { page_size: PAGE_SIZE, page_token, ..request.clone() };
-            async move {
-                let response = self.query(page, |c, r| async move { c.admin().list_topics(r).await }).await?;
-                Ok((response.topics, response.next_page_token))
-            }
-        })
-        .await
+        let page = |page_token| ListTopicsRequest { page_size: PAGE_SIZE, page_token, ..request.clone() };
+        let split = |page: v1::ListTopicsResponse| (page.topics, page.next_page_token);
+        self.all_pages("a list of topics without an end", usize::MAX, page, rpc!(admin.list_topics), split)
+            .await
     }
 
     /// Raises a topic's number of partitions to a new total.
     pub async fn add_partitions(&self, request: AddPartitionsRequest) -> Result<Topic, ClientError> {
-        let response = self.call(request, |c, r| async move { c.admin().add_partitions(r).await }).await?;
+        let response = self.call(request, rpc!(admin.add_partitions)).await?;
         response.topic.ok_or_else(|| self.unexpected("AddPartitions without its topic"))
     }
 
     /// Moves a topic to the trash, or deletes it for good.
     pub async fn delete_topic(&self, request: DeleteTopicRequest) -> Result<(), ClientError> {
-        self.call(request, |c, r| async move { c.admin().delete_topic(r).await }).await.map(|_| ())
+        self.call(request, rpc!(admin.delete_topic)).await.map(|_| ())
     }
 
     /// Restores a topic from the trash.
     pub async fn restore_topic(&self, request: RestoreTopicRequest) -> Result<Topic, ClientError> {
-        let response = self.call(request, |c, r| async move { c.admin().restore_topic(r).await }).await?;
+        let response = self.call(request, rpc!(admin.restore_topic)).await?;
         response.topic.ok_or_else(|| self.unexpected("RestoreTopic without its topic"))
     }
 
@@ -108,7 +107,7 @@ impl Client {
         request: DeleteRecordsRequest,
     ) -> Result<Vec<DeletedRecords>, ClientError> {
         let asked = request.partitions.len();
-        let response = self.call(request, |c, r| async move { c.admin().delete_records(r).await }).await?;
+        let response = self.call(request, rpc!(admin.delete_records)).await?;
         if response.partitions.len() != asked {
             return Err(self.unexpected("DeleteRecords with another number of partitions than asked"));
         }
@@ -120,14 +119,12 @@ impl Client {
         &self,
         request: DescribeConfigsRequest,
     ) -> Result<Vec<Config>, ClientError> {
-        let response = self.query(request, |c, r| async move { c.admin().describe_configs(r).await }).await?;
-        Ok(response.configs)
+        Ok(self.query(request, rpc!(admin.describe_configs)).await?.configs)
     }
 
     /// Changes the named configs, and returns them with their new values.
     pub async fn alter_configs(&self, request: AlterConfigsRequest) -> Result<Vec<Config>, ClientError> {
-        let response = self.call(request, |c, r| async move { c.admin().alter_configs(r).await }).await?;
-        Ok(response.configs)
+        Ok(self.call(request, rpc!(admin.alter_configs)).await?.configs)
     }
 
     /// Finds the offsets of points in partitions. The result has one item for each partition of the request, in the
@@ -205,17 +202,19 @@ impl Client {
             .collect()
     }
 
-    /// Gathers the first `count_max` items of a list. `page` takes a page's token, and returns its items and the next
-    /// token. `endless` describes the fault of a list with too many pages.
-    pub(crate) async fn all_pages<T, Page: Future<Output = Result<(Vec<T>, String), ClientError>>>(
+    /// Gathers the first `count_max` items of a list. `page` makes the request for a page's token, and `split` takes the
+    /// items and the next token from its response. `endless` describes the fault of a list with too many pages.
+    pub(crate) async fn all_pages<Req: Clone + Sync, Res: Send + 'static, Sent: Reply<Res>, T>(
         &self,
         endless: &'static str,
         count_max: usize,
-        page: impl Fn(String) -> Page,
+        page: impl Fn(String) -> Req,
+        send: impl Fn(Connection, Request<Req>) -> Sent + Sync,
+        mut split: impl FnMut(Res) -> (Vec<T>, String),
     ) -> Result<Vec<T>, ClientError> {
         let (mut gathered, mut token) = (Vec::new(), String::new());
         for _ in 0..PAGES_MAX {
-            let (items, next_token) = page(token).await?;
+            let (items, next_token) = split(self.query(page(token), &send).await?);
             gathered.extend(items);
             if next_token.is_empty() || gathered.len() >= count_max {
                 gathered.truncate(count_max);

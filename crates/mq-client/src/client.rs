@@ -33,6 +33,15 @@ pub struct Client {
 pub(crate) trait Reply<Res>: Future<Output = Result<Response<Res>, Status>> + Send + 'static {}
 impl<Res, Sent: Future<Output = Result<Response<Res>, Status>> + Send + 'static> Reply<Res> for Sent {}
 
+/// How [`Client::call`] and [`Client::query`] send a request: `rpc!(group.list_groups)` calls that method of the service
+/// that [`Connection::group`] returns.
+macro_rules! rpc {
+    ($service:ident.$method:ident) => {
+        |broker, request| async move { broker.$service().$method(request).await }
+    };
+}
+pub(crate) use rpc;
+
 /// The response of any call. With it the loop of retries is compiled once, and not for each of some sixty calls.
 type AnyResponse = Box<dyn Any + Send>;
 /// Makes one attempt of a call at this broker, with this timeout.

@@ -77,6 +77,15 @@ impl Interceptor for Identity {
 /// A channel that says who is calling.
 type Intercepted = InterceptedService<Channel, Identity>;
 
+/// Declares a method for each service, which returns a client of it on this connection.
+macro_rules! service_clients {
+    ($($service:ident: $Client:ident,)*) => {$(
+        pub(crate) fn $service(&self) -> $Client<Intercepted> {
+            $Client::new(self.channel()).max_decoding_message_size(self.0.response_bytes_max)
+        }
+    )*};
+}
+
 impl Connection {
     pub(crate) fn new(given: &str, options: &Options) -> Result<Connection, ClientError> {
         let client_id = MetadataValue::try_from(options.client_id.as_str())
@@ -145,32 +154,15 @@ impl Connection {
         InterceptedService::new(self.0.channel.clone(), self.0.identity.clone())
     }
 
-    pub(crate) fn access(&self) -> AccessServiceClient<Intercepted> {
-        AccessServiceClient::new(self.channel()).max_decoding_message_size(self.0.response_bytes_max)
-    }
-
-    pub(crate) fn admin(&self) -> AdminServiceClient<Intercepted> {
-        AdminServiceClient::new(self.channel()).max_decoding_message_size(self.0.response_bytes_max)
-    }
-
-    pub(crate) fn cluster(&self) -> ClusterServiceClient<Intercepted> {
-        ClusterServiceClient::new(self.channel()).max_decoding_message_size(self.0.response_bytes_max)
-    }
-
-    pub(crate) fn transaction(&self) -> TransactionServiceClient<Intercepted> {
-        TransactionServiceClient::new(self.channel()).max_decoding_message_size(self.0.response_bytes_max)
-    }
-
-    pub(crate) fn exchange(&self) -> ExchangeServiceClient<Intercepted> {
-        ExchangeServiceClient::new(self.channel()).max_decoding_message_size(self.0.response_bytes_max)
-    }
-
-    pub(crate) fn group(&self) -> GroupServiceClient<Intercepted> {
-        GroupServiceClient::new(self.channel()).max_decoding_message_size(self.0.response_bytes_max)
-    }
-
-    pub(crate) fn queue(&self) -> QueueServiceClient<Intercepted> {
-        QueueServiceClient::new(self.channel()).max_decoding_message_size(self.0.response_bytes_max)
+    service_clients! {
+        access: AccessServiceClient,
+        admin: AdminServiceClient,
+        cluster: ClusterServiceClient,
+        transaction: TransactionServiceClient,
+        exchange: ExchangeServiceClient,
+        group: GroupServiceClient,
+        queue: QueueServiceClient,
+        consumer: ConsumerServiceClient,
     }
 
     pub(crate) fn producer(&self) -> ProducerServiceClient<Intercepted> {
@@ -181,10 +173,6 @@ impl Connection {
     pub(crate) fn producer_sending(&self, body: Body) -> ProducerServiceClient<WithBody<Intercepted>> {
         let service = WithBody { service: self.channel(), body: Some(body) };
         ProducerServiceClient::new(service).max_decoding_message_size(self.0.response_bytes_max)
-    }
-
-    pub(crate) fn consumer(&self) -> ConsumerServiceClient<Intercepted> {
-        ConsumerServiceClient::new(self.channel()).max_decoding_message_size(self.0.response_bytes_max)
     }
 }
 

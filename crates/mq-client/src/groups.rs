@@ -2,7 +2,11 @@
 
 use mq_proto::v1::{self, CommittedOffset, OffsetChange};
 
-use crate::{admin::PAGE_SIZE, client::Client, error::ClientError};
+use crate::{
+    admin::PAGE_SIZE,
+    client::{Client, rpc},
+    error::ClientError,
+};
 
 impl Client {
     /// Lists groups by name. The page fields of `request` are ignored.
@@ -10,26 +14,21 @@ impl Client {
         &self,
         request: v1::ListGroupsRequest,
     ) -> Result<Vec<v1::GroupSummary>, ClientError> {
-        self.all_pages("a list of groups without an end", usize::MAX, |page_token| {
-            let page = v1::ListGroupsRequest { page_size: PAGE_SIZE, page_token, ..request.clone() };
-            async move {
-                let response = self.query(page, |c, r| async move { c.group().list_groups(r).await }).await?;
-                Ok((response.groups, response.next_page_token))
-            }
-        })
-        .await
+        let page = |page_token| v1::ListGroupsRequest { page_size: PAGE_SIZE, page_token, ..request.clone() };
+        let split = |page: v1::ListGroupsResponse| (page.groups, page.next_page_token);
+        self.all_pages("a list of groups without an end", usize::MAX, page, rpc!(group.list_groups), split)
+            .await
     }
 
     /// Describes a group with its members, its committed offsets and its lag.
     pub async fn describe_group(&self, group: &str) -> Result<v1::DescribeGroupResponse, ClientError> {
         let request = v1::DescribeGroupRequest { group: group.to_owned() };
-        self.query(request, |c, r| async move { c.group().describe_group(r).await }).await
+        self.query(request, rpc!(group.describe_group)).await
     }
 
     /// Commits all offsets or none, for programs that choose their partitions themselves.
     pub async fn commit_offsets(&self, request: v1::CommitOffsetsRequest) -> Result<(), ClientError> {
-        self.call(request, |c, r| async move { c.group().commit_offsets(r).await }).await?;
-        Ok(())
+        self.call(request, rpc!(group.commit_offsets)).await.map(drop)
     }
 
     /// Returns committed offsets. Partitions without one are left out.
@@ -37,20 +36,17 @@ impl Client {
         &self,
         request: v1::FetchOffsetsRequest,
     ) -> Result<Vec<CommittedOffset>, ClientError> {
-        let response = self.query(request, |c, r| async move { c.group().fetch_offsets(r).await }).await?;
-        Ok(response.offsets)
+        Ok(self.query(request, rpc!(group.fetch_offsets)).await?.offsets)
     }
 
     /// Sets committed offsets of a group without members, all or none.
     pub async fn seek_group(&self, request: v1::SeekGroupRequest) -> Result<Vec<OffsetChange>, ClientError> {
-        let response = self.call(request, |c, r| async move { c.group().seek_group(r).await }).await?;
-        Ok(response.changes)
+        Ok(self.call(request, rpc!(group.seek_group)).await?.changes)
     }
 
     /// Takes back the last seek of a group without members. A second call takes back the first.
     pub async fn undo_seek(&self, request: v1::UndoSeekRequest) -> Result<Vec<OffsetChange>, ClientError> {
-        let response = self.call(request, |c, r| async move { c.group().undo_seek(r).await }).await?;
-        Ok(response.changes)
+        Ok(self.call(request, rpc!(group.undo_seek)).await?.changes)
     }
 
     /// Lists the last `count_max` commits and seeks, the newest first. The page fields of `request` are ignored.
@@ -59,15 +55,11 @@ impl Client {
         request: v1::ListGroupHistoryRequest,
         count_max: usize,
     ) -> Result<Vec<OffsetChange>, ClientError> {
-        self.all_pages("a history without an end", count_max, |page_token| {
-            let page = v1::ListGroupHistoryRequest { page_size: PAGE_SIZE, page_token, ..request.clone() };
-            async move {
-                let response =
-                    self.query(page, |c, r| async move { c.group().list_group_history(r).await }).await?;
-                Ok((response.changes, response.next_page_token))
-            }
-        })
-        .await
+        let page =
+            |page_token| v1::ListGroupHistoryRequest { page_size: PAGE_SIZE, page_token, ..request.clone() };
+        let split = |page: v1::ListGroupHistoryResponse| (page.changes, page.next_page_token);
+        self.all_pages("a history without an end", count_max, page, rpc!(group.list_group_history), split)
+            .await
     }
 
     /// Removes a member from its group at once, and returns the member as it was.
@@ -75,7 +67,7 @@ impl Client {
         &self,
         request: v1::RemoveMemberRequest,
     ) -> Result<v1::GroupMember, ClientError> {
-        let response = self.call(request, |c, r| async move { c.group().remove_member(r).await }).await?;
+        let response = self.call(request, rpc!(group.remove_member)).await?;
         response.member.ok_or_else(|| self.unexpected("RemoveMember without its member"))
     }
 
@@ -84,7 +76,6 @@ impl Client {
         &self,
         request: v1::DeleteGroupRequest,
     ) -> Result<Vec<CommittedOffset>, ClientError> {
-        let response = self.call(request, |c, r| async move { c.group().delete_group(r).await }).await?;
-        Ok(response.offsets)
+        Ok(self.call(request, rpc!(group.delete_group)).await?.offsets)
     }
 }

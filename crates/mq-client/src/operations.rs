@@ -4,7 +4,12 @@
 
 use mq_proto::v1::{self, PartitionMove};
 
-use crate::{client::Client, connection::Connection, error::ClientError, options::Options};
+use crate::{
+    client::{Client, rpc},
+    connection::Connection,
+    error::ClientError,
+    options::Options,
+};
 
 impl Client {
     /// Asks the broker at this endpoint, once and no other, to describe the cluster. The response has its id, and says
@@ -24,7 +29,7 @@ impl Client {
     /// Asks whether each quorum of this broker keeps a majority that is in sync without it.
     pub async fn check_stop(&self, broker_id: i32) -> Result<v1::CheckStopResponse, ClientError> {
         let request = v1::CheckStopRequest { broker_id };
-        self.query(request, |c, r| async move { c.cluster().check_stop(r).await }).await
+        self.query(request, rpc!(cluster.check_stop)).await
     }
 
     /// Returns the size and the free space of the brokers' disks, and the topics and partitions that take most of them.
@@ -32,7 +37,7 @@ impl Client {
         &self,
         request: v1::DescribeDisksRequest,
     ) -> Result<v1::DescribeDisksResponse, ClientError> {
-        self.query(request, |c, r| async move { c.cluster().describe_disks(r).await }).await
+        self.query(request, rpc!(cluster.describe_disks)).await
     }
 
     /// Begins to move the replicas of a partition to other brokers.
@@ -40,7 +45,7 @@ impl Client {
         &self,
         request: v1::MovePartitionRequest,
     ) -> Result<PartitionMove, ClientError> {
-        let response = self.call(request, |c, r| async move { c.cluster().move_partition(r).await }).await?;
+        let response = self.call(request, rpc!(cluster.move_partition)).await?;
         response.planned.ok_or_else(|| self.unexpected("MovePartition without its move"))
     }
 
@@ -49,13 +54,12 @@ impl Client {
         &self,
         request: v1::RecoverPartitionRequest,
     ) -> Result<v1::RecoverPartitionResponse, ClientError> {
-        self.call(request, |c, r| async move { c.cluster().recover_partition(r).await }).await
+        self.call(request, rpc!(cluster.recover_partition)).await
     }
 
     /// Makes another voter the leader of a partition, and returns its broker id.
     pub async fn transfer_leader(&self, request: v1::TransferLeaderRequest) -> Result<i32, ClientError> {
-        let response = self.call(request, |c, r| async move { c.cluster().transfer_leader(r).await }).await?;
-        Ok(response.leader_id)
+        Ok(self.call(request, rpc!(cluster.transfer_leader)).await?.leader_id)
     }
 
     /// Begins to take leadership, or all replicas, away from a broker.
@@ -63,14 +67,12 @@ impl Client {
         &self,
         request: v1::DrainBrokerRequest,
     ) -> Result<Vec<PartitionMove>, ClientError> {
-        let response = self.call(request, |c, r| async move { c.cluster().drain_broker(r).await }).await?;
-        Ok(response.moves)
+        Ok(self.call(request, rpc!(cluster.drain_broker)).await?.moves)
     }
 
     /// Lets a drained broker lead and take new replicas again.
     pub async fn undrain_broker(&self, request: v1::UndrainBrokerRequest) -> Result<(), ClientError> {
-        self.call(request, |c, r| async move { c.cluster().undrain_broker(r).await }).await?;
-        Ok(())
+        self.call(request, rpc!(cluster.undrain_broker)).await.map(drop)
     }
 
     /// Removes a broker that is drained or will never return. The moves replace the replicas that it still had.
@@ -78,19 +80,16 @@ impl Client {
         &self,
         request: v1::RemoveBrokerRequest,
     ) -> Result<Vec<PartitionMove>, ClientError> {
-        let response = self.call(request, |c, r| async move { c.cluster().remove_broker(r).await }).await?;
-        Ok(response.moves)
+        Ok(self.call(request, rpc!(cluster.remove_broker)).await?.moves)
     }
 
     /// Begins to spread replicas evenly over the brokers.
     pub async fn rebalance(&self, request: v1::RebalanceRequest) -> Result<Vec<PartitionMove>, ClientError> {
-        let response = self.call(request, |c, r| async move { c.cluster().rebalance(r).await }).await?;
-        Ok(response.moves)
+        Ok(self.call(request, rpc!(cluster.rebalance)).await?.moves)
     }
 
     /// Raises the cluster's level, which cannot be undone, and returns the new one.
     pub async fn raise_level(&self, request: v1::RaiseLevelRequest) -> Result<i32, ClientError> {
-        let response = self.call(request, |c, r| async move { c.cluster().raise_level(r).await }).await?;
-        Ok(response.level)
+        Ok(self.call(request, rpc!(cluster.raise_level)).await?.level)
     }
 }

@@ -2,13 +2,17 @@
 
 use mq_proto::v1;
 
-use crate::{admin::PAGE_SIZE, client::Client, error::ClientError};
+use crate::{
+    admin::PAGE_SIZE,
+    client::{Client, rpc},
+    error::ClientError,
+};
 
 impl Client {
     /// Locks records until they are acknowledged or their locks expire. A [`QueueConsumer`](crate::QueueConsumer) is
     /// faster, and its records come again at once if it dies.
     pub async fn pull(&self, request: v1::PullRequest) -> Result<Vec<v1::LockedRecords>, ClientError> {
-        Ok(self.call(request, |c, r| async move { c.queue().pull(r).await }).await?.locked)
+        Ok(self.call(request, rpc!(queue.pull)).await?.locked)
     }
 
     /// Says what has become of locked records. Returns the acks that have failed; all others are durable.
@@ -17,7 +21,7 @@ impl Client {
         request: v1::AcknowledgeRequest,
     ) -> Result<Vec<v1::AckFailure>, ClientError> {
         // An ack does no harm twice, so it is repeated like a call that changes nothing.
-        Ok(self.query(request, |c, r| async move { c.queue().acknowledge(r).await }).await?.failures)
+        Ok(self.query(request, rpc!(queue.acknowledge)).await?.failures)
     }
 
     /// Lists up to `count_max` records of one partition that are not settled. `max_records` of `request` is ignored.
@@ -29,7 +33,7 @@ impl Client {
         let mut records = Vec::new();
         while request.from_offset >= 0 && records.len() < count_max {
             request.max_records = i32::try_from(count_max - records.len()).unwrap_or(i32::MAX).min(PAGE_SIZE);
-            let page = self.query(request.clone(), |c, r| async move { c.queue().peek(r).await }).await?;
+            let page = self.query(request.clone(), rpc!(queue.peek)).await?;
             if (0..=request.from_offset).contains(&page.next_offset) {
                 return Err(self.unexpected("a peek without an end"));
             }
@@ -41,30 +45,28 @@ impl Client {
 
     /// Settles records, whatever their state. Returns how many were not settled before.
     pub async fn cancel_records(&self, request: v1::CancelRequest) -> Result<i64, ClientError> {
-        Ok(self.call(request, |c, r| async move { c.queue().cancel(r).await }).await?.record_count)
+        Ok(self.call(request, rpc!(queue.cancel)).await?.record_count)
     }
 
     /// Makes dead letters ready again, and returns their number.
     pub async fn redrive(&self, request: v1::RedriveRequest) -> Result<i64, ClientError> {
-        Ok(self.call(request, |c, r| async move { c.queue().redrive(r).await }).await?.record_count)
+        Ok(self.call(request, rpc!(queue.redrive)).await?.record_count)
     }
 
     /// Settles all records that are ready or parked, or all dead letters, and returns their number.
     pub async fn purge_queue(&self, request: v1::PurgeRequest) -> Result<i64, ClientError> {
-        Ok(self.call(request, |c, r| async move { c.queue().purge(r).await }).await?.record_count)
+        Ok(self.call(request, rpc!(queue.purge)).await?.record_count)
     }
 
     /// Lists the queues of one topic or of all, by topic and group.
     pub async fn list_queues(&self, topic: Option<&str>) -> Result<Vec<v1::Queue>, ClientError> {
-        self.all_pages("a list of queues without an end", usize::MAX, |page_token| {
+        let page = |page_token| {
             let topic = topic.unwrap_or_default().to_owned();
-            let page = v1::ListQueuesRequest { page_size: PAGE_SIZE, page_token, topic };
-            async move {
-                let response = self.query(page, |c, r| async move { c.queue().list_queues(r).await }).await?;
-                Ok((response.queues, response.next_page_token))
-            }
-        })
-        .await
+            v1::ListQueuesRequest { page_size: PAGE_SIZE, page_token, topic }
+        };
+        let split = |page: v1::ListQueuesResponse| (page.queues, page.next_page_token);
+        self.all_pages("a list of queues without an end", usize::MAX, page, rpc!(queue.list_queues), split)
+            .await
     }
 
     /// Describes a queue with its configs, and the counts and consumers of each partition.
@@ -74,7 +76,7 @@ impl Client {
         group: &str,
     ) -> Result<v1::DescribeQueueResponse, ClientError> {
         let request = v1::DescribeQueueRequest { topic: topic.to_owned(), group: group.to_owned() };
-        self.query(request, |c, r| async move { c.queue().describe_queue(r).await }).await
+        self.query(request, rpc!(queue.describe_queue)).await
     }
 
     /// Changes configs of a queue, which is created if need be.
@@ -82,13 +84,12 @@ impl Client {
         &self,
         request: v1::ConfigureQueueRequest,
     ) -> Result<v1::ConfigureQueueResponse, ClientError> {
-        self.call(request, |c, r| async move { c.queue().configure_queue(r).await }).await
+        self.call(request, rpc!(queue.configure_queue)).await
     }
 
     /// Deletes a queue: what has become of each record is forgotten.
     pub async fn delete_queue(&self, topic: &str, group: &str) -> Result<(), ClientError> {
         let request = v1::DeleteQueueRequest { topic: topic.to_owned(), group: group.to_owned() };
-        self.call(request, |c, r| async move { c.queue().delete_queue(r).await }).await?;
-        Ok(())
+        self.call(request, rpc!(queue.delete_queue)).await.map(drop)
     }
 }

@@ -2,7 +2,11 @@
 
 use mq_proto::v1;
 
-use crate::{admin::PAGE_SIZE, client::Client, error::ClientError};
+use crate::{
+    admin::PAGE_SIZE,
+    client::{Client, rpc},
+    error::ClientError,
+};
 
 impl Client {
     /// Lists transactional ids in their order, without partitions. The page fields of `request` are ignored.
@@ -10,24 +14,23 @@ impl Client {
         &self,
         request: v1::ListTransactionsRequest,
     ) -> Result<Vec<v1::Transaction>, ClientError> {
-        self.all_pages("a list of transactions without an end", usize::MAX, |page_token| {
-            let page = v1::ListTransactionsRequest { page_size: PAGE_SIZE, page_token, ..request.clone() };
-            async move {
-                let response = self
-                    .query(page, |c, r| async move { c.transaction().list_transactions(r).await })
-                    .await?;
-                Ok((response.transactions, response.next_page_token))
-            }
-        })
+        let page =
+            |page_token| v1::ListTransactionsRequest { page_size: PAGE_SIZE, page_token, ..request.clone() };
+        let split = |page: v1::ListTransactionsResponse| (page.transactions, page.next_page_token);
+        self.all_pages(
+            "a list of transactions without an end",
+            usize::MAX,
+            page,
+            rpc!(transaction.list_transactions),
+            split,
+        )
         .await
     }
 
     /// Describes a transactional id with its last transaction; `None`: the id is not known.
     pub async fn describe_transaction(&self, id: &str) -> Result<Option<v1::Transaction>, ClientError> {
         let request = v1::DescribeTransactionRequest { transactional_id: id.to_owned() };
-        let response =
-            self.query(request, |c, r| async move { c.transaction().describe_transaction(r).await }).await?;
-        Ok(response.transaction)
+        Ok(self.query(request, rpc!(transaction.describe_transaction)).await?.transaction)
     }
 
     /// Aborts an open transaction and fences its producer. Returns the transaction as it was before.
@@ -35,8 +38,7 @@ impl Client {
         &self,
         request: v1::AbortTransactionRequest,
     ) -> Result<v1::Transaction, ClientError> {
-        let response =
-            self.call(request, |c, r| async move { c.transaction().abort_transaction(r).await }).await?;
+        let response = self.call(request, rpc!(transaction.abort_transaction)).await?;
         response.transaction.ok_or_else(|| self.unexpected("AbortTransaction without its transaction"))
     }
 
@@ -45,8 +47,6 @@ impl Client {
         &self,
         request: v1::ExplainHeldBackRequest,
     ) -> Result<Vec<v1::HealthFinding>, ClientError> {
-        let response =
-            self.query(request, |c, r| async move { c.transaction().explain_held_back(r).await }).await?;
-        Ok(response.findings)
+        Ok(self.query(request, rpc!(transaction.explain_held_back)).await?.findings)
     }
 }

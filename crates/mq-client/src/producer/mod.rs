@@ -41,7 +41,7 @@ pub use self::{
     record::ProducerRecord,
 };
 use crate::{
-    client::Client,
+    client::{Client, rpc},
     error::{ClientError, Failure},
     metadata::{TopicMetadata, TopicWatch},
 };
@@ -177,14 +177,12 @@ impl Client {
     /// Appends the records of one request, without a [`Producer`]. After an unknown outcome the request is not sent
     /// again: only `producer` or `expected_next_offset` in it make that safe.
     pub async fn produce(&self, request: ProduceRequest) -> Result<ProduceResponse, ClientError> {
-        self.call(request, |c, r| async move { c.producer().produce(r).await }).await
+        self.call(request, rpc!(producer.produce)).await
     }
 
     async fn new_producer_id(&self) -> Result<i64, ClientError> {
         // An id that nobody uses does no harm, so the call may be repeated like one that changes nothing.
-        let response = self.query(InitProducerRequest::default(), |broker, request| async move {
-            broker.producer().init_producer(request).await
-        });
+        let response = self.query(InitProducerRequest::default(), rpc!(producer.init_producer));
         Ok(response.await?.producer_id)
     }
 }
