@@ -77,6 +77,7 @@
 mod access;
 mod admin;
 mod brokers;
+mod call;
 mod client;
 mod client_connections;
 mod connection;

@@ -8,17 +8,17 @@ use mq_proto::v1::{
 };
 use tokio::{
     sync::mpsc,
-    time::{Instant, sleep_until, timeout_at},
+    time::{Instant, sleep_until},
 };
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Status, Streaming};
 
 use crate::{
-    brokers::PROBE_DELAY, client::Client, connection::Connection, error::ClientError, reader::RETRY_PAUSE,
+    call::{Call, drain},
+    client::{Client, rpc},
+    connection::Connection,
+    error::ClientError,
+    reader::RETRY_PAUSE,
 };
 
-/// The most actions that wait to be sent. If a broker does not receive them, the consumer opens a new stream.
-const ACTIONS_MAX: usize = 1_024;
 /// The longest pause between two attempts to join. A static member's predecessor may leave long before its lease ends.
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(1);
 
@@ -27,23 +27,15 @@ pub(super) struct Stream {
     client: Client,
     subscribe: Subscribe,
     reconnect_timeout: Duration,
-    call: Option<Call>,
+    call: Option<Call<ConsumeRequest, ConsumeResponse>>,
+    /// Whether `call` has joined the group.
+    has_joined: bool,
     /// The last call that had joined, until the next one has fenced it. Dropping a call half-closes it, and then its
     /// broker, which may only have been slow, would take the member out of the group.
-    abandoned: Option<Call>,
+    abandoned: Option<Call<ConsumeRequest, ConsumeResponse>>,
     /// Since when the consumer has been trying to join.
     joining_since: Option<Instant>,
     retry_at: Instant,
-}
-
-#[derive(Debug)]
-struct Call {
-    broker: Connection,
-    actions: mpsc::Sender<ConsumeRequest>,
-    responses: Streaming<ConsumeResponse>,
-    has_joined: bool,
-    /// When to find out whether the broker hangs, if no response comes.
-    check_at: Instant,
 }
 
 #[expect(clippy::large_enum_variant, reason = "it is never stored, and the large variant is the usual one")]
@@ -61,6 +53,7 @@ impl Stream {
             subscribe,
             reconnect_timeout,
             call: None,
+            has_joined: false,
             abandoned: None,
             joining_since: None,
             retry_at: Instant::now(),
@@ -72,10 +65,11 @@ impl Stream {
     }
 
     pub(super) fn has_joined(&self) -> bool {
-        self.call.as_ref().is_some_and(|call| call.has_joined)
+        self.has_joined
     }
 
-    /// Sends an action, if there is one. It is lost if the call has ended, and [`Stream::receive`] then says why.
+    /// Sends an action, if there is one. It is lost if the call has ended, and [`Stream::receive`] then says why. If
+    /// the broker does not take the actions, the call is given up.
     pub(super) fn send(&mut self, action: Option<Action>) {
         if action.is_some()
             && let Some(call) = &self.call
@@ -88,28 +82,14 @@ impl Stream {
     /// Takes one step: opens a call, or receives a response. The future can be dropped at any time.
     pub(super) async fn receive(&mut self) -> Result<Received, ClientError> {
         let Some(call) = &mut self.call else { return self.connect().await };
-        let response = timeout_at(call.check_at, call.responses.message()).await;
-        call.check_at = Instant::now() + PROBE_DELAY;
         let (brokers, broker) = (&self.client.brokers, call.broker.clone());
-        let event = match response {
-            Ok(Ok(Some(response))) => response.event,
-            Ok(Ok(None)) => {
-                return self.failed(&broker, broker.error(&Status::unavailable("the stream has ended")));
-            }
-            Ok(Err(status)) => return self.failed(&broker, broker.error(&status)),
-            Err(_) if brokers.is_silent(&broker) => {
-                let (endpoint, waited) =
-                    (broker.endpoint().to_owned(), self.client.options().silence_timeout);
-                return self.failed(&broker, ClientError::TimedOut { endpoint, waited });
-            }
-            Err(_) => {
-                brokers.suspect(&broker);
-                None
-            }
+        let event = match call.receive(brokers).await {
+            Ok(response) => response.and_then(|response| response.event),
+            Err(error) => return self.failed(&broker, error),
         };
         match event {
-            Some(Event::Assigned(assigned)) if !call.has_joined => {
-                call.has_joined = true;
+            Some(Event::Assigned(assigned)) if !self.has_joined => {
+                self.has_joined = true;
                 self.subscribe.member_id = assigned.member_id;
                 (self.abandoned, self.joining_since) = (None, None);
                 Ok(Received::Joined(assigned.added))
@@ -128,27 +108,16 @@ impl Stream {
     /// Waits until the broker ends the call, or falls silent.
     pub(super) async fn ended(&mut self) {
         let Some(Call { broker, responses, .. }) = &mut self.call else { return };
-        let drained = async {
-            while let Ok(Some(_)) = responses.message().await {}
-            Ok(())
-        };
-        let _ = self.client.brokers.unless_silent(broker, drained).await;
+        drain(&self.client.brokers, broker, responses).await;
     }
 
     async fn connect(&mut self) -> Result<Received, ClientError> {
         sleep_until(self.retry_at).await;
         let broker = self.client.brokers.best();
-        let (actions, queue) = mpsc::channel(ACTIONS_MAX);
-        let opened = async {
-            let mut group = broker.connect_again().await?.group();
-            group.consume(ReceiverStream::new(queue)).await.map_err(|status| broker.error(&status))
-        };
-        let responses = match self.client.brokers.unless_silent(&broker, opened).await {
-            Ok(responses) => responses.into_inner(),
+        match Call::open(&self.client.brokers, &broker, rpc!(group.consume)).await {
+            Ok(call) => self.call = Some(call),
             Err(error) => return self.failed(&broker, error),
-        };
-        let check_at = Instant::now() + PROBE_DELAY;
-        self.call = Some(Call { broker, actions, responses, has_joined: false, check_at });
+        }
         self.subscribe.stream_number += 1;
         // Sent only now: a broker that wakes up to a call that was given up would join with it.
         self.send(Some(Action::Subscribe(self.subscribe.clone())));
@@ -181,8 +150,9 @@ impl Stream {
     }
 
     fn abandon(&mut self) {
-        if let Some(call) = self.call.take().filter(|call| call.has_joined) {
-            self.abandoned = Some(call);
+        let call = self.call.take();
+        if std::mem::take(&mut self.has_joined) {
+            self.abandoned = call;
         }
     }
 }

@@ -6,38 +6,25 @@ use mq_proto::v1::{
     ErrorReason, StreamingPullRequest, StreamingPullResponse, StreamingPullStart,
     streaming_pull_request::Action, streaming_pull_response::Event,
 };
-use tokio::{
-    sync::mpsc,
-    time::{Instant, sleep_until, timeout_at},
-};
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Status, Streaming};
+use tokio::time::{Instant, sleep_until};
 
 use crate::{
-    brokers::PROBE_DELAY, client::Client, connection::Connection, error::ClientError, reader::RETRY_PAUSE,
+    call::{Call, drain},
+    client::{Client, rpc},
+    connection::Connection,
+    error::ClientError,
+    reader::RETRY_PAUSE,
 };
-
-/// The most actions that wait for the connection. Further ones wait in the consumer.
-const ACTIONS_MAX: usize = 1_024;
 
 #[derive(Debug)]
 pub(super) struct Stream {
     client: Client,
     start: StreamingPullStart,
     reconnect_timeout: Duration,
-    call: Option<Call>,
+    call: Option<Call<StreamingPullRequest, StreamingPullResponse>>,
     /// Since when the consumer has been trying to start a call.
     starting_since: Option<Instant>,
     retry_at: Instant,
-}
-
-#[derive(Debug)]
-struct Call {
-    broker: Connection,
-    actions: mpsc::Sender<StreamingPullRequest>,
-    responses: Streaming<StreamingPullResponse>,
-    /// When to find out whether the broker hangs, if no response comes.
-    check_at: Instant,
 }
 
 impl Stream {
@@ -70,56 +57,34 @@ impl Stream {
     /// Takes one step: opens a call, receives a response, or gives up the call. The future can be dropped at any time.
     pub(super) async fn receive(&mut self) -> Result<Option<Event>, ClientError> {
         let Some(call) = &mut self.call else { return self.connect().await };
-        let response = timeout_at(call.check_at, call.responses.message()).await;
-        call.check_at = Instant::now() + PROBE_DELAY;
-        let (brokers, broker) = (&self.client.brokers, call.broker.clone());
-        match response {
-            Ok(Ok(Some(response))) => {
-                if let Some(error) = passing_failure(&response) {
-                    return self.failed(&broker, error);
-                }
-                self.starting_since = None;
-                Ok(response.event)
-            }
-            Ok(Ok(None)) => self.failed(&broker, broker.error(&Status::unavailable("the stream has ended"))),
-            Ok(Err(status)) => self.failed(&broker, broker.error(&status)),
-            Err(_) if brokers.is_silent(&broker) => {
-                let (endpoint, waited) =
-                    (broker.endpoint().to_owned(), self.client.options().silence_timeout);
-                self.failed(&broker, ClientError::TimedOut { endpoint, waited })
-            }
-            Err(_) => {
-                brokers.suspect(&broker);
-                Ok(None)
-            }
+        let broker = call.broker.clone();
+        let response = match call.receive(&self.client.brokers).await {
+            Ok(Some(response)) => response,
+            Ok(None) => return Ok(None),
+            Err(error) => return self.failed(&broker, error),
+        };
+        if let Some(error) = passing_failure(&response) {
+            return self.failed(&broker, error);
         }
+        self.starting_since = None;
+        Ok(response.event)
     }
 
     /// Half-closes the call, and waits until the broker has released its records, or falls silent.
     pub(super) async fn end(&mut self) {
         let Some(Call { broker, actions, mut responses, .. }) = self.call.take() else { return };
         drop(actions);
-        let drained = async {
-            while let Ok(Some(_)) = responses.message().await {}
-            Ok(())
-        };
-        let _ = self.client.brokers.unless_silent(&broker, drained).await;
+        drain(&self.client.brokers, &broker, &mut responses).await;
     }
 
     async fn connect(&mut self) -> Result<Option<Event>, ClientError> {
         self.starting_since.get_or_insert_with(Instant::now);
         sleep_until(self.retry_at).await;
         let broker = self.client.brokers.best();
-        let (actions, queue) = mpsc::channel(ACTIONS_MAX);
-        let opened = async {
-            let mut service = broker.connect_again().await?.queue();
-            service.streaming_pull(ReceiverStream::new(queue)).await.map_err(|status| broker.error(&status))
-        };
-        let responses = match self.client.brokers.unless_silent(&broker, opened).await {
-            Ok(responses) => responses.into_inner(),
+        match Call::open(&self.client.brokers, &broker, rpc!(queue.streaming_pull)).await {
+            Ok(call) => self.call = Some(call),
             Err(error) => return self.failed(&broker, error),
-        };
-        self.call = Some(Call { broker, actions, responses, check_at: Instant::now() + PROBE_DELAY });
+        }
         // Sent only now: a broker that wakes up to a call that was given up would lock records for nobody.
         self.send(Action::Start(self.start.clone()));
         Ok(None)
