@@ -33,46 +33,43 @@ use crate::{
     session::Session,
 };
 
-/// Reads some of the topic's partitions over one connection.
-struct ConnectionReader {
+/// The partitions of one connection: for each the next offset to read, and the offset before which to stop (`None`:
+/// never).
+type Share = BTreeMap<i32, (i64, Option<i64>)>;
+
+/// What all connections of the bench have in common.
+struct Reading {
     client: Client,
-    topic: String,
-    /// For each partition, the next offset to read, and the offset before which to stop (`None`: never).
-    partitions: BTreeMap<i32, (i64, Option<i64>)>,
-    records_max: Option<u64>,
+    args: BenchConsume,
     /// The number of records that all connections have read. Counted only if there is a maximum.
-    claimed: Arc<AtomicU64>,
-    window_bytes: usize,
+    claimed: AtomicU64,
     tally: Tally,
     stop: CancellationToken,
 }
 
 pub(super) async fn run(session: &Session, args: BenchConsume) -> anyhow::Result<Exit> {
-    let (tally, stop) = (Tally::new(), CancellationToken::new());
-    let readers = divide_partitions(session, &args, &tally, &stop).await?;
+    let shares = divide_partitions(session, &args).await?;
     let setup = BenchSetup {
         bench: "consume",
         topic: args.topic.clone(),
-        connections: u16::try_from(readers.len()).expect("no more than were asked for"),
+        connections: u16::try_from(shares.len()).expect("no more than were asked for"),
         record_size_bytes: None,
         rate: None,
     };
+    let (tally, stop) = (Tally::new(), CancellationToken::new());
+    let reading =
+        Arc::new(Reading { client: session.client.clone(), args, claimed: AtomicU64::new(0), tally, stop });
+    let Reading { args, tally, stop, .. } = &*reading;
     let work = async {
         tally.lock().began = Instant::now();
-        join_all(readers.into_iter().map(ConnectionReader::read).collect()).await
+        join_all(shares.into_iter().map(|share| Arc::clone(&reading).read(share)).collect()).await
     };
-    let interrupted =
-        run_until_done(session, &tally, ShownCount::Received, &stop, args.duration, work).await?;
-    report::print(session, &tally, &setup, interrupted)
+    let interrupted = run_until_done(session, tally, ShownCount::Received, stop, args.duration, work).await?;
+    report::print(session, tally, &setup, interrupted)
 }
 
 /// Divides the partitions that have records to read among the connections. Each connection gets at least one.
-async fn divide_partitions(
-    session: &Session,
-    args: &BenchConsume,
-    tally: &Tally,
-    stop: &CancellationToken,
-) -> anyhow::Result<Vec<ConnectionReader>> {
+async fn divide_partitions(session: &Session, args: &BenchConsume) -> anyhow::Result<Vec<Share>> {
     let topic = match session.client.describe_topic(&args.topic).await {
         Ok(topic) => topic,
         Err(error) => {
@@ -87,37 +84,26 @@ async fn divide_partitions(
     let stops = ends.into_iter().map(|end| (!follows).then_some(end));
     let places = partitions.into_iter().zip(froms.into_iter().zip(stops));
     let places: Vec<_> = places.filter(|(_, (from, stop))| stop.is_none_or(|stop| *from < stop)).collect();
-    let claimed = Arc::new(AtomicU64::new(0));
-    let reader = |_| ConnectionReader {
-        client: session.client.clone(),
-        topic: args.topic.clone(),
-        partitions: BTreeMap::new(),
-        records_max: args.records,
-        claimed: Arc::clone(&claimed),
-        window_bytes: args.window,
-        tally: tally.clone(),
-        stop: stop.clone(),
-    };
-    let mut readers: Vec<ConnectionReader> =
-        (0..places.len().min(args.connections.into())).map(reader).collect();
+    let count = places.len().min(args.connections.into());
+    let mut shares = vec![Share::new(); count];
     for (turn, (partition, place)) in places.into_iter().enumerate() {
-        let connection = turn % readers.len();
-        readers[connection].partitions.insert(partition, place);
+        shares[turn % count].insert(partition, place);
     }
-    Ok(readers)
+    Ok(shares)
 }
 
-impl ConnectionReader {
-    async fn read(mut self) -> anyhow::Result<()> {
+impl Reading {
+    /// Reads some partitions over one connection.
+    async fn read(self: Arc<Self>, mut share: Share) -> anyhow::Result<()> {
         let options = ReaderOptions {
-            credit_bytes: i64::try_from(self.window_bytes).unwrap_or(i64::MAX),
+            credit_bytes: i64::try_from(self.args.window).unwrap_or(i64::MAX),
             format: BatchFormat::KafkaV2,
             ..ReaderOptions::default()
         };
-        let spec = |(&partition, &(from, _))| at_offset(&self.topic, &Bytes::new(), partition, from);
-        let mut reader = self.client.reader(self.partitions.iter().map(spec).collect(), options).await?;
+        let spec = |(&partition, &(from, _))| at_offset(&self.args.topic, &Bytes::new(), partition, from);
+        let mut reader = self.client.reader(share.iter().map(spec).collect(), options).await?;
         let mut sequences = Sequences::new(false);
-        while !self.partitions.is_empty() {
+        while !share.is_empty() {
             let fetched = tokio::select! {
                 fetched = reader.next() => fetched,
                 () = self.stop.cancelled() => break,
@@ -131,12 +117,12 @@ impl ConnectionReader {
                 }
             };
             let partition = fetched.topic_partition.as_ref().map_or(0, |named| named.partition);
-            self.count(partition, &fetched, &mut sequences);
-            let Some((from, stop)) = self.partitions.get_mut(&partition) else { continue };
+            let Some((from, stop)) = share.get_mut(&partition) else { continue };
+            self.count(partition, (*from, *stop), &fetched, &mut sequences);
             *from = (*from).max(fetched.next_offset);
             if stop.is_some_and(|stop| *from >= stop) {
-                reader.remove(&self.topic, partition);
-                self.partitions.remove(&partition);
+                reader.remove(&self.args.topic, partition);
+                share.remove(&partition);
             }
         }
         let missing = sequences.missing();
@@ -152,18 +138,23 @@ impl ConnectionReader {
     }
 
     /// Counts and verifies the records of one response, up to the offset and the number at which to stop.
-    fn count(&self, partition: i32, fetched: &FetchedPartition, sequences: &mut Sequences) {
-        let Some(&(from, stop)) = self.partitions.get(&partition) else { return };
+    fn count(
+        &self,
+        partition: i32,
+        (from, stop): (i64, Option<i64>),
+        fetched: &FetchedPartition,
+        sequences: &mut Sequences,
+    ) {
         let (mut received, mut verified, mut received_bytes) = (0, 0, 0);
         let read = records::for_each(fetched, from, |offset, bytes, value| {
             if stop.is_some_and(|stop| offset >= stop) {
                 return false;
             }
-            if self.records_max.is_some_and(|max| self.claimed.fetch_add(1, Ordering::Relaxed) >= max) {
+            if self.args.records.is_some_and(|max| self.claimed.fetch_add(1, Ordering::Relaxed) >= max) {
                 self.stop.cancel();
                 return false;
             }
-            let place = (self.topic.as_str(), partition, offset);
+            let place = (self.args.topic.as_str(), partition, offset);
             let stamp = records::verify(value, place, None, sequences, &self.tally);
             received += 1;
             received_bytes += bytes;
@@ -175,9 +166,9 @@ impl ConnectionReader {
             counts.received(received, verified, received_bytes);
         }
         if let Err(bad) = read {
-            counts.error("DAMAGED", 1, || format!("{}/{partition}: {bad}", self.topic));
+            counts.error("DAMAGED", 1, || format!("{}/{partition}: {bad}", self.args.topic));
         }
-        if self.records_max.is_some_and(|max| counts.received >= max) {
+        if self.args.records.is_some_and(|max| counts.received >= max) {
             self.stop.cancel();
         }
     }
