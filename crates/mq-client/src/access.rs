@@ -2,10 +2,7 @@
 
 use mq_proto::v1;
 
-use crate::{
-    client::{Client, rpc},
-    error::ClientError,
-};
+use crate::{client::Client, error::ClientError};
 
 impl Client {
     /// Says who this client is to a broker, and whether that broker enforces rules.

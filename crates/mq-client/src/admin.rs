@@ -14,7 +14,7 @@ use mq_proto::v1::{
 use tonic::Request;
 
 use crate::{
-    client::{Client, Reply, rpc},
+    client::{Client, Reply},
     connection::Connection,
     error::ClientError,
 };
@@ -30,8 +30,8 @@ impl Client {
     /// exist.
     pub async fn describe_cluster(&self, topics: &[&str]) -> Result<DescribeClusterResponse, ClientError> {
         let topics = topics.iter().map(|&topic| topic.to_owned()).collect();
-        self.query(DescribeClusterRequest { topics, omit_replicas: false }, rpc!(cluster.describe_cluster))
-            .await
+        let request = DescribeClusterRequest { topics, omit_replicas: false };
+        self.query(request, rpc!(cluster.describe_cluster)).await
     }
 
     /// Returns the problems that the broker's health check finds.
@@ -52,14 +52,8 @@ impl Client {
     ) -> Result<Vec<PartitionStatus>, ClientError> {
         let page = |page_token| ListPartitionsRequest { page_size: PAGE_SIZE, page_token, ..request.clone() };
         let split = |page: v1::ListPartitionsResponse| (page.partitions, page.next_page_token);
-        self.all_pages(
-            "a list of partitions without an end",
-            usize::MAX,
-            page,
-            rpc!(cluster.list_partitions),
-            split,
-        )
-        .await
+        let endless = "a list of partitions without an end";
+        self.all_pages(endless, usize::MAX, page, rpc!(cluster.list_partitions), split).await
     }
 
     /// Creates a topic.
@@ -79,8 +73,8 @@ impl Client {
     pub async fn list_topics(&self, request: ListTopicsRequest) -> Result<Vec<Topic>, ClientError> {
         let page = |page_token| ListTopicsRequest { page_size: PAGE_SIZE, page_token, ..request.clone() };
         let split = |page: v1::ListTopicsResponse| (page.topics, page.next_page_token);
-        self.all_pages("a list of topics without an end", usize::MAX, page, rpc!(admin.list_topics), split)
-            .await
+        let endless = "a list of topics without an end";
+        self.all_pages(endless, usize::MAX, page, rpc!(admin.list_topics), split).await
     }
 
     /// Raises a topic's number of partitions to a new total.

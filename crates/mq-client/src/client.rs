@@ -40,7 +40,6 @@ macro_rules! rpc {
         |broker, request| async move { broker.$service().$method(request).await }
     };
 }
-pub(crate) use rpc;
 
 /// The response of any call. With it the loop of retries is compiled once, and not for each of some sixty calls.
 type AnyResponse = Box<dyn Any + Send>;

@@ -4,11 +4,7 @@ use std::collections::BTreeMap;
 
 use mq_proto::v1;
 
-use crate::{
-    admin::PAGE_SIZE,
-    client::{Client, rpc},
-    error::ClientError,
-};
+use crate::{admin::PAGE_SIZE, client::Client, error::ClientError};
 
 impl Client {
     /// Lists the first `count_max` connections that match, by broker, the oldest first. The response has no page token,

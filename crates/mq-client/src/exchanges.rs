@@ -2,11 +2,7 @@
 
 use mq_proto::v1;
 
-use crate::{
-    admin::PAGE_SIZE,
-    client::{Client, rpc},
-    error::ClientError,
-};
+use crate::{admin::PAGE_SIZE, client::Client, error::ClientError};
 
 impl Client {
     /// Lists the exchanges of one virtual host or of all, by host and name.
@@ -16,14 +12,8 @@ impl Client {
             v1::ListExchangesRequest { page_size: PAGE_SIZE, page_token, virtual_host }
         };
         let split = |page: v1::ListExchangesResponse| (page.exchanges, page.next_page_token);
-        self.all_pages(
-            "a list of exchanges without an end",
-            usize::MAX,
-            page,
-            rpc!(exchange.list_exchanges),
-            split,
-        )
-        .await
+        let endless = "a list of exchanges without an end";
+        self.all_pages(endless, usize::MAX, page, rpc!(exchange.list_exchanges), split).await
     }
 
     /// Describes an exchange, with all bindings whose source it is.

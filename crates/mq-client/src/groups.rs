@@ -2,11 +2,7 @@
 
 use mq_proto::v1::{self, CommittedOffset, OffsetChange};
 
-use crate::{
-    admin::PAGE_SIZE,
-    client::{Client, rpc},
-    error::ClientError,
-};
+use crate::{admin::PAGE_SIZE, client::Client, error::ClientError};
 
 impl Client {
     /// Lists groups by name. The page fields of `request` are ignored.
@@ -16,8 +12,8 @@ impl Client {
     ) -> Result<Vec<v1::GroupSummary>, ClientError> {
         let page = |page_token| v1::ListGroupsRequest { page_size: PAGE_SIZE, page_token, ..request.clone() };
         let split = |page: v1::ListGroupsResponse| (page.groups, page.next_page_token);
-        self.all_pages("a list of groups without an end", usize::MAX, page, rpc!(group.list_groups), split)
-            .await
+        let endless = "a list of groups without an end";
+        self.all_pages(endless, usize::MAX, page, rpc!(group.list_groups), split).await
     }
 
     /// Describes a group with its members, its committed offsets and its lag.
@@ -58,8 +54,8 @@ impl Client {
         let page =
             |page_token| v1::ListGroupHistoryRequest { page_size: PAGE_SIZE, page_token, ..request.clone() };
         let split = |page: v1::ListGroupHistoryResponse| (page.changes, page.next_page_token);
-        self.all_pages("a history without an end", count_max, page, rpc!(group.list_group_history), split)
-            .await
+        let endless = "a history without an end";
+        self.all_pages(endless, count_max, page, rpc!(group.list_group_history), split).await
     }
 
     /// Removes a member from its group at once, and returns the member as it was.

@@ -74,11 +74,13 @@
 //! # Ok(()) }
 //! ```
 
+#[macro_use]
+mod client;
+
 mod access;
 mod admin;
 mod brokers;
 mod call;
-mod client;
 mod client_connections;
 mod connection;
 mod consumer;

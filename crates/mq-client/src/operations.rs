@@ -4,12 +4,7 @@
 
 use mq_proto::v1::{self, PartitionMove};
 
-use crate::{
-    client::{Client, rpc},
-    connection::Connection,
-    error::ClientError,
-    options::Options,
-};
+use crate::{client::Client, connection::Connection, error::ClientError, options::Options};
 
 impl Client {
     /// Asks the broker at this endpoint, once and no other, to describe the cluster. The response has its id, and says

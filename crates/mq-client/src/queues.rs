@@ -2,11 +2,7 @@
 
 use mq_proto::v1;
 
-use crate::{
-    admin::PAGE_SIZE,
-    client::{Client, rpc},
-    error::ClientError,
-};
+use crate::{admin::PAGE_SIZE, client::Client, error::ClientError};
 
 impl Client {
     /// Locks records until they are acknowledged or their locks expire. A [`QueueConsumer`](crate::QueueConsumer) is
@@ -65,8 +61,8 @@ impl Client {
             v1::ListQueuesRequest { page_size: PAGE_SIZE, page_token, topic }
         };
         let split = |page: v1::ListQueuesResponse| (page.queues, page.next_page_token);
-        self.all_pages("a list of queues without an end", usize::MAX, page, rpc!(queue.list_queues), split)
-            .await
+        let endless = "a list of queues without an end";
+        self.all_pages(endless, usize::MAX, page, rpc!(queue.list_queues), split).await
     }
 
     /// Describes a queue with its configs, and the counts and consumers of each partition.

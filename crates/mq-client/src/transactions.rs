@@ -2,11 +2,7 @@
 
 use mq_proto::v1;
 
-use crate::{
-    admin::PAGE_SIZE,
-    client::{Client, rpc},
-    error::ClientError,
-};
+use crate::{admin::PAGE_SIZE, client::Client, error::ClientError};
 
 impl Client {
     /// Lists transactional ids in their order, without partitions. The page fields of `request` are ignored.
@@ -17,14 +13,8 @@ impl Client {
         let page =
             |page_token| v1::ListTransactionsRequest { page_size: PAGE_SIZE, page_token, ..request.clone() };
         let split = |page: v1::ListTransactionsResponse| (page.transactions, page.next_page_token);
-        self.all_pages(
-            "a list of transactions without an end",
-            usize::MAX,
-            page,
-            rpc!(transaction.list_transactions),
-            split,
-        )
-        .await
+        let endless = "a list of transactions without an end";
+        self.all_pages(endless, usize::MAX, page, rpc!(transaction.list_transactions), split).await
     }
 
     /// Describes a transactional id with its last transaction; `None`: the id is not known.

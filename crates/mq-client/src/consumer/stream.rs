@@ -13,7 +13,7 @@ use tokio::{
 
 use crate::{
     call::{Call, drain},
-    client::{Client, rpc},
+    client::Client,
     connection::Connection,
     error::ClientError,
     reader::RETRY_PAUSE,

@@ -41,7 +41,7 @@ pub use self::{
     record::ProducerRecord,
 };
 use crate::{
-    client::{Client, rpc},
+    client::Client,
     error::{ClientError, Failure},
     metadata::{TopicMetadata, TopicWatch},
 };

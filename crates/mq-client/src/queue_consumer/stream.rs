@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::{
     call::{Call, drain},
-    client::{Client, rpc},
+    client::Client,
     connection::Connection,
     error::ClientError,
     reader::RETRY_PAUSE,
