@@ -33,12 +33,10 @@ pub(super) async fn run(session: &Session, args: ClusterDisks) -> anyhow::Result
 }
 
 fn disk_table(disks: &[Disk]) -> String {
+    let state = |is_full| if is_full { coloured("full", Color::Red) } else { coloured("ok", Color::Green) };
     Table::of(disks)
         .column("BROKER", |disk| disk.broker_id)
-        .column(
-            "STATE",
-            |disk| if disk.full { coloured("full", Color::Red) } else { coloured("ok", Color::Green) },
-        )
+        .column("STATE", |disk| state(disk.full))
         .column("TOTAL", |disk| size(disk.total_bytes))
         .column("FREE", |disk| size(disk.free_bytes))
         .column("RESERVE", |disk| size(disk.reserve_bytes))

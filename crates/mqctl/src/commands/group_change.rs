@@ -121,11 +121,8 @@ pub(super) async fn delete(session: &Session, args: GroupDelete) -> anyhow::Resu
     let mut lost = delete(true).await?;
     if !dry_run {
         let offsets = counted(lost.len() as u64, "committed offset");
-        session.confirm(
-            &format!("Delete {group} with {offsets} for good?"),
-            args.yes,
-            "nothing was deleted",
-        )?;
+        let question = format!("Delete {group} with {offsets} for good?");
+        session.confirm(&question, args.yes, "nothing was deleted")?;
         lost = delete(false).await?;
     }
     let changes = lost.into_iter().map(|offset| v1::OffsetChange {

@@ -19,14 +19,14 @@ use serde_json::{Value, json};
 use crate::{
     cli::{Globals, log::LogDirectory},
     exit::Exit,
-    output::{NOT_PRINTED, Output, counted},
+    output::{NOT_PRINTED, Output, counted, print_message},
 };
 
 /// `log dump`: prints every item, in the order of files and positions, as a line or a JSON object each.
 pub(super) fn dump(globals: &Globals, output: Output, args: &LogDirectory) -> anyhow::Result<Exit> {
     let mut out = BufWriter::new(io::stdout().lock());
     let mut broken = None;
-    let summary = inspect_log(globals, args, |item| {
+    let summary = inspect_log(args, globals.quiet, |item| {
         if broken.is_none() {
             broken = write_item(&mut out, output, &args.dir, item).err();
         }
@@ -41,7 +41,7 @@ pub(super) fn dump(globals: &Globals, output: Output, args: &LogDirectory) -> an
 /// `log verify`: prints the findings, and how much was checked.
 pub(super) fn verify(globals: &Globals, output: Output, args: &LogDirectory) -> anyhow::Result<Exit> {
     let mut findings = Vec::new();
-    let summary = inspect_log(globals, args, |item| {
+    let summary = inspect_log(args, globals.quiet, |item| {
         if let Item::Finding(finding) = item {
             findings.push(finding);
         }
@@ -82,20 +82,18 @@ pub(super) fn entry_count(number: u64) -> String {
 ///
 /// # Errors
 /// The logs cannot be read, or there are none: a mistyped path must not look like a clean log.
-fn inspect_log(
-    globals: &Globals,
-    args: &LogDirectory,
-    mut sink: impl FnMut(Item),
-) -> anyhow::Result<Summary> {
+fn inspect_log(args: &LogDirectory, quiet: bool, mut sink: impl FnMut(Item)) -> anyhow::Result<Summary> {
     let dir = &args.dir;
     let metadata = metadata(dir)?;
     let (root, path) = match (metadata.is_dir(), dir.file_name()) {
         (false, Some(name)) => (dir.parent().unwrap_or(Path::new("")).to_owned(), PathBuf::from(name)),
         _ => (dir.clone(), PathBuf::new()),
     };
-    if !globals.quiet && is_in_use(dir) {
-        globals
-            .say(&format!("a broker is using {}: what it writes meanwhile may look damaged", dir.display()));
+    if !quiet && is_in_use(dir) {
+        print_message(&format!(
+            "a broker is using {}: what it writes meanwhile may look damaged",
+            dir.display()
+        ));
     }
     let disk = OsDisk::read_only(root);
     let (mut found_any, mut findings) = (false, 0);

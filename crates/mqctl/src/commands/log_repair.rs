@@ -63,11 +63,8 @@ pub(super) fn run(globals: &Globals, output: Output, args: &LogRepair) -> anyhow
     }
     if args.dry_run || !is_of_use {
         output.print_json(&plan_json(dir, &plan, false))?;
-        globals.say(if is_of_use {
-            "nothing was changed: a dry run"
-        } else {
-            "nothing was changed: see above"
-        });
+        let why = if is_of_use { "a dry run" } else { "see above" };
+        globals.say(&format!("nothing was changed: {why}"));
         return Ok(Exit::Unhealthy);
     }
     if !confirm(&question(dir, &plan), args.yes)? {

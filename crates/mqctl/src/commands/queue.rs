@@ -193,15 +193,14 @@ fn with_counts<Item: Copy>(table: Table<Item>, counts: impl Fn(Item) -> (Counts,
 
 fn partitions_text(partitions: &[Partition], wide: bool) -> String {
     let total = |of: &Partition, count: i64| or_dash(of.error.is_none().then_some(count));
-    with_counts(Table::of(partitions).column("PARTITION", |of| of.partition), |of| {
-        (of.counts, of.error.is_none())
-    })
-    .column("FIRST", |of| or_dash(of.oldest_offset))
-    .column("TRIMMED", |of| total(of, of.trimmed_count))
-    .column_if(wide, "DELIVERED", |of| total(of, of.delivered_count))
-    .column_if(wide, "REDELIVERED", |of| total(of, of.redelivered_count))
-    .column_if(wide, "DISCARDED", |of| total(of, of.discarded_count))
-    .text()
+    let table = Table::of(partitions).column("PARTITION", |of| of.partition);
+    with_counts(table, |of| (of.counts, of.error.is_none()))
+        .column("FIRST", |of| or_dash(of.oldest_offset))
+        .column("TRIMMED", |of| total(of, of.trimmed_count))
+        .column_if(wide, "DELIVERED", |of| total(of, of.delivered_count))
+        .column_if(wide, "REDELIVERED", |of| total(of, of.redelivered_count))
+        .column_if(wide, "DISCARDED", |of| total(of, of.discarded_count))
+        .text()
 }
 
 /// A table of who holds what; `None` without consumers.

@@ -35,9 +35,8 @@ pub(super) async fn run(session: &Session, args: BenchEndToEnd) -> anyhow::Resul
     let receiver = Receiver::open(session, &load).await?;
     let senders = Senders::open(session, &load).await?;
     let work = async { tokio::join!(senders.run(), receiver.run()).0 };
-    let interrupted =
-        run_until_done(session, &load.tally, ShownCount::Received, &load.stop, load.args.duration(), work)
-            .await?;
+    let (shown, duration) = (ShownCount::Received, load.args.duration());
+    let interrupted = run_until_done(session, &load.tally, shown, &load.stop, duration, work).await?;
     report::print(session, &load.tally, &load.setup("e2e"), interrupted)
 }
 

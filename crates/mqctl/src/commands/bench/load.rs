@@ -46,8 +46,9 @@ pub(super) struct Load {
     pub(super) window_bytes: usize,
     /// Keeps whole batches from running ahead of a consumer: each record takes a permit, which the consumer gives back.
     pub(super) backlog: Option<Semaphore>,
-    /// The number of records that all connections have begun to send.
-    pub(super) claimed: AtomicU64,
+    /// The number of records that all connections have begun to send. Boxed, or each increment would take the
+    /// settings beside it out of the caches of the other threads.
+    pub(super) claimed: Box<AtomicU64>,
     pub(super) tally: Tally,
     pub(super) stop: CancellationToken,
     /// Cancelled when the senders have ended.
@@ -66,7 +67,7 @@ impl Load {
             linger: Duration::ZERO,
             window_bytes: WINDOW_BYTES,
             backlog: None,
-            claimed: AtomicU64::new(0),
+            claimed: Box::default(),
             tally: Tally::new(),
             stop: CancellationToken::new(),
             all_sent: CancellationToken::new(),

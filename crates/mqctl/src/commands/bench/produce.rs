@@ -25,14 +25,7 @@ pub(super) async fn run(session: &Session, args: BenchProduce) -> anyhow::Result
         ..Load::new(args.load)
     });
     let work = Senders::open(session, &load).await?.run();
-    let interrupted = run_until_done(
-        session,
-        &load.tally,
-        ShownCount::Acknowledged,
-        &load.stop,
-        load.args.duration(),
-        work,
-    )
-    .await?;
+    let (shown, duration) = (ShownCount::Acknowledged, load.args.duration());
+    let interrupted = run_until_done(session, &load.tally, shown, &load.stop, duration, work).await?;
     report::print(session, &load.tally, &load.setup("produce"), interrupted)
 }

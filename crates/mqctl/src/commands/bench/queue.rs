@@ -68,14 +68,12 @@ async fn measure(session: &Session, args: BenchQueue, run: u32, group: &str) -> 
         load.stop.cancel();
     };
     let work = async { tokio::join!(senders.run(), working).0 };
-    let interrupted =
-        run_until_done(session, &load.tally, ShownCount::Received, &load.stop, load.args.duration(), work)
-            .await?;
+    let (shown, duration) = (ShownCount::Received, load.args.duration());
+    let interrupted = run_until_done(session, &load.tally, shown, &load.stop, duration, work).await?;
     let missing = load.tally.lock().outstanding();
     if missing > 0 && !interrupted {
-        load.tally
-            .lock()
-            .error("MISSING", missing, || format!("{missing} acknowledged records were not settled"));
+        let message = || format!("{missing} acknowledged records were not settled");
+        load.tally.lock().error("MISSING", missing, message);
     }
     report::print(session, &load.tally, &load.setup("queue"), interrupted)
 }
