@@ -155,7 +155,13 @@ pub enum Command {
     Generate(Generate),
     /// Check that each broker in --brokers is ready: exit code 0 if so, else 10
     #[command(after_help = examples::HEALTHCHECK)]
-    Healthcheck(Healthcheck),
+    Healthcheck {
+        /// How long to wait for an answer
+        #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = humantime::parse_duration)]
+        timeout: std::time::Duration,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
     /// Print the version
     #[command(after_help = examples::VERSION)]
     Version(OutputArgs),
@@ -169,10 +175,22 @@ pub enum Topic {
     Create(TopicCreate),
     /// List topics
     #[command(after_help = examples::TOPIC_LIST)]
-    List(TopicList),
+    List {
+        /// Only topics whose whole name matches this expression (RE2)
+        #[arg(long, value_name = "REGEX")]
+        pattern: Option<String>,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
     /// Show topics with their partitions and configs
     #[command(after_help = examples::TOPIC_DESCRIBE)]
-    Describe(TopicDescribe),
+    Describe {
+        /// Names of the topics
+        #[arg(required = true, value_name = "TOPIC")]
+        topics: Vec<String>,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
     /// Change configs, or add partitions
     #[command(after_help = examples::TOPIC_ALTER)]
     Alter(TopicAlter),
@@ -208,26 +226,6 @@ pub struct TopicCreate {
     /// Only check whether the topics could be created
     #[arg(long)]
     pub dry_run: bool,
-    #[command(flatten)]
-    pub output: OutputArgs,
-}
-
-/// `topic list`.
-#[derive(Debug, Args)]
-pub struct TopicList {
-    /// Only topics whose whole name matches this expression (RE2)
-    #[arg(long, value_name = "REGEX")]
-    pub pattern: Option<String>,
-    #[command(flatten)]
-    pub output: OutputArgs,
-}
-
-/// `topic describe`.
-#[derive(Debug, Args)]
-pub struct TopicDescribe {
-    /// Names of the topics
-    #[arg(required = true, value_name = "TOPIC")]
-    pub topics: Vec<String>,
     #[command(flatten)]
     pub output: OutputArgs,
 }
@@ -304,19 +302,15 @@ pub enum Trash {
     List(OutputArgs),
     /// Restore a deleted topic
     #[command(after_help = examples::TRASH_RESTORE)]
-    Restore(TrashRestore),
+    Restore {
+        /// Name or id of the topic
+        topic: String,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
     /// Remove a deleted topic for good, now
     #[command(after_help = examples::TRASH_PURGE)]
     Purge(TrashPurge),
-}
-
-/// `topic trash restore`.
-#[derive(Debug, Args)]
-pub struct TrashRestore {
-    /// Name or id of the topic
-    pub topic: String,
-    #[command(flatten)]
-    pub output: OutputArgs,
 }
 
 /// `topic trash purge`.
@@ -421,16 +415,6 @@ pub enum Generate {
         /// The directory for the pages
         dir: PathBuf,
     },
-}
-
-/// `healthcheck`.
-#[derive(Debug, Args)]
-pub struct Healthcheck {
-    /// How long to wait for an answer
-    #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = humantime::parse_duration)]
-    pub timeout: std::time::Duration,
-    #[command(flatten)]
-    pub output: OutputArgs,
 }
 
 /// Parses `key=value`. The value may be empty, or contain more equals signs.

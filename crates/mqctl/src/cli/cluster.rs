@@ -16,7 +16,13 @@ pub enum Cluster {
     Info(OutputArgs),
     /// List everything that is wrong; exit with 10 if there is an error among it
     #[command(after_help = examples::CLUSTER_HEALTH)]
-    Health(ClusterHealth),
+    Health {
+        /// Check every two seconds and print changes, until ctrl-C
+        #[arg(short, long)]
+        watch: bool,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
     /// List the brokers
     #[command(after_help = examples::CLUSTER_BROKERS)]
     Brokers(OutputArgs),
@@ -25,7 +31,15 @@ pub enum Cluster {
     Disks(ClusterDisks),
     /// Say whether every quorum keeps a majority in sync without a broker; exit with 10 if not, or if that is not known
     #[command(after_help = examples::CLUSTER_CAN_STOP)]
-    CanStop(ClusterCanStop),
+    CanStop {
+        #[command(flatten)]
+        broker: BrokerChoice,
+        /// While the answer is no, ask again for this long
+        #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
+        wait: Option<Duration>,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
     /// Move all replicas away from a broker, or only its leadership
     #[command(after_help = examples::CLUSTER_DRAIN)]
     Drain(ClusterDrain),
@@ -59,16 +73,6 @@ pub struct ClusterDisks {
     pub output: OutputArgs,
 }
 
-/// `cluster health`.
-#[derive(Debug, Args)]
-pub struct ClusterHealth {
-    /// Check every two seconds and print changes, until ctrl-C
-    #[arg(short, long)]
-    pub watch: bool,
-    #[command(flatten)]
-    pub output: OutputArgs,
-}
-
 /// The options of a change that the cluster carries out in the background.
 #[derive(Clone, Copy, Debug, Args)]
 pub struct SlowChange {
@@ -95,18 +99,6 @@ pub struct BrokerChoice {
     /// The broker at the address that --brokers names
     #[arg(long = "self")]
     pub is_self: bool,
-}
-
-/// `cluster can-stop`.
-#[derive(Debug, Args)]
-pub struct ClusterCanStop {
-    #[command(flatten)]
-    pub broker: BrokerChoice,
-    /// While the answer is no, ask again for this long
-    #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
-    pub wait: Option<Duration>,
-    #[command(flatten)]
-    pub output: OutputArgs,
 }
 
 /// `cluster drain`.
@@ -257,23 +249,19 @@ pub struct PartitionRecover {
 pub enum Explain {
     /// Say why a partition is stuck, since when, and what to do; exit with 10 if there is an error
     #[command(after_help = examples::EXPLAIN)]
-    Partition(ExplainPartition),
+    Partition {
+        /// The partition, e.g. orders/3
+        #[arg(value_name = "TOPIC/N", value_parser = topic_partition)]
+        partition: TopicPartition,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
     /// Say who holds what in a group, who is stuck, since when, and what to do; exit with 10 if there is an error
     #[command(after_help = examples::EXPLAIN_GROUP)]
     Group(OneGroup),
     /// Say why a queue delivers nothing, who holds what, and what pins the log; exit with 10 if there is an error
     #[command(after_help = examples::queue::EXPLAIN)]
     Queue(super::queue::OneQueue),
-}
-
-/// `explain partition`.
-#[derive(Debug, Args)]
-pub struct ExplainPartition {
-    /// The partition, e.g. orders/3
-    #[arg(value_name = "TOPIC/N", value_parser = topic_partition)]
-    pub partition: TopicPartition,
-    #[command(flatten)]
-    pub output: OutputArgs,
 }
 
 pub(super) fn broker_id(text: &str) -> Result<i32, &'static str> {

@@ -10,7 +10,15 @@ use crate::examples;
 pub enum ClientConnection {
     /// List the connections to all brokers, on all ports
     #[command(after_help = examples::connection::LIST)]
-    List(ConnectionList),
+    List {
+        #[command(flatten)]
+        filter: ConnectionFilter,
+        /// List at most this many
+        #[arg(short = 'n', long, default_value_t = 1_000)]
+        count: usize,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
     /// Close a connection, or all of a user
     #[command(after_help = examples::connection::CLOSE)]
     Close(ConnectionClose),
@@ -28,18 +36,6 @@ pub struct ConnectionFilter {
     /// Only those of this protocol
     #[arg(long, value_parser = ["grpc", "kafka", "amqp"])]
     pub protocol: Option<String>,
-}
-
-/// `connection list`.
-#[derive(Debug, Args)]
-pub struct ConnectionList {
-    #[command(flatten)]
-    pub filter: ConnectionFilter,
-    /// List at most this many
-    #[arg(short = 'n', long, default_value_t = 1_000)]
-    pub count: usize,
-    #[command(flatten)]
-    pub output: OutputArgs,
 }
 
 /// `connection close`.

@@ -2,7 +2,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use clap::{Args, Subcommand, ValueHint};
+use clap::{Subcommand, ValueHint};
 
 use super::OutputArgs;
 use crate::examples;
@@ -12,18 +12,14 @@ use crate::examples;
 pub enum Debugging {
     /// Write all that the cluster says about itself into one file, without secrets or records
     #[command(after_help = examples::DEBUG_BUNDLE)]
-    Bundle(DebugBundle),
-}
-
-/// `debug bundle`.
-#[derive(Debug, Args)]
-pub struct DebugBundle {
-    /// The file to create [default: mq-bundle-TIME.json]
-    #[arg(long, value_hint = ValueHint::FilePath)]
-    pub file: Option<PathBuf>,
-    /// Write what there is after this time; one call gets a third of it
-    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = humantime::parse_duration)]
-    pub timeout: Duration,
-    #[command(flatten)]
-    pub output: OutputArgs,
+    Bundle {
+        /// The file to create [default: mq-bundle-TIME.json]
+        #[arg(long, value_hint = ValueHint::FilePath)]
+        file: Option<PathBuf>,
+        /// Write what there is after this time; one call gets a third of it
+        #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = humantime::parse_duration)]
+        timeout: Duration,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
 }

@@ -11,20 +11,16 @@ use crate::examples;
 pub enum Exchange {
     /// List the exchanges
     #[command(after_help = examples::exchange::LIST)]
-    List(ExchangeList),
+    List {
+        /// Only the exchanges of this virtual host
+        #[arg(long, value_name = "HOST")]
+        vhost: Option<String>,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
     /// Show an exchange with its bindings, or the route that a message would take from it
     #[command(after_help = examples::exchange::DESCRIBE)]
     Describe(ExchangeDescribe),
-}
-
-/// `exchange list`.
-#[derive(Debug, Args)]
-pub struct ExchangeList {
-    /// Only the exchanges of this virtual host
-    #[arg(long, value_name = "HOST")]
-    pub vhost: Option<String>,
-    #[command(flatten)]
-    pub output: OutputArgs,
 }
 
 /// `exchange describe`.

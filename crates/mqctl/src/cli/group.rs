@@ -11,7 +11,13 @@ use crate::{examples, offset_range::OffsetBound};
 pub enum Group {
     /// List groups
     #[command(after_help = examples::GROUP_LIST)]
-    List(GroupList),
+    List {
+        /// Only groups whose whole name matches this expression (RE2)
+        #[arg(long, value_name = "REGEX")]
+        pattern: Option<String>,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
     /// Show a group's members, committed offsets and lag
     #[command(after_help = examples::GROUP_DESCRIBE)]
     Describe(OneGroup),
@@ -26,20 +32,21 @@ pub enum Group {
     Undo(GroupChange),
     /// Give a member's partitions to the others now, instead of after its timeout
     #[command(after_help = examples::GROUP_REMOVE_MEMBER)]
-    RemoveMember(GroupRemoveMember),
+    RemoveMember {
+        #[command(flatten)]
+        change: GroupChange,
+        /// The member's id, or the instance id of a static member
+        member: String,
+    },
     /// Delete a group without members, with its offsets and their history
     #[command(after_help = examples::GROUP_DELETE)]
-    Delete(GroupDelete),
-}
-
-/// `group list`.
-#[derive(Debug, Args)]
-pub struct GroupList {
-    /// Only groups whose whole name matches this expression (RE2)
-    #[arg(long, value_name = "REGEX")]
-    pub pattern: Option<String>,
-    #[command(flatten)]
-    pub output: OutputArgs,
+    Delete {
+        #[command(flatten)]
+        change: GroupChange,
+        /// Do not ask for confirmation
+        #[arg(short, long)]
+        yes: bool,
+    },
 }
 
 /// `group describe` and `explain group`.
@@ -101,23 +108,4 @@ pub struct GroupHistory {
     pub count: usize,
     #[command(flatten)]
     pub output: OutputArgs,
-}
-
-/// `group remove-member`.
-#[derive(Debug, Args)]
-pub struct GroupRemoveMember {
-    #[command(flatten)]
-    pub change: GroupChange,
-    /// The member's id, or the instance id of a static member
-    pub member: String,
-}
-
-/// `group delete`.
-#[derive(Debug, Args)]
-pub struct GroupDelete {
-    #[command(flatten)]
-    pub change: GroupChange,
-    /// Do not ask for confirmation
-    #[arg(short, long)]
-    pub yes: bool,
 }

@@ -10,7 +10,12 @@ use crate::examples::queue as examples;
 pub enum Queue {
     /// List queues with the numbers of their records
     #[command(after_help = examples::LIST)]
-    List(QueueList),
+    List {
+        /// Only the queues of this topic
+        topic: Option<String>,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
     /// Show a queue's partitions, consumers and configs
     #[command(after_help = examples::DESCRIBE)]
     Describe(OneQueue),
@@ -35,15 +40,6 @@ pub enum Queue {
     /// Delete a queue, with all that it knows of its records
     #[command(after_help = examples::DELETE)]
     Delete(QueueDelete),
-}
-
-/// `queue list`.
-#[derive(Debug, Args)]
-pub struct QueueList {
-    /// Only the queues of this topic
-    pub topic: Option<String>,
-    #[command(flatten)]
-    pub output: OutputArgs,
 }
 
 /// The arguments of every command about one queue.

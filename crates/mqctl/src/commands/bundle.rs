@@ -7,7 +7,7 @@ use std::{
     fs::OpenOptions,
     io::{self, Write},
     os::unix::fs::OpenOptionsExt,
-    path::Path,
+    path::{Path, PathBuf},
     time::Duration,
 };
 
@@ -18,7 +18,7 @@ use serde_json::json;
 
 use self::collector::Collector;
 use crate::{
-    cli::{Globals, debug::DebugBundle},
+    cli::Globals,
     exit::{Exit, usage},
     json::debug::Written,
     output::{Output, counted, print_message},
@@ -35,21 +35,25 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3_600);
 const PROBLEMS_SHOWN_MAX_COUNT: usize = 20;
 
 /// Exits with 0 if the bundle has any part, however unwell the cluster is.
-pub(super) async fn run(globals: &Globals, output: Output, args: DebugBundle) -> anyhow::Result<Exit> {
-    if args.timeout.is_zero() || args.timeout > TIMEOUT_MAX {
+pub(super) async fn run(
+    globals: &Globals,
+    output: Output,
+    file: Option<PathBuf>,
+    timeout: Duration,
+) -> anyhow::Result<Exit> {
+    if timeout.is_zero() || timeout > TIMEOUT_MAX {
         return Err(usage("--timeout must be more than 0, and at most 24h"));
     }
     let now = Timestamp::now();
-    let path =
-        args.file.unwrap_or_else(|| format!("mq-bundle-{}.json", now.strftime("%Y%m%dT%H%M%SZ")).into());
+    let path = file.unwrap_or_else(|| format!("mq-bundle-{}.json", now.strftime("%Y%m%dT%H%M%SZ")).into());
     if path.exists() {
         bail!("{} exists; move it away, or name another with --file", path.display());
     }
     let mut target = Target::of(globals)?;
-    target.options.request_timeout = target.options.request_timeout.min(args.timeout / CALL_TIME_DIVISOR);
+    target.options.request_timeout = target.options.request_timeout.min(timeout / CALL_TIME_DIVISOR);
     let session = Session::open_at(target, globals, output).await?;
 
-    let collector = Collector::new(&session, args.timeout);
+    let collector = Collector::new(&session, timeout);
     let parts = parts::collect(&collector).await;
     let problems = collector.into_problems();
     let has_part = parts.values().any(|part| !part.is_null());

@@ -6,8 +6,7 @@ use tokio::time::Instant;
 
 use super::cluster_change::chosen_id;
 use crate::{
-    cli::cluster::ClusterCanStop, exit::Exit, json::StopCheck, output::counted, session::Session,
-    table::Table,
+    cli::cluster::BrokerChoice, exit::Exit, json::StopCheck, output::counted, session::Session, table::Table,
 };
 
 /// The pause between two checks of `--wait`. Each asks all brokers about all quorums of the one that is to stop.
@@ -15,12 +14,16 @@ const CHECK_PAUSE: Duration = Duration::from_secs(1);
 
 /// Exits with 0 if the broker can stop, else with 10. A failed call ends the wait: a service manager also runs this
 /// after the broker has crashed, and must not be kept from starting it again.
-pub(super) async fn run(session: &Session, args: ClusterCanStop) -> anyhow::Result<Exit> {
-    let (began, broker_id) = (Instant::now(), chosen_id(session, args.broker).await?);
+pub(super) async fn run(
+    session: &Session,
+    broker: BrokerChoice,
+    wait: Option<Duration>,
+) -> anyhow::Result<Exit> {
+    let (began, broker_id) = (Instant::now(), chosen_id(session, broker).await?);
     let mut last_said = String::new();
     loop {
         let check = StopCheck::new(broker_id, session.call(session.client.check_stop(broker_id)).await?);
-        let time_left = args.wait.unwrap_or_default().saturating_sub(began.elapsed());
+        let time_left = wait.unwrap_or_default().saturating_sub(began.elapsed());
         let Some(first) = check.blocking.first().filter(|_| !time_left.is_zero()) else {
             if session.output.is_json() || !(session.quiet && check.can_stop) {
                 session.output.print(&check, |_| text(&check))?;

@@ -5,7 +5,7 @@ use mq_client::v1;
 
 use super::cluster::age_text;
 use crate::{
-    cli::connection::{ClientConnection, ConnectionClose, ConnectionFilter, ConnectionList},
+    cli::connection::{ClientConnection, ConnectionClose, ConnectionFilter},
     exit::Exit,
     json::connection::{Close, Connection, List},
     output::{counted, print_message},
@@ -15,14 +15,14 @@ use crate::{
 
 pub(super) async fn run(session: &Session, command: ClientConnection) -> anyhow::Result<Exit> {
     match command {
-        ClientConnection::List(args) => list(session, args).await,
+        ClientConnection::List { filter, count, .. } => list(session, filter, count).await,
         ClientConnection::Close(args) => close(session, args).await,
     }
 }
 
-async fn list(session: &Session, args: ConnectionList) -> anyhow::Result<Exit> {
-    let listed = session.client.list_connections(filter(None, args.filter), args.count.saturating_add(1));
-    let listed = List::new(session.call(listed).await?, args.count);
+async fn list(session: &Session, filter: ConnectionFilter, count: usize) -> anyhow::Result<Exit> {
+    let listed = session.client.list_connections(selecting(None, filter), count.saturating_add(1));
+    let listed = List::new(session.call(listed).await?, count);
     session.output.print(&listed, |_| connection_table(&listed.connections))?;
     if listed.has_more {
         session.say("there are more: raise -n, or choose with --of-user, --on-broker and --protocol");
@@ -36,7 +36,7 @@ async fn list(session: &Session, args: ConnectionList) -> anyhow::Result<Exit> {
 /// Exits with 1 if a broker has not answered: its connections may still be open.
 async fn close(session: &Session, args: ConnectionClose) -> anyhow::Result<Exit> {
     let request = v1::CloseConnectionsRequest {
-        filter: Some(filter(args.id.clone(), args.filter)),
+        filter: Some(selecting(args.id.clone(), args.filter)),
         reason: args.reason.unwrap_or_default(),
         validate_only: args.dry_run,
     };
@@ -55,7 +55,7 @@ async fn close(session: &Session, args: ConnectionClose) -> anyhow::Result<Exit>
     Ok(if closed.unanswered.is_empty() { Exit::Ok } else { Exit::Error })
 }
 
-fn filter(id: Option<String>, filter: ConnectionFilter) -> v1::ConnectionFilter {
+fn selecting(id: Option<String>, filter: ConnectionFilter) -> v1::ConnectionFilter {
     v1::ConnectionFilter {
         connection_id: id.unwrap_or_default(),
         broker_id: filter.on_broker.unwrap_or(0),

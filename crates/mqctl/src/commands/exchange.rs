@@ -3,7 +3,7 @@
 use mq_client::v1::TraceRouteRequest;
 
 use crate::{
-    cli::exchange::{ExchangeDescribe, ExchangeList},
+    cli::exchange::ExchangeDescribe,
     json::exchange::{Binding, Description, Exchange, Route},
     output::counted,
     session::Session,
@@ -14,8 +14,8 @@ use crate::{
 const DEFAULT_EXCHANGE: &str = "amq.default";
 
 /// `exchange list`.
-pub(super) async fn list(session: &Session, args: ExchangeList) -> anyhow::Result<()> {
-    let listed = session.call(session.client.list_exchanges(args.vhost.as_deref())).await?;
+pub(super) async fn list(session: &Session, vhost: Option<String>) -> anyhow::Result<()> {
+    let listed = session.call(session.client.list_exchanges(vhost.as_deref())).await?;
     let exchanges = Vec::from_iter(listed.into_iter().map(Exchange::from));
     session.output.print(&exchanges, |_| exchange_table(&exchanges))
 }

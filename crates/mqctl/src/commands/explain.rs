@@ -1,18 +1,18 @@
 //! `mqctl explain`: why a partition or a group makes no progress.
 
-use mq_client::v1::{ExplainRequest, HealthFinding, explain_request::Subject};
+use mq_client::v1::{ExplainRequest, HealthFinding, TopicPartition, explain_request::Subject};
 use mq_types::FindingCode;
 
 use super::{
     cluster::findings_text,
     group::{call, members_text},
 };
-use crate::{cli::cluster::ExplainPartition, exit::Exit, json, session::Session};
+use crate::{exit::Exit, json, session::Session};
 
 /// `explain partition`: prints the partition's problems, the most likely cause first.
-pub(super) async fn partition(session: &Session, args: ExplainPartition) -> anyhow::Result<Exit> {
-    let name = format!("{}/{}", args.partition.topic, args.partition.partition);
-    let request = ExplainRequest { subject: Some(Subject::TopicPartition(args.partition)) };
+pub(super) async fn partition(session: &Session, partition: TopicPartition) -> anyhow::Result<Exit> {
+    let name = format!("{}/{}", partition.topic, partition.partition);
+    let request = ExplainRequest { subject: Some(Subject::TopicPartition(partition)) };
     let health = health(session.call(session.client.explain(request)).await?);
     session.output.print(&health, |_| match health.findings.is_empty() {
         true => format!("{name} has a leader, and all its replicas are in sync"),

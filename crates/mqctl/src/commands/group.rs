@@ -9,7 +9,7 @@ use mq_client::{
 
 use super::cluster::age_text;
 use crate::{
-    cli::group::{GroupHistory, GroupList},
+    cli::group::GroupHistory,
     json::group::{Description, Lag, Member, OffsetChange, Partitions, PastChange, Summary},
     output::{counted, joined},
     session::{ErrorWithHint, Session},
@@ -46,8 +46,8 @@ pub(super) async fn call<T>(
 }
 
 /// `group list`.
-pub(super) async fn list(session: &Session, args: GroupList) -> anyhow::Result<()> {
-    let request = ListGroupsRequest { name_pattern: args.pattern.unwrap_or_default(), ..Default::default() };
+pub(super) async fn list(session: &Session, pattern: Option<String>) -> anyhow::Result<()> {
+    let request = ListGroupsRequest { name_pattern: pattern.unwrap_or_default(), ..Default::default() };
     let groups = session.call(session.client.list_groups(request)).await?;
     let groups: Vec<_> = groups.into_iter().map(Summary::from).collect();
     session.output.print(&groups, |wide| {

@@ -10,7 +10,7 @@ use super::{
     group::{call, changes_text, members_text},
 };
 use crate::{
-    cli::group::{GroupChange, GroupDelete, GroupRemoveMember, GroupSeek},
+    cli::group::{GroupChange, GroupSeek},
     exit::usage,
     json::group::{Changes, Description, Lag, OffsetChange, Removal},
     output::counted,
@@ -102,10 +102,13 @@ pub(super) async fn undo(session: &Session, args: GroupChange) -> anyhow::Result
 }
 
 /// `group remove-member`.
-pub(super) async fn remove_member(session: &Session, args: GroupRemoveMember) -> anyhow::Result<()> {
-    let GroupChange { group, dry_run, .. } = args.change;
-    let request =
-        v1::RemoveMemberRequest { group: group.clone(), member_id: args.member, validate_only: dry_run };
+pub(super) async fn remove_member(
+    session: &Session,
+    change: GroupChange,
+    member: String,
+) -> anyhow::Result<()> {
+    let GroupChange { group, dry_run, .. } = change;
+    let request = v1::RemoveMemberRequest { group: group.clone(), member_id: member, validate_only: dry_run };
     let member = call(session, &group, session.client.remove_member(request)).await?.into();
     let removal = Removal { dry_run, member };
     session.output.print(&removal, |wide| members_text(std::slice::from_ref(&removal.member), wide))?;
@@ -114,15 +117,15 @@ pub(super) async fn remove_member(session: &Session, args: GroupRemoveMember) ->
 }
 
 /// `group delete`. It prints the offsets that are lost, so that they can be set again.
-pub(super) async fn delete(session: &Session, args: GroupDelete) -> anyhow::Result<()> {
-    let GroupChange { group, dry_run, .. } = args.change;
+pub(super) async fn delete(session: &Session, change: GroupChange, yes: bool) -> anyhow::Result<()> {
+    let GroupChange { group, dry_run, .. } = change;
     let request = |validate_only| v1::DeleteGroupRequest { group: group.clone(), validate_only };
     let delete = |validate_only| call(session, &group, session.client.delete_group(request(validate_only)));
     let mut lost = delete(true).await?;
     if !dry_run {
         let offsets = counted(lost.len() as u64, "committed offset");
         let question = format!("Delete {group} with {offsets} for good?");
-        session.confirm(&question, args.yes, "nothing was deleted")?;
+        session.confirm(&question, yes, "nothing was deleted")?;
         lost = delete(false).await?;
     }
     let changes = lost.into_iter().map(|offset| v1::OffsetChange {

@@ -1,10 +1,12 @@
 //! `mqctl healthcheck`, for containers and rolling restarts: whether a broker is ready. No other broker answers in its
 //! place. Problems do not count: a container must not be restarted because another broker is down.
 
+use std::time::Duration;
+
 use mq_client::Client;
 
 use crate::{
-    cli::{Globals, Healthcheck},
+    cli::Globals,
     exit::Exit,
     json,
     output::{Output, print_message},
@@ -12,11 +14,10 @@ use crate::{
 };
 
 /// Exits with 0 if every broker that is named says within the timeout that it is ready, else with 10.
-pub(super) async fn run(globals: &Globals, output: Output, args: Healthcheck) -> anyhow::Result<Exit> {
+pub(super) async fn run(globals: &Globals, output: Output, timeout: Duration) -> anyhow::Result<Exit> {
     let Target { endpoints, options } = Target::of(globals)?;
     for endpoint in endpoints {
-        let described =
-            tokio::time::timeout(args.timeout, Client::describe_broker(&endpoint, &options)).await;
+        let described = tokio::time::timeout(timeout, Client::describe_broker(&endpoint, &options)).await;
         let answers = matches!(described, Ok(Ok(_)));
         let error = match described {
             Ok(Ok(described)) if described.ready => {
@@ -25,7 +26,7 @@ pub(super) async fn run(globals: &Globals, output: Output, args: Healthcheck) ->
             }
             Ok(Ok(_)) => format!("{endpoint} answers, but is catching up or stopping"),
             Ok(Err(error)) => error.to_string(),
-            Err(_) => format!("no answer from {endpoint} within {} s", args.timeout.as_secs_f32()),
+            Err(_) => format!("no answer from {endpoint} within {} s", timeout.as_secs_f32()),
         };
         print_message(&format!("mqctl: {error}"));
         output.print_json(&json::Healthcheck {

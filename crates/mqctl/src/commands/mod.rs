@@ -69,13 +69,17 @@ pub async fn run(cli: Cli, output: Output) -> anyhow::Result<Exit> {
         Command::Group(command) => group(&open().await?, command).await?,
         Command::Queue(command) => queue(&open().await?, command).await?,
         Command::Transaction(command) => transaction::run(&open().await?, command).await?,
-        Command::Exchange(Exchange::List(args)) => exchange::list(&open().await?, args).await?,
+        Command::Exchange(Exchange::List { vhost, .. }) => exchange::list(&open().await?, vhost).await?,
         Command::Exchange(Exchange::Describe(args)) => exchange::describe(&open().await?, args).await?,
         Command::Connection(command) => return connection::run(&open().await?, command).await,
-        Command::Debug(Debugging::Bundle(args)) => return bundle::run(&globals, output, args).await,
+        Command::Debug(Debugging::Bundle { file, timeout, .. }) => {
+            return bundle::run(&globals, output, file, timeout).await;
+        }
         Command::Cluster(command) => return cluster(&open().await?, command).await,
         Command::Partition(command) => partition(&open().await?, command).await?,
-        Command::Explain(Explain::Partition(args)) => return explain::partition(&open().await?, args).await,
+        Command::Explain(Explain::Partition { partition, .. }) => {
+            return explain::partition(&open().await?, partition).await;
+        }
         Command::Explain(Explain::Group(args)) => return explain::group(&open().await?, &args.group).await,
         Command::Explain(Explain::Queue(args)) => return queue_explain::run(&open().await?, args).await,
         Command::Auth(command) => auth(&open().await?, command).await?,
@@ -95,7 +99,7 @@ pub async fn run(cli: Cli, output: Output) -> anyhow::Result<Exit> {
         Command::Bench(command) => return bench::run(&open().await?, command).await,
         Command::Generate(Generate::Completion { shell }) => generate::completion(shell)?,
         Command::Generate(Generate::Man { dir }) => generate::man_pages(&dir)?,
-        Command::Healthcheck(args) => return healthcheck::run(&globals, output, args).await,
+        Command::Healthcheck { timeout, .. } => return healthcheck::run(&globals, output, timeout).await,
         Command::Version(_) => version::run(output)?,
     }
     Ok(Exit::Ok)
@@ -104,13 +108,13 @@ pub async fn run(cli: Cli, output: Output) -> anyhow::Result<Exit> {
 async fn topic(session: &Session, command: Topic) -> anyhow::Result<Exit> {
     match command {
         Topic::Create(args) => topic::create(session, args).await?,
-        Topic::List(args) => topic::list(session, args).await?,
-        Topic::Describe(args) => topic::describe(session, args).await?,
+        Topic::List { pattern, .. } => topic::list(session, pattern).await?,
+        Topic::Describe { topics, .. } => topic::describe(session, topics).await?,
         Topic::Alter(args) => topic_alter::run(session, args).await?,
         Topic::Delete(args) => topic_delete::run(session, args).await?,
         Topic::Trim(args) => return topic_trim::run(session, args).await,
         Topic::Trash(Trash::List(_)) => topic_trash::list(session).await?,
-        Topic::Trash(Trash::Restore(args)) => topic_trash::restore(session, &args.topic).await?,
+        Topic::Trash(Trash::Restore { topic, .. }) => topic_trash::restore(session, &topic).await?,
         Topic::Trash(Trash::Purge(args)) => topic_trash::purge(session, args).await?,
     }
     Ok(Exit::Ok)
@@ -118,19 +122,19 @@ async fn topic(session: &Session, command: Topic) -> anyhow::Result<Exit> {
 
 async fn group(session: &Session, command: Group) -> anyhow::Result<()> {
     match command {
-        Group::List(args) => group::list(session, args).await,
+        Group::List { pattern, .. } => group::list(session, pattern).await,
         Group::Describe(args) => group::describe(session, &args.group).await,
         Group::History(args) => group::history(session, args).await,
         Group::Seek(args) => group_change::seek(session, args).await,
         Group::Undo(args) => group_change::undo(session, args).await,
-        Group::RemoveMember(args) => group_change::remove_member(session, args).await,
-        Group::Delete(args) => group_change::delete(session, args).await,
+        Group::RemoveMember { change, member } => group_change::remove_member(session, change, member).await,
+        Group::Delete { change, yes } => group_change::delete(session, change, yes).await,
     }
 }
 
 async fn queue(session: &Session, command: Queue) -> anyhow::Result<()> {
     match command {
-        Queue::List(args) => queue::list(session, args).await,
+        Queue::List { topic, .. } => queue::list(session, topic).await,
         Queue::Describe(args) => queue::describe(session, args).await,
         Queue::Peek(args) => queue::peek(session, args).await,
         Queue::Alter(args) => queue_change::alter(session, args).await,
@@ -147,8 +151,8 @@ async fn cluster(session: &Session, command: Cluster) -> anyhow::Result<Exit> {
         Cluster::Info(_) => cluster::info(session).await?,
         Cluster::Brokers(_) => cluster::brokers(session).await?,
         Cluster::Disks(args) => disks::run(session, args).await?,
-        Cluster::Health(args) => return cluster::health(session, args.watch).await,
-        Cluster::CanStop(args) => return can_stop::run(session, args).await,
+        Cluster::Health { watch, .. } => return cluster::health(session, watch).await,
+        Cluster::CanStop { broker, wait, .. } => return can_stop::run(session, broker, wait).await,
         Cluster::Drain(args) => cluster_change::drain(session, args).await?,
         Cluster::Undrain(args) => cluster_change::undrain(session, args).await?,
         Cluster::Remove(args) => cluster_change::remove(session, args).await?,

@@ -11,7 +11,7 @@ use mq_types::printable::printable;
 
 use super::{cluster::age_text, topic::config_table};
 use crate::{
-    cli::queue::{OneQueue, QueueList, QueuePeek, State},
+    cli::queue::{OneQueue, QueuePeek, State},
     exit::usage,
     json::queue::{Counts, DeadLetterRoute, Description, Partition, Queued},
     output::{counted, yes_or_no},
@@ -81,11 +81,11 @@ pub(super) fn warn_of_similar_queue(session: &Session, topic: &str, group: &str,
 }
 
 /// `queue list`.
-pub(super) async fn list(session: &Session, args: QueueList) -> anyhow::Result<()> {
-    if let Some(topic) = &args.topic {
+pub(super) async fn list(session: &Session, topic: Option<String>) -> anyhow::Result<()> {
+    if let Some(topic) = &topic {
         session.topic(topic).await?;
     }
-    let queues = session.call(session.client.list_queues(args.topic.as_deref())).await?;
+    let queues = session.call(session.client.list_queues(topic.as_deref())).await?;
     let described =
         stream::iter(&queues).map(|queue| session.client.describe_queue(&queue.topic, &queue.group));
     let described: Vec<_> =

@@ -6,13 +6,7 @@ use mq_client::v1::{
 };
 
 use super::partition::partition_table;
-use crate::{
-    cli::{TopicCreate, TopicDescribe, TopicList},
-    json,
-    output::counted,
-    session::Session,
-    table::Table,
-};
+use crate::{cli::TopicCreate, json, output::counted, session::Session, table::Table};
 
 /// `topic create`: creates the topics in the order given, and stops at the first failure.
 pub(super) async fn create(session: &Session, args: TopicCreate) -> anyhow::Result<()> {
@@ -52,16 +46,16 @@ pub(super) fn partial_failure(error: anyhow::Error, done: &str, topics: &[json::
 }
 
 /// `topic list`.
-pub(super) async fn list(session: &Session, args: TopicList) -> anyhow::Result<()> {
-    let request = ListTopicsRequest { name_pattern: args.pattern.unwrap_or_default(), ..Default::default() };
+pub(super) async fn list(session: &Session, pattern: Option<String>) -> anyhow::Result<()> {
+    let request = ListTopicsRequest { name_pattern: pattern.unwrap_or_default(), ..Default::default() };
     let topics = json::converted(session.wait_for(session.client.list_topics(request)).await?);
     session.output.print(&topics, |wide| topic_table(&topics, wide))
 }
 
 /// `topic describe`: prints topics with their partitions and configs.
-pub(super) async fn describe(session: &Session, args: TopicDescribe) -> anyhow::Result<()> {
-    let mut described = Vec::with_capacity(args.topics.len());
-    for name in &args.topics {
+pub(super) async fn describe(session: &Session, topics: Vec<String>) -> anyhow::Result<()> {
+    let mut described = Vec::with_capacity(topics.len());
+    for name in &topics {
         described.push(describe_one(session, name).await?);
     }
     session.output.print(&described, |wide| {

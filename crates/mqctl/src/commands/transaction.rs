@@ -7,7 +7,7 @@ use mq_client::v1::{AbortTransactionRequest, ListTransactionsRequest, Transactio
 
 use super::group::{partitions_text, time_text};
 use crate::{
-    cli::transaction::{Transaction, TransactionAbort},
+    cli::transaction::Transaction,
     json::transaction::{Abort, Description, Summary},
     session::Session,
     table::Table,
@@ -15,9 +15,9 @@ use crate::{
 
 pub(super) async fn run(session: &Session, command: Transaction) -> anyhow::Result<()> {
     match command {
-        Transaction::List(args) => list(session, args.unfinished).await,
-        Transaction::Describe(args) => describe(session, &args.id).await,
-        Transaction::Abort(args) => abort(session, args).await,
+        Transaction::List { unfinished, .. } => list(session, unfinished).await,
+        Transaction::Describe { id, .. } => describe(session, &id).await,
+        Transaction::Abort { id, dry_run, .. } => abort(session, id, dry_run).await,
     }
 }
 
@@ -38,8 +38,7 @@ async fn describe(session: &Session, id: &str) -> anyhow::Result<()> {
     })
 }
 
-async fn abort(session: &Session, args: TransactionAbort) -> anyhow::Result<()> {
-    let TransactionAbort { id, dry_run, .. } = args;
+async fn abort(session: &Session, id: String, dry_run: bool) -> anyhow::Result<()> {
     let request = AbortTransactionRequest { transactional_id: id.clone(), validate_only: dry_run };
     let before = session.call(session.client.abort_transaction(request)).await?;
     let said = match (before.state(), dry_run) {
