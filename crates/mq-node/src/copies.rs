@@ -1,10 +1,10 @@
 //! Reads from other replicas what the leader cannot read from its disk.
 //!
 //! The broker that has the reader asks all replicas at once, and takes the first good answer. A replica answers from its
-//! own log and asks nobody, so a read cannot go round in circles. It gives only what both it and the leader know to be
+//! own log and asks nobody, so a read cannot go round in circles. A replica gives only what both it and the leader know to be
 //! committed.
 
-use crate::copy_reads::{CopyAnswer, CopyRead, check_within};
+use crate::copy_reads::{CopySearch, check_within};
 use crate::forward::{Call, Caller, Leader, Router, calls};
 use crate::partition::{Bounds, Fetched, FoundOffset, OffsetSpec, ResolvedPartition};
 use crate::routing;
@@ -13,7 +13,7 @@ use mq_engine::api::Error;
 use mq_engine::controller::Feature;
 use mq_engine::fetch::Isolation;
 use mq_log::ReadBatches;
-use mq_types::{BrokerId, ErrorReason, Level, Offset, ReplicaId};
+use mq_types::{ErrorReason, Level, Offset, ReplicaId, Term};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -60,12 +60,13 @@ impl Router {
         bytes_max: usize,
     ) -> Result<Option<ReadBatches>, Error> {
         check_within(bounds, from, caller.isolation)?;
-        let read = CopyRead::Batches { from, bytes_max, isolation: caller.isolation };
-        match self.ask_copies(caller, partition, bounds, read).await? {
-            Some(CopyAnswer::Batches(read)) => Ok(Some(read)),
-            Some(_) => Err(Error::WRONG_REPLY),
-            None => Ok(None),
-        }
+        let fetch = calls::Fetch {
+            partition: partition.clone(),
+            from: from.as_i64(),
+            bytes_max,
+            isolation: caller.isolation,
+        };
+        self.ask_copies(caller, partition, bounds.term, &calls::ReadCopy { bounds, fetch }).await
     }
 
     /// Repeats a search that has failed at the leader with `error`, which is returned if no replica can do it.
@@ -84,32 +85,31 @@ impl Router {
         let end = self.call_leader(caller, latest).await?;
         let FoundOffset { log_start, high_watermark, last_stable, term, .. } = end;
         let bounds = Bounds { log_start, high_watermark, last_stable, term };
-        let read = match spec {
-            OffsetSpec::TimeMs(time_ms) => CopyRead::FirstSince { time_ms },
-            OffsetSpec::Earliest => CopyRead::EntryAt(log_start),
-            OffsetSpec::Offset(asked @ 0..) => CopyRead::EntryAt(Offset(asked.cast_unsigned())),
+        let search = match spec {
+            OffsetSpec::TimeMs(time_ms) => CopySearch::FirstSince { time_ms },
+            OffsetSpec::Earliest => CopySearch::EntryAt(log_start),
+            OffsetSpec::Offset(asked @ 0..) => CopySearch::EntryAt(Offset(asked.cast_unsigned())),
             OffsetSpec::Offset(_) | OffsetSpec::Latest => return Err(error),
         };
-        if let CopyRead::EntryAt(offset) = read {
+        if let CopySearch::EntryAt(offset) = search {
             check_within(bounds, offset, Isolation::Uncommitted)?;
         }
-        match self.ask_copies(caller, partition, bounds, read).await?.ok_or(error)? {
-            CopyAnswer::Found(found) => Ok(FoundOffset { log_start, high_watermark, last_stable, ..found }),
-            _ => Err(Error::WRONG_REPLY),
-        }
+        let request = calls::FindInCopy { partition: partition.clone(), bounds, search };
+        let found = self.ask_copies(caller, partition, term, &request).await?.ok_or(error)?;
+        Ok(FoundOffset { log_start, high_watermark, last_stable, ..found })
     }
 
     /// The first good answer of a replica. The leader is asked too: it may be another one than that which has failed.
     ///
     /// # Errors
     /// The topic was deleted, this broker stops, or a replica was too busy to be asked.
-    async fn ask_copies(
+    async fn ask_copies<C: Call>(
         &self,
         caller: &Caller,
         partition: &ResolvedPartition,
-        bounds: Bounds,
-        read: CopyRead,
-    ) -> Result<Option<CopyAnswer>, Error> {
+        term: Term,
+        request: &C,
+    ) -> Result<Option<C::Reply>, Error> {
         let image = self.local.replicas.images.current();
         let mut brokers =
             BTreeSet::from_iter(routing::assignment(&image, partition)?.ids().map(ReplicaId::broker));
@@ -118,7 +118,7 @@ impl Router {
         }
         let mut answers = FuturesUnordered::new();
         for broker in brokers {
-            answers.push(self.ask_copy(broker, caller, partition, bounds, read));
+            answers.push(self.ask_copy(Leader { broker, term }, caller, request));
         }
         let mut without_answer = Ok(None);
         while let Some(answer) = answers.next().await {
@@ -132,22 +132,18 @@ impl Router {
         without_answer
     }
 
-    async fn ask_copy(
+    async fn ask_copy<C: Call>(
         &self,
-        broker: BrokerId,
+        replica: Leader,
         caller: &Caller,
-        partition: &ResolvedPartition,
-        bounds: Bounds,
-        read: CopyRead,
-    ) -> Result<CopyAnswer, Error> {
+        request: &C,
+    ) -> Result<C::Reply, Error> {
         let deadline = Instant::now() + BEHIND_WAIT;
         loop {
-            let request = calls::ReadCopy { partition: partition.clone(), bounds, read };
-            let answer = if broker == self.local.replicas.broker {
-                request.serve(&self.local, bounds.term).await
+            let answer = if replica.broker == self.local.replicas.broker {
+                request.clone().serve(&self.local, replica.term).await
             } else {
-                let replica = Leader { broker, term: bounds.term };
-                self.forwarding.send(replica, &caller.session, request).await?.await
+                self.forwarding.send(replica, &caller.session, request.clone()).await?.await
             };
             let is_behind =
                 answer.as_ref().is_err_and(|error| error.reason() == ErrorReason::OffsetNotAvailable);

@@ -3,66 +3,77 @@
 use crate::fetch::{LocalReads, filter_read};
 use crate::partition::{Bounds, FoundOffset, ResolvedPartition};
 use crate::refusals::{NO_LEADER, RETRY_SOON_MS};
+use mq_engine::PartitionView;
 use mq_engine::api::Error;
 use mq_engine::fetch::{Isolation, is_readable_copy};
 use mq_log::ReadBatches;
 use mq_types::Offset;
 
-/// What a replica is asked to read.
+/// The record that a replica is asked to find.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum CopyRead {
-    Batches { from: Offset, bytes_max: usize, isolation: Isolation },
+pub(crate) enum CopySearch {
     EntryAt(Offset),
     FirstSince { time_ms: i64 },
 }
 
-/// What a replica has read.
-pub(crate) enum CopyAnswer {
-    Batches(ReadBatches),
-    Found(FoundOffset),
-}
-
 impl LocalReads {
     /// Reads this broker's replica, whether it leads or not. `bounds` are the leader's.
-    pub(crate) async fn read_copy_here(
+    pub(crate) async fn read_copy(
         &self,
         partition: &ResolvedPartition,
         bounds: Bounds,
-        read: CopyRead,
-    ) -> Result<CopyAnswer, Error> {
-        let view = self.replicas.views.view(partition.quorum).filter(is_readable_copy).ok_or(NO_LEADER)?;
-        let high_watermark = view.high_watermark.min(bounds.high_watermark);
-        let shared =
-            Bounds { high_watermark, last_stable: view.last_stable.min(bounds.last_stable), ..bounds };
-        match read {
-            CopyRead::Batches { from, bytes_max, isolation } => {
-                check_within(shared, from, isolation)?;
-                let (until, bytes_max) =
-                    (shared.end(isolation), bytes_max.min(self.replicas.limits.fetch_bytes_max));
-                let read =
-                    self.read(partition, from, move |reader| reader.read(from, until, bytes_max)).await?;
-                if read.next_offset <= from {
-                    return Err(not_available(from));
-                }
-                filter_read(&view, isolation, read).map(CopyAnswer::Batches)
-            }
-            CopyRead::EntryAt(offset) => {
+        from: Offset,
+        bytes_max: usize,
+        isolation: Isolation,
+    ) -> Result<ReadBatches, Error> {
+        let (view, shared) = self.readable_copy(partition, bounds)?;
+        check_within(shared, from, isolation)?;
+        let (until, bytes_max) = (shared.end(isolation), bytes_max.min(self.replicas.limits.fetch_bytes_max));
+        let read = self.read(partition, from, move |reader| reader.read(from, until, bytes_max)).await?;
+        if read.next_offset <= from {
+            return Err(not_available(from));
+        }
+        filter_read(&view, isolation, read)
+    }
+
+    /// Searches this broker's replica, whether it leads or not. `bounds` are the leader's.
+    pub(crate) async fn find_in_copy(
+        &self,
+        partition: &ResolvedPartition,
+        bounds: Bounds,
+        search: CopySearch,
+    ) -> Result<FoundOffset, Error> {
+        let (view, shared) = self.readable_copy(partition, bounds)?;
+        match search {
+            CopySearch::EntryAt(offset) => {
                 check_within(shared, offset, Isolation::Uncommitted)?;
-                self.find_entry_at(partition, offset, shared).await.map(CopyAnswer::Found)
+                self.find_entry_at(partition, offset, shared).await
             }
             // A replica that has yet to trim would find a deleted record.
-            CopyRead::FirstSince { .. } if view.log_start < bounds.log_start => {
+            CopySearch::FirstSince { .. } if view.log_start < bounds.log_start => {
                 Err(not_available(bounds.log_start))
             }
-            CopyRead::FirstSince { time_ms } => {
+            CopySearch::FirstSince { time_ms } => {
                 let found = self.find_first_since(partition, time_ms, shared).await?;
                 // The record may be among those that this replica lacks.
-                if found.appended_at_ms.is_none() && high_watermark < bounds.high_watermark {
-                    return Err(not_available(high_watermark));
+                if found.appended_at_ms.is_none() && shared.high_watermark < bounds.high_watermark {
+                    return Err(not_available(shared.high_watermark));
                 }
-                Ok(CopyAnswer::Found(found))
+                Ok(found)
             }
         }
+    }
+
+    /// The view of this broker's replica, and the bounds of what both the replica and the leader know to be committed.
+    fn readable_copy(
+        &self,
+        partition: &ResolvedPartition,
+        bounds: Bounds,
+    ) -> Result<(PartitionView, Bounds), Error> {
+        let view = self.replicas.views.view(partition.quorum).filter(is_readable_copy).ok_or(NO_LEADER)?;
+        let high_watermark = view.high_watermark.min(bounds.high_watermark);
+        let last_stable = view.last_stable.min(bounds.last_stable);
+        Ok((view, Bounds { high_watermark, last_stable, ..bounds }))
     }
 }
 

@@ -37,7 +37,7 @@ struct Waiter {
     _permit: OwnedSemaphorePermit,
 }
 
-/// Calls that are not written yet. They are refused when the connection ends.
+/// Calls that are not written yet, and are refused when the connection ends.
 struct Unsent(mpsc::Receiver<(Frame<wire::Call>, Waiter)>);
 
 impl Drop for Unsent {
@@ -95,7 +95,7 @@ impl Forwarding {
         line.calls.try_send((call, Waiter { reply_to, _permit: permit })).map_err(|_| NO_LEADER)?;
         Ok(async move {
             let why = match timeout_at(deadline, outcome).await {
-                Ok(Ok(outcome)) => match outcome.map(|(reply, batches)| C::decode_reply(reply, batches))? {
+                Ok(Ok(outcome)) => match outcome.map(|(reply, attached)| C::decode_reply(reply, attached))? {
                     Some(reply) => return Ok(reply),
                     None => "the leader's reply could not be decoded",
                 },

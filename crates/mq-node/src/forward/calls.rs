@@ -1,4 +1,4 @@
-//! The requests that one broker may have to send to another: a file for each, with its [`Call`](super::Call).
+//! The requests that one broker may have to send to another: a file for each, and a row in the table below.
 
 mod append;
 mod await_revision;
@@ -30,9 +30,67 @@ pub use group::Group;
 pub use mark::Mark;
 pub use measure_disk::MeasureDisk;
 pub use queue::Queue;
-pub(crate) use read_copy::ReadCopy;
+pub(crate) use read_copy::{FindInCopy, ReadCopy};
 pub use tails::Tails;
 pub use transfer_leader::TransferLeader;
+
+use super::call::{Attached, Call, Codec, Receiver, WireReply, WireRequest};
+use crate::append::Append;
+use crate::local::ReportRequest;
+use mq_peer::wire::call::{Connections, DirectReply};
+
+/// Implements [`Call`] and `dispatch` from rows of `type: request => reply`, which name variants in `forward.proto`.
+/// Of two types that share a request, the first has a test after `if`.
+macro_rules! calls {
+    ($($call:ty: $request:ident $(if $guard:path)? => $reply:ident,)+) => {
+        $(impl Call for $call {
+            fn encode(self, attached: &mut Attached) -> WireRequest {
+                WireRequest::$request(self.into_wire(attached))
+            }
+
+            fn encode_reply(reply: Self::Reply, attached: &mut Attached) -> WireReply {
+                WireReply::$reply(reply.into_wire(attached))
+            }
+
+            fn decode_reply(reply: WireReply, attached: Attached) -> Option<Self::Reply> {
+                let WireReply::$reply(message) = reply else { return None };
+                Codec::from_wire(message, attached)
+            }
+        })+
+
+        /// Decodes a request, and hands it to `receiver`. `None`: this broker does not understand the request.
+        pub(super) async fn dispatch(request: WireRequest, attached: Attached, receiver: impl Receiver) -> Option<()> {
+            match request {
+                $(WireRequest::$request(message) $(if $guard(&message))? => {
+                    receiver.start(<$call>::from_wire(message, attached)?).await;
+                })+
+            }
+            Some(())
+        }
+    };
+}
+
+calls! {
+    Append: Produce => Produced,
+    AwaitRevision: AwaitRevision => Revision,
+    ChangeMetadata: ChangeMetadata => Changed,
+    Connections: Connections => Connections,
+    DeleteRecords: DeleteRecords => DeletedBefore,
+    DirectReply: DirectReply => HasAddress,
+    Fetch: Fetch => Fetched,
+    FindLeader: FindLeader => Leader,
+    FindOffset: FindOffset => Found,
+    GetBounds: GetBounds => Bounds,
+    Group: Group => Group,
+    Mark: Mark => Marked,
+    MeasureDisk: DiskUse => DiskUse,
+    Queue: Queue => Queue,
+    ReadCopy: ReadCopy if read_copy::is_for_batches => Copied,
+    FindInCopy: ReadCopy => Found,
+    ReportRequest: Report => Report,
+    Tails: Tails => Tails,
+    TransferLeader: TransferLeader => TransferredTo,
+}
 
 #[cfg(test)]
 mod tests;

@@ -1,20 +1,19 @@
 //! The frames of `proto/mq/peer/v1/forward.proto`, errors, and the messages that several calls share.
 
-use crate::forward::call::{Call, WireReply, WireRequest};
+use crate::forward::call::{Attached, Call, Codec, WireReply, WireRequest};
 use crate::partition::{Bounds, FoundOffset, OffsetSpec, ResolvedPartition, TopicPartition};
 use crate::refusals::NO_LEADER;
 use crate::routing::resolve;
 use mq_auth::Session;
 use mq_engine::api::Error;
 use mq_engine::controller::Image;
-use mq_engine::fetch::Isolation;
 use mq_peer::wire::call::offset_spec::Spec;
 use mq_peer::wire::{call, response};
 use mq_peer::{Frame, wire};
-use mq_types::{Batch, ErrorReason, Offset, Term, TopicId};
+use mq_types::{BrokerId, ErrorReason, Index, Offset, Term, TopicId};
 
 /// What a response carries: the reply with its batches, or the error.
-pub(super) type WireOutcome = Result<(WireReply, Vec<Batch>), Error>;
+pub(super) type WireOutcome = Result<(WireReply, Attached), Error>;
 
 /// The frame's id is left to the connection.
 pub(super) fn encode_call(session: &Session, term: Term, request: impl Call) -> Frame<wire::Call> {
@@ -24,9 +23,10 @@ pub(super) fn encode_call(session: &Session, term: Term, request: impl Call) -> 
         topic_id: partition.topic.id.0.to_vec(),
         partition: partition.partition,
     });
-    let mut batches = Vec::new();
-    let request = Some(request.encode(&mut batches));
-    Frame { head: wire::Call { id: 0, session, partition, term: term.0, finished: false, request }, batches }
+    let mut attached = Attached::default();
+    let request = Some(request.encode(&mut attached));
+    let head = wire::Call { id: 0, session, partition, term: term.0, finished: false, request };
+    Frame { head, batches: attached.batches }
 }
 
 /// # Errors
@@ -56,14 +56,14 @@ fn find_partition(named: &call::Partition, image: &Image) -> Option<ResolvedPart
 }
 
 pub(super) fn encode_response(id: u64, outcome: WireOutcome) -> Frame<wire::Response> {
-    let (outcome, batches) = outcome.unwrap_or_else(|error| {
+    let (outcome, Attached { batches, .. }) = outcome.unwrap_or_else(|error| {
         let failure = response::Failure {
             reason: error.reason().number().into(),
             message: error.to_string(),
             metadata: error.metadata().into_iter().map(|(key, value)| (key.to_owned(), value)).collect(),
             retry_after_ms: error.retry_after_ms(),
         };
-        (WireReply::Failure(failure), Vec::new())
+        (WireReply::Failure(failure), Attached::default())
     });
     Frame { head: wire::Response { id, stopping: false, outcome: Some(outcome) }, batches }
 }
@@ -75,7 +75,7 @@ pub(super) fn decode_response(Frame { head, batches }: Frame<wire::Response>) ->
             let reason = *ErrorReason::ALL.iter().find(|known| u32::from(known.number()) == reason)?;
             Err(Error::Remote { reason, message, metadata, retry_after_ms })
         }
-        reply => Ok((reply, batches)),
+        reply => Ok((reply, Attached { partition: None, batches })),
     })
 }
 
@@ -93,17 +93,6 @@ pub(super) fn decode_bounds(
         last_stable: Offset(high_watermark.saturating_sub(unstable_count)),
         term: Term(term),
     }
-}
-
-pub(super) fn encode_fetch(from: i64, bytes_max: usize, isolation: Isolation) -> call::Fetch {
-    call::Fetch { from, bytes_max: bytes_max as u64, only_committed: isolation == Isolation::Committed }
-}
-
-pub(super) fn decode_fetch(
-    call::Fetch { from, bytes_max, only_committed }: call::Fetch,
-) -> Option<(i64, usize, Isolation)> {
-    let isolation = if only_committed { Isolation::Committed } else { Isolation::Uncommitted };
-    Some((from, bytes_max.try_into().ok()?, isolation))
 }
 
 pub(super) fn encode_spec(spec: OffsetSpec) -> call::OffsetSpec {
@@ -125,17 +114,61 @@ pub(super) fn decode_spec(spec: call::OffsetSpec) -> Option<OffsetSpec> {
     })
 }
 
-pub(super) fn encode_found(found: FoundOffset) -> response::Found {
-    let FoundOffset { offset, term, appended_at_ms, log_start, high_watermark, last_stable } = found;
-    let bounds = Some(encode_bounds(Bounds { log_start, high_watermark, last_stable, term }));
-    response::Found { offset: offset.0, appended_at_ms, bounds }
+impl Codec<response::Found> for FoundOffset {
+    fn into_wire(self, _: &mut Attached) -> response::Found {
+        let FoundOffset { offset, term, appended_at_ms, log_start, high_watermark, last_stable } = self;
+        let bounds = Some(encode_bounds(Bounds { log_start, high_watermark, last_stable, term }));
+        response::Found { offset: offset.0, appended_at_ms, bounds }
+    }
+
+    fn from_wire(message: response::Found, _: Attached) -> Option<Self> {
+        let Bounds { log_start, high_watermark, last_stable, term } = decode_bounds(message.bounds?);
+        let (offset, appended_at_ms) = (Offset(message.offset), message.appended_at_ms);
+        Some(FoundOffset { offset, term, appended_at_ms, log_start, high_watermark, last_stable })
+    }
 }
 
-pub(super) fn decode_found(found: response::Found) -> Option<FoundOffset> {
-    let Bounds { log_start, high_watermark, last_stable, term } = decode_bounds(found.bounds?);
-    let (offset, appended_at_ms) = (Offset(found.offset), found.appended_at_ms);
-    Some(FoundOffset { offset, term, appended_at_ms, log_start, high_watermark, last_stable })
+/// A message of `forward.proto` that is used as it is.
+impl<M> Codec<M> for M {
+    fn into_wire(self, _: &mut Attached) -> M {
+        self
+    }
+
+    fn from_wire(message: M, _: Attached) -> Option<Self> {
+        Some(message)
+    }
 }
+
+/// Declares the two functions between an enum and its twin in `forward.proto`, from the pairs of their variants.
+macro_rules! variants {
+    ($encode:ident, $decode:ident: $own:ty => $wire:ty { $($variant:ident => $twin:ident),+ }) => {
+        fn $encode(value: $own) -> i32 {
+            match value { $(<$own>::$variant => <$wire>::$twin.into()),+ }
+        }
+
+        fn $decode(value: $wire) -> Option<$own> {
+            match value { $(<$wire>::$twin => Some(<$own>::$variant),)+ <$wire>::Unspecified => None }
+        }
+    };
+}
+pub(super) use variants;
+
+/// Implements [`Codec`] for types that travel as the number in them.
+macro_rules! numbers {
+    ($($type:ident($number:ty)),+) => {$(
+        impl Codec<$number> for $type {
+            fn into_wire(self, _: &mut Attached) -> $number {
+                self.0
+            }
+
+            fn from_wire(number: $number, _: Attached) -> Option<Self> {
+                Some($type(number))
+            }
+        }
+    )+};
+}
+
+numbers!(Offset(u64), Index(u64), BrokerId(u32));
 
 #[cfg(test)]
 mod tests;

@@ -13,7 +13,7 @@ mod serving;
 mod watches;
 mod windows;
 
-pub use call::Call;
+pub use call::{Call, Request};
 pub(crate) use calling::call;
 pub use leader::Leader;
 pub(crate) use leaders::Router;
@@ -79,12 +79,12 @@ pub struct Forwarding {
     pub(crate) leaders: Arc<leaders::Leaders>,
     pub(crate) watches: watches::Watches,
     limits: Limits,
-    /// The newest connection to each peer. It may have ended.
+    /// The newest connection to each peer, which may have ended.
     lines: Mutex<BTreeMap<BrokerId, Arc<calling::Line>>>,
     /// For each peer, locked while one of its connections is served. Otherwise the first batch of a new connection
     /// could overtake the last one of the old.
     served: Mutex<BTreeMap<BrokerId, Arc<tokio::sync::Mutex<()>>>>,
-    /// One permit for each byte of the batches that are kept for their next leader. They must not take the permits of
+    /// One permit for each byte of the batches that are kept for their next leader. Such batches must not take the permits of
     /// batches that are appended here, or two brokers that forward to each other could leave each other no room.
     kept_bytes: Arc<Semaphore>,
     /// Each connection, in both directions, holds a receiver until its caller needs no more answers.

@@ -3,23 +3,18 @@
 //! A stopping broker says so, and keeps the connection open until the caller says that it has all responses. Simply
 //! closing it would leave the outcome of calls on the way unknown, and could destroy the last responses.
 
-use super::call::WireRequest;
-use super::calls::{
-    AwaitRevision, ChangeMetadata, DeleteRecords, Fetch, FindLeader, FindOffset, GetBounds, Group, Mark,
-    MeasureDisk, Queue, ReadCopy, Tails, TransferLeader,
-};
+use super::call::{Attached, Codec, Receiver, WireRequest};
+use super::calls::dispatch;
 use super::codec::{decode_call, encode_response, unknown_call};
 use super::windows::{CALLS_MAX_COUNT, Windows};
 use super::{Call, FRAMES_PER_WRITE_MAX_COUNT, Router};
 use crate::append::Append;
-use crate::local::ReportRequest;
-use crate::partition::ResolvedPartition;
+use crate::local::Local;
 use crate::peers::{Connection, FrameReader, FrameWriter, PeerError};
 use mq_auth::Session;
 use mq_engine::api::Error;
-use mq_peer::wire::call::{Connections, DirectReply};
 use mq_peer::{FRAME_BYTES_MAX, Frame, wire};
-use mq_types::{Batch, BrokerId, Term};
+use mq_types::{BrokerId, Term};
 use std::convert::Infallible;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
@@ -28,14 +23,27 @@ use tokio::task::JoinSet;
 /// A response that waits for the socket, and the room that its call and its reply have taken.
 type Unwritten = (Frame<wire::Response>, [Option<OwnedSemaphorePermit>; 2]);
 
-/// What is needed to respond to one call.
-struct Responder {
+/// A call, and the connection that it has come on.
+struct Received {
     id: u64,
     session: Session,
-    permit: OwnedSemaphorePermit,
     windows: Arc<Windows>,
-    is_repeatable: bool,
     responses: mpsc::Sender<Unwritten>,
+}
+
+impl Received {
+    /// Takes the request's room. Only a caller that ignores its own windows has to wait here.
+    async fn admit(self, request: &impl Call) -> Responder {
+        let permit = self.windows.acquire(request.window()).await;
+        Responder { call: self, permit, is_repeatable: request.is_repeatable() }
+    }
+}
+
+/// What is needed to respond to one call.
+struct Responder {
+    call: Received,
+    permit: OwnedSemaphorePermit,
+    is_repeatable: bool,
 }
 
 impl Responder {
@@ -47,19 +55,20 @@ impl Responder {
     ) {
         while tasks.try_join_next().is_some() {}
         tasks.spawn(async move {
+            let Received { id, session, windows, responses } = self.call;
             let mut permits = [Some(self.permit), None];
             let outcome = outcome.await.and_then(|reply| {
                 if let Some(bytes) = C::reply_bytes(&reply) {
-                    permits[1] = Some(self.windows.admit_reply(bytes, self.is_repeatable)?);
+                    permits[1] = Some(windows.admit_reply(bytes, self.is_repeatable)?);
                 }
-                let mut batches = Vec::new();
-                Ok((C::encode_reply(reply, &mut batches), batches))
+                let mut attached = Attached::default();
+                Ok((C::encode_reply(reply, &mut attached), attached))
             });
             // Errors are counted only by the broker that tells the client.
             let outcome = outcome.inspect_err(|error| {
-                tracing::debug!(client = %self.session, error = error.to_string(), "a forwarded call failed");
+                tracing::debug!(client = %session, error = error.to_string(), "a forwarded call failed");
             });
-            let _ = self.responses.send((encode_response(self.id, outcome), permits)).await;
+            let _ = responses.send((encode_response(id, outcome), permits)).await;
         });
     }
 }
@@ -80,12 +89,12 @@ pub(crate) async fn serve(router: Arc<Router>, peer: BrokerId, connection: Conne
 }
 
 async fn receive_calls(
-    router: &Arc<Router>,
+    router: &Router,
     reader: &mut FrameReader,
     pipeline: &mpsc::Sender<(Append, Term, Responder)>,
     responses: &mpsc::Sender<Unwritten>,
 ) -> Result<Infallible, PeerError> {
-    let unfinished = router.forwarding.unfinished.subscribe();
+    let (local, unfinished) = (&router.local, router.forwarding.unfinished.subscribe());
     let (windows, mut tasks) = (Arc::new(Windows::new()), JoinSet::new());
     loop {
         let frame: Frame<wire::Call> = reader.read(FRAME_BYTES_MAX).await?;
@@ -94,107 +103,48 @@ async fn receive_calls(
             return Err(reader.closed().await);
         }
         let Frame { head, batches } = frame;
-        let (id, term, tasks) = (head.id, Term(head.term), &mut tasks);
-        let started = match decode_call(head, &router.local.replicas.images.current()) {
-            Ok((session, partition, request)) => {
-                let connection = Serving { node: router, windows: &windows, pipeline, responses };
-                Received { connection, id, term, session, partition, batches }.start(request, tasks).await
+        let (id, term) = (head.id, Term(head.term));
+        let started = async {
+            let (session, partition, request) = decode_call(head, &local.replicas.images.current())?;
+            let call = Received { id, session, windows: Arc::clone(&windows), responses: responses.clone() };
+            let attached = Attached { partition, batches };
+            match request {
+                WireRequest::Produce(message) if message.pipelined => {
+                    let append = Append::from_wire(message, attached).ok_or_else(unknown_call)?;
+                    let responder = call.admit(&append).await;
+                    let _ = pipeline.send((append, term, responder)).await; // it ends only with the connection
+                    Ok(())
+                }
+                request => {
+                    let starter = Starter { call, term, local, tasks: &mut tasks };
+                    dispatch(request, attached, starter).await.ok_or_else(unknown_call)
+                }
             }
-            Err(error) => Err(error),
         };
-        if let Err(error) = started {
+        if let Err(error) = started.await {
             let refusal = (encode_response(id, Err(error)), [None, None]);
             responses.send(refusal).await.map_err(|_| PeerError::Closed)?;
         }
     }
 }
 
-/// What the calls of one connection share.
-#[derive(Clone, Copy)]
-struct Serving<'a> {
-    node: &'a Arc<Router>,
-    windows: &'a Arc<Windows>,
-    pipeline: &'a mpsc::Sender<(Append, Term, Responder)>,
-    responses: &'a mpsc::Sender<Unwritten>,
-}
-
-/// All of a call but its request.
-struct Received<'a> {
-    connection: Serving<'a>,
-    id: u64,
+/// Begins to carry out a request that is not pipelined.
+struct Starter<'a> {
+    call: Received,
     term: Term,
-    session: Session,
-    partition: Option<ResolvedPartition>,
-    batches: Vec<Batch>,
+    local: &'a Arc<Local>,
+    tasks: &'a mut JoinSet<()>,
 }
 
-impl Received<'_> {
-    /// Begins to carry out the request.
-    ///
-    /// # Errors
-    /// This broker does not understand the request.
-    async fn start(self, request: WireRequest, tasks: &mut JoinSet<()>) -> Result<(), Error> {
-        match request {
-            WireRequest::Produce(message) => self.append(message, tasks).await,
-            WireRequest::DirectReply(message) => self.serve_in_order::<DirectReply>(message, tasks).await,
-            WireRequest::Fetch(message) => self.spawn::<Fetch>(message, tasks).await,
-            WireRequest::GetBounds(message) => self.spawn::<GetBounds>(message, tasks).await,
-            WireRequest::FindOffset(message) => self.spawn::<FindOffset>(message, tasks).await,
-            WireRequest::ReadCopy(message) => self.spawn::<ReadCopy>(message, tasks).await,
-            WireRequest::DeleteRecords(message) => self.spawn::<DeleteRecords>(message, tasks).await,
-            WireRequest::TransferLeader(message) => self.spawn::<TransferLeader>(message, tasks).await,
-            WireRequest::ChangeMetadata(message) => self.spawn::<ChangeMetadata>(message, tasks).await,
-            WireRequest::AwaitRevision(message) => self.spawn::<AwaitRevision>(message, tasks).await,
-            WireRequest::FindLeader(message) => self.spawn::<FindLeader>(message, tasks).await,
-            WireRequest::Report(message) => self.spawn::<ReportRequest>(message, tasks).await,
-            WireRequest::Group(message) => self.spawn::<Group>(message, tasks).await,
-            WireRequest::Tails(message) => self.spawn::<Tails>(message, tasks).await,
-            WireRequest::Mark(message) => self.spawn::<Mark>(message, tasks).await,
-            WireRequest::Queue(message) => self.spawn::<Queue>(message, tasks).await,
-            WireRequest::Connections(message) => self.spawn::<Connections>(message, tasks).await,
-            WireRequest::DiskUse(message) => self.spawn::<MeasureDisk>(message, tasks).await,
+impl Receiver for Starter<'_> {
+    async fn start<C: Call>(self, request: C) {
+        let Starter { call, term, local, tasks } = self;
+        let (responder, local) = (call.admit(&request).await, Arc::clone(local));
+        if C::IS_SERVED_IN_ORDER {
+            responder.spawn::<C>(tasks, std::future::ready(request.serve(&local, term).await));
+        } else {
+            responder.spawn::<C>(tasks, async move { request.serve(&local, term).await });
         }
-    }
-
-    /// Decodes the request, and takes its room.
-    async fn admit<C: Call>(self, message: C::Message) -> Result<(C, Responder), Error> {
-        let Received { connection, id, session, partition, batches, .. } = self;
-        let request = C::decode(message, partition, batches).ok_or_else(unknown_call)?;
-        let (windows, responses) = (Arc::clone(connection.windows), connection.responses.clone());
-        // Only a caller that ignores its own windows has to wait here.
-        let permit = windows.acquire(request.window()).await;
-        let is_repeatable = request.is_repeatable();
-        Ok((request, Responder { id, session, permit, windows, is_repeatable, responses }))
-    }
-
-    async fn spawn<C: Call>(self, message: C::Message, tasks: &mut JoinSet<()>) -> Result<(), Error> {
-        let (node, term) = (Arc::clone(self.connection.node), self.term);
-        let (request, responder) = self.admit::<C>(message).await?;
-        responder.spawn::<C>(tasks, async move { request.serve(&node.local, term).await });
-        Ok(())
-    }
-
-    /// Serves a request before the next one is read. In a task of its own, it could overtake the one before it.
-    async fn serve_in_order<C: Call>(
-        self,
-        message: C::Message,
-        tasks: &mut JoinSet<()>,
-    ) -> Result<(), Error> {
-        let (node, term) = (self.connection.node, self.term);
-        let (request, responder) = self.admit::<C>(message).await?;
-        let outcome = request.serve(&node.local, term).await;
-        responder.spawn::<C>(tasks, std::future::ready(outcome));
-        Ok(())
-    }
-
-    async fn append(self, message: wire::call::Produce, tasks: &mut JoinSet<()>) -> Result<(), Error> {
-        if !message.pipelined {
-            return self.spawn::<Append>(message, tasks).await;
-        }
-        let (pipeline, term) = (self.connection.pipeline, self.term);
-        let (append, responder) = self.admit::<Append>(message).await?;
-        let _ = pipeline.send((append, term, responder)).await; // the pipeline ends only with the connection
-        Ok(())
     }
 }
 

@@ -1,29 +1,18 @@
 //! Changes the metadata. The reply comes with a revision that shows the change.
 
-use crate::forward::call::{Call, WireReply, WireRequest};
-use crate::forward::windows::Window;
+use crate::forward::call::{Attached, Codec, Request};
 use crate::local::Local;
-use crate::partition::ResolvedPartition;
 use mq_engine::api::Error;
 use mq_engine::{api, controller};
 use mq_peer::wire::response;
-use mq_types::{Batch, Index, QuorumId, Term};
+use mq_types::{Index, QuorumId, Term};
 
 /// Changes the metadata. The reply comes with a revision that shows the change.
 #[derive(Clone, Debug)]
 pub struct ChangeMetadata(pub controller::Request);
 
-impl Call for ChangeMetadata {
+impl Request for ChangeMetadata {
     type Reply = (controller::Reply, Index);
-    type Message = Vec<u8>;
-
-    fn window(&self) -> Window {
-        Window::Slow
-    }
-
-    fn is_repeatable(&self) -> bool {
-        false
-    }
 
     async fn serve(self, local: &Local, _: Term) -> Result<Self::Reply, Error> {
         let reply =
@@ -31,22 +20,25 @@ impl Call for ChangeMetadata {
         // The engine publishes the image before it replies.
         Ok((reply.try_into()?, local.replicas.images.current().revision))
     }
+}
 
-    fn encode(self, _: &mut Vec<Batch>) -> WireRequest {
-        WireRequest::ChangeMetadata(self.0.encode().into())
+impl Codec<Vec<u8>> for ChangeMetadata {
+    fn into_wire(self, _: &mut Attached) -> Vec<u8> {
+        self.0.encode().into()
     }
 
-    fn decode(message: Self::Message, _: Option<ResolvedPartition>, _: Vec<Batch>) -> Option<Self> {
+    fn from_wire(message: Vec<u8>, _: Attached) -> Option<Self> {
         controller::Request::decode(&message).ok().map(ChangeMetadata)
     }
+}
 
-    fn encode_reply(reply: Self::Reply, _: &mut Vec<Batch>) -> WireReply {
-        let (reply, revision) = reply;
-        WireReply::Changed(response::Changed { reply: reply.encode().into(), revision: revision.0 })
+impl Codec<response::Changed> for (controller::Reply, Index) {
+    fn into_wire(self, _: &mut Attached) -> response::Changed {
+        let (reply, revision) = self;
+        response::Changed { reply: reply.encode().into(), revision: revision.0 }
     }
 
-    fn decode_reply(reply: WireReply, _: Vec<Batch>) -> Option<Self::Reply> {
-        let WireReply::Changed(changed) = reply else { return None };
-        Some((controller::Reply::decode(&changed.reply).ok()?, Index(changed.revision)))
+    fn from_wire(message: response::Changed, _: Attached) -> Option<Self> {
+        Some((controller::Reply::decode(&message.reply).ok()?, Index(message.revision)))
     }
 }

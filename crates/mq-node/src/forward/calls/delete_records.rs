@@ -1,13 +1,12 @@
 //! Deletes a partition's oldest records. The reply is the new log start.
 
-use crate::forward::call::{Call, WireReply, WireRequest};
+use crate::forward::call::{Attached, Codec, Request};
 use crate::forward::codec::{decode_spec, encode_spec};
-use crate::forward::windows::Window;
 use crate::local::Local;
 use crate::partition::{OffsetSpec, ResolvedPartition};
 use mq_engine::api::Error;
 use mq_peer::wire::call;
-use mq_types::{Batch, Offset, Term};
+use mq_types::{Offset, Term};
 
 /// Deletes a partition's oldest records. The reply is the new log start.
 #[derive(Clone, Debug)]
@@ -20,16 +19,11 @@ pub(crate) struct DeleteRecords {
     pub(crate) validate_only: bool,
 }
 
-impl Call for DeleteRecords {
+impl Request for DeleteRecords {
     type Reply = Offset;
-    type Message = call::DeleteRecords;
 
     fn partition(&self) -> Option<&ResolvedPartition> {
         Some(&self.partition)
-    }
-
-    fn window(&self) -> Window {
-        Window::Slow
     }
 
     fn is_repeatable(&self) -> bool {
@@ -39,23 +33,15 @@ impl Call for DeleteRecords {
     async fn serve(self, local: &Local, _: Term) -> Result<Self::Reply, Error> {
         local.reads.delete_records(&self.partition, self.before, self.validate_only).await
     }
+}
 
-    fn encode(self, _: &mut Vec<Batch>) -> WireRequest {
-        let (before, validate_only) = (Some(encode_spec(self.before)), self.validate_only);
-        WireRequest::DeleteRecords(call::DeleteRecords { before, validate_only })
+impl Codec<call::DeleteRecords> for DeleteRecords {
+    fn into_wire(self, _: &mut Attached) -> call::DeleteRecords {
+        call::DeleteRecords { before: Some(encode_spec(self.before)), validate_only: self.validate_only }
     }
 
-    fn decode(message: Self::Message, partition: Option<ResolvedPartition>, _: Vec<Batch>) -> Option<Self> {
+    fn from_wire(message: call::DeleteRecords, attached: Attached) -> Option<Self> {
         let before = decode_spec(message.before?)?;
-        Some(DeleteRecords { partition: partition?, before, validate_only: message.validate_only })
-    }
-
-    fn encode_reply(reply: Self::Reply, _: &mut Vec<Batch>) -> WireReply {
-        WireReply::DeletedBefore(reply.0)
-    }
-
-    fn decode_reply(reply: WireReply, _: Vec<Batch>) -> Option<Self::Reply> {
-        let WireReply::DeletedBefore(offset) = reply else { return None };
-        Some(Offset(offset))
+        Some(DeleteRecords { partition: attached.partition?, before, validate_only: message.validate_only })
     }
 }

@@ -1,14 +1,14 @@
 //! Reads batches at the leader.
 
-use crate::forward::call::{Call, WireReply, WireRequest};
-use crate::forward::codec::{decode_bounds, decode_fetch, encode_bounds, encode_fetch};
+use crate::forward::call::{Attached, Codec, Request};
+use crate::forward::codec::{decode_bounds, encode_bounds};
 use crate::forward::windows::Window;
 use crate::local::Local;
 use crate::partition::{Bounds, Fetched, ResolvedPartition};
 use mq_engine::api::Error;
 use mq_engine::fetch::Isolation;
 use mq_peer::wire::{call, response};
-use mq_types::{Batch, Offset, Term};
+use mq_types::{Offset, Term};
 
 /// Reads batches at the leader.
 #[derive(Clone, Debug)]
@@ -23,9 +23,8 @@ pub(crate) struct Fetch {
     pub(crate) isolation: Isolation,
 }
 
-impl Call for Fetch {
+impl Request for Fetch {
     type Reply = Fetched;
-    type Message = call::Fetch;
 
     fn partition(&self) -> Option<&ResolvedPartition> {
         Some(&self.partition)
@@ -35,34 +34,35 @@ impl Call for Fetch {
         Window::Fetch
     }
 
-    fn is_repeatable(&self) -> bool {
-        true
-    }
-
     async fn serve(self, local: &Local, _: Term) -> Result<Self::Reply, Error> {
         local.reads.fetch_here(&self.partition, self.from, self.bytes_max, self.isolation).await
     }
+}
 
-    fn encode(self, _: &mut Vec<Batch>) -> WireRequest {
-        WireRequest::Fetch(encode_fetch(self.from, self.bytes_max, self.isolation))
+impl Codec<call::Fetch> for Fetch {
+    fn into_wire(self, _: &mut Attached) -> call::Fetch {
+        let only_committed = self.isolation == Isolation::Committed;
+        call::Fetch { from: self.from, bytes_max: self.bytes_max as u64, only_committed }
     }
 
-    fn decode(message: Self::Message, partition: Option<ResolvedPartition>, _: Vec<Batch>) -> Option<Self> {
-        let (from, bytes_max, isolation) = decode_fetch(message)?;
-        Some(Fetch { partition: partition?, from, bytes_max, isolation })
+    fn from_wire(message: call::Fetch, attached: Attached) -> Option<Self> {
+        let (from, bytes_max) = (message.from, message.bytes_max.try_into().ok()?);
+        let isolation = if message.only_committed { Isolation::Committed } else { Isolation::Uncommitted };
+        Some(Fetch { partition: attached.partition?, from, bytes_max, isolation })
     }
+}
 
-    fn encode_reply(reply: Self::Reply, batches: &mut Vec<Batch>) -> WireReply {
-        let Fetched { next_offset, term, log_start, high_watermark, last_stable, .. } = reply;
-        *batches = reply.batches;
+impl Codec<response::Fetched> for Fetched {
+    fn into_wire(self, attached: &mut Attached) -> response::Fetched {
+        let Fetched { batches, next_offset, term, log_start, high_watermark, last_stable } = self;
+        attached.batches = batches;
         let bounds = Some(encode_bounds(Bounds { log_start, high_watermark, last_stable, term }));
-        WireReply::Fetched(response::Fetched { next_offset: next_offset.0, bounds })
+        response::Fetched { next_offset: next_offset.0, bounds }
     }
 
-    fn decode_reply(reply: WireReply, batches: Vec<Batch>) -> Option<Self::Reply> {
-        let WireReply::Fetched(fetched) = reply else { return None };
-        let Bounds { log_start, high_watermark, last_stable, term } = decode_bounds(fetched.bounds?);
-        let next_offset = Offset(fetched.next_offset);
+    fn from_wire(message: response::Fetched, attached: Attached) -> Option<Self> {
+        let Bounds { log_start, high_watermark, last_stable, term } = decode_bounds(message.bounds?);
+        let (batches, next_offset) = (attached.batches, Offset(message.next_offset));
         Some(Fetched { batches, next_offset, term, log_start, high_watermark, last_stable })
     }
 }

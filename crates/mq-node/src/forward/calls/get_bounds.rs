@@ -1,13 +1,13 @@
 //! Asks the leader where a partition begins and ends.
 
-use crate::forward::call::{Call, WireReply, WireRequest};
+use crate::forward::call::{Attached, Codec, Request};
 use crate::forward::codec::{decode_bounds, encode_bounds};
 use crate::forward::windows::Window;
 use crate::local::Local;
 use crate::partition::{Bounds, ResolvedPartition};
 use mq_engine::api::Error;
-use mq_peer::wire::call;
-use mq_types::{Batch, Term};
+use mq_peer::wire::{self, call};
+use mq_types::Term;
 
 /// Asks the leader where a partition begins and ends.
 #[derive(Clone, Debug)]
@@ -18,9 +18,8 @@ pub(crate) struct GetBounds {
     pub(crate) known: Option<Bounds>,
 }
 
-impl Call for GetBounds {
+impl Request for GetBounds {
     type Reply = Bounds;
-    type Message = call::GetBounds;
 
     fn partition(&self) -> Option<&ResolvedPartition> {
         Some(&self.partition)
@@ -37,21 +36,24 @@ impl Call for GetBounds {
     async fn serve(self, local: &Local, _: Term) -> Result<Self::Reply, Error> {
         local.reads.bounds_here(&self.partition, self.known).await
     }
+}
 
-    fn encode(self, _: &mut Vec<Batch>) -> WireRequest {
-        WireRequest::GetBounds(call::GetBounds { known: self.known.map(encode_bounds) })
+impl Codec<call::GetBounds> for GetBounds {
+    fn into_wire(self, _: &mut Attached) -> call::GetBounds {
+        call::GetBounds { known: self.known.map(encode_bounds) }
     }
 
-    fn decode(message: Self::Message, partition: Option<ResolvedPartition>, _: Vec<Batch>) -> Option<Self> {
-        Some(GetBounds { partition: partition?, known: message.known.map(decode_bounds) })
+    fn from_wire(message: call::GetBounds, attached: Attached) -> Option<Self> {
+        Some(GetBounds { partition: attached.partition?, known: message.known.map(decode_bounds) })
+    }
+}
+
+impl Codec<wire::Bounds> for Bounds {
+    fn into_wire(self, _: &mut Attached) -> wire::Bounds {
+        encode_bounds(self)
     }
 
-    fn encode_reply(reply: Self::Reply, _: &mut Vec<Batch>) -> WireReply {
-        WireReply::Bounds(encode_bounds(reply))
-    }
-
-    fn decode_reply(reply: WireReply, _: Vec<Batch>) -> Option<Self::Reply> {
-        let WireReply::Bounds(bounds) = reply else { return None };
-        Some(decode_bounds(bounds))
+    fn from_wire(message: wire::Bounds, _: Attached) -> Option<Self> {
+        Some(decode_bounds(message))
     }
 }

@@ -1,17 +1,16 @@
-//! A request to a coordinator. It is refused in any term after that of the call.
+//! A request to a coordinator, which is refused in any term after that of the call.
 
-use crate::forward::call::{Call, WireReply, WireRequest};
+use crate::forward::call::{Attached, Codec, Request};
 use crate::forward::windows::Window;
 use crate::group_requests::group_request_bytes;
 use crate::local::Local;
-use crate::partition::ResolvedPartition;
 use mq_engine::api::Error;
 use mq_engine::groups;
 use mq_peer::wire::call;
-use mq_types::{Batch, QuorumId, Term};
+use mq_types::{QuorumId, Term};
 use std::time::Duration;
 
-/// A request to a coordinator. It is refused in any term after that of the call.
+/// A request to a coordinator, which is refused in any term after that of the call.
 #[derive(Clone, Debug)]
 pub struct Group {
     /// The coordinator's quorum.
@@ -22,9 +21,8 @@ pub struct Group {
     pub request: groups::Request,
 }
 
-impl Call for Group {
+impl Request for Group {
     type Reply = groups::Reply;
-    type Message = call::Group;
 
     fn window(&self) -> Window {
         match &self.request {
@@ -61,24 +59,26 @@ impl Call for Group {
     fn serve(self, local: &Local, term: Term) -> impl Future<Output = Result<Self::Reply, Error>> + Send {
         local.groups.call(self.quorum, self.charged_to, self.request, term)
     }
+}
 
-    fn encode(self, _: &mut Vec<Batch>) -> WireRequest {
-        let request = self.request.to_bytes(&self.charged_to).into();
-        WireRequest::Group(call::Group { quorum: self.quorum.0, request })
+impl Codec<call::Group> for Group {
+    fn into_wire(self, _: &mut Attached) -> call::Group {
+        call::Group { quorum: self.quorum.0, request: self.request.to_bytes(&self.charged_to).into() }
     }
 
-    fn decode(message: Self::Message, _: Option<ResolvedPartition>, _: Vec<Batch>) -> Option<Self> {
+    fn from_wire(message: call::Group, _: Attached) -> Option<Self> {
         let quorum = Some(QuorumId(message.quorum)).filter(|quorum| quorum.is_coordinator())?;
         let (request, charged_to) = groups::Request::from_bytes(&message.request).ok()?;
         Some(Group { quorum, charged_to, request })
     }
+}
 
-    fn encode_reply(reply: Self::Reply, _: &mut Vec<Batch>) -> WireReply {
-        WireReply::Group(reply.to_bytes().into())
+impl Codec<Vec<u8>> for groups::Reply {
+    fn into_wire(self, _: &mut Attached) -> Vec<u8> {
+        self.to_bytes().into()
     }
 
-    fn decode_reply(reply: WireReply, _: Vec<Batch>) -> Option<Self::Reply> {
-        let WireReply::Group(bytes) = reply else { return None };
-        groups::Reply::from_bytes(&bytes).ok()
+    fn from_wire(message: Vec<u8>, _: Attached) -> Option<Self> {
+        groups::Reply::from_bytes(&message).ok()
     }
 }

@@ -1,13 +1,11 @@
 //! Ends a transaction in a partition, even if its topic is in the trash.
 
-use crate::forward::call::{Call, WireReply, WireRequest};
-use crate::forward::windows::Window;
+use crate::forward::call::{Attached, Codec, Request};
 use crate::local::Local;
-use crate::partition::ResolvedPartition;
 use mq_engine::api::Error;
 use mq_engine::{api, groups};
 use mq_peer::wire::call;
-use mq_types::{Batch, QuorumId, Term};
+use mq_types::{QuorumId, Term};
 
 /// Ends a transaction in a partition, even if its topic is in the trash.
 #[derive(Clone, Debug)]
@@ -18,13 +16,8 @@ pub struct Mark {
     pub marker: groups::Marker,
 }
 
-impl Call for Mark {
+impl Request for Mark {
     type Reply = ();
-    type Message = call::Mark;
-
-    fn window(&self) -> Window {
-        Window::Slow
-    }
 
     fn is_repeatable(&self) -> bool {
         self.marker.number != groups::Marker::OF_OPERATOR
@@ -38,30 +31,28 @@ impl Call for Mark {
         let Mark { quorum, marker } = self;
         local.replicas.submit_and_wait(quorum, api::Request::Mark { quorum, marker }).await.map(drop)
     }
+}
 
-    fn encode(self, _: &mut Vec<Batch>) -> WireRequest {
+impl Codec<call::Mark> for Mark {
+    fn into_wire(self, _: &mut Attached) -> call::Mark {
         let groups::Marker { producer, number, is_commit } = self.marker;
         let groups::Producer { id: producer_id, epoch: producer_epoch } = producer;
-        WireRequest::Mark(call::Mark {
-            quorum: self.quorum.0,
-            producer_id,
-            producer_epoch,
-            number,
-            is_commit,
-        })
+        call::Mark { quorum: self.quorum.0, producer_id, producer_epoch, number, is_commit }
     }
 
-    fn decode(message: Self::Message, _: Option<ResolvedPartition>, _: Vec<Batch>) -> Option<Self> {
+    fn from_wire(message: call::Mark, _: Attached) -> Option<Self> {
         let call::Mark { quorum, producer_id: id, producer_epoch: epoch, number, is_commit } = message;
         let marker = groups::Marker { producer: groups::Producer { id, epoch }, number, is_commit };
         Some(Mark { quorum: QuorumId(quorum), marker })
     }
+}
 
-    fn encode_reply((): Self::Reply, _: &mut Vec<Batch>) -> WireReply {
-        WireReply::Marked(true)
+impl Codec<bool> for () {
+    fn into_wire(self, _: &mut Attached) -> bool {
+        true
     }
 
-    fn decode_reply(reply: WireReply, _: Vec<Batch>) -> Option<Self::Reply> {
-        matches!(reply, WireReply::Marked(_)).then_some(())
+    fn from_wire(_: bool, _: Attached) -> Option<Self> {
+        Some(())
     }
 }

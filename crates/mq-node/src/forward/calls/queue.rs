@@ -1,13 +1,13 @@
 //! A request to the leader of a queue's partition.
 
-use crate::forward::call::{Call, WireReply, WireRequest};
+use crate::forward::call::{Attached, Codec, Request};
 use crate::forward::windows::Window;
 use crate::local::Local;
 use crate::partition::ResolvedPartition;
 use crate::queue_requests::request_bytes;
 use mq_engine::api::Error;
 use mq_engine::queues;
-use mq_types::{Batch, Term};
+use mq_types::Term;
 use std::time::Duration;
 
 /// A request to the leader of a queue's partition.
@@ -19,9 +19,8 @@ pub struct Queue {
     pub request: queues::Request,
 }
 
-impl Call for Queue {
+impl Request for Queue {
     type Reply = queues::Reply;
-    type Message = Vec<u8>;
 
     fn partition(&self) -> Option<&ResolvedPartition> {
         Some(&self.partition)
@@ -49,21 +48,24 @@ impl Call for Queue {
         // No `async fn`, which would hold the request for as long as an idle consumer waits.
         local.queues.call(&self.partition, self.request)
     }
+}
 
-    fn encode(self, _: &mut Vec<Batch>) -> WireRequest {
-        WireRequest::Queue(prost::Message::encode_to_vec(&self.request))
+impl Codec<Vec<u8>> for Queue {
+    fn into_wire(self, _: &mut Attached) -> Vec<u8> {
+        prost::Message::encode_to_vec(&self.request)
     }
 
-    fn decode(message: Self::Message, partition: Option<ResolvedPartition>, _: Vec<Batch>) -> Option<Self> {
-        Some(Queue { partition: partition?, request: prost::Message::decode(&*message).ok()? })
+    fn from_wire(message: Vec<u8>, attached: Attached) -> Option<Self> {
+        Some(Queue { partition: attached.partition?, request: prost::Message::decode(&*message).ok()? })
+    }
+}
+
+impl Codec<Vec<u8>> for queues::Reply {
+    fn into_wire(self, _: &mut Attached) -> Vec<u8> {
+        self.into_bytes()
     }
 
-    fn encode_reply(reply: Self::Reply, _: &mut Vec<Batch>) -> WireReply {
-        WireReply::Queue(reply.into_bytes())
-    }
-
-    fn decode_reply(reply: WireReply, _: Vec<Batch>) -> Option<Self::Reply> {
-        let WireReply::Queue(bytes) = reply else { return None };
-        queues::Reply::from_bytes(&bytes)
+    fn from_wire(message: Vec<u8>, _: Attached) -> Option<Self> {
+        queues::Reply::from_bytes(&message)
     }
 }

@@ -1,33 +1,65 @@
-//! Reads any replica, whether it leads or not.
+//! Reads or searches any replica, whether it leads or not.
 
-use crate::copy_reads::{CopyAnswer, CopyRead};
-use crate::forward::call::{Call, WireReply, WireRequest};
-use crate::forward::codec::{
-    decode_bounds, decode_fetch, decode_found, encode_bounds, encode_fetch, encode_found,
-};
+use crate::copy_reads::CopySearch;
+use crate::forward::call::{Attached, Codec, Request};
+use crate::forward::calls::fetch::Fetch;
+use crate::forward::codec::{decode_bounds, encode_bounds};
 use crate::forward::windows::Window;
 use crate::local::Local;
-use crate::partition::{Bounds, ResolvedPartition};
+use crate::partition::{Bounds, FoundOffset, ResolvedPartition};
 use mq_engine::api::Error;
 use mq_log::ReadBatches;
 use mq_peer::wire::call::read_copy::Read;
 use mq_peer::wire::{call, response};
-use mq_types::{Batch, Offset, Term};
+use mq_types::{Offset, Term};
 
-/// Reads any replica, whether it leads or not.
+/// Reads batches from any replica.
 #[derive(Clone, Debug)]
 pub(crate) struct ReadCopy {
+    /// The leader's bounds.
+    pub(crate) bounds: Bounds,
+    /// What to read.
+    pub(crate) fetch: Fetch,
+}
+
+/// Looks up a record in any replica.
+#[derive(Clone, Debug)]
+pub(crate) struct FindInCopy {
     /// The partition.
     pub(crate) partition: ResolvedPartition,
     /// The leader's bounds.
     pub(crate) bounds: Bounds,
-    /// What to read.
-    pub(crate) read: CopyRead,
+    /// What to look for.
+    pub(crate) search: CopySearch,
 }
 
-impl Call for ReadCopy {
-    type Reply = CopyAnswer;
-    type Message = call::ReadCopy;
+/// Whether a message is a [`ReadCopy`], and no [`FindInCopy`].
+pub(super) fn is_for_batches(message: &call::ReadCopy) -> bool {
+    matches!(message.read, Some(Read::Fetch(_)))
+}
+
+impl Request for ReadCopy {
+    type Reply = ReadBatches;
+
+    fn partition(&self) -> Option<&ResolvedPartition> {
+        Some(&self.fetch.partition)
+    }
+
+    fn window(&self) -> Window {
+        Window::Fetch
+    }
+
+    async fn serve(self, local: &Local, _: Term) -> Result<Self::Reply, Error> {
+        let Fetch { partition, from, bytes_max, isolation } = self.fetch;
+        local
+            .reads
+            .read_copy(&partition, self.bounds, Offset(from.cast_unsigned()), bytes_max, isolation)
+            .await
+    }
+}
+
+impl Request for FindInCopy {
+    type Reply = FoundOffset;
 
     fn partition(&self) -> Option<&ResolvedPartition> {
         Some(&self.partition)
@@ -37,68 +69,51 @@ impl Call for ReadCopy {
         Window::Fetch
     }
 
-    fn is_repeatable(&self) -> bool {
-        true
-    }
-
     async fn serve(self, local: &Local, _: Term) -> Result<Self::Reply, Error> {
-        local.reads.read_copy_here(&self.partition, self.bounds, self.read).await
-    }
-
-    fn encode(self, _: &mut Vec<Batch>) -> WireRequest {
-        let (bounds, read) = (Some(encode_bounds(self.bounds)), Some(encode_read(self.read)));
-        WireRequest::ReadCopy(call::ReadCopy { bounds, read })
-    }
-
-    fn decode(message: Self::Message, partition: Option<ResolvedPartition>, _: Vec<Batch>) -> Option<Self> {
-        let (bounds, read) = (decode_bounds(message.bounds?), decode_read(message.read?)?);
-        Some(ReadCopy { partition: partition?, bounds, read })
-    }
-
-    fn encode_reply(reply: Self::Reply, batches: &mut Vec<Batch>) -> WireReply {
-        match reply {
-            CopyAnswer::Found(found) => WireReply::Found(encode_found(found)),
-            CopyAnswer::Batches(ReadBatches { batches: read, next_offset, appended_at_ms }) => {
-                *batches = read;
-                WireReply::Copied(response::Copied { next_offset: next_offset.0, appended_at_ms })
-            }
-        }
-    }
-
-    fn decode_reply(reply: WireReply, batches: Vec<Batch>) -> Option<Self::Reply> {
-        match reply {
-            WireReply::Found(found) => decode_found(found).map(CopyAnswer::Found),
-            WireReply::Copied(response::Copied { next_offset, appended_at_ms })
-                if appended_at_ms.len() == batches.len() =>
-            {
-                Some(CopyAnswer::Batches(ReadBatches {
-                    batches,
-                    next_offset: Offset(next_offset),
-                    appended_at_ms,
-                }))
-            }
-            _ => None,
-        }
+        local.reads.find_in_copy(&self.partition, self.bounds, self.search).await
     }
 }
 
-fn encode_read(read: CopyRead) -> Read {
-    match read {
-        CopyRead::Batches { from, bytes_max, isolation } => {
-            Read::Fetch(encode_fetch(from.as_i64(), bytes_max, isolation))
-        }
-        CopyRead::EntryAt(offset) => Read::EntryAt(offset.0),
-        CopyRead::FirstSince { time_ms } => Read::FirstSinceMs(time_ms),
+impl Codec<call::ReadCopy> for ReadCopy {
+    fn into_wire(self, attached: &mut Attached) -> call::ReadCopy {
+        let read = Some(Read::Fetch(self.fetch.into_wire(attached)));
+        call::ReadCopy { bounds: Some(encode_bounds(self.bounds)), read }
+    }
+
+    fn from_wire(message: call::ReadCopy, attached: Attached) -> Option<Self> {
+        let Read::Fetch(fetch @ call::Fetch { from: 0.., .. }) = message.read? else { return None };
+        Some(ReadCopy { bounds: decode_bounds(message.bounds?), fetch: Fetch::from_wire(fetch, attached)? })
     }
 }
 
-fn decode_read(read: Read) -> Option<CopyRead> {
-    Some(match read {
-        Read::Fetch(fetch) => {
-            let (from, bytes_max, isolation) = decode_fetch(fetch)?;
-            CopyRead::Batches { from: Offset(from.try_into().ok()?), bytes_max, isolation }
-        }
-        Read::EntryAt(offset) => CopyRead::EntryAt(Offset(offset)),
-        Read::FirstSinceMs(time_ms) => CopyRead::FirstSince { time_ms },
-    })
+impl Codec<response::Copied> for ReadBatches {
+    fn into_wire(self, attached: &mut Attached) -> response::Copied {
+        attached.batches = self.batches;
+        response::Copied { next_offset: self.next_offset.0, appended_at_ms: self.appended_at_ms }
+    }
+
+    fn from_wire(message: response::Copied, attached: Attached) -> Option<Self> {
+        let (next_offset, appended_at_ms) = (Offset(message.next_offset), message.appended_at_ms);
+        let batches = Some(attached.batches).filter(|batches| batches.len() == appended_at_ms.len())?;
+        Some(ReadBatches { batches, next_offset, appended_at_ms })
+    }
+}
+
+impl Codec<call::ReadCopy> for FindInCopy {
+    fn into_wire(self, _: &mut Attached) -> call::ReadCopy {
+        let read = match self.search {
+            CopySearch::EntryAt(offset) => Read::EntryAt(offset.0),
+            CopySearch::FirstSince { time_ms } => Read::FirstSinceMs(time_ms),
+        };
+        call::ReadCopy { bounds: Some(encode_bounds(self.bounds)), read: Some(read) }
+    }
+
+    fn from_wire(message: call::ReadCopy, attached: Attached) -> Option<Self> {
+        let search = match message.read? {
+            Read::EntryAt(offset) => CopySearch::EntryAt(Offset(offset)),
+            Read::FirstSinceMs(time_ms) => CopySearch::FirstSince { time_ms },
+            Read::Fetch(_) => return None,
+        };
+        Some(FindInCopy { partition: attached.partition?, bounds: decode_bounds(message.bounds?), search })
+    }
 }

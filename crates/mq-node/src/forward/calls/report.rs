@@ -1,58 +1,55 @@
 //! Asks a broker about its replicas and problems.
 
 use crate::finding::{Finding, Severity};
-use crate::forward::call::{Call, WireReply, WireRequest};
-use crate::forward::codec::{decode_bounds, encode_bounds};
+use crate::forward::call::{Attached, Codec, Request};
+use crate::forward::codec::{decode_bounds, encode_bounds, variants};
 use crate::forward::windows::Window;
 use crate::local::{BrokerReport, Local, ReportRequest};
-use crate::partition::{Bounds, ResolvedPartition};
+use crate::partition::Bounds;
 use mq_engine::api::Error;
 use mq_engine::{LogEnd, MemberView, PartitionView};
 use mq_peer::wire::{call, response};
 use mq_types::persist::{LostReason, ReplicaHealth};
-use mq_types::{Batch, Index, Offset, QuorumId, ReplicaId, Term};
+use mq_types::{Index, Offset, QuorumId, ReplicaId, Term};
 
-impl Call for ReportRequest {
+impl Request for ReportRequest {
     type Reply = BrokerReport;
-    type Message = call::Report;
 
     fn window(&self) -> Window {
         Window::Quick
     }
 
-    fn is_repeatable(&self) -> bool {
-        true
-    }
-
     async fn serve(self, local: &Local, _: Term) -> Result<Self::Reply, Error> {
         Ok(local.report(&self))
     }
+}
 
-    fn encode(self, _: &mut Vec<Batch>) -> WireRequest {
-        let quorums = self.quorums.iter().map(|quorum| quorum.0).collect();
-        WireRequest::Report(call::Report { quorums, findings: self.findings })
+impl Codec<call::Report> for ReportRequest {
+    fn into_wire(self, _: &mut Attached) -> call::Report {
+        call::Report {
+            quorums: self.quorums.iter().map(|quorum| quorum.0).collect(),
+            findings: self.findings,
+        }
     }
 
-    fn decode(message: Self::Message, _: Option<ResolvedPartition>, _: Vec<Batch>) -> Option<Self> {
+    fn from_wire(message: call::Report, _: Attached) -> Option<Self> {
         let quorums = message.quorums.into_iter().map(QuorumId).collect();
         Some(ReportRequest { quorums, findings: message.findings })
     }
+}
 
-    fn encode_reply(reply: Self::Reply, _: &mut Vec<Batch>) -> WireReply {
-        WireReply::Report(response::Report {
-            views: reply.views.iter().map(|(quorum, view)| (quorum.0, encode_view(view))).collect(),
-            findings: reply.findings.into_iter().map(encode_finding).collect(),
-        })
+impl Codec<response::Report> for BrokerReport {
+    fn into_wire(self, _: &mut Attached) -> response::Report {
+        response::Report {
+            views: self.views.iter().map(|(quorum, view)| (quorum.0, encode_view(view))).collect(),
+            findings: self.findings.into_iter().map(encode_finding).collect(),
+        }
     }
 
-    fn decode_reply(reply: WireReply, _: Vec<Batch>) -> Option<Self::Reply> {
-        let WireReply::Report(report) = reply else { return None };
-        let views = report.views.iter().map(|(quorum, view)| Some((QuorumId(*quorum), decode_view(view)?)));
-        let findings = report.findings.into_iter().map(decode_finding);
-        Some(BrokerReport {
-            views: views.collect::<Option<_>>()?,
-            findings: findings.collect::<Option<_>>()?,
-        })
+    fn from_wire(message: response::Report, _: Attached) -> Option<Self> {
+        let views = message.views.iter().map(|(quorum, view)| Some((QuorumId(*quorum), decode_view(view)?)));
+        let findings = message.findings.into_iter().map(decode_finding).collect::<Option<_>>()?;
+        Some(BrokerReport { views: views.collect::<Option<_>>()?, findings })
     }
 }
 
@@ -143,21 +140,15 @@ fn decode_view(view: &response::View) -> Option<PartitionView> {
 }
 
 fn encode_finding(Finding { code, subject, message, severity, since_ms }: Finding) -> response::Finding {
-    let severity = match severity {
-        Severity::Info => response::Severity::Info,
-        Severity::Warning => response::Severity::Warning,
-        Severity::Error => response::Severity::Error,
-    };
-    response::Finding { code, subject, message, severity: severity.into(), since_ms }
+    response::Finding { code, subject, message, severity: encode_severity(severity), since_ms }
 }
 
 fn decode_finding(finding: response::Finding) -> Option<Finding> {
-    let severity = match finding.severity() {
-        response::Severity::Info => Severity::Info,
-        response::Severity::Warning => Severity::Warning,
-        response::Severity::Error => Severity::Error,
-        response::Severity::Unspecified => return None,
-    };
+    let severity = decode_severity(finding.severity())?;
     let response::Finding { code, subject, message, since_ms, .. } = finding;
     Some(Finding { code, subject, message, severity, since_ms })
 }
+
+variants!(encode_severity, decode_severity: Severity => response::Severity {
+    Info => Info, Warning => Warning, Error => Error
+});

@@ -1,28 +1,20 @@
 //! Asks a broker what follows these positions in the partitions that it leads.
 
-use crate::forward::call::{Call, WireReply, WireRequest};
+use crate::forward::call::{Attached, Codec, Request};
 use crate::forward::codec::{decode_bounds, encode_bounds};
-use crate::forward::windows::Window;
 use crate::local::Local;
-use crate::partition::ResolvedPartition;
 use crate::tails::{Position, Tail};
 use mq_engine::api::Error;
-use mq_peer::wire;
-use mq_peer::wire::{call, response};
-use mq_types::{Batch, Offset, QuorumId, Term};
+use mq_peer::wire::{self, call, response};
+use mq_types::{Offset, QuorumId, Term};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Asks a broker what follows these positions in the partitions that it leads.
 #[derive(Clone, Debug)]
 pub struct Tails(pub BTreeSet<Position>);
 
-impl Call for Tails {
+impl Request for Tails {
     type Reply = BTreeMap<Position, Tail>;
-    type Message = call::Tails;
-
-    fn window(&self) -> Window {
-        Window::Slow
-    }
 
     fn is_repeatable(&self) -> bool {
         true
@@ -31,22 +23,25 @@ impl Call for Tails {
     async fn serve(self, local: &Local, _: Term) -> Result<Self::Reply, Error> {
         Ok(local.tails.at(self.0).await)
     }
+}
 
-    fn encode(self, _: &mut Vec<Batch>) -> WireRequest {
-        WireRequest::Tails(call::Tails { positions: self.0.into_iter().map(encode_position).collect() })
+impl Codec<call::Tails> for Tails {
+    fn into_wire(self, _: &mut Attached) -> call::Tails {
+        call::Tails { positions: self.0.into_iter().map(encode_position).collect() }
     }
 
-    fn decode(message: Self::Message, _: Option<ResolvedPartition>, _: Vec<Batch>) -> Option<Self> {
+    fn from_wire(message: call::Tails, _: Attached) -> Option<Self> {
         Some(Tails(message.positions.into_iter().map(decode_position).collect()))
     }
+}
 
-    fn encode_reply(reply: Self::Reply, _: &mut Vec<Batch>) -> WireReply {
-        WireReply::Tails(response::Tails { tails: reply.into_iter().map(encode_tail).collect() })
+impl Codec<response::Tails> for BTreeMap<Position, Tail> {
+    fn into_wire(self, _: &mut Attached) -> response::Tails {
+        response::Tails { tails: self.into_iter().map(encode_tail).collect() }
     }
 
-    fn decode_reply(reply: WireReply, _: Vec<Batch>) -> Option<Self::Reply> {
-        let WireReply::Tails(found) = reply else { return None };
-        found.tails.into_iter().map(decode_tail).collect()
+    fn from_wire(message: response::Tails, _: Attached) -> Option<Self> {
+        message.tails.into_iter().map(decode_tail).collect()
     }
 }
 

@@ -34,9 +34,10 @@ fn a_report_arrives_as_it_was_sent() {
     let [code, subject, message] = ["A", "b", "c"].map(str::to_owned);
     let finding = Finding { code, subject, message, severity: Severity::Warning, since_ms: Some(6) };
     let sent = BrokerReport { views: [(QuorumId(1_024), view)].into(), findings: vec![finding] };
-    let reply = ReportRequest::encode_reply(sent.clone(), &mut Vec::new());
-    let (reply, batches) = decode_response(encode_response(1, Ok((reply, Vec::new())))).unwrap().unwrap();
-    assert_eq!(ReportRequest::decode_reply(reply, batches), Some(sent));
+    let reply = ReportRequest::encode_reply(sent.clone(), &mut Attached::default());
+    let (reply, attached) =
+        decode_response(encode_response(1, Ok((reply, Attached::default())))).unwrap().unwrap();
+    assert_eq!(ReportRequest::decode_reply(reply, attached), Some(sent));
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! The room for replies of coordinators.
 
 use super::*;
-use crate::forward::Call;
+use crate::forward::Request;
 use crate::forward::calls::Group;
 use mq_engine::groups;
 use mq_types::ErrorReason;
