@@ -48,7 +48,8 @@ impl Node {
             return Ok(async move { outcome.await.map_err(hide_leader) }.boxed());
         }
         self.check_for_forwarding(&append)?;
-        let outcome = self.forwarding.send(leader, &caller.session, append).await?;
+        // Boxed, so that the future of a batch for this broker is small.
+        let outcome = Box::pin(self.forwarding.send(leader, &caller.session, append)).await?;
         let leaders = Arc::clone(&self.forwarding.leaders);
         let outcome = outcome.inspect(move |outcome| leaders.note::<Append>(quorum, leader, outcome));
         Ok(async move { outcome.await.map_err(hide_leader) }.boxed())

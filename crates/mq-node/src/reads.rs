@@ -11,6 +11,7 @@ use crate::partition::{Bounds, Fetched, FoundOffset, OffsetSpec, ResolvedPartiti
 use crate::records::RecordReader;
 use crate::routing;
 use crate::unsent_records::FetchedRecords;
+use mq_engine::PartitionView;
 use mq_engine::api::Error;
 use mq_engine::fetch::follower_can_read;
 use mq_types::{ErrorReason, Offset, QuorumId};
@@ -42,7 +43,11 @@ impl Node {
         bytes_max: usize,
     ) -> Result<Fetched, Error> {
         let bytes_max = bytes_max.min(self.limits.fetch_bytes_max);
-        if let Some(fetched) = self.fetch_as_follower(caller, partition, from, bytes_max).await {
+        // Boxed, so that the future of a fetch at the leader is small.
+        if let Some((view, from)) = self.follower_view(caller, partition, from)
+            && let Some(fetched) =
+                Box::pin(self.fetch_as_follower(caller, partition, view, from, bytes_max)).await
+        {
             return Ok(fetched);
         }
         let request =
@@ -91,21 +96,28 @@ impl Node {
         }
     }
 
+    /// The view of this broker's replica, if that follows and has the caller's next records; and `from` as an offset.
+    fn follower_view(
+        &self,
+        caller: &Caller,
+        partition: &ResolvedPartition,
+        from: i64,
+    ) -> Option<(PartitionView, Offset)> {
+        self.check_running().ok()?;
+        let (view, from) = (self.views.view(partition.quorum)?, Offset(from.try_into().ok()?));
+        let can_read = caller.follows_leader() && follower_can_read(&view, from);
+        (can_read && from < Bounds::of(&view).end(caller.isolation)).then_some((view, from))
+    }
+
     /// `None` leaves the fetch to the leader, also after an error: the leader's copy may be good.
     async fn fetch_as_follower(
         &self,
         caller: &Caller,
         partition: &ResolvedPartition,
-        from: i64,
+        view: PartitionView,
+        from: Offset,
         bytes_max: usize,
     ) -> Option<Fetched> {
-        self.check_running().ok()?;
-        let from = Offset(u64::try_from(from).ok()?);
-        let view = self
-            .views
-            .view(partition.quorum)
-            .filter(|view| caller.follows_leader() && follower_can_read(view, from))
-            .filter(|view| from < Bounds::of(view).end(caller.isolation))?;
         let bounds = match self.bounds(&caller.without_waiting(), partition).await {
             Ok(bounds) => bounds,
             // Committed records stay readable while there is no leader.
