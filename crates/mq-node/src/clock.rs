@@ -8,7 +8,7 @@
 //! 16 expected i64, ms since the Unix epoch   24 shown i64, ms since the Unix epoch     32 steady u64, ms
 //! ```
 
-use crate::flipped_byte;
+use crate::flipped_byte::{self, checksum};
 use mq_engine::ClockNote;
 use parking_lot::Mutex;
 use std::fs::{File, OpenOptions};
@@ -111,14 +111,6 @@ fn decode(bytes: &[u8]) -> Option<ClockNote> {
     let note =
         ClockNote { expected_ms: number(16) as i64, shown_ms: number(24) as i64, steady_ms: number(32) };
     (encode(&note) == *bytes).then_some(note)
-}
-
-/// The checksum of all bytes but its own four.
-fn checksum(bytes: &[u8; BYTES]) -> u32 {
-    let mut hasher = crc32fast::Hasher::new();
-    hasher.update(&bytes[..12]);
-    hasher.update(&bytes[16..]);
-    hasher.finalize()
 }
 
 /// The message for a wall clock that has jumped: what that means, and what to do.

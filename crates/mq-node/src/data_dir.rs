@@ -20,6 +20,7 @@ mod small_files;
 pub use foreign_files::ConfiguredFiles;
 
 use crate::clock::{self, Clock};
+use crate::flipped_byte::checksum;
 use bytes::Bytes;
 use mq_peer::Roster;
 use mq_types::{BrokerId, DirectoryId, Level, Levels};
@@ -264,12 +265,8 @@ impl DataDir {
         // Checked first, so that no `lock` is created in a directory that is not a broker's.
         fs::metadata(&file).map_err(failed("read", &file))?;
         let lock = lock(path)?;
-        Ok(DataDir {
-            path: path.to_owned(),
-            meta: read_meta(path)?,
-            meta_file: Mutex::default(),
-            _lock: lock,
-        })
+        let meta = read_meta(path)?;
+        Ok(DataDir { path: path.to_owned(), meta, meta_file: Mutex::default(), _lock: lock })
     }
 
     /// Creates or replaces a small file, durably.
@@ -374,13 +371,12 @@ fn lock(path: &Path) -> Result<File, DataDirError> {
 fn refuse_data_without_meta(path: &Path) -> Result<(), DataDirError> {
     for found in DATA_DIRECTORIES {
         let directory = path.join(found);
-        match fs::read_dir(&directory) {
-            Ok(mut entries) => match entries.next() {
-                Some(_) => return Err(DataDirError::MetaMissing { path: path.to_owned(), found }),
-                None => continue,
-            },
-            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-            Err(error) => return Err(failed("read", &directory)(error)),
+        match fs::read_dir(&directory).map(|mut entries| entries.next()) {
+            Ok(Some(_)) => return Err(DataDirError::MetaMissing { path: path.to_owned(), found }),
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                return Err(failed("read", &directory)(error));
+            }
+            Ok(None) | Err(_) => {}
         }
     }
     Ok(())
@@ -438,14 +434,6 @@ fn decode(path: &Path, bytes: &[u8]) -> Result<Meta, DataDirError> {
     let broker_id = BrokerId(u32::from_le_bytes([head[16], head[17], head[18], head[19]]));
     let directory_id = DirectoryId::from_slice(&head[20..HEAD_BYTES]).expect("the range has 16 bytes");
     Ok(Meta { cluster_id: cluster_id.to_owned(), broker_id, directory_id, cluster_created: head[10] == 1 })
-}
-
-/// The checksum of all bytes but its own four.
-fn checksum(bytes: &[u8]) -> u32 {
-    let mut hasher = crc32fast::Hasher::new();
-    hasher.update(&bytes[..12]);
-    hasher.update(&bytes[16..]);
-    hasher.finalize()
 }
 
 /// What to do about an error of the file system.

@@ -13,6 +13,14 @@ use std::path::Path;
 /// The largest file that is corrected, since each try reads all of it. The `roster` of 100 brokers is smaller.
 const FILE_BYTES_MAX: usize = 16 << 10;
 
+/// The checksum of `broker.meta` and of `clock`: of all bytes but its own four.
+pub(crate) fn checksum(bytes: &[u8]) -> u32 {
+    let mut hasher = crc32fast::Hasher::new();
+    hasher.update(&bytes[..12]);
+    hasher.update(&bytes[16..]);
+    hasher.finalize()
+}
+
 /// Finds the change of one byte after which `decode` accepts the damaged `bytes` of `file`, and returns what `decode`
 /// makes of them. `decode` must verify a CRC-32 of all bytes. The caller writes the file again.
 pub(crate) fn correct<T>(file: &Path, bytes: &[u8], decode: impl Fn(&[u8]) -> Option<T>) -> Option<T> {

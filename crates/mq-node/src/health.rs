@@ -51,11 +51,10 @@ pub fn leaderless(node: &Node) -> Vec<Finding> {
 /// The problems of this broker's disk, clock, certificates and connections, and of its replica of the controller.
 pub fn of_broker(node: &Node) -> Vec<Finding> {
     let (broker, image) = (node.meta.broker_id, node.images.current());
-    let full = node
-        .metrics
-        .is_disk_full(node.inboxes.len())
-        .then(|| disk_full_finding(broker, node.metrics.disk_ballast_bytes.get()));
-    let full = full.or_else(|| crate::space::nearly_full_finding(broker, &node.metrics));
+    let full = match node.metrics.is_disk_full(node.inboxes.len()) {
+        true => Some(disk_full_finding(broker, node.metrics.disk_ballast_bytes.get())),
+        false => crate::space::nearly_full_finding(broker, &node.metrics),
+    };
     let jump = Some(node.clock.note()).filter(|note| !note.is_believed()).map(|note| {
         let message =
             clock_jump_message(note.ahead_ms(), node.clock.pause_ms().saturating_sub(note.steady_ms));
@@ -110,33 +109,24 @@ fn clock_skew_finding(broker: BrokerId, ahead_ms: i64) -> Finding {
 pub(crate) fn check_open_files(node: &Node) -> Option<Finding> {
     let (logs, open_max) = (node.views.log_count(), node.limits.log_files_open_max);
     let missing = (logs * FILES_PER_LOG).checked_sub(open_max).filter(|missing| *missing > 0)?;
-    Some(Finding {
-        code: FindingCode::LowOpenFilesLimit.name().to_owned(),
-        since_ms: None,
-        subject: broker_subject(node.meta.broker_id),
-        message: format!(
-            "{logs} logs have {} files, and the limit on open files leaves room for {open_max}: idle ones are closed and \
-             opened again, which makes writes to many partitions slow; raise the limit by {} (ulimit -n in a \
-             shell, LimitNOFILE= in a systemd unit) and start the broker again",
-            logs * FILES_PER_LOG,
-            2 * missing // connections get up to half of the limit
-        ),
-        severity: Severity::Warning,
-    })
+    let message = format!(
+        "{logs} logs have {} files, and the limit on open files leaves room for {open_max}: idle ones are closed and \
+         opened again, which makes writes to many partitions slow; raise the limit by {} (ulimit -n in a \
+         shell, LimitNOFILE= in a systemd unit) and start the broker again",
+        logs * FILES_PER_LOG,
+        2 * missing // connections get up to half of the limit
+    );
+    let subject = broker_subject(node.meta.broker_id);
+    Some(Finding::new(Severity::Warning, FindingCode::LowOpenFilesLimit, subject, message))
 }
 
 fn disk_full_finding(broker: BrokerId, ballast_bytes: i64) -> Finding {
-    Finding {
-        code: FindingCode::DiskFull.name().to_owned(),
-        since_ms: None,
-        subject: broker_subject(broker),
-        message: format!(
-            "the disk is full: records are refused, reads and deletions go on, with {ballast_bytes} bytes of ballast \
-             left for when it is full to the last byte; free space, lower retention or purge topics, and writing \
-             resumes by itself"
-        ),
-        severity: Severity::Error,
-    }
+    let message = format!(
+        "the disk is full: records are refused, reads and deletions go on, with {ballast_bytes} bytes of ballast \
+         left for when it is full to the last byte; free space, lower retention or purge topics, and writing \
+         resumes by itself"
+    );
+    Finding::new(Severity::Error, FindingCode::DiskFull, broker_subject(broker), message)
 }
 
 /// Whether a quorum has a leader, as far as this broker's replica knows.

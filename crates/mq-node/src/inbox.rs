@@ -91,15 +91,11 @@ pub(crate) struct Inbox {
 /// The waiting inputs and requests, and whether the shard's thread sleeps or has ended.
 #[derive(Default)]
 struct State {
-    inputs: Vec<Input>,
-    requests: Vec<ClientRequest>,
-    received: Vec<OwnedSemaphorePermit>,
-    hand_over: Option<oneshot::Sender<()>>,
+    waiting: InboxContents,
     offered_count: usize,
-    /// Ticks since the shard last took its inputs. It gets one for all of them.
+    /// Ticks since the shard last took its inputs. The shard gets one for all of them.
     ticks: u32,
     image: Option<Arc<Image>>,
-    stop: Option<StopMode>,
     /// The shard's thread sleeps and must be notified.
     is_asleep: bool,
     /// The shard has ended. Whatever is added is dropped.
@@ -119,12 +115,12 @@ impl Inbox {
     /// Adds a client's request. If the shard has ended, the request and its channel are dropped, which the client
     /// notices.
     pub(crate) fn push_request(&self, request: ClientRequest) {
-        self.update(|state| state.requests.push(request));
+        self.update(|state| state.waiting.requests.push(request));
     }
 
     /// Adds inputs that must not be lost.
     pub(crate) fn push(&self, inputs: impl IntoIterator<Item = Input>) {
-        self.update(|state| state.inputs.extend(inputs));
+        self.update(|state| state.waiting.inputs.extend(inputs));
     }
 
     /// Adds an input that may be lost.
@@ -132,7 +128,7 @@ impl Inbox {
         self.update(|state| {
             if state.offered_count < OFFER_WAITING_INPUTS_MAX {
                 state.offered_count += 1;
-                state.inputs.push(input);
+                state.waiting.inputs.push(input);
             }
         });
     }
@@ -140,8 +136,8 @@ impl Inbox {
     /// Adds messages of a peer, with the room that they take.
     pub(crate) fn push_received(&self, messages: Vec<PeerMessage>, room: OwnedSemaphorePermit) {
         self.update(|state| {
-            state.inputs.extend(messages.into_iter().map(Input::Peer));
-            state.received.push(room);
+            state.waiting.inputs.extend(messages.into_iter().map(Input::Peer));
+            state.waiting.received.push(room);
         });
     }
 
@@ -155,8 +151,8 @@ impl Inbox {
     pub(crate) fn hand_over(&self) -> oneshot::Receiver<()> {
         let (sender, done) = oneshot::channel();
         self.update(|state| {
-            state.inputs.push(Input::HandOver);
-            state.hand_over = Some(sender);
+            state.waiting.inputs.push(Input::HandOver);
+            state.waiting.hand_over = Some(sender);
         });
         done
     }
@@ -168,7 +164,7 @@ impl Inbox {
 
     /// Tells the shard to stop.
     pub(crate) fn stop(&self, stop: StopMode) {
-        self.update(|state| state.stop = Some(stop));
+        self.update(|state| state.waiting.stop = Some(stop));
     }
 
     /// Waits until the inbox is not empty, and takes everything. A closed inbox returns [`StopMode::Now`].
@@ -188,13 +184,7 @@ impl Inbox {
 
     fn take_all(mut state: MutexGuard<'_, State>) -> InboxContents {
         (state.is_asleep, state.offered_count) = (false, 0);
-        let mut taken = InboxContents {
-            inputs: std::mem::take(&mut state.inputs),
-            requests: std::mem::take(&mut state.requests),
-            received: std::mem::take(&mut state.received),
-            hand_over: state.hand_over.take(),
-            stop: state.stop.take(),
-        };
+        let mut taken = std::mem::take(&mut state.waiting);
         let (image, tick) = (state.image.take(), std::mem::take(&mut state.ticks) > 0);
         drop(state);
         taken.inputs.extend(image.map(Input::Image));
@@ -205,12 +195,8 @@ impl Inbox {
     /// Closes the inbox: drops everything that waits or is added later, and stops the shard if it still runs.
     pub(crate) fn close(&self) {
         self.update(|state| {
-            *state = State {
-                is_closed: true,
-                stop: Some(StopMode::Now),
-                is_asleep: state.is_asleep,
-                ..State::default()
-            };
+            *state = State { is_closed: true, is_asleep: state.is_asleep, ..State::default() };
+            state.waiting.stop = Some(StopMode::Now);
         });
     }
 
@@ -245,11 +231,8 @@ impl Drop for CloseOnDrop {
 
 impl State {
     fn is_empty(&self) -> bool {
-        self.inputs.is_empty()
-            && self.requests.is_empty()
-            && self.ticks == 0
-            && self.image.is_none()
-            && self.stop.is_none()
+        let InboxContents { inputs, requests, stop, .. } = &self.waiting;
+        inputs.is_empty() && requests.is_empty() && stop.is_none() && self.ticks == 0 && self.image.is_none()
     }
 }
 

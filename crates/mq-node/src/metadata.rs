@@ -4,6 +4,7 @@ use crate::forward::{Caller, Router, calls};
 use crate::local::REPORT_WAIT;
 use crate::partition::ResolvedPartition;
 use crate::refusals::NO_LEADER;
+use crate::replicas::Replicas;
 use futures::{StreamExt, stream};
 use mq_engine::api::Error;
 use mq_engine::controller::{self, Image, Topic};
@@ -11,7 +12,6 @@ use mq_types::{ErrorReason, Index};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::Instant;
 
 /// How long a change waits until the other brokers show it. One that hangs or catches up delays each change by this.
 const OTHERS_WAIT: Duration = Duration::from_secs(2);
@@ -64,37 +64,32 @@ impl Router {
 
     /// An image that is at least as new as those of a majority of the controller's voters.
     pub(crate) async fn confirmed_image(&self, caller: &Caller) -> Result<Arc<Image>, Error> {
-        let voters = Vec::from_iter(
-            self.local.replicas.images.current().controller_voters().iter().map(|voter| voter.broker()),
-        );
-        let others_count = voters.len() / 2 + 1 - usize::from(voters.contains(&self.local.replicas.broker));
+        let replicas = &self.local.replicas;
+        let voters =
+            Vec::from_iter(replicas.images.current().controller_voters().iter().map(|voter| voter.broker()));
+        let others_count = voters.len() / 2 + 1 - usize::from(voters.contains(&replicas.broker));
         let (request, mut newest) = (calls::AwaitRevision(Index(0)), Index(0));
         let mut replies = pin!(self.forwarding.ask(voters, &caller.session, &request, REPORT_WAIT));
         for _ in 0..others_count {
             let Some((_, revision)) = replies.next().await else { return Err(NO_LEADER) };
             newest = newest.max(revision);
         }
-        self.local.replicas.wait_for_image(|image| image.revision >= newest).await;
-        Some(self.local.replicas.images.current()).filter(|image| image.revision >= newest).ok_or(NO_LEADER)
+        replicas.wait_for_image(|image| image.revision >= newest).await;
+        Some(replicas.images.current()).filter(|image| image.revision >= newest).ok_or(NO_LEADER)
     }
 
     /// The same as `Replicas::wait_for_leaders`, for the partitions without a replica on this broker.
     async fn wait_for_leaders_elsewhere(&self, caller: &Caller, topic: &Arc<Topic>) {
-        let deadline = Instant::now() + self.local.replicas.limits.leaders_wait();
-        let all = stream::iter(&topic.partitions).for_each_concurrent(
-            PARTITIONS_CONCURRENT_MAX_COUNT,
-            |info| async move {
-                if info.assignment.on(self.local.replicas.broker).is_none() {
-                    let partition = ResolvedPartition {
-                        topic: Arc::clone(topic),
-                        partition: info.id.0,
-                        quorum: info.quorum,
-                    };
-                    let _ = self.bounds(caller, &partition).await;
-                }
-            },
-        );
-        let _ = tokio::time::timeout_at(deadline, all).await;
+        let Replicas { broker, limits, .. } = &*self.local.replicas;
+        let elsewhere =
+            Vec::from_iter(topic.partitions.iter().filter(|info| info.assignment.on(*broker).is_none()));
+        let all =
+            stream::iter(elsewhere).for_each_concurrent(PARTITIONS_CONCURRENT_MAX_COUNT, |info| async move {
+                let partition =
+                    ResolvedPartition { topic: Arc::clone(topic), partition: info.id.0, quorum: info.quorum };
+                let _ = self.bounds(caller, &partition).await;
+            });
+        let _ = tokio::time::timeout(limits.leaders_wait(), all).await;
     }
 }
 

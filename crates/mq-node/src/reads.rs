@@ -8,7 +8,6 @@ use crate::copies::is_unreadable;
 use crate::forward::{Caller, calls, is_not_leading};
 use crate::node::Node;
 use crate::partition::{Bounds, Fetched, FoundOffset, OffsetSpec, ResolvedPartition};
-use crate::records::RecordReader;
 use crate::routing;
 use crate::unsent_records::FetchedRecords;
 use mq_engine::PartitionView;
@@ -22,11 +21,6 @@ impl Node {
     /// Where a partition begins and ends, as its leader says.
     pub async fn bounds(&self, caller: &Caller, partition: &ResolvedPartition) -> Result<Bounds, Error> {
         self.router.bounds(caller, partition).await
-    }
-
-    /// A reader of single committed records of a partition.
-    pub fn record_reader(&self, caller: &Caller, partition: ResolvedPartition) -> RecordReader<'_> {
-        RecordReader::new(self, caller, partition)
     }
 
     /// When the record at this location was appended; `None`: there is none. This broker must have a replica.

@@ -25,12 +25,15 @@ pub struct RecordReader<'a> {
     spans_bytes: usize,
 }
 
-impl<'a> RecordReader<'a> {
-    pub(crate) fn new(node: &'a Node, caller: &Caller, partition: ResolvedPartition) -> Self {
+impl Node {
+    /// A reader of single committed records of a partition.
+    pub fn record_reader(&self, caller: &Caller, partition: ResolvedPartition) -> RecordReader<'_> {
         let caller = Caller { only_leader: None, isolation: Isolation::Committed, ..caller.clone() };
-        RecordReader { node, caller, partition, span: None, spans_bytes: 0 }
+        RecordReader { node: self, caller, partition, span: None, spans_bytes: 0 }
     }
+}
 
+impl RecordReader<'_> {
     /// The record at this location, which must be below the last stable offset; `None`: there is none. About
     /// `wanted_count` records from there on will be asked for.
     pub async fn read(&mut self, location: u64, wanted_count: usize) -> Result<Option<Record>, Error> {

@@ -4,6 +4,7 @@ use crate::copies::is_unreadable;
 use crate::fetch::filter_read;
 use crate::forward::{Caller, Router};
 use crate::inbox::Inbox;
+use crate::logs::Logs;
 use crate::partition::{Bounds, ResolvedPartition};
 use crate::record_cache::{RecordCache, Span};
 use crate::refusals::NO_LEADER;
@@ -33,6 +34,10 @@ pub(crate) struct ScanReader {
 }
 
 impl ScanReader {
+    fn logs(&self) -> &Arc<Logs> {
+        &self.router.local.reads.logs
+    }
+
     /// Carries out a scan away from the shard's thread, unless its records are decoded already.
     pub(crate) fn scan(self: &Arc<Self>, scan: Scan, inbox: &Arc<Inbox>, runtime: &Handle) {
         let cached = self.cache.get(scan.quorum, scan.locations.start.0);
@@ -44,7 +49,7 @@ impl ScanReader {
             Err(error) if is_unreadable(&error) => reader.scan_copies(scan, inbox, error),
             span => inbox.push([scanned(scan, span)]),
         };
-        let permits = &self.router.local.reads.logs.permits;
+        let permits = &self.logs().permits;
         match Arc::clone(permits).try_acquire_owned() {
             Ok(permit) => drop(runtime.spawn_blocking(move || work(Some(permit)))),
             Err(_) => {
@@ -75,12 +80,7 @@ impl ScanReader {
             Some(span) => span,
             None => {
                 let reader = Arc::clone(self);
-                let read = self
-                    .router
-                    .local
-                    .reads
-                    .logs
-                    .with_permit(move |_| reader.read(quorum, &Offset(location).alone()));
+                let read = self.logs().with_permit(move |_| reader.read(quorum, &Offset(location).alone()));
                 match read.await.map_err(|_| NO_LEADER)? {
                     Err(error) if is_unreadable(&error) => {
                         Box::pin(self.read_copies(quorum, Offset(location).alone(), error)).await?
@@ -93,7 +93,7 @@ impl ScanReader {
     }
 
     fn read(&self, quorum: QuorumId, locations: &Range<Offset>) -> Result<Arc<Span>, Error> {
-        let logs = &self.router.local.reads.logs;
+        let logs = self.logs();
         let view = logs.views.view(quorum).ok_or(NO_LEADER)?;
         let (from, bytes_max) = (locations.start, read_bytes(locations.end - locations.start));
         let read = logs
@@ -119,13 +119,7 @@ impl ScanReader {
         let read =
             router.batches_from_copies(&caller, &partition, Bounds::of(&view), from, bytes_max).await?;
         let (read, reader) = (read.ok_or(error)?, Arc::clone(self));
-        router
-            .local
-            .reads
-            .logs
-            .with_permit(move |_| reader.decode(quorum, from, &read))
-            .await
-            .map_err(|_| NO_LEADER)?
+        self.logs().with_permit(move |_| reader.decode(quorum, from, &read)).await.map_err(|_| NO_LEADER)?
     }
 
     fn decode(&self, quorum: QuorumId, from: Offset, read: &ReadBatches) -> Result<Arc<Span>, Error> {
