@@ -74,7 +74,3 @@ pub mod auth {
         OidcOptions, Options, Password, choose_eviction, sasl, yield_to_clients,
     };
 }
-
-#[cfg(test)]
-#[path = "../../mq-node/src/tests.rs"]
-mod tests;

@@ -88,6 +88,3 @@ pub use start::{Collectors, Starting};
 pub use tails::{Position, Tail};
 pub use unsent_records::{FetchedRecords, UnsentRecords, record_bytes};
 pub use views::Views;
-
-#[cfg(test)]
-mod tests;

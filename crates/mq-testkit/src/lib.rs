@@ -2,6 +2,7 @@
 //! Tests of whole processes use `mq-tests` instead.
 
 pub mod permissions;
+pub mod unit;
 
 use futures::future::{LocalBoxFuture, join_all};
 use mq_broker::{Broker, Limits, Options, PartitionView, Session};

@@ -2,10 +2,10 @@
 
 use super::*;
 use crate::survey::MoveProgress;
-use crate::tests::{replica_on, view};
 use mq_engine::controller::{Assignment, BrokerInfo, Image, ReplicaInfo, ReportedHealth};
 use mq_engine::{LogEnd, MemberView, PartitionView};
 use mq_node::BrokerReport;
+use mq_testkit::unit::{replica_on, view};
 use mq_types::persist::ReplicaHealth;
 use mq_types::{DirectoryId, Index, Level, Offset, PartitionId, QuorumId, Term, TopicId};
 use std::sync::Arc;

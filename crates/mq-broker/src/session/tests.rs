@@ -1,8 +1,8 @@
 //! What the log says of a client.
 
 use super::*;
-use crate::tests::logged;
 use mq_node::Metrics;
+use mq_testkit::unit::logged;
 
 #[test]
 fn a_failed_call_is_logged_with_its_client_who_cannot_forge_a_line() {

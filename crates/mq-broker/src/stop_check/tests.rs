@@ -1,10 +1,10 @@
 //! Whether a broker can stop, in states that are hard to hold still in a running cluster.
 
 use super::*;
-use crate::tests::{replica_on, view};
 use mq_engine::controller::{Assignment, BrokerInfo, Image, PartitionInfo, ReplicaInfo, ReportedHealth};
 use mq_engine::{MemberView, PartitionView};
 use mq_node::BrokerReport;
+use mq_testkit::unit::{replica_on, view};
 use mq_types::{DirectoryId, PartitionId, QuorumId, TopicId};
 use std::collections::BTreeMap;
 use std::sync::Arc;

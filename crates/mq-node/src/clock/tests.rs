@@ -1,7 +1,7 @@
 //! The file `clock`, and what the log says about it.
 
 use super::*;
-use crate::tests::logged;
+use mq_testkit::unit::logged;
 
 #[test]
 fn a_note_survives_a_restart_and_one_flipped_byte_but_not_two() {

@@ -1,7 +1,7 @@
 //! What the log says about deleted files.
 
 use super::*;
-use crate::tests::logged;
+use mq_testkit::unit::logged;
 use std::fs;
 
 #[test]

@@ -1,7 +1,7 @@
 //! The lines that events become.
 
 use super::*;
-use crate::tests::{logged, replica_on};
+use mq_testkit::unit::{logged, replica_on};
 use mq_types::Term;
 
 #[test]

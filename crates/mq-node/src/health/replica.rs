@@ -115,7 +115,7 @@ fn lost_message(
 #[cfg(test)]
 mod tests {
     use super::{Completeness, PartitionView, Severity, incomplete_state_message};
-    use crate::tests::view;
+    use mq_testkit::unit::view;
     use mq_types::BrokerId;
 
     #[test]

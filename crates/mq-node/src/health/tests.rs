@@ -1,7 +1,7 @@
 //! Parts of the health check that a single broker with a steady clock does not reach.
 
 use super::*;
-use crate::tests::view;
+use mq_testkit::unit::view;
 
 #[test]
 fn a_quorum_is_leaderless_only_if_it_is_not_served_here_and_no_leader_is_known() {

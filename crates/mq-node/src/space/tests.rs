@@ -2,8 +2,8 @@
 
 use super::Space;
 use crate::options::Limits;
-use crate::tests::logged;
 use mq_log::OsDisk;
+use mq_testkit::unit::logged;
 
 #[test]
 fn the_ballast_is_created_released_once_and_restored() {

@@ -1,7 +1,7 @@
 //! Waiting for a quorum's leader, and submitting in its term.
 
 use super::*;
-use crate::tests::view;
+use mq_testkit::unit::view;
 use mq_types::Offset;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

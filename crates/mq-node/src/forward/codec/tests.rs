@@ -3,8 +3,8 @@
 use super::*;
 use crate::finding::{Finding, Severity};
 use crate::local::{BrokerReport, ReportRequest};
-use crate::tests::{replica_on, view};
 use mq_engine::{MemberView, PartitionView};
+use mq_testkit::unit::{replica_on, view};
 use mq_types::QuorumId;
 use mq_types::persist::{LostReason, ReplicaHealth};
 

@@ -1,8 +1,8 @@
 //! What an operator is told about a damaged replica.
 
 use super::*;
-use crate::tests::replica_on;
 use mq_engine::controller::ReplicaInfo;
+use mq_testkit::unit::replica_on;
 use mq_types::DirectoryId;
 
 #[test]

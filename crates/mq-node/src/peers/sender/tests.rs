@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::peers::Connection;
-use crate::tests::replica_on;
+use mq_testkit::unit::replica_on;
 use mq_types::BrokerId;
 use tokio::net::{TcpListener, TcpStream};
 

@@ -1,6 +1,6 @@
-//! What the unit tests of several modules need: the lines that their code logs, and a view to vary.
+//! What the unit tests of the node and of the broker need: the lines that their code logs, and a view to vary.
 
-use mq_engine::PartitionView;
+use mq_broker::PartitionView;
 use mq_types::persist::ReplicaHealth;
 use mq_types::{BrokerId, Offset, ReplicaId, Term};
 use std::cell::RefCell;
@@ -11,12 +11,12 @@ use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Metadata, Subscriber};
 
 /// The first replica on this broker.
-pub(crate) fn replica_on(broker: u32) -> ReplicaId {
+pub fn replica_on(broker: u32) -> ReplicaId {
     ReplicaId::new(BrokerId(broker), 1)
 }
 
 /// Broker 1's view of an empty partition whose leader is on the broker `leader`.
-pub(crate) fn view(leader: Option<u32>, serving: bool) -> PartitionView {
+pub fn view(leader: Option<u32>, serving: bool) -> PartitionView {
     PartitionView {
         replica: replica_on(1),
         leader: leader.map(replica_on),
@@ -37,7 +37,7 @@ pub(crate) fn view(leader: Option<u32>, serving: bool) -> PartitionView {
 }
 
 /// What `act` logs on this thread: a line `LEVEL message field=value` for each event.
-pub(crate) fn logged<T>(act: impl FnOnce() -> T) -> String {
+pub fn logged<T>(act: impl FnOnce() -> T) -> String {
     // One subscriber for all threads: `tracing` remembers for the whole process whether anybody listens to a
     // statement, so a test without a subscriber could silence it for the others.
     static INSTALL: Once = Once::new();
