@@ -46,8 +46,7 @@ impl Router {
         let read = self.batches_from_copies(caller, partition, bounds, from, bytes_max).await?;
         let ReadBatches { batches, next_offset, .. } = read.ok_or(error)?;
         self.local.replicas.metrics.count_fetched(&batches);
-        let Bounds { log_start, high_watermark, last_stable, term } = bounds;
-        Ok(Fetched { batches, next_offset, term, log_start, high_watermark, last_stable })
+        Ok(Fetched { batches, next_offset, bounds })
     }
 
     /// Reads batches within the leader's `bounds`; `None`: no replica that answers can.

@@ -46,8 +46,8 @@ impl LocalReads {
         bytes_max: usize,
         isolation: Isolation,
     ) -> Result<Fetched, Error> {
-        let Bounds { log_start, high_watermark, last_stable, term } = Bounds::of(view);
-        let until = isolation.end(last_stable, high_watermark);
+        let bounds = Bounds::of(view);
+        let until = bounds.end(isolation);
         let bytes_max = bytes_max.min(self.replicas.limits.fetch_bytes_max);
         let (batches, next_offset) = match from < until {
             false => (Vec::new(), from),
@@ -64,7 +64,7 @@ impl LocalReads {
         };
         assert!(next_offset <= until.max(from), "read up to {next_offset}, beyond {until}");
         self.replicas.metrics.count_fetched(&batches);
-        Ok(Fetched { batches, next_offset, term, log_start, high_watermark, last_stable })
+        Ok(Fetched { batches, next_offset, bounds })
     }
 
     /// The bounds of a partition that this broker leads. While they are the `known` ones, waits for `POLL_WAIT`.

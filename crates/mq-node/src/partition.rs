@@ -120,6 +120,13 @@ impl Bounds {
         Bounds { log_start, high_watermark, last_stable, term }
     }
 
+    /// Raises each offset to that of `other`, and keeps the term.
+    pub(crate) fn raise_to(&mut self, other: Bounds) {
+        self.log_start = self.log_start.max(other.log_start);
+        self.high_watermark = self.high_watermark.max(other.high_watermark);
+        self.last_stable = self.last_stable.max(other.last_stable);
+    }
+
     /// The offset at which a reader has to stop.
     pub fn end(&self, isolation: Isolation) -> Offset {
         isolation.end(self.last_stable, self.high_watermark)
@@ -138,12 +145,6 @@ pub struct Fetched {
     pub batches: Vec<Batch>,
     /// The offset at which the next read begins.
     pub next_offset: Offset,
-    /// The leader's term.
-    pub term: Term,
-    /// The log start: the first offset that can still be read.
-    pub log_start: Offset,
-    /// The offset after the last committed record.
-    pub high_watermark: Offset,
-    /// Where the oldest open transaction begins, or else the high watermark.
-    pub last_stable: Offset,
+    /// The partition's bounds at the time of the read.
+    pub bounds: Bounds,
 }

@@ -121,14 +121,10 @@ impl Node {
         if from < bounds.log_start {
             return None;
         }
-        let fetched =
+        let mut fetched =
             self.local.reads.read_batches(partition, &view, from, bytes_max, caller.isolation).await.ok()?;
-        Some(Fetched {
-            log_start: fetched.log_start.max(bounds.log_start),
-            high_watermark: fetched.high_watermark.max(bounds.high_watermark),
-            last_stable: fetched.last_stable.max(bounds.last_stable),
-            ..fetched
-        })
+        fetched.bounds.raise_to(bounds);
+        Some(fetched)
     }
 
     /// The same as [`Node::fetch`], for readers of single records. Continues with those kept in `unsent_records`.
@@ -145,9 +141,7 @@ impl Node {
             && let Ok(bounds) = self.bounds(&caller.without_waiting(), partition).await
             && bounds.log_start <= kept.next_offset
         {
-            kept.log_start = kept.log_start.max(bounds.log_start);
-            kept.high_watermark = kept.high_watermark.max(bounds.high_watermark);
-            kept.last_stable = kept.last_stable.max(bounds.last_stable);
+            kept.bounds.raise_to(bounds);
             return Ok(kept);
         }
         let fetched = self.fetch(caller, partition, from, bytes_max).await?;

@@ -4,7 +4,7 @@
 //! response would cost the square of the batch's size.
 
 use crate::metrics::Metrics;
-use crate::partition::Fetched;
+use crate::partition::{Bounds, Fetched};
 use mq_engine::api::Error;
 use mq_engine::fetch::Isolation;
 use mq_types::batch::{Record, Records};
@@ -23,12 +23,8 @@ const KEPT_AGE_MAX: Duration = Duration::from_secs(30);
 
 /// Committed records of one partition from one read of the log, decompressed batch by batch.
 pub struct FetchedRecords {
-    /// The log start: the first offset that can still be read.
-    pub log_start: Offset,
-    /// The offset after the last committed record.
-    pub high_watermark: Offset,
-    /// Where the oldest open transaction begins, or else the high watermark.
-    pub last_stable: Offset,
+    /// The partition's bounds.
+    pub bounds: Bounds,
     /// The offset of the next record. A record that was put back is the next one again.
     pub next_offset: Offset,
     /// The size of the records that were taken and not put back, in bytes. See [`record_bytes`].
@@ -69,9 +65,7 @@ impl FetchedRecords {
         metrics: Arc<Metrics>,
     ) -> FetchedRecords {
         FetchedRecords {
-            log_start: fetched.log_start,
-            high_watermark: fetched.high_watermark,
-            last_stable: fetched.last_stable,
+            bounds: fetched.bounds,
             next_offset: from,
             taken_bytes: 0,
             last_bytes: 0,

@@ -139,7 +139,7 @@ async fn deleted_records_are_out_of_range_and_the_rest_stays() {
 
 /// Takes the next record, and returns its offset with the high watermark.
 fn take_record(records: &mut FetchedRecords) -> Result<(Option<u64>, Offset), Error> {
-    Ok((records.next_record()?.map(|(record, _)| record.offset.0), records.high_watermark))
+    Ok((records.next_record()?.map(|(record, _)| record.offset.0), records.bounds.high_watermark))
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -136,7 +136,7 @@ pub(crate) async fn read_all(broker: &Broker, topic: &str, number: i64, from: i6
                 (record.offset.0, String::from_utf8(value.to_vec()).expect("values are text"))
             }));
         }
-        if fetched.next_offset == fetched.high_watermark {
+        if fetched.next_offset == fetched.bounds.high_watermark {
             return values;
         }
         assert!(fetched.next_offset.as_i64() > next, "reading moves on from {next}");

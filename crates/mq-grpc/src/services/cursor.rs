@@ -8,10 +8,9 @@ use bytes::BytesMut;
 use mq_broker::api::Error;
 use mq_broker::controller::TopicConfig;
 use mq_broker::cursor::Cursor;
-use mq_broker::{BrokerSession, Fetched, OffsetSpec, ReadCharge, TopicPartition};
+use mq_broker::{Bounds, BrokerSession, Fetched, OffsetSpec, ReadCharge, TopicPartition};
 use mq_port::{COPIES, ResponsePermit};
 use mq_proto::v1;
-use mq_types::Offset;
 use prost::Message;
 
 /// The size of a response's fields that are set after the read (numbers, tags and lengths), in bytes.
@@ -100,7 +99,7 @@ async fn read_batches(
         next_offset: stored.next_offset.as_i64(),
         leader_epoch: stored.batches.last().map_or(0, mq_types::Batch::leader_epoch),
         kafka_batches: concatenate(&stored),
-        ..with_bounds(envelope, stored.log_start, stored.last_stable, stored.high_watermark)
+        ..with_bounds(envelope, stored.bounds)
     };
     let held_bytes = fetched.kafka_batches.len().saturating_mul(COPIES);
     Ok(ReadResult { fetched, held_bytes, charge })
@@ -122,8 +121,7 @@ async fn read_records(
         let before = fetched.next_offset;
         let read = broker.fetch_records(&cursor.partition, before, left_bytes, |records| {
             let is_full = decoded.take(records, bytes_max).map_err(|error| rejected(broker, error))?;
-            let so_far = std::mem::take(&mut fetched);
-            fetched = with_bounds(so_far, records.log_start, records.last_stable, records.high_watermark);
+            fetched = with_bounds(std::mem::take(&mut fetched), records.bounds);
             fetched.next_offset = records.next_offset.as_i64();
             Ok(is_full)
         });
@@ -180,16 +178,11 @@ pub(crate) fn has_reached_end(broker: &BrokerSession, fetched: &v1::FetchedParti
     fetched.next_offset >= broker.isolation().end(fetched.last_stable_offset, fetched.high_watermark)
 }
 
-fn with_bounds(
-    fetched: v1::FetchedPartition,
-    log_start: Offset,
-    last_stable: Offset,
-    high_watermark: Offset,
-) -> v1::FetchedPartition {
+fn with_bounds(fetched: v1::FetchedPartition, bounds: Bounds) -> v1::FetchedPartition {
     v1::FetchedPartition {
-        log_start_offset: log_start.as_i64(),
-        high_watermark: high_watermark.as_i64(),
-        last_stable_offset: last_stable.as_i64(),
+        log_start_offset: bounds.log_start.as_i64(),
+        high_watermark: bounds.high_watermark.as_i64(),
+        last_stable_offset: bounds.last_stable.as_i64(),
         ..fetched
     }
 }

@@ -198,8 +198,7 @@ impl<'call> Fetch<'call> {
             // Compaction has removed what was here. Only a batch can tell the client where to go on.
             read.next_offset = fetched.next_offset.0 as i64;
         };
-        let Fetched { log_start, high_watermark, last_stable, term, .. } = fetched;
-        read.bounds = Some(Bounds { log_start, high_watermark, last_stable, term });
+        read.bounds = Some(fetched.bounds);
         let bytes: usize = fetched.batches.iter().map(Batch::len_bytes).sum();
         if bytes > limit_bytes {
             let excess = is_first.then(|| self.call.budget.try_acquire(bytes.saturating_sub(left_bytes)));
@@ -211,8 +210,7 @@ impl<'call> Fetch<'call> {
             };
             self.call.budget.hand_over(permit);
         }
-        self.is_full |=
-            bytes > 0 && fetched.next_offset < broker.isolation().end(last_stable, high_watermark);
+        self.is_full |= bytes > 0 && fetched.next_offset < fetched.bounds.end(broker.isolation());
         (read.next_offset, read.room_bytes) =
             (fetched.next_offset.0 as i64, read.room_bytes.saturating_sub(bytes));
         read.batches.extend(fetched.batches);

@@ -3,6 +3,7 @@
 use super::Source;
 use super::{FetchedRecords, KEPT_BATCHES_MAX_COUNT, READERS_MAX_COUNT, UnsentRecords};
 use crate::metrics::Metrics;
+use crate::partition::Bounds;
 use crate::partition::Fetched;
 use mq_engine::fetch::Isolation;
 use mq_types::batch::{BatchBuilder, NewRecord};
@@ -29,10 +30,12 @@ fn fetched(compression: Compression, metrics: &Arc<Metrics>) -> FetchedRecords {
     let fetched = Fetched {
         batches: vec![builder.finish(compression)],
         next_offset: Offset(10),
-        term: Term(1),
-        log_start: Offset(0),
-        high_watermark: Offset(10),
-        last_stable: Offset(10),
+        bounds: Bounds {
+            term: Term(1),
+            log_start: Offset(0),
+            high_watermark: Offset(10),
+            last_stable: Offset(10),
+        },
     };
     FetchedRecords::new(fetched, Offset(0), 1 << 20, Arc::clone(metrics))
 }

@@ -4,7 +4,7 @@ use crate::forward::call::{Attached, Codec, Request};
 use crate::forward::codec::{decode_bounds, encode_bounds};
 use crate::forward::windows::Window;
 use crate::local::Local;
-use crate::partition::{Bounds, Fetched, ResolvedPartition};
+use crate::partition::{Fetched, ResolvedPartition};
 use mq_engine::api::Error;
 use mq_engine::fetch::Isolation;
 use mq_peer::wire::{call, response};
@@ -54,15 +54,12 @@ impl Codec<call::Fetch> for Fetch {
 
 impl Codec<response::Fetched> for Fetched {
     fn into_wire(self, attached: &mut Attached) -> response::Fetched {
-        let Fetched { batches, next_offset, term, log_start, high_watermark, last_stable } = self;
-        attached.batches = batches;
-        let bounds = Some(encode_bounds(Bounds { log_start, high_watermark, last_stable, term }));
-        response::Fetched { next_offset: next_offset.0, bounds }
+        attached.batches = self.batches;
+        response::Fetched { next_offset: self.next_offset.0, bounds: Some(encode_bounds(self.bounds)) }
     }
 
     fn from_wire(message: response::Fetched, attached: Attached) -> Option<Self> {
-        let Bounds { log_start, high_watermark, last_stable, term } = decode_bounds(message.bounds?);
         let (batches, next_offset) = (attached.batches, Offset(message.next_offset));
-        Some(Fetched { batches, next_offset, term, log_start, high_watermark, last_stable })
+        Some(Fetched { batches, next_offset, bounds: decode_bounds(message.bounds?) })
     }
 }
