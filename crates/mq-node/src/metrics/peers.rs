@@ -2,22 +2,11 @@
 
 use crate::peers::Peers;
 use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, EncodeLabelSet, EncodeMetric};
+use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType::{Counter, Gauge};
 use prometheus_client::metrics::counter::ConstCounter;
 use std::fmt;
 use std::sync::Weak;
-
-#[derive(EncodeLabelSet)]
-struct ByPeer {
-    peer: u32,
-}
-
-#[derive(EncodeLabelSet)]
-struct ByLane {
-    peer: u32,
-    lane: &'static str,
-}
 
 /// Reads the status of each peer when the metrics are encoded.
 #[derive(Debug)]
@@ -27,7 +16,7 @@ impl Collector for PeerMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
         let Some(peers) = self.0.upgrade() else { return Ok(()) };
         let statuses = peers.statuses();
-        let by_peer = || statuses.iter().map(|status| (ByPeer { peer: status.broker.0 }, status));
+        let by_peer = || statuses.iter().map(|status| ([("peer", status.broker.0)], status));
 
         let help = "1 while this broker can send to the peer.";
         let mut family = encoder.encode_descriptor("peer_connected", help, None, Gauge)?;
@@ -37,11 +26,12 @@ impl Collector for PeerMetrics {
 
         let help = "Bytes of messages that wait to be sent to the peer.";
         let mut family = encoder.encode_descriptor("peer_queued_bytes", help, None, Gauge)?;
-        for (ByPeer { peer }, status) in by_peer() {
+        for status in &statuses {
             for (lane, bytes) in
                 [("control", status.queued_control_bytes), ("bulk", status.queued_bulk_bytes)]
             {
-                family.encode_family(&ByLane { peer, lane })?.encode_gauge(&(bytes as u64))?;
+                let labels = [("peer", status.broker.0.to_string()), ("lane", lane.to_owned())];
+                family.encode_family(&labels)?.encode_gauge(&(bytes as u64))?;
             }
         }
 
