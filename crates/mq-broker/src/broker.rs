@@ -22,7 +22,7 @@ use mq_peer::wire::{call, response};
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
-/// Those of a broker's [`Options`](crate::Options) that clients may be told.
+/// The [`Options`](crate::Options) that clients may be told.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
     /// The segment size of topics that have no `segment.bytes` of their own, in bytes.

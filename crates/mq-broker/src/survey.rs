@@ -38,7 +38,7 @@ pub struct BrokerState {
     pub is_up: bool,
     /// Whether it votes in quorum 0.
     pub is_controller_voter: bool,
-    /// Its replicas of partitions, including those in the trash and those that are being removed.
+    /// The broker's replicas of partitions, including those in the trash and those that are being removed.
     pub replica_count: usize,
 }
 
@@ -62,7 +62,7 @@ pub struct QuorumState<'survey> {
 pub struct ReplicaState<'survey> {
     /// The replica.
     pub id: ReplicaId,
-    /// Its own view, if it exists and its broker has answered.
+    /// The replica's own view, if it exists and its broker has answered.
     pub view: Option<&'survey PartitionView>,
     /// Whether it votes.
     pub is_voter: bool,

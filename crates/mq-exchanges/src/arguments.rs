@@ -31,7 +31,7 @@ pub struct QueueDeclaration {
     pub is_exclusive: bool,
     /// Whether it ends with its last consumer.
     pub is_auto_delete: bool,
-    /// Its arguments.
+    /// The queue's arguments.
     pub arguments: Table,
 }
 

@@ -36,7 +36,7 @@ pub(crate) async fn pass_on(
         if when_full == WhenFull::Wait {
             exchanges.prepare(target, &routed.message).await;
         }
-        let has_room = when_full == WhenFull::Wait || exchanges.broker.has_reserve();
+        let has_room = when_full == WhenFull::Wait || exchanges.broker.publisher().has_reserve();
         receipts.push(has_room.then(|| queue_copy(exchanges, target, &routed)));
     }
     Ok(receipts)

@@ -66,7 +66,7 @@ impl VirtualHost {
     /// Deletes an exchange with its bindings, if it exists.
     ///
     /// # Errors
-    /// It is one of those that always exist, or it has bindings and must have none.
+    /// The exchange is predeclared, or it has bindings and must have none.
     pub async fn delete_exchange(&self, name: &str, if_unused: bool) -> Result<(), Refusal> {
         refuse_default(name)?;
         let named = self.named("exchange", name);

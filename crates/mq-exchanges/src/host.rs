@@ -42,7 +42,7 @@ pub struct VirtualHost {
 /// A queue that a client may consume.
 #[derive(Clone, Debug)]
 pub struct AmqpQueue {
-    /// Its name in its virtual host.
+    /// The queue's name in its virtual host.
     pub name: String,
     /// The queue on its topic.
     pub queue: ResolvedQueue,

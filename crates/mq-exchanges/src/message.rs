@@ -34,11 +34,11 @@ const FOREIGN_HEADERS_BYTES_MAX: usize = 64 << 10;
 pub struct Message {
     /// The exchange that it was published to; at most 255 bytes.
     pub exchange: String,
-    /// Its routing key; at most 255 bytes.
+    /// The routing key; at most 255 bytes.
     pub routing_key: String,
-    /// Its properties.
+    /// The properties.
     pub properties: Properties,
-    /// Its body.
+    /// The body.
     pub body: Bytes,
 }
 

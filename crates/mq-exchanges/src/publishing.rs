@@ -141,7 +141,7 @@ impl VirtualHost {
     /// Queues a message for those of its queues that still exist.
     ///
     /// # Errors
-    /// It is too large for a topic whose limit was lowered meanwhile. Others may get it.
+    /// The message is too large for a topic whose limit was lowered meanwhile. Other queues may get it.
     pub async fn publish_routed(&self, message: &Message, routed: &Routed) -> Result<Published, Refusal> {
         let queues = routed.queues.iter().map(String::as_str).collect();
         self.publish_to(&self.image(), &Route { queues, is_delayed: routed.is_delayed }, message).await
@@ -239,7 +239,7 @@ impl VirtualHost {
 
     /// Whether messages of any connection wait for room on a full disk.
     pub fn is_blocked(&self) -> bool {
-        self.exchanges.broker.is_blocked()
+        self.exchanges.broker.publisher().is_blocked()
     }
 
     /// Checks the permission to publish, and the properties.

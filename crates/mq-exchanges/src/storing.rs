@@ -163,7 +163,7 @@ impl Exchanges {
         if message.properties.priority > Some(QUORUM_PRIORITY_NORMAL) {
             Box::pin(self.enable_priorities(target)).await;
         }
-        self.broker.wait_for_room().await;
+        self.broker.publisher().wait_for_room().await;
     }
 
     /// Priorities cost a second sync before each delivery. So a quorum queue gets them with the first message that needs

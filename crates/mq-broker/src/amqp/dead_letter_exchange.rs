@@ -30,7 +30,7 @@ pub struct DeadLetterExchange {
 }
 
 impl DeadLetterExchange {
-    /// That of the AMQP queue on this topic, if it has one.
+    /// The dead-letter exchange of the AMQP queue on this topic, if it has one.
     pub(crate) fn of(image: &Image, topic: &Topic) -> Option<DeadLetterExchange> {
         let info = topic.queues.get(DeclaredQueue::GROUP)?;
         let declared = image.declared_queue(topic)?;

@@ -13,6 +13,7 @@ mod trusted;
 mod user_ids;
 
 pub use crate::audit::amqp_arguments as arguments_text;
+pub use crate::queueing::Publisher;
 pub use dead_letter_exchange::DeadLetterExchange;
 pub use declaration::{
     DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY, DEAD_LETTER_STRATEGY, OVERFLOW, QUEUE_TYPE, QueueType, stored,

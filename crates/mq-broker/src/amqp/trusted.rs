@@ -6,10 +6,10 @@
 use super::sink::ExchangeCalls;
 use crate::api::Error;
 use crate::broker::Broker;
-use crate::queueing::Queues;
+use crate::queueing::{Publisher, Queues};
 use crate::{BrokerSession, Oversize, QueuePartition, Receipt, ResolvedQueue};
 use mq_auth::{Meter, Session};
-use mq_engine::controller::{Image, QueueAction, QueueChange, Topic};
+use mq_engine::controller::{Image, QueueAction, Topic};
 use mq_engine::queues::{ConsumerId, Operation, Summary};
 use mq_node::forward::{Caller, Leader};
 pub use mq_peer::wire::call::{DirectReply, ReplyMessage};
@@ -81,8 +81,7 @@ impl TrustedBroker {
         name: &str,
         action: QueueAction,
     ) -> Result<(), Error> {
-        let change = QueueChange { name: name.to_owned(), host: host.to_owned(), action: Some(action) };
-        self.queues.change_queues(&Caller::new(client.clone()), change).await
+        self.queues.change_queues(&Caller::new(client.clone()), host, name, action).await
     }
 
     /// Waits a while until the replicas of a new topic on this broker know their leaders.
@@ -105,7 +104,7 @@ impl TrustedBroker {
         crate::quotas::charge(&self.queues.node, client, meter, size_bytes);
     }
 
-    /// Queues a record for a partition, behind all earlier ones. Call [`TrustedBroker::wait_for_room`] before.
+    /// Queues a record for a partition, behind all earlier ones. Call [`Publisher::wait_for_room`] before.
     pub fn publish(
         &self,
         topic: &Arc<Topic>,
@@ -116,19 +115,9 @@ impl TrustedBroker {
         crate::queueing::publish(&self.queues, topic, partition, record, oversize)
     }
 
-    /// Waits while too many bytes are queued.
-    pub fn wait_for_room(&self) -> impl Future<Output = ()> {
-        self.queues.publisher.wait_for_room()
-    }
-
-    /// Whether a caller that cannot wait for room may queue a record.
-    pub fn has_reserve(&self) -> bool {
-        self.queues.publisher.has_reserve()
-    }
-
-    /// Whether records wait for room on a full disk.
-    pub fn is_blocked(&self) -> bool {
-        self.queues.publisher.is_blocked()
+    /// Says whether there is room for [`TrustedBroker::publish`].
+    pub fn publisher(&self) -> &Publisher {
+        &self.queues.publisher
     }
 
     /// Counts a message as discarded if its queue was full, and has made no dead letter of it.

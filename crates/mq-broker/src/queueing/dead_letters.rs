@@ -157,7 +157,7 @@ impl Maintenance {
         let origin = format!("{}@{offset}", of.resolved());
         let facts = Facts::of(record, 0);
         let [ttl_ms, due_ms] = [facts.ttl_ms, facts.due_ms].map(|ms| ms.map(|ms| ms.to_string()));
-        // These would delay the dead letter, or let it die again.
+        // The headers that are removed would delay the dead letter, or let it die again.
         let mut changes = Vec::from(
             [DELIVER_AT_HEADER, TTL_HEADER, COPY_OF_HEADER, APPENDED_AT_HEADER].map(|key| (key, None)),
         );

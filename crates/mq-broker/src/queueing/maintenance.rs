@@ -6,7 +6,7 @@ use crate::api::Error;
 use mq_auth::Session;
 use mq_engine::client::copies::CopyBatch;
 use mq_engine::client::dead_letters::DeadLetters;
-use mq_engine::controller::{Image, QueueAction, QueueChange};
+use mq_engine::controller::{Image, QueueAction};
 use mq_engine::queues::{
     Facts, Item, Offsets, Operation, PEEK_ITEMS_MAX, Peek, Peeked, Reply, Selection, Summary,
 };
@@ -124,9 +124,7 @@ impl Maintenance {
             group = queue.group,
             "deleting a queue that its consumers have abandoned"
         );
-        let action = Some(QueueAction::Delete(queue.id));
-        let change = QueueChange { name: queue.group.clone(), host: String::new(), action };
-        self.queues.change_queues(&self.caller, change).await
+        self.queues.change_queues(&self.caller, "", &queue.group, QueueAction::Delete(queue.id)).await
     }
 
     /// Reads about [`STEP_BYTES`] of the selected records from this offset on. Some offsets have no record.

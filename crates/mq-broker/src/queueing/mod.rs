@@ -18,8 +18,8 @@ pub use dead_letter_route::{DeadLetterRoute, DeadLetterTarget};
 pub(crate) use maintenance::Maintenance;
 pub use mq_engine::client::credit::Credit;
 pub use mq_engine::client::publisher::Oversize;
-pub use publisher::Receipt;
 pub(crate) use publisher::publish;
+pub use publisher::{Publisher, Receipt};
 pub use queue::{Locked, QueueDefaults, QueuePartition, ResolvedQueue};
 pub use subscription::{SharedCredit, SubscribeOptions, Subscription};
 
@@ -29,7 +29,7 @@ use crate::audit::{audit_metadata_change, audited};
 use crate::metadata::change_metadata;
 use crate::producer_ids::ProducerIds;
 use futures::FutureExt;
-use mq_engine::controller::{self, QueueChange};
+use mq_engine::controller::{self, QueueAction, QueueChange};
 use mq_engine::queues::{ConsumerId, LOCK_SECRETS, Operation, Pull, Pulled, Reply};
 use mq_node::forward::{Caller, calls};
 use mq_node::{Node, wall_ms};
@@ -41,7 +41,7 @@ pub(crate) struct Queues {
     pub(crate) node: Arc<Node>,
     producer_ids: Arc<ProducerIds>,
     pub(crate) exchanges: AttachedExchanges,
-    pub(crate) publisher: publisher::Senders,
+    pub(crate) publisher: Publisher,
     pub(crate) discards: discards::UnreportedDiscards,
     last_number: AtomicU64,
     /// Whether the broker is about to stop, so that consumers which end have not failed.
@@ -72,7 +72,14 @@ impl Queues {
         self.is_stop_expected.load(Ordering::Relaxed)
     }
 
-    pub(crate) async fn change_queues(&self, caller: &Caller, change: QueueChange) -> Result<(), Error> {
+    pub(crate) async fn change_queues(
+        &self,
+        caller: &Caller,
+        host: &str,
+        name: &str,
+        action: QueueAction,
+    ) -> Result<(), Error> {
+        let change = QueueChange { name: name.to_owned(), host: host.to_owned(), action: Some(action) };
         let request = controller::Request::ChangeQueues(change);
         let audit = audit_metadata_change(&self.node, &caller.session, &request);
         audited(audit, Box::pin(change_metadata(&self.node, caller, request))).await.map(drop)

@@ -29,9 +29,9 @@ const RESERVE_BYTES: usize = 64 << 20;
 /// How long one attempt may take.
 const ATTEMPT_TIME_MAX: Duration = Duration::from_secs(3);
 
-/// The senders of one broker.
+/// The senders of one broker, and the bytes that wait in them.
 #[derive(Default)]
-pub(crate) struct Senders {
+pub struct Publisher {
     senders: Mutex<HashMap<QuorumId, Arc<Sender>>>,
     /// How many senders wait for room on a disk.
     blocked_count: AtomicUsize,
@@ -115,9 +115,9 @@ impl Receipt {
     }
 }
 
-impl Senders {
+impl Publisher {
     /// Waits while too many bytes are queued. A message that is routed to many queues is as many times as large here.
-    pub(crate) async fn wait_for_room(&self) {
+    pub async fn wait_for_room(&self) {
         let is_full = || self.waiting_bytes.load(Ordering::Relaxed) >= WAITING_BYTES_MAX;
         while is_full() {
             let ended = self.batch_ended.notified();
@@ -127,12 +127,13 @@ impl Senders {
         }
     }
 
-    /// Whether a sender may queue a record. It cannot wait for room, since its own batches may take all of that.
-    pub(crate) fn has_reserve(&self) -> bool {
+    /// Whether a sender may queue a dead letter. A sender cannot wait for room, since its own batches may take all of that.
+    pub fn has_reserve(&self) -> bool {
         self.waiting_bytes.load(Ordering::Relaxed) < WAITING_BYTES_MAX + RESERVE_BYTES
     }
 
-    pub(crate) fn is_blocked(&self) -> bool {
+    /// Whether records wait for room on a full disk.
+    pub fn is_blocked(&self) -> bool {
         self.blocked_count.load(Ordering::Relaxed) > 0
     }
 
@@ -143,7 +144,7 @@ impl Senders {
 }
 
 /// Queues a record for a partition, behind all earlier ones. A caller with many copies of a record calls
-/// [`Senders::wait_for_room`] before each.
+/// [`Publisher::wait_for_room`] before each.
 pub(crate) fn publish(
     queues: &Arc<Queues>,
     topic: &Arc<Topic>,
@@ -174,7 +175,7 @@ pub(crate) fn publish(
 
 impl Sender {
     async fn send_batches(self: Arc<Self>, queues: Arc<Queues>) {
-        let (caller, senders) = (Caller::new(Session::local("queues")), &queues.publisher);
+        let (caller, publisher) = (Caller::new(Session::local("queues")), &queues.publisher);
         let mut next = self.state.lock().batches.pop(None);
         while let Some(queued) = next {
             let (size_bytes, began) = (queued.size_bytes(), Instant::now());
@@ -192,9 +193,9 @@ impl Sender {
                     }
                     Step::Pause(ms) | Step::WaitForDisk(ms) => {
                         let blocked = usize::from(matches!(step, Step::WaitForDisk(_)));
-                        senders.blocked_count.fetch_add(blocked, Ordering::Relaxed);
+                        publisher.blocked_count.fetch_add(blocked, Ordering::Relaxed);
                         sleep(Duration::from_millis(ms)).await;
-                        senders.blocked_count.fetch_sub(blocked, Ordering::Relaxed);
+                        publisher.blocked_count.fetch_sub(blocked, Ordering::Relaxed);
                         Ok(append.attempt())
                     }
                     Step::Answer(outcome) => break outcome,
@@ -220,8 +221,8 @@ impl Sender {
                 }
                 None => answer(false),
             }
-            senders.waiting_bytes.fetch_sub(size_bytes, Ordering::Relaxed);
-            senders.batch_ended.notify_waiters();
+            publisher.waiting_bytes.fetch_sub(size_bytes, Ordering::Relaxed);
+            publisher.batch_ended.notify_waiters();
             next = self.state.lock().batches.pop(Some(&append));
         }
     }

@@ -10,11 +10,11 @@ use std::sync::Arc;
 /// A queue that exists.
 #[derive(Clone, Debug)]
 pub struct ResolvedQueue {
-    /// Its topic.
+    /// The queue's topic.
     pub topic: Arc<Topic>,
-    /// Its group.
+    /// The queue's group.
     pub group: String,
-    /// Its id. A queue that is deleted and created again gets another one.
+    /// The queue's id. A queue that is deleted and created again gets another one.
     pub id: u64,
 }
 

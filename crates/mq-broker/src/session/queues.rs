@@ -13,7 +13,7 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use mq_auth::{Meter, Need, Permission};
 use mq_engine::access::Operation::{self as Right, Alter, AlterConfigs, Delete, Describe, Read, Write};
-use mq_engine::controller::{self, Configure, DeclaredQueue, QueueAction, QueueChange, QueueConfig};
+use mq_engine::controller::{self, Configure, DeclaredQueue, QueueAction, QueueConfig};
 use mq_engine::queues::{
     Ack, Acknowledge, Delivery, Item, Operation, PULL_WAIT_MS_MAX, Peek, Peeked, Prefetch, Pull, Pulled,
     Reply, Role, Summary, Token, Tokens, Verdict,
@@ -122,7 +122,7 @@ impl QueueCalls<'_> {
     /// A config is not valid for a group, or the controller has no leader.
     pub async fn configure_group(self, group: &str, change: controller::GroupConfigs) -> Result<(), Error> {
         self.client.require(Permission::group(AlterConfigs, group))?;
-        self.change_queues("", group, QueueAction::ConfigureGroup(change)).await
+        self.change_queues(group, QueueAction::ConfigureGroup(change)).await
     }
 
     async fn apply_configs(
@@ -132,7 +132,7 @@ impl QueueCalls<'_> {
         configure: Configure,
     ) -> Result<ResolvedQueue, Error> {
         let topic_id = self.client.count_if_error(self.client.topic(topic))?.id.0.to_vec().into();
-        self.change_queues("", group, QueueAction::Configure(Configure { topic_id, ..configure })).await?;
+        self.change_queues(group, QueueAction::Configure(Configure { topic_id, ..configure })).await?;
         let queue = ResolvedQueue::of(&self.client.topic(topic)?, group)?;
         if queue.config().starts_at_latest {
             // A record that is appended after this call must not lie before the queue's start.
@@ -149,7 +149,7 @@ impl QueueCalls<'_> {
     pub async fn delete(self, queue: &ResolvedQueue) -> Result<(), Error> {
         let on_topic = if queue.group == DeclaredQueue::GROUP { Delete } else { Describe };
         self.authorize_queue((on_topic, &queue.topic.name), (Delete, &queue.group))?;
-        self.change_queues("", &queue.group, QueueAction::Delete(queue.id)).await
+        self.change_queues(&queue.group, QueueAction::Delete(queue.id)).await
     }
 
     /// How a queue stands in one partition.
@@ -379,14 +379,9 @@ impl QueueCalls<'_> {
     }
 
     /// Makes a change whose permission is checked already.
-    pub(crate) async fn change_queues(
-        self,
-        host: &str,
-        name: &str,
-        action: QueueAction,
-    ) -> Result<(), Error> {
-        let change = QueueChange { name: name.to_owned(), host: host.to_owned(), action: Some(action) };
-        self.client.count_if_error(self.client.parts.queues.change_queues(&self.client.caller, change).await)
+    async fn change_queues(self, group: &str, action: QueueAction) -> Result<(), Error> {
+        let changed = self.client.parts.queues.change_queues(&self.client.caller, "", group, action).await;
+        self.client.count_if_error(changed)
     }
 
     pub(crate) async fn call(self, of: &QueuePartition, operation: Operation) -> Result<Reply, Error> {
