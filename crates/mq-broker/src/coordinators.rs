@@ -81,7 +81,7 @@ impl Coordinators {
             let mut topics =
                 committed.chain(found.unstable.iter().copied()).map(groups::TopicPartition::topic);
             if topics.any(|topic| !image.topics.contains_key(&topic)) {
-                Box::pin(self.node.confirmed_image(caller)).await?;
+                Box::pin(self.node.router.confirmed_image(caller)).await?;
             }
         }
         Ok(reply)
@@ -103,7 +103,7 @@ impl Coordinators {
         };
         let charged_to = charged_user(&self.node, caller).unwrap_or_default().to_owned();
         let outcome = tokio::select! {
-            outcome = self.node.call_leader(caller, calls::Group { quorum, charged_to, request }) => outcome,
+            outcome = self.node.router.call_leader(caller, calls::Group { quorum, charged_to, request }) => outcome,
             () = self.node.stopping.cancelled(), if may_be_held => Err(NO_LEADER),
         };
         let mut reply = outcome?;
@@ -135,7 +135,7 @@ impl Coordinators {
             self.create_coordinators(caller).await?;
             return self.node.images.current().coordinator_of(group).ok_or(NO_LEADER);
         }
-        let found = self.node.confirmed_image(caller).await?.coordinator_of(group);
+        let found = self.node.router.confirmed_image(caller).await?.coordinator_of(group);
         found.ok_or_else(|| Error::UnknownGroup { group: group.to_owned() })
     }
 
@@ -163,7 +163,7 @@ impl Coordinators {
     pub(crate) async fn quorums(&self, caller: &Caller) -> Result<Vec<QuorumId>, Error> {
         let mut image = self.node.images.current();
         if image.coordinators_topic.is_none() {
-            image = self.node.confirmed_image(caller).await?;
+            image = self.node.router.confirmed_image(caller).await?;
         }
         Ok(image.coordinators().collect())
     }

@@ -8,5 +8,5 @@ use mq_node::forward::Caller;
 
 pub(crate) async fn change_metadata(node: &Node, caller: &Caller, request: Request) -> Result<Reply, Error> {
     crate::amqp::check_added_partitions(&node.images.current(), &request)?;
-    node.change_metadata(caller, charged_user(node, caller), request).await
+    node.router.change_metadata(caller, charged_user(node, caller), request).await
 }

@@ -58,7 +58,7 @@ impl ProducerIds {
 
     async fn allocate_producer_ids(&self, caller: &Caller) -> Result<Range<i64>, Error> {
         let call = calls::ChangeMetadata(controller::Request::AllocateProducerIds);
-        match self.node.call_leader(caller, call).await {
+        match self.node.router.call_leader(caller, call).await {
             Ok((reply, _)) => reply.try_into(),
             // A block that nobody has received does no harm, so the client may simply try again.
             Err(error) if error.reason() == ErrorReason::OutcomeUnknown => Err(NO_LEADER),

@@ -300,7 +300,7 @@ impl BrokerSession {
     /// The topic was deleted, or the partition has no leader.
     pub async fn bounds(&self, partition: &ResolvedPartition) -> Result<Bounds, Error> {
         self.require_topic(Describe, &partition.topic.name)?;
-        self.count_if_error(self.node().bounds(&self.caller, partition).await)
+        self.count_if_error(self.node().router.bounds(&self.caller, partition).await)
     }
 
     /// The partition's bounds, if this broker knows them without asking: it leads, or readers wait here for the leader's
@@ -462,7 +462,7 @@ impl BrokerSession {
     }
 
     async fn call_leader<C: Call>(&self, request: C) -> Result<C::Reply, Error> {
-        self.count_if_error(self.node().call_leader(&self.caller, request).await)
+        self.count_if_error(self.node().router.call_leader(&self.caller, request).await)
     }
 
     pub(crate) fn count_if_error<T>(&self, result: Result<T, Error>) -> Result<T, Error> {

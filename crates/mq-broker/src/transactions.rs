@@ -116,7 +116,7 @@ impl Transactions {
         let send = |request| async move {
             match request {
                 finisher::Request::Mark(quorum, marker) => {
-                    self.node.call_leader(caller, calls::Mark { quorum, marker }).await.map(drop)
+                    self.node.router.call_leader(caller, calls::Mark { quorum, marker }).await.map(drop)
                 }
                 finisher::Request::Coordinator(request) => {
                     self.coordinators.call_group(caller, *request).await.map(drop)

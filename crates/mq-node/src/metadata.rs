@@ -19,7 +19,9 @@ const OTHERS_WAIT: Duration = Duration::from_secs(2);
 const PARTITIONS_CONCURRENT_MAX_COUNT: usize = 16;
 
 impl Router {
-    pub(crate) async fn change_metadata(
+    /// Changes the cluster metadata, and returns when clients can use the result. The change takes from the share of
+    /// the user `charged_to`.
+    pub async fn change_metadata(
         &self,
         caller: &Caller,
         charged_to: Option<&str>,
@@ -63,7 +65,7 @@ impl Router {
     }
 
     /// An image that is at least as new as those of a majority of the controller's voters.
-    pub(crate) async fn confirmed_image(&self, caller: &Caller) -> Result<Arc<Image>, Error> {
+    pub async fn confirmed_image(&self, caller: &Caller) -> Result<Arc<Image>, Error> {
         let replicas = &self.local.replicas;
         let voters =
             Vec::from_iter(replicas.images.current().controller_voters().iter().map(|voter| voter.broker()));

@@ -86,7 +86,7 @@ impl Node {
     async fn append_at_leader(self: Arc<Self>, caller: Caller, append: Append) -> Result<Produced, Error> {
         self.check_for_forwarding(&append)?;
         let _kept = self.forwarding.keep(append.batch.len_bytes()).await?;
-        self.call_leader(&caller, append).await
+        self.router.call_leader(&caller, append).await
     }
 
     /// Refuses a batch for which the leader would end the connection, as one damaged on the way. The rest of the

@@ -18,11 +18,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 impl Node {
-    /// Where a partition begins and ends, as its leader says.
-    pub async fn bounds(&self, caller: &Caller, partition: &ResolvedPartition) -> Result<Bounds, Error> {
-        self.router.bounds(caller, partition).await
-    }
-
     /// When the record at this location was appended; `None`: there is none. This broker must have a replica.
     pub async fn appended_at_ms(&self, quorum: QuorumId, location: u64) -> Result<Option<i64>, Error> {
         self.scans.appended_at_ms(quorum, location).await
@@ -46,7 +41,7 @@ impl Node {
         }
         let request =
             calls::Fetch { partition: partition.clone(), from, bytes_max, isolation: caller.isolation };
-        match self.call_leader(caller, request).await {
+        match self.router.call_leader(caller, request).await {
             // Boxed, because every fetch carries this future, and few poll it.
             Err(error) if is_unreadable(&error) => {
                 Box::pin(self.router.fetch_from_copies(caller, partition, from, bytes_max, error)).await
@@ -62,7 +57,8 @@ impl Node {
         partition: &ResolvedPartition,
         spec: OffsetSpec,
     ) -> Result<FoundOffset, Error> {
-        match self.call_leader(caller, calls::FindOffset { partition: partition.clone(), spec }).await {
+        match self.router.call_leader(caller, calls::FindOffset { partition: partition.clone(), spec }).await
+        {
             Err(error) if is_unreadable(&error) => {
                 Box::pin(self.router.find_in_copies(caller, partition, spec, error)).await
             }
@@ -79,12 +75,12 @@ impl Node {
         validate_only: bool,
     ) -> Result<Offset, Error> {
         let request = |before| calls::DeleteRecords { partition: partition.clone(), before, validate_only };
-        match self.call_leader(caller, request(before)).await {
+        match self.router.call_leader(caller, request(before)).await {
             Err(error)
                 if error.reason() == ErrorReason::CorruptLog && matches!(before, OffsetSpec::TimeMs(_)) =>
             {
                 let found = Box::pin(self.router.find_in_copies(caller, partition, before, error)).await?;
-                self.call_leader(caller, request(OffsetSpec::Offset(found.offset.as_i64()))).await
+                self.router.call_leader(caller, request(OffsetSpec::Offset(found.offset.as_i64()))).await
             }
             outcome => outcome,
         }
@@ -112,7 +108,7 @@ impl Node {
         from: Offset,
         bytes_max: usize,
     ) -> Option<Fetched> {
-        let bounds = match self.bounds(&caller.without_waiting(), partition).await {
+        let bounds = match self.router.bounds(&caller.without_waiting(), partition).await {
             Ok(bounds) => bounds,
             // Committed records stay readable while there is no leader.
             Err(error) if is_not_leading(&error) => Bounds::of(&view),
@@ -138,7 +134,7 @@ impl Node {
         let offset = u64::try_from(from).ok().map(Offset);
         if let Some(mut kept) =
             offset.and_then(|offset| self.unsent_records.take((partition.quorum, caller.isolation), offset))
-            && let Ok(bounds) = self.bounds(&caller.without_waiting(), partition).await
+            && let Ok(bounds) = self.router.bounds(&caller.without_waiting(), partition).await
             && bounds.log_start <= kept.next_offset
         {
             kept.bounds.raise_to(bounds);

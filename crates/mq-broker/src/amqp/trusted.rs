@@ -54,7 +54,7 @@ impl TrustedBroker {
 
     /// Waits until [`TrustedBroker::image`] has all that the controller has committed, or fails without a majority.
     pub async fn catch_up(&self, client: &Session) -> Result<(), Error> {
-        self.queues.node.confirmed_image(&Caller::new(client.clone())).await.map(drop)
+        self.queues.node.router.confirmed_image(&Caller::new(client.clone())).await.map(drop)
     }
 
     /// Whether another broker can be called now.

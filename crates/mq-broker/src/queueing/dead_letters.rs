@@ -83,7 +83,7 @@ impl Maintenance {
             // An exchange discards a dead letter without a route, and its queue may have been declared a moment ago.
             let image = match QueueConfig::dead_letter_topic(of.queue.configs()) {
                 Some(_) => self.queues.node.images.current(),
-                None => self.queues.node.confirmed_image(&self.caller).await?,
+                None => self.queues.node.router.confirmed_image(&self.caller).await?,
             };
             let Some(destination) = Destination::of(&self.queues, &image, &of.queue).await.transpose()?
             else {
@@ -210,7 +210,7 @@ pub(super) async fn dead_letter_refused(
     let records = batch.records(usize::MAX).ok().filter(|all| may_move && all.clone().all(|it| it.is_ok()));
     let Some(records) = records else { return answer(false) };
     let Some(exchanges) = queues.exchanges.wait(&queues.node.stopping).await else { return answer(false) };
-    let image = queues.node.confirmed_image(caller).await.unwrap_or(image);
+    let image = queues.node.router.confirmed_image(caller).await.unwrap_or(image);
     let death = Death { cause: Cause::Overflow.into(), reason: String::new(), at_ms: wall_ms() };
     let (mut receipts, mut moved_bytes) = (Vec::new(), 0);
     for record in records.flatten().skip(stored_count as usize) {

@@ -94,11 +94,11 @@ impl Queues {
     ) -> impl Future<Output = Result<Reply, Error>> {
         let request = calls::Queue { partition: of.resolved(), request: operation.on(of.queue.id) };
         let outcome = if caller.only_leader.is_none() {
-            self.node.call_leader(caller, request).left_future()
+            self.node.router.call_leader(caller, request).left_future()
         } else {
             // Clients do not look for the leaders of queues.
             let caller = Caller { only_leader: None, ..caller.clone() };
-            Box::pin(async move { self.node.call_leader(&caller, request).await }).right_future()
+            Box::pin(async move { self.node.router.call_leader(&caller, request).await }).right_future()
         };
         outcome.map(move |outcome| match outcome {
             // The leader knows a queue that it does not have only by its id.

@@ -140,7 +140,7 @@ impl DiagnosisCalls<'_> {
     /// The client may not describe the cluster, or there is no such broker.
     pub async fn check_stop(self, broker: BrokerId) -> Result<StopCheck, Error> {
         self.client.require(Permission::cluster(Describe))?;
-        let is_confirmed = self.client.node().confirmed_image(&self.client.caller).await.is_ok();
+        let is_confirmed = self.client.node().router.confirmed_image(&self.client.caller).await.is_ok();
         let image = self.client.node().images.current();
         if is_confirmed && !image.brokers.contains_key(&broker) {
             return self.client.count_if_error(Err(Error::UnknownBroker { broker: broker.0.into() }));

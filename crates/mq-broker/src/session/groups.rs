@@ -167,6 +167,6 @@ impl GroupCalls<'_> {
     pub async fn coordinator_leader(self, group: &str) -> Option<BrokerId> {
         let quorum = self.client.node().images.current().coordinator_of(group)?;
         let caller = self.client.with_forwarding().caller;
-        Some(self.client.node().leader_for(&caller, quorum, None).await.ok()?.broker)
+        Some(self.client.node().router.leader_for(&caller, quorum, None).await.ok()?.broker)
     }
 }

@@ -43,7 +43,8 @@ impl DiagnosisCalls<'_> {
         self.client.count_if_error(self.client.permissions().authorize_partitions(Describe, keys))?;
         let (caller, mut known) = (self.diagnosing(), Vec::new());
         for some in partitions.chunks(LOOKUPS_MAX_COUNT) {
-            let asked = Vec::from_iter(some.iter().map(|it| in_time(self.client.node().bounds(&caller, it))));
+            let asked =
+                Vec::from_iter(some.iter().map(|it| in_time(self.client.node().router.bounds(&caller, it))));
             let found = some.iter().zip(join_all(asked).await);
             known.extend(found.filter_map(|(partition, bounds)| Some((partition.clone(), bounds?))));
         }

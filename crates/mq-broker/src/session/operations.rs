@@ -85,7 +85,7 @@ impl OperationCalls<'_> {
 
     async fn survivors(self, partition: &ResolvedPartition) -> Result<Survivors, Error> {
         let (quorum, image) =
-            (partition.quorum, self.client.node().confirmed_image(&self.client.caller).await?);
+            (partition.quorum, self.client.node().router.confirmed_image(&self.client.caller).await?);
         image.require(Recovery::FEATURE)?;
         let (_, info) = image.partition(quorum).ok_or(NO_LEADER)?;
         let request = ReportRequest { quorums: vec![quorum], findings: false };

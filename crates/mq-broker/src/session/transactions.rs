@@ -92,9 +92,10 @@ impl TransactionCalls<'_> {
             }
         }
         let caller = &self.client.caller.without_waiting();
-        let found =
-            join_all(Vec::from_iter(elsewhere.values().map(|it| self.client.node().bounds(caller, it))))
-                .await;
+        let found = join_all(Vec::from_iter(
+            elsewhere.values().map(|it| self.client.node().router.bounds(caller, it)),
+        ))
+        .await;
         for (quorum, bounds) in elsewhere.into_keys().zip(found) {
             high_watermarks.insert(quorum, bounds.map_or(Offset(0), |bounds| bounds.high_watermark));
         }

@@ -25,7 +25,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 const FRESH_FOR: Duration = Duration::from_secs(1);
 /// How long the replicas have to name their leader.
 const FIND_WAIT: Duration = Duration::from_millis(500);
-/// The pause after a first refusal. It doubles up to `PAUSE_MAX`, and ends early when the local view changes.
+/// The pause after a first refusal, which doubles up to `PAUSE_MAX`, and ends early when the local view changes.
 const PAUSE_MIN: Duration = Duration::from_millis(4);
 const PAUSE_MAX: Duration = Duration::from_millis(64);
 /// The leaders of this many quorums are remembered, deleted ones included.
@@ -80,17 +80,14 @@ pub fn is_not_leading(error: &Error) -> bool {
 }
 
 /// Takes each request to the broker that must carry it out, which may be this one.
-pub(crate) struct Router {
+pub struct Router {
     pub(crate) local: Arc<Local>,
     pub(crate) forwarding: Arc<Forwarding>,
 }
 
 impl Router {
-    pub(crate) async fn bounds(
-        &self,
-        caller: &Caller,
-        partition: &ResolvedPartition,
-    ) -> Result<Bounds, Error> {
+    /// Where a partition begins and ends, as its leader says.
+    pub async fn bounds(&self, caller: &Caller, partition: &ResolvedPartition) -> Result<Bounds, Error> {
         self.call_leader(caller, GetBounds { partition: partition.clone(), known: None }).await
     }
 
@@ -99,7 +96,7 @@ impl Router {
     ///
     /// Each idle consumer of a queue waits in this future. So it boxes what a pull at this broker does not need, and is no
     /// `async fn`, which would hold the request twice.
-    pub(crate) fn call_leader<C: Call>(
+    pub fn call_leader<C: Call>(
         &self,
         caller: &Caller,
         mut request: C,
@@ -177,7 +174,7 @@ impl Router {
     ///
     /// # Errors
     /// The topic was deleted, no leader is known, or the caller insists on a broker that does not lead.
-    pub(crate) async fn leader_for(
+    pub async fn leader_for(
         &self,
         caller: &Caller,
         quorum: QuorumId,

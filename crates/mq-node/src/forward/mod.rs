@@ -16,8 +16,7 @@ mod windows;
 pub use call::{Call, Request};
 pub(crate) use calling::call;
 pub use leader::Leader;
-pub(crate) use leaders::Router;
-pub use leaders::is_not_leading;
+pub use leaders::{Router, is_not_leading};
 pub(crate) use serving::serve;
 
 use crate::options::Limits;

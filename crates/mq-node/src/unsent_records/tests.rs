@@ -3,8 +3,7 @@
 use super::Source;
 use super::{FetchedRecords, KEPT_BATCHES_MAX_COUNT, READERS_MAX_COUNT, UnsentRecords};
 use crate::metrics::Metrics;
-use crate::partition::Bounds;
-use crate::partition::Fetched;
+use crate::partition::{Bounds, Fetched};
 use mq_engine::fetch::Isolation;
 use mq_types::batch::{BatchBuilder, NewRecord};
 use mq_types::{Compression, Offset, QuorumId, Term};
