@@ -72,7 +72,7 @@ pub enum WhenFull {
 /// An offset in a partition, as a client asks for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetSpec {
-    /// This offset. It must lie between the log start and the high watermark, both included.
+    /// An offset, which must lie between the log start and the high watermark, both included.
     Offset(i64),
     /// The first record appended at or after this time, in ms since the Unix epoch. Without such a record, the same as
     /// `Latest`.
