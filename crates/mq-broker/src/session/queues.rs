@@ -152,6 +152,13 @@ impl QueueCalls<'_> {
         self.change_queues(&queue.group, QueueAction::Delete(queue.id)).await
     }
 
+    /// The same as [`QueueCalls::delete`], as the deletion of a share group's offsets. Like that of a consumer group's, it
+    /// needs the right to read the topic.
+    pub async fn delete_offsets(self, queue: &ResolvedQueue) -> Result<(), Error> {
+        self.client.require_topic(Read, &queue.topic.name)?;
+        self.delete(queue).await
+    }
+
     /// How a queue stands in one partition.
     ///
     /// # Errors

@@ -2,7 +2,7 @@
 
 use super::acls::operations_if_asked;
 use super::share_group::Queues;
-use super::share_offsets::delete_queues;
+use super::share_offsets::check_unused;
 use crate::brokers::Brokers;
 use crate::call::Call;
 use crate::refusal::{Refusal, code_of, status_of};
@@ -173,7 +173,13 @@ async fn delete(call: &Call, group: &str, queues: &[ResolvedQueue]) -> Result<()
         let is_own = |queue: &&ResolvedQueue| {
             found.is_sharing() && found.shared_topics.binary_search(&queue.topic.name).is_ok()
         };
-        delete_queues(call, &Vec::from_iter(queues.iter().filter(is_own).cloned())).await?;
+        let own = Vec::from_iter(queues.iter().filter(is_own));
+        for queue in &own {
+            check_unused(call, queue).await?;
+        }
+        for queue in own {
+            call.broker.queues().delete(queue).await?;
+        }
     }
     at_coordinator(false).await.map(drop)
 }

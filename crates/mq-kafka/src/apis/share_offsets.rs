@@ -114,7 +114,9 @@ pub(super) async fn delete(call: &Call, request: delete::Request) -> delete::Res
             let queue = queue.ok_or_else(|| {
                 Refusal::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, "the group has no offsets in this topic")
             })?;
-            delete_queues(call, std::slice::from_ref(queue)).await.map(|()| Uuid(topic.id.0))
+            check_unused(call, queue).await?;
+            call.broker.queues().delete_offsets(queue).await?;
+            Ok(Uuid(topic.id.0))
         };
         let deleted = deleted.await;
         let ((error_code, error_message), topic_id) = (status_of(&deleted), deleted.unwrap_or_default());
@@ -124,17 +126,12 @@ pub(super) async fn delete(call: &Call, request: delete::Request) -> delete::Res
     delete::Response { error_code, error_message, responses, ..Default::default() }
 }
 
-/// Deletes queues, unless one has subscribers. Those come by other protocols, and the coordinator does not know them.
-pub(super) async fn delete_queues(call: &Call, queues: &[ResolvedQueue]) -> Result<(), Refusal> {
-    for queue in queues {
-        if call.broker.queues().describe(&queue.partition(0)?).await?.subscribers_count > 0 {
-            let message =
-                format!("the group's queue on topic {} has consumers; stop them first", queue.topic.name);
-            return Err(Refusal::new(ErrorCode::NON_EMPTY_GROUP, message));
-        }
-    }
-    for queue in queues {
-        call.broker.queues().delete(queue).await?;
+/// Checks that a queue has no subscribers. Those come by other protocols, and the coordinator does not know them.
+pub(super) async fn check_unused(call: &Call, queue: &ResolvedQueue) -> Result<(), Refusal> {
+    if call.broker.queues().describe(&queue.partition(0)?).await?.subscribers_count > 0 {
+        let message =
+            format!("the group's queue on topic {} has consumers; stop them first", queue.topic.name);
+        return Err(Refusal::new(ErrorCode::NON_EMPTY_GROUP, message));
     }
     Ok(())
 }
