@@ -38,7 +38,7 @@ impl Pair {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Failure {
     Wrong,
-    /// It was not looked at: the pair must wait for so long.
+    /// The password was not looked at: the pair must wait for so long.
     MustWait(Duration),
     /// The same for the address, with any name.
     AddressMustWait(Duration),

@@ -70,7 +70,7 @@ pub use survey::{BrokerState, MoveProgress, QuorumState, ReplicaState, Survey};
 /// Logins and quotas. `Permission` is left out on purpose: a front end cannot name one, and so checks none.
 pub mod auth {
     pub use mq_auth::{
-        AUDIT_TARGET, AuditedChange, Authority, CertificateRules, ConnectionLogins, Credentials, Hash, Meter,
-        OidcOptions, Options, Password, choose_eviction, sasl, yield_to_clients,
+        AUDIT_TARGET, AuditedChange, Authority, ConnectionLogins, Credentials, Hash, Meter, OidcOptions,
+        Options, choose_eviction, sasl, yield_to_clients,
     };
 }

@@ -101,42 +101,39 @@ impl BrokerSession {
     /// A handle whose calls go to whichever broker leads.
     #[must_use]
     pub fn with_forwarding(&self) -> BrokerSession {
-        let mut handle = self.clone();
-        handle.caller.only_leader = None;
-        handle
+        self.with_caller(|caller| caller.only_leader = None)
     }
 
     /// The same as [`BrokerSession::without_forwarding`], but `leader` must lead. Calls are forwarded to it.
     #[must_use]
     pub fn only_led_by(&self, leader: BrokerId) -> BrokerSession {
-        let mut handle = self.clone();
-        handle.caller.only_leader = Some(leader);
-        handle
+        self.with_caller(|caller| caller.only_leader = Some(leader))
     }
 
     /// A handle whose calls wait for leaders for this long in all, from now on; at most for `Limits::leaders_wait_ms`.
     /// Without this, each call waits for that limit. A batch waits for its own timeout.
     #[must_use]
     pub fn waiting_for_leaders(&self, wait: Duration) -> BrokerSession {
-        let mut handle = self.clone();
-        handle.caller.waits_until = Some(Instant::now() + wait.min(self.node().limits.leaders_wait()));
-        handle
+        let until = Instant::now() + wait.min(self.node().limits.leaders_wait());
+        self.with_caller(|caller| caller.waits_until = Some(until))
     }
 
     /// A handle that reads with this isolation. Without this, records of open and aborted transactions are read too.
     #[must_use]
     pub fn reading(&self, isolation: Isolation) -> BrokerSession {
-        let mut handle = self.clone();
-        handle.caller.isolation = isolation;
-        handle
+        self.with_caller(|caller| caller.isolation = isolation)
     }
 
     /// A handle whose batches may be appended although the partition lacks their producer's batch before. The cluster
     /// must have [`crate::RESUMING_PRODUCERS`].
     #[must_use]
     pub fn resuming(&self, offer: mq_types::batch::Offer) -> BrokerSession {
+        self.with_caller(|caller| caller.offer = Some(offer))
+    }
+
+    fn with_caller(&self, change: impl FnOnce(&mut Caller)) -> BrokerSession {
         let mut handle = self.clone();
-        handle.caller.offer = Some(offer);
+        change(&mut handle.caller);
         handle
     }
 

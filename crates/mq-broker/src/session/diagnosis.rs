@@ -60,14 +60,8 @@ impl DiagnosisCalls<'_> {
     pub fn replica_sizes(self) -> Result<BTreeMap<QuorumId, u64>, Error> {
         self.client.permissions().authorize(Permission::cluster(Describe))?;
         let size_of = |quorum| Some((quorum, self.client.view(quorum)?.size_bytes));
-        Ok(self
-            .client
-            .node()
-            .images
-            .current()
-            .partitions()
-            .filter_map(|(_, it)| size_of(it.quorum))
-            .collect())
+        let image = self.client.node().images.current();
+        Ok(image.partitions().filter_map(|(_, partition)| size_of(partition.quorum)).collect())
     }
 
     /// A quick survey that is good for leaders and terms only. It asks nobody if they are known here.

@@ -201,10 +201,7 @@ impl<'a> Permissions<'a> {
     /// The client's login has ended while it waited. It may then describe nothing, and would take a reply without
     /// offsets or partitions for the truth.
     pub(super) fn hide_in(self, reply: &mut groups::Reply) -> Result<(), Error> {
-        use groups::Reply::{
-            Changes, Done, Endings, Enlisted, Group, Groups, Heartbeat, Joined, Offsets, Pending, Producer,
-            Synced, Ticket, Transactions,
-        };
+        use groups::Reply::*;
         if let Groups(page) = reply {
             page.groups.retain(|group| self.allows(Permission::group(Describe, &group.name)));
         }
