@@ -84,7 +84,7 @@ apis! {
     end_txn => transactions::end,
     describe_producers => producers::describe_producers,
     describe_transactions => producers::describe_transactions,
-    list_transactions => producers::list_transactions,
+    list_transactions => producers::list_transactions [error_code],
     write_txn_markers => producers::write_markers,
     fetch => fetch::fetch,
     list_offsets => offsets::list_offsets,

@@ -3,7 +3,7 @@
 use crate::apis::{FetchSession, Membership, ShareSession};
 use crate::fault::Fault;
 use crate::frames::Reply;
-use crate::refusal::Refusal;
+use crate::refusal::{Refusal, Result};
 use crate::refused_batches::RefusedBatches;
 use crate::server::{Server, WAITING_RESPONSES_BYTES_MAX};
 use bytes::{Buf, Bytes};
@@ -135,7 +135,7 @@ impl Call {
     }
 
     /// The topic that newer versions of a request name by its id, and older ones by its name.
-    pub(crate) fn topic_by(&self, name: &str, id: Uuid) -> Result<Arc<Topic>, Refusal> {
+    pub(crate) fn topic_by(&self, name: &str, id: Uuid) -> Result<Arc<Topic>> {
         if id == Uuid::ZERO {
             return self.topic(name);
         }
@@ -153,7 +153,7 @@ impl Call {
     }
 
     /// Calls a group's coordinator.
-    pub(crate) async fn group<C: GroupCall>(&self, request: C) -> Result<C::Reply, Refusal> {
+    pub(crate) async fn group<C: GroupCall>(&self, request: C) -> Result<C::Reply> {
         self.reserve_gathered(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)?;
         let reply = self.broker.groups().call(request.into()).await.map_err(for_groups)?;
         self.add_gathered(reply.encoded_len());
@@ -167,7 +167,7 @@ impl Call {
 
     /// Takes memory for all that is gathered, before the request waits for another part. Without memory, that part is
     /// refused with `code`: requests that waited for memory while they hold some would block each other.
-    pub(crate) fn reserve_gathered(&self, code: ErrorCode) -> Result<(), Refusal> {
+    pub(crate) fn reserve_gathered(&self, code: ErrorCode) -> Result<()> {
         let refusal = || Refusal::new(code, "there is no memory for a larger response; ask for less at once");
         let mut gathered = self.gathered.lock();
         if gathered.size_bytes > GATHERED_BYTES_MAX {
@@ -210,11 +210,11 @@ pub(crate) fn isolation(level: i8) -> Isolation {
 }
 
 /// A topic that a request names, or why it is refused.
-pub(crate) type FoundTopic = Result<Arc<Topic>, Refusal>;
+pub(crate) type FoundTopic = Result<Arc<Topic>>;
 /// The same for a partition.
-pub(crate) type FoundPartition = Result<ResolvedPartition, Refusal>;
+pub(crate) type FoundPartition = Result<ResolvedPartition>;
 
-pub(crate) fn check_name(topic: &str) -> Result<(), Refusal> {
+pub(crate) fn check_name(topic: &str) -> Result<()> {
     check_topic_name(topic).map_err(|error| Refusal::new(ErrorCode::INVALID_TOPIC_EXCEPTION, error))
 }
 

@@ -13,6 +13,9 @@ pub(crate) struct Refusal {
     pub(crate) message: String,
 }
 
+/// The result of a request, or of one of its parts.
+pub(crate) type Result<T, E = Refusal> = std::result::Result<T, E>;
+
 impl Refusal {
     pub(crate) fn new(code: ErrorCode, message: impl Display) -> Refusal {
         Refusal { code, message: message.to_string() }
@@ -25,12 +28,12 @@ impl Refusal {
 }
 
 /// The error code of a response with this result.
-pub(crate) fn code_of<T>(result: &Result<T, Refusal>) -> ErrorCode {
+pub(crate) fn code_of<T>(result: &Result<T>) -> ErrorCode {
     result.as_ref().err().map_or(ErrorCode::NONE, |refusal| refusal.code)
 }
 
 /// The error code and the error message of a response with this result.
-pub(crate) fn status_of<T>(result: &Result<T, Refusal>) -> (ErrorCode, Option<String>) {
+pub(crate) fn status_of<T>(result: &Result<T>) -> (ErrorCode, Option<String>) {
     (code_of(result), result.as_ref().err().map(|refusal| refusal.message.clone()))
 }
 

@@ -3,7 +3,7 @@
 //! The principal `User:alice` is the user `alice`, `User:*` is everybody who is logged in, and `Role:reader` is a role.
 
 use crate::call::Call;
-use crate::refusal::{Refusal, status_of};
+use crate::refusal::{Refusal, Result, status_of};
 use mq_broker::access::{
     Access, Change, KAFKA_OPERATIONS, Mode, Operation, Resource, ResourceType, Rule, Rules, Subject,
 };
@@ -85,7 +85,7 @@ fn operation_of(call: &Call, number: i8, is_denied: bool) -> Option<Operation> {
 
 /// The cluster's users and rules, for an administrator. Where rules are not enforced, the others get the answer of a
 /// Kafka without an authorizer, which tools take for "there are no ACLs".
-fn access(call: &Call) -> Result<Arc<Access>, Refusal> {
+fn access(call: &Call) -> Result<Arc<Access>> {
     call.broker.access().all().map_err(|error| match call.broker.authority().mode() {
         Mode::Enforce => error.into(),
         Mode::Open | Mode::Observe => Refusal::new(
@@ -95,7 +95,7 @@ fn access(call: &Call) -> Result<Arc<Access>, Refusal> {
     })
 }
 
-fn to_rule(call: &Call, acl: Acl) -> Result<Rule, Refusal> {
+fn to_rule(call: &Call, acl: Acl) -> Result<Rule> {
     let invalid = |message: &str| Refusal::new(ErrorCode::INVALID_REQUEST, message);
     let subject = match acl.principal.split_once(':') {
         Some(("User", name)) if !name.starts_with("role:") => name.to_owned(),
@@ -171,15 +171,12 @@ fn passes(filter: &Filter, operation: Option<Operation>, rule: &Rule) -> bool {
 }
 
 /// The rules that pass a filter, without those of the built-in roles.
-fn find(call: &Call, filter: &Filter) -> Result<Vec<Rule>, Refusal> {
+fn find(call: &Call, filter: &Filter) -> Result<Vec<Rule>> {
     let operation = operation_of(call, filter.operation, false);
     Ok(access(call)?.rules.iter().filter(|rule| passes(filter, operation, rule)).cloned().collect())
 }
 
-pub(super) async fn describe_acls(
-    call: &Call,
-    request: describe::Request,
-) -> Result<describe::Response, Refusal> {
+pub(super) async fn describe_acls(call: &Call, request: describe::Request) -> Result<describe::Response> {
     let filter = Filter {
         resource_type_filter: request.resource_type_filter,
         resource_name_filter: request.resource_name_filter,
@@ -241,7 +238,7 @@ pub(super) async fn delete_acls(call: &Call, request: delete_acls::Request) -> d
     delete_acls::Response { filter_results, ..Default::default() }
 }
 
-async fn delete(call: &Call, filter: &Filter) -> Result<Vec<Rule>, Refusal> {
+async fn delete(call: &Call, filter: &Filter) -> Result<Vec<Rule>> {
     let rules = find(call, filter)?;
     if !rules.is_empty() {
         call.broker.access().change(Change::RemoveRules(Rules { rules: rules.clone() }), false).await?;

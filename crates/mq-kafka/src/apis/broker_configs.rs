@@ -9,7 +9,7 @@ use super::configs::Alteration;
 use super::topic_configs;
 use super::topics::change;
 use crate::call::Call;
-use crate::refusal::Refusal;
+use crate::refusal::{Refusal, Result};
 use mq_broker::Settings;
 use mq_broker::controller::{BrokerConfigs, ConfigDef, Image, Request, TopicConfig};
 use mq_kafka_wire::ErrorCode;
@@ -37,7 +37,7 @@ pub(super) fn values_set(image: &Image, broker: Option<BrokerId>, name: &str) ->
 }
 
 /// `None`: all brokers.
-fn find_broker(image: &Image, name: &str) -> Result<Option<BrokerId>, Refusal> {
+fn find_broker(image: &Image, name: &str) -> Result<Option<BrokerId>> {
     match name.parse().map(BrokerId) {
         _ if name.is_empty() => Ok(None),
         // One spelling only. With "01", "001" and so on, a request could have a broker described thousands of times.
@@ -46,7 +46,7 @@ fn find_broker(image: &Image, name: &str) -> Result<Option<BrokerId>, Refusal> {
     }
 }
 
-pub(super) fn describe(call: &Call, image: &Image, name: &str) -> Result<Vec<Config>, Refusal> {
+pub(super) fn describe(call: &Call, image: &Image, name: &str) -> Result<Vec<Config>> {
     let settings = call.broker.configs().of_brokers()?;
     Ok(describe_found(call, settings, image, find_broker(image, name)?))
 }
@@ -78,7 +78,7 @@ pub(super) async fn alter(
     image: &Image,
     name: &str,
     Alteration { operations, replaces_all, validate_only }: Alteration<'_>,
-) -> Result<(), Refusal> {
+) -> Result<()> {
     let settings = call.broker.configs_to_alter().of_brokers()?;
     let broker = find_broker(image, name)?;
     let present = describe_found(call, settings, image, Some(broker.unwrap_or(call.broker.broker_id())));
@@ -105,7 +105,7 @@ pub(super) async fn alter(
 }
 
 /// What is stored for a value, if it is valid and cannot matter.
-fn to_store(name: &str, value: &str) -> Result<String, Refusal> {
+fn to_store(name: &str, value: &str) -> Result<String> {
     if let Some(definition) = KEPT.iter().find(|definition| definition.name == name) {
         let value = stored(definition, value);
         return definition.check(&value).map(|()| value).map_err(refused);

@@ -2,7 +2,7 @@
 //! LeaveGroup. The coordinator has the rules.
 
 use crate::call::Call;
-use crate::refusal::{Refusal, code_of};
+use crate::refusal::{Refusal, Result, code_of};
 use mq_broker::access::{Operation, ResourceType};
 use mq_broker::groups::{
     ClassicHeartbeat, ClassicLeave, Join, Joined, MemberAssignment, Profile, Protocol, RemoveMember, Request,
@@ -72,7 +72,7 @@ pub(super) async fn join_group(call: &Call, request: join_group::Request) -> joi
     }
 }
 
-async fn join(call: &Call, request: join_group::Request, member: String) -> Result<Joined, Refusal> {
+async fn join(call: &Call, request: join_group::Request, member: String) -> Result<Joined> {
     let is_new = request.member_id.is_empty();
     if is_new && request.group_instance_id.is_none() && call.header.version >= ID_FIRST_VERSION {
         call.broker.refuse_early(Operation::Read, ResourceType::Group, &request.group_id)?;
@@ -96,7 +96,7 @@ async fn join(call: &Call, request: join_group::Request, member: String) -> Resu
     call.group(join).await
 }
 
-pub(super) async fn sync_group(call: &Call, request: sync::Request) -> Result<sync::Response, Refusal> {
+pub(super) async fn sync_group(call: &Call, request: sync::Request) -> Result<sync::Response> {
     let assignments = request.assignments.into_iter();
     let assignments =
         assignments.map(|it| MemberAssignment { member: it.member_id, assignment: it.assignment });

@@ -2,7 +2,7 @@
 
 use super::groups;
 use crate::call::{Call, FoundTopic, partition_of};
-use crate::refusal::{Refusal, code_of};
+use crate::refusal::{Refusal, Result, code_of};
 use mq_broker::groups::{
     ClassicHeartbeat, Commit, DeleteOffsets, FetchOffsets, METADATA_BYTES_MAX, PartitionOffset, Request,
     TopicPartition,
@@ -60,7 +60,7 @@ impl Named {
     }
 }
 
-fn key_of(topic: &FoundTopic, number: i32) -> Result<TopicPartition, Refusal> {
+fn key_of(topic: &FoundTopic, number: i32) -> Result<TopicPartition> {
     partition_of(topic, number).map(|found| found.key())
 }
 
@@ -91,7 +91,7 @@ pub(super) fn commit_of(
     group: String,
     (epoch, member, instance): (i32, String, Option<String>),
     offsets: BTreeMap<TopicPartition, PartitionOffset>,
-) -> Result<Commit, Refusal> {
+) -> Result<Commit> {
     // A member that was removed forgets its id, and must not pass for a client that commits without being one.
     if epoch > 0 && member.is_empty() {
         return Err(Refusal::new(ErrorCode::UNKNOWN_MEMBER_ID, "the commit has a generation, but no member"));
@@ -106,7 +106,7 @@ async fn position(
     call: &Call,
     topic: &FoundTopic,
     asked: OffsetCommitRequestPartition,
-) -> Result<PartitionOffset, Refusal> {
+) -> Result<PartitionOffset> {
     let (partition, metadata) =
         (key_of(topic, asked.partition_index)?, asked.committed_metadata.unwrap_or_default());
     if metadata.len() > METADATA_BYTES_MAX {
@@ -191,7 +191,7 @@ async fn committed(
     group: &str,
     asked: Option<Vec<OffsetFetchRequestTopics>>,
     require_stable: bool,
-) -> Result<Vec<OffsetFetchResponseTopics>, Refusal> {
+) -> Result<Vec<OffsetFetchResponseTopics>> {
     let revision = call.broker.revision();
     let topics =
         Vec::from_iter(asked.iter().flatten().map(|topic| call.topic_by(&topic.name, topic.topic_id)));
@@ -224,7 +224,7 @@ async fn fetch(
     partitions: Vec<TopicPartition>,
     revision: Index,
     require_stable: bool,
-) -> Result<Offsets, Refusal> {
+) -> Result<Offsets> {
     let (loading, is_of_all) = (ErrorCode::COORDINATOR_LOAD_IN_PROGRESS, partitions.is_empty());
     let request = FetchOffsets { group: group.to_owned(), partitions, ..Default::default() };
     // After COORDINATOR_NOT_AVAILABLE, librdkafka may take the request for answered.
@@ -290,10 +290,7 @@ fn describe_topic<'offsets>(
     OffsetFetchResponseTopics { name: asked.name, topic_id: asked.topic_id, partitions: partitions.collect() }
 }
 
-pub(super) async fn offset_delete(
-    call: &Call,
-    request: delete::Request,
-) -> Result<delete::Response, Refusal> {
+pub(super) async fn offset_delete(call: &Call, request: delete::Request) -> Result<delete::Response> {
     let mut topics = Vec::new();
     for asked in request.topics {
         let topic = call.readable_topic(&asked.name, Uuid::ZERO);

@@ -1,6 +1,6 @@
 //! The values of configs as Kafka types, spells and shows them.
 
-use crate::refusal::Refusal;
+use crate::refusal::{Refusal, Result};
 use mq_broker::controller::{ConfigDef, ValueType};
 use mq_kafka_wire::ErrorCode;
 use mq_kafka_wire::describe_configs::{
@@ -111,7 +111,7 @@ fn java_double(number: f64) -> String {
 }
 
 /// A config's value after an operation; `None`: its default. `present` has the values in force.
-pub(super) fn value_after(config: &AlterableConfig, present: &[Config]) -> Result<Option<String>, Refusal> {
+pub(super) fn value_after(config: &AlterableConfig, present: &[Config]) -> Result<Option<String>> {
     let value = match (config.config_operation, &config.value) {
         (DELETE, _) => return Ok(None),
         (SET, Some(value)) => return Ok(Some(value.clone())),

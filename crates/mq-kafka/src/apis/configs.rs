@@ -5,7 +5,7 @@ use super::metadata::listed_topics;
 use super::{broker_configs, group_configs, topic_configs};
 use crate::brokers::Brokers;
 use crate::call::Call;
-use crate::refusal::{Refusal, status_of};
+use crate::refusal::{Refusal, Result, status_of};
 use mq_broker::controller::Image;
 use mq_kafka_wire::ErrorCode;
 use mq_kafka_wire::alter_configs::{self, AlterConfigsResourceResponse as Altered};
@@ -67,7 +67,7 @@ pub(super) async fn describe_configs(
     describe_configs::Response { results, ..Default::default() }
 }
 
-fn describe(call: &Call, image: &Image, resource_type: i8, name: &str) -> Result<Vec<Config>, Refusal> {
+fn describe(call: &Call, image: &Image, resource_type: i8, name: &str) -> Result<Vec<Config>> {
     match resource_type {
         TOPIC => {
             call.topic(name)?; // an unknown topic is reported before forbidden configs
@@ -112,7 +112,7 @@ pub(super) async fn incremental_alter_configs(
     incremental::Response { responses, ..Default::default() }
 }
 
-fn altered(resource_type: i8, resource_name: String, result: &Result<(), Refusal>) -> Altered {
+fn altered(resource_type: i8, resource_name: String, result: &Result<()>) -> Altered {
     let (error_code, error_message) = status_of(result);
     Altered { error_code, error_message, resource_type, resource_name }
 }
@@ -123,7 +123,7 @@ async fn alter(
     resource_type: i8,
     name: &str,
     alteration: Alteration<'_>,
-) -> Result<(), Refusal> {
+) -> Result<()> {
     let mut seen = BTreeSet::new();
     if let Some(twice) = alteration.operations.iter().find(|operation| !seen.insert(&operation.name)) {
         return Err(Refusal::new(ErrorCode::INVALID_REQUEST, format!("{:.64} is named twice", twice.name)));
@@ -146,10 +146,7 @@ fn does_not_apply(resource_type: i8) -> Refusal {
     Refusal::new(ErrorCode::INVALID_REQUEST, message)
 }
 
-pub(super) async fn list_config_resources(
-    call: &Call,
-    request: list::Request,
-) -> Result<list::Response, Refusal> {
+pub(super) async fn list_config_resources(call: &Call, request: list::Request) -> Result<list::Response> {
     let groups = call.broker.configs().list_groups()?.into_iter().map(|group| (GROUP, group));
     let (image, types) = (call.broker.image(), BTreeSet::from_iter(request.resource_types));
     let topics = listed_topics(&image).map(|name| (TOPIC, name));

@@ -5,7 +5,7 @@ use super::classic_group::new_member_id;
 use super::groups::{self, by_topic};
 use super::membership::Membership;
 use crate::call::Call;
-use crate::refusal::{Refusal, status_of};
+use crate::refusal::{Refusal, Result, status_of};
 use mq_broker::groups::{
     GroupKind, Heartbeat, HeartbeatReply, HeldPartition, Leave, MemberDescription, Profile,
 };
@@ -24,10 +24,7 @@ pub(super) const SESSION_TIMEOUT_MS: u32 = 45_000;
 const CLASSIC_MEMBER: i8 = 0;
 const CONSUMER_MEMBER: i8 = 1;
 
-pub(super) async fn heartbeat(
-    call: &Call,
-    mut request: heartbeat::Request,
-) -> Result<heartbeat::Response, Refusal> {
+pub(super) async fn heartbeat(call: &Call, mut request: heartbeat::Request) -> Result<heartbeat::Response> {
     if request.member_id.is_empty() && request.member_epoch == 0 {
         request.member_id = new_member_id(call);
     }
@@ -53,7 +50,7 @@ pub(super) async fn heartbeat(
     })
 }
 
-async fn beat(call: &Call, mut request: heartbeat::Request) -> Result<HeartbeatReply, Refusal> {
+async fn beat(call: &Call, mut request: heartbeat::Request) -> Result<HeartbeatReply> {
     let (group, member, epoch) = (request.group_id.clone(), request.member_id.clone(), request.member_epoch);
     let kept = call.client.state().membership.take();
     let kept = kept.filter(|kept| epoch != 0 && kept.group == group && kept.member == member);

@@ -3,7 +3,7 @@
 use super::config_values::{DEFAULT, SET_ON_GROUP, type_of, value_after};
 use super::configs::Alteration;
 use crate::call::Call;
-use crate::refusal::Refusal;
+use crate::refusal::{Refusal, Result};
 use mq_broker::controller::{GroupConfigs, QueueConfig};
 use mq_kafka_wire::ErrorCode;
 use mq_kafka_wire::describe_configs::DescribeConfigsResourceResult as Config;
@@ -16,7 +16,7 @@ const CONFIGS: [(&str, &str, &str); 3] = [
     ("share.record.lock.duration.ms", "lock.ms", "30000"),
 ];
 
-pub(super) fn describe(call: &Call, group: &str) -> Result<Vec<Config>, Refusal> {
+pub(super) fn describe(call: &Call, group: &str) -> Result<Vec<Config>> {
     Ok(in_force(&call.broker.configs().of_group(group)?))
 }
 
@@ -30,7 +30,7 @@ fn in_force(set: &BTreeMap<String, String>) -> Vec<Config> {
     }))
 }
 
-pub(super) async fn alter(call: &Call, group: &str, alteration: Alteration<'_>) -> Result<(), Refusal> {
+pub(super) async fn alter(call: &Call, group: &str, alteration: Alteration<'_>) -> Result<()> {
     let present = in_force(&call.broker.configs_to_alter().of_group(group)?);
     let mut changes = GroupConfigs::default();
     for config in alteration.operations {

@@ -5,7 +5,7 @@ use super::share_group::Queues;
 use super::share_offsets::check_unused;
 use crate::brokers::Brokers;
 use crate::call::Call;
-use crate::refusal::{Refusal, code_of, status_of};
+use crate::refusal::{Refusal, Result, code_of, status_of};
 use mq_broker::ResolvedQueue;
 use mq_broker::access::ResourceType;
 use mq_broker::groups::{
@@ -46,7 +46,7 @@ pub(super) async fn find_coordinator(call: &Call, request: find::Request) -> fin
     find::Response { error_code, error_message, node_id, host, port, coordinators, throttle_time_ms: 0 }
 }
 
-async fn find_leader(call: &Call, key_type: i8, key: &str) -> Result<Option<BrokerId>, Refusal> {
+async fn find_leader(call: &Call, key_type: i8, key: &str) -> Result<Option<BrokerId>> {
     let kind = match key_type {
         GROUP => ResourceType::Group,
         TRANSACTION => ResourceType::Transaction,
@@ -58,7 +58,7 @@ async fn find_leader(call: &Call, key_type: i8, key: &str) -> Result<Option<Brok
     Ok(call.broker.groups().find_coordinator(kind, key).await?)
 }
 
-pub(super) async fn list_groups(call: &Call, request: list::Request) -> Result<list::Response, Refusal> {
+pub(super) async fn list_groups(call: &Call, request: list::Request) -> Result<list::Response> {
     let [states, types] = [&request.states_filter, &request.types_filter]
         .map(|filter| BTreeSet::from_iter(filter.iter().map(|it| it.to_ascii_lowercase())));
     let passes = |filter: &BTreeSet<String>, value: &str| {
@@ -70,7 +70,7 @@ pub(super) async fn list_groups(call: &Call, request: list::Request) -> Result<l
 }
 
 /// The groups that this broker lists. A queue that no share group has consumed is none.
-async fn listed_here(call: &Call) -> Result<Vec<ListedGroup>, Refusal> {
+async fn listed_here(call: &Call) -> Result<Vec<ListedGroup>> {
     let brokers = Brokers::of(call, &call.broker.image());
     let list = |group: GroupDescription| {
         let (group_type, protocol_type) = match group.kind() {
@@ -166,7 +166,7 @@ pub(super) async fn delete_groups(call: &Call, request: delete_groups::Request) 
 
 /// A queue that only has the group's name stays: its workers come by other protocols, and would lose their records.
 /// The coordinator's part goes last, because it tells which queues are the group's.
-async fn delete(call: &Call, group: &str, queues: &[ResolvedQueue]) -> Result<(), Refusal> {
+async fn delete(call: &Call, group: &str, queues: &[ResolvedQueue]) -> Result<()> {
     let at_coordinator = |validate_only| call.group(Delete { group: group.to_owned(), validate_only });
     if !queues.is_empty() {
         let found = at_coordinator(true).await?;
@@ -184,12 +184,12 @@ async fn delete(call: &Call, group: &str, queues: &[ResolvedQueue]) -> Result<()
     at_coordinator(false).await.map(drop)
 }
 
-pub(super) async fn describe(call: &Call, group: &str) -> Result<GroupDescription, Refusal> {
+pub(super) async fn describe(call: &Call, group: &str) -> Result<GroupDescription> {
     call.group(Describe { group: group.to_owned() }).await.map(as_in_kafka)
 }
 
 /// Describes a group unless it is a share group.
-pub(super) async fn describe_consumer_group(call: &Call, group: &str) -> Result<GroupDescription, Refusal> {
+pub(super) async fn describe_consumer_group(call: &Call, group: &str) -> Result<GroupDescription> {
     let found = describe(call, group).await?;
     match found.is_sharing() {
         true => Err(Refusal::new(ErrorCode::GROUP_ID_NOT_FOUND, "the group is a share group")),

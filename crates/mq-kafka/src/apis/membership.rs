@@ -18,7 +18,7 @@ pub(crate) struct Membership {
     pub(super) subscription: Subscription,
     /// The partitions that the member was last told to read.
     pub(super) assigned: BTreeSet<TopicPartition>,
-    /// Those that it may be reading: what it has last reported, and all that it was assigned since. `None`: unknown.
+    /// The partitions that it may be reading: what it has last reported, and all that it was assigned since. `None`: unknown.
     pub(super) may_own: Option<BTreeSet<TopicPartition>>,
 }
 

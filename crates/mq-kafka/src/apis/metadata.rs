@@ -5,7 +5,7 @@ use super::offsets::leader_epoch;
 use super::topics::INTERNAL_TOPICS;
 use crate::brokers::{Brokers, node_id};
 use crate::call::Call;
-use crate::refusal::{Refusal, code_of};
+use crate::refusal::{Refusal, Result, code_of};
 use mq_broker::access::ResourceType;
 use mq_broker::controller::{self, Image, PartitionInfo, Topic};
 use mq_broker::{ReplicaState, Survey};
@@ -111,7 +111,7 @@ async fn find_leaders(call: &Call, partitions: &[&PartitionInfo]) -> Survey {
 }
 
 /// Creates the `number`-th topic that a request has asked for.
-async fn create(call: &Call, name: &str, number: usize) -> Result<Arc<Topic>, Refusal> {
+async fn create(call: &Call, name: &str, number: usize) -> Result<Arc<Topic>> {
     let not_yet = Refusal::new(ErrorCode::LEADER_NOT_AVAILABLE, "the topic is being created");
     if number > CREATED_TOPICS_MAX_COUNT {
         return Err(not_yet);
@@ -155,10 +155,7 @@ fn describe(survey: &Survey, brokers: &Brokers, partition: &PartitionInfo) -> Me
     }
 }
 
-pub(super) async fn describe_cluster(
-    call: &Call,
-    request: cluster::Request,
-) -> Result<cluster::Response, Refusal> {
+pub(super) async fn describe_cluster(call: &Call, request: cluster::Request) -> Result<cluster::Response> {
     if request.endpoint_type != BROKER_ENDPOINTS {
         let message = "mq has no separate controllers; use bootstrap.servers";
         return Err(Refusal::new(ErrorCode::MISMATCHED_ENDPOINT_TYPE, message));

@@ -1,7 +1,7 @@
 //! The requests that find offsets in partitions: ListOffsets, OffsetForLeaderEpoch and DeleteRecords.
 
 use crate::call::{Call, FoundPartition, isolation, partition_of};
-use crate::refusal::{Refusal, code_of};
+use crate::refusal::{Refusal, Result, code_of};
 use mq_broker::access::{Operation, ResourceType};
 use mq_broker::controller::TopicConfig;
 use mq_broker::{BrokerSession, FoundRecord, OffsetSpec};
@@ -59,7 +59,7 @@ async fn find(
     broker: &BrokerSession,
     partition: FoundPartition,
     timestamp: i64,
-) -> Result<Option<FoundRecord>, Refusal> {
+) -> Result<Option<FoundRecord>> {
     let spec = match timestamp {
         LATEST => OffsetSpec::Latest,
         EARLIEST | EARLIEST_LOCAL => OffsetSpec::Earliest,
@@ -93,7 +93,7 @@ pub(super) async fn offset_for_leader_epoch(call: &Call, request: epochs::Reques
 
 /// The first offset of a later epoch, or the end of the log. -1: the epoch is yet to come, so it is that of an earlier
 /// topic of this name; told the end of the log, the consumer would skip all before it.
-async fn end_of_epoch(broker: &BrokerSession, partition: FoundPartition, epoch: i32) -> Result<i64, Refusal> {
+async fn end_of_epoch(broker: &BrokerSession, partition: FoundPartition, epoch: i32) -> Result<i64> {
     let partition = partition?;
     let end = broker.find_offset(&partition, OffsetSpec::Latest).await?;
     let (mut low, mut high) = (end.log_start.0 as i64, end.high_watermark.0 as i64);
@@ -132,11 +132,7 @@ pub(super) async fn delete_records(call: &Call, request: delete::Request) -> del
     delete::Response { topics, ..Default::default() }
 }
 
-async fn delete(
-    broker: &BrokerSession,
-    partition: FoundPartition,
-    before: OffsetSpec,
-) -> Result<i64, Refusal> {
+async fn delete(broker: &BrokerSession, partition: FoundPartition, before: OffsetSpec) -> Result<i64> {
     let partition = partition?;
     broker.refuse_early(Operation::Delete, ResourceType::Topic, &partition.topic.name)?;
     if TopicConfig::is_only_compacted(&partition.topic) {

@@ -7,7 +7,7 @@ use super::transactions::producer;
 use crate::call::{Call, FoundTopic, QUOTA_PAUSE_MAX, partition_of, throttle_time_ms};
 use crate::fault::Fault;
 use crate::frames::PendingReply;
-use crate::refusal::Refusal;
+use crate::refusal::{Refusal, Result};
 use crate::refused_batches::SentBatch;
 use bytes::Bytes;
 use mq_broker::access::{Operation, ResourceType};
@@ -58,7 +58,7 @@ struct PendingPartition {
     index: i32,
     /// `None`: the producer is not idempotent.
     identity: Option<ProducerIdentity>,
-    submitted: Result<Submitted, Refusal>,
+    submitted: Result<Submitted>,
 }
 
 /// A batch that has reached the broker.
@@ -119,7 +119,7 @@ pub(crate) async fn submit(call: Call, body: Bytes) -> Result<(PendingReply, Dur
 /// Waits for the outcomes of all batches of a request, in their order.
 async fn respond(
     call: &Call,
-    options: &Result<AppendOptions, Refusal>,
+    options: &Result<AppendOptions>,
     topics: Vec<(TopicProduceResponse, Vec<PendingPartition>)>,
 ) -> Vec<TopicProduceResponse> {
     let mut responses = Vec::with_capacity(topics.len());
@@ -143,7 +143,7 @@ async fn respond(
     responses
 }
 
-fn append_options(call: &Call, request: &Request, request_bytes: usize) -> Result<AppendOptions, Refusal> {
+fn append_options(call: &Call, request: &Request, request_bytes: usize) -> Result<AppendOptions> {
     let acks = match request.acks {
         0 => Acks::None,
         // 1 is the default of older clients, whose users have not chosen to lose records.
@@ -170,7 +170,7 @@ async fn add_to_transaction(
     id: &str,
     request: &Request,
     topics: &[FoundTopic],
-) -> Result<Option<Enlisted>, Refusal> {
+) -> Result<Option<Enlisted>> {
     let (mut partitions, mut first) = (Vec::new(), None);
     for (data, topic) in request.topic_data.iter().zip(topics) {
         let Ok(topic) = topic else { continue };
@@ -210,7 +210,7 @@ async fn submit_batch(
     partition: ResolvedPartition,
     records: Option<Records>,
     options: &AppendOptions,
-) -> Result<Submitted, Refusal> {
+) -> Result<Submitted> {
     let batch = decode_batch(records, options.request_bytes).inspect_err(|refusal| {
         call.broker.count_rejection(&Error::CorruptBatch { problem: refusal.message.clone() });
     })?;
@@ -265,7 +265,7 @@ fn identity_of(records: Option<&Records>) -> Option<ProducerIdentity> {
     ProducerIdentity::of_header(records?.0.last()?.first_chunk()?)
 }
 
-fn decode_batch(records: Option<Records>, request_bytes: usize) -> Result<Batch, Refusal> {
+fn decode_batch(records: Option<Records>, request_bytes: usize) -> Result<Batch> {
     let bytes = records.and_then(|Records(mut parts)| parts.pop()).unwrap_or_default();
     if let Some(magic @ (0 | 1)) = bytes.get(MAGIC_AT) {
         let message = format!("the records have format {magic}; use a client for Kafka 0.11 or later");
@@ -364,7 +364,7 @@ async fn retry_for_forgotten_producer(
     partition: &ResolvedPartition,
     batch: &Batch,
     error: Error,
-) -> Result<Produced, Refusal> {
+) -> Result<Produced> {
     // A gap after a refused batch closes when the client sends both again. Told OUT_OF_ORDER_SEQUENCE_NUMBER, librdkafka
     // would raise its epoch instead, and write duplicates to other partitions.
     let try_again = |error: Error| Refusal::new(ErrorCode::NOT_LEADER_OR_FOLLOWER, error);

@@ -4,7 +4,7 @@
 use super::transactions::producer;
 use crate::brokers::Brokers;
 use crate::call::{Call, for_groups, partition_of};
-use crate::refusal::{Refusal, code_of, status_of};
+use crate::refusal::{Refusal, Result, code_of, status_of};
 use mq_broker::groups::{TransactionDescription, TransactionInfo, TransactionPhase};
 use mq_kafka_wire::describe_producers::{self, PartitionResponse, ProducerState, TopicResponse};
 use mq_kafka_wire::describe_transactions::{self, TopicData};
@@ -51,7 +51,7 @@ fn began_at_ms(info: &TransactionInfo) -> Option<i64> {
     (info.phase() != TransactionPhase::Idle).then_some(info.began_at_ms)
 }
 
-fn check_room(items_count: usize) -> Result<(), Refusal> {
+fn check_room(items_count: usize) -> Result<()> {
     let full = || Refusal::new(ErrorCode::INVALID_REQUEST, "the response is too large; ask for less at once");
     (items_count < ITEMS_MAX_COUNT).then_some(()).ok_or_else(full)
 }
@@ -67,11 +67,8 @@ pub(super) async fn describe_producers(
             let found = async {
                 check_room(items_count)?;
                 call.reserve_gathered(ErrorCode::REQUEST_TIMED_OUT)?;
-                Ok(call
-                    .broker
-                    .transactions()
-                    .describe_producers(&partition_of(&topic, partition_index)?)
-                    .await?)
+                let partition = partition_of(&topic, partition_index)?;
+                Ok(call.broker.transactions().describe_producers(&partition).await?)
             };
             let found = found.await;
             let (error_code, error_message) = status_of(&found);
@@ -145,14 +142,11 @@ fn compile(pattern: &str) -> Result<Regex, regex::Error> {
 pub(super) async fn list_transactions(
     call: &Call,
     request: list_transactions::Request,
-) -> list_transactions::Response {
+) -> Result<list_transactions::Response> {
     let list_transactions::Request { state_filters, mut producer_id_filters, duration_filter, .. } = request;
-    let Ok(pattern) =
-        request.transactional_id_pattern.filter(|it| !it.is_empty()).map(|it| compile(&it)).transpose()
-    else {
-        let error_code = ErrorCode::INVALID_REGULAR_EXPRESSION;
-        return list_transactions::Response { error_code, ..Default::default() };
-    };
+    let pattern =
+        request.transactional_id_pattern.filter(|it| !it.is_empty()).map(|it| compile(&it)).transpose();
+    let pattern = pattern.map_err(|error| Refusal::new(ErrorCode::INVALID_REGULAR_EXPRESSION, error))?;
     let is_any_state = state_filters.is_empty();
     let (mut states, unknown_state_filters): (Vec<_>, Vec<_>) =
         state_filters.into_iter().partition(|name| STATES.contains(&name.as_str()));
@@ -176,12 +170,13 @@ pub(super) async fn list_transactions(
         producer_id: it.info.producer.id,
         transaction_state: state(&it.info).to_owned(),
     });
-    list_transactions::Response {
+    let transaction_states = listed.collect();
+    Ok(list_transactions::Response {
         error_code,
         unknown_state_filters,
-        transaction_states: listed.collect(),
+        transaction_states,
         throttle_time_ms: 0,
-    }
+    })
 }
 
 pub(super) async fn write_markers(
@@ -198,11 +193,8 @@ pub(super) async fn write_markers(
                     if marker.transaction_result {
                         return Err(Refusal::new(ErrorCode::INVALID_REQUEST, "only a producer can commit"));
                     }
-                    Ok(call
-                        .broker
-                        .transactions()
-                        .abort_in(&partition_of(&topic, partition_index)?, of)
-                        .await?)
+                    let partition = partition_of(&topic, partition_index)?;
+                    Ok(call.broker.transactions().abort_in(&partition, of).await?)
                 };
                 let error_code = code_of(&written.await);
                 partitions.push(WritableTxnMarkerPartitionResult { partition_index, error_code });

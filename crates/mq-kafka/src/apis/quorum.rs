@@ -3,14 +3,14 @@
 use super::offsets::leader_epoch;
 use crate::brokers::node_id;
 use crate::call::Call;
-use crate::refusal::Refusal;
+use crate::refusal::{Refusal, Result};
 use mq_kafka_wire::ErrorCode;
 use mq_kafka_wire::describe_quorum::{PartitionState, ReplicaState, Request, Response, TopicState};
 
 /// The name of Kafka's metadata log, which has one partition.
 pub(super) const METADATA_TOPIC: &str = "__cluster_metadata";
 
-pub(super) async fn describe_quorum(call: &Call, request: Request) -> Result<Response, Refusal> {
+pub(super) async fn describe_quorum(call: &Call, request: Request) -> Result<Response> {
     let survey = call.broker.diagnosis().survey_controller().await?;
     let is_of_metadata = matches!(&request.topics[..], [topic] if topic.topic_name == METADATA_TOPIC
         && matches!(&topic.partitions[..], [partition] if partition.partition_index == 0));

@@ -2,7 +2,7 @@
 //! for client ids, which a client can choose as it likes.
 
 use crate::call::Call;
-use crate::refusal::{Refusal, status_of};
+use crate::refusal::{Refusal, Result, status_of};
 use mq_broker::access::{Change, Quota, SetQuota};
 use mq_kafka_wire::ErrorCode;
 use mq_kafka_wire::alter_client_quotas::{self as alter, ResponseEntryData};
@@ -16,10 +16,7 @@ const BYTES_OUT: &str = "consumer_byte_rate";
 const EXACT_NAME: i8 = 0;
 const DEFAULT_ENTITY: i8 = 1;
 
-pub(super) async fn describe_quotas(
-    call: &Call,
-    request: describe::Request,
-) -> Result<describe::Response, Refusal> {
+pub(super) async fn describe_quotas(call: &Call, request: describe::Request) -> Result<describe::Response> {
     let access = call.broker.access().all_to_describe()?;
     let passes = |filter: &ComponentData, name: Option<&String>| match filter.match_type {
         _ if filter.entity_type != USER => false,
@@ -61,7 +58,7 @@ pub(super) async fn alter_quotas(call: &Call, request: alter::Request) -> alter:
 
 /// As in Kafka, a user has the default of every rate that was not set for it. Later changes of the default do not
 /// reach such a user.
-async fn alter_quota(call: &Call, entry: &alter::EntryData, validate_only: bool) -> Result<(), Refusal> {
+async fn alter_quota(call: &Call, entry: &alter::EntryData, validate_only: bool) -> Result<()> {
     let invalid = |message: String| Err(Refusal::new(ErrorCode::INVALID_REQUEST, message));
     let name = match &entry.entity[..] {
         [only] if only.entity_type == USER && only.entity_name.as_deref() != Some("") => {

@@ -4,7 +4,7 @@ use super::share_group::numbers;
 use super::topics::{broker_ids, change};
 use crate::brokers::node_id;
 use crate::call::{Call, FoundPartition, partition_of};
-use crate::refusal::{Refusal, code_of, status_of};
+use crate::refusal::{Refusal, Result, code_of, status_of};
 use mq_broker::access::{Operation, ResourceType};
 use mq_broker::controller::{Image, PartitionInfo, Request, Topic};
 use mq_broker::{MoveProgress, QuorumState, ResolvedPartition};
@@ -55,14 +55,11 @@ fn live_topics(image: &Image) -> impl Iterator<Item = &Arc<Topic>> {
 }
 
 /// Refuses a client that may not move replicas or leaders, before anything else about its request.
-fn check_operator(call: &Call) -> Result<(), Refusal> {
+fn check_operator(call: &Call) -> Result<()> {
     Ok(call.broker.refuse_early(Operation::Alter, ResourceType::Cluster, "")?)
 }
 
-pub(super) async fn describe_log_dirs(
-    call: &Call,
-    request: describe::Request,
-) -> Result<describe::Response, Refusal> {
+pub(super) async fn describe_log_dirs(call: &Call, request: describe::Request) -> Result<describe::Response> {
     let sizes = call.broker.diagnosis().replica_sizes()?;
     let image = call.broker.image();
     let asked = request.topics.map(|all| all.into_iter().map(|it| (it.topic, it.partitions)));
@@ -99,7 +96,7 @@ pub(super) async fn alter_log_dirs(call: &Call, request: log_dirs::Request) -> l
     log_dirs::Response { results, ..Default::default() }
 }
 
-pub(super) async fn elect_leaders(call: &Call, request: elect::Request) -> Result<elect::Response, Refusal> {
+pub(super) async fn elect_leaders(call: &Call, request: elect::Request) -> Result<elect::Response> {
     check_operator(call)?;
     let is_of_all = request.topic_partitions.is_none();
     let asked = request.topic_partitions.unwrap_or_else(|| {
@@ -122,7 +119,7 @@ pub(super) async fn elect_leaders(call: &Call, request: elect::Request) -> Resul
     Ok(elect::Response { replica_election_results, ..Default::default() })
 }
 
-async fn elect(call: &Call, partition: FoundPartition, election_type: i8) -> Result<(), Refusal> {
+async fn elect(call: &Call, partition: FoundPartition, election_type: i8) -> Result<()> {
     let partition = partition?;
     let info = &partition.topic.partitions[partition.partition as usize];
     let preferred = info.assignment.brokers().first().copied();
@@ -162,7 +159,7 @@ async fn reassign(
     partition: FoundPartition,
     replicas: Option<Vec<i32>>,
     may_change_count: bool,
-) -> Result<(), Refusal> {
+) -> Result<()> {
     check_operator(call)?;
     let ResolvedPartition { topic, partition, quorum } = partition?;
     let info = &topic.partitions[partition as usize];
@@ -182,7 +179,7 @@ async fn reassign(
 
 /// The old replicas vote until all new ones do. After that the move has ended, even if the metadata still lists both.
 /// Their order is not stored, so the leader comes first: it then need not change.
-fn brokers_before_move(state: &QuorumState<'_>) -> Result<Vec<BrokerId>, Refusal> {
+fn brokers_before_move(state: &QuorumState<'_>) -> Result<Vec<BrokerId>> {
     if state.replicas.iter().all(|replica| replica.is_voter != replica.is_removing) {
         return Err(Refusal::new(ErrorCode::NO_REASSIGNMENT_IN_PROGRESS, "the partition is not moving"));
     }
@@ -192,10 +189,7 @@ fn brokers_before_move(state: &QuorumState<'_>) -> Result<Vec<BrokerId>, Refusal
     Ok(brokers)
 }
 
-pub(super) async fn list_reassignments(
-    call: &Call,
-    request: list::Request,
-) -> Result<list::Response, Refusal> {
+pub(super) async fn list_reassignments(call: &Call, request: list::Request) -> Result<list::Response> {
     let image = call.broker.image();
     let survey = call.broker.diagnosis().survey_topics(&image).await?;
     let asked = request.topics.map(|all| all.into_iter().map(|it| (it.name, it.partition_indexes)));

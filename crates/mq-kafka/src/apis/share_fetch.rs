@@ -6,7 +6,7 @@
 use super::fetch::{ERROR_PAUSE, LEADERS_WAIT, deadline, wait_for_quota};
 use super::share_session::{FIRST_EPOCH, LAST_EPOCH, PartitionKey, ShareSession, key_of, named_in};
 use crate::call::{Call, throttle_time_ms};
-use crate::refusal::{Refusal, status_of};
+use crate::refusal::{Refusal, Result, status_of};
 use mq_broker::queues::Delivery;
 use mq_broker::{Credit, Locked, QueuePartition, ResolvedQueue};
 use mq_kafka_wire::share_acknowledge::{self as acknowledge, ShareAcknowledgeTopicResponse};
@@ -39,7 +39,7 @@ struct Fetch<'call> {
     records: BTreeMap<PartitionKey, Vec<(Delivery, Record)>>,
 }
 
-pub(super) async fn fetch(call: &Call, request: Request) -> Result<Response, Refusal> {
+pub(super) async fn fetch(call: &Call, request: Request) -> Result<Response> {
     let fetched = try_fetch(call, request).await;
     if fetched.is_err() {
         sleep(ERROR_PAUSE).await;
@@ -47,7 +47,7 @@ pub(super) async fn fetch(call: &Call, request: Request) -> Result<Response, Ref
     fetched
 }
 
-async fn try_fetch(call: &Call, mut request: Request) -> Result<Response, Refusal> {
+async fn try_fetch(call: &Call, mut request: Request) -> Result<Response> {
     let (deadline, epoch) = (deadline(call, request.max_wait_ms), request.share_session_epoch);
     let mut named = request.topics.iter().flat_map(|topic| &topic.partitions);
     if epoch == FIRST_EPOCH && named.any(|partition| !partition.acknowledgement_batches.is_empty()) {
@@ -99,7 +99,7 @@ impl Fetch<'_> {
     }
 
     /// The partitions of the session that can be read. The others are answered with their errors.
-    fn resolve(&mut self) -> Result<Vec<QueuePartition>, Refusal> {
+    fn resolve(&mut self) -> Result<Vec<QueuePartition>> {
         let (keys, mut partitions) = (Vec::from_iter(self.session.partitions.iter().copied()), Vec::new());
         for of_topic in keys.chunk_by(|one, next| one.0 == next.0) {
             let queue = self.queue_on(of_topic[0].0);
@@ -119,7 +119,7 @@ impl Fetch<'_> {
         }
     }
 
-    fn queue_on(&self, topic_id: Uuid) -> Result<ResolvedQueue, Refusal> {
+    fn queue_on(&self, topic_id: Uuid) -> Result<ResolvedQueue> {
         let topic = self.call.readable_topic("", topic_id)?;
         Ok(self.call.broker.queues().find(&topic.name, &self.session.group)?)
     }
@@ -230,10 +230,7 @@ fn batch_of(run: &[(Delivery, Record)]) -> Batch {
     batch
 }
 
-pub(super) async fn acknowledge(
-    call: &Call,
-    request: acknowledge::Request,
-) -> Result<acknowledge::Response, Refusal> {
+pub(super) async fn acknowledge(call: &Call, request: acknowledge::Request) -> Result<acknowledge::Response> {
     let epoch = request.share_session_epoch;
     if epoch == FIRST_EPOCH {
         return Err(Refusal::new(ErrorCode::INVALID_SHARE_SESSION_EPOCH, "only ShareFetch begins a session"));

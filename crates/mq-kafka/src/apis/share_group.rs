@@ -7,7 +7,7 @@ use super::classic_group::new_member_id;
 use super::consumer_group::{LEAVING, SESSION_TIMEOUT_MS};
 use super::groups;
 use crate::call::Call;
-use crate::refusal::{Refusal, status_of};
+use crate::refusal::{Refusal, Result, status_of};
 use mq_broker::controller::{DeclaredQueue, Topic};
 use mq_broker::groups::{GroupDescription, Heartbeat, Leave, MemberDescription, Profile, Subscription};
 use mq_broker::{QueueDefaults, ResolvedQueue};
@@ -51,7 +51,7 @@ impl Queues {
 }
 
 /// Makes a group a share group of these topics, by a member that joins and leaves.
-pub(super) async fn register(call: &Call, group: &str, topics: Vec<String>) -> Result<(), Refusal> {
+pub(super) async fn register(call: &Call, group: &str, topics: Vec<String>) -> Result<()> {
     let (group, member) = (group.to_owned(), new_member_id(call));
     let known = Heartbeat { group, member, profile: call.profile(None), ..Default::default() };
     let subscription = Some(subscription_to(topics));
@@ -66,10 +66,7 @@ fn subscription_to(mut topics: Vec<String>) -> Subscription {
     Subscription { topics, pattern: String::new(), assignor: Subscription::SHARING.to_owned() }
 }
 
-pub(super) async fn heartbeat(
-    call: &Call,
-    request: heartbeat::Request,
-) -> Result<heartbeat::Response, Refusal> {
+pub(super) async fn heartbeat(call: &Call, request: heartbeat::Request) -> Result<heartbeat::Response> {
     let (is_leaving, is_subscribing) =
         (request.member_epoch == LEAVING, request.subscribed_topic_names.is_some());
     let told = call.client.state().share_assignment.take().filter(|_| !is_subscribing);
@@ -107,7 +104,7 @@ pub(super) async fn heartbeat(
 }
 
 /// All partitions of those topics on which the group has a queue. Missing queues are created.
-async fn assign(call: &Call, group: &str, topics: &[String]) -> Result<heartbeat::Assignment, Refusal> {
+async fn assign(call: &Call, group: &str, topics: &[String]) -> Result<heartbeat::Assignment> {
     let (mut topic_partitions, mut creations_left) = (Vec::new(), CREATED_QUEUES_MAX_COUNT);
     for topic in topics.iter().filter_map(|name| call.topic(name).ok()) {
         if !topic.queues.contains_key(group) {

@@ -5,7 +5,7 @@ use super::fetch::LEADERS_WAIT;
 use super::groups;
 use super::share_group::{Queues, numbers, register};
 use crate::call::Call;
-use crate::refusal::{Refusal, status_of};
+use crate::refusal::{Refusal, Result, status_of};
 use futures::future::join_all;
 use mq_broker::access::{Operation, ResourceType};
 use mq_broker::{QueueDefaults, ResolvedQueue, queues};
@@ -98,7 +98,7 @@ pub(super) async fn alter(call: &Call, request: alter::Request) -> alter::Respon
     alter::Response { error_code, error_message, responses, ..Default::default() }
 }
 
-async fn open(call: &Call, topic: &str, group: &str) -> Result<ResolvedQueue, Refusal> {
+async fn open(call: &Call, topic: &str, group: &str) -> Result<ResolvedQueue> {
     call.topic(topic)?;
     Ok(call.broker.queues().open(topic, group, QueueDefaults::ShareGroup).await?)
 }
@@ -127,7 +127,7 @@ pub(super) async fn delete(call: &Call, request: delete::Request) -> delete::Res
 }
 
 /// Checks that a queue has no subscribers. Those come by other protocols, and the coordinator does not know them.
-pub(super) async fn check_unused(call: &Call, queue: &ResolvedQueue) -> Result<(), Refusal> {
+pub(super) async fn check_unused(call: &Call, queue: &ResolvedQueue) -> Result<()> {
     if call.broker.queues().describe(&queue.partition(0)?).await?.subscribers_count > 0 {
         let message =
             format!("the group's queue on topic {} has consumers; stop them first", queue.topic.name);
@@ -137,13 +137,13 @@ pub(super) async fn check_unused(call: &Call, queue: &ResolvedQueue) -> Result<(
 }
 
 /// A refusal of the group is reported once, instead of for each of its topics.
-fn check_group(call: &Call, operation: Operation, group: &str) -> Result<(), Refusal> {
+fn check_group(call: &Call, operation: Operation, group: &str) -> Result<()> {
     Ok(call.broker.refuse_early(operation, ResourceType::Group, group)?)
 }
 
 /// Checks that the client may do this to the group, and that the group has no members. A reset would also make a
 /// share group of it, so for that it must be no consumer group.
-async fn check_empty(call: &Call, operation: Operation, group: &str) -> Result<(), Refusal> {
+async fn check_empty(call: &Call, operation: Operation, group: &str) -> Result<()> {
     check_group(call, operation, group)?;
     match groups::describe(call, group).await {
         Ok(found) if found.member_count > 0 => {

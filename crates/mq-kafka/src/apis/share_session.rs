@@ -4,7 +4,7 @@
 //! it ends, its records are released, which counts as an attempt unless a broker is to blame.
 
 use crate::call::Call;
-use crate::refusal::Refusal;
+use crate::refusal::{Refusal, Result};
 use futures::future::join_all;
 use mq_broker::access::{Operation, ResourceType};
 use mq_broker::controller::QueueConfig;
@@ -63,7 +63,7 @@ impl ShareSession {
         group: Option<String>,
         member: Option<String>,
         epoch: i32,
-    ) -> Result<ShareSession, Refusal> {
+    ) -> Result<ShareSession> {
         let (group, member) = (group.unwrap_or_default(), member.unwrap_or_default());
         if check_group_name(&group).is_err() || !(1..=NAME_BYTES_MAX).contains(&member.len()) {
             return Err(Refusal::new(ErrorCode::INVALID_REQUEST, "expected the ids of a group and a member"));
@@ -109,7 +109,7 @@ impl ShareSession {
     }
 
     /// Adds and removes the partitions that a fetch names. Records of removed ones can still be acknowledged.
-    pub(super) fn update(&mut self, call: &Call, request: &Request) -> Result<(), Refusal> {
+    pub(super) fn update(&mut self, call: &Call, request: &Request) -> Result<()> {
         self.partitions.extend(named_in(&request.topics));
         for topic in &request.forgotten_topics_data {
             topic.partitions.iter().for_each(|number| _ = self.partitions.remove(&(topic.topic_id, *number)));
@@ -151,7 +151,7 @@ impl ShareSession {
     pub(super) async fn acknowledge(
         &mut self,
         topics: Vec<AcknowledgeTopic>,
-    ) -> BTreeMap<PartitionKey, Result<(), Refusal>> {
+    ) -> BTreeMap<PartitionKey, Result<()>> {
         let mut asked = BTreeMap::<PartitionKey, Vec<AcknowledgementBatch>>::new();
         for topic in topics {
             for partition in topic.partitions.into_iter().filter(|it| !it.acknowledgement_batches.is_empty())
@@ -194,11 +194,7 @@ impl Drop for ShareSession {
 
 impl Held {
     /// Acks of records that are held count even if others are refused. After a failure they can be repeated.
-    async fn acknowledge(
-        &mut self,
-        broker: &BrokerSession,
-        batches: &[AcknowledgementBatch],
-    ) -> Result<(), Refusal> {
+    async fn acknowledge(&mut self, broker: &BrokerSession, batches: &[AcknowledgementBatch]) -> Result<()> {
         check_batches(batches)?;
         let (mut acks, mut named_count) = (Vec::<Ack>::new(), 0);
         for AcknowledgementBatch { first_offset, last_offset, acknowledge_types: types } in batches {
@@ -232,7 +228,7 @@ impl Held {
     }
 }
 
-fn check_batches(batches: &[AcknowledgementBatch]) -> Result<(), Refusal> {
+fn check_batches(batches: &[AcknowledgementBatch]) -> Result<()> {
     let mut before = -1;
     for AcknowledgementBatch { first_offset, last_offset, acknowledge_types } in batches {
         let is_in_order = before < *first_offset && first_offset <= last_offset;
@@ -247,7 +243,7 @@ fn check_batches(batches: &[AcknowledgementBatch]) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn verdict_of(kind: i8) -> Result<Verdict, Refusal> {
+fn verdict_of(kind: i8) -> Result<Verdict> {
     match kind {
         ACCEPT => Ok(Verdict::Accept),
         RELEASE => Ok(Verdict::Release),

@@ -7,7 +7,7 @@ use super::config_values::{
 use super::configs::Alteration;
 use super::topics::change;
 use crate::call::{Call, check_name};
-use crate::refusal::Refusal;
+use crate::refusal::{Refusal, Result};
 use mq_broker::controller::{ConfigDef, Image, Request, Topic, TopicConfig};
 use mq_kafka_wire::ErrorCode;
 use mq_kafka_wire::describe_configs::DescribeConfigsResourceResult as Config;
@@ -63,7 +63,7 @@ fn describe_with(
 pub(super) fn to_store<'name>(
     image: &Image,
     asked: impl IntoIterator<Item = (&'name str, &'name str)>,
-) -> Result<BTreeMap<String, String>, Refusal> {
+) -> Result<BTreeMap<String, String>> {
     let mut set = BTreeMap::new();
     for (name, value) in asked {
         let value = stored(TopicConfig::definition(name).map_err(invalid)?, value);
@@ -79,10 +79,7 @@ pub(super) fn to_store<'name>(
 }
 
 /// As in Kafka, the two lags may not contradict each other. `kept` are the other configs of the topic.
-fn check_compaction_lags(
-    set: &BTreeMap<String, String>,
-    kept: &BTreeMap<String, String>,
-) -> Result<(), Refusal> {
+fn check_compaction_lags(set: &BTreeMap<String, String>, kept: &BTreeMap<String, String>) -> Result<()> {
     const NAMES: [&str; 2] = ["min.compaction.lag.ms", "max.compaction.lag.ms"];
     let is_changed = NAMES.iter().any(|name| set.contains_key(*name));
     match NAMES.map(|name| set.get(name).or(kept.get(name))?.parse::<i64>().ok()) {
@@ -98,7 +95,7 @@ pub(super) async fn alter(
     image: &Image,
     name: &str,
     Alteration { operations, replaces_all, validate_only }: Alteration<'_>,
-) -> Result<(), Refusal> {
+) -> Result<()> {
     check_name(name)?;
     // As in Kafka, invalid configs are reported before an unknown topic.
     let topic = match call.broker.configs_to_alter().of_topic(name).map_err(Refusal::from) {

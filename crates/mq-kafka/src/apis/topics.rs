@@ -3,7 +3,7 @@
 use super::quorum::METADATA_TOPIC;
 use super::topic_configs;
 use crate::call::{Call, check_name};
-use crate::refusal::{Refusal, status_of};
+use crate::refusal::{Refusal, Result, status_of};
 use mq_broker::access::{Operation, ResourceType};
 use mq_broker::controller::{Image, Reply, Request, Topic};
 use mq_kafka_wire::create_partitions::{self, CreatePartitionsTopic, CreatePartitionsTopicResult};
@@ -22,7 +22,7 @@ pub(super) const INTERNAL_TOPICS: [&str; 4] =
 type Placement = Vec<Vec<BrokerId>>;
 
 /// Changes the metadata.
-pub(super) async fn change(call: &Call, request: Request) -> Result<Reply, Refusal> {
+pub(super) async fn change(call: &Call, request: Request) -> Result<Reply> {
     let changed = call.broker.change_metadata(request).await;
     changed.map_err(|error| {
         Refusal::from(error).replacing(ErrorCode::NOT_LEADER_OR_FOLLOWER, ErrorCode::NOT_CONTROLLER)
@@ -65,7 +65,7 @@ async fn create(
     image: &Image,
     asked: &CreatableTopic,
     validate_only: bool,
-) -> Result<Arc<Topic>, Refusal> {
+) -> Result<Arc<Topic>> {
     let name = &asked.name;
     check_name(name)?;
     // A client that repeats its request must hear that the topic exists, whatever else is wrong.
@@ -92,10 +92,7 @@ async fn create(
 }
 
 /// Returns the configs to store, and the brokers that the client has chosen.
-fn check_new_topic(
-    image: &Image,
-    asked: &CreatableTopic,
-) -> Result<(BTreeMap<String, String>, Placement), Refusal> {
+fn check_new_topic(image: &Image, asked: &CreatableTopic) -> Result<(BTreeMap<String, String>, Placement)> {
     if INTERNAL_TOPICS.contains(&asked.name.as_str()) {
         let message = format!("{} is an internal topic of Kafka; mq keeps its content elsewhere", asked.name);
         return Err(Refusal::new(ErrorCode::INVALID_TOPIC_EXCEPTION, message));
@@ -141,11 +138,7 @@ pub(super) async fn create_partitions(
     create_partitions::Response { results, ..Default::default() }
 }
 
-async fn add_partitions(
-    call: &Call,
-    asked: &CreatePartitionsTopic,
-    validate_only: bool,
-) -> Result<Reply, Refusal> {
+async fn add_partitions(call: &Call, asked: &CreatePartitionsTopic, validate_only: bool) -> Result<Reply> {
     let (topic, partition_count) = (call.topic(&asked.name)?, u32::try_from(asked.count).unwrap_or(0));
     if partition_count as usize == topic.partitions.len() {
         let message = format!("topic {:?} has {partition_count} partitions already", topic.name);
@@ -173,7 +166,7 @@ pub(super) async fn delete_topics(call: &Call, request: delete_topics::Request) 
     delete_topics::Response { responses, ..Default::default() }
 }
 
-async fn delete(call: &Call, name: &str, id: Uuid) -> Result<Arc<Topic>, Refusal> {
+async fn delete(call: &Call, name: &str, id: Uuid) -> Result<Arc<Topic>> {
     let topic = call.topic_by(name, id)?;
     let (name, topic_id) = (topic.name.clone(), Some(topic.id));
     change(call, Request::DeleteTopic { name, topic_id, purge: false, validate_only: false }).await?;

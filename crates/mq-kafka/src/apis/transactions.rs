@@ -5,7 +5,7 @@
 
 use super::commits::{Named, commit_of};
 use crate::call::{Call, for_groups, partition_of};
-use crate::refusal::{Refusal, code_of};
+use crate::refusal::{Refusal, Result, code_of};
 use mq_broker::access::{Operation, ResourceType};
 use mq_broker::api::Error;
 use mq_broker::groups::{Enlist, Participants, PartitionOffset, Producer, TopicPartition};
@@ -163,7 +163,7 @@ async fn stage(
     call: &Call,
     request: txn_offset_commit::Request,
     offsets: BTreeMap<TopicPartition, PartitionOffset>,
-) -> Result<(), Refusal> {
+) -> Result<()> {
     let sender = (request.generation_id, request.member_id, request.group_instance_id);
     let commit = commit_of(request.group_id.clone(), sender, offsets)?;
     let verify_only = call.header.version < KIP_890_VERSION;

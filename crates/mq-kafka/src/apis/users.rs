@@ -6,7 +6,7 @@
 
 use super::acls::from_kafka;
 use crate::call::Call;
-use crate::refusal::{Refusal, status_of};
+use crate::refusal::{Refusal, Result, status_of};
 use mq_broker::access::{AlterUser, Change, CreateUser, PasswordKeys};
 use mq_broker::auth::Hash;
 use mq_kafka_wire::ErrorCode;
@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const MECHANISMS: [(i8, Hash); 2] = [(1, Hash::Sha256), (2, Hash::Sha512)];
 
-fn hash_of(mechanism: i8) -> Result<Hash, Refusal> {
+fn hash_of(mechanism: i8) -> Result<Hash> {
     from_kafka(&MECHANISMS, mechanism).ok_or_else(|| {
         Refusal::new(ErrorCode::UNSUPPORTED_SASL_MECHANISM, "expected SCRAM-SHA-256 or SCRAM-SHA-512")
     })
@@ -38,7 +38,7 @@ fn no_credentials() -> Refusal {
 pub(super) async fn describe_credentials(
     call: &Call,
     request: describe::Request,
-) -> Result<describe::Response, Refusal> {
+) -> Result<describe::Response> {
     let access = call.broker.access().all_to_describe()?;
     let with_password = access.users.iter().filter(|(_, user)| user.password.is_some());
     let names: BTreeSet<String> = match request.users.filter(|users| !users.is_empty()) {
@@ -71,7 +71,7 @@ pub(super) async fn alter_credentials(call: &Call, request: alter::Request) -> a
 }
 
 /// Creates the user if need be.
-async fn alter_user(call: &Call, name: String, changes: alter::Request) -> Result<(), Refusal> {
+async fn alter_user(call: &Call, name: String, changes: alter::Request) -> Result<()> {
     let user = call.broker.access().all()?.users.get(&name).cloned();
     let mut keys = match changes.upsertions.is_empty() {
         true => user.as_ref().and_then(|user| user.password.clone()).ok_or_else(no_credentials)?,
