@@ -7,7 +7,7 @@
 
 use mq_auth::{Meter, Session};
 use mq_node::{Fetched, Node};
-use mq_types::Batch;
+use mq_types::batch::{Batch, Record};
 use std::time::Duration;
 
 /// What reads have cost a client's quota, for [`BrokerSession::refund`](crate::BrokerSession::refund).
@@ -20,6 +20,11 @@ impl ReadCharge {
     /// What [`BrokerSession::fetch`](crate::BrokerSession::fetch) has charged for this result.
     pub fn of(fetched: &Fetched) -> ReadCharge {
         ReadCharge { size_bytes: fetched.batches.iter().map(Batch::len_bytes).sum() }
+    }
+
+    /// What a record of a queue has cost.
+    pub fn of_record(record: &Record) -> ReadCharge {
+        ReadCharge { size_bytes: mq_node::record_bytes(record) }
     }
 }
 

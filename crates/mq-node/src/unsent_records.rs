@@ -154,9 +154,13 @@ impl FetchedRecords {
 pub fn record_bytes(record: &Record) -> usize {
     /// For the offset, the timestamp and the lengths, so that empty records count too.
     const OVERHEAD_BYTES: usize = 16;
+    const HEADER_OVERHEAD_BYTES: usize = 4;
     let len = |bytes: &Option<bytes::Bytes>| bytes.as_ref().map_or(0, bytes::Bytes::len);
-    let headers_bytes: usize =
-        record.headers.iter().map(|header| header.key.len() + len(&header.value)).sum();
+    let headers_bytes: usize = record
+        .headers
+        .iter()
+        .map(|header| HEADER_OVERHEAD_BYTES + header.key.len() + len(&header.value))
+        .sum();
     OVERHEAD_BYTES + len(&record.key) + len(&record.value) + headers_bytes
 }
 

@@ -27,6 +27,12 @@ impl BrokerSession {
         self.charge(Meter::Requests, 1)
     }
 
+    /// Counts bytes of records that the client has sent and that are in no batch: the front end has refused or compressed
+    /// them.
+    pub fn count_unstored(&self, size_bytes: usize) {
+        self.charge(Meter::BytesIn, size_bytes);
+    }
+
     /// Takes back the charge for records that the client does not get with this response, and so will read again.
     pub fn refund(&self, read: ReadCharge) {
         quotas::refund(self.node(), self.session(), read);

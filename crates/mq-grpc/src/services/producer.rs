@@ -81,7 +81,11 @@ pub(crate) async fn submit(
     let topic_id = topic_id(&request.topic_id)?;
     let topic = topic_name(request.topic.clone())?;
     let to = |partition: i64| TopicPartition { topic: topic.clone(), partition, topic_id };
-    let batches = batches(call, request, &|partition| broker.resolve_for_writing(&to(partition)))?;
+    let sent_bytes = payload_bytes(&request);
+    let batches = batches(call, request, &|partition| broker.resolve_for_writing(&to(partition)));
+    let batch_bytes = batches.iter().flatten().map(|it| it.batch.len_bytes()).sum();
+    broker.count_unstored(sent_bytes.saturating_sub(batch_bytes));
+    let batches = batches?;
     let mut submitted = Vec::with_capacity(batches.len());
     for PartitionBatch { partition, batch, record_indexes } in batches {
         let response = v1::ProducedPartition {
@@ -251,7 +255,7 @@ fn worse(before: Option<Error>, error: Error) -> Error {
     }
 }
 
-/// The bytes of a request's records, which count against a stream's window.
+/// The bytes of a request's records, which count against a stream's window and a user's quota.
 pub(crate) fn payload_bytes(request: &v1::ProduceRequest) -> usize {
     request.kafka_batch.len() + request.records.iter().map(record::size_bytes).sum::<usize>()
 }

@@ -221,9 +221,11 @@ async fn read_items(
     let (mut records, mut size_bytes) = (Vec::new(), 0);
     for item in items {
         let Some(read) = broker.queues().read_queued(of, item.location).await.transpose() else { continue };
+        let charge = read.as_ref().map(mq_broker::ReadCharge::of_record).unwrap_or_default();
         let record = messages::queued_record(item, read);
         if size_bytes + record.encoded_len() > bytes_max && !records.is_empty() {
             next_offset = record.offset;
+            broker.refund(charge);
             break;
         }
         size_bytes += record.encoded_len();
