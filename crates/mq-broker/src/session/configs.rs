@@ -24,6 +24,12 @@ impl<'a> ConfigCalls<'a> {
         self.client.look_up_topic(name)
     }
 
+    /// The same for a topic that the client has found already.
+    pub fn of_found(self, topic: Arc<Topic>) -> Result<Arc<Topic>, Error> {
+        self.client.permissions().authorize(Permission::topic(self.operation, &topic.name))?;
+        Ok(topic)
+    }
+
     /// The configs that are set on a group.
     pub fn of_group(self, group: &str) -> Result<BTreeMap<String, String>, Error> {
         self.client.permissions().authorize(Permission::group(self.operation, group))?;

@@ -118,8 +118,7 @@ async fn describe_configs(
     request: v1::DescribeConfigsRequest,
 ) -> Answer<v1::DescribeConfigsResponse> {
     check_scope(request.scope)?;
-    let name = &call.broker.topic(&request.name)?.name;
-    let topic = call.broker.configs().of_topic(name)?;
+    let topic = call.broker.configs().of_found(call.broker.topic(&request.name)?)?;
     let mut configs = configs(&call.broker, &topic);
     if let Some(unknown) = request.keys.iter().find(|key| !configs.iter().any(|config| config.key == **key)) {
         return Err(invalid("keys", format!("a topic has no config {unknown:?}")).into());

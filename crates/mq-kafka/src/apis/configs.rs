@@ -70,8 +70,7 @@ pub(super) async fn describe_configs(
 fn describe(call: &Call, image: &Image, resource_type: i8, name: &str) -> Result<Vec<Config>> {
     match resource_type {
         TOPIC => {
-            call.topic(name)?; // an unknown topic is reported before forbidden configs
-            let topic = call.broker.configs().of_topic(name)?;
+            let topic = call.broker.configs().of_found(call.topic(name)?)?;
             Ok(topic_configs::describe(call, image, &topic))
         }
         BROKER => broker_configs::describe(call, image, name),
