@@ -55,6 +55,11 @@ impl Failure {
             Failure::Status(status) => status,
         }
     }
+
+    /// Counts a failure that the client is not told of.
+    pub(crate) fn count(self, broker: &BrokerSession) {
+        drop(self.into_status(broker));
+    }
 }
 
 /// The failure for an error that the broker has counted already, as it does with those of its calls.

@@ -96,7 +96,9 @@ async fn serve(
     }
     // The member stays in the group: its client continues on another broker.
     stream.phase = Phase::Stopping;
-    let _ = timeout(STOPPING_PATIENCE, stream.finish()).await;
+    if let Ok(Err(failure)) = timeout(STOPPING_PATIENCE, stream.finish()).await {
+        failure.count(&call.broker);
+    }
     Err(stopping())
 }
 

@@ -104,7 +104,9 @@ async fn serve(
         () = stop.cancelled() => {}
     }
     stream.end();
-    let _ = timeout(STOPPING_PATIENCE, stream.run()).await;
+    if let Ok(Err(failure)) = timeout(STOPPING_PATIENCE, stream.run()).await {
+        failure.count(&call.broker);
+    }
     Err(stopping())
 }
 
