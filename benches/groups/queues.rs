@@ -7,7 +7,7 @@ use mq_benches::meter;
 use mq_benches::report::{Entry, Row, Target};
 use mq_engine::api::{self, Acks, Produce};
 use mq_engine::controller::{self, BrokerInfo, Configure, QueueAction, QueueChange};
-use mq_engine::queues::{self, Ack, Acknowledge, Facts, Operation, Pull, Scanned, Token, Verdict};
+use mq_engine::queues::{self, Ack, Acknowledge, Operation, Pull, RecordInfo, Scanned, Token, Verdict};
 use mq_engine::{CatchUpLimits, Effect, Engine, Input, Now, Options, RequestId};
 use mq_types::batch::{BatchBuilder, NewRecord, ValidateOptions, ValidatedBatch, validate};
 use mq_types::compression::Compression;
@@ -151,7 +151,7 @@ impl Shard {
                     }
                     Effect::Send { message, .. } => inputs.push(Input::Peer(message)),
                     Effect::Scan(scan) => {
-                        let records = Offset::each(scan.locations.clone()).map(facts).collect();
+                        let records = Offset::each(scan.locations.clone()).map(record_info).collect();
                         inputs.push(Input::Scanned {
                             outcome: Ok(Scanned { records, until: scan.locations.end }),
                             scan,
@@ -170,16 +170,16 @@ impl Shard {
     }
 }
 
-fn facts(location: Offset) -> Facts {
+fn record_info(location: Offset) -> RecordInfo {
     let (key, priority) = (1 + location.0 * 7_919 % KEYS, (location.0 % 4) as u8);
-    Facts {
+    RecordInfo {
         location,
         size_bytes: 100,
         value_bytes: 100,
         key,
         priority,
         appended_at_ms: NOW.wall_ms,
-        ..Facts::default()
+        ..RecordInfo::default()
     }
 }
 

@@ -10,7 +10,7 @@ use crate::server::Server;
 use mq_broker::tls::{self, Accepted, Port, Stream};
 use mq_exchanges::VirtualHost;
 use mq_exchanges::refusal::CONNECTION_FORCED;
-use mq_port::{CallBudget, Connection, Place};
+use mq_port::{CallBudget, Connection, ConnectionSlot};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -34,8 +34,8 @@ struct Socket {
 }
 
 /// Serves a connection until it ends.
-pub(crate) async fn serve(server: Arc<Server>, place: Place, socket: std::net::TcpStream) {
-    let (pool, connection) = (&server.pool, &place.connection);
+pub(crate) async fn serve(server: Arc<Server>, slot: ConnectionSlot, socket: std::net::TcpStream) {
+    let (pool, connection) = (&server.pool, &slot.connection);
     let warn = |why: &str| {
         // Quoted, because the texts have names in them that the client has chosen.
         pool.warn(&format!("the AMQP client at {} is disconnected: {why:?}", connection.session.address));
@@ -77,7 +77,7 @@ pub(crate) async fn serve(server: Arc<Server>, place: Place, socket: std::net::T
     }
 }
 
-/// The end of a connection that the broker closes. Only an operator's reason is sent: otherwise the place or the memory
+/// The end of a connection that the broker closes. Only an operator's reason is sent: otherwise the slot or the memory
 /// of the connection is needed at once.
 fn closed(connection: &Connection) -> Ending {
     match connection.close_reason() {

@@ -44,7 +44,7 @@ impl FrontEnd for Amqp {
         let exchanges = Arc::clone(self.exchanges.get().expect("the exchanges start before the front ends"));
         let server =
             Arc::new(Server { pool, exchanges, virtual_hosts: self.virtual_hosts, stopping, budgets });
-        let serve = move |_, place, socket| connection::serve(Arc::clone(&server), place, socket);
+        let serve = move |_, slot, socket| connection::serve(Arc::clone(&server), slot, socket);
         Box::pin(ports.serve_tcp("amqp", serve))
     }
 

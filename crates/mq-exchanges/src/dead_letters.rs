@@ -1,7 +1,7 @@
 //! Routes dead letters by their queue's dead-letter exchange.
 
 use crate::deaths;
-use crate::message::{Message, Notes, RecordOptions};
+use crate::message::{HiddenHeaders, Message, RecordOptions};
 use crate::routing::{self, KEYS_MAX_COUNT};
 use crate::start::Exchanges;
 use crate::storing::Target;
@@ -22,7 +22,7 @@ struct RoutedLetter<'a> {
 }
 
 /// Queues a copy of a dead letter for each of its queues that has none yet.
-pub(crate) async fn pass_on(
+pub(crate) async fn republish(
     exchanges: &Exchanges,
     letter: DeadLetter<'_>,
     when_full: WhenFull,
@@ -50,24 +50,24 @@ async fn route<'a>(
     let DeadLetter { image, from, death, record, .. } = letter;
     let host = image.topology.hosts.get(&from.host).ok_or(DiscardCause::NoRoute)?;
     let mut message = Message::of_record_unbounded(record, &from.queue, from.stamp);
-    let mut notes = Notes::of_record(record);
+    let mut hidden = HiddenHeaders::of_record(record);
     if let Some(headers) = &mut message.properties.headers {
         headers.remove("BCC");
         // As in RabbitMQ, a message that a client publishes again begins a new history.
-        if std::mem::take(&mut notes.has_published_deaths) {
+        if std::mem::take(&mut hidden.has_published_deaths) {
             headers.remove(deaths::HISTORY);
         }
     }
     // Any producer can write a record's headers, so they may have more keys than a publisher may use.
-    let visible_keys = routing::keys(&message).take(if notes.ignores_cc { 1 } else { KEYS_MAX_COUNT });
+    let visible_keys = routing::keys(&message).take(if hidden.ignores_cc { 1 } else { KEYS_MAX_COUNT });
     let mut keys = Vec::from_iter(visible_keys.map(Value::from));
     let died_in = deaths::add(&mut message, &from.queue, keys.clone(), death);
     message.exchange.clone_from(&from.exchange);
     if let Some(key) = &from.key {
         message.routing_key.clone_from(key);
         keys = vec![key.as_str().into()];
-        notes = Notes { ignores_cc: message.header("CC").is_some(), ..Notes::default() };
-    } else if let Some(Value::Array(blind)) = &notes.blind_copies {
+        hidden = HiddenHeaders { ignores_cc: message.header("CC").is_some(), ..HiddenHeaders::default() };
+    } else if let Some(Value::Array(blind)) = &hidden.blind_copies {
         keys.extend(blind.iter().take(KEYS_MAX_COUNT - keys.len()).cloned());
     }
     let route = routing::route_by(host, &message, &keys).await;
@@ -82,7 +82,7 @@ async fn route<'a>(
         return Err(if is_cycle { DiscardCause::Cycle } else { DiscardCause::NoRoute });
     }
     let options =
-        RecordOptions { is_delayed: route.is_delayed, notes, dead: Some(record), ..Default::default() };
+        RecordOptions { is_delayed: route.is_delayed, hidden, dead: Some(record), ..Default::default() };
     Ok(RoutedLetter { message, options, targets, path })
 }
 
@@ -96,6 +96,6 @@ fn queue_copy(exchanges: &Exchanges, target: &Target<'_>, letter: &RoutedLetter<
     for header in record.headers.iter_mut().filter(|header| header.key == DEAD_PATH_HEADER) {
         header.value = Some(value.clone());
     }
-    let options = RecordOptions { notes: options.notes.clone(), dead: Some(&record), ..*options };
+    let options = RecordOptions { hidden: options.hidden.clone(), dead: Some(&record), ..*options };
     exchanges.queue_copy(target, message, &options)
 }

@@ -8,14 +8,14 @@ use mq_broker::amqp::{decode, has_stamp, header, stored};
 use mq_broker::queues::{APPENDED_AT_HEADER, COPY_OF_HEADER, DELIVER_AT_HEADER, PRIORITY_HEADER, TTL_HEADER};
 use mq_types::batch::{NewRecord, Record};
 
-/// The header with a message's [`Notes`], as a table. Most messages have none.
-const NOTES_HEADER: &str = "mq-amqp-notes";
+/// The header with a message's [`HiddenHeaders`], as a table. Most messages have none.
+const HIDDEN_HEADER: &str = "mq-amqp-notes";
 /// The header in which a dead letter keeps a key that cannot be a routing key.
 const DEAD_KEY_HEADER: &str = "mq-dead-key";
 /// The headers of a record that say nothing about its dead letter.
 const OUTDATED_HEADERS: [&str; 7] = [
     AMQP_HEADER,
-    NOTES_HEADER,
+    HIDDEN_HEADER,
     STAMP_HEADER,
     TTL_HEADER,
     DELIVER_AT_HEADER,
@@ -44,7 +44,7 @@ pub struct Message {
 
 /// What a record keeps for the routing of its dead letter, hidden from consumers.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Notes {
+pub(crate) struct HiddenHeaders {
     /// The header `BCC`.
     pub(crate) blind_copies: Option<Value>,
     /// Whether a queue has replaced its routing keys, so that the header `CC` routes no more.
@@ -58,7 +58,7 @@ pub(crate) struct Notes {
 pub(crate) struct RecordOptions<'a> {
     /// Whether the message has passed an exchange that delays, so that its header `x-delay` counts.
     pub(crate) is_delayed: bool,
-    pub(crate) notes: Notes,
+    pub(crate) hidden: HiddenHeaders,
     /// The record whose dead letter the message is.
     pub(crate) dead: Option<&'a Record>,
     /// The message's priority in its queue.
@@ -155,7 +155,7 @@ impl Message {
             (PRIORITY_HEADER, how.priority.map(|priority| digits(priority.into()))),
             (TTL_HEADER, self.ttl_ms().map(digits)),
             (DELIVER_AT_HEADER, delay_ms.map(|ms| digits(now_ms.saturating_add(ms)))),
-            (NOTES_HEADER, how.notes.encode()),
+            (HIDDEN_HEADER, how.hidden.encode()),
             (STAMP_HEADER, how.stamp.filter(|_| self.properties.user_id.is_some()).map(digits)),
         ];
         let (mut headers, mut count) = ([(AMQP_HEADER, Some(&*own)); 6], 1);
@@ -185,11 +185,11 @@ impl Message {
     }
 }
 
-impl Notes {
-    pub(crate) fn of_record(record: &Record) -> Notes {
-        let bytes = header(record, NOTES_HEADER).filter(|bytes| bytes.len() <= DECODED_BYTES_MAX);
+impl HiddenHeaders {
+    pub(crate) fn of_record(record: &Record) -> HiddenHeaders {
+        let bytes = header(record, HIDDEN_HEADER).filter(|bytes| bytes.len() <= DECODED_BYTES_MAX);
         let mut table = bytes.map(stored).unwrap_or_default();
-        Notes {
+        HiddenHeaders {
             blind_copies: table.remove("BCC"),
             ignores_cc: table.get("ignores-CC").is_some(),
             has_published_deaths: table.get("published-x-death").is_some(),
@@ -197,7 +197,7 @@ impl Notes {
     }
 
     fn encode(&self) -> Option<Bytes> {
-        if *self == Notes::default() {
+        if *self == HiddenHeaders::default() {
             return None;
         }
         let fields = [
@@ -255,13 +255,13 @@ mod tests {
 
     #[test]
     fn notes_keep_their_bytes() {
-        let notes = Notes {
+        let hidden = HiddenHeaders {
             blind_copies: Some(Value::Array(vec!["q".into()])),
             ignores_cc: true,
             has_published_deaths: true,
         };
         let expected = b"\x03BCCA\0\0\0\x06S\0\0\0\x01q\x0aignores-CCV\x11published-x-deathV";
-        assert_eq!(notes.encode().as_deref(), Some(&expected[..]));
-        assert_eq!(Notes::default().encode(), None);
+        assert_eq!(hidden.encode().as_deref(), Some(&expected[..]));
+        assert_eq!(HiddenHeaders::default().encode(), None);
     }
 }

@@ -52,8 +52,8 @@ impl fmt::Debug for Exchanges {
 }
 
 impl ExchangeCalls for Exchanges {
-    fn pass_on<'a>(&'a self, letter: DeadLetter<'a>, when_full: WhenFull) -> BoxFuture<'a, QueuedCopies> {
-        Box::pin(dead_letters::pass_on(self, letter, when_full))
+    fn republish<'a>(&'a self, letter: DeadLetter<'a>, when_full: WhenFull) -> BoxFuture<'a, QueuedCopies> {
+        Box::pin(dead_letters::republish(self, letter, when_full))
     }
 
     fn has_ended(&self, owner: ConsumerId) -> bool {

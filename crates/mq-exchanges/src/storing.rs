@@ -2,7 +2,7 @@
 
 use crate::arguments::MAX_PRIORITY;
 use crate::deaths;
-use crate::message::{Message, Notes, RecordOptions};
+use crate::message::{HiddenHeaders, Message, RecordOptions};
 use crate::routing::Route;
 use crate::start::Exchanges;
 use mq_broker::amqp::{DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY, QueueType, stored};
@@ -72,12 +72,12 @@ pub(crate) struct Target<'a> {
 
 /// The options for a message that a client has published.
 fn client_options(message: &Message, route: &Route<'_>) -> RecordOptions<'static> {
-    let notes = Notes {
+    let hidden = HiddenHeaders {
         blind_copies: message.header("BCC").cloned(),
         ignores_cc: false,
         has_published_deaths: message.header(deaths::HISTORY).is_some(),
     };
-    RecordOptions { is_delayed: route.is_delayed, notes, ..RecordOptions::default() }
+    RecordOptions { is_delayed: route.is_delayed, hidden, ..RecordOptions::default() }
 }
 
 impl Target<'_> {
@@ -91,15 +91,15 @@ impl Target<'_> {
         let is_stored = |priority: &u8| {
             *priority > QUORUM_PRIORITY_NORMAL || (*priority > 0 && !self.arguments().has_quorum_priorities)
         };
-        // Readers of the topic see the notes, so blind copies are named only where they are needed.
+        // Readers of the topic see hidden headers, so blind copies are named only where they are needed.
         let blind_copies = options
-            .notes
+            .hidden
             .blind_copies
             .as_ref()
             .filter(|_| self.arguments().routes_dead_letters_by_their_keys);
         let how = RecordOptions {
             priority: message.properties.priority.filter(is_stored),
-            notes: Notes { blind_copies: blind_copies.cloned(), ..options.notes },
+            hidden: HiddenHeaders { blind_copies: blind_copies.cloned(), ..options.hidden },
             stamp: self.queue.stamp,
             ..*options
         };

@@ -15,7 +15,7 @@ use futures::FutureExt;
 use mq_broker::auth::Meter;
 use mq_broker::tls::{Accepted, Port, Stream};
 use mq_kafka_wire::{self as wire, Frame, RequestHeader};
-use mq_port::Place;
+use mq_port::ConnectionSlot;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -36,8 +36,13 @@ const CLOSE_PAUSE: Duration = Duration::from_secs(1);
 const LINGER_TIME_MAX: Duration = Duration::from_millis(250);
 
 /// Serves a connection of the listener with this number until it ends.
-pub(crate) async fn serve(server: Arc<Server>, listener: usize, place: Place, socket: std::net::TcpStream) {
-    let (pool, connection) = (&server.pool, &place.connection);
+pub(crate) async fn serve(
+    server: Arc<Server>,
+    listener: usize,
+    slot: ConnectionSlot,
+    socket: std::net::TcpStream,
+) {
+    let (pool, connection) = (&server.pool, &slot.connection);
     let served = async {
         let opened =
             timeout(pool.limits.handshake_max(), pool.open(Port::Kafka, socket, &connection.session));

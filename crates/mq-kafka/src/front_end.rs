@@ -24,8 +24,7 @@ impl FrontEnd for Kafka {
     fn serve(self: Box<Self>, ports: Ports) -> BoxFuture<'static, ()> {
         let server =
             Arc::new(Server::new(Arc::clone(&ports.pool), self.auto_create_topics, ports.stopping.clone()));
-        let serve =
-            move |number, place, socket| connection::serve(Arc::clone(&server), number, place, socket);
+        let serve = move |number, slot, socket| connection::serve(Arc::clone(&server), number, slot, socket);
         Box::pin(ports.serve_tcp("kafka", serve))
     }
 }

@@ -6,30 +6,30 @@ use parking_lot::Mutex;
 use std::collections::{BTreeSet, HashMap};
 use tokio::sync::Notify;
 
-/// How the queues stand that this broker leads, as their engines have last said.
+/// The latest summary of each queue that this broker leads.
 #[derive(Default)]
 pub struct LedQueues {
     summaries: Mutex<HashMap<QuorumId, Vec<Summary>>>,
     /// The partitions whose newest summaries have not been looked at for maintenance.
-    news: Mutex<BTreeSet<QuorumId>>,
-    has_news: Notify,
+    due: Mutex<BTreeSet<QuorumId>>,
+    has_due: Notify,
 }
 
-/// Whether the leader of a queue may have something to do unasked.
+/// Whether a queue has dead letters to pass on, has records that pin the log, or is abandoned.
 pub fn may_need_maintenance(summary: &Summary) -> bool {
     summary.dead_count > 0 || summary.is_pinning || summary.is_abandoned
 }
 
 impl LedQueues {
     pub(crate) fn publish(&self, quorum: QuorumId, summaries: Vec<Summary>) {
-        let is_news = summaries.iter().any(may_need_maintenance);
+        let is_due = summaries.iter().any(may_need_maintenance);
         match summaries.is_empty() {
             true => self.summaries.lock().remove(&quorum),
             false => self.summaries.lock().insert(quorum, summaries),
         };
-        if is_news {
-            self.news.lock().insert(quorum);
-            self.has_news.notify_one();
+        if is_due {
+            self.due.lock().insert(quorum);
+            self.has_due.notify_one();
         }
     }
 
@@ -50,20 +50,20 @@ impl LedQueues {
         self.summaries.lock().get(&quorum).is_some_and(|all| all.iter().any(|it| it.dead_count > 0))
     }
 
-    /// Completes when there may be news to take.
+    /// Completes when a partition may need maintenance.
     pub async fn changed(&self) {
-        self.has_news.notified().await;
+        self.has_due.notified().await;
     }
 
-    /// Takes the partitions with news, but leaves those that are `busy`.
-    pub fn take_news(&self, busy: &BTreeSet<QuorumId>) -> Vec<QuorumId> {
-        self.news.lock().extract_if(.., |quorum| !busy.contains(quorum)).collect()
+    /// Takes the partitions that need maintenance, but leaves those that are `busy`.
+    pub fn take_due(&self, busy: &BTreeSet<QuorumId>) -> Vec<QuorumId> {
+        self.due.lock().extract_if(.., |quorum| !busy.contains(quorum)).collect()
     }
 
-    /// Makes news of all partitions that still have something to do.
-    pub fn repeat_news(&self) {
+    /// Marks all partitions whose maintenance is left over.
+    pub fn mark_left_over(&self) {
         let all = self.summaries.lock();
         let left = all.iter().filter(|(_, all)| all.iter().any(may_need_maintenance));
-        self.news.lock().extend(left.map(|(quorum, _)| quorum));
+        self.due.lock().extend(left.map(|(quorum, _)| quorum));
     }
 }

@@ -12,7 +12,7 @@ use mq_auth::Session;
 use mq_engine::Input;
 use mq_engine::api::Error;
 use mq_engine::fetch::Isolation;
-use mq_engine::queues::{Facts, Scan, Scanned};
+use mq_engine::queues::{RecordInfo, Scan, Scanned};
 use mq_log::ReadBatches;
 use mq_types::{Offset, QuorumId};
 use std::ops::Range;
@@ -130,15 +130,15 @@ impl ScanReader {
 }
 
 fn scanned(scan: Scan, span: Result<Arc<Span>, Error>) -> Input {
-    let outcome = span.map(|span| facts(&span, &scan)).map_err(|error| error.to_string());
+    let outcome = span.map(|span| select_records(&span, &scan)).map_err(|error| error.to_string());
     Input::Scanned { scan, outcome }
 }
 
-fn facts(span: &Span, scan: &Scan) -> Scanned {
+fn select_records(span: &Span, scan: &Scan) -> Scanned {
     let until = scan.locations.end.min(Offset(span.offsets.end));
     let wanted = span.position(scan.locations.start.0)..span.position(until.max(scan.locations.start).0);
     Scanned {
-        records: wanted.map(|at| Facts::of(&span.records[at], span.appended_at_ms[at])).collect(),
+        records: wanted.map(|at| RecordInfo::of(&span.records[at], span.appended_at_ms[at])).collect(),
         until,
     }
 }

@@ -8,7 +8,7 @@ use crate::connection::Connection;
 use crate::handshake_stream::HandshakeStream;
 use crate::http_listeners::{Incoming, incoming};
 use crate::listeners::{Ports, serve_each};
-use crate::pool::{Place, Pool};
+use crate::pool::{ConnectionSlot, Pool};
 use http::{Request, Response};
 use hyper::body::{Body, Incoming as RequestBody};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -82,13 +82,13 @@ pub async fn serve_http<S, B>(
     B: Body<Data: Send, Error: Into<BoxError>> + Send + 'static,
 {
     let (pool, stopping) = (&pool, &stopping);
-    let serve = move |place: Place, incoming| {
+    let serve = move |slot: ConnectionSlot, incoming| {
         let (builder, window) = builder(pool);
-        let (pool, connection) = (Arc::clone(pool), Arc::clone(&place.connection));
+        let (pool, connection) = (Arc::clone(pool), Arc::clone(&slot.connection));
         let serving = Serving { pool, connection, builder, protocol, stopping: stopping.clone() };
         let service = service.clone();
         async move {
-            let _held = (place, window);
+            let _held = (slot, window);
             serving.connection.close.run_until_cancelled(serving.run(incoming, service)).await;
         }
     };

@@ -31,7 +31,7 @@ pub use http_server::{HttpProtocol, serve_http};
 pub use limits::{ENVELOPE_BYTES, Limits};
 pub use listeners::Ports;
 pub use login::Login;
-pub use pool::{Place, Pool};
+pub use pool::{ConnectionSlot, Pool};
 pub use request_budget::{RequestBudget, RequestPermit};
 pub use response_budget::{
     COPIES, CallBudget, FollowedPartitions, RETRY_AFTER_MS, ResponseBudget, ResponsePermit,

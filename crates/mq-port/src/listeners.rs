@@ -1,6 +1,6 @@
-//! Accepts the connections of a front end, and gives each its place in the pool.
+//! Accepts the connections of a front end, and gives each its slot in the pool.
 
-use crate::pool::{Place, Pool};
+use crate::pool::{ConnectionSlot, Pool};
 use futures::future::join_all;
 use futures::stream::{self, Stream, StreamExt};
 use mq_broker::Session;
@@ -30,12 +30,12 @@ pub struct Ports {
 }
 
 impl Ports {
-    /// Serves a protocol that runs directly on TCP: runs `serve` for each connection, on the thread of its place and
+    /// Serves a protocol that runs directly on TCP: runs `serve` for each connection, on the thread of its slot and
     /// with the number of its listener. Returns when the front end stops and all connections have ended.
     pub async fn serve_tcp<F: Future<Output = ()> + Send + 'static>(
         self,
         protocol: &'static str,
-        serve: impl Fn(usize, Place, std::net::TcpStream) -> F,
+        serve: impl Fn(usize, ConnectionSlot, std::net::TcpStream) -> F,
     ) {
         let accept = |accepted: io::Result<(TcpStream, SocketAddr)>| {
             let (socket, session) = on_port(accepted?, protocol)?;
@@ -44,20 +44,20 @@ impl Ports {
         };
         let serve = &serve;
         let listen = |(number, listener)| {
-            let serve = move |place, socket| serve(number, place, socket);
+            let serve = move |slot, socket| serve(number, slot, socket);
             serve_each(&self.pool, accepted(listener).map(accept), &self.stopping, serve)
         };
         join_all(self.listeners.into_iter().enumerate().map(listen)).await;
     }
 }
 
-/// Runs `serve` for each connection that gets a place. Closes the listeners when `stopping` is cancelled, and returns
+/// Runs `serve` for each connection that gets a slot. Closes the listeners when `stopping` is cancelled, and returns
 /// when all connections have ended. Dropping the future closes them.
 pub(crate) async fn serve_each<Socket, F: Future<Output = ()> + Send + 'static>(
     pool: &Pool,
     mut incoming: impl Stream<Item = io::Result<(Socket, Session)>> + Unpin,
     stopping: &CancellationToken,
-    serve: impl Fn(Place, Socket) -> F,
+    serve: impl Fn(ConnectionSlot, Socket) -> F,
 ) {
     let mut open = JoinSet::new();
     let mut stopping = pin!(stopping.cancelled());
@@ -70,9 +70,9 @@ pub(crate) async fn serve_each<Socket, F: Future<Output = ()> + Send + 'static>(
         };
         match accepted {
             Ok((socket, session)) => {
-                let Some(place) = pool.admit(session).await else { continue };
-                let runtime = place.worker.runtime.clone();
-                open.spawn_on(serve(place, socket), &runtime);
+                let Some(slot) = pool.admit(session).await else { continue };
+                let runtime = slot.worker.runtime.clone();
+                open.spawn_on(serve(slot, socket), &runtime);
             }
             Err(error) => {
                 pool.warn(&format!("could not accept a connection: {error}"));

@@ -1,7 +1,7 @@
 //! The connections of all ports: how many may be open, which thread serves each, and their handshakes of TLS.
 //!
 //! While rules are enforced, a connection on which nobody has logged in is a *stranger*. It is closed after a while, and
-//! at once if a new connection needs its place. So strangers cannot keep users out by taking all connections.
+//! at once if a new connection needs its slot. So strangers cannot keep users out by taking all connections.
 
 use crate::connection::Connection;
 use crate::limits::{ENVELOPE_BYTES, Limits};
@@ -53,15 +53,15 @@ pub struct Pool {
     handshakes: Workers,
 }
 
-/// A connection's place in the pool, which is free again when this is dropped.
-pub struct Place {
+/// A connection's slot in the pool, which is free again when this is dropped.
+pub struct ConnectionSlot {
     /// The connection.
     pub connection: Arc<Connection>,
     pub(crate) worker: WorkerSlot,
     _permit: OwnedSemaphorePermit,
 }
 
-impl Drop for Place {
+impl Drop for ConnectionSlot {
     /// Work that outlives the socket may keep the [`Connection`], which must not be listed as open any more.
     fn drop(&mut self) {
         self.connection.close.cancel();
@@ -95,8 +95,8 @@ impl Pool {
         })
     }
 
-    /// A place for a new connection. `None`: there is none; close it, so that its client tries another broker at once.
-    pub(crate) async fn admit(&self, session: Session) -> Option<Place> {
+    /// A slot for a new connection. `None`: there is none; close it, so that its client tries another broker at once.
+    pub(crate) async fn admit(&self, session: Session) -> Option<ConnectionSlot> {
         let permit = match session.is_local() {
             true => Arc::clone(&self.local_permits).try_acquire_owned().ok()?,
             false => self.acquire_permit().await?,
@@ -117,7 +117,7 @@ impl Pool {
             newcomers.retain(|weak| weak.upgrade().is_some_and(|it| !it.is_admitted()));
         }
         newcomers.push(Arc::downgrade(&connection));
-        Some(Place { connection, worker: self.workers.assign(), _permit: permit })
+        Some(ConnectionSlot { connection, worker: self.workers.assign(), _permit: permit })
     }
 
     /// Makes the handshake of TLS, if the broker has certificates. The result belongs to the caller's runtime. The

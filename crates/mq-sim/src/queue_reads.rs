@@ -11,7 +11,7 @@ use mq_engine::Input;
 use mq_engine::api::Error;
 use mq_engine::client::copies::CopyBatch;
 use mq_engine::fetch::Isolation;
-use mq_engine::queues::{Facts, Scan, Scanned};
+use mq_engine::queues::{RecordInfo, Scan, Scanned};
 use mq_log::{MemDisk, ReadError, Reader};
 use mq_types::batch::Record;
 use mq_types::{Offset, QuorumId};
@@ -66,7 +66,7 @@ impl Broker {
                         .filter(|batch| !batch.attributes().is_control())
                         .flat_map(payload::decoded);
                     let wanted = found.filter(|record| scan.locations.contains(&record.offset));
-                    records.extend(wanted.map(|record| Facts::of(&record, appended_at_ms)));
+                    records.extend(wanted.map(|record| RecordInfo::of(&record, appended_at_ms)));
                     Ok(())
                 });
                 filtered

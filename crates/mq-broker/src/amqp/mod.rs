@@ -1,13 +1,13 @@
 //! What holds for the topics of AMQP's queues through whichever port they are reached, and where `mq-exchanges` joins
 //! the broker.
 //!
-//! Reading order: `names` (queues as topics), `declaration`, `user_ids`, `streams`, `dead_letter_exchange`, `sink` (what
+//! Reading order: `names` (queues as topics), `declaration`, `user_ids`, `streams`, `dead_letter_exchange`, `exchange_calls` (what
 //! the broker asks of the exchanges), `trusted` (what they ask of the broker).
 
 mod dead_letter_exchange;
 mod declaration;
+mod exchange_calls;
 mod names;
-mod sink;
 mod streams;
 mod trusted;
 mod user_ids;
@@ -18,9 +18,9 @@ pub use dead_letter_exchange::DeadLetterExchange;
 pub use declaration::{
     DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY, DEAD_LETTER_STRATEGY, OVERFLOW, QUEUE_TYPE, QueueType, stored,
 };
+pub(crate) use exchange_calls::AttachedExchanges;
+pub use exchange_calls::{DeadLetter, ExchangeCalls, QueuedCopies};
 pub use names::{EXCLUSIVE_PREFIX, Names, needs_no_rule, queue_permission, topic_name};
-pub(crate) use sink::AttachedExchanges;
-pub use sink::{DeadLetter, ExchangeCalls, QueuedCopies};
 pub(crate) use streams::{check_added_partitions, correct_for_stream};
 pub use trusted::{DirectReply, ReplyMessage, TrustedBroker};
 pub use user_ids::{AMQP_HEADER, DECODED_BYTES_MAX, PROPERTIES_BYTES_MAX, STAMP_HEADER};

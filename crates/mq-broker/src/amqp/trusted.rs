@@ -3,7 +3,7 @@
 //! Rules for AMQP name exchanges and queues: whoever may write to an exchange reaches the topics behind it. So the
 //! exchanges check the client's permission by that name, and then act with these calls.
 
-use super::sink::ExchangeCalls;
+use super::exchange_calls::ExchangeCalls;
 use crate::api::Error;
 use crate::broker::Broker;
 use crate::queueing::{Publisher, Queues};
@@ -91,7 +91,7 @@ impl TrustedBroker {
 
     /// The counts of a queue in one partition, with all records that were appended before the call.
     pub async fn summary(&self, client: &Session, of: &QueuePartition) -> Result<Box<Summary>, Error> {
-        self.queues.call_queue(&Caller::new(client.clone()), of, Operation::Describe(true)).await?.try_into()
+        self.queues.call_queue(&Caller::new(client.clone()), of, Operation::DESCRIBE_AS_USE).await?.try_into()
     }
 
     /// Waits a little until a queue that is about to end has passed its dead letters on. Returns whether it has none left.

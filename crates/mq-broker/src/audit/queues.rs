@@ -66,7 +66,7 @@ pub(super) fn queue_change(image: &Image, change: &QueueChange) -> String {
 pub(crate) fn records_change(of: &QueuePartition, operation: &Operation) -> Option<String> {
     let queue = || format!("{}/{}", queue(&of.queue.topic, &of.queue.group), of.partition);
     Some(match operation {
-        Operation::Cancel(it) => format!("cancel records of {}: offsets {}", queue(), list(&it.offsets)),
+        Operation::Settle(it) => format!("cancel records of {}: offsets {}", queue(), list(&it.offsets)),
         Operation::Redrive(it) if it.offsets.is_empty() => format!("redrive {}: all dead letters", queue()),
         Operation::Redrive(it) => format!("redrive {}: offsets {}", queue(), list(&it.offsets)),
         Operation::Purge(true) => format!("purge {}: all dead letters", queue()),

@@ -207,7 +207,7 @@ fn changes_of_queues_name_the_queue_as_its_clients_know_it() {
     let of = QueuePartition { queue, partition: 0 };
     let offsets = |offsets: &[u64]| Offsets { offsets: offsets.to_vec() };
     for (operation, verb, rest) in [
-        (Operation::Cancel(offsets(&[4, 5])), "cancel records of", ": offsets [4, 5]"),
+        (Operation::Settle(offsets(&[4, 5])), "cancel records of", ": offsets [4, 5]"),
         (Operation::Redrive(offsets(&[4])), "redrive", ": offsets [4]"),
         (Operation::Redrive(offsets(&[])), "redrive", ": all dead letters"),
         (Operation::Purge(true), "purge", ": all dead letters"),
@@ -216,7 +216,7 @@ fn changes_of_queues_name_the_queue_as_its_clients_know_it() {
     ] {
         assert_eq!(records_change(&of, &operation), Some(format!("{verb} {bills}/0{rest}")));
     }
-    assert_eq!(records_change(&of, &Operation::Describe(true)), None);
+    assert_eq!(records_change(&of, &Operation::DESCRIBE_AS_USE), None);
 }
 
 #[test]

@@ -12,7 +12,7 @@ use mq_engine::client::dead_letters::{CopyOutcomes, DeadLetters, Letter};
 use mq_engine::controller::{DeclaredQueue, Image, QueueConfig, QueueInfo, Topic};
 use mq_engine::queues::{
     APPENDED_AT_HEADER, COPY_OF_HEADER, Cause, DEAD_PATH_HEADER, DELIVER_AT_HEADER, DeadPath, Death,
-    DiscardCause, Facts, Selection, TTL_HEADER,
+    DiscardCause, RecordInfo, Selection, TTL_HEADER,
 };
 use mq_node::forward::Caller;
 use mq_node::{WhenFull, wall_ms};
@@ -131,7 +131,7 @@ impl Maintenance {
             }
             Destination::Exchange(from, exchanges) => {
                 let letter = DeadLetter { image, from, death, record, stored_in };
-                let queued = exchanges.pass_on(letter, WhenFull::Wait).await;
+                let queued = exchanges.republish(letter, WhenFull::Wait).await;
                 queued.map(|all| all.into_iter().map(|it| it.expect("the exchanges wait for room")).collect())
             }
         }
@@ -155,8 +155,8 @@ impl Maintenance {
             })
         };
         let origin = format!("{}@{offset}", of.resolved());
-        let facts = Facts::of(record, 0);
-        let [ttl_ms, due_ms] = [facts.ttl_ms, facts.due_ms].map(|ms| ms.map(|ms| ms.to_string()));
+        let info = RecordInfo::of(record, 0);
+        let [ttl_ms, due_ms] = [info.ttl_ms, info.due_ms].map(|ms| ms.map(|ms| ms.to_string()));
         // The headers that are removed would delay the dead letter, or let it die again.
         let mut changes = Vec::from(
             [DELIVER_AT_HEADER, TTL_HEADER, COPY_OF_HEADER, APPENDED_AT_HEADER].map(|key| (key, None)),
@@ -214,10 +214,10 @@ pub(super) async fn dead_letter_refused(
     let death = Death { cause: Cause::Overflow.into(), reason: String::new(), at_ms: wall_ms() };
     let (mut receipts, mut moved_bytes) = (Vec::new(), 0);
     for record in records.flatten().skip(stored_count as usize) {
-        moved_bytes += Facts::of(&record, 0).size_bytes as usize;
+        moved_bytes += RecordInfo::of(&record, 0).size_bytes as usize;
         let letter =
             DeadLetter { image: &image, from: &exchange, death: &death, record: &record, stored_in: &[] };
-        let copies = match exchanges.pass_on(letter, WhenFull::Refuse).await {
+        let copies = match exchanges.republish(letter, WhenFull::Refuse).await {
             Ok(copies) => copies,
             Err(cause) => {
                 queues.discards.add(quorum, queue, cause);

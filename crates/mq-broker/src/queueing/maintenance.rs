@@ -1,5 +1,5 @@
-//! What the broker that leads a queue does unasked: passes dead letters on, appends records again that pin the log, and
-//! deletes queues that are abandoned.
+//! The maintenance of the queues that this broker leads: passes dead letters on, appends records again that pin the log, and
+//! deletes queues that are abandoned. The engine's summaries of the queues (`mq_node::LedQueues`) say what is due.
 
 use super::{QueuePartition, Queues, ResolvedQueue};
 use crate::api::Error;
@@ -8,7 +8,7 @@ use mq_engine::client::copies::CopyBatch;
 use mq_engine::client::dead_letters::DeadLetters;
 use mq_engine::controller::{Image, QueueAction};
 use mq_engine::queues::{
-    Facts, Item, Offsets, Operation, PEEK_ITEMS_MAX, Peek, Peeked, Reply, Selection, Summary,
+    Item, Offsets, Operation, PEEK_ITEMS_MAX, Peek, Peeked, RecordInfo, Reply, Selection, Summary,
 };
 use mq_node::forward::Caller;
 use mq_node::may_need_maintenance;
@@ -65,10 +65,10 @@ impl Maintenance {
                 _ = retries.tick() => {
                     self.queues.publisher.forget_deleted(&self.queues.node.images.current());
                     states.retain(|quorum, _| led.has_dead_letters(*quorum));
-                    led.repeat_news();
+                    led.mark_left_over();
                 }
             }
-            for quorum in led.take_news(&busy) {
+            for quorum in led.take_due(&busy) {
                 busy.insert(quorum);
                 let maintenance = Arc::clone(self);
                 let mut queues = states.remove(&quorum).unwrap_or_default();
@@ -76,7 +76,7 @@ impl Maintenance {
                     for summary in maintenance.queues.node.views.queues.of(quorum).into_iter().filter(may_need_maintenance) {
                         let state = queues.entry(summary.queue).or_default();
                         if let Err(error) = maintenance.maintain_queue(quorum, &summary, state).await {
-                            tracing::debug!(%quorum, queue = summary.queue, %error, "a queue's chore has failed for now");
+                            tracing::debug!(%quorum, queue = summary.queue, %error, "a queue's maintenance has failed for now");
                         }
                     }
                     (quorum, queues)
@@ -113,7 +113,7 @@ impl Maintenance {
 
     async fn delete_if_abandoned(&self, queue: &ResolvedQueue, passes_on: bool) -> Result<(), Error> {
         for of in queue.partitions() {
-            match self.queues.call_queue(&self.caller, &of, Operation::Describe(false)).await? {
+            match self.queues.call_queue(&self.caller, &of, Operation::DESCRIBE).await? {
                 Reply::Described(summary)
                     if summary.is_abandoned && !(passes_on && summary.dead_count > 0) => {}
                 _ => return Ok(()),
@@ -145,7 +145,7 @@ impl Maintenance {
                 Err(error) if error.reason() == ErrorReason::CorruptLog => continue,
                 record => record?,
             };
-            size_bytes += record.as_ref().map_or(0, |record| Facts::of(record, 0).size_bytes as usize);
+            size_bytes += record.as_ref().map_or(0, |record| RecordInfo::of(record, 0).size_bytes as usize);
             records.push((item, record));
             if size_bytes >= STEP_BYTES {
                 break;
@@ -156,7 +156,7 @@ impl Maintenance {
 
     pub(super) async fn settle(&self, of: &QueuePartition, offsets: Vec<Offset>) -> Result<(), Error> {
         if !offsets.is_empty() {
-            self.queues.call_queue(&self.caller, of, Operation::Cancel(Offsets::from_iter(offsets))).await?;
+            self.queues.call_queue(&self.caller, of, Operation::Settle(Offsets::from_iter(offsets))).await?;
         }
         Ok(())
     }
@@ -193,7 +193,7 @@ impl ResolvedQueue {
         let waiting = async {
             for of in self.partitions() {
                 while let Ok(Reply::Described(summary)) =
-                    queues.call_queue(caller, &of, Operation::Describe(false)).await
+                    queues.call_queue(caller, &of, Operation::DESCRIBE).await
                     && summary.dead_count > 0
                 {
                     tokio::time::sleep(DEAD_LETTERS_POLL_INTERVAL).await;

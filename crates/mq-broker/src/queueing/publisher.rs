@@ -8,7 +8,7 @@ use super::dead_letters::dead_letter_refused;
 use crate::api::{Acks, Error};
 use crate::produce::{Produce, queue_batch};
 use mq_auth::Session;
-use mq_engine::client::publisher::{Batches, FailureContext, Oversize, Shortfall, Step};
+use mq_engine::client::publisher::{Batches, FailureContext, Oversize, PartialFailure, Step};
 use mq_engine::controller::{Image, Topic, TopicConfig};
 use mq_node::forward::Caller;
 use mq_node::{TopicPartition, WhenFull};
@@ -58,7 +58,7 @@ type BatchResult = SetOnce<Result<(), Refusal>>;
 
 /// The records of a batch that are not confirmed.
 struct Refusal {
-    shortfall: Shortfall,
+    partial_failure: PartialFailure,
     /// Whether the full queue that has refused them has made dead letters of them.
     are_dead_letters: bool,
 }
@@ -74,24 +74,31 @@ pub struct Receipt {
 
 impl Receipt {
     fn refused(quorum: QuorumId, error: Error) -> Receipt {
-        let refusal = Refusal { shortfall: Shortfall { stored_count: 0, error }, are_dead_letters: false };
+        let refusal =
+            Refusal { partial_failure: PartialFailure { stored_count: 0, error }, are_dead_letters: false };
         Receipt { quorum, result: Arc::new(SetOnce::new_with(Some(Err(refusal)))), position: 0 }
     }
 
     /// Why the record is not confirmed, if that is known by now.
     fn refusal(&self) -> Option<&Refusal> {
-        self.result.get()?.as_ref().err().filter(|refusal| self.position >= refusal.shortfall.stored_count)
+        self.result
+            .get()?
+            .as_ref()
+            .err()
+            .filter(|refusal| self.position >= refusal.partial_failure.stored_count)
     }
 
     /// Whether a full queue has refused the record, and made no dead letter of it.
     pub(super) fn is_discarded(&self) -> bool {
-        self.refusal()
-            .is_some_and(|it| it.shortfall.error.reason() == ErrorReason::QueueFull && !it.are_dead_letters)
+        self.refusal().is_some_and(|it| {
+            it.partial_failure.error.reason() == ErrorReason::QueueFull && !it.are_dead_letters
+        })
     }
 
     /// The error of a record that is too large for its topic. It is known at once.
     pub fn size_error(&self) -> Option<&Error> {
-        Some(&self.refusal()?.shortfall.error).filter(|error| error.reason() == ErrorReason::BatchTooLarge)
+        Some(&self.refusal()?.partial_failure.error)
+            .filter(|error| error.reason() == ErrorReason::BatchTooLarge)
     }
 
     /// Whether [`Receipt::outcome`] would return at once.
@@ -105,7 +112,7 @@ impl Receipt {
     /// OUTCOME_UNKNOWN: the record may be stored.
     pub async fn outcome(&self) -> Result<(), Error> {
         self.result.wait().await;
-        self.refusal().map_or(Ok(()), |refusal| Err(refusal.shortfall.error.clone()))
+        self.refusal().map_or(Ok(()), |refusal| Err(refusal.partial_failure.error.clone()))
     }
 
     /// The same for a dead letter, which is not lost if its new queue makes a dead letter of it again.
@@ -211,9 +218,12 @@ impl Sender {
             };
             let overflow = outcome.as_ref().err().filter(|it| it.error.reason() == ErrorReason::QueueFull);
             let first_refused = overflow.map(|it| it.stored_count);
-            let answer = move |are_dead_letters| {
-                drop(result.set(outcome.map_err(|shortfall| Refusal { shortfall, are_dead_letters })));
-            };
+            let answer =
+                move |are_dead_letters| {
+                    drop(result.set(
+                        outcome.map_err(|partial_failure| Refusal { partial_failure, are_dead_letters }),
+                    ));
+                };
             match first_refused {
                 Some(from) => {
                     dead_letter_refused(&queues, &caller, self.topic, self.partition, &whole, from, answer)

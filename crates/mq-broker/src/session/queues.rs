@@ -136,7 +136,7 @@ impl QueueCalls<'_> {
         let queue = ResolvedQueue::of(&self.client.topic(topic)?, group)?;
         if queue.config().starts_at_latest {
             // A record that is appended after this call must not lie before the queue's start.
-            let opened = queue.partitions().map(async |of| self.call(&of, Operation::Describe(true)).await);
+            let opened = queue.partitions().map(async |of| self.call(&of, Operation::DESCRIBE_AS_USE).await);
             futures::future::try_join_all(Vec::from_iter(opened)).await?;
         }
         Ok(queue)
@@ -165,7 +165,7 @@ impl QueueCalls<'_> {
     /// The queue is gone, or the partition has no leader.
     pub async fn describe(self, of: &QueuePartition) -> Result<Summary, Error> {
         self.authorize_on(of, Describe, Describe)?;
-        let mut summary: Box<Summary> = self.call(of, Operation::Describe(false)).await?.try_into()?;
+        let mut summary: Box<Summary> = self.call(of, Operation::DESCRIBE).await?.try_into()?;
         let image = self.client.node().images.current();
         crate::amqp::correct_for_stream(&mut summary, &image, &of.queue.topic, &of.queue.group);
         Ok(*summary)

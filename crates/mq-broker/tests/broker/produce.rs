@@ -166,7 +166,7 @@ async fn the_outcome_of_a_produce_is_unknown_after_its_timeout() {
 struct Exchanges(TrustedBroker);
 
 impl ExchangeCalls for Exchanges {
-    fn pass_on<'a>(&'a self, _: DeadLetter<'a>, _: WhenFull) -> BoxFuture<'a, QueuedCopies> {
+    fn republish<'a>(&'a self, _: DeadLetter<'a>, _: WhenFull) -> BoxFuture<'a, QueuedCopies> {
         unreachable!("the topic has no queue")
     }
 

@@ -1,7 +1,7 @@
 //! Builds the copies of stored records that a broker appends.
 
 use crate::api::{Error, Request};
-use crate::queues::Facts;
+use crate::queues::RecordInfo;
 use mq_types::batch::{BatchBuilder, NewRecord, Record, ValidateOptions, validate};
 use mq_types::{Compression, Offset, QuorumId};
 
@@ -15,7 +15,7 @@ pub struct CopyBatch {
 impl CopyBatch {
     /// Adds a copy of the record that queues know by `offset`. Offsets must ascend.
     pub fn push(&mut self, offset: Offset, record: &Record, appended_at_ms: i64) {
-        let headers = Facts::of(record, appended_at_ms).headers_of_copy(offset);
+        let headers = RecordInfo::of(record, appended_at_ms).headers_of_copy(offset);
         let changes = headers.each_ref().map(|(key, value)| (*key, Some(value.as_str())));
         if with_new_record(record, &changes, |record| self.builder.push(record)).is_ok() {
             self.originals.push(offset.0);

@@ -3,7 +3,7 @@
 //! A dead letter is settled only after its copies are stored. So a failure in between gives a second copy, and loses none.
 
 use crate::api::Error;
-use crate::queues::{Death, DiscardCause, Facts, Item};
+use crate::queues::{Death, DiscardCause, Item, RecordInfo};
 use mq_types::batch::Record;
 use mq_types::{ErrorReason, Offset, QuorumId, planted};
 use std::collections::{BTreeMap, VecDeque};
@@ -104,7 +104,8 @@ impl DeadLetters {
                 self.settlement.offsets.push(offset);
                 continue;
             };
-            let (death, size_bytes) = (death.unwrap_or_default(), Facts::of(&record, 0).size_bytes as usize);
+            let (death, size_bytes) =
+                (death.unwrap_or_default(), RecordInfo::of(&record, 0).size_bytes as usize);
             let earlier = earlier.remove(&offset).filter(|it| it.died_at_ms == death.at_ms);
             let stored_in = earlier.map(|it| it.stored_in).unwrap_or_default();
             let progress =

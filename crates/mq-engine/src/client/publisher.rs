@@ -61,7 +61,7 @@ pub struct Queued<R> {
 
 /// Which records of a batch are not confirmed, and why.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Shortfall {
+pub struct PartialFailure {
     /// The records before this position are stored.
     pub stored_count: u32,
     /// The answer for the others.
@@ -80,7 +80,7 @@ pub enum Step {
     /// The same as `Pause`, while a disk is full.
     WaitForDisk(u64),
     /// Answer the records of the batch.
-    Answer(Result<(), Shortfall>),
+    Answer(Result<(), PartialFailure>),
 }
 
 /// What the shell knows when a request fails.
@@ -104,7 +104,7 @@ pub struct Append {
     /// The error of an attempt that may have stored the batch.
     doubt: Option<Error>,
     /// The records that were cut off the batch, because a full queue has no room for them.
-    cut_off: Option<Shortfall>,
+    cut_off: Option<PartialFailure>,
 }
 
 impl<R: Clone + Default> Batches<R> {
@@ -244,10 +244,10 @@ impl Append {
         }
         let room = error.queue_room().and_then(|room| u32::try_from(room).ok()).unwrap_or(0);
         let Some(shorter) = first_records(&self.batch, room) else {
-            return Step::Answer(Err(Shortfall { stored_count: 0, error }));
+            return Step::Answer(Err(PartialFailure { stored_count: 0, error }));
         };
         self.batch = shorter;
-        self.cut_off = Some(Shortfall { stored_count: room, error });
+        self.cut_off = Some(PartialFailure { stored_count: room, error });
         self.deadline_ms = now_ms + APPEND_MS_MAX;
         self.attempt()
     }

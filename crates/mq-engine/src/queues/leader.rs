@@ -292,7 +292,7 @@ impl Leader {
             Operation::Acknowledge(acks) => {
                 return Ok(Some(Reply::Acknowledged(queue.acknowledge(&acks, context))));
             }
-            Operation::Cancel(which) => {
+            Operation::Settle(which) => {
                 return Ok(Some(Reply::Changed(queue.cancel(&which.offsets, context)?)));
             }
             Operation::Redrive(which) => {

@@ -37,7 +37,8 @@ pub use request::{
     Prefetch, PrefetchChange, Presence, Pull, Request, Role, Selection, Token, Tokens, Verdict,
 };
 pub use scan::{
-    APPENDED_AT_HEADER, COPY_OF_HEADER, DELIVER_AT_HEADER, Facts, PRIORITY_HEADER, Scan, Scanned, TTL_HEADER,
+    APPENDED_AT_HEADER, COPY_OF_HEADER, DELIVER_AT_HEADER, PRIORITY_HEADER, RecordInfo, Scan, Scanned,
+    TTL_HEADER,
 };
 pub(crate) use service::Queues;
 pub use state::QueueState;

@@ -159,7 +159,7 @@ messages! {
         /// `discarded` by the number of the cause; empty if it is 0, or if the leader's version does not tell causes
         /// apart.
         pub discarded_by_cause: Vec<u64> = 6,
-        /// Scanned records with [`Facts::has_invalid_header`](super::Facts::has_invalid_header).
+        /// Scanned records with [`RecordInfo::has_invalid_header`](super::RecordInfo::has_invalid_header).
         pub invalid_headers: u64 = 7,
         /// The offset of the newest such record.
         pub last_invalid_header_offset: Option<u64> = 8,

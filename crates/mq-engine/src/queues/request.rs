@@ -30,15 +30,15 @@ pub enum Operation {
     /// Says what has become of locked records.
     #[prost(message, tag = "3")]
     Acknowledge(Acknowledge),
-    /// Counts records and consumers. With `true`, this counts as a use of the queue (`idle.max.ms`).
+    /// Counts records and consumers: [`Operation::DESCRIBE`] or [`Operation::DESCRIBE_AS_USE`].
     #[prost(bool, tag = "4")]
     Describe(bool),
     /// Lists records without locking them.
     #[prost(message, tag = "5")]
     Peek(Peek),
-    /// Settles these records, whatever their state.
+    /// Settles these records, whatever their state: an operator cancels them, or their dead letters are passed on.
     #[prost(message, tag = "6")]
-    Cancel(Offsets),
+    Settle(Offsets),
     /// Makes these dead records ready again, with no attempts and no time to live. No offsets: all of them.
     #[prost(message, tag = "7")]
     Redrive(Offsets),
@@ -57,6 +57,11 @@ pub enum Operation {
 }
 
 impl Operation {
+    /// Leaves the queue as idle as it is.
+    pub const DESCRIBE: Operation = Operation::Describe(false);
+    /// Counts as a use of the queue (`idle.max.ms`).
+    pub const DESCRIBE_AS_USE: Operation = Operation::Describe(true);
+
     /// The request for the queue with this id.
     pub fn on(self, queue: u64) -> Request {
         Request { queue, operation: Some(self) }
@@ -66,8 +71,8 @@ impl Operation {
 impl Request {
     /// Whether the request does no harm twice. A pull is not repeated: its successor says that the reply was lost.
     pub fn is_repeatable(&self) -> bool {
-        use Operation::{Acknowledge, Cancel, Describe, Peek};
-        matches!(self.operation, Some(Acknowledge(_) | Describe(_) | Peek(_) | Cancel(_)))
+        use Operation::{Acknowledge, Describe, Peek, Settle};
+        matches!(self.operation, Some(Acknowledge(_) | Describe(_) | Peek(_) | Settle(_)))
     }
 
     /// Whether the leader may hold the request for seconds.

@@ -36,14 +36,14 @@ impl Scan {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Scanned {
     /// The records in order. Other locations below `until` have none.
-    pub records: Vec<Facts>,
+    pub records: Vec<RecordInfo>,
     /// The first location that was not read.
     pub until: Offset,
 }
 
 /// What a queue needs to know of a record.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Facts {
+pub struct RecordInfo {
     /// Where the record was read.
     pub location: Offset,
     /// The size of its key, value and headers.
@@ -66,9 +66,9 @@ pub struct Facts {
     pub has_invalid_header: bool,
 }
 
-impl Facts {
-    /// The facts of a record. A header whose value is not a number from 0 up counts as absent.
-    pub fn of(record: &Record, appended_at_ms: i64) -> Facts {
+impl RecordInfo {
+    /// Reads a record's sizes and headers. A header whose value is not a number from 0 up counts as absent.
+    pub fn of(record: &Record, appended_at_ms: i64) -> RecordInfo {
         let length = |bytes: &Option<bytes::Bytes>| bytes.as_ref().map_or(0, bytes::Bytes::len);
         let mut size_bytes = length(&record.key) + length(&record.value);
         let (mut due_ms, mut ttl_ms, mut priority, mut original_appended_at_ms) = (None, None, None, None);
@@ -87,7 +87,7 @@ impl Facts {
         }
         let hash =
             |key: &[u8]| u64::from(partitioner::murmur2(key).cast_unsigned()) | (key.len() as u64 + 1) << 32;
-        Facts {
+        RecordInfo {
             location: record.offset,
             size_bytes: u32::try_from(size_bytes).unwrap_or(u32::MAX),
             value_bytes: u32::try_from(length(&record.value)).unwrap_or(u32::MAX),

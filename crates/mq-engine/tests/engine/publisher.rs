@@ -3,7 +3,7 @@
 use mq_engine::api::Error;
 use mq_engine::client::dead_letters::{DeadLetters, Settlement};
 use mq_engine::client::publisher::{
-    APPEND_MS_MAX, Append, Batches, FailureContext, Oversize, Shortfall, Step,
+    APPEND_MS_MAX, Append, Batches, FailureContext, Oversize, PartialFailure, Step,
 };
 use mq_engine::queues::{Cause, Death, DiscardCause, Item};
 use mq_types::batch::{NewRecord, Record};
@@ -35,17 +35,17 @@ fn sent() -> Append {
     append
 }
 
-fn shortfall(step: Step) -> Shortfall {
-    let Step::Answer(Err(shortfall)) = step else { panic!("{step:?}") };
-    shortfall
+fn partial_failure(step: Step) -> PartialFailure {
+    let Step::Answer(Err(partial_failure)) = step else { panic!("{step:?}") };
+    partial_failure
 }
 
 #[test]
 fn a_batch_that_may_be_stored_is_not_called_refused() {
-    assert_eq!(shortfall(sent().failed(NO_LEADER, at(APPEND_MS_MAX))).error, NO_LEADER);
+    assert_eq!(partial_failure(sent().failed(NO_LEADER, at(APPEND_MS_MAX))).error, NO_LEADER);
     let mut append = sent();
     assert!(matches!(append.failed(UNKNOWN, at(1)), Step::Pause(_)));
-    assert_eq!(shortfall(append.failed(NO_LEADER, at(APPEND_MS_MAX))).error, UNKNOWN);
+    assert_eq!(partial_failure(append.failed(NO_LEADER, at(APPEND_MS_MAX))).error, UNKNOWN);
 }
 
 #[test]
@@ -55,14 +55,14 @@ fn a_forgotten_producer_sends_a_batch_again_only_if_it_cannot_be_stored() {
     assert!(matches!(append.attempt(), Step::GetProducerId));
     let mut append = sent();
     assert!(matches!(append.failed(UNKNOWN, at(1)), Step::Pause(_)));
-    assert_eq!(shortfall(append.failed(FORGOTTEN, at(2))).error, UNKNOWN);
+    assert_eq!(partial_failure(append.failed(FORGOTTEN, at(2))).error, UNKNOWN);
 }
 
 #[test]
 fn a_full_queue_gets_the_records_that_it_has_room_for() {
     let mut append = sent();
     assert!(matches!(append.failed(full(2), at(1)), Step::Produce(batch) if batch.record_count() == 2));
-    assert_eq!(shortfall(append.stored()), Shortfall { stored_count: 2, error: full(2) });
+    assert_eq!(partial_failure(append.stored()), PartialFailure { stored_count: 2, error: full(2) });
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn a_full_disk_is_waited_for_without_a_limit() {
     assert!(matches!(append.failed(Error::DiskFull, at(2 * APPEND_MS_MAX)), Step::WaitForDisk(_)));
     assert!(matches!(append.failed(NO_LEADER, at(3 * APPEND_MS_MAX)), Step::Pause(_)));
     let stopping = FailureContext { is_stopping: true, ..at(3 * APPEND_MS_MAX) };
-    assert_eq!(shortfall(append.failed(Error::DiskFull, stopping)).error, Error::DiskFull);
+    assert_eq!(partial_failure(append.failed(Error::DiskFull, stopping)).error, Error::DiskFull);
 }
 
 fn rejected(offset: u64, at_ms: i64) -> (Item, Option<Record>) {

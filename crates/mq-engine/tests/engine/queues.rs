@@ -157,7 +157,7 @@ impl Queue {
     }
 
     fn summary(&mut self) -> Summary {
-        match self.call(Operation::Describe(false)) {
+        match self.call(Operation::DESCRIBE) {
             Ok(Reply::Described(summary)) => *summary,
             other => panic!("{other:?}"),
         }
@@ -320,7 +320,7 @@ fn a_queue_that_is_created_again_begins_anew() {
     queue.ack(Verdict::Accept, &tokens);
     for (start, expected) in [("earliest", vec![0, 1, 2]), ("latest", vec![3])] {
         queue.alter(QueueAction::Delete(queue.id));
-        assert!(matches!(queue.call(Operation::Describe(false)), Err(Error::UnknownQueue { .. })));
+        assert!(matches!(queue.call(Operation::DESCRIBE), Err(Error::UnknownQueue { .. })));
         queue.configure(&[("start", start)]);
         queue.send(&[PLAIN]);
         assert_eq!(queue.pull_all(), expected);

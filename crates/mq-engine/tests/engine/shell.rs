@@ -5,7 +5,7 @@ use crate::passes::Passes;
 use mq_engine::api::{self, Acks, Outcome, Produce, Request};
 use mq_engine::controller::{self, BrokerInfo, Command, Image, Topic};
 use mq_engine::fetch::Isolation;
-use mq_engine::queues::{Facts, Scan, Scanned};
+use mq_engine::queues::{RecordInfo, Scan, Scanned};
 use mq_engine::{
     Effect, Engine, Event, Input, Now, Options, PartitionView, PeerMessage, Recipient, RequestId, WriteNumber,
 };
@@ -440,7 +440,7 @@ fn scan_entries(scan: &Scan, entries: &[Entry], view: &PartitionView) -> Scanned
                 Isolation::Committed.filter(view, vec![batch.clone()]).expect("the outcomes are known");
             let found = kept.iter().flat_map(|batch| batch.records(1 << 20).expect("it is valid")).flatten();
             let wanted = found.filter(|record| scan.locations.contains(&record.offset));
-            records.extend(wanted.map(|record| Facts::of(&record, entry.appended_at_ms)));
+            records.extend(wanted.map(|record| RecordInfo::of(&record, entry.appended_at_ms)));
         }
     }
     Scanned { records, until: scan.locations.end }

@@ -85,7 +85,7 @@ async fn cancel(call: &Call, request: v1::CancelRequest) -> Answer<v1::CancelRes
     if offsets.is_empty() {
         return Err(invalid("offsets", "none is named; Purge settles all records").into());
     }
-    let cancel = Operation::Cancel(parse_offsets(offsets)?);
+    let cancel = Operation::Settle(parse_offsets(offsets)?);
     Ok(v1::CancelResponse { record_count: change(call, &topic, &group, Some(partition), cancel).await? })
 }
 

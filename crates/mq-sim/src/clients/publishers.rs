@@ -16,7 +16,7 @@ use judge::{Judge, LetterId, Serial};
 use mq_engine::api::{self, Acks, Error, Produce};
 use mq_engine::client::dead_letters::DeadLetters;
 use mq_engine::client::publisher::{
-    APPEND_MS_MAX, Append, Batches, FailureContext, Oversize, Shortfall, Step,
+    APPEND_MS_MAX, Append, Batches, FailureContext, Oversize, PartialFailure, Step,
 };
 use mq_engine::controller;
 use mq_engine::queues::{Item, Offsets, Operation, Peek, Reply, Selection};
@@ -51,7 +51,7 @@ pub(crate) enum Route {
     AtLeastOnce,
 }
 
-type BatchResult = Rc<OnceCell<Result<(), Shortfall>>>;
+type BatchResult = Rc<OnceCell<Result<(), PartialFailure>>>;
 
 pub(crate) struct Publishers {
     route: Route,
@@ -249,8 +249,10 @@ impl Publishers {
             Step::Answer(outcome) => {
                 let outcome = result.get_or_init(|| outcome);
                 for receipt in receipts.extract_if(.., |receipt| receipt.result.get().is_some()) {
-                    let shortfall = outcome.as_ref().err().filter(|it| receipt.position >= it.stored_count);
-                    self.judge.answered(receipt.serial, shortfall.map_or(Ok(()), |it| Err(it.error.clone())));
+                    let partial_failure =
+                        outcome.as_ref().err().filter(|it| receipt.position >= it.stored_count);
+                    self.judge
+                        .answered(receipt.serial, partial_failure.map_or(Ok(()), |it| Err(it.error.clone())));
                 }
                 self.is_drained &= partition != SOURCE;
                 self.send_next_batch(host, partition, now_us);
@@ -338,7 +340,7 @@ impl Publishers {
             host,
             SOURCE,
             CallKind::Settle,
-            Operation::Cancel(Offsets::from_iter(settlement.offsets)),
+            Operation::Settle(Offsets::from_iter(settlement.offsets)),
         );
         Pass::Reply
     }

@@ -131,7 +131,7 @@ impl Account {
 
     pub(super) fn arrived(&mut self, operation: &Operation) {
         match operation {
-            Operation::Cancel(which) => {
+            Operation::Settle(which) => {
                 which.offsets.iter().for_each(|at| self.fate(*at).is_cancel_asked = true);
             }
             Operation::Redrive(which) => {

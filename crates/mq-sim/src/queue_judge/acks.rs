@@ -66,7 +66,7 @@ impl QueueJudge {
     /// An operator's change is committed. `end`: the high watermark when it was asked for.
     pub(super) fn changed(&mut self, queue: usize, operation: &Operation, end: u64, moment: Moment) {
         let settled = match operation {
-            Operation::Cancel(which) => {
+            Operation::Settle(which) => {
                 which.offsets.iter().copied().filter(|offset| *offset < end).collect()
             }
             Operation::Purge(false) => {

@@ -275,7 +275,8 @@ impl Queue {
         self.change(offset, Change::Defer(deferral), context);
     }
 
-    /// Makes a record a dead letter, or settles it if the queue keeps none.
+    /// Makes a record a dead letter, or settles it if the queue keeps none. The next summary of the queue wakes the
+    /// broker's maintenance, which passes the dead letter on.
     pub(super) fn dead_letter(
         &mut self,
         offset: Offset,

@@ -6,7 +6,7 @@ use super::queue::{Queue, ScanPause};
 use crate::Effect;
 use crate::queues::backlog::Status;
 use crate::queues::command::Change;
-use crate::queues::{Facts, Scan, Scanned};
+use crate::queues::{RecordInfo, Scan, Scanned};
 use mq_types::Offset;
 use std::ops::Range;
 
@@ -97,23 +97,23 @@ impl Queue {
         &mut self,
         priority_level: u32,
         run: Range<Offset>,
-        records: &[Facts],
+        records: &[RecordInfo],
         scan: &Scan,
         context: &mut TurnContext<'_>,
     ) -> Result<(), String> {
         let position =
-            |offset: Offset| records.partition_point(|facts| facts.location < offset + scan.distance);
+            |offset: Offset| records.partition_point(|info| info.location < offset + scan.distance);
         // The offsets from `placed.start` to `placed.end` are read, and not yet removed from the unread ones.
         let (mut placed, mut outcome) = (run.start..run.start, Ok(()));
         let mut has_room =
             self.lookahead.tally.is_none() || self.lookahead.first_unread(Some(priority_level)) >= run.start;
         'reading: for (offsets, status) in context.backlog(self.id).within(run.clone()) {
             let has_taken = self.taken.overlaps(offsets.clone());
-            for facts in &records[position(offsets.start)..position(offsets.end)] {
-                let offset = scan.offset_at(facts.location);
+            for info in &records[position(offsets.start)..position(offsets.end)] {
+                let offset = scan.offset_at(info.location);
                 self.skip(placed.end..offset, context);
                 placed.end = offset;
-                let is_placed = match self.read_record(offset, status, facts, has_taken, context) {
+                let is_placed = match self.read_record(offset, status, info, has_taken, context) {
                     Ok(None) => true,
                     Ok(Some(known)) => has_room && self.lookahead.put(status.priority_level, offset, known),
                     Err(problem) => {
@@ -124,9 +124,9 @@ impl Queue {
                 match &mut self.lookahead.tally {
                     None if is_placed => {}
                     None => break 'reading,
-                    Some(tally) if is_placed => tally.uncount(offset, facts.value_bytes),
+                    Some(tally) if is_placed => tally.uncount(offset, info.value_bytes),
                     Some(tally) => {
-                        tally.count(offset, facts.value_bytes);
+                        tally.count(offset, info.value_bytes);
                         self.lookahead.remove_unread(priority_level, placed.clone());
                         placed.start = offset + 1;
                         has_room = false;
@@ -157,21 +157,21 @@ impl Queue {
         &mut self,
         offset: Offset,
         status: &Status,
-        facts: &Facts,
+        info: &RecordInfo,
         may_be_taken: bool,
         context: &mut TurnContext<'_>,
     ) -> Result<Option<Known>, String> {
-        if facts.has_invalid_header {
+        if info.has_invalid_header {
             self.totals.count_invalid_header(offset);
         }
-        let known = self.known(offset, facts, status);
+        let known = self.known(offset, info, status);
         if may_be_taken && self.taken.get(offset).is_some() {
             self.note_taken(offset, known);
             return Ok(None);
         }
         let before = self.lookahead.keys.as_ref().and_then(|keys| keys.before(known.key, offset));
         let parked_behind = before.and_then(|before| context.backlog(self.id).status(before)?.due_ms);
-        let own_due_ms = facts.due_ms.filter(|due_ms| *due_ms > context.turn.now.wall_ms);
+        let own_due_ms = info.due_ms.filter(|due_ms| *due_ms > context.turn.now.wall_ms);
         let own_due_ms = own_due_ms
             .filter(|_| !mq_types::planted!("delay_ignored_by_new_leader") || offset >= self.inherited_bound);
         if own_due_ms.is_some() && context.is_full {
@@ -180,7 +180,7 @@ impl Queue {
         let due_ms = own_due_ms.max(parked_behind.filter(|_| !context.is_full));
         let is_sorted = self.lacks_priority(status) && self.sorts(context);
         if is_sorted {
-            let priority_level = u32::from(facts.priority.min(self.config.highest_priority)) + 1;
+            let priority_level = u32::from(info.priority.min(self.config.highest_priority)) + 1;
             self.change(offset, Change::SetPriority(priority_level), context);
             if self.sorting.back().is_none_or(|(entry, _)| *entry < context.entry) {
                 self.sorting.push_back((context.entry, offset));
@@ -202,20 +202,19 @@ impl Queue {
         }
     }
 
-    fn known(&self, offset: Offset, facts: &Facts, status: &Status) -> Known {
-        let ttl_ms =
-            self.config.ttl_ms.into_iter().chain(facts.ttl_ms).min().filter(|_| !status.was_redriven);
-        let appended_at_ms = facts.first_appended_at_ms(offset);
-        let waits_since_ms = appended_at_ms.max(facts.due_ms.unwrap_or(i64::MIN));
+    fn known(&self, offset: Offset, info: &RecordInfo, status: &Status) -> Known {
+        let ttl_ms = self.config.ttl_ms.into_iter().chain(info.ttl_ms).min().filter(|_| !status.was_redriven);
+        let appended_at_ms = info.first_appended_at_ms(offset);
+        let waits_since_ms = appended_at_ms.max(info.due_ms.unwrap_or(i64::MIN));
         Known {
-            size_bytes: facts.size_bytes,
-            value_bytes: facts.value_bytes,
-            key: if self.config.has_key_order { facts.key } else { 0 },
+            size_bytes: info.size_bytes,
+            value_bytes: info.value_bytes,
+            key: if self.config.has_key_order { info.key } else { 0 },
             appended_at_ms,
             expires_at_ms: ttl_ms.map_or(i64::MAX, |ttl_ms| waits_since_ms.saturating_add(ttl_ms)),
             attempts: status.attempts,
             was_delivered: status.was_delivered,
-            was_delayed: facts.due_ms.is_some(),
+            was_delayed: info.due_ms.is_some(),
         }
     }
 }

@@ -80,7 +80,7 @@ fn a_limit_counts_records_beyond_the_window_and_no_delayed_ones() {
         (0..10).for_each(|_| queue.send(&[PLAIN; 512]));
         (0..3).for_each(|_| queue.send_with(DELIVER_AT_HEADER, i64::MAX));
         assert_eq!(queue.counts(), [COUNT, 0, 3, 0], "{limit:?}");
-        queue.call(Operation::Cancel(Offsets { offsets: vec![COUNT - 1] })).unwrap();
+        queue.call(Operation::Settle(Offsets { offsets: vec![COUNT - 1] })).unwrap();
         queue.send(&[PLAIN; 3]);
         assert_eq!(queue.dead(), [(0, Cause::Overflow), (1, Cause::Overflow)], "{limit:?}");
     }

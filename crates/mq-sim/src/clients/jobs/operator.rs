@@ -100,7 +100,7 @@ impl Jobs {
     }
 
     fn describe(&mut self, queue: usize, is_final: bool) {
-        self.ask(queue, Operation::Describe(false), JobCall::Describe { queue, is_final });
+        self.ask(queue, Operation::DESCRIBE, JobCall::Describe { queue, is_final });
     }
 
     fn peek(&mut self, queue: usize, selection: Selection, is_final: bool) {
@@ -128,7 +128,7 @@ impl Jobs {
         let one = Offsets { offsets: vec![self.random.pick(items).offset] };
         match selection {
             Selection::All if self.random.one_in(2) => {
-                self.ask(queue, Operation::Cancel(one), JobCall::Ignored);
+                self.ask(queue, Operation::Settle(one), JobCall::Ignored);
             }
             Selection::Dead => {
                 sometimes!("a dead letter was redriven");
@@ -138,7 +138,7 @@ impl Jobs {
                 let far_ms = EPOCH_WALL_MS + (now_us / 1_000 + DELAY_MS_MAX) as i64;
                 let far = items.iter().filter(|item| item.due_ms > Some(far_ms));
                 let offsets = far.map(|item| item.offset).collect();
-                self.ask(queue, Operation::Cancel(Offsets { offsets }), JobCall::Ignored);
+                self.ask(queue, Operation::Settle(Offsets { offsets }), JobCall::Ignored);
             }
             Selection::Pinning | Selection::Parked => {
                 let records = items.iter().map(|item| (item.offset, item.location)).collect();

@@ -33,7 +33,7 @@ pub type QueuedCopies = Result<Vec<Option<Receipt>>, DiscardCause>;
 /// The calls of the broker into its exchanges.
 pub trait ExchangeCalls: Send + Sync {
     /// Queues a copy of a dead letter for each queue of its route. With [`WhenFull::Refuse`] the call waits for no other write.
-    fn pass_on<'a>(&'a self, letter: DeadLetter<'a>, when_full: WhenFull) -> BoxFuture<'a, QueuedCopies>;
+    fn republish<'a>(&'a self, letter: DeadLetter<'a>, when_full: WhenFull) -> BoxFuture<'a, QueuedCopies>;
 
     /// Whether the owner of an exclusive queue has ended, as far as this broker can tell.
     fn has_ended(&self, owner: ConsumerId) -> bool;
