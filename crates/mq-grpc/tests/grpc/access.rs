@@ -4,9 +4,10 @@ use crate::running::{
     Running, at_anchor, at_offset, connect, from, item_reason, partition_of, start, start_three, start_with,
     to_partition, within,
 };
-use crate::users::{next, of};
+use crate::users::{PASSWORD, next, of};
 use futures::{StreamExt, stream};
 use mq_broker::access::{Change, Quota, SetQuota};
+use mq_broker::auth::{Credentials, Meter};
 use mq_proto::v1;
 use mq_proto::v1::access_service_client::AccessServiceClient;
 use mq_proto::v1::consume_response::Event;
@@ -281,6 +282,28 @@ async fn a_user_over_its_quota_is_slowed_down_and_never_refused() {
             client.describe_session(of("u", v1::DescribeSessionRequest {})).await.expect("it is not refused");
         }
         at_least_half_a_second(began, "requests and connections");
+    }
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn records_that_the_broker_compresses_or_refuses_count_as_they_were_sent() {
+    let running = start().await;
+    with_user(&running, &["all topic:t"]).await;
+    let quota = Some(Quota { bytes_in_per_second: 1, ..Quota::default() });
+    let large = "x".repeat(100_000);
+    for (user, partition) in [("compressed", 0), ("refused", 7)] {
+        running.create_user(user, &[]).await;
+        running.allow(user, &["all topic:t"]).await;
+        running.change_access(Change::SetQuota(SetQuota { user: user.to_owned(), quota })).await;
+        let compression = v1::Compression::Zstd.into();
+        let request = v1::ProduceRequest { compression, ..to_partition("t", partition, &[&large]) };
+        let outcome = running.ask::<()>(user, "ProducerService/Produce", request).await;
+        assert_eq!(outcome.is_ok(), partition == 0, "{outcome:?}");
+        let (stranger, credentials) = (running.local(), Credentials::from_password(user, PASSWORD));
+        let session = stranger.authority().log_in(stranger.session(), credentials).await;
+        let pause = running.broker.with_session(session).quota_pause(Meter::BytesIn);
+        assert!((90_000..100_100).contains(&pause.as_secs()), "{user}: {pause:?}");
     }
     running.stop().await;
 }
