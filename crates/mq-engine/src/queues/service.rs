@@ -130,7 +130,7 @@ impl Queues {
         match needs_no_check {
             true => self.requests.push((id, request)),
             false => {
-                self.unconfirmed.push_back(Unconfirmed { read_number: self.asked_count + 1, id, request })
+                self.unconfirmed.push_back(Unconfirmed { read_number: self.asked_count + 1, id, request });
             }
         }
     }

@@ -57,7 +57,7 @@ impl Config {
             match key.field {
                 Field::Address(field) => always.push((key.name, *field(&mut config))),
                 Field::Addresses(field) => {
-                    optional.extend(field(&mut config).iter().map(|at| (key.name, *at)))
+                    optional.extend(field(&mut config).iter().map(|at| (key.name, *at)));
                 }
                 _ => unreachable!("{} is declared as an address, or as a list of them", key.name),
             }
