@@ -70,16 +70,17 @@ pub(crate) async fn queue_batch(
     let deadline = deadline_after(timeout);
     node.check_running()?;
     let partition = routing::resolve(&node.images.current(), &to)?;
-    check_user_ids(node, &caller.session, &partition.topic, &batch)?;
+    let size_bytes = batch.len_bytes();
+    let charge = || quotas::charge(node, &caller.session, Meter::BytesIn, size_bytes);
+    check_user_ids(node, &caller.session, &partition.topic, &batch).inspect_err(|_| _ = charge())?;
     let transaction = confirmed.map(|it| it.number);
     let provenance = Provenance { offer: caller.offer, confirmed_after: confirmed.and_then(|it| it.after) };
-    let size_bytes = batch.len_bytes();
     let append =
         Append { partition, batch, acks, expected_next_offset, deadline, when_full, transaction, provenance };
     let outcome = node.append(caller, append).await;
     // A batch counts once, also if its front end offers it again: to the leader, or for a producer that was forgotten.
     if caller.offer.is_none() && !matches!(outcome, Err(Error::NotLeader { .. })) {
-        quotas::charge(node, &caller.session, Meter::BytesIn, size_bytes);
+        charge();
     }
     Ok(QueuedBatch { outcome: outcome?, session: caller.session.clone(), metrics: Arc::clone(&node.metrics) })
 }

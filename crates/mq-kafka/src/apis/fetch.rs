@@ -186,14 +186,15 @@ impl<'call> Fetch<'call> {
             self.is_full = true;
             return Ok(());
         }
-        let fetched = loop {
+        let (fetched, charge) = loop {
             let mut fetched = broker.fetch(&read.partition, read.next_offset, limit_bytes.max(1)).await?;
+            let charge = ReadCharge::of(&fetched);
             if !fetched.batches.is_empty() || fetched.next_offset.0 as i64 <= read.next_offset {
-                break fetched;
+                break (fetched, charge);
             }
             if broker.isolation() == Isolation::Committed {
                 fetched.batches.push(stand_in(&fetched));
-                break fetched;
+                break (fetched, charge);
             }
             // Compaction has removed what was here. Only a batch can tell the client where to go on.
             read.next_offset = fetched.next_offset.0 as i64;
@@ -205,7 +206,7 @@ impl<'call> Fetch<'call> {
             // No further partition is read, or each might read a batch only to drop it.
             (self.is_full, self.bytes_max) = (true, 0);
             let Some(Some(permit)) = excess else {
-                broker.refund(ReadCharge::of(&fetched));
+                broker.refund(charge);
                 return Ok(());
             };
             self.call.budget.hand_over(permit);

@@ -91,11 +91,15 @@ pub(crate) async fn submit(call: Call, body: Bytes) -> Result<(PendingReply, Dur
         let mut partitions = Vec::with_capacity(asked.partition_data.len());
         for PartitionProduceData { index, records } in asked.partition_data {
             let identity = identity_of(records.as_ref());
+            let size_bytes = records.iter().flat_map(|Records(parts)| parts).map(Bytes::len).sum();
             let submitted = match (&options, partition_of(&topic, index)) {
                 (Ok(options), Ok(partition)) => submit_batch(&call, partition, records, options).await,
                 (Err(refusal), _) => Err(refusal.clone()),
                 (_, Err(refusal)) => Err(refusal),
             };
+            if options.is_ok() && submitted.is_err() {
+                call.broker.count_unstored(size_bytes);
+            }
             partitions.push(PendingPartition { index, identity, submitted });
         }
         let response =

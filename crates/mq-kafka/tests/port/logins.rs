@@ -237,6 +237,20 @@ async fn a_user_over_its_quota_is_told_to_pause_and_gets_no_records() {
 }
 
 #[tokio::test]
+async fn refused_records_count_against_the_quota() {
+    let (running, mut admin, mut ada) = start_secured().await;
+    allow(&mut admin, WRITE).await;
+    let quota = Some(Quota { bytes_in_per_second: 100, ..Quota::default() });
+    let change = Change::SetQuota(SetQuota { user: "ada".to_owned(), quota });
+    running.local().access().change(change, false).await.expect("the quota is valid");
+    let produced = ada.call_in(12, &produce_request(0, Bytes::from(vec![7; 100_000]))).await;
+    assert_eq!(
+        (produced.throttle_time_ms, produced.responses[0].partition_responses[0].error_code),
+        (20_000, ErrorCode::INVALID_RECORD)
+    );
+}
+
+#[tokio::test]
 async fn a_new_connection_for_each_request_skips_no_pause() {
     let (running, _admin, ada) = start_secured().await;
     let quota = Some(Quota { requests_per_second: 1, ..Quota::default() });
