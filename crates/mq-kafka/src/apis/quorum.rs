@@ -4,6 +4,7 @@ use super::offsets::leader_epoch;
 use crate::brokers::node_id;
 use crate::call::Call;
 use crate::refusal::{Refusal, Result};
+use mq_broker::access::{Operation, ResourceType};
 use mq_kafka_wire::ErrorCode;
 use mq_kafka_wire::describe_quorum::{PartitionState, ReplicaState, Request, Response, TopicState};
 
@@ -11,12 +12,13 @@ use mq_kafka_wire::describe_quorum::{PartitionState, ReplicaState, Request, Resp
 pub(super) const METADATA_TOPIC: &str = "__cluster_metadata";
 
 pub(super) async fn describe_quorum(call: &Call, request: Request) -> Result<Response> {
-    let survey = call.broker.diagnosis().survey_controller().await?;
     let is_of_metadata = matches!(&request.topics[..], [topic] if topic.topic_name == METADATA_TOPIC
         && matches!(&topic.partitions[..], [partition] if partition.partition_index == 0));
     if !is_of_metadata {
+        call.broker.refuse_early(Operation::Describe, ResourceType::Cluster, "")?;
         return Err(Refusal::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, "expected the metadata log"));
     }
+    let survey = call.broker.diagnosis().survey_controller().await?;
     let (state, now_ms) = (survey.controller(), mq_broker::wall_ms());
     let high_watermark = call.broker.revision().next().0 as i64;
     let describe = |replica: &mq_broker::ReplicaState<'_>| ReplicaState {
