@@ -190,10 +190,14 @@ impl Feed {
         let _pulling = self.pulling.lock().await;
         // A leader that does not know the consumer is told its locks by the second pull.
         for _ in 0..3 {
-            let is_stopping = shared.session.parts.queues.is_stop_expected();
-            let pull = shared.state.lock().consumer.sending(self.id, pull, is_stopping);
-            let role = pull.presence.as_ref().map_or(Role::Holder, Presence::role);
-            let pulled = timeout(PULL_TIME_MAX, shared.session.queues().pull_for(&self.of, pull, role)).await;
+            // In a block, or an idle consumer's task would keep the memory for one more copy of its pull.
+            let reply = {
+                let is_stopping = shared.session.parts.queues.is_stop_expected();
+                let pull = shared.state.lock().consumer.sending(self.id, pull, is_stopping);
+                let role = pull.presence.as_ref().map_or(Role::Holder, Presence::role);
+                shared.session.queues().pull_for(&self.of, pull, role)
+            };
+            let pulled = timeout(PULL_TIME_MAX, reply).await;
             let mut pulled = pulled.unwrap_or(Err(NO_LEADER))?;
             shared.change(|state| {
                 // Nobody would take the records any more, so the reply counts as lost.
