@@ -22,7 +22,7 @@ impl ReadCharge {
         ReadCharge { size_bytes: fetched.batches.iter().map(Batch::len_bytes).sum() }
     }
 
-    /// What a record of a queue has cost.
+    /// What [`QueueCalls::read_queued`](crate::QueueCalls::read_queued) has charged for this record.
     pub fn of_record(record: &Record) -> ReadCharge {
         ReadCharge { size_bytes: mq_node::record_bytes(record) }
     }

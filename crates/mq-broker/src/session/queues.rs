@@ -9,6 +9,7 @@ use crate::queueing::{
     Credit, DeadLetterRoute, Locked, QueueDefaults, QueuePartition, ResolvedQueue, SubscribeOptions,
     Subscription,
 };
+use crate::quotas::ReadCharge;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use mq_auth::{Meter, Need, Permission};
@@ -338,7 +339,8 @@ impl QueueCalls<'_> {
         self.authorize_on(of, Read, Read)?;
         let mut reader = self.client.node().record_reader(&self.client.caller, of.resolved());
         let record = self.client.count_if_error(reader.read(location, 16).await)?;
-        self.client.charge(Meter::BytesOut, record.as_ref().map_or(0, mq_node::record_bytes));
+        let charge = record.as_ref().map(ReadCharge::of_record).unwrap_or_default();
+        self.client.charge(Meter::BytesOut, charge.size_bytes);
         Ok(record)
     }
 
