@@ -2,10 +2,10 @@
 
 use crate::services::convert::isolation;
 use crate::services::group::budget::WaitingRequests;
-use crate::status::{Answer, invalid, stopping};
+use crate::status::{Answer, stopping};
 use http::Extensions;
 use mq_broker::BrokerSession;
-use mq_broker::api::Error;
+use mq_broker::api::{Error, invalid};
 use mq_port::{CallBudget, Limits};
 use mq_types::TopicId;
 use parking_lot::Mutex;

@@ -4,7 +4,7 @@
 //! `mq-retriable`, `mq-retry-after-ms`) for clients without google/rpc, and in the message.
 
 use mq_broker::BrokerSession;
-use mq_broker::api::Error;
+use mq_broker::api::{Error, invalid};
 use mq_proto::v1;
 use mq_types::ErrorReason;
 use prost::Message;
@@ -95,11 +95,6 @@ pub(crate) fn partly_appended(error: &Error, response: &v1::ProduceResponse) -> 
 /// The failure of a call that ends because the broker stops. The client should try again, here or on another broker.
 pub(crate) fn stopping() -> Failure {
     counted(Error::NoLeader { retry_after_ms: RETRY_STOPPING_MS })
-}
-
-/// The error of a request with an invalid field.
-pub(crate) fn invalid(field: &'static str, problem: impl Into<String>) -> Error {
-    Error::InvalidRequest { field, problem: problem.into() }
 }
 
 pub(crate) fn bad_page_token() -> Error {

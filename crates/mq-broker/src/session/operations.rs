@@ -1,7 +1,7 @@
 //! The calls by which operators move a leader, and let a partition go on that has lost its majority.
 
 use super::BrokerSession;
-use crate::api::Error;
+use crate::api::{Error, invalid};
 use crate::audit::{self, audit_metadata_change, audited};
 use crate::metadata::change_metadata;
 use mq_auth::Permission;
@@ -114,10 +114,6 @@ fn check(found: Survivors, options: RecoveryOptions) -> Result<Survivors, Error>
         )),
         _ => Ok(found),
     }
-}
-
-fn invalid(field: &'static str, problem: String) -> Error {
-    Error::InvalidRequest { field, problem }
 }
 
 fn reason(given_up: GivenUp) -> String {

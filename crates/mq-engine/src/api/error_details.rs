@@ -8,7 +8,7 @@ use std::fmt::Display;
 use std::str::FromStr;
 
 /// The error for a field of a request that is not valid.
-pub(crate) fn invalid(field: &'static str, problem: impl Display) -> Error {
+pub fn invalid(field: &'static str, problem: impl Display) -> Error {
     Error::InvalidRequest { field, problem: problem.to_string() }
 }
 

@@ -8,7 +8,7 @@ mod size_limit;
 mod typed;
 
 pub use error::Error;
-pub(crate) use error_details::invalid;
+pub use error_details::invalid;
 pub use size_limit::SizeLimit;
 pub use typed::{GroupCall, QueueCall};
 

@@ -3,9 +3,9 @@
 mod messages;
 
 use crate::call::Call;
-use crate::status::{Answer, counted, invalid};
+use crate::status::{Answer, counted};
 use mq_broker::access::{self, AlterUser, Change, CreateUser, Mode, PasswordKeys, Rules, SetQuota};
-use mq_broker::api::Error;
+use mq_broker::api::{Error, invalid};
 use mq_proto::v1;
 use mq_proto::v1::access_service_server::AccessService;
 

@@ -4,8 +4,8 @@ use super::admin::page_size;
 use super::cluster::optional_broker_id;
 use super::describe;
 use crate::call::Call;
-use crate::status::{Answer, bad_page_token, counted, invalid};
-use mq_broker::api::Error;
+use crate::status::{Answer, bad_page_token, counted};
+use mq_broker::api::{Error, invalid};
 use mq_broker::{ClientConnection, ConnectionFilter, ConnectionId, SelectedConnections};
 use mq_proto::v1;
 

@@ -1,7 +1,6 @@
 //! Converts partitions, offsets and timestamps between the API and the broker.
 
-use crate::status::invalid;
-use mq_broker::api::Error;
+use mq_broker::api::{Error, invalid};
 use mq_broker::controller::Topic;
 use mq_broker::{BrokerSession, Isolation, OffsetSpec, ResolvedPartition, TopicPartition};
 use mq_proto::v1;

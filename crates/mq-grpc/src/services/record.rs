@@ -1,10 +1,9 @@
 //! Converts records between the API's messages and stored batches.
 
 use super::convert::{from_ms, to_ms};
-use crate::status::invalid;
 use bytes::{Bytes, BytesMut};
 use mq_broker::FetchedRecords;
-use mq_broker::api::{Error, SizeLimit};
+use mq_broker::api::{Error, SizeLimit, invalid};
 use mq_proto::v1;
 use mq_types::batch::{BatchBuilder, NewRecord, ProducerIdentity, Record};
 use mq_types::{Batch, Compression};

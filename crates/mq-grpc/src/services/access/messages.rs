@@ -2,11 +2,10 @@
 
 use crate::services::describe::signed;
 use crate::services::group::messages::not_negative;
-use crate::status::invalid;
 use mq_broker::access::{
     Access, BUILT_IN_ROLES, Mode, Operation, Quota, Resource, ResourceType, Rule, built_in_rules,
 };
-use mq_broker::api::Error;
+use mq_broker::api::{Error, invalid};
 use mq_proto::v1;
 
 const MODES: [(v1::Mode, Mode); 3] =

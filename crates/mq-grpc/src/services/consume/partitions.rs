@@ -14,8 +14,7 @@ use crate::services::consumer::PartitionRequest;
 use crate::services::convert::{offset_spec, partition};
 use crate::services::group::messages::{named, not_negative};
 use crate::services::readers::Readers;
-use crate::status::invalid;
-use mq_broker::api::Error;
+use mq_broker::api::{Error, invalid};
 use mq_broker::groups::{
     Assignment, HeldPartition, METADATA_BYTES_MAX, PartitionOffset, TopicPartition as Key,
 };

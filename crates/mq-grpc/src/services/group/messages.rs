@@ -2,10 +2,9 @@
 
 use crate::services::convert::{from_ms, partition, to_topic_partition, topic_id_bytes};
 use crate::services::describe::signed;
-use crate::status::invalid;
 use crate::transport::calls::CLIENT_ID;
 use http::HeaderMap;
-use mq_broker::api::Error;
+use mq_broker::api::{Error, invalid};
 use mq_broker::controller::Image;
 use mq_broker::{BrokerSession, PartitionLag, groups};
 use mq_proto::v1;

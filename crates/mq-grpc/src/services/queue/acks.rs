@@ -2,8 +2,8 @@
 
 use super::lock_token::{self, Origin};
 use crate::services::group::messages::not_negative;
-use crate::status::{invalid, item_error, rejected};
-use mq_broker::api::Error;
+use crate::status::{item_error, rejected};
+use mq_broker::api::{Error, invalid};
 use mq_broker::queues::{Ack, Token, Verdict};
 use mq_broker::{BrokerSession, QueuePartition, TopicPartition};
 use mq_proto::v1;

@@ -7,10 +7,9 @@
 //! ```
 //! Big-endian. A lock without a secret has a token of version 1, which ends before it: brokers of level 1 know no other.
 
-use crate::status::invalid;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use mq_broker::QueuePartition;
-use mq_broker::api::Error;
+use mq_broker::api::{Error, invalid};
 use mq_broker::queues::Token;
 use mq_types::TopicId;
 
