@@ -24,14 +24,16 @@ impl Level {
     pub const FIRST: Level = Level(1);
     /// The level after it. docs/operate/upgrade.md lists what waits for each level.
     pub const SECOND: Level = Level(2);
-    /// The newest level.
+    /// The level after that.
     pub const THIRD: Level = Level(3);
+    /// The newest level.
+    pub const FOURTH: Level = Level(4);
 }
 
 impl Levels {
     /// The levels that this build supports. The test of upgrades makes a build with one more.
     pub const SUPPORTED: Levels =
-        Levels { oldest: Level::FIRST, newest: Level(Level::THIRD.0 + cfg!(mq_next_level) as u32) };
+        Levels { oldest: Level::FIRST, newest: Level(Level::FOURTH.0 + cfg!(mq_next_level) as u32) };
 
     /// Whether `level` is one of these.
     pub fn contains(self, level: Level) -> bool {
