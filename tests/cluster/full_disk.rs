@@ -194,7 +194,8 @@ async fn filled_by_others(disk: &FileSystem) {
 async fn alter_until_use(topic: &RecordedTopic, channel: &Channel, mqd: &Mqd, whole_bytes: u64) -> u64 {
     let begun = Instant::now();
     for segment_ms in 1_000_000_u64.. {
-        topic.alter(channel, "segment.ms", &segment_ms.to_string()).await.expect("configs can be changed");
+        let altered = topic.alter(channel, "segment.ms", &segment_ms.to_string()).await;
+        assert!(altered.is_ok(), "{altered:?}; the log:\n{}", mqd.log());
         let bytes = ballast_bytes(mqd);
         if bytes < whole_bytes {
             return bytes;

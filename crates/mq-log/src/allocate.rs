@@ -320,10 +320,11 @@ fn allocate_files<F: DiskFile>(
     allocates_ahead: bool,
 ) -> io::Result<u64> {
     let both = |end: u64| {
-        file.allocate(end)?;
+        file.allocate_for_appends(end)?;
         // The index has at most one point per interval, and one for the frame that crosses the end of the last
         // interval.
-        index_file.allocate(sparse_index::point_position(end / options.index_interval_bytes + 2))?;
+        index_file
+            .allocate_for_appends(sparse_index::point_position(end / options.index_interval_bytes + 2))?;
         Ok(end)
     };
     match both(bytes_to_allocate(needed, options, allocates_ahead)) {

@@ -132,7 +132,7 @@ impl<F: DiskFile> StateLog<F> {
         }
         let target = self.end + bytes + ALLOCATE_STEP_BYTES;
         for (copy, path) in self.copies.iter().zip(&self.paths) {
-            copy.allocate(target).map_err(|source| StateIoError {
+            copy.allocate_for_appends(target).map_err(|source| StateIoError {
                 action: "allocate space in",
                 path: path.clone(),
                 source,
@@ -204,7 +204,7 @@ pub(crate) struct StateContent {
     pub(crate) end: u64,
     /// Where a copy lacks a block that could be read: the number of the copy, and the position.
     pub(crate) bad_copies: Vec<(usize, u64)>,
-    /// The bytes after `end`, where neither copy has a valid block.
+    /// The bytes after `end`, where neither copy has a valid block; 0 if they are all zeros.
     pub(crate) torn_bytes: u64,
 }
 
@@ -247,7 +247,9 @@ pub(crate) fn read(
         at += len;
     }
     content.end = at as u64;
-    content.torn_bytes = copies.iter().map(|copy| copy.len().saturating_sub(at) as u64).max().unwrap_or(0);
+    let rests =
+        copies.iter().filter_map(|copy| copy.get(at..)).filter(|rest| rest.iter().any(|byte| *byte != 0));
+    content.torn_bytes = rests.map(|rest| rest.len() as u64).max().unwrap_or(0);
     // A crash can tear the last blocks. But if a later block says that more bytes were durable, synced blocks are
     // corrupt.
     let was_durable = |copy: &[u8]| {

@@ -133,6 +133,12 @@ pub trait DiskFile: Clone + Debug + Send + Sync + 'static {
     /// not change. Fails with `StorageFull` if there is no space; nothing has changed then.
     fn allocate(&self, end: u64) -> io::Result<()>;
 
+    /// Like [`DiskFile::allocate`], for a file that is synced again and again while it grows. A file of less than a block
+    /// may be extended with zeros, so its readers must expect those.
+    fn allocate_for_appends(&self, end: u64) -> io::Result<()> {
+        self.allocate(end)
+    }
+
     /// Sets the length and frees space that was allocated beyond it.
     fn set_len(&self, len: u64) -> io::Result<()>;
 

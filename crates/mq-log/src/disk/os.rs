@@ -427,6 +427,11 @@ impl DiskFile for OsFile {
         Ok(())
     }
 
+    fn allocate_for_appends(&self, end: u64) -> io::Result<()> {
+        self.allocate(end)?;
+        os_space::keep_first_block(self.file_for_writing()?.as_fd())
+    }
+
     fn set_len(&self, len: u64) -> io::Result<()> {
         let file = self.file_for_writing()?;
         let mut descriptor = self.0.descriptor();

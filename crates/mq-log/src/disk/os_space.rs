@@ -45,6 +45,23 @@ pub(super) fn allocate(file: BorrowedFd<'_>, range: Range<u64>) -> io::Result<()
     }
 }
 
+/// Extends a short file on btrfs to a whole block. btrfs moves the bytes of a short file into its metadata, and gives up
+/// the block that was allocated for them. The next write would need a free one.
+pub(super) fn keep_first_block(file: BorrowedFd<'_>) -> io::Result<()> {
+    let stat = rustix::fs::fstat(file)?;
+    let (len, block_bytes) = (stat.st_size as u64, stat.st_blksize as u64);
+    if len >= block_bytes || !is_on_btrfs(file) {
+        return Ok(());
+    }
+    rustix::fs::ftruncate(file, block_bytes)?;
+    if len > 0 {
+        // Bytes that have moved already get their block only now. A failed sync is final, and must not pass for a full
+        // disk.
+        rustix::fs::fdatasync(file).map_err(io::Error::other)?;
+    }
+    Ok(())
+}
+
 /// Turns copy-on-write off for an empty file on btrfs, as `chattr +C` does. Nearly every append writes the file's last
 /// block again, and a copy of that block would need free space, however much is allocated.
 pub(super) fn overwrite_in_place(file: BorrowedFd<'_>) {
