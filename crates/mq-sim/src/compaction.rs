@@ -22,7 +22,7 @@ pub(crate) struct CompactionOptions {
     limits: CompactorOptions,
     deletes: bool,
     delete_retention_ms: u64,
-    lag_ms_min: u64,
+    pub(crate) lag_ms_min: u64,
     lag_ms_max: u64,
     dirty_percent_min: u64,
 }

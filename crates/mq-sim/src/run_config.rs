@@ -216,6 +216,19 @@ impl RunConfig {
                 .chain(of_groups)
                 .collect(),
         }
+        .without_long_waits()
+    }
+
+    /// With `min.compaction.lag.ms`, records from a clock that was ahead are not compacted for up to a day. Healing may
+    /// have to wait for that, and no run is so long.
+    fn without_long_waits(mut self) -> RunConfig {
+        if self.heals()
+            && !self.are_clocks_believed()
+            && let Some(compaction) = &mut self.compaction
+        {
+            compaction.lag_ms_min = 0;
+        }
+        self
     }
 
     /// Whether bits flip in this run, and its cluster has the level at which replicas heal.

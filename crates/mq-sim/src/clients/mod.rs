@@ -208,12 +208,20 @@ impl Clients {
         self.last_call += 1;
         let call = CallId(self.last_call);
         let now_us = io.context.now_us();
+        // To give up on a heartbeat that the coordinator may still hold is one more fault, and must end with the others.
+        let held_us = match &request {
+            ClientRequest::Group { request, .. } if self.healed_at_us.is_some() => match &**request {
+                mq_engine::groups::Request::Heartbeat(heartbeat) => u64::from(heartbeat.max_wait_ms) * 1_000,
+                _ => 0,
+            },
+            _ => 0,
+        };
         let clients = io.network.clients();
         if let Some(arrival_us) = io.network.call(clients, broker, now_us) {
             io.context
                 .schedule_at(arrival_us, Event::ClientRequest { broker, call, request: Box::new(request) });
         }
-        io.context.schedule_after(self.config.load.timeout_us, Event::ClientTimeout { call });
+        io.context.schedule_after(held_us + self.config.load.timeout_us, Event::ClientTimeout { call });
         self.calls.insert(call, Call { broker, purpose });
         call
     }
