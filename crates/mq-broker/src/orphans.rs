@@ -60,10 +60,10 @@ impl Transactions {
 
     async fn open_here(&self) -> Vec<Open> {
         let mut open = Vec::new();
-        for (quorum, view) in self.node.views.all() {
-            if !view.serving {
-                continue;
-            }
+        let led = self.node.views.select(|quorum, view| {
+            view.serving && (quorum.is_coordinator() || view.last_stable < view.high_watermark)
+        });
+        for (quorum, view) in led {
             if view.last_stable < view.high_watermark {
                 open.push(Open::Records { quorum, last_stable: view.last_stable });
             }

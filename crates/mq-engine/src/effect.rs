@@ -29,7 +29,7 @@ pub enum Effect {
         /// The write.
         write: Box<ReplicaWrite>,
     },
-    /// Pass a message to the engine of [`PeerMessage::quorum`] on another broker, or on this one, as
+    /// Pass a message to the engines of [`PeerMessage::shards`] on another broker, or on this one, as
     /// [`crate::Input::Peer`]. The message may get lost.
     Send {
         /// The broker that gets the message.

@@ -1,6 +1,7 @@
 //! The engine of one shard: dispatches each input to its replica, and collects the effects.
 //!
-//! `replica.rs` handles the inputs of one replica; `replicas.rs` decides which replicas exist.
+//! `replica.rs` handles the inputs of one replica; `replicas.rs` decides which replicas exist, and `ticks.rs` which
+//! of them get a tick.
 
 use crate::catch_up::{CatchUp, CatchUpLimits};
 use crate::clock::{ClockGuard, ClockJump};
@@ -9,6 +10,7 @@ use crate::controller_driver::ControllerDriver;
 use crate::queues::{Scan, Scanned};
 use crate::recovery::recover_machine;
 use crate::replica::Replica;
+use crate::ticks::Schedule;
 use crate::turn::{Admission, NO_LEADER_RETRY_MS, Turn};
 use crate::{ClockNote, Effect, Event, Input, Now, PeerMessage, RequestId, api, controller, groups};
 use mq_raft::Priority;
@@ -24,9 +26,6 @@ const TICK_MS: u64 = 100;
 /// For how many ticks after its start a broker repeats its request to join at each tick. The first requests are often
 /// lost: the connections, or the cluster itself, are only just being made.
 const EAGER_JOIN_TICKS: u64 = 20;
-/// Within how many ticks a shard returns all its leadership to the preferred leaders. All at once would swamp a broker
-/// that has just started.
-const RETURN_TICKS_MAX: usize = 600;
 
 /// How an engine is set up. Every limit has a unit in its name.
 #[derive(Clone, Debug)]
@@ -107,9 +106,11 @@ pub enum OpenError {
 /// The engine of one shard, with all replicas of that shard.
 pub struct Engine {
     pub(crate) options: Arc<Options>,
-    pub(crate) replicas: BTreeMap<QuorumId, Replica>,
+    /// Boxed, because the nodes of a tree that grows at its end stay half empty.
+    pub(crate) replicas: BTreeMap<QuorumId, Box<Replica>>,
     /// Quorums whose replica got an input in this turn and must run at its end.
     pub(crate) touched: BTreeSet<QuorumId>,
+    pub(crate) schedule: Schedule,
     /// The cluster's metadata, as last received.
     pub(crate) image: Arc<Image>,
     /// Whether any metadata has arrived. Until then a missing topic may still exist.
@@ -127,7 +128,6 @@ pub struct Engine {
     pub(crate) newest_controller_replica: Option<ReplicaId>,
     /// The replica of quorum 0 that an earlier data directory of this broker had, as far as the controller has said.
     pub(crate) predecessor: Option<ReplicaId>,
-    next_retention_ms: u64,
     next_repeat_ms: u64,
 }
 
@@ -151,15 +151,19 @@ impl Engine {
             }
             let machine = recover_machine(&options, &found)?;
             let replica = Replica::recovered(&found, options.seed, machine);
-            assert!(replicas.insert(quorum, replica).is_none(), "quorum {quorum} was recovered twice");
+            assert!(
+                replicas.insert(quorum, Box::new(replica)).is_none(),
+                "quorum {quorum} was recovered twice"
+            );
         }
-        let newest_controller_replica = replicas.get(&QuorumId::CONTROLLER).map(Replica::id);
+        let newest_controller_replica = replicas.get(&QuorumId::CONTROLLER).map(|replica| replica.id());
         let clock = ClockGuard::new(options.clock_pause_ms, options.clock);
         Ok(Engine {
             catch_up: CatchUp::new(options.catch_up, options.shards),
             options: Arc::new(options),
             replicas,
             touched: BTreeSet::new(),
+            schedule: Schedule::default(),
             image: Arc::new(Image::default()),
             is_image_known: false,
             admission: Admission::default(),
@@ -171,7 +175,6 @@ impl Engine {
             last_tick_ms: 0,
             newest_controller_replica,
             predecessor: None,
-            next_retention_ms: 0,
             next_repeat_ms: 0,
         })
     }
@@ -214,22 +217,22 @@ impl Engine {
 
     /// Recounts all small queues and groups, and panics if a count is wrong. Debug builds also do that at each change.
     pub fn recount(&self) {
-        self.replicas.values().for_each(Replica::recount);
+        self.replicas.values().for_each(|replica| replica.recount());
     }
 
     /// Whether no request waits for a reply and all writes are durable.
     pub fn is_quiet(&self) -> bool {
-        self.replicas.values().all(Replica::is_quiet)
+        self.replicas.values().all(|replica| replica.is_quiet())
     }
 
     /// Whether no leadership is left that another broker could take over, after [`Input::HandOver`]. That may never
     /// come true, for example if the followers stay behind, so the shell must limit its wait.
     pub fn has_handed_over(&self) -> bool {
-        !self.replicas.values().any(Replica::has_leadership_to_hand_over)
+        !self.replicas.values().any(|replica| replica.has_leadership_to_hand_over())
     }
 
     /// How fit this broker is to lead. Without metadata, it would refuse all records.
-    fn priority(&self) -> Priority {
+    pub(crate) fn priority(&self) -> Priority {
         if self.is_handing_over {
             Priority::Stopping
         } else if self.admission.disk_full {
@@ -247,12 +250,8 @@ impl Engine {
     fn start(&mut self, turn: &mut Turn) {
         self.create_cluster(turn);
         self.ask_to_join(turn);
-        for (quorum, replica) in &mut self.replicas {
-            replica.start();
-            self.touched.insert(*quorum);
-        }
+        self.start_replicas(turn);
         self.next_repeat_ms = turn.now.monotonic_ms.saturating_add(COMMAND_REPEAT_MS);
-        self.next_retention_ms = turn.now.monotonic_ms.saturating_add(self.options.retention_interval_ms);
     }
 
     fn clock_jumped(&mut self, jump: ClockJump, turn: &mut Turn) {
@@ -274,6 +273,7 @@ impl Engine {
         self.touched.remove(&quorum);
         let priority = self.priority();
         let Some(replica) = self.replicas.get_mut(&quorum) else { return };
+        self.schedule.ticked.insert(quorum);
         replica.heal(turn);
         replica.propose(turn);
         replica.give_way_to_fitter(priority, turn.now.monotonic_ms);
@@ -321,8 +321,10 @@ impl Engine {
                 self.healing_reported(quorum, replica, report, turn);
             }
             Input::Unreachable { quorum, broker } => {
-                if let Some(replica) = self.touch(quorum) {
+                // A broken connection names all quorums that have ever used it. Most sleep, and must not all run now.
+                if let Some(replica) = self.replicas.get_mut(&quorum) {
                     replica.unreachable(broker);
+                    self.touched.extend(replica.is_awake().then_some(quorum));
                 }
             }
             Input::Peer(message) => self.handle_peer(message, turn),
@@ -335,11 +337,12 @@ impl Engine {
                 self.admission.disk_full = !available;
                 turn.admission = self.admission;
             }
-            Input::PeerDown { broker } => self.peer_down(broker),
+            Input::PeerDown { broker } => self.peer_down(broker, turn.now),
             Input::ClockSkew { is_skewed } => self.is_clock_skewed = is_skewed,
             Input::HandOver => {
                 self.is_handing_over = true;
-                self.touched.extend(self.replicas.keys());
+                self.touched.extend(&self.schedule.ticked);
+                self.follow_brokers();
             }
             Input::Stop => {
                 self.admission.stopping = true;
@@ -351,10 +354,12 @@ impl Engine {
     fn handle_peer(&mut self, message: PeerMessage, turn: &mut Turn) {
         match message {
             PeerMessage::Raft(message) => {
-                if let Some(replica) = self.touch(message.quorum).filter(|it| !it.distrusts(message.from)) {
+                let replica = self.touch_and_wake_if(message.quorum, |it| it.is_woken_by(&message));
+                if let Some(replica) = replica.filter(|it| !it.distrusts(message.from)) {
                     replica.step(message, turn);
                 }
             }
+            PeerMessage::Pulse(pulse) => self.schedule.pulses.heard(pulse),
             PeerMessage::Command(command) => {
                 if let Some(controller) = self.controller() {
                     controller.queue_command(command);
@@ -393,14 +398,11 @@ impl Engine {
         }
     }
 
-    fn peer_down(&mut self, broker: BrokerId) {
-        self.replicas.values_mut().for_each(|replica| replica.peer_down(broker));
-        self.touched.extend(self.replicas.keys());
-    }
-
     fn request(&mut self, id: RequestId, request: api::Request, turn: &mut Turn) {
         let not_here = api::Error::NoLeader { retry_after_ms: NO_LEADER_RETRY_MS };
-        let Some(replica) = self.touch(request.quorum()) else { return turn.reply(id, Err(not_here)) };
+        let Some(replica) = self.touch_and_wake_if(request.quorum(), |_| false) else {
+            return turn.reply(id, Err(not_here));
+        };
         if let api::Request::TransferLeader { to, validate_only, .. } = request {
             return replica.request_transfer(id, to, validate_only, turn);
         }
@@ -413,28 +415,12 @@ impl Engine {
         let passed_ms = now_ms.saturating_sub(std::mem::replace(&mut self.last_tick_ms, now_ms));
         let missed_ticks =
             usize::try_from(passed_ms.saturating_sub(TICK_MS / 2) / TICK_MS).unwrap_or(usize::MAX);
-        let mut returns_left = self.replicas.len().div_ceil(RETURN_TICKS_MAX);
         let wall_ms = self.clock.believed_ms().filter(|_| !self.is_clock_skewed);
-        let is_retention_due = now_ms >= self.next_retention_ms;
-        let is_fit_to_lead = self.priority() == Priority::Normal;
         self.tick_count += 1;
         if !self.admission.disk_full && !self.admission.stopping {
             self.snapshot_producers(self.tick_count);
         }
-        for (quorum, replica) in &mut self.replicas {
-            replica.tick(missed_ticks, turn);
-            replica.reconcile(turn);
-            replica.give_way_to_preferred(&mut returns_left, now_ms);
-            if is_retention_due {
-                replica.apply_retention(wall_ms);
-            }
-            if is_retention_due || replica.is_compaction_awaited() {
-                replica.plan_compaction(wall_ms, turn);
-            }
-            if !is_fit_to_lead || !replica.is_idle() {
-                self.touched.insert(*quorum);
-            }
-        }
+        self.tick_replicas(missed_ticks, wall_ms, turn);
         if let Some(replica) = self.replicas.get_mut(&QuorumId::CONTROLLER)
             && let Some(wall_ms) = wall_ms
         {
@@ -442,9 +428,6 @@ impl Engine {
             if let Some(controller) = replica.machine_mut().controller_mut() {
                 controller.queue_due_commands(wall_ms, &status);
             }
-        }
-        if is_retention_due {
-            self.next_retention_ms = turn.now.monotonic_ms.saturating_add(self.options.retention_interval_ms);
         }
         if turn.now.monotonic_ms >= self.next_repeat_ms {
             self.next_repeat_ms = turn.now.monotonic_ms.saturating_add(COMMAND_REPEAT_MS);

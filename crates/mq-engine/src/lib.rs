@@ -13,6 +13,7 @@ mod no_asserts;
 mod protobuf;
 
 pub mod access;
+mod alarms;
 pub mod api;
 mod catch_up;
 pub mod client;
@@ -31,6 +32,7 @@ mod next_level;
 pub mod partition;
 mod partition_view;
 mod peer;
+mod pulses;
 pub mod queues;
 mod recovery;
 mod replica;
@@ -38,6 +40,7 @@ mod replicas;
 mod segments;
 pub mod shares;
 mod state_machine;
+mod ticks;
 mod turn;
 mod writes;
 
@@ -49,5 +52,6 @@ pub use event::Event;
 pub use input::{Input, Now, RequestId};
 pub use partition_view::{Completeness, LogEnd, MemberView, PartitionView};
 pub use peer::{
-    EntryRefusal, EntryReply, EntryRequest, PeerMessage, Recipient, StateContent, StateMessage, StateOffer,
+    EntryRefusal, EntryReply, EntryRequest, PeerMessage, Pulse, Recipient, StateContent, StateMessage,
+    StateOffer,
 };

@@ -4,7 +4,8 @@
 
 use crate::controller::Command;
 use bytes::Bytes;
-use mq_types::{BrokerId, Entry, Index, Message, Offset, QuorumId, ReplicaId, Term};
+use mq_types::{BrokerId, Entry, Index, Message, Offset, QuorumId, ReplicaId, ShardId, Term};
+use std::ops::Range;
 
 /// The broker that gets a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,6 +46,23 @@ pub enum PeerMessage {
     EntryReply(EntryReply),
     /// A replica whose state is incomplete asks another member for its state, or gets the answer. From level 3 on.
     State(StateMessage),
+    /// A shard's sign of life, for all shards of the receiver. From level 4 on.
+    Pulse(Pulse),
+}
+
+/// A shard's sign of life. It stands for the heartbeats of all sleeping replicas.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Pulse {
+    /// The sender's broker.
+    pub broker: BrokerId,
+    /// The sender.
+    pub shard: ShardId,
+    /// How many shards that broker runs.
+    pub shards: u16,
+    /// The sender's [`crate::Options::seed`], which a restart changes.
+    pub seed: u64,
+    /// Whether the sender is fit to lead.
+    pub is_fit: bool,
 }
 
 /// A damaged replica's request for committed entries.
@@ -142,7 +160,13 @@ pub struct StateOffer {
 }
 
 impl PeerMessage {
-    /// The quorum that the message concerns. The engine of that quorum's shard gets the message.
+    /// The numbers of the shards whose engines get the message, on a broker with so many shards.
+    pub fn shards(&self, count: u16) -> Range<usize> {
+        let of_quorum = usize::from(self.quorum().shard(count).0);
+        if matches!(self, PeerMessage::Pulse(_)) { 0..count.into() } else { of_quorum..of_quorum + 1 }
+    }
+
+    /// The quorum that the message concerns; quorum 0 if it concerns a whole broker.
     pub fn quorum(&self) -> QuorumId {
         match self {
             PeerMessage::Raft(message) => message.quorum,
@@ -151,9 +175,10 @@ impl PeerMessage {
             PeerMessage::State(message) => message.quorum,
             #[cfg(mq_next_level)]
             PeerMessage::Greeting(_) => QuorumId::CONTROLLER,
-            PeerMessage::Command(_) | PeerMessage::Joined { .. } | PeerMessage::IdTaken { .. } => {
-                QuorumId::CONTROLLER
-            }
+            PeerMessage::Pulse(_)
+            | PeerMessage::Command(_)
+            | PeerMessage::Joined { .. }
+            | PeerMessage::IdTaken { .. } => QuorumId::CONTROLLER,
         }
     }
 }

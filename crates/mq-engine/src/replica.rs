@@ -48,6 +48,7 @@ pub(crate) mod membership;
 mod producer_snapshots;
 mod quarantine;
 mod refill;
+mod sleep;
 mod stall_detector;
 mod status;
 mod takeover;
@@ -122,6 +123,7 @@ pub(crate) struct Replica {
     /// Notices that the followers make no progress because the leader cannot read entries that they lack.
     stall_detector: StallDetector,
     lag: lag::Lag,
+    sleep: sleep::Sleep,
     compaction: compaction::Compaction,
     healing: healing::Healing,
     machine: Machine,
@@ -219,6 +221,7 @@ impl Replica {
             succession: leadership::Succession::default(),
             stall_detector: StallDetector::default(),
             lag: lag::Lag::default(),
+            sleep: sleep::Sleep::WOKEN,
             compaction: Default::default(),
             healing: healing::Healing::default(),
             machine,
@@ -369,13 +372,15 @@ impl Replica {
     /// About 100 ms have passed, and before them `missed_ticks` in which the shard was busy.
     pub(crate) fn tick(&mut self, missed_ticks: usize, turn: &mut Turn) {
         self.expire_deposed_requests(turn);
-        self.ticks_since_desired_changed = self.ticks_since_desired_changed.saturating_add(1);
-        let serving = self.status().serving;
+        let (serving, is_awake) = (self.status().serving, self.is_awake());
         self.machine.partition_mut().into_iter().for_each(|partition| partition.check_queues(serving, turn));
         let Some(member) = &mut self.member else { return };
-        member.missed_ticks(missed_ticks);
-        member.tick();
-        self.lag.tick();
+        if is_awake {
+            self.ticks_since_desired_changed = self.ticks_since_desired_changed.saturating_add(1);
+            member.missed_ticks(missed_ticks);
+            member.tick();
+            self.lag.tick();
+        }
         self.needs_publish |= member.is_leader() && self.lag.refresh(member, turn.now.wall_ms);
         for context in self.machine.tick(turn) {
             member.read_index(context);
@@ -390,6 +395,7 @@ impl Replica {
             // return.
             offered.start.log_start = offered.start.log_start.max(self.machine.log_start());
         }
+        self.note_heartbeat(&message);
         let Some(member) = &mut self.member else { return };
         self.lag.heard(&message, member.term());
         self.compaction.heard(&message, member);

@@ -192,7 +192,7 @@ impl Engine {
                 Some(_) => {
                     let (replica, reason) = (own.replica, LostReason::AcceptedElsewhere);
                     turn.event(Event::Lost { quorum, replica, reason });
-                    self.replicas.insert(quorum, Replica::missing(quorum, replica, machine));
+                    self.replicas.insert(quorum, Box::new(Replica::missing(quorum, replica, machine)));
                     self.touched.insert(quorum);
                 }
             }
@@ -209,7 +209,10 @@ impl Engine {
 
     fn create_replica(&mut self, quorum: QuorumId, replica: ReplicaId, create: NewReplica, machine: Machine) {
         let made = Replica::create(quorum, replica, self.options.seed, create, machine);
-        assert!(self.replicas.insert(quorum, made).is_none(), "quorum {quorum} has a replica here already");
+        assert!(
+            self.replicas.insert(quorum, Box::new(made)).is_none(),
+            "quorum {quorum} has a replica here already"
+        );
         self.touched.insert(quorum);
     }
 
@@ -225,7 +228,9 @@ impl Engine {
             is_absence_enough || here.has_no_promises() && here.id().allocation() < next
         };
         let is_orphan = |here: &&Replica| may_delete(here) && !image.mentions(here.quorum(), here.id());
-        let orphans: Vec<QuorumId> = self.replicas.values().filter(is_orphan).map(Replica::quorum).collect();
+        // A replica without promises does not sleep.
+        let awake = self.schedule.ticked.union(&self.touched).map(|quorum| &*self.replicas[quorum]);
+        let orphans: Vec<QuorumId> = awake.filter(is_orphan).map(Replica::quorum).collect();
         for quorum in orphans {
             self.touch(quorum).expect("it was found just now").delete(turn);
         }
@@ -244,6 +249,7 @@ impl Engine {
     /// list.
     pub(crate) fn forget(&mut self, quorum: QuorumId, turn: &mut Turn) {
         let mut deleted = self.replicas.remove(&quorum).expect("only a replica of this shard is forgotten");
+        self.schedule.forget(quorum);
         let replica = deleted.id();
         deleted.machine_mut().abandon(quorum, turn); // requests that came while the deletion was being written
         if quorum == QuorumId::CONTROLLER {
@@ -261,7 +267,7 @@ impl Engine {
     /// Sends all commands to the controller again whose effect the image does not show yet: the earlier ones may have
     /// got lost.
     pub(crate) fn repeat_commands(&mut self, turn: &mut Turn) {
-        for replica in self.replicas.values() {
+        for replica in self.schedule.ticked.iter().map(|quorum| &self.replicas[quorum]) {
             replica.report_members(turn);
             let accept = replica.accept_command(self.options.directory);
             for command in accept.into_iter().chain(self.health_command(replica)) {
@@ -281,7 +287,7 @@ impl Engine {
     fn health_command(&self, replica: &Replica) -> Option<Command> {
         let (quorum, id, health) = (replica.quorum(), replica.id(), replica.reported_health());
         if health == ReportedHealth::Sound {
-            return replica.healed_command(&self.image); // saves a search of all topics, for every replica and second
+            return replica.healed_command(&self.image);
         }
         let known = match self.image.assignment(quorum)?.get(id) {
             Some(info) => info.health,
@@ -322,7 +328,7 @@ impl Engine {
         if let Some(cluster_id) =
             self.options.new_cluster_id.clone().filter(|_| self.image.cluster_id.is_empty())
         {
-            let own = self.replicas.get(&QuorumId::CONTROLLER).map(Replica::id);
+            let own = self.replicas.get(&QuorumId::CONTROLLER).map(|replica| replica.id());
             let first_replica = own.map(|replica| (replica, self.options.directory));
             turn.command(Command::CreateCluster {
                 cluster_id,

@@ -177,6 +177,11 @@ impl Writes {
         self.in_flight.is_empty() && !self.is_due
     }
 
+    /// Frees the room that past writes have needed.
+    pub(crate) fn release_memory(&mut self) {
+        self.in_flight.shrink_to_fit();
+    }
+
     /// Issues the write that Raft asks for, together with all other changes that are due.
     pub(crate) fn issue(&mut self, persist: Persist, applied: Index) -> Effect {
         self.next.vote = persist.vote;

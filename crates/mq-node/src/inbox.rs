@@ -60,15 +60,13 @@ impl Inboxes {
         Inboxes((0..shard_count).map(|_| Arc::new(Inbox::new(requests_max))).collect())
     }
 
-    /// The number of the shard that runs a quorum.
-    pub(crate) fn shard_of(&self, quorum: QuorumId) -> usize {
-        let shards = u16::try_from(self.0.len()).expect("options allow no more shards");
-        usize::from(quorum.shard(shards).0)
+    pub(crate) fn shard_count(&self) -> u16 {
+        u16::try_from(self.0.len()).expect("options allow no more shards")
     }
 
     /// The inbox of the shard that runs a quorum.
     pub(crate) fn of(&self, quorum: QuorumId) -> &Inbox {
-        &self.0[self.shard_of(quorum)]
+        &self.0[usize::from(quorum.shard(self.shard_count()).0)]
     }
 }
 

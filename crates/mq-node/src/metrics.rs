@@ -67,6 +67,7 @@ metrics! {
     turn_inputs: Histogram = exponential_buckets(1.0, 4.0, 8),
         "Requests and other inputs that an engine handled in one turn";
     inbox_depth: Family<ByShard, Gauge>, "Requests and other inputs that waited for a shard before its last turn";
+    sleeping_replicas: Family<ByShard, Gauge>, "Replicas of idle partitions, on which a shard spends no ticks";
 
     disk_full: Family<ByShard, Gauge>, "1 while a shard refuses records because the disk is full";
     disk_ballast_bytes: Gauge,
@@ -130,6 +131,10 @@ impl Metrics {
     pub(crate) fn observe_turn(&self, shard: ShardId, inputs: usize) {
         self.turn_inputs.observe(inputs as f64);
         self.inbox_depth.get_or_create(&ByShard { shard: shard.0 }).set(inputs as i64);
+    }
+
+    pub(crate) fn set_sleeping(&self, shard: ShardId, count: usize) {
+        self.sleeping_replicas.get_or_create(&ByShard { shard: shard.0 }).set(count as i64);
     }
 
     pub(crate) fn set_disk_room(&self, shard: ShardId, available: bool) {

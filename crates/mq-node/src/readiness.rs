@@ -17,18 +17,22 @@ const LOOKS_PER_LOG_LINE: u64 = 50;
 /// After how many looks without progress the broker no longer waits for replicas to join. Their quorums may have no
 /// leader, and one broken partition must not keep clients from all others.
 const JOINING_LOOKS_MAX: u64 = 100;
+/// The same for replicas that know no leader. Other brokers wake their sleeping leaders a few hundred at a time, and a
+/// replica cannot tell that it lags before it has heard from its own.
+const LEADERLESS_LOOKS_MAX: u64 = 20;
 
 /// How many replicas of this broker are not ready.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 struct Pending {
     behind: usize,
     joining: usize,
+    leaderless: usize,
 }
 
 /// Marks the broker as caught up: now if it is, otherwise later.
 pub(crate) fn watch(node: &Arc<Node>) {
     match pending(node) {
-        Pending { behind: 0, joining: 0 } => node.caught_up.cancel(),
+        Pending { behind: 0, joining: 0, leaderless: 0 } => node.caught_up.cancel(),
         _ => drop(tokio::spawn(wait(Arc::downgrade(node)))),
     }
 }
@@ -38,15 +42,16 @@ async fn wait(node: Weak<Node>) {
     for look in 1_u64.. {
         tokio::time::sleep(LOOK_AGAIN_AFTER).await;
         let Some(node) = node.upgrade().filter(|node| !node.stopping.is_cancelled()) else { return };
-        let now @ Pending { behind, joining } = pending(&node);
+        let now @ Pending { behind, joining, leaderless } = pending(&node);
         if now != before {
             (before, changed_at_look) = (now, look);
         }
-        if behind == 0 && (joining == 0 || look - changed_at_look > JOINING_LOOKS_MAX) {
+        let is_over = |count, looks_max| count == 0 || look - changed_at_look > looks_max;
+        if behind == 0 && is_over(joining, JOINING_LOOKS_MAX) && is_over(leaderless, LEADERLESS_LOOKS_MAX) {
             return node.caught_up.cancel();
         }
         if look.is_multiple_of(LOOKS_PER_LOG_LINE) {
-            tracing::info!(behind, joining, "replicas are still catching up");
+            tracing::info!(behind, joining, leaderless, "replicas are still catching up");
         }
     }
 }
@@ -58,6 +63,7 @@ fn pending(node: &Node) -> Pending {
     for (quorum, assignment) in partitions.chain([(QuorumId::CONTROLLER, &image.controller_assignment)]) {
         let view = node.views.view(quorum);
         pending.behind += usize::from(view.as_ref().is_some_and(is_behind));
+        pending.leaderless += usize::from(view.as_ref().is_some_and(awaits_leader));
         let Some(own) = assignment.on(node.meta.broker_id) else { continue };
         let should_vote = quorum != QuorumId::CONTROLLER || image.controller_voters().contains(&own.replica);
         pending.joining += usize::from(should_vote && is_joining(own.replica, assignment, view.as_ref()));
@@ -74,7 +80,10 @@ fn is_joining(replica: ReplicaId, assignment: &Assignment, view: Option<&Partiti
     assignment.replicas.len() > 1 && (!votes || has_predecessor)
 }
 
-/// A replica without a leader does not count, or one broken partition would keep clients from all others.
+fn awaits_leader(view: &PartitionView) -> bool {
+    view.leader.is_none() && !view.caught_up && view.health == ReplicaHealth::Sound
+}
+
 fn is_behind(view: &PartitionView) -> bool {
     let follows = view.leader.is_some_and(|leader| leader != view.replica);
     follows && !view.caught_up && !matches!(view.health, ReplicaHealth::Lost(_))

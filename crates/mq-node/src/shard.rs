@@ -134,6 +134,7 @@ impl Shard {
         inputs.extend(contents.requests.into_iter().map(|client| self.pending.register(client)));
         let effects = self.engine.turn(self.now(), inputs);
         self.carry_out(effects);
+        self.replicas.metrics.set_sleeping(self.shard, self.engine.sleeping_count());
         if contents.stop.is_none() {
             return;
         }

@@ -6,14 +6,15 @@ use mq_engine::PartitionView;
 use mq_log::{OsDisk, Reader};
 use mq_types::{QuorumId, ReplicaId, Term};
 use parking_lot::RwLock;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
+use std::ops::Bound;
 use tokio::sync::watch;
 
 /// The views and readers of all shards.
 #[derive(Default)]
 pub struct Views {
     views: RwLock<HashMap<QuorumId, Watched>>,
-    readers: RwLock<HashMap<QuorumId, Reader<OsDisk>>>,
+    readers: RwLock<BTreeMap<QuorumId, Reader<OsDisk>>>,
     /// Changes when the first view of a quorum is published, and when a quorum's replica is deleted.
     quorum_changes: watch::Sender<u64>,
     /// The queues that this broker leads.
@@ -108,8 +109,8 @@ impl Views {
 
     /// The lowest quorum above `before` that has a log here; without `before`, the lowest of all.
     pub(crate) fn log_after(&self, before: Option<QuorumId>) -> Option<QuorumId> {
-        let readers = self.readers.read();
-        readers.keys().copied().filter(|quorum| before.is_none_or(|before| *quorum > before)).min()
+        let after = (before.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
+        self.readers.read().range(after).next().map(|(quorum, _)| *quorum)
     }
 
     /// Waits until a quorum has a leader: this broker's replica, once it serves, or another one that it knows of.
@@ -158,8 +159,19 @@ impl Views {
 
     /// The newest views of all quorums, in no order.
     pub fn all(&self) -> Vec<(QuorumId, PartitionView)> {
+        self.select(|_, _| true)
+    }
+
+    /// Those of [`Views::all`] that are wanted. The others are not copied.
+    pub fn select(
+        &self,
+        is_wanted: impl Fn(QuorumId, &PartitionView) -> bool,
+    ) -> Vec<(QuorumId, PartitionView)> {
         let views = self.views.read();
-        views.iter().map(|(quorum, watched)| (*quorum, watched.view.borrow().clone())).collect()
+        let all = views.iter().map(|(quorum, watched)| (*quorum, watched.view.borrow()));
+        all.filter(|(quorum, view)| is_wanted(*quorum, view))
+            .map(|(quorum, view)| (quorum, view.clone()))
+            .collect()
     }
 }
 

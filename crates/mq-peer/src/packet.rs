@@ -5,13 +5,14 @@ mod state;
 
 use crate::wire::{self, RaftKind, message::Kind};
 use crate::{DecodeError, Frame};
-use mq_engine::PeerMessage;
 use mq_engine::controller::Command;
+use mq_engine::{PeerMessage, Pulse};
 use mq_types::compaction::CompactionBounds;
 use mq_types::message::MessageKind;
 use mq_types::persist::{InstallSnapshot, Membership, TrimPoint};
 use mq_types::{
-    Batch, Body, BrokerId, DirectoryId, Entry, EntryKind, Index, Message, Offset, QuorumId, ReplicaId, Term,
+    Batch, Body, BrokerId, DirectoryId, Entry, EntryKind, Index, Message, Offset, QuorumId, ReplicaId,
+    ShardId, Term,
 };
 
 const KINDS: [(MessageKind, RaftKind); 12] = [
@@ -49,6 +50,7 @@ impl Packet {
             PeerMessage::Greeting(broker) => Kind::Greeting(broker.0),
             PeerMessage::Joined { replica, seed } => Kind::Joined(wire::Joined { replica: replica.0, seed }),
             PeerMessage::IdTaken { replica } => Kind::IdTaken(replica.0),
+            PeerMessage::Pulse(pulse) => Kind::Pulse(encode_pulse(pulse)),
             PeerMessage::State(message) => Kind::State(state::encode(message)),
             PeerMessage::EntryRequest(request) => Kind::EntryRequest(healing::encode_request(request)),
             PeerMessage::EntryReply(reply) => Kind::EntryReply(healing::encode_reply(reply, &mut batches)),
@@ -82,6 +84,7 @@ impl Packet {
                 Kind::EntryReply(reply) => {
                     PeerMessage::EntryReply(healing::decode_reply(reply, &mut batches)?)
                 }
+                Kind::Pulse(pulse) => PeerMessage::Pulse(decode_pulse(pulse)?),
                 Kind::State(message) => PeerMessage::State(state::decode(message)?),
                 Kind::IdTaken(replica) => PeerMessage::IdTaken { replica: ReplicaId(replica) },
                 Kind::Joined(wire::Joined { replica, seed }) => {
@@ -105,6 +108,7 @@ impl Packet {
 fn is_between(message: &PeerMessage, from: (BrokerId, DirectoryId), to: BrokerId) -> bool {
     match message {
         PeerMessage::Raft(message) => (message.from.broker(), message.to.broker()) == (from.0, to),
+        PeerMessage::Pulse(pulse) => pulse.broker == from.0,
         PeerMessage::State(message) => (message.from.broker(), message.to.broker()) == (from.0, to),
         PeerMessage::EntryRequest(request) => (request.from.broker(), request.to.broker()) == (from.0, to),
         PeerMessage::EntryReply(reply) => (reply.from.broker(), reply.to.broker()) == (from.0, to),
@@ -121,6 +125,21 @@ fn is_between(message: &PeerMessage, from: (BrokerId, DirectoryId), to: BrokerId
             | Command::ReplicaDeleted { replica, .. } => replica.broker() == from.0,
             _ => true,
         },
+    }
+}
+
+fn encode_pulse(Pulse { broker, shard, shards, seed, is_fit }: Pulse) -> wire::Pulse {
+    wire::Pulse { broker: broker.0, shard: shard.0.into(), shards: shards.into(), seed, is_fit }
+}
+
+fn decode_pulse(
+    wire::Pulse { broker, shard, shards, seed, is_fit }: wire::Pulse,
+) -> Result<Pulse, DecodeError> {
+    match (u16::try_from(shard), u16::try_from(shards)) {
+        (Ok(shard), Ok(shards)) if shard < shards => {
+            Ok(Pulse { broker: BrokerId(broker), shard: ShardId(shard), shards, seed, is_fit })
+        }
+        _ => Err(DecodeError::Invalid("the shard of a pulse")),
     }
 }
 

@@ -326,6 +326,10 @@ impl RaftStorage {
         self.shrink(self.start.prev_index, self.cached_bytes_max);
     }
 
+    pub(crate) fn release_memory(&mut self) {
+        self.tail.shrink_to_fit();
+    }
+
     /// Drops entries that are kept only for peers: those up to `unwanted`, and more until at most `bytes_max` are in use.
     pub(crate) fn shrink(&mut self, unwanted: Index, bytes_max: usize) {
         while let Some(first) = self.first_kept_for_peers()

@@ -50,6 +50,7 @@ mod run_config;
 mod run_stats;
 pub mod runner;
 mod shard;
+mod sleep;
 mod stored_files;
 mod time;
 mod trace;

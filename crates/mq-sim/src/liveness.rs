@@ -204,7 +204,7 @@ fn producer_tables_are_equal(world: &World) -> Result<(), String> {
 }
 
 /// Runs the simulation until the condition holds, or fails at the deadline.
-fn wait(
+pub(crate) fn wait(
     world: &mut World,
     until_us: u64,
     what: &str,
@@ -230,7 +230,7 @@ fn assignment(world: &World, quorum: QuorumId) -> Option<&Assignment> {
 }
 
 /// The views of all replicas that are assigned to a partition.
-fn views(world: &World, quorum: QuorumId) -> Vec<(BrokerIndex, PartitionView)> {
+pub(crate) fn views(world: &World, quorum: QuorumId) -> Vec<(BrokerIndex, PartitionView)> {
     let processes = world.brokers.iter().filter_map(|broker| Some((broker.index, broker.process.as_ref()?)));
     let is_assigned = |broker: BrokerIndex| {
         assignment(world, quorum).is_some_and(|assignment| assignment.on(broker_id(broker)).is_some())

@@ -5,7 +5,7 @@
 use std::cell::RefCell;
 
 /// All markers. A long run should hit each of them.
-pub const ALL: [&str; 101] = [
+pub const ALL: [&str; 102] = [
     "a bit of a state file flipped",
     "a broker crashed while a round was on its disk",
     "a broker crashed while it healed a segment",
@@ -86,6 +86,7 @@ pub const ALL: [&str; 101] = [
     "a scan failed",
     "a segment was compacted",
     "a segment was rolled",
+    "a sleeping leader was replaced",
     "a static member waited for its predecessor",
     "a thread was held up between two effects",
     "a topic was created while faults were on",

@@ -5,6 +5,7 @@ use crate::liveness;
 use crate::markers;
 use crate::run_config::RunConfig;
 use crate::run_stats::RunStats;
+use crate::sleep;
 use crate::transcript::{Transcript, TranscriptDetail};
 use crate::world::World;
 
@@ -50,5 +51,7 @@ fn live(world: &mut World) -> Result<(), String> {
     world.start();
     world.run_until(world.config.safety_us)?;
     world.heal();
-    liveness::check(world)
+    sleep::check_healed(world)?;
+    liveness::check(world)?;
+    sleep::check_failover(world)
 }

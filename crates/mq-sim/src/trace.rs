@@ -31,6 +31,9 @@ pub(crate) fn effect_numbers(broker: BrokerIndex, effect: &Effect) -> [u64; 6] {
         Effect::Send { message: PeerMessage::State(message), .. } => {
             [broker, message.quorum.0, message.to.0, 0, 0, 20]
         }
+        Effect::Send { message: PeerMessage::Pulse(pulse), .. } => {
+            [broker, pulse.shard.0.into(), 0, 0, 0, 21]
+        }
         Effect::Verify { quorum, .. } => [broker, quorum.0, 0, 0, 0, 17],
         Effect::Heal(order) => [broker, order.quorum.0, order.segment.0, 0, 0, 18],
         Effect::Supply { quorum, entries, .. } => {

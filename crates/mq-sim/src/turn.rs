@@ -43,7 +43,8 @@ impl Broker {
         if running.suspended_effects.is_some() {
             return Ok(());
         }
-        if std::mem::take(&mut running.has_tick) {
+        let has_tick = std::mem::take(&mut running.has_tick);
+        if has_tick {
             for (&quorum, view) in process.views.range(..QuorumId::FIRST_PARTITION) {
                 let is_here = usize::from(quorum.shard(self.shards).0) == shard;
                 if quorum.is_coordinator() && is_here && view.leader == Some(view.replica) {
@@ -69,6 +70,9 @@ impl Broker {
             }
             None => running.engine.turn(now, inputs),
         };
+        if has_tick && let Some(quorum) = running.engine.overslept(now) {
+            return Err(ExitReason::Violation(format!("quorum {quorum} has work, and gets no ticks")));
+        }
         running.turns_count += 1;
         if running.turns_count.is_multiple_of(TURNS_PER_RECOUNT_COUNT) {
             running.engine.recount();

@@ -15,6 +15,7 @@ use crate::queue_judge::QueueJudge;
 use crate::random::Random;
 use crate::run_config::RunConfig;
 use crate::run_stats::RunStats;
+use crate::sleep::Lulls;
 use crate::sometimes;
 use crate::trace;
 use crate::transcript::{Transcript, TranscriptDetail};
@@ -30,6 +31,7 @@ pub(crate) struct World {
     pub(crate) network: Network,
     pub(crate) clients: Clients,
     pub(crate) faults: FaultInjector,
+    pub(crate) lulls: Lulls,
     /// Draws restart delays and whom clients and brokers hear from.
     pub(crate) random: Random,
 }
@@ -54,6 +56,7 @@ impl World {
             network: Network::new(config.brokers, config.network, Random::new(config.seed, "network")),
             clients: Clients::new(&config),
             faults: FaultInjector::new(&config),
+            lulls: Lulls::draw(&config),
             random: Random::new(config.seed, "world"),
             context,
             config,
@@ -94,6 +97,10 @@ impl World {
     }
 
     fn happen(&mut self, event: Event) -> Result<(), String> {
+        if let Some(end_us) = self.lulls.postpones(&event, self.context.now_us()) {
+            self.context.schedule_at(end_us, event);
+            return Ok(());
+        }
         match event {
             Event::ProducerTurn { number } => self.with_clients(|clients, io| clients.produce(number, io)),
             Event::ConsumerTurn { number } => self.with_clients(|clients, io| clients.consume(number, io)),
@@ -226,7 +233,7 @@ impl World {
     }
 
     /// Kills the process of a broker, if one runs.
-    fn kill(&mut self, kill: Kill) {
+    pub(crate) fn kill(&mut self, kill: Kill) {
         if self.brokers[kill.broker].process.is_some() {
             self.end_process(kill);
         }

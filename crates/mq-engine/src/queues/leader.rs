@@ -23,6 +23,7 @@ use super::backlog::QueueBacklog;
 use super::command::{Change, CommandsBuilder};
 use super::state::Transitions;
 use super::{Operation, QueueCommands, QueueState, Reply, Request, Scan, Scanned, Summary};
+use crate::alarms::Alarm;
 use crate::api::{self, Error};
 use crate::controller::QueueOfTopic;
 use crate::invariants::Check;
@@ -127,22 +128,26 @@ impl Leader {
         self.listed.as_ref().is_some_and(|listed| Arc::ptr_eq(listed, &topic.queues))
     }
 
-    /// Whether the leader has something to do although nothing has come.
-    pub(super) fn is_due(&self, topic: &TopicState, turn: &Turn) -> bool {
-        !self.has_followed(topic)
-            || self.summaries_due_ms.is_some_and(|due_ms| due_ms <= turn.now.monotonic_ms)
-            || self.queues.values().any(|queue| queue.is_due(turn))
+    /// When the leader has something to do although nothing has come.
+    pub(super) fn alarm(&self, topic: &TopicState) -> Alarm {
+        if !self.has_followed(topic) {
+            return Alarm::NOW;
+        }
+        let summaries = Alarm { monotonic_ms: self.summaries_due_ms.unwrap_or(u64::MAX), ..Alarm::NEVER };
+        self.queues.values().map(Queue::alarm).fold(summaries, Alarm::earlier)
     }
 
     pub(super) fn scanned(&mut self, scan: Scan, outcome: Result<Scanned, String>) {
         self.scanned.push((scan, outcome));
     }
 
-    pub(super) fn peer_down(&mut self, broker: BrokerId) {
+    /// Returns whether any queue has consumers, whose leases may have ended now.
+    pub(super) fn peer_down(&mut self, broker: BrokerId) -> bool {
         for queue in self.queues.values_mut() {
             queue.consumers.end_leases(broker);
             queue.taken.excuse(broker);
         }
+        self.queues.values().any(|queue| !queue.consumers.all.is_empty())
     }
 
     pub(super) fn set_pinning(&mut self, queue: u64, below: Option<Offset>) {

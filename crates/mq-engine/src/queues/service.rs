@@ -8,6 +8,7 @@ use super::backlog::END;
 use super::command::{Change, CommandsBuilder};
 use super::leader::{Leader, TurnContext};
 use super::{Operation, QueueCommands, QueueState, Request, Scan, Scanned};
+use crate::alarms::Alarm;
 use crate::api::Error;
 use crate::invariants::Check;
 use crate::partition::{Control, TopicState};
@@ -161,9 +162,15 @@ impl Queues {
 
     pub(crate) fn peer_down(&mut self, broker: BrokerId) {
         if let Some(leader) = &mut self.leader {
-            leader.peer_down(broker);
-            self.needs_run = true;
+            self.needs_run |= leader.peer_down(broker);
         }
+    }
+
+    /// When [`Queues::check`] must be called next.
+    pub(crate) fn alarm(&self, topic: Option<&TopicState>) -> Alarm {
+        self.leader
+            .as_ref()
+            .map_or(Alarm::NEVER, |leader| topic.map_or(Alarm::NOW, |topic| leader.alarm(topic)))
     }
 
     /// Makes the leader run if time or a change of the topic has given it something to do.
@@ -173,7 +180,7 @@ impl Queues {
             return;
         };
         self.needs_run |= match &self.leader {
-            Some(leader) => leader.is_due(topic, turn),
+            Some(leader) => leader.alarm(topic).is_due(turn.now),
             None => !topic.queues.is_empty() || !self.state.backlogs.is_empty(),
         };
     }

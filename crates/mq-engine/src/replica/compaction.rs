@@ -137,6 +137,7 @@ impl Replica {
         let (Some((config, topic, segment_bytes)), Some(member)) = (compacted, &self.member) else { return };
         if self.knows_all_logs() {
             self.compaction.collect_bounds(member);
+            self.exchange_bounds();
         }
         let (status, compaction) = (self.status(), &mut self.compaction);
         if status.is_installing || status.withholds_state || self.writes.is_marking_lost() {
@@ -188,6 +189,15 @@ impl Replica {
                     merged_ms_max: retention::segment_ms_max(&topic),
                 }));
             }
+        }
+    }
+
+    /// A sleeping leader has no regular heartbeats to carry the bounds, so it sends one. That wakes nobody.
+    fn exchange_bounds(&mut self) {
+        if !self.is_awake()
+            && let Some(member) = &mut self.member
+        {
+            member.send_heartbeats();
         }
     }
 

@@ -75,7 +75,7 @@ impl Healing {
     }
 
     /// Whether any place is damaged, or may be.
-    fn has_damage(&self) -> bool {
+    pub(super) fn has_damage(&self) -> bool {
         self.is_snapshot_corrupt
             || !self.segments.is_empty()
             || !matches!(self.verification, Verification::NotNeeded)

@@ -13,7 +13,7 @@ use std::sync::Arc;
 /// A replica keeps up if it has what was committed this long ago, in ticks.
 const LAG_TICKS_MAX: u64 = 100;
 /// A member that has not answered for longer than this is not in sync, in ticks. One slow sync must not suffice.
-const SILENT_TICKS_MAX: usize = 2 * ELECTION_TICKS;
+pub(super) const SILENT_TICKS_MAX: usize = 2 * ELECTION_TICKS;
 
 /// The leader's commit index at some tick.
 #[derive(Clone, Copy, Debug)]

@@ -73,7 +73,7 @@ struct Transfer {
 
 /// Elections.
 impl Replica {
-    /// The replica has just been accepted. The preferred leader of a new partition campaigns without waiting for a
+    /// The replica has just been accepted or started. The preferred leader campaigns without waiting for a
     /// timeout. A replica that is added later has no vote yet, and so does not.
     pub(super) fn campaign_if_preferred(&mut self) {
         if let Some(member) = &mut self.member
@@ -83,9 +83,16 @@ impl Replica {
         }
     }
 
-    /// This broker is probably down. If it has led, the other voters campaign in the order of the metadata.
+    /// This broker is probably down.
     pub(crate) fn peer_down(&mut self, broker: BrokerId) {
         self.machine.partition_mut().into_iter().for_each(|partition| partition.queues.peer_down(broker));
+        if self.is_awake() {
+            self.member_down(broker);
+        }
+    }
+
+    /// Tells Raft that this broker is probably down. If it has led, the other voters campaign in the order of the metadata.
+    pub(super) fn member_down(&mut self, broker: BrokerId) {
         let Some(member) = &mut self.member else { return };
         let (down, mut up): (Vec<_>, Vec<_>) =
             member.voters().into_iter().partition(|id| id.broker() == broker);

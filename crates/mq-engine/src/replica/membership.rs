@@ -52,7 +52,7 @@ impl DesiredMembers {
     }
 
     /// Whether a leader of these members has nothing to change and nothing to report, as is true of nearly all leaders.
-    fn is_reached(&self, current: &Membership) -> bool {
+    pub(super) fn is_reached(&self, current: &Membership) -> bool {
         let Membership { voters, learners, voters_outgoing, .. } = current;
         learners.is_empty()
             && voters_outgoing.is_empty()
@@ -274,8 +274,6 @@ impl Replica {
             return;
         }
         let current = member.membership();
-        // `was_removed` searches the whole image. Call it only for members that the assignment does not list: there is
-        // hardly ever one.
         let unlisted = all_members(current).filter(|id| !self.desired.assignment.lists(*id));
         let added_again = unlisted.filter(|id| turn.image.was_removed(self.quorum, *id)).collect();
         let context = MembershipContext {

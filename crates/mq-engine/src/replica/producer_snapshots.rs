@@ -4,7 +4,6 @@
 //! entries, not by bytes, and are taken in one round, whose syncs they share. Idle partitions take none, not even at a
 //! stop.
 
-use super::Replica;
 use crate::Engine;
 use crate::partition::ProducerTable;
 use mq_types::QuorumId;
@@ -30,19 +29,17 @@ impl Engine {
         if !tick_count.is_multiple_of(INTERVAL_TICKS) {
             return;
         }
-        let working = self
-            .replicas
-            .values_mut()
-            .filter(|replica| replica.member.is_some() && !replica.withholds_state());
-        let mut due: Vec<(usize, &mut Replica)> = working
-            .filter_map(|replica| Some((replica.machine.partition()?.snapshot_backlog()?, replica)))
+        let ticked = self.schedule.ticked.iter().map(|quorum| &self.replicas[quorum]);
+        let working = ticked.filter(|replica| replica.member.is_some() && !replica.withholds_state());
+        let mut due: Vec<(usize, QuorumId)> = working
+            .filter_map(|replica| Some((replica.machine.partition()?.snapshot_backlog()?, replica.quorum)))
             .collect();
         due.sort_by_key(|(backlog, _)| Reverse(*backlog));
-        for (_, replica) in due.into_iter().take(SNAPSHOTS_AT_ONCE_MAX) {
+        for (_, quorum) in due.into_iter().take(SNAPSHOTS_AT_ONCE_MAX) {
+            let replica = self.touch(quorum).expect("it was found just now");
             let status = replica.status();
             let partition = replica.machine.partition_mut().expect("only partitions have a backlog");
             partition.take_snapshot(&status, &mut replica.writes);
-            self.touched.insert(status.quorum);
         }
     }
 }

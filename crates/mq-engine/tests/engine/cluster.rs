@@ -4,6 +4,7 @@ mod elections;
 mod full_disks;
 mod replicas;
 mod requests;
+mod sleep;
 mod transfers;
 mod views;
 
@@ -29,6 +30,7 @@ struct Cluster {
     isolated: BTreeSet<usize>,
     /// The commands that brokers have sent, except those to accept a replica, which take effect at once.
     commands: Vec<Command>,
+    network: sleep::Network,
 }
 
 impl Cluster {
@@ -78,6 +80,7 @@ impl Cluster {
             image,
             isolated: BTreeSet::new(),
             commands: Vec::new(),
+            network: sleep::Network::default(),
         };
         cluster.publish_image();
         cluster
@@ -108,14 +111,9 @@ impl Cluster {
 
     fn deliver(&mut self) {
         for from in 0..self.brokers.len() {
-            for (_, message) in std::mem::take(&mut self.brokers[from].sent) {
+            for (to, message) in std::mem::take(&mut self.brokers[from].sent) {
                 match message {
-                    PeerMessage::Raft(raft) => {
-                        let to = raft.to.broker().0 as usize - 1;
-                        if !self.isolated.contains(&from) && !self.isolated.contains(&to) {
-                            self.brokers[to].receive(PeerMessage::Raft(raft));
-                        }
-                    }
+                    PeerMessage::Raft(_) | PeerMessage::Pulse(_) => self.carry(from, to, message),
                     PeerMessage::Command(Command::AcceptReplica { replica, directory, .. }) => {
                         self.accept_replica(replica, directory);
                     }

@@ -188,7 +188,10 @@ async fn receive(
 async fn deliver(peers: &Peers, lane: Lane, messages: Vec<PeerMessage>) {
     let mut by_shard: Vec<Vec<PeerMessage>> = vec![Vec::new(); peers.inboxes.len()];
     for message in messages {
-        by_shard[peers.inboxes.shard_of(message.quorum())].push(message);
+        let receivers = &mut by_shard[message.shards(peers.inboxes.shard_count())];
+        for (copy, receiver) in std::iter::repeat_n(message, receivers.len()).zip(receivers) {
+            receiver.push(copy);
+        }
     }
     for (inbox, messages) in peers.inboxes.iter().zip(by_shard) {
         let size_bytes = messages.iter().map(mq_peer::size_bytes).sum::<usize>().min(RECEIVED_BYTES_MAX);

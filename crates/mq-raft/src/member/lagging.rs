@@ -18,6 +18,14 @@ impl Member {
         self.node.store().cached_bytes()
     }
 
+    /// Frees the room that past entries and messages have needed. For a member that may be idle for long.
+    pub fn release_memory(&mut self) {
+        self.node.raft.maybe_free_inflight_buffers();
+        self.node.raft.raft_log.unstable.entries.shrink_to_fit();
+        self.node.mut_store().release_memory();
+        self.writes_in_flight.shrink_to_fit();
+    }
+
     /// Whether the entries of this log read would be sent to a peer now.
     pub fn needs_log_read(&self, read: &LogRead) -> bool {
         self.active_peers().any(|(peer, progress)| {

@@ -30,19 +30,17 @@ impl Queue {
             consumers: Vec::new(),
             obstacle: String::new(),
             totals: self.totals.clone(),
-            is_abandoned: self.is_abandoned(context.now_ms()),
+            is_abandoned: self.abandoned_at_ms().is_some_and(|at_ms| at_ms <= context.now_ms()),
             is_pinning: self.pinning_below.is_some(),
             subscribers_count: self.consumers.subscribers_count,
         }
     }
 
-    /// Whether the queue is to be deleted. Consumers get a lease's time to come back from a broker that has failed.
-    pub(super) fn is_abandoned(&self, now_ms: u64) -> bool {
-        let is_left = self.config.ends_with_consumers
-            && self.subscribed_at_ms.is_some_and(|at| at + LEASE_MS <= now_ms);
-        let is_idle =
-            self.config.idle_ms_max.is_some_and(|max| self.used_at_ms.saturating_add(max) <= now_ms);
-        self.consumers.subscribers_count == 0 && (is_left || is_idle)
+    /// From when on the queue is to be deleted. Consumers get a lease's time to come back from a broker that has failed.
+    pub(super) fn abandoned_at_ms(&self) -> Option<u64> {
+        let left = self.subscribed_at_ms.filter(|_| self.config.ends_with_consumers).map(|at| at + LEASE_MS);
+        let idle = self.config.idle_ms_max.map(|max| self.used_at_ms.saturating_add(max));
+        left.into_iter().chain(idle).min().filter(|_| self.consumers.subscribers_count == 0)
     }
 
     pub(super) fn describe(&mut self, is_use: bool, context: &TurnContext<'_>) -> Summary {

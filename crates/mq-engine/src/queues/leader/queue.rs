@@ -7,6 +7,7 @@ use super::death_times::DeathTimes;
 use super::lookahead::{Known, Lookahead};
 use super::taken::{Hold, Outcome, TakenRecords};
 use super::waiting_pulls::WaitingPulls;
+use crate::alarms::Alarm;
 use crate::api::Error;
 use crate::controller::{QueueConfig, QueueOfTopic};
 use crate::invariants::Check;
@@ -294,18 +295,19 @@ impl Queue {
         self.change(offset, change, context);
     }
 
-    /// Whether time alone may have given the queue something to do.
-    pub(super) fn is_due(&self, turn: &Turn) -> bool {
-        let (now_ms, wall_ms) = (turn.now.monotonic_ms, turn.now.wall_ms);
-        !self.pulls.is_empty()
-            || !self.consumers.all.is_empty()
-            || self.credit.expects_callers()
-            || self.drops_from_ms.is_some_and(|from_ms| from_ms <= now_ms)
-            || self.scan_pause.is_some()
-            || self.is_abandoned(now_ms)
-            || self.taken.next_expiry_ms.is_some_and(|at_ms| at_ms <= now_ms)
-            || self.parked.first().is_some_and(|first| first.due_ms <= wall_ms)
-            || self.lookahead.oldest().any(|head| head.known.expires_at_ms < wall_ms)
+    /// When time alone may give the queue something to do.
+    pub(super) fn alarm(&self) -> Alarm {
+        let is_in_use =
+            !self.pulls.is_empty() || !self.consumers.all.is_empty() || self.credit.expects_callers();
+        if is_in_use || self.scan_pause.is_some() {
+            return Alarm::NOW;
+        }
+        let timeouts = [self.drops_from_ms, self.abandoned_at_ms(), self.taken.next_expiry_ms];
+        let expiries = self.lookahead.oldest().map(|head| head.known.expires_at_ms.saturating_add(1));
+        Alarm {
+            monotonic_ms: timeouts.into_iter().flatten().min().unwrap_or(u64::MAX),
+            wall_ms: expiries.chain(self.parked.first().map(|first| first.due_ms)).min().unwrap_or(i64::MAX),
+        }
     }
 
     /// Does all that is due: ends leases and locks, wakes and expires records, answers pulls, and scans ahead.

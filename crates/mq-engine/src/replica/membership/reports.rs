@@ -39,12 +39,20 @@ impl Replica {
         })
     }
 
+    /// Whether this replica leads, and waits for metadata that is newer than its election.
+    pub(in crate::replica) fn must_announce(&self) -> bool {
+        self.member.as_ref().filter(|member| member.is_leader()).is_some_and(|member| {
+            let lacks_voter = self.desired.voters.iter().any(|id| !member.membership().voters.contains(id));
+            (lacks_voter || self.compaction.is_enabled)
+                && !self.desired.is_newer_than_election(self.quorum, member.term())
+        })
+    }
+
     /// Sends the commands of a leader whose effect the metadata does not show yet.
     pub(crate) fn report_members(&self, turn: &mut Turn) {
         let Some(member) = self.member.as_ref().filter(|_| self.status().serving) else { return };
         let (quorum, term, membership) = (self.quorum, member.term(), member.membership());
-        let lacks_voter = self.desired.voters.iter().any(|id| !membership.voters.contains(id));
-        if (lacks_voter || self.compaction.is_enabled) && !self.desired.is_newer_than_election(quorum, term) {
+        if self.must_announce() {
             turn.command(Command::AnnounceLeader { quorum, term });
         }
         // A lost replica leads again only after a repair. It may be the only copy, so it must not be replaced.

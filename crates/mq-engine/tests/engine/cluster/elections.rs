@@ -19,7 +19,7 @@ impl Cluster {
         (self.leader(), self.brokers[self.leader()].views[&QUORUM].term)
     }
 
-    fn replace_leader(&mut self) {
+    pub(super) fn replace_leader(&mut self) {
         self.isolated = [0].into();
         self.tell(1, LEADER_DOWN);
         self.tell(2, LEADER_DOWN);

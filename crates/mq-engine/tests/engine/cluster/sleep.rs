@@ -1,0 +1,161 @@
+//! Idle partitions sleep, and wake up when they must. Broker 1, at position 0, has the preferred leader.
+
+use super::{Cluster, QUORUM, elected};
+use crate::shell::base_offset;
+use mq_engine::api::{Acks, Request};
+use mq_engine::controller::Command;
+use mq_engine::{Input, PeerMessage, Pulse, Recipient};
+use mq_types::{BrokerId, Level, Offset, ShardId, Term, TopicId};
+use std::collections::BTreeSet;
+
+#[derive(Default)]
+pub(super) struct Network {
+    /// Senders and receivers between which nothing arrives.
+    cuts: BTreeSet<(usize, usize)>,
+    raft_messages_count: usize,
+    pulses_count: usize,
+}
+
+impl Cluster {
+    pub(super) fn carry(&mut self, from: usize, to: Recipient, mut message: PeerMessage) {
+        let Recipient::Broker(to) = to else { panic!("{message:?} is for one broker") };
+        let to = to.0 as usize - 1;
+        if let PeerMessage::Pulse(pulse) = &mut message {
+            *pulse = Pulse { shard: ShardId(0), shards: 1, ..*pulse }; // only one shard gets ticks here
+            self.network.pulses_count += 1;
+        } else {
+            self.network.raft_messages_count += 1;
+        }
+        if !self.isolated.contains(&from)
+            && !self.isolated.contains(&to)
+            && !self.network.cuts.contains(&(from, to))
+        {
+            self.tell(to, Input::Peer(message));
+        }
+    }
+
+    fn sleeping_counts(&self) -> [usize; 3] {
+        [0, 1, 2].map(|at| self.brokers[at].shards[1].engine.sleeping_count())
+    }
+
+    fn in_sync(&self) -> Vec<bool> {
+        self.brokers[self.leader()].views[&QUORUM].members.iter().map(|member| member.in_sync).collect()
+    }
+}
+
+fn asleep() -> Cluster {
+    let mut cluster = elected();
+    cluster.image.level = Level::FOURTH;
+    cluster.publish_image();
+    cluster.produce(0, 3, Acks::Majority);
+    cluster.pass(2_000);
+    assert_eq!(cluster.sleeping_counts(), [1; 3]);
+    cluster
+}
+
+#[test]
+fn nothing_sleeps_and_no_pulse_is_sent_below_the_level() {
+    let mut cluster = elected();
+    cluster.image.level = Level::THIRD;
+    cluster.publish_image();
+    cluster.pass(10_000);
+    assert_eq!((cluster.sleeping_counts(), cluster.network.pulses_count), ([0; 3], 0));
+}
+
+#[test]
+fn a_sleeping_partition_sends_nothing_and_takes_a_record_without_a_tick() {
+    let mut cluster = asleep();
+    cluster.network.raft_messages_count = 0;
+    cluster.pass(120_000);
+    assert_eq!((cluster.network.raft_messages_count, cluster.in_sync()), (0, vec![true; 3]));
+    let id = cluster.produce(0, 1, Acks::Majority);
+    cluster.settle();
+    assert_eq!(base_offset(&cluster.brokers[0].replies[&id]), Offset(3));
+    cluster.pass(2_000);
+    assert!(cluster.brokers.iter().all(|broker| broker.views[&QUORUM].high_watermark == Offset(4)));
+    assert_eq!((cluster.sleeping_counts(), cluster.leader_and_term()), ([1; 3], (0, Term(2))));
+}
+
+#[test]
+fn a_read_index_wakes_nobody() {
+    let mut cluster = asleep();
+    let id = cluster.brokers[0].ask(Request::ReadIndex { quorum: QUORUM });
+    cluster.settle();
+    assert!(cluster.brokers[0].replies[&id].is_ok());
+    cluster.pass(100);
+    assert_eq!(cluster.sleeping_counts(), [1; 3]);
+}
+
+#[test]
+fn a_dead_leader_is_replaced_without_a_tick() {
+    let mut cluster = asleep();
+    cluster.replace_leader();
+    assert_eq!(cluster.leader_and_term(), (1, Term(3)));
+}
+
+#[test]
+fn a_silent_leader_is_replaced_and_steps_down_and_leads_again_when_it_is_back() {
+    let mut cluster = asleep();
+    cluster.isolated.insert(0);
+    cluster.pass(2_200);
+    assert_eq!(cluster.leader(), 1);
+    cluster.pass(4_000);
+    assert!(!cluster.brokers[0].views[&QUORUM].serving);
+    assert_eq!(cluster.sleeping_counts(), [0, 1, 1]);
+    cluster.isolated.clear();
+    cluster.pass(5_000);
+    assert_eq!((cluster.leader(), cluster.sleeping_counts()), (0, [1; 3]));
+}
+
+#[test]
+fn a_follower_that_was_not_heard_catches_up_although_it_has_missed_no_pulse() {
+    let mut cluster = asleep();
+    cluster.network.cuts.insert((2, 0));
+    cluster.pass(4_000);
+    for _ in 0..3 {
+        cluster.produce(0, 1, Acks::Majority);
+        cluster.pass(2_000);
+    }
+    assert_eq!((cluster.in_sync(), cluster.sleeping_counts()[0]), (vec![true, true, false], 1));
+    cluster.network.cuts.clear();
+    cluster.pass(1_000);
+    assert_eq!(
+        (cluster.brokers[2].views[&QUORUM].high_watermark, cluster.in_sync()),
+        (Offset(6), vec![true; 3])
+    );
+}
+
+#[test]
+fn a_follower_that_is_cut_off_from_the_leader_alone_deposes_nobody() {
+    let mut cluster = asleep();
+    cluster.network.cuts = [(0, 2), (2, 0)].into();
+    cluster.pass(60_000);
+    assert_eq!(cluster.leader_and_term(), (0, Term(2)));
+}
+
+#[test]
+fn a_sleeping_leader_hands_over_when_its_broker_stops() {
+    let mut cluster = asleep();
+    cluster.tell(0, Input::HandOver);
+    cluster.settle();
+    assert_eq!(cluster.leader(), 1);
+}
+
+#[test]
+fn a_sleeping_leader_gives_way_to_a_new_preferred_one() {
+    let mut cluster = asleep();
+    cluster.decide(&Command::ReassignPartition { quorum: QUORUM, brokers: [3, 1, 2].map(BrokerId).into() });
+    cluster.pass(5_000);
+    assert_eq!((cluster.leader(), cluster.sleeping_counts()), (2, [1; 3]));
+}
+
+#[test]
+fn retention_trims_a_sleeping_partition() {
+    let mut cluster = asleep();
+    let set = [("retention.ms".to_owned(), "20000".to_owned())].into();
+    cluster.decide(&Command::AlterTopicConfigs { topic_id: TopicId([1; 16]), set, unset: Vec::new() });
+    cluster.pass(15_000);
+    assert_eq!((cluster.brokers[0].views[&QUORUM].log_start, cluster.sleeping_counts()), (Offset(0), [1; 3]));
+    cluster.pass(5_000);
+    assert!(cluster.brokers.iter().all(|broker| broker.views[&QUORUM].log_start == Offset(3)));
+}
