@@ -15,6 +15,8 @@ use std::path::{Path, PathBuf};
 
 /// The least number of bytes that are allocated ahead for a segment.
 const STEP_BYTES_MIN: u64 = 64 << 10;
+/// All that a segment gets while it is no larger than this. Many partitions never hold more than a few entries.
+const FIRST_BLOCK_BYTES: u64 = 4 << 10;
 
 /// Estimates for the state file, in bytes: a state record without its lists, a segment and a member in these lists, and
 /// a synced index.
@@ -62,7 +64,12 @@ impl CreatedPaths {
 /// saves calls later, but must not be done while the disk is nearly full.
 fn bytes_to_allocate(needed: u64, options: &Options, allocates_ahead: bool) -> u64 {
     let step_max = options.preallocate_step_bytes;
-    if allocates_ahead { needed + needed.clamp(STEP_BYTES_MIN.min(step_max), step_max) } else { needed }
+    let ahead = needed + needed.clamp(STEP_BYTES_MIN.min(step_max), step_max);
+    match allocates_ahead {
+        true if needed <= FIRST_BLOCK_BYTES => ahead.min(FIRST_BLOCK_BYTES),
+        true => ahead,
+        false => needed,
+    }
 }
 
 pub(crate) fn failed<'a>(

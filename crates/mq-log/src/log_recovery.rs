@@ -236,7 +236,11 @@ fn first_append_time<F: DiskFile>(active: &ActiveSegment<F>) -> io::Result<Optio
 
 /// Replaces the index points after the first `active.points` by these encoded ones.
 fn rewrite_index<F: DiskFile>(active: &mut ActiveSegment<F>, points: &[u8]) -> io::Result<()> {
-    active.index_file.set_len(sparse_index::point_position(active.points))?;
+    // Most indexes are right as they are, and a changed file costs a sync when its descriptor is needed.
+    let len = sparse_index::point_position(active.points);
+    if active.index_file.len_bytes()? != len {
+        active.index_file.set_len(len)?;
+    }
     if active.points == 0 {
         active.index_file.write_at(0, &mut [io::IoSlice::new(&sparse_index::encode_header(&active.salt))])?;
     }
