@@ -5,7 +5,7 @@
 
 use crate::paths::{self, ReplicaFile};
 use crate::segment;
-use crate::shard_store::{PersistError, Replica, ShardStore};
+use crate::shard_store::{PersistError, ShardStore};
 use crate::write_plan::SegmentWrite;
 use crate::{Disk, DiskFile, Options, snapshot, sparse_index};
 use mq_types::persist::{ReplicaWrite, TrimPoint};
@@ -293,7 +293,7 @@ impl<D: Disk> ShardStore<D> {
             .map(|write| {
                 let replica = self.replicas.get(&write.quorum);
                 let segments = replica.map_or(0, |replica| replica.state.segments.len());
-                let members = replica.map_or(0, Replica::members) + new_members(write);
+                let members = replica.map_or(0, |replica| replica.members()) + new_members(write);
                 STATE_RECORD_BYTES + LISTED_SEGMENT_BYTES * segments + LISTED_MEMBER_BYTES * members
             })
             .sum();

@@ -75,7 +75,8 @@ pub(crate) fn open_listed<D: Disk>(
     Ok(is_listed.then_some(ListedSegment { file, header, source, frames_at }))
 }
 
-fn open<D: Disk>(disk: &D, path: &Path) -> Result<Option<D::File>, OpenError> {
+/// `None`: there is no such file.
+pub(crate) fn open<D: Disk>(disk: &D, path: &Path) -> Result<Option<D::File>, OpenError> {
     match disk.open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         other => other.map(Some).map_err(io_failed("open", path)),

@@ -66,6 +66,7 @@ pub(crate) fn find<D: Disk>(
     };
     let directory = match purpose {
         Purpose::Recovery => disk.sync_dir(&dir),
+        Purpose::RecoveryOfSynced => Ok(()), // without the directory, the segments are found missing
         Purpose::Inspection => disk.list(&dir).map(drop),
     };
     match directory {
@@ -143,7 +144,9 @@ fn open_newest<D: Disk>(
     let ListedSegment { file, header, frames_at, .. } = opened;
     let index_path: PathBuf = segment::index_path(dir, header.prev_index.next(), header.number);
     let index_file = match (disk.open(&index_path), purpose) {
-        (Err(error), Purpose::Recovery) if error.kind() == io::ErrorKind::NotFound => {
+        (Err(error), Purpose::Recovery | Purpose::RecoveryOfSynced)
+            if error.kind() == io::ErrorKind::NotFound =>
+        {
             disk.create(&index_path)
         }
         // An inspection creates no files. It opens the segment's file in place of the missing index. That file has no
@@ -204,7 +207,7 @@ fn find_end<F: DiskFile>(
     let ending = walk.run(&mut active, start.point.as_ref(), options.index_interval_bytes)?;
     active.first_appended_at_ms = first_append_time(&active)?;
     active.points = start.points;
-    if purpose == Purpose::Recovery {
+    if purpose != Purpose::Inspection {
         rewrite_index(&mut active, &walk.points)?;
     }
     found.is_damaged |= walk.has_holes;

@@ -29,7 +29,7 @@
 //! stay until then.
 
 use crate::cached_tail::CachedTail;
-use crate::disk::Disk;
+use crate::disk::{Disk, DiskFile};
 use crate::repair::state::give_up_uncertain;
 use crate::replica_recovery::{ReopenedReplica, recover};
 use crate::salts::Salts;
@@ -37,13 +37,17 @@ use crate::shard_store::{Replica, ShardStore};
 use crate::state_log::{StateIoError, StateLog};
 use crate::state_record::{StateBlock, StateFileSet};
 use crate::state_recovery::{FoundState, Purpose};
-use crate::{Options, deletion, paths, state_recovery};
+use crate::sync_plan::SYNC_ALL_FILES_MIN_COUNT;
+use crate::{Options, deletion, paths, segment, state_recovery};
 use mq_types::persist::{RecoveredReplica, ReplicaHealth};
 use mq_types::{Index, QuorumId, ReplicaId, SegmentNumber, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+
+/// How much of each newest segment is read ahead, in bytes: its header, and all of a small log.
+const PREFETCHED_BYTES: u64 = 16 << 10;
 
 /// An opened shard.
 #[derive(Debug)]
@@ -181,13 +185,22 @@ pub(crate) fn open_state<D: Disk>(
 
     let mut salts: Vec<Salts> =
         (0..options.shards).map(|shard| Salts::new(options.salt_seed, u64::from(shard))).collect();
+    let purpose = sync_all_logs(&disk, &state)?;
     let mut replicas = BTreeMap::new();
     for (ids, record) in std::mem::take(&mut state.replicas) {
         let synced_index = state.synced_index_of(&record);
         let salts = &mut salts[usize::from(ids.0.shard(options.shards).0)];
         let reopened = match record.health {
             ReplicaHealth::Deleted => ReopenedReplica::deleted(record),
-            _ => recover(&disk, record, synced_index, salts, &options, approved_cuts.get(&ids).copied())?,
+            _ => recover(
+                &disk,
+                record,
+                synced_index,
+                salts,
+                &options,
+                approved_cuts.get(&ids).copied(),
+                purpose,
+            )?,
         };
         replicas.insert(ids, reopened);
     }
@@ -198,6 +211,24 @@ pub(crate) fn open_state<D: Disk>(
     remove_old_state(&disk, &state)?;
     clean_up(&disk, present, &replicas)?;
     Ok(assemble(disk, &options, salts, state_logs, replicas, set))
+}
+
+/// Syncs many logs at once, and lets the disk read their beginnings side by side. One by one, each log waits for the disk
+/// three times. Returns what is left to do for each.
+fn sync_all_logs<D: Disk>(disk: &D, state: &FoundState) -> Result<Purpose, OpenError> {
+    if state.replicas.len() < SYNC_ALL_FILES_MIN_COUNT || !disk.can_sync_all() {
+        return Ok(Purpose::Recovery);
+    }
+    disk.sync_all().map_err(io_failed("sync", Path::new(".")))?;
+    for record in state.replicas.values() {
+        let Some(newest) = record.segments.last() else { continue };
+        let dir = paths::replica_dir(record.quorum, record.replica);
+        let path = segment::segment_path(&dir, newest.first_index, newest.number);
+        let Some(file) = crate::header_recovery::open(disk, &path)? else { continue };
+        file.drop_cached(0..u64::MAX).map_err(io_failed("drop the cache of", &path))?;
+        file.prefetch(PREFETCHED_BYTES);
+    }
+    Ok(Purpose::RecoveryOfSynced)
 }
 
 pub(crate) fn make_directory<D: Disk>(disk: &D, path: &Path) -> Result<(), OpenError> {
@@ -323,15 +354,16 @@ fn remove_unlisted<D: Disk>(
     listed: &BTreeSet<String>,
     quarantine: &Path,
 ) -> Result<(), OpenError> {
+    let mut unlisted = disk.list(dir).map_err(io_failed("list", dir))?;
+    unlisted.retain(|entry| !entry.is_dir && !listed.contains(&entry.name));
+    if unlisted.is_empty() {
+        return Ok(());
+    }
     let is_kept = match disk.list(quarantine) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => false,
         other => other.map_err(io_failed("list", quarantine)).map(|_| true)?,
     };
-    let mut any_kept = false;
-    for entry in disk.list(dir).map_err(io_failed("list", dir))? {
-        if entry.is_dir || listed.contains(&entry.name) {
-            continue;
-        }
+    for entry in unlisted {
         let path = dir.join(&entry.name);
         match is_kept {
             true => disk
@@ -339,9 +371,8 @@ fn remove_unlisted<D: Disk>(
                 .map_err(io_failed("move to the quarantine", &path))?,
             false => disk.unlink(&path).map_err(io_failed("remove", &path))?,
         }
-        any_kept |= is_kept;
     }
-    if any_kept {
+    if is_kept {
         sync(disk, quarantine)?;
         sync(disk, dir)?;
     }
@@ -391,7 +422,7 @@ fn assemble<D: Disk>(
             durable_log: reopened.durable_log,
             recorded_synced,
         };
-        let before = shard.store.replicas.insert(recovered.quorum, replica);
+        let before = shard.store.replicas.insert(recovered.quorum, Box::new(replica));
         assert!(before.is_none(), "quorum {} has two replicas on one broker", recovered.quorum);
         shard.recovered.push(recovered);
     }

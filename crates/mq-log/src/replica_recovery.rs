@@ -190,15 +190,16 @@ pub(crate) fn recover<D: Disk>(
     salts: &mut Salts,
     options: &Options,
     approved_cut: Option<Index>,
+    purpose: Purpose,
 ) -> Result<ReopenedReplica<D>, OpenError> {
     let before = state.clone();
     let dir = paths::replica_dir(state.quorum, state.replica);
-    let examined = examine(disk, state, synced_index, options, Purpose::Recovery)?;
+    let examined = examine(disk, state, synced_index, options, purpose)?;
     if let (ReplicaHealth::Lost(_), Some(last_index)) = (examined.state.health, approved_cut) {
         let cut = CutPoint::find(disk, &dir, &examined)?;
         if cut.last_index() == last_index {
             let state = cut.apply(disk, &dir, synced_index, &examined, salts, options)?;
-            return recover(disk, state, None, salts, options, None);
+            return recover(disk, state, None, salts, options, None, Purpose::Recovery);
         }
     }
     let mut producer_replay = ProducerReplay {

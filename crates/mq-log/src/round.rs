@@ -220,7 +220,8 @@ impl<D: Disk> ShardStore<D> {
         };
         let durable_log = log.durable_log.clone();
         let recorded_synced = (log.active.number, log.synced);
-        self.replicas.insert(write.quorum, Replica { state, log: Some(log), durable_log, recorded_synced });
+        self.replicas
+            .insert(write.quorum, Box::new(Replica { state, log: Some(log), durable_log, recorded_synced }));
         Ok(())
     }
 
@@ -386,7 +387,7 @@ impl<D: Disk> ShardStore<D> {
 }
 
 fn log_of<D: Disk>(
-    replicas: &mut std::collections::BTreeMap<QuorumId, Replica<D>>,
+    replicas: &mut std::collections::BTreeMap<QuorumId, Box<Replica<D>>>,
     quorum: QuorumId,
 ) -> &mut Log<D> {
     replicas

@@ -27,7 +27,8 @@ pub struct ShardStore<D: Disk> {
     pub(crate) state_log: StateLog<D::File>,
     /// The number of the set of state files that was written when the data directory was opened.
     pub(crate) state_set: u64,
-    pub(crate) replicas: BTreeMap<QuorumId, Replica<D>>,
+    /// Boxed, because the nodes of a tree that grows at its end stay half empty.
+    pub(crate) replicas: BTreeMap<QuorumId, Box<Replica<D>>>,
     /// Replicas whose synced index has grown since the state file last got it (see [`SyncedIndex`]).
     pub(crate) unrecorded_synced: BTreeSet<QuorumId>,
     /// Deleted replicas whose directories still have to be moved, each with whether it goes to the quarantine.
@@ -282,7 +283,7 @@ impl<D: Disk> ShardStore<D> {
     pub(crate) fn take_synced_indexes(&mut self) -> Vec<SyncedIndex> {
         let mut due = Vec::new();
         for quorum in std::mem::take(&mut self.unrecorded_synced) {
-            due.extend(self.replicas.get_mut(&quorum).and_then(Replica::take_synced_index));
+            due.extend(self.replicas.get_mut(&quorum).and_then(|replica| replica.take_synced_index()));
         }
         due
     }

@@ -55,6 +55,8 @@ impl FoundState {
 pub(crate) enum Purpose {
     /// Recovery: everything is synced before it is read.
     Recovery,
+    /// Recovery of a log that was synced, and dropped from the page cache, together with all others.
+    RecoveryOfSynced,
     /// Inspection: nothing on the disk is changed.
     Inspection,
 }
@@ -200,7 +202,7 @@ fn list<D: Disk>(
 ) -> Result<Vec<(ShardId, u64)>, OpenError> {
     let sync = |directory: &Path| match purpose {
         Purpose::Recovery => disk.sync_dir(directory).map_err(io_failed("sync", directory)),
-        Purpose::Inspection => Ok(()),
+        Purpose::RecoveryOfSynced | Purpose::Inspection => Ok(()),
     };
     let state = Path::new(paths::STATE);
     sync(state)?;

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 
 /// From this number of files on, the whole file system is synced at once. Each sync of a single file waits for the
 /// file system's journal.
-const SYNC_ALL_FILES_MIN_COUNT: usize = 16;
+pub(crate) const SYNC_ALL_FILES_MIN_COUNT: usize = 16;
 
 /// The files and directories to sync.
 #[derive(Debug)]

@@ -61,8 +61,11 @@ pub(crate) fn scan<F: DiskFile>(
     while position < len {
         // The chunks overlap, so that a header that lies across two of them is found.
         let chunk = file.read_at(position, SCAN_CHUNK_BYTES + HEADER_BYTES)?;
-        all_zeros &= chunk.iter().all(|byte| *byte == 0);
-        let starts = chunk.len().saturating_sub(HEADER_BYTES - 1).min(SCAN_CHUNK_BYTES);
+        // Nearly every log ends in the zeros that were written ahead. Without an early exit, this loop is vectorised.
+        let is_zeros = chunk.iter().fold(0, |any, byte| any | byte) == 0;
+        all_zeros &= is_zeros;
+        let starts =
+            if is_zeros { 0 } else { chunk.len().saturating_sub(HEADER_BYTES - 1).min(SCAN_CHUNK_BYTES) };
         for at in 0..starts {
             if chunk[at + MAGIC_AT..at + MAGIC_AT + 2] != MAGIC {
                 continue;

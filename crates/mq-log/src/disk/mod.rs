@@ -25,6 +25,7 @@ mod mem_crash;
 mod mem_dir;
 mod mem_file;
 mod os;
+mod os_read;
 mod os_scan;
 mod os_space;
 
@@ -160,6 +161,9 @@ pub trait DiskFile: Clone + Debug + Send + Sync + 'static {
     /// Drops this range of the file from the page cache where it is already on the disk, so that the next read comes
     /// from the disk. May drop more of the file than asked.
     fn drop_cached(&self, range: Range<u64>) -> io::Result<()>;
+
+    /// Lets the disk begin to read the bytes below `end` into the page cache. Only a hint.
+    fn prefetch(&self, _end: u64) {}
 
     /// Maps the whole file into memory. Allowed only for files that are never changed again, such as the index of a
     /// sealed segment.

@@ -2,7 +2,7 @@
 //! `unsafe` (a memory map and a system call), and the only one of this crate that uses `std::fs`.
 
 use super::descriptor_pool::{Closable, DescriptorPool};
-use super::{Capacity, DirEntry, Disk, DiskFile, os_scan, os_space};
+use super::{Capacity, DirEntry, Disk, DiskFile, os_read, os_scan, os_space};
 use rustix::fs::Advice;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, IoSlice};
@@ -358,28 +358,11 @@ impl DiskFile for OsFile {
 
     fn read_at(&self, position: u64, len_max: usize) -> io::Result<Vec<u8>> {
         let file = self.file_for_reading()?;
-        // Never allocate more than the file holds: `len_max` may come from a damaged length on the disk.
-        let there = usize::try_from(file.metadata()?.len().saturating_sub(position)).unwrap_or(usize::MAX);
-        let wanted = len_max.min(there);
-        if self.0.is_for_scan {
-            return os_scan::read(file.as_fd(), position, wanted);
+        let wanted = os_read::bounded_len(file.as_fd(), position, len_max)?;
+        match self.0.is_for_scan {
+            true => os_scan::read(file.as_fd(), position, wanted),
+            false => os_read::read(file.as_fd(), position, wanted),
         }
-        let mut bytes = Vec::with_capacity(wanted);
-        while bytes.len() < wanted {
-            let from = position + bytes.len() as u64;
-            let missing = wanted - bytes.len();
-            // The buffer's capacity may exceed what was requested. Surplus bytes are cut off below.
-            let count = match rustix::io::pread(&*file, rustix::buffer::spare_capacity(&mut bytes), from) {
-                Ok(count) => count,
-                Err(rustix::io::Errno::INTR) => continue,
-                Err(error) => return Err(error.into()),
-            };
-            if count == 0 || count >= missing {
-                break;
-            }
-        }
-        bytes.truncate(wanted);
-        Ok(bytes)
     }
 
     fn write_at(&self, position: u64, slices: &mut [IoSlice<'_>]) -> io::Result<()> {
@@ -457,6 +440,13 @@ impl DiskFile for OsFile {
         let len = NonZeroU64::new(range.end.saturating_sub(range.start).min(i64::MAX as u64));
         let Some(len) = len else { return Ok(()) };
         Ok(rustix::fs::fadvise(&*self.file_for_reading()?, range.start, Some(len), Advice::DontNeed)?)
+    }
+
+    fn prefetch(&self, end: u64) {
+        // The read that follows reports any error.
+        let _ = self
+            .file_for_reading()
+            .map(|file| rustix::fs::fadvise(&*file, 0, NonZeroU64::new(end), Advice::WillNeed));
     }
 
     fn map(&self) -> io::Result<OsMap> {

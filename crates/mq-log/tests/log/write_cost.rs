@@ -26,7 +26,7 @@ fn small_writes_go_into_zeros_that_were_written_ahead() {
 
 #[test]
 fn records_of_more_than_two_kibibytes_are_written_without_a_copy() {
-    let mut log = SizedLog::of(&[1_000]);
+    let mut log = SizedLog::of(&[5_000]);
     log.calls.take(&first_segment());
     // The first 125 bytes of a frame are always copied.
     log.append(2, &[1_000, 125 + 2_048, 125 + 2_049, 1_000]);
@@ -96,6 +96,8 @@ fn without_space_ahead_a_round_allocates_its_frames_index_points_and_headers() {
 #[test]
 fn room_is_made_even_if_there_is_no_space_to_allocate_ahead() {
     let mut log = SizedLog::empty();
+    assert_eq!(log.store.room_bytes(PARTITION), 4_096 - 136, "a new log has one block");
+    log.append(2, &[5_000]);
     log.store.ensure_room(PARTITION, 65_536).expect("that much is allocated");
     assert_eq!(log.store.room_bytes(PARTITION), 65_536);
     log.disk.set_capacity_bytes(log.disk.space_bytes() + 50_000);
