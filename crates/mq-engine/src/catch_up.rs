@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, VecDeque};
 /// Entries that are not acknowledged after this time were probably lost, and leave the window, in ms.
 const LOST_AFTER_MS: u64 = 5_000;
 /// The least that an append counts for, in bytes. Limits the number of appends that each turn looks at.
-const APPEND_BYTES_MIN: usize = 64 << 10;
+pub(crate) const APPEND_BYTES_MIN: usize = 64 << 10;
 
 /// The memory that a broker spends on followers that lag. Each shard gets an equal part. The sum should fit into the
 /// outbox for one peer, since all of it may be for the same broker.

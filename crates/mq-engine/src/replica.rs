@@ -118,7 +118,7 @@ pub(crate) struct Replica {
     handoff: LeaderHandoff,
     leadership_check: LeadershipCheck,
     /// A committed membership change whose record is being written. The change takes effect once that is durable.
-    membership_write: Option<MembershipChange>,
+    membership_write: Option<Box<MembershipChange>>,
     succession: leadership::Succession,
     /// Notices that the followers make no progress because the leader cannot read entries that they lack.
     stall_detector: StallDetector,

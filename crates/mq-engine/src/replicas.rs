@@ -81,19 +81,15 @@ impl Engine {
     pub(crate) fn adopt_image(&mut self, image: &Arc<Image>, turn: &mut Turn) {
         let old = std::mem::replace(&mut self.image, Arc::clone(image));
         let was_known = std::mem::replace(&mut self.is_image_known, true);
-        for topic in image.replicated_topics() {
-            let same = was_known && old.replicated_topic(topic.id).is_some_and(|old| Arc::ptr_eq(old, topic));
-            if !same {
-                self.topic_changed(topic, turn);
-            }
+        if let Some(topic) =
+            image.coordinators_topic.as_ref().filter(|_| image.coordinators_topic != old.coordinators_topic)
+        {
+            self.topic_changed(topic, turn);
         }
-        for (_, topic) in old.topics.iter().filter(|(id, _)| !image.topics.contains_key(id)) {
-            for partition in &topic.partitions {
-                if let Some(partition) =
-                    self.touch(partition.quorum).and_then(|replica| replica.machine_mut().partition_mut())
-                {
-                    partition.clear_topic();
-                }
+        for id in image.topics.changed_since(&old.topics) {
+            match image.topics.get(&id) {
+                Some(topic) => self.topic_changed(topic, turn),
+                None => self.topic_purged(&old.topics[&id]),
             }
         }
         if self.options.shard == ShardId(0)
@@ -117,6 +113,16 @@ impl Engine {
         self.delete_orphans(turn);
         if !was_known {
             self.report_broker(turn);
+        }
+    }
+
+    fn topic_purged(&mut self, topic: &Topic) {
+        for partition in &topic.partitions {
+            if let Some(here) =
+                self.touch(partition.quorum).and_then(|replica| replica.machine_mut().partition_mut())
+            {
+                here.clear_topic();
+            }
         }
     }
 

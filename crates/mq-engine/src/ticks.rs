@@ -16,7 +16,11 @@ use std::collections::{BTreeSet, VecDeque};
 /// that has just started.
 const RETURN_TICKS_MAX: usize = 600;
 /// How many replicas are started or woken at once, besides those that get a request or a message.
+const WAKES_AT_ONCE_MIN: usize = 64;
 const WAKES_AT_ONCE_MAX: usize = 512;
+/// While so many replicas get ticks, as few as possible are woken. Otherwise turns would get so long that those which are
+/// awake hardly get their work done, and never sleep again.
+const TICKED_COUNT_GOAL: usize = 4_096;
 /// How many replicas apply their retention in one tick.
 const RETENTIONS_PER_TICK_MAX: usize = 1_024;
 
@@ -157,9 +161,19 @@ impl Engine {
     }
 
     fn wake_some(&mut self) {
-        for _ in 0..WAKES_AT_ONCE_MAX {
-            let Some(quorum) = self.schedule.to_wake.pop_front() else { return };
-            self.touch_and_wake_if(quorum, |_| false);
+        let room = TICKED_COUNT_GOAL.saturating_sub(self.schedule.ticked.len());
+        let mut left_count = room.clamp(WAKES_AT_ONCE_MIN, WAKES_AT_ONCE_MAX);
+        while left_count > 0
+            && let Some(quorum) = self.schedule.to_wake.pop_front()
+        {
+            let Schedule { pulses, was_fit, .. } = &self.schedule;
+            if let Some(replica) =
+                self.replicas.get_mut(&quorum).filter(|it| it.is_disturbed(pulses, *was_fit))
+            {
+                replica.wake(pulses);
+                self.touched.insert(quorum);
+                left_count -= 1;
+            }
         }
     }
 

@@ -118,7 +118,9 @@ impl VirtualHost {
         };
         let image = self.image();
         let known = image.topology.hosts.get(&self.name).map(|host| host.bindings(source, Some(key)));
-        let is_known = |binding: &Binding| known.is_some_and(|known| known.binary_search(binding).is_ok());
+        let is_known = |binding: &Binding| {
+            known.is_some_and(|known| known.binary_search_by(|it| Binding::cmp(it, binding)).is_ok())
+        };
         let is_unread = !reads_arguments && binding.arguments.len() > UNREAD_ARGUMENTS_BYTES_MAX;
         // A binding from before the level was raised has kept its arguments.
         if is_unread && image.has(HASHED_ARGUMENTS) && !is_known(&binding) {

@@ -90,7 +90,10 @@ impl Inspector {
         self.find(host, name)?;
         let all = self.host(host).map(|it| it.bindings(name, None)).unwrap_or_default();
         let first = all.partition_point(|it| (it.key.as_str(), it.destination.as_str()) < from);
-        Ok(all[first..].iter().map(Hop::Binding).filter(move |hop| self.shows_destination(host, hop)))
+        Ok(all[first..]
+            .iter()
+            .map(|binding| Hop::Binding(binding))
+            .filter(move |hop| self.shows_destination(host, hop)))
     }
 
     /// The hops of a message that is published to this exchange, the nearest first.

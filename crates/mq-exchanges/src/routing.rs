@@ -16,7 +16,7 @@ use mq_amqp_wire::{Table, Value};
 use mq_broker::amqp::stored;
 use mq_broker::controller::{Binding, Exchange, Host};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 use topic::KEY_BYTES_MAX;
 
 /// How many routing keys a message may have. Each is looked up in each exchange that the message passes.
@@ -187,7 +187,7 @@ impl<'a, 'm> Search<'a, 'm> {
         self.route.queues.len() + self.pending.len()
     }
 
-    fn follow(&mut self, bindings: &'a [Binding]) {
+    fn follow(&mut self, bindings: &'a [Arc<Binding>]) {
         for binding in bindings {
             self.note(|| Hop::Binding(binding));
             match binding.is_to_exchange {

@@ -9,11 +9,13 @@ use mq_engine::controller::Assignment;
 use mq_types::persist::ReplicaHealth;
 use mq_types::{QuorumId, ReplicaId};
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(100);
+/// A look at very many replicas takes long. The pause is so many times longer, or it would slow down what it waits for.
+const PAUSE_TO_LOOK_RATIO: u32 = 5;
 /// After how many looks the log says again how far the broker is.
-const LOOKS_PER_LOG_LINE: u64 = 50;
+const LOOKS_PER_LOG_LINE: u64 = 20;
 /// After how many looks without progress the broker no longer waits for replicas to join. Their quorums may have no
 /// leader, and one broken partition must not keep clients from all others.
 const JOINING_LOOKS_MAX: u64 = 100;
@@ -39,10 +41,13 @@ pub(crate) fn watch(node: &Arc<Node>) {
 
 async fn wait(node: Weak<Node>) {
     let (mut before, mut changed_at_look) = (Pending::default(), 0);
+    let mut look_took = Duration::ZERO;
     for look in 1_u64.. {
-        tokio::time::sleep(LOOK_AGAIN_AFTER).await;
+        tokio::time::sleep(LOOK_AGAIN_AFTER.max(look_took * PAUSE_TO_LOOK_RATIO)).await;
+        let began = Instant::now();
         let Some(node) = node.upgrade().filter(|node| !node.stopping.is_cancelled()) else { return };
         let now @ Pending { behind, joining, leaderless } = pending(&node);
+        look_took = began.elapsed();
         if now != before {
             (before, changed_at_look) = (now, look);
         }

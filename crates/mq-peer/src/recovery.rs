@@ -134,15 +134,15 @@ impl RecoveryPlan {
         };
         plan.keep_brokers(&survivors);
         plan.assign_controller(&copies);
-        let mut topics = std::mem::take(&mut plan.image.topics);
+        let mut topics = Vec::from_iter(plan.image.topics.values().cloned());
         let mut coordinators = plan.image.coordinators_topic.take();
-        for topic in topics.values_mut().chain(&mut coordinators).map(Arc::make_mut) {
+        for topic in topics.iter_mut().chain(&mut coordinators).map(Arc::make_mut) {
             for partition in &mut topic.partitions {
                 let name = format!("{}/{}", topic.name, partition.id);
                 partition.assignment = plan.assign_partition(&survivors, partition.quorum, name);
             }
         }
-        (plan.image.topics, plan.image.coordinators_topic) = (topics, coordinators);
+        (plan.image.topics, plan.image.coordinators_topic) = (topics.into_iter().collect(), coordinators);
         plan.give_up_unknown_coordinators(&survivors);
         plan.record_cuts(&survivors);
         assert_eq!(plan.image.check(), Ok(()), "the planned image is sound");

@@ -78,9 +78,9 @@ pub struct Member {
     /// `pending_change` has taken effect.
     delivered: Index,
     /// The membership change that the owner is recording now.
-    pending_change: Option<PendingChange>,
+    pending_change: Option<Box<PendingChange>>,
     /// The install snapshot that is replacing the log.
-    pending_install: Option<PendingInstall>,
+    pending_install: Option<Box<PendingInstall>>,
     /// How long each peer has been silent. Only a leader counts.
     peer_activity: PeerActivity,
     /// For peers with a full disk, the record that was last withheld from them.

@@ -163,8 +163,8 @@ fn image() -> Arc<Image> {
     Arc::new(Image {
         revision: Index(5),
         brokers: (1..=3).map(info).collect(),
-        names: [("a".to_owned(), topic.id)].into(),
-        topics: [(topic.id, Arc::new(topic))].into(),
+        names: [("a".to_owned(), topic.id)].into_iter().collect(),
+        topics: [Arc::new(topic)].into_iter().collect(),
         ..Image::default()
     })
 }

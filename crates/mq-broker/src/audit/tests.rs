@@ -42,7 +42,7 @@ fn image() -> Image {
             deleted_at_ms: None,
             queues: [(group.into(), queue)].into(),
         };
-        image.topics.insert(id, Arc::new(topic));
+        image.topics.insert(Arc::new(topic));
         image.names.insert(name.into(), id);
     }
     let host = Arc::make_mut(&mut image.topology).hosts.entry("shop".into()).or_default();

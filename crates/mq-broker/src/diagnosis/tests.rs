@@ -55,8 +55,8 @@ fn cluster(brokers: u32, partitions: u32) -> Survey {
     let image = Image {
         brokers: (1..=brokers).map(|id| (BrokerId(id), BrokerInfo::default())).collect(),
         controller_assignment: assignment,
-        names: [("t".to_owned(), TOPIC)].into(),
-        topics: [(TOPIC, Arc::new(topic))].into(),
+        names: [("t".to_owned(), TOPIC)].into_iter().collect(),
+        topics: [Arc::new(topic)].into_iter().collect(),
         ..Image::default()
     };
     Survey { image: Arc::new(image), reports, directories: BTreeMap::new() }

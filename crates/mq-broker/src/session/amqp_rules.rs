@@ -82,7 +82,7 @@ impl Permissions<'_> {
         {
             return Ok(());
         }
-        let names = image.names.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
+        let names = image.names.range::<_, str>((Bound::Included(prefix), Bound::Unbounded));
         let topics = names.take_while(|(name, _)| name.starts_with(prefix)).map(|(_, id)| &image.topics[id]);
         let mut matched = topics.filter(|topic| !image.is_exclusive(topic));
         if matched.all(|topic| self.allows(Permission::topic(Read, &topic.name))) {

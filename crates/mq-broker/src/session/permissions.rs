@@ -188,9 +188,7 @@ impl<'a> Permissions<'a> {
         if sees_cluster && self.allows(Permission::all_topics(Describe).needing(need)) {
             return image;
         }
-        let (whole, mut image) = (&image, Image::clone(&image));
-        image.topics.retain(|_, topic| self.lists(whole, topic));
-        image.names.retain(|_, id| image.topics.contains_key(id));
+        let mut image = image.showing(|topic| self.lists(&image, topic));
         image.coordinators_topic.take_if(|_| !sees_cluster);
         Arc::new(image)
     }

@@ -55,8 +55,8 @@ fn cluster(brokers: u32, replication_factor: u32) -> Survey {
     let image = Image {
         brokers: (1..=brokers).map(|id| (BrokerId(id), BrokerInfo::default())).collect(),
         controller_assignment: assignment(brokers),
-        names: [("t".to_owned(), TOPIC)].into(),
-        topics: [(TOPIC, Arc::new(topic))].into(),
+        names: [("t".to_owned(), TOPIC)].into_iter().collect(),
+        topics: [Arc::new(topic)].into_iter().collect(),
         ..Image::default()
     };
     let reports = (1..=brokers).map(report).collect();

@@ -8,7 +8,6 @@ use super::{Configure, Feature, Image, QueueAction, QueueInfo};
 use crate::access::Access;
 use crate::api::Error;
 use mq_types::Level;
-use std::sync::Arc;
 
 /// [`QueueInfo::acting_user`]. An older broker would neither store nor check the user.
 const ACTING_USERS: Feature = Feature { name: "a user for a queue's dead letters", level: Level::THIRD };
@@ -72,9 +71,12 @@ impl Image {
     /// Marks a deleted user in all queues, also in those of the trash.
     pub(super) fn mark_acting_user_deleted(&mut self, name: &str) {
         let acts = |queue: &QueueInfo| queue.acting_user.as_ref().is_some_and(|user| user.name == name);
-        for topic in self.topics.values_mut().filter(|topic| topic.queues.values().any(acts)) {
-            let users = Arc::make_mut(topic).queues.values_mut().filter_map(|it| it.acting_user.as_mut());
-            users.filter(|user| user.name == name).for_each(|user| user.is_deleted = true);
-        }
+        self.topics.change_each(
+            |topic| topic.queues.values().any(acts),
+            |topic| {
+                let users = topic.queues.values_mut().filter_map(|it| it.acting_user.as_mut());
+                users.filter(|user| user.name == name).for_each(|user| user.is_deleted = true);
+            },
+        );
     }
 }

@@ -101,7 +101,7 @@ impl Image {
             queues: Default::default(),
         });
         self.names.insert(name.to_owned(), topic_id);
-        self.topics.insert(topic_id, Arc::clone(&topic));
+        self.topics.insert(Arc::clone(&topic));
         Ok(Reply::Topic(topic))
     }
 
@@ -141,15 +141,14 @@ impl Image {
         }
         let replication_factor = topic.replication_factor;
         let added = self.allocate_partitions(first_partition, replication_factor, placement);
-        self.live_topic_mut(topic_id)?.partitions.extend(added);
+        self.topics.change(topic_id, |topic| topic.partitions.extend(added));
         Ok(self.current_topic(topic_id))
     }
 
     fn delete_topic(&mut self, topic_id: TopicId, at_ms: i64) -> Result<Reply, Rejection> {
         self.undeclare_queue(topic_id);
-        let topic = self.live_topic_mut(topic_id)?;
-        topic.deleted_at_ms = Some(at_ms);
-        let name = topic.name.clone();
+        let name = self.live_topic_mut(topic_id)?.name.clone();
+        self.topics.change(topic_id, |topic| topic.deleted_at_ms = Some(at_ms));
         let named = self.names.remove(&name);
         assert_eq!(named, Some(topic_id), "the live topic {name:?} has its name");
         Ok(Reply::Deleted)
@@ -161,7 +160,7 @@ impl Image {
         if topic.deleted_at_ms.is_some() {
             let name = topic.name.clone();
             self.check_name_free(&name)?;
-            self.topics.entry(topic_id).and_modify(|topic| Arc::make_mut(topic).deleted_at_ms = None);
+            self.topics.change(topic_id, |topic| topic.deleted_at_ms = None);
             self.names.insert(name, topic_id);
         }
         Ok(self.current_topic(topic_id))
@@ -177,7 +176,7 @@ impl Image {
             return Err(Rejection::Restored { name: topic.name.clone(), topic_id });
         }
         self.undeclare_queue(topic_id);
-        let topic = self.topics.remove(&topic_id).expect("it was found just now");
+        let topic = self.topics.remove(topic_id).expect("it was found just now");
         if topic.deleted_at_ms.is_none() {
             let named = self.names.remove(&topic.name);
             assert_eq!(named, Some(topic_id), "the live topic {:?} has its name", topic.name);
@@ -295,7 +294,7 @@ impl Image {
                     .unwrap_or_else(|| ReplicaInfo { begins_empty: true, ..self.allocate_replica(*broker) })
             })
             .collect();
-        self.partition_mut(topic_id, partition).assignment.reassign(desired);
+        self.reassign(topic_id, partition, |assignment| assignment.reassign(desired));
         Ok(started)
     }
 
@@ -334,7 +333,21 @@ impl Image {
         Some(&mut self.partition_mut(topic_id, partition).assignment)
     }
 
-    pub(super) fn partition_mut(&mut self, topic_id: TopicId, partition: u32) -> &mut PartitionInfo {
+    /// Changes the brokers of a partition.
+    pub(super) fn reassign(
+        &mut self,
+        topic_id: TopicId,
+        partition: u32,
+        change: impl FnOnce(&mut Assignment),
+    ) {
+        match topic_id == Topic::COORDINATORS_ID {
+            true => change(&mut self.partition_mut(topic_id, partition).assignment),
+            false => self.topics.reassign(topic_id, partition, change),
+        }
+    }
+
+    /// A partition that stays on its brokers.
+    fn partition_mut(&mut self, topic_id: TopicId, partition: u32) -> &mut PartitionInfo {
         let coordinators = self.coordinators_topic.as_mut().filter(|topic| topic.id == topic_id);
         let topic =
             coordinators.or(self.topics.get_mut(&topic_id)).expect("the caller has found the partition");

@@ -22,11 +22,13 @@ const TRASH_COMMANDS_PER_TICK_MAX: usize = 16;
 const TRASH_RETRY_MS: u64 = 10_000;
 /// When a client should try again after another leader has taken over, in ms: the election is over by then.
 const NEW_LEADER_RETRY_MS: u32 = 100;
+/// A large image gets fewer snapshots, so that their cost for each entry does not grow with it.
+const SNAPSHOT_PARTITIONS_PER_ENTRY_MAX: usize = 4;
 
 /// The options of the controller. Every limit has a unit in its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// After how many entries a new snapshot is taken, so that the log can be trimmed.
+    /// After how many entries, at the least, a new snapshot is taken, so that the log can be trimmed.
     pub snapshot_interval_entries: u64,
     /// How long a deleted topic stays in the trash.
     pub trash_grace_ms: u64,
@@ -43,7 +45,7 @@ pub struct Options {
     pub partitions_per_topic_max: u32,
     /// How many partitions all topics together may have, topics in the trash included.
     pub partitions_per_cluster_max: u32,
-    /// How large AMQP's topology may grow, in bytes. Each change copies it.
+    /// How large AMQP's topology may grow, in bytes.
     pub topology_bytes_max: usize,
     /// The largest request that a broker accepts, in bytes: no topic may allow larger batches.
     pub request_bytes_max: u64,
@@ -59,7 +61,7 @@ impl Default for Options {
             coordinators_count: 8,
             rebalance_on_join: false,
             partitions_per_topic_max: 1_000,
-            partitions_per_cluster_max: 10_000,
+            partitions_per_cluster_max: 100_000,
             topology_bytes_max: 8 << 20,
             request_bytes_max: 16 << 20,
         }
@@ -211,10 +213,6 @@ impl Controller {
     pub fn tick(&mut self, now_wall_ms: i64) -> Vec<Command> {
         let image = &self.image;
         self.trash_proposed_at_ms.retain(|topic_id, _| image.topics.contains_key(topic_id));
-        let in_trash = image.topics.len() - image.names.len();
-        if in_trash == 0 {
-            return Vec::new();
-        }
         let grace_ms = i64::try_from(self.options.trash_grace_ms).unwrap_or(i64::MAX);
         let over = |since_ms: i64, wait_ms: i64| now_wall_ms >= since_ms.saturating_add(wait_ms);
         // The topic was deleted while a clock was ahead. It would stay in the trash until the clock shows that time
@@ -222,7 +220,7 @@ impl Controller {
         let is_ahead = |since_ms: i64| since_ms > now_wall_ms.saturating_add(CLOCK_SKEW_MS_MAX);
         let due: Vec<(TopicId, Command)> = image
             .topics
-            .values()
+            .in_trash()
             .filter_map(|topic| {
                 let (topic_id, since_ms) = (topic.id, topic.deleted_at_ms?);
                 let purge = Command::PurgeTopic { topic_id, in_trash_since_ms: Some(since_ms) };
@@ -244,7 +242,8 @@ impl Controller {
     /// Returns commands that restart the grace period of every topic in the trash. The clock was slow, so the topics
     /// may have been deleted later than their times say, and would be purged too early.
     pub fn restart_trash_graces(&self) -> Vec<Command> {
-        let in_trash = self.image.topics.values().filter_map(|topic| Some((topic.id, topic.deleted_at_ms?)));
+        let in_trash =
+            self.image.topics.in_trash().filter_map(|topic| Some((topic.id, topic.deleted_at_ms?)));
         in_trash
             .map(|(topic_id, in_trash_since_ms)| Command::RestartTrashGrace { topic_id, in_trash_since_ms })
             .collect()
@@ -258,7 +257,8 @@ impl Controller {
         // The test of upgrades must not wait for a snapshot in the new format.
         #[cfg(mq_next_level)]
         let entries = if self.image.has_next_level() && entries > 0 { u64::MAX } else { entries };
-        if entries < self.options.snapshot_interval_entries.max(1) {
+        let entries_min = (self.image.partition_count() / SNAPSHOT_PARTITIONS_PER_ENTRY_MAX).max(1) as u64;
+        if entries < self.options.snapshot_interval_entries.max(entries_min) {
             return None;
         }
         self.snapshot_index = applied;

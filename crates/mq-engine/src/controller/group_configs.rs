@@ -60,9 +60,11 @@ impl Image {
         let groups = Arc::make_mut(&mut self.group_configs);
         change.apply_to(&mut groups.entry(group.to_owned()).or_default().set);
         groups.retain(|_, configs| !configs.set.is_empty());
-        let topics = self.topics.values_mut().filter(|topic| topic.queues.contains_key(group));
-        for queue in topics.filter_map(|topic| Arc::make_mut(topic).queues.get_mut(group)) {
-            change.apply_to(&mut queue.configs);
-        }
+        self.topics.change_each(
+            |topic| topic.queues.contains_key(group),
+            |topic| {
+                topic.queues.get_mut(group).into_iter().for_each(|queue| change.apply_to(&mut queue.configs))
+            },
+        );
     }
 }

@@ -2,8 +2,9 @@
 //!
 //! The functions here only read the image. Commands change it, in `apply`.
 
-use super::{Assignment, assignment::ReportedHealth};
+use super::{Assignment, Topics, assignment::ReportedHealth};
 use crate::access::Access;
+use imbl::OrdMap;
 use mq_types::{BrokerId, DirectoryId, Index, Level, Levels, PartitionId, QuorumId, ReplicaId, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -39,9 +40,9 @@ pub struct Image {
     /// The internal topic whose partitions are the coordinators' quorums; `None` until a group needs them.
     pub coordinators_topic: Option<Arc<Topic>>,
     /// All topics of clients, including those in the trash.
-    pub topics: BTreeMap<TopicId, Arc<Topic>>,
+    pub topics: Topics,
     /// The live topics (those not in the trash) by name.
-    pub names: BTreeMap<String, TopicId>,
+    pub names: OrdMap<String, TopicId>,
     /// Replicas that their brokers are to delete, because the topic was purged or the replica was removed from its
     /// quorum. An order stays until the broker has reported the deletion.
     pub replicas_to_delete: BTreeMap<QuorumId, Vec<ReplicaId>>,
@@ -157,8 +158,8 @@ impl Default for Image {
             removed_directories: BTreeSet::new(),
             controller_assignment: Assignment::default(),
             coordinators_topic: None,
-            topics: BTreeMap::new(),
-            names: BTreeMap::new(),
+            topics: Topics::default(),
+            names: OrdMap::new(),
             replicas_to_delete: BTreeMap::new(),
             next_quorum: QuorumId::FIRST_PARTITION.0,
             next_producer_id: 0,
@@ -211,6 +212,25 @@ impl Image {
             .flat_map(|topic| topic.partitions.iter().map(move |partition| (&**topic, partition)))
     }
 
+    /// A copy with only the topics that a client may see. No command may be applied to it.
+    pub fn showing(&self, is_shown: impl Fn(&Topic) -> bool) -> Image {
+        let (shown, hidden): (Vec<_>, Vec<_>) = self.topics.values().partition(|topic| is_shown(topic));
+        let mut image = self.clone();
+        if shown.len() < hidden.len() {
+            image.topics.show_only(&shown);
+            let live = shown.iter().filter(|topic| topic.deleted_at_ms.is_none());
+            image.names = live.map(|topic| (topic.name.clone(), topic.id)).collect();
+            return image;
+        }
+        for topic in hidden {
+            image.topics.hide(topic.id);
+            if topic.deleted_at_ms.is_none() {
+                image.names.remove(&topic.name);
+            }
+        }
+        image
+    }
+
     /// The live topic of this name.
     pub fn topic(&self, name: &str) -> Option<&Arc<Topic>> {
         self.names.get(name).map(|id| &self.topics[id])
@@ -218,8 +238,8 @@ impl Image {
 
     /// The partition that this quorum replicates, and its topic, which may be in the trash or that of the coordinators.
     pub fn partition(&self, quorum: QuorumId) -> Option<(&Arc<Topic>, &PartitionInfo)> {
-        self.replicated_topics()
-            .find_map(|topic| topic.partition(quorum).map(|at| (topic, &topic.partitions[at])))
+        let topic = self.topics.of_quorum(quorum).or(self.coordinators_topic.as_ref())?;
+        Some((topic, &topic.partitions[topic.partition(quorum)?]))
     }
 
     /// The replicas that the controller has assigned to a quorum; `None`: the image has no such quorum.
@@ -259,7 +279,7 @@ impl Image {
 
     /// How many partitions the topics of clients have, including those in the trash.
     pub fn partition_count(&self) -> usize {
-        self.topics.values().map(|topic| topic.partitions.len()).sum()
+        self.topics.partition_count()
     }
 
     /// Checks all invariants of the image.
@@ -270,7 +290,12 @@ impl Image {
         self.check_brokers()?;
         self.check_names()?;
         self.check_partitions()?;
-        self.check_ids()
+        self.check_ids()?;
+        ensure(
+            self.topics == self.topics.values().cloned().collect(),
+            "the indexes follow the topics",
+            &self.revision,
+        )
     }
 
     fn check_brokers(&self) -> Result<(), InvalidImage> {
@@ -291,7 +316,7 @@ impl Image {
     }
 
     fn check_names(&self) -> Result<(), InvalidImage> {
-        for (id, topic) in &self.topics {
+        for (id, topic) in self.topics.iter() {
             ensure(topic.id == *id, "a topic is stored under its own id", id)?;
             let named = self.names.get(&topic.name) == Some(id);
             let live = topic.deleted_at_ms.is_none();

@@ -2,6 +2,7 @@
 //!
 //! Equal images have equal bytes. `Image::names` is not written, since it follows from the topics.
 
+use super::topology::TopologyWire;
 use super::wire::{
     BrokerWire, DecodeError, FORMAT_VERSION, brokers_from_wire, brokers_to_wire, check_version, directory_id,
     drain_from_wire, drain_to_wire, health_from_wire, health_to_wire, level_from_wire, level_to_wire,
@@ -9,7 +10,7 @@ use super::wire::{
 };
 use super::{
     Assignment, BrokerConfigs, Cut, GroupConfigs, Image, PartitionInfo, QueueInfo, Recovery, ReplicaInfo,
-    Topic, Topology,
+    Topic,
 };
 use crate::access::Access;
 use bytes::Bytes;
@@ -60,7 +61,7 @@ messages! {
         removed_directories: Vec<Vec<u8>>,
         next_producer_id: i64 = 15,
         access: Option<Access> = 16,
-        topology: Option<Topology> = 17,
+        topology: Option<TopologyWire> = 17,
         group_configs: BTreeMap<String, GroupConfigs> = 18,
         broker_configs: Vec<BrokerConfigs> = 19,
         cuts: Vec<Cut> = 20,
@@ -129,7 +130,7 @@ impl From<&Image> for ImageWire {
             replicas_to_delete: replicas_to_delete.collect(),
             next_quorum: image.next_quorum,
             next_producer_id: image.next_producer_id,
-            topology: (!image.topology.hosts.is_empty()).then(|| (*image.topology).clone()),
+            topology: (!image.topology.hosts.is_empty()).then(|| TopologyWire::from(&*image.topology)),
             group_configs: (*image.group_configs).clone(),
             broker_configs: broker_configs.collect(),
             cuts: image.cuts.to_vec(),
@@ -169,7 +170,7 @@ impl TryFrom<ImageWire> for Image {
                 .transpose()?
                 .unwrap_or_default(),
             level: level_from_wire(wire.level),
-            topology: Arc::new(wire.topology.unwrap_or_default()),
+            topology: Arc::new(wire.topology.unwrap_or_default().into()),
             group_configs: Arc::new(wire.group_configs),
             broker_configs: Arc::new(broker_configs.collect()),
             cuts: Arc::new(wire.cuts),
@@ -202,7 +203,7 @@ impl TryFrom<ImageWire> for Image {
                 check_new(new, "the name of topic", topic.id)?;
             }
             let id = topic.id;
-            check_new(image.topics.insert(id, Arc::new(topic)).is_none(), "topic", id)?;
+            check_new(image.topics.insert(Arc::new(topic)).is_none(), "topic", id)?;
         }
         for to_delete in wire.replicas_to_delete {
             let quorum = QuorumId(to_delete.quorum);

@@ -3,6 +3,7 @@
 //! The leader does this before it proposes a command, and the command carries the result. So brokers that apply the
 //! command need not agree on which brokers answer.
 
+use super::topics::Holding;
 use super::{Claim, Drain, Image};
 use mq_types::{BrokerId, Index};
 use std::collections::{BTreeMap, BTreeSet};
@@ -100,11 +101,21 @@ impl LeaderView {
 impl<'a> Loads<'a> {
     /// Topics in the trash count, since they still take disk space and may be restored.
     pub(super) fn of(image: &'a Image, view: &LeaderView) -> Loads<'a> {
-        let empty = image.brokers.iter().map(|(&broker, info)| {
-            (broker, Load { rack: &info.rack, obstacle: view.obstacle(image, broker), ..Load::default() })
+        let held = image.brokers.iter().map(|(&broker, info)| {
+            let Holding { replicas, preferred_leaders } = image.topics.holding(broker);
+            (
+                broker,
+                Load {
+                    replicas,
+                    preferred_leaders,
+                    rack: &info.rack,
+                    obstacle: view.obstacle(image, broker),
+                },
+            )
         });
-        let mut loads = Loads(empty.collect());
-        image.partitions().for_each(|(_, partition)| loads.add(&partition.assignment.brokers()));
+        let mut loads = Loads(held.collect());
+        let coordinators = image.coordinators_topic.iter().flat_map(|topic| &topic.partitions);
+        coordinators.for_each(|partition| loads.add(&partition.assignment.brokers()));
         view.proposed.values().flatten().for_each(|brokers| loads.add(brokers));
         loads
     }

@@ -154,7 +154,7 @@ impl QueueChange {
             Some(QueueAction::Declare(_) | QueueAction::DeclareExchange(_) | QueueAction::Bind(_))
         );
         let bytes_max = options.topology_bytes_max;
-        if grows && image.topology.encoded_len() + self.encoded_len() > bytes_max {
+        if grows && image.topology.size_bytes() + self.encoded_len() > bytes_max {
             let problem =
                 format_args!("exchanges, queues and bindings may have {bytes_max} bytes in all; delete some");
             return Err(invalid("arguments", problem));
@@ -280,12 +280,14 @@ impl Image {
                             charged_to: String::new(),
                         },
                     );
-                    self.change_host(host, |host| drop(host.queues.insert(name.clone(), queue.clone())));
+                    self.change_host(host, |host| host.queues.insert(name.clone(), queue.clone()));
                 }
             }
             Some(QueueAction::DeclareExchange(exchange)) => {
                 self.change_host(host, |host| {
-                    _ = host.exchanges.entry(name.clone()).or_insert(exchange.clone());
+                    if !host.exchanges.contains_key(name) {
+                        host.exchanges.insert(name.clone(), exchange.clone());
+                    }
                 });
             }
             Some(QueueAction::DeleteExchange(())) => self.change_host(host, |host| {
@@ -323,9 +325,7 @@ impl Image {
         match self.declared_queue(&topic).filter(|_| group == DeclaredQueue::GROUP) {
             Some(declared) if !declared.has_adopted_topic => drop(self.purge_topic(topic.id, None)?),
             Some(_) => self.undeclare_queue(topic.id),
-            None => drop(
-                self.topics.entry(topic.id).and_modify(|it| drop(Arc::make_mut(it).queues.remove(group))),
-            ),
+            None => self.topics.change(topic.id, |topic| drop(topic.queues.remove(group))),
         }
         Ok(())
     }
@@ -346,6 +346,6 @@ impl Image {
     fn change_host(&mut self, name: &str, change: impl FnOnce(&mut Host)) {
         let hosts = &mut Arc::make_mut(&mut self.topology).hosts;
         change(hosts.entry(name.to_owned()).or_default());
-        hosts.retain(|_, host| *host != Host::default());
+        hosts.retain(|_, host| host.size_bytes() > 0);
     }
 }

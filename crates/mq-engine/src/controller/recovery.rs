@@ -106,11 +106,12 @@ impl Image {
             .saturating_add(SKIPPED_TERMS_COUNT);
         self.replicas_to_delete.extend((!to_delete.is_empty()).then_some((quorum, to_delete)));
 
-        let assignment = &mut self.partition_mut(topic_id, partition).assignment;
-        assignment.replicas = vec![left];
-        assignment.removing.clear();
-        assignment.revivals += 1; // voids what the old leader has reported
-        assignment.recovery = Some(Arc::new(recovery));
+        self.reassign(topic_id, partition, |assignment| {
+            assignment.replicas = vec![left];
+            assignment.removing.clear();
+            assignment.revivals += 1; // voids what the old leader has reported
+            assignment.recovery = Some(Arc::new(recovery));
+        });
         let cut = Cut { quorum: quorum.0, next_offset: command.cut_offset, revision: 0 };
         self.record_cuts(&[cut], self.revision.next());
         self.advance_removals();

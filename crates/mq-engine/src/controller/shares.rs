@@ -45,7 +45,7 @@ impl Limit {
     fn used(self, image: &Image) -> usize {
         match self {
             Limit::Partitions => image.partition_count(),
-            Limit::TopologyBytes => image.topology.encoded_len(),
+            Limit::TopologyBytes => image.topology.size_bytes(),
             Limit::GroupConfigs => image.group_configs.len(),
             Limit::QueuesOf(id) => image.topics.get(&id).map_or(0, |topic| topic.queues.len()),
         }
@@ -204,7 +204,11 @@ impl Image {
 
     /// The shared limits on metadata that are near.
     pub fn near_limits(&self, options: &Options) -> Vec<Warning> {
-        let of_topics = self.names.values().map(|id| Limit::QueuesOf(*id));
+        let crowded = self.topics.values().filter(|topic| {
+            topic.deleted_at_ms.is_none() && is_near(topic.queues.len(), QUEUES_PER_TOPIC_MAX_COUNT)
+        });
+        let of_topics =
+            BTreeMap::from_iter(crowded.map(|topic| (&topic.name, Limit::QueuesOf(topic.id)))).into_values();
         let limits =
             [Limit::Partitions, Limit::TopologyBytes, Limit::GroupConfigs].into_iter().chain(of_topics);
         let near = limits.filter(|limit| is_near(limit.used(self), limit.max(options)));
@@ -234,6 +238,7 @@ impl Image {
                 {
                     user.clone_into(&mut topic.charged_to);
                 }
+                self.charge_in_topology(user, change);
                 self.charged_to_mut(change)
             }
             _ => None,
@@ -243,7 +248,7 @@ impl Image {
         }
     }
 
-    /// Where the user is stored for what this change creates.
+    /// Where the user is stored for what this change creates outside the topology.
     fn charged_to_mut(&mut self, change: &QueueChange) -> Option<&mut String> {
         let name = &change.name;
         match change.action.as_ref()? {
@@ -254,15 +259,21 @@ impl Image {
             QueueAction::ConfigureGroup(_) => {
                 Some(&mut Arc::make_mut(&mut self.group_configs).get_mut(name)?.charged_to)
             }
-            action => {
-                let host = Arc::make_mut(&mut self.topology).hosts.get_mut(&change.host)?;
-                match action {
-                    QueueAction::Declare(_) => Some(&mut host.queues.get_mut(name)?.charged_to),
-                    QueueAction::DeclareExchange(_) => Some(&mut host.exchanges.get_mut(name)?.charged_to),
-                    QueueAction::Bind(binding) => host.binding_charged_to_mut(binding),
-                    _ => None,
-                }
+            _ => None,
+        }
+    }
+
+    fn charge_in_topology(&mut self, user: &str, QueueChange { name, host, action }: &QueueChange) {
+        let Some(host) = Arc::make_mut(&mut self.topology).hosts.get_mut(host) else { return };
+        match action {
+            Some(QueueAction::Declare(_)) => {
+                host.queues.change(name, |it| user.clone_into(&mut it.charged_to))
             }
+            Some(QueueAction::DeclareExchange(_)) => {
+                host.exchanges.change(name, |it| user.clone_into(&mut it.charged_to))
+            }
+            Some(QueueAction::Bind(binding)) => host.charge_binding(binding, user),
+            _ => {}
         }
     }
 }

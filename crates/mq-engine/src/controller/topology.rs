@@ -1,28 +1,39 @@
 //! AMQP's exchanges, queues and bindings, as the image keeps them. Arguments are AMQP's tables, which only brokers read.
 
+mod stored;
+
+pub use stored::ByName;
+pub(super) use stored::TopologyWire;
+
 use bytes::Bytes;
 use mq_types::TopicId;
 use prost::Message;
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use stored::field_bytes;
+
+/// Everything that AMQP's clients have declared.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Topology {
+    /// The virtual hosts in which something is declared, by name.
+    pub hosts: BTreeMap<String, Host>,
+}
+
+/// What is declared in one virtual host. Copies share all that has not changed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Host {
+    /// The exchanges by name, without those that exist from the start.
+    pub exchanges: ByName<Exchange>,
+    /// The queues by name.
+    pub queues: ByName<DeclaredQueue>,
+    /// All bindings, sorted. Routing searches them as a slice, so a change copies a pointer for each.
+    bindings: Arc<Vec<Arc<Binding>>>,
+    /// Their size in a snapshot.
+    bindings_bytes: usize,
+}
 
 messages! {
-    /// Everything that AMQP's clients have declared.
-    pub struct Topology {
-        /// The virtual hosts in which something is declared, by name.
-        pub hosts: BTreeMap<String, Host> = 1,
-    }
-
-    /// What is declared in one virtual host.
-    pub struct Host {
-        /// The exchanges by name, without those that exist from the start.
-        pub exchanges: BTreeMap<String, Exchange> = 1,
-        /// The queues by name.
-        pub queues: BTreeMap<String, DeclaredQueue> = 2,
-        /// All bindings, sorted.
-        bindings: Vec<Binding> = 3,
-    }
-
     /// An exchange, as it was declared.
     pub struct Exchange {
         /// The exchange's type, such as `direct`.
@@ -170,7 +181,7 @@ impl Host {
     }
 
     /// The bindings to an exchange: all, or those with this routing key.
-    pub fn bindings(&self, source: &str, key: Option<&str>) -> &[Binding] {
+    pub fn bindings(&self, source: &str, key: Option<&str>) -> &[Arc<Binding>] {
         let order =
             |it: &Binding| it.source.as_str().cmp(source).then(it.key.as_str().cmp(key.unwrap_or(&it.key)));
         let rest = &self.bindings[self.bindings.partition_point(|it| order(it).is_lt())..];
@@ -185,9 +196,16 @@ impl Host {
         exchanges.chain(queues).chain(self.bindings.iter().map(|it| (&*it.charged_to, it.encoded_len())))
     }
 
-    pub(super) fn binding_charged_to_mut(&mut self, binding: &Binding) -> Option<&mut String> {
-        let at = self.bindings.binary_search(binding).ok()?;
-        Some(&mut self.bindings[at].charged_to)
+    pub(super) fn charge_binding(&mut self, binding: &Binding, user: &str) {
+        let Ok(at) = self.position_of(binding) else { return };
+        let binding = Arc::make_mut(&mut Arc::make_mut(&mut self.bindings)[at]);
+        self.bindings_bytes -= field_bytes(binding.encoded_len());
+        user.clone_into(&mut binding.charged_to);
+        self.bindings_bytes += field_bytes(binding.encoded_len());
+    }
+
+    fn position_of(&self, binding: &Binding) -> Result<usize, usize> {
+        self.bindings.binary_search_by(|other| Binding::cmp(other, binding))
     }
 
     /// Adds a binding, unless one of its ends is missing.
@@ -196,25 +214,34 @@ impl Host {
         let has_destination =
             if binding.is_to_exchange { self.has_exchange(to) } else { self.queues.contains_key(to) };
         if let (Err(at), true) =
-            (self.bindings.binary_search(binding), has_destination && self.has_exchange(&binding.source))
+            (self.position_of(binding), has_destination && self.has_exchange(&binding.source))
         {
-            self.bindings.insert(at, binding.clone());
+            self.bindings_bytes += field_bytes(binding.encoded_len());
+            Arc::make_mut(&mut self.bindings).insert(at, Arc::new(binding.clone()));
         }
     }
 
     /// Removes these bindings, and the exchanges that end with their last one.
     pub(super) fn unbind(&mut self, is_removed: impl Fn(&Binding) -> bool) {
-        let removed = Vec::from_iter(self.bindings.extract_if(.., |binding| is_removed(binding)));
+        let removed = self.remove_bindings(is_removed);
         let ended = self.exchanges_ending_with(&removed);
         if !ended.is_empty() {
-            self.exchanges.retain(|name, _| !ended.contains(name));
-            self.bindings.retain(|it| !(it.is_to_exchange && ended.contains(&it.destination)));
+            ended.iter().for_each(|name| self.exchanges.remove(name));
+            self.remove_bindings(|it| it.is_to_exchange && ended.contains(&it.destination));
         }
+    }
+
+    fn remove_bindings(&mut self, is_removed: impl Fn(&Binding) -> bool) -> Vec<Arc<Binding>> {
+        let Some(first) = self.bindings.iter().position(|it| is_removed(it)) else { return Vec::new() };
+        let removed =
+            Vec::from_iter(Arc::make_mut(&mut self.bindings).extract_if(first.., |it| is_removed(it)));
+        self.bindings_bytes -= removed.iter().map(|it| field_bytes(it.encoded_len())).sum::<usize>();
+        removed
     }
 
     /// The exchanges that end because these bindings were removed, and those that end because they were bound only to such
     /// exchanges. A chain of them may be as long as the topology is large, so the bindings are not searched for each link.
-    fn exchanges_ending_with(&self, removed: &[Binding]) -> BTreeSet<String> {
+    fn exchanges_ending_with(&self, removed: &[Arc<Binding>]) -> BTreeSet<String> {
         let is_auto_delete = |name: &str| self.exchanges.get(name).is_some_and(|it| it.is_auto_delete);
         let mut pending = Vec::from_iter(removed.iter().map(|binding| binding.source.as_str()));
         pending.retain(|name| is_auto_delete(name) && self.bindings(name, None).is_empty());
@@ -279,9 +306,35 @@ mod tests {
     }
 
     #[test]
+    fn the_size_is_that_in_a_snapshot_after_each_kind_of_change() {
+        let binding = Binding { source: "x".into(), destination: "q".into(), ..Binding::default() };
+        let changes: [&dyn Fn(&mut Host); 7] = [
+            &|host| host.queues.insert("q".into(), DeclaredQueue::default()),
+            &|host| {
+                host.exchanges.insert("x".into(), Exchange { is_auto_delete: true, ..Exchange::default() })
+            },
+            &|host| host.bind(&binding),
+            &|host| host.charge_binding(&binding, &"u".repeat(200)),
+            &|host| host.queues.change("q", |queue| queue.charged_to = "u".repeat(200)),
+            &|host| host.unbind(|_| true),
+            &|host| host.queues.remove("q"),
+        ];
+        let mut topology = Topology::default();
+        for change in changes {
+            change(topology.hosts.entry("/".into()).or_default());
+            let wire = TopologyWire::from(&topology);
+            assert_eq!(topology.size_bytes(), wire.encoded_len());
+            assert_eq!(Topology::from(wire), topology);
+        }
+        assert_eq!(topology.hosts["/"], Host::default());
+    }
+
+    #[test]
     fn the_largest_queue_is_named_unless_it_is_exclusive() {
         for (owner, named) in [(None, "\"pay\""), (Some(Default::default()), "(exclusive)")] {
-            let queues = [("pay".to_owned(), DeclaredQueue { owner, ..DeclaredQueue::default() })].into();
+            let queues = [("pay".to_owned(), DeclaredQueue { owner, ..DeclaredQueue::default() })]
+                .into_iter()
+                .collect();
             let topology = Topology { hosts: [("/".to_owned(), Host { queues, ..Host::default() })].into() };
             let largest = topology.largest().unwrap();
             assert!(largest.starts_with(&format!("queue {named} in vhost \"/\"")), "{largest}");

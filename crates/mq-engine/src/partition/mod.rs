@@ -119,6 +119,13 @@ impl Partition {
         self.queues.check(self.topic.as_ref().filter(|topic| !topic.in_trash), serving, turn);
     }
 
+    /// Frees the room that past requests have needed. The whole log must be applied, so that no batch is in flight.
+    pub(crate) fn release_memory(&mut self) {
+        if self.is_quiet() {
+            (self.pending_requests, self.in_flight, self.producers.in_flight) = Default::default();
+        }
+    }
+
     /// The metadata no longer lists the topic.
     pub(crate) fn clear_topic(&mut self) {
         self.topic = None;

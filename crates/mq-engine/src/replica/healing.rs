@@ -46,7 +46,7 @@ pub(super) struct Healing {
     /// The damaged segments. All of them are in the log.
     segments: BTreeMap<SegmentNumber, DamagedSegment>,
     /// The work on one of these segments.
-    task: Option<Task>,
+    task: Option<Box<Task>>,
     /// Between two requests to seal a damaged active segment.
     roll_pause: Pause,
     /// The member that has sent entries last. It is asked first.

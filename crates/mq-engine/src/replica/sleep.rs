@@ -15,6 +15,7 @@ use super::lag::SILENT_TICKS_MAX;
 use super::{Lifecycle, Replica};
 use crate::alarms::Alarm;
 use crate::controller::ReportedHealth;
+use crate::partition::Partition;
 use crate::pulses::{LiveBroker, Pulses, SLEEP};
 use crate::turn::Turn;
 use mq_raft::{ELECTION_TICKS, Member, Peer, Priority};
@@ -99,6 +100,7 @@ impl Replica {
         member.release_memory();
         self.needs_publish |= self.lag.refresh(member, turn.now.wall_ms);
         self.writes.release_memory();
+        self.machine.partition_mut().into_iter().for_each(Partition::release_memory);
         let leader = member.leader().filter(|leader| *leader != self.replica);
         let others = member.peers().into_iter().map(|peer| peer.replica).chain(leader);
         let relied_on = others.map(|other| (other.broker(), pulses.of(other.broker()))).collect();

@@ -2,7 +2,7 @@
 
 use super::membership::is_sole_voter;
 use super::{EntryBuilder, Lifecycle, Replica, ReplicaStatus};
-use crate::catch_up::WantedRead;
+use crate::catch_up::{APPEND_BYTES_MIN, WantedRead};
 use crate::partition::Partition;
 use crate::state_machine::Context;
 use crate::turn::Turn;
@@ -188,7 +188,9 @@ impl Replica {
         if let Some(send) = work.send_after_persist {
             turn.send(self.writes.hold(send));
         }
-        for read in work.log_reads {
+        for mut read in work.log_reads {
+            // A read takes its limit out of the window, so more of them fit if their logs are small.
+            read.bytes_max = read.bytes_max.min(self.segments.size_bytes().max(APPEND_BYTES_MIN as u64));
             let is_urgent = self.quorum == QuorumId::CONTROLLER || !self.status().serving;
             turn.wanted_reads.push(WantedRead {
                 quorum: self.quorum,
@@ -208,7 +210,7 @@ impl Replica {
             if !mq_types::planted!("members_change_unrecorded") {
                 self.writes.change_members(change.membership.clone());
             }
-            self.membership_write = Some(change);
+            self.membership_write = Some(Box::new(change));
             if mq_types::planted!("members_change_unrecorded") {
                 self.members_changed(turn);
             }
@@ -257,7 +259,10 @@ impl Replica {
 
     /// The record of a membership change is durable: the change takes effect.
     pub(super) fn members_changed(&mut self, turn: &mut Turn) {
-        let Some(MembershipChange { meta, membership }) = self.membership_write.take() else { return };
+        let Some(MembershipChange { meta, membership }) = self.membership_write.take().map(|change| *change)
+        else {
+            return;
+        };
         let Some(member) = &mut self.member else { return };
         member.membership_applied();
         self.is_sole_voter = is_sole_voter(&membership, self.replica);

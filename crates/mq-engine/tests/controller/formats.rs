@@ -259,7 +259,7 @@ fn an_image_with_two_live_topics_of_the_same_name_is_refused() {
     let mut twin = image.topics[&TOPIC].clone();
     let topic = std::sync::Arc::make_mut(&mut twin);
     topic.id = TopicId([0xab; 16]);
-    image.topics.insert(topic.id, twin);
+    image.topics.insert(twin);
     let decoded = Image::decode(&image.encode());
     assert!(matches!(decoded, Err(DecodeError::Duplicate { what: "the name of topic", .. })), "{decoded:?}");
 }

@@ -9,7 +9,7 @@ mod transfers;
 mod views;
 
 use crate::disk::Disk;
-use crate::shell::{Broker, DIRECTORY, base_offset, options, produced};
+use crate::shell::{Broker, DIRECTORY, base_offset, only_topic, options, produced};
 use mq_engine::api::{Acks, Durability, Error, Outcome, Reply, Request};
 use mq_engine::controller::{
     Assignment, BrokerInfo, Command, Image, PartitionInfo, ReplicaInfo, ReportedHealth, Topic,
@@ -63,8 +63,8 @@ impl Cluster {
         let image = Image {
             revision: Index(5),
             brokers: (1..=3).map(info).collect(),
-            names: [("a".to_owned(), topic.id)].into(),
-            topics: [(topic.id, Arc::new(topic))].into(),
+            names: [("a".to_owned(), topic.id)].into_iter().collect(),
+            topics: [Arc::new(topic)].into_iter().collect(),
             next_allocation: (1..=3).map(|broker| (BrokerId(broker), 3)).collect(),
             ..Image::default()
         };
@@ -132,7 +132,7 @@ impl Cluster {
 
     /// Accepts a replica, as the controller does.
     fn accept_replica(&mut self, replica: ReplicaId, directory: DirectoryId) {
-        let topic = Arc::make_mut(self.image.topics.values_mut().next().expect("one topic"));
+        let topic = only_topic(&mut self.image);
         let mut replicas = topic.partitions[0].assignment.replicas.iter_mut();
         let Some(info) = replicas.find(|info| info.replica == replica) else { return }; // no longer in the metadata
         info.accepted_directory = Some(directory);
@@ -260,7 +260,7 @@ fn a_topic_is_called_unknown_only_after_metadata_has_arrived() {
     let [produced, deleted, _] = answers(&mut cluster);
     assert!(produced.is_ok() && deleted.is_ok(), "{produced:?}, {deleted:?}");
 
-    cluster.image.topics.clear();
+    cluster.image.topics = Default::default();
     cluster.image.names.clear();
     cluster.publish_image();
     let [produced, deleted, _] = answers(&mut cluster);
@@ -274,7 +274,7 @@ fn requests_to_a_replica_that_is_removed_are_refused_with_a_retriable_error() {
     let leader = cluster.leader();
     let replica = cluster.brokers[leader].stored(QUORUM).replica;
     cluster.image.replicas_to_delete.insert(QUORUM, [replica].into());
-    let topic = Arc::make_mut(cluster.image.topics.values_mut().next().expect("one topic"));
+    let topic = only_topic(&mut cluster.image);
     topic.partitions[0].assignment.replicas.retain(|info| info.replica != replica);
     let read = cluster.brokers[leader].ask(Request::ReadIndex { quorum: QUORUM });
     let produce = cluster.produce(leader, 1, Acks::Majority);
@@ -449,7 +449,7 @@ fn a_replica_that_stale_metadata_has_created_is_replaced_by_the_current_one() {
     cluster.brokers[2].sync();
     assert_eq!(cluster.brokers[2].stored(QUORUM).replica, old);
 
-    let topic = Arc::make_mut(cluster.image.topics.values_mut().next().unwrap());
+    let topic = only_topic(&mut cluster.image);
     let own = &mut topic.partitions[0].assignment.replicas[2];
     (own.replica, own.begins_empty) = (new, true);
     cluster.image.next_allocation = [(BrokerId(3), 4)].into();
@@ -482,7 +482,7 @@ fn a_leader_reports_no_member_as_removed_until_a_majority_has_confirmed_that_it_
     let mut cluster = Cluster::start();
     cluster.pass(20_000);
     let leader = cluster.leader();
-    let topic = Arc::make_mut(cluster.image.topics.values_mut().next().expect("one topic"));
+    let topic = only_topic(&mut cluster.image);
     let Assignment { replicas, removing, .. } = &mut topic.partitions[0].assignment;
     removing.push(ReplicaInfo { replica: ReplicaId::new(BrokerId(4), 2), ..replicas[0] });
     cluster.publish_image();

@@ -24,7 +24,7 @@ fn with_records() -> (Broker, QuorumId) {
 /// An image that says that the partition's replica was accepted in another data directory.
 fn bound_elsewhere(broker: &Broker, quorum: QuorumId) -> Arc<Image> {
     let mut image = Image::clone(&broker.image);
-    let topic = Arc::make_mut(image.topics.values_mut().next().expect("one topic"));
+    let topic = crate::shell::only_topic(&mut image);
     let partition =
         topic.partitions.iter_mut().find(|partition| partition.quorum == quorum).expect("it is there");
     partition.assignment.replicas[0].accepted_directory = Some(DirectoryId([9; 16]));

@@ -20,6 +20,7 @@ mod install_snapshots;
 mod lifecycle;
 mod lost;
 mod lost_majority;
+mod many_partitions;
 mod members;
 mod operations;
 mod passes;

@@ -8,6 +8,7 @@ mod discards;
 mod headers;
 mod limits;
 mod returns;
+mod sleep;
 mod stored;
 
 use crate::disk::Disk;

@@ -445,3 +445,8 @@ fn scan_entries(scan: &Scan, entries: &[Entry], view: &PartitionView) -> Scanned
     }
     Scanned { records, until: scan.locations.end }
 }
+
+pub(crate) fn only_topic(image: &mut Image) -> &mut mq_engine::controller::Topic {
+    let id = *image.topics.keys().next().expect("one topic");
+    Arc::make_mut(image.topics.get_mut(&id).expect("it was just found"))
+}

@@ -5,7 +5,6 @@ use crate::arguments::canonical;
 use futures::FutureExt;
 use mq_amqp_wire::Properties;
 use mq_broker::controller::DeclaredQueue;
-use prost::Message as _;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -76,16 +75,9 @@ fn plain_route(host: &Host, message: &Message) -> (Vec<String>, bool) {
     (Vec::from_iter(queues), is_delayed)
 }
 
-/// The field of a [`Host`] that only the controller can change.
-#[derive(prost::Message)]
-struct Bindings {
-    #[prost(message, repeated, tag = "3")]
-    sorted: Vec<Binding>,
-}
-
 fn host_with(bindings: impl IntoIterator<Item = Binding>) -> Host {
     let sorted = Vec::from_iter(BTreeSet::from_iter(bindings));
-    Host::decode(Bindings { sorted }.encode_to_vec().as_slice()).unwrap()
+    Host::with_bindings(sorted)
 }
 
 /// A host in which each pattern binds a queue of the same name to `amq.topic`.

@@ -9,16 +9,17 @@
 use super::budget::{Budget, OverBudget};
 use mq_broker::controller::Binding;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// The longest routing key. It has at most one word more than bytes.
 pub(super) const KEY_BYTES_MAX: usize = 255;
 
 /// The bindings that match any of these keys, by their patterns. `bindings` are those of one exchange.
 pub(super) async fn matching<'a>(
-    bindings: &'a [Binding],
+    bindings: &'a [Arc<Binding>],
     keys: &[&str],
     budget: &mut Budget,
-) -> Result<BTreeMap<&'a str, &'a [Binding]>, OverBudget> {
+) -> Result<BTreeMap<&'a str, &'a [Arc<Binding>]>, OverBudget> {
     let (without_words, with_words) = bindings.split_at(bindings.partition_point(|it| it.key.is_empty()));
     let (mut matched, mut pending, mut words) = (BTreeMap::new(), Vec::new(), Vec::new());
     for key in keys {
@@ -51,7 +52,7 @@ pub(super) async fn matching<'a>(
 
 /// The bindings whose patterns begin with the same words, and have at least one more.
 struct Node<'a> {
-    bindings: &'a [Binding],
+    bindings: &'a [Arc<Binding>],
     /// The length of those words, each with its dot.
     prefix_bytes: usize,
 }
@@ -80,12 +81,12 @@ impl<'a> Node<'a> {
     }
 
     /// The bindings whose patterns end with this next word, and those whose patterns go on after it.
-    fn follow(&self, word: &str) -> (&'a [Binding], Node<'a>) {
+    fn follow(&self, word: &str) -> (&'a [Arc<Binding>], Node<'a>) {
         let from_word = &self.bindings[self.bindings.partition_point(|it| self.rest(it) < word)..];
-        let begins = |it: &Binding| self.rest(it).starts_with(word);
+        let begins = |it: &Arc<Binding>| self.rest(it).starts_with(word);
         let count = if from_word.first().is_some_and(begins) { from_word.partition_point(begins) } else { 0 };
         // Other bytes sort before the dot and after it: `a`, `a-b`, `a.b`, `ab`.
-        let next_byte = |it: &Binding| it.key.as_bytes().get(self.prefix_bytes + word.len()).copied();
+        let next_byte = |it: &Arc<Binding>| it.key.as_bytes().get(self.prefix_bytes + word.len()).copied();
         let with_word = &from_word[..count];
         let ending = &with_word[..with_word.partition_point(|it| next_byte(it).is_none())];
         let from_dot = &with_word[with_word.partition_point(|it| next_byte(it) < Some(b'.'))..];

@@ -98,6 +98,7 @@ fn every_field_of_every_message_arrives() {
         }),
         PeerMessage::Joined { replica: on(2), seed: 8 },
         PeerMessage::IdTaken { replica: on(2) },
+        pulse(1, 2),
         state(StateContent::Request { index_min: Index(3), prev_index: Index(2), prev_term: Term(1) }),
         state(StateContent::Offer(StateOffer {
             index: Index(3),
@@ -222,4 +223,16 @@ fn a_snapshot_of_32_mib_passes_the_outbox_and_the_frames() {
         panic!("no message")
     };
     assert_eq!(arrived.snapshot.and_then(|snapshot| snapshot.image).map(|image| image.len()), Some(32 << 20));
+}
+
+fn pulse(broker: u32, shard: u16) -> PeerMessage {
+    let (broker, shard) = (BrokerId(broker), mq_types::ShardId(shard));
+    PeerMessage::Pulse(mq_engine::Pulse { broker, shard, shards: 3, seed: 8, is_fit: true })
+}
+
+#[test]
+fn a_pulse_of_another_broker_or_of_a_shard_that_it_lacks_is_refused() {
+    for wrong in [pulse(3, 0), pulse(1, 3)] {
+        assert!(receive(frame(vec![wrong]).encode().concat()).is_err());
+    }
 }

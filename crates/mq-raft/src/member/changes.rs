@@ -57,7 +57,7 @@ impl Member {
     /// longer a voter steps down.
     pub fn membership_applied(&mut self) {
         let pending = self.pending_change.take();
-        let PendingChange { change, membership } = pending.expect("no membership change is being recorded");
+        let PendingChange { change, membership } = *pending.expect("no membership change is being recorded");
         let index = membership.conf_index;
         let applied = self.applied_index();
         assert_eq!(
@@ -135,7 +135,7 @@ impl Member {
         let change = membership::decode(encoded).expect("changes are decoded before they are appended");
         let membership = membership::after_change(self.node.raft.prs(), &change, meta.index);
         let membership = membership.expect("the leader has checked the change against the same members");
-        self.pending_change = Some(PendingChange { change, membership: membership.clone() });
+        self.pending_change = Some(Box::new(PendingChange { change, membership: membership.clone() }));
         MembershipChange { meta, membership }
     }
 

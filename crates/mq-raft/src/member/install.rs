@@ -43,7 +43,7 @@ impl Member {
     pub(super) fn note_accepted_snapshot(&mut self, offered: InstallSnapshot) {
         if let Some(accepted) = self.node.snap() {
             assert_eq!(accepted.get_metadata().index, offered.start.prev_index.0);
-            self.pending_install = Some(PendingInstall { snapshot: offered, number: None });
+            self.pending_install = Some(Box::new(PendingInstall { snapshot: offered, number: None }));
         }
     }
 
@@ -78,7 +78,8 @@ impl Member {
 
     /// Counts the snapshot as applied if the writes up to `number` include it.
     pub(super) fn complete_install(&mut self, number: u64) {
-        let is_durable = |install: &mut PendingInstall| install.number.is_some_and(|waits| waits <= number);
+        let is_durable =
+            |install: &mut Box<PendingInstall>| install.number.is_some_and(|waits| waits <= number);
         if let Some(install) = self.pending_install.take_if(is_durable) {
             let index: Index = install.snapshot.start.prev_index;
             self.node.advance_apply_to(index.0);

@@ -4,7 +4,7 @@
 
 use super::Member;
 use crate::LogRead;
-use mq_types::{Index, ReplicaId};
+use mq_types::{EntryKind, Index, ReplicaId};
 use raft::Progress;
 
 impl Member {
@@ -13,7 +13,8 @@ impl Member {
     pub fn shrink_cache(&mut self, bytes_max: usize) -> usize {
         if self.node.store().cached_bytes() > 0 {
             let everywhere = self.active_peers().map(|(_, progress)| Index(progress.matched)).min();
-            self.node.mut_store().shrink(everywhere.unwrap_or(Index(u64::MAX)), bytes_max);
+            let unwanted = everywhere.into_iter().chain(self.missed_no_op().map(Index::previous)).min();
+            self.node.mut_store().shrink(unwanted.unwrap_or(Index(u64::MAX)), bytes_max);
         }
         self.node.store().cached_bytes()
     }
@@ -42,6 +43,14 @@ impl Member {
             let next = Index(progress.next_idx);
             progress.matched < first.0 && next >= first && !self.is_withheld(peer, next)
         })
+    }
+
+    /// The last entry, if it is this leader's no-op and a peer lacks it. A broker that returns lacks just that in every idle
+    /// partition that it has led, and would otherwise cause a log read for each.
+    fn missed_no_op(&self) -> Option<Index> {
+        let last =
+            self.node.store().cached(self.last_index()).filter(|last| last.meta.kind == EntryKind::NoOp)?;
+        self.peers().iter().any(|peer| peer.matched < last.meta.index).then_some(last.meta.index)
     }
 
     fn active_peers(&self) -> impl Iterator<Item = (ReplicaId, &Progress)> {

@@ -65,7 +65,7 @@ impl Metadata {
         self.revision = image.revision;
         self.brokers = image.brokers.len();
         self.drained = image.drained.clone();
-        self.names = image.names.clone();
+        self.names = image.names.clone().into_iter().collect();
         self.names.retain(|name, _| !super::HIDDEN_TOPICS.contains(&name.as_str()));
         let in_trash = image.topics.values().filter(|topic| topic.deleted_at_ms.is_some());
         self.trash = in_trash.map(|topic| topic.id).collect();

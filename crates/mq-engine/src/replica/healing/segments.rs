@@ -97,11 +97,11 @@ impl Replica {
                 self.replace_snapshot();
             }
         } else if let Some(hole) = damaged.unfilled {
-            self.healing.task = Some(Task { segment, has_pass: false, search: None });
+            self.healing.task = Some(Box::new(Task { segment, has_pass: false, search: None }));
             self.begin_search(hole, turn);
         } else if turn.image.is_known() {
             // Only the metadata tells whether the members may be asked, and whether the topic is compacted.
-            self.healing.task = Some(Task { segment, has_pass: true, search: None });
+            self.healing.task = Some(Box::new(Task { segment, has_pass: true, search: None }));
             turn.push(Effect::Heal(HealOrder { quorum: self.quorum, replica: self.replica, segment }));
         }
     }

@@ -100,7 +100,7 @@ fn an_unlisted_replica_is_deleted_only_if_it_was_never_accepted_and_the_metadata
         if is_accepted {
             cluster.settle();
         }
-        cluster.image.topics.clear();
+        cluster.image.topics = Default::default();
         cluster.image.names.clear();
         cluster.image.next_allocation.insert(BrokerId(1), next_allocation);
         cluster.crash(0);

@@ -1,0 +1,118 @@
+//! The topology in a snapshot, and its size there. The size is limited, so each change keeps count of it.
+
+use super::{Binding, DeclaredQueue, Exchange, Host, Topology};
+use imbl::OrdMap;
+use prost::Message;
+use std::collections::BTreeMap;
+use std::ops::Deref;
+use std::sync::Arc;
+
+messages! {
+    pub(in crate::controller) struct TopologyWire {
+        hosts: BTreeMap<String, HostWire> = 1,
+    }
+
+    struct HostWire {
+        exchanges: BTreeMap<String, Exchange> = 1,
+        queues: BTreeMap<String, DeclaredQueue> = 2,
+        bindings: Vec<Binding> = 3,
+    }
+}
+
+/// The exchanges or the queues of a virtual host.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ByName<T> {
+    all: OrdMap<String, T>,
+    size_bytes: usize,
+}
+
+impl<T> Deref for ByName<T> {
+    type Target = OrdMap<String, T>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.all
+    }
+}
+
+impl<T: Message + Clone> ByName<T> {
+    /// Adds one, or replaces it.
+    pub fn insert(&mut self, name: String, value: T) {
+        self.remove(&name);
+        self.size_bytes += entry_bytes(&name, value.encoded_len());
+        self.all.insert(name, value);
+    }
+
+    pub(crate) fn remove(&mut self, name: &str) {
+        self.size_bytes -= self.all.remove(name).map_or(0, |value| entry_bytes(name, value.encoded_len()));
+    }
+
+    pub(crate) fn change(&mut self, name: &str, change: impl FnOnce(&mut T)) {
+        if let Some(mut value) = self.all.get(name).cloned() {
+            change(&mut value);
+            self.insert(name.to_owned(), value);
+        }
+    }
+}
+
+impl<T: Message + Clone + Default> FromIterator<(String, T)> for ByName<T> {
+    fn from_iter<I: IntoIterator<Item = (String, T)>>(all: I) -> ByName<T> {
+        let mut named = ByName::default();
+        all.into_iter().for_each(|(name, value)| named.insert(name, value));
+        named
+    }
+}
+
+impl Topology {
+    pub(crate) fn size_bytes(&self) -> usize {
+        self.hosts.iter().map(|(name, host)| entry_bytes(name, host.size_bytes())).sum()
+    }
+}
+
+impl Host {
+    /// A host with only these bindings, which must be sorted.
+    pub fn with_bindings(bindings: Vec<Binding>) -> Host {
+        Host {
+            bindings_bytes: bindings.iter().map(|binding| field_bytes(binding.encoded_len())).sum(),
+            bindings: Arc::new(bindings.into_iter().map(Arc::new).collect()),
+            ..Host::default()
+        }
+    }
+
+    pub(crate) fn size_bytes(&self) -> usize {
+        self.exchanges.size_bytes + self.queues.size_bytes + self.bindings_bytes
+    }
+}
+
+impl From<&Topology> for TopologyWire {
+    fn from(topology: &Topology) -> TopologyWire {
+        let to_wire = |host: &Host| HostWire {
+            exchanges: host.exchanges.all.clone().into_iter().collect(),
+            queues: host.queues.all.clone().into_iter().collect(),
+            bindings: host.bindings.iter().map(|binding| Binding::clone(binding)).collect(),
+        };
+        TopologyWire {
+            hosts: topology.hosts.iter().map(|(name, host)| (name.clone(), to_wire(host))).collect(),
+        }
+    }
+}
+
+impl From<TopologyWire> for Topology {
+    fn from(wire: TopologyWire) -> Topology {
+        let from_wire = |host: HostWire| Host {
+            exchanges: host.exchanges.into_iter().collect(),
+            queues: host.queues.into_iter().collect(),
+            ..Host::with_bindings(host.bindings)
+        };
+        Topology { hosts: wire.hosts.into_iter().map(|(name, host)| (name, from_wire(host))).collect() }
+    }
+}
+
+/// The size of a field with a tag below 16 and so many bytes of content.
+pub(super) fn field_bytes(content_bytes: usize) -> usize {
+    1 + prost::length_delimiter_len(content_bytes) + content_bytes
+}
+
+/// The size of an entry of a map. An empty key or value is left out.
+fn entry_bytes(name: &str, value_bytes: usize) -> usize {
+    field_bytes([name.len(), value_bytes].into_iter().filter(|bytes| *bytes > 0).map(field_bytes).sum())
+}
