@@ -4,6 +4,7 @@ mod amqp;
 mod amqp_client;
 mod consumers;
 mod groups;
+mod metadata;
 
 use anyhow::Result;
 use mq_benches::bench::Run;
@@ -13,7 +14,7 @@ use mq_benches::mqd::Mqd;
 use mq_benches::report::{Entry, Row, Target};
 use std::time::{Duration, Instant};
 
-pub(crate) const MEASUREMENTS: [(&str, Measure); 18] = [
+pub(crate) const MEASUREMENTS: [(&str, Measure); 21] = [
     ("growth: a message to a topic exchange", amqp::topic_bindings),
     ("growth: a message with CC", amqp::routing_keys),
     ("growth: a message and a pattern", amqp::pattern_words),
@@ -32,6 +33,9 @@ pub(crate) const MEASUREMENTS: [(&str, Measure); 18] = [
     ("growth: a page of a history", groups::history),
     ("growth: adding and removing members", groups::members),
     ("growth: Kafka's ListGroups", groups::filters),
+    ("metadata: one more topic", metadata::topics),
+    ("metadata: one more queue", metadata::queues),
+    ("metadata: one more binding", metadata::bindings),
 ];
 
 /// The target for a cost that should not depend on the size.

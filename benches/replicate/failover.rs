@@ -43,12 +43,25 @@ pub(crate) fn pause(run: &Run, cluster: &mut Cluster, entry: &mut Entry) -> Resu
     Ok(())
 }
 
-fn at_most(row: Row, bound: f64) -> Row {
+pub(crate) fn at_most(row: Row, bound: f64) -> Row {
     row.with_target(Target::ValueAtMost(bound))
 }
 
 fn measure(run: &Run, cluster: &mut Cluster, signal: Signal, faults_per_round: u32) -> Result<[Row; 3]> {
     let faults = run.arguments.rounds() * if run.arguments.quick { 1 } else { faults_per_round };
+    gaps(cluster, signal, faults, |cluster, failed| {
+        let failed = &mut cluster.brokers[failed];
+        if signal == Signal::STOP { failed.signal(Signal::CONT) } else { failed.start_again() }
+    })
+}
+
+/// Sends the leader this signal so many times. `recover` brings its broker back.
+pub(crate) fn gaps(
+    cluster: &mut Cluster,
+    signal: Signal,
+    faults: u32,
+    mut recover: impl FnMut(&mut Cluster, usize) -> Result<()>,
+) -> Result<[Row; 3]> {
     cluster.create_topic(TOPIC, 1)?;
     bench::quiesce(cluster.dir.path())?; // freeing the files of an earlier measurement stalls all syncs
     let now = Instant::now();
@@ -61,14 +74,13 @@ fn measure(run: &Run, cluster: &mut Cluster, signal: Signal, faults_per_round: u
         wait(CALM.mul_f64(1.0 + rand::random::<f64>()));
         wait_for_ack(&seen)?;
         let leader = cluster.leaders(TOPIC)?[0];
-        let leader = &mut cluster.brokers[leader];
         lock(&seen).longest_gap = Duration::ZERO;
-        leader.signal(signal)?;
+        cluster.brokers[leader].signal(signal)?;
         // Twice, because a broker may answer one more request before SIGSTOP reaches all its threads.
         wait_for_ack(&seen)?;
         wait_for_ack(&seen)?;
         gaps_ms.push(lock(&seen).longest_gap.as_secs_f64() * 1e3);
-        if signal == Signal::STOP { leader.signal(Signal::CONT) } else { leader.start_again() }?;
+        recover(cluster, leader)?;
     }
     gaps_ms.sort_by(f64::total_cmp);
     let (p99, errors) = (gaps_ms[(gaps_ms.len() * 99).div_ceil(100) - 1], lock(&seen).errors);

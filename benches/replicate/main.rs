@@ -6,6 +6,7 @@
 mod catch_up;
 mod failover;
 mod healing;
+mod sleep;
 mod topics;
 mod writing;
 
@@ -17,7 +18,7 @@ use mq_benches::cluster::{BROKERS, Measure, measure_each};
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-const MEASUREMENTS: [(&str, Measure); 10] = [
+const MEASUREMENTS: [(&str, Measure); 11] = [
     ("throughput of three brokers", writing::throughput),
     ("latency of three brokers", writing::latency),
     ("failover after kill -9", failover::kill),
@@ -26,6 +27,7 @@ const MEASUREMENTS: [(&str, Measure); 10] = [
     ("creation of a topic", topics::creation),
     ("idle with 1,000 partitions × 3", |run, cluster, entry| topics::idle(run, cluster, entry, 1)),
     ("idle with 10,000 partitions × 3", |run, cluster, entry| topics::idle(run, cluster, entry, 10)),
+    ("sleep of 100,000 partitions × 3", sleep::measure),
     ("catch-up of a broker", catch_up::measure),
     ("healing of one frame", healing::measure),
 ];

@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 
 const CREATION_MS_MAX: f64 = 300.0;
 const CREATIONS_PER_ROUND: u32 = 6;
-/// The targets for 1,000 partitions.
 const IDLE_CPU_PERCENT_MAX: f64 = 5.0;
-const RESIDENT_MEBIBYTES_MAX: f64 = 200.0;
+/// The targets for 1,000 partitions, and for up to 100,000.
+const RESIDENT_MEBIBYTES_MAX: [f64; 2] = [200.0, 700.0];
 
 pub(crate) fn creation(run: &Run, cluster: &mut Cluster, entry: &mut Entry) -> Result<()> {
     let mut times_ms = Vec::new();
@@ -35,6 +35,7 @@ pub(crate) fn idle(run: &Run, cluster: &mut Cluster, entry: &mut Entry, topics: 
         if run.arguments.quick { (10, Duration::from_secs(1)) } else { (1_000, Duration::from_secs(5)) };
     let began = Instant::now();
     for topic in (0..topics).map(|number| format!("idle-{number}")) {
+        run.progress.set_message(format!("creating the topic {topic}"));
         cluster.create_topic(&topic, partitions)?;
         cluster.leaders(&topic)?;
         produce_to_all(cluster, &topic)?;
@@ -50,11 +51,13 @@ pub(crate) fn idle(run: &Run, cluster: &mut Cluster, entry: &mut Entry, topics: 
         resident.push(cluster.memory_mib(|memory| memory.resident)?);
         usages.push(usage);
     }
-    let at_most =
-        |row: Row, bound| if topics == 1 { row.with_target(Target::ValueAtMost(bound)) } else { row };
+    let at_most = |row: Row, bound| row.with_target(Target::ValueAtMost(bound));
     entry.rows = vec![
         at_most(Row::new("CPU of a broker", "% of a core", cpu), IDLE_CPU_PERCENT_MAX),
-        at_most(Row::new("resident in a broker", "MiB", resident), RESIDENT_MEBIBYTES_MAX),
+        at_most(
+            Row::new("resident in a broker", "MiB", resident),
+            RESIDENT_MEBIBYTES_MAX[usize::from(topics > 1)],
+        ),
         created,
     ];
     entry.note_usage(&usages, run.machine.cores);

@@ -115,6 +115,7 @@ impl Mqd {
             .arg(&data_dir)
             .args(["--grpc-listen", &grpc.to_string(), "--admin-listen", &admin.to_string()])
             .args(flags)
+            .env("MQ__LIMITS__CLUSTER_PARTITIONS_MAX", "1000000")
             .stdin(Stdio::null())
             .stdout(output.try_clone().context("cannot share the log file")?)
             .stderr(output);
@@ -221,6 +222,17 @@ impl Mqd {
     /// The process id.
     pub fn id(&self) -> u32 {
         self.child.id()
+    }
+
+    /// The sum over all labels of a metric.
+    ///
+    /// # Errors
+    /// The metrics cannot be read.
+    pub fn metric_sum(&self, name: &str) -> Result<f64> {
+        let page = self.admin_get("/metrics")?;
+        let values =
+            page.lines().filter_map(|line| line.strip_prefix(name)?.strip_prefix('{')?.rsplit(' ').next());
+        Ok(values.map(str::parse::<f64>).sum::<Result<_, _>>()?)
     }
 
     /// The value of a metric without labels.
