@@ -63,7 +63,7 @@ impl Image {
         self.topics.change_each(
             |topic| topic.queues.contains_key(group),
             |topic| {
-                topic.queues.get_mut(group).into_iter().for_each(|queue| change.apply_to(&mut queue.configs))
+                topic.queues.get_mut(group).into_iter().for_each(|queue| change.apply_to(&mut queue.configs));
             },
         );
     }

@@ -267,10 +267,10 @@ impl Image {
         let Some(host) = Arc::make_mut(&mut self.topology).hosts.get_mut(host) else { return };
         match action {
             Some(QueueAction::Declare(_)) => {
-                host.queues.change(name, |it| user.clone_into(&mut it.charged_to))
+                host.queues.change(name, |it| user.clone_into(&mut it.charged_to));
             }
             Some(QueueAction::DeclareExchange(_)) => {
-                host.exchanges.change(name, |it| user.clone_into(&mut it.charged_to))
+                host.exchanges.change(name, |it| user.clone_into(&mut it.charged_to));
             }
             Some(QueueAction::Bind(binding)) => host.charge_binding(binding, user),
             _ => {}

@@ -311,7 +311,7 @@ mod tests {
         let changes: [&dyn Fn(&mut Host); 7] = [
             &|host| host.queues.insert("q".into(), DeclaredQueue::default()),
             &|host| {
-                host.exchanges.insert("x".into(), Exchange { is_auto_delete: true, ..Exchange::default() })
+                host.exchanges.insert("x".into(), Exchange { is_auto_delete: true, ..Exchange::default() });
             },
             &|host| host.bind(&binding),
             &|host| host.charge_binding(&binding, &"u".repeat(200)),

@@ -139,10 +139,7 @@ impl Replica {
             let has_all = peer.matched == self.applied && peer.committed == self.applied;
             let takes_over =
                 self.desired.preferred_leader() == Some(peer.replica) && live.is_fit && !leader.is_pinned();
-            (has_all || planted!("leader_sleeps_ahead_of_follower"))
-                && peer.silent_ticks < IDLE_TICKS_MIN
-                && peer.priority != Priority::Damaged
-                && !takes_over
+            has_all && peer.silent_ticks < IDLE_TICKS_MIN && peer.priority != Priority::Damaged && !takes_over
         };
         let peers = leader.peers();
         let answering_count = 1 + peers.iter().filter(|peer| peer.is_active()).count();

@@ -5,6 +5,7 @@ use crate::shell::base_offset;
 use mq_engine::api::{Acks, Request};
 use mq_engine::controller::Command;
 use mq_engine::{Input, PeerMessage, Pulse, Recipient};
+use mq_types::message::MessageKind;
 use mq_types::{BrokerId, Level, Offset, ShardId, Term, TopicId};
 use std::collections::BTreeSet;
 
@@ -12,6 +13,8 @@ use std::collections::BTreeSet;
 pub(super) struct Network {
     /// Senders and receivers between which nothing arrives.
     cuts: BTreeSet<(usize, usize)>,
+    /// The broker that gets everything but appends.
+    misses_appends: Option<usize>,
     raft_messages_count: usize,
     pulses_count: usize,
 }
@@ -20,6 +23,10 @@ impl Cluster {
     pub(super) fn carry(&mut self, from: usize, to: Recipient, mut message: PeerMessage) {
         let Recipient::Broker(to) = to else { panic!("{message:?} is for one broker") };
         let to = to.0 as usize - 1;
+        let is_append = matches!(&message, PeerMessage::Raft(raft) if raft.kind == MessageKind::Append);
+        if is_append && self.network.misses_appends == Some(to) {
+            return;
+        }
         if let PeerMessage::Pulse(pulse) = &mut message {
             *pulse = Pulse { shard: ShardId(0), shards: 1, ..*pulse }; // only one shard gets ticks here
             self.network.pulses_count += 1;
@@ -158,4 +165,19 @@ fn retention_trims_a_sleeping_partition() {
     assert_eq!((cluster.brokers[0].views[&QUORUM].log_start, cluster.sleeping_counts()), (Offset(0), [1; 3]));
     cluster.pass(5_000);
     assert!(cluster.brokers.iter().all(|broker| broker.views[&QUORUM].log_start == Offset(3)));
+}
+
+#[test]
+fn a_leader_stays_awake_while_a_follower_that_answers_lacks_an_entry() {
+    let mut cluster = asleep();
+    cluster.network.misses_appends = Some(2);
+    cluster.produce(0, 1, Acks::Majority);
+    cluster.pass(5_000);
+    assert_eq!(cluster.sleeping_counts()[0], 0);
+    cluster.network.misses_appends = None;
+    cluster.pass(2_000);
+    assert_eq!(
+        (cluster.brokers[2].views[&QUORUM].high_watermark, cluster.sleeping_counts()),
+        (Offset(4), [1; 3])
+    );
 }

@@ -1,5 +1,5 @@
 //! The timers of a queue whose partition sleeps. A request would make the queue look at the time, so these tests watch
-//! the log instead.
+//! the log instead. So would a pass of retention, which comes at each full second.
 
 use super::{DELIVER_AT_HEADER, PLAIN, QUORUM, Queue, Role, TTL_HEADER};
 
@@ -18,25 +18,25 @@ impl Queue {
 #[test]
 fn a_record_expires_on_time() {
     let mut queue = Queue::with(&[]);
-    queue.send_with(TTL_HEADER, 20_000);
-    queue.assert_sleeps_and_appends_after(20_000);
+    queue.send_with(TTL_HEADER, 20_500);
+    queue.assert_sleeps_and_appends_after(20_500);
 }
 
 #[test]
 fn a_delay_ends_by_the_wall_clock_even_if_that_jumps() {
     let mut queue = Queue::with(&[]);
-    queue.send_with(DELIVER_AT_HEADER, queue.broker.now.wall_ms + 60_000);
+    queue.send_with(DELIVER_AT_HEADER, queue.broker.now.wall_ms + 60_500);
     queue.broker.pass(10_000);
     queue.broker.now.wall_ms += 30_000;
-    queue.assert_sleeps_and_appends_after(20_000);
+    queue.assert_sleeps_and_appends_after(20_500);
 }
 
 #[test]
 fn a_lock_expires_on_time() {
-    let mut queue = Queue::with(&[("lock.ms", "20000")]);
+    let mut queue = Queue::with(&[("lock.ms", "20500")]);
     queue.send(&[PLAIN]);
     assert_eq!(queue.pull_all(), [0]);
-    queue.assert_sleeps_and_appends_after(20_000);
+    queue.assert_sleeps_and_appends_after(20_500);
 }
 
 #[test]
