@@ -41,7 +41,7 @@ const MUTANTS: [Mutant; 5] = [
         name: "no_sync",
         detectors: &[
             (&ACK_ORDER, "which no sync had covered"),
-            (&POWER_CUTS, "the batch acknowledged is lost"),
+            (&POWER_CUTS, "offset 0: cannot be read"),
             (&CRASH_STATES, "is not what was written"),
         ],
     },
@@ -58,7 +58,10 @@ const MUTANTS: [Mutant; 5] = [
     },
     Mutant {
         name: "no_state_sync",
-        detectors: &[(&POWER_CUTS, "was durable"), (&CRASH_STATES, "has no complete set of state files")],
+        detectors: &[
+            (&POWER_CUTS, "quorum 1024 is not there"),
+            (&CRASH_STATES, "has no complete set of state files"),
+        ],
     },
 ];
 
