@@ -1,7 +1,6 @@
 //! Tries what a client can repeat or enlarge at a usual size and at ten times that, and compares the broker's CPU time.
 
 mod amqp;
-mod amqp_client;
 mod consumers;
 mod groups;
 mod metadata;

@@ -28,7 +28,8 @@ pub struct Run {
     pub progress: ProgressBar,
     /// The directory in which [`Run::new_dir`] creates others.
     scratch: PathBuf,
-    target: PathBuf,
+    /// Cargo's target directory.
+    pub target: PathBuf,
 }
 
 /// Runs the benchmark `name`. `measure` runs its measurements and returns their results.

@@ -3,6 +3,7 @@
 //!
 //! The figures are printed, never asserted.
 
+pub mod amqp_client;
 pub mod arguments;
 pub mod bench;
 pub mod client;

@@ -2,14 +2,14 @@
 
 use crate::cluster::retry;
 use anyhow::{Context, Result, bail, ensure};
+use mq_tests::process::free_address;
 use rustix::process::{Pid, Signal, kill_process};
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::{Duration, Instant};
 
 /// How long the broker may take to start, or to remove deleted replicas.
@@ -51,23 +51,13 @@ pub fn target_dir() -> Result<PathBuf> {
     })
 }
 
-/// Builds the broker with the profile for releases, and returns its path.
+/// Builds the broker and `mqctl` with the profile for releases, and returns the broker's path.
 ///
 /// # Errors
 /// The build fails.
 pub fn build(target_dir: &Path) -> Result<PathBuf> {
     let status = Command::new(env!("CARGO"))
-        .args([
-            "build",
-            "--quiet",
-            "--profile",
-            "dist",
-            "--package",
-            "mqd",
-            "--bin",
-            "mqd",
-            "--manifest-path",
-        ])
+        .args(["build", "--quiet", "--profile", "dist", "--bin", "mqd", "--bin", "mqctl", "--manifest-path"])
         .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/../Cargo.toml"))
         .arg("--target-dir")
         .arg(target_dir)
@@ -287,14 +277,6 @@ impl Drop for Mqd {
 pub fn rounds_of(page: &str) -> Option<Rounds> {
     let value = |name: &str| page.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
     Some(Rounds { count: value("mq_round_bytes_count ")?, bytes: value("mq_round_bytes_sum ")? })
-}
-
-/// An address that nobody else takes, not even while its broker is down: the loopback address is made of the id of
-/// this process, and the port is below those of outgoing connections.
-fn free_address() -> SocketAddr {
-    static NEXT_PORT: AtomicU16 = AtomicU16::new(20_000);
-    let ip = Ipv4Addr::from_bits(Ipv4Addr::new(127, 64, 0, 0).to_bits() + std::process::id());
-    (ip, NEXT_PORT.fetch_add(1, Ordering::Relaxed)).into()
 }
 
 #[expect(clippy::disallowed_methods, reason = "another process can only be looked at again and again")]

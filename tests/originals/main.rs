@@ -3,15 +3,12 @@
 //! Since packages are installed, only what is named runs: `cargo test --workspace --test originals replay`. What lacks
 //! its toolchain is skipped.
 
-mod kafka;
-mod rabbitmq;
-mod server;
 mod tools;
 
 use mq_tests::cluster::{BROKERS, Cluster};
+use mq_tests::originals::{Server, kafka, rabbitmq};
 use mq_tests::process::{free_address, scratch};
 use mq_tests::toolchain::why_skipped;
-use server::Server;
 use std::process::ExitCode;
 use std::time::Instant;
 use tools::{JAVA, MICROMAMBA, PYTHON};
@@ -42,13 +39,13 @@ const CHECKS: [Check; 8] = [
         kind: "compare",
         name: "amqp",
         probes: &[PYTHON, MICROMAMBA],
-        run: |mq| compare("amqp", &mq.amqp, &rabbitmq::start()),
+        run: |mq| compare("amqp", &mq.amqp, &rabbitmq::start(&tools::installed("rabbitmq"), scratch())),
     },
     Check {
         kind: "compare",
         name: "kafka",
         probes: &[PYTHON, JAVA],
-        run: |mq| compare("kafka", &mq.kafka, &kafka::start()),
+        run: |mq| compare("kafka", &mq.kafka, &start_kafka()),
     },
     Check { kind: "frameworks", name: "celery", probes: &[PYTHON], run: |mq| tools::celery(&mq.amqp[0]) },
     Check {
@@ -68,7 +65,7 @@ const CHECKS: [Check; 8] = [
         name: "mirror",
         probes: &[JAVA],
         run: |mq| {
-            tools::java_program("kafka", "Mirror.java", &[&kafka::start().address.to_string(), &mq.kafka[0]])
+            tools::java_program("kafka", "Mirror.java", &[&start_kafka().address.to_string(), &mq.kafka[0]])
         },
     },
 ];
@@ -112,6 +109,10 @@ fn on_new_cluster(check: fn(&Ports) -> bool) -> bool {
     let has_passed = check(&ports);
     cluster.wait_until_ready();
     has_passed
+}
+
+fn start_kafka() -> Server {
+    kafka::start(|| tools::java("kafka"), scratch(), 1, "")
 }
 
 fn replay(protocol: &str, mq: &[String]) -> bool {

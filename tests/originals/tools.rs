@@ -19,7 +19,7 @@ pub(crate) fn installed(name: &str) -> PathBuf {
     Path::new(env!("CARGO_TARGET_TMPDIR")).join("originals").join(name)
 }
 
-pub(crate) fn command(line: &str) -> Command {
+fn command(line: &str) -> Command {
     shell(line, Path::new(env!("CARGO_TARGET_TMPDIR")))
 }
 

@@ -8,6 +8,7 @@ pub mod file_system;
 pub mod fixture;
 pub mod ledger;
 pub mod network;
+pub mod originals;
 pub mod process;
 pub mod recorded;
 pub mod secured;

@@ -1,8 +1,8 @@
 //! What an AMQP client can repeat or enlarge: bindings, keys, patterns, headers and arguments.
 
-use super::amqp_client::{Client, VOID, array, message, table, text};
 use super::{CONSTANT, LINEAR, Size, compare};
 use anyhow::Result;
+use mq_benches::amqp_client::{Client, VOID, array, message, table, text};
 use mq_benches::bench::Run;
 use mq_benches::cluster::Cluster;
 use mq_benches::report::Entry;

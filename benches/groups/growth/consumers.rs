@@ -1,8 +1,8 @@
 //! What an AMQP client can enlarge on the way out of a queue: consumers, priorities, and deliveries without an ack.
 
-use super::amqp_client::{Client, TRUE, message_to, number, table};
 use super::{CONSTANT, LINEAR, Size, compare};
 use anyhow::Result;
+use mq_benches::amqp_client::{Client, TRUE, message_to, number, table};
 use mq_benches::bench::Run;
 use mq_benches::cluster::Cluster;
 use mq_benches::report::Entry;

@@ -1,7 +1,7 @@
 //! What one more topic, queue or binding costs when there are few, and when there are a hundred times as many.
 
-use super::amqp_client::{Client, table};
 use anyhow::Result;
+use mq_benches::amqp_client::{Client, table};
 use mq_benches::bench::Run;
 use mq_benches::cluster::{Cluster, wait};
 use mq_benches::report::{Entry, Row, Target};

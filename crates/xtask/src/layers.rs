@@ -22,8 +22,8 @@ use Imports::{Lower, Only};
 
 /// Every crate with its layer, highest first. Crates of one layer never import each other.
 const TABLE: &[(u8, &str, Imports)] = &[
+    (10, "mq-benches", Lower),
     (9, "mq-tests", Lower),
-    (9, "mq-benches", Lower),
     (9, "mq-fuzz", Lower),
     (9, "mq-examples", Only(&["mq-client"])),
     (8, "mqd", Lower),

@@ -35,6 +35,11 @@ const fn tool(command: &'static str) -> Tool {
     Tool { command, finding: None }
 }
 
+/// Puts the jars of a `pom.xml` on the class path of the other tools.
+const MAVEN: Tool = tool(
+    "mvn --quiet dependency:copy-dependencies -DoutputDirectory=SCRATCH -DmarkersDirectory=SCRATCH --file",
+);
+
 const LANGUAGES: [Language; 5] = [
     Language {
         extensions: &["py", "pyi"],
@@ -53,7 +58,7 @@ const LANGUAGES: [Language; 5] = [
     Language {
         extensions: &["java"],
         linters: &[Tool { command: "checkstyle -c /google_checks.xml", finding: Some("[WARN]") }],
-        type_checkers: &[tool("javac -Xlint:all -Werror -proc:none -d SCRATCH")],
+        type_checkers: &[tool("javac -Xlint:all,-path -Werror -proc:none -d SCRATCH")],
     },
     Language {
         extensions: &["js", "mjs", "cjs", "jsx", "ts", "mts", "tsx"],
@@ -110,6 +115,10 @@ pub fn check(root: &Path, exempt: &str, scratch: &Path) -> Result<Report> {
             continue;
         };
         let is_test = file.split('/').any(|part| part == "tests");
+        let needs_jars = extension == "java" && !is_test && path.with_file_name("pom.xml").exists();
+        if needs_jars && !MAVEN.check(&path.with_file_name("pom.xml"), &file, scratch, &mut report)? {
+            continue;
+        }
         for tool in language.linters.iter().chain(language.type_checkers.iter().filter(|_| !is_test)) {
             tool.check(&path, &file, scratch, &mut report)?;
         }
@@ -132,17 +141,19 @@ fn extension(path: &Path) -> Option<&str> {
 }
 
 impl Tool {
-    /// Runs in the directory of the file, where Go finds its module and Node its packages.
-    fn check(&self, path: &Path, file: &str, scratch: &Path, report: &mut Report) -> Result<()> {
+    /// Runs in the directory of the file, where Go finds its module and Node its packages. Returns whether the tool is
+    /// installed.
+    fn check(&self, path: &Path, file: &str, scratch: &Path, report: &mut Report) -> Result<bool> {
         let mut words = self.command.split(' ');
         let program = words.next().expect("a command has a first word");
         let mut command = Command::new(program);
-        command.args(words.map(|word| if word == "SCRATCH" { scratch.as_os_str() } else { word.as_ref() }));
+        command.args(words.map(|word| word.replace("SCRATCH", &scratch.to_string_lossy())));
+        command.env("CLASSPATH", format!(".:{}/*", scratch.display()));
         command.args(path.file_name()).current_dir(path.parent().expect("a file is in a directory"));
         let output = match command.stdin(Stdio::null()).output() {
             Err(error) if error.kind() == ErrorKind::NotFound => {
                 report.skipped.push(format!("{file}: skipped: {program} is not installed"));
-                return Ok(());
+                return Ok(false);
             }
             output => output.with_context(|| format!("cannot start {program}"))?,
         };
@@ -150,6 +161,6 @@ impl Tool {
         if !output.status.success() || self.finding.is_some_and(|text| printed.contains(text)) {
             report.findings.push(format!("{file}: {program} says:\n{}", printed.trim_end()));
         }
-        Ok(())
+        Ok(true)
     }
 }

@@ -1,19 +1,23 @@
 //! Starts RabbitMQ from conda-forge, on loopback.
 
-use crate::server::Server;
-use crate::tools::{command, installed};
-use mq_tests::process::free_address;
-use mq_tests::toolchain::run_to_success;
+use super::Server;
+use crate::process::free_address;
+use crate::toolchain::run_to_success;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::os::unix::process::CommandExt;
+use std::path::Path;
 use std::process::Command;
+use tempfile::TempDir;
 
 const PACKAGE: &str = "rabbitmq-server=4.2";
 
-pub(crate) fn start() -> Server {
-    let prefix = installed("rabbitmq");
+/// Installs RabbitMQ under `prefix` first, unless it is there.
+pub fn start(prefix: &Path, dir: TempDir) -> Server {
     if !prefix.join("bin/rabbitmq-server").exists() {
-        let mut install = command("micromamba create --yes --quiet --channel conda-forge --prefix");
-        install.arg(&prefix).arg(PACKAGE);
+        let mut install = Command::new("micromamba");
+        install
+            .args(["create", "--yes", "--quiet", "--channel", "conda-forge", PACKAGE, "--prefix"])
+            .arg(prefix);
         run_to_success(install);
     }
     // Erlang looks for its port mapper and for its own node at localhost.
@@ -22,9 +26,10 @@ pub(crate) fn start() -> Server {
     let [mapper, node]: [SocketAddr; 2] =
         [mapper, node].map(|listener| listener.local_addr().expect("it is bound"));
     let address = free_address();
-    let mut server = Server::new(address);
+    let mut server = Server::new(address, dir);
     let mut epmd = Command::new(prefix.join("bin/epmd"));
-    server.run(epmd.args(["-address", "127.0.0.1", "-port", &mapper.port().to_string()]), mapper);
+    server.spawn(epmd.args(["-address", "127.0.0.1", "-port", &mapper.port().to_string()]));
+    server.wait_until_listening(mapper);
 
     let config = format!(
         "listeners.tcp.1 = {address}\ndistribution.listener.interface = 127.0.0.1\nloopback_users = none\n"
@@ -40,11 +45,16 @@ pub(crate) fn start() -> Server {
         .env("RABBITMQ_CONFIG_FILE", server.write("rabbitmq.conf", &config))
         .env("RABBITMQ_ENABLED_PLUGINS_FILE", server.write("plugins", "[]."))
         .env("RABBITMQ_MNESIA_BASE", server.dir().join("data"))
+        .env("RABBITMQ_PID_FILE", server.dir().join("pid"))
         .env("RABBITMQ_LOG_BASE", server.dir().join("log"))
         .env(
             "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS",
             "-start_epmd false -kernel inet_dist_use_interface {127,0,0,1}",
         );
-    server.run(&mut rabbitmq, address);
+    server.spawn(rabbitmq.process_group(0));
+    server.wait_until_listening(address);
+    let process_id =
+        std::fs::read_to_string(server.dir().join("pid")).expect("RabbitMQ writes it when it starts");
+    server.process_ids.push(process_id.trim().parse().expect("it is a number"));
     server
 }
