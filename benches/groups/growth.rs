@@ -13,7 +13,7 @@ use mq_benches::mqd::Mqd;
 use mq_benches::report::{Entry, Row, Target};
 use std::time::{Duration, Instant};
 
-pub(crate) const MEASUREMENTS: [(&str, Measure); 21] = [
+pub(crate) const MEASUREMENTS: [(&str, Measure); 23] = [
     ("growth: a message to a topic exchange", amqp::topic_bindings),
     ("growth: a message with CC", amqp::routing_keys),
     ("growth: a message and a pattern", amqp::pattern_words),
@@ -35,6 +35,8 @@ pub(crate) const MEASUREMENTS: [(&str, Measure); 21] = [
     ("metadata: one more topic", metadata::topics),
     ("metadata: one more queue", metadata::queues),
     ("metadata: one more binding", metadata::bindings),
+    ("metadata: one more group", metadata::groups),
+    ("metadata: one more rule", metadata::rules),
 ];
 
 /// The target for a cost that should not depend on the size.

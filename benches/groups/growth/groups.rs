@@ -134,7 +134,7 @@ fn list_groups_request(filters_count: usize) -> Vec<u8> {
     [(request.len() as u32).to_be_bytes().to_vec(), request].concat()
 }
 
-fn commit(group: &str, partitions_count: usize, offset: usize) -> v1::CommitOffsetsRequest {
+pub(super) fn commit(group: &str, partitions_count: usize, offset: usize) -> v1::CommitOffsetsRequest {
     let offsets = (0..partitions_count as i32).map(|partition| v1::CommittedOffset {
         topic_partition: Some(v1::TopicPartition {
             topic: TOPIC.to_owned(),

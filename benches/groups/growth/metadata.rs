@@ -1,10 +1,15 @@
-//! What one more topic, queue or binding costs when there are few, and when there are a hundred times as many.
+//! What one more topic, queue, binding, group or rule costs when there are few, and when there are a hundred times as many.
 
+use super::groups::commit;
+use crate::TOPIC;
 use anyhow::Result;
 use mq_benches::amqp_client::{Client, table};
 use mq_benches::bench::Run;
+use mq_benches::client::connect;
 use mq_benches::cluster::{Cluster, wait};
 use mq_benches::report::{Entry, Row, Target};
+use mq_proto::v1;
+use mq_proto::v1::group_service_client::GroupServiceClient;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
@@ -12,6 +17,8 @@ use std::time::{Duration, Instant};
 const TIMED_COUNT: usize = 200;
 /// How many clients make those in between, so that they share syncs.
 const CLIENTS_COUNT: usize = 32;
+const USERS_COUNT: usize = 100;
+const PASSWORD: &str = "only for this benchmark";
 /// New partitions sleep after this time.
 const SETTLING_TIME: Duration = Duration::from_secs(2);
 
@@ -37,13 +44,51 @@ pub(super) fn bindings(run: &Run, cluster: &mut Cluster, entry: &mut Entry) -> R
     })
 }
 
+pub(super) fn groups(run: &Run, cluster: &mut Cluster, entry: &mut Entry) -> Result<()> {
+    cluster.create_topic(TOPIC, 1)?;
+    let (runtime, address) = (&cluster.runtime, cluster.brokers[0].grpc);
+    compare(run, entry, || {
+        let mut client = GroupServiceClient::new(runtime.block_on(connect(address))?);
+        Ok(move |number| {
+            runtime.block_on(client.commit_offsets(commit(&format!("group-{number}"), 1, 0)))?;
+            Ok(())
+        })
+    })
+}
+
+/// The rules are spread over [`USERS_COUNT`] users.
+pub(super) fn rules(run: &Run, cluster: &mut Cluster, entry: &mut Entry) -> Result<()> {
+    let name = |number| format!("user-{}", number % USERS_COUNT);
+    let administrator = |number| v1::CreateUserRequest {
+        name: name(number),
+        password: (number == 0).then(|| PASSWORD.to_owned()),
+        roles: vec!["admin".to_owned()],
+        ..Default::default()
+    };
+    let runtime = &cluster.runtime;
+    runtime.block_on(cluster.client.create_user(administrator(0)))?;
+    let credentials = Some(mq_client::Credentials::password(&name(0), PASSWORD));
+    let options = mq_client::Options { credentials, ..Default::default() };
+    let client =
+        runtime.block_on(mq_client::Client::connect([cluster.brokers[0].grpc.to_string()], options))?;
+    (1..USERS_COUNT).try_for_each(|number| runtime.block_on(client.create_user(administrator(number))))?;
+    let add = |number: usize| {
+        let topic =
+            v1::Resource { r#type: v1::ResourceType::Topic.into(), name: number.to_string(), prefix: false };
+        let (subject, operation) = (name(number), v1::Operation::Read.into());
+        let rules = vec![v1::Rule { subject, operation, resource: Some(topic), ..Default::default() }];
+        Ok(runtime.block_on(client.add_rules(v1::AddRulesRequest { rules, ..Default::default() }))?)
+    };
+    compare(run, entry, || Ok(add))
+}
+
 /// `connect` returns a client, which makes the one with a given number.
 fn compare<Make: FnMut(usize) -> Result<()>>(
     run: &Run,
     entry: &mut Entry,
     connect: impl Fn() -> Result<Make> + Sync,
 ) -> Result<()> {
-    let (few, many) = (200, if run.arguments.quick { 500 } else { 20_000 });
+    let (few, many) = (200, if run.arguments.quick { 500 } else { 20_000 - TIMED_COUNT });
     let time_after = |untimed: Range<usize>| -> Result<Vec<f64>> {
         let fill = |client| untimed.clone().skip(client).step_by(CLIENTS_COUNT).try_for_each(connect()?);
         std::thread::scope(|scope| {

@@ -67,7 +67,7 @@ impl Authority {
         Ok(Authority {
             tokens: options.oidc.clone().map(Tokens::new),
             options,
-            policy: ArcSwap::from_pointee(Policy::compile(Arc::default(), 0)),
+            policy: ArcSwap::from_pointee(Policy::compile(Arc::default(), None)),
             changes: watch::Sender::new(()),
             hasher: Hasher::start()?,
             lockout: Arc::default(),
@@ -80,7 +80,7 @@ impl Authority {
     pub fn set_access(&self, access: &Arc<Access>) {
         let before = self.policy.load();
         if !Arc::ptr_eq(&before.access, access) {
-            self.policy.store(Arc::new(Policy::compile(Arc::clone(access), before.version + 1)));
+            self.policy.store(Arc::new(Policy::compile(Arc::clone(access), Some(&before))));
             self.changes.send_replace(());
         }
     }

@@ -6,7 +6,7 @@ use crate::session::{Login, Proof, Session, Token};
 use foldhash::HashMap;
 use ipnet::IpNet;
 use mq_engine::access::{
-    ADMIN_ROLE, Access, DEFAULT_HOST, Operation, Quota, ResourceType, Rule, Subject, built_in_rules,
+    ADMIN_ROLE, Access, DEFAULT_HOST, Operation, Quota, ResourceType, Rule, RuleList, Subject, built_in_rules,
 };
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -18,7 +18,9 @@ pub(crate) struct Policy {
     pub(crate) version: u64,
     users: HashMap<String, CompiledUser>,
     roles: HashMap<String, Arc<RuleSet>>,
-    everybody: RuleSet,
+    everybody: Arc<RuleSet>,
+    /// The rules of each subject, for the next policy.
+    by_subject: HashMap<Arc<str>, Arc<RuleSet>>,
 }
 
 /// All that a check needs of a user.
@@ -61,29 +63,43 @@ pub(crate) struct Rights<'policy> {
 }
 
 impl Policy {
-    pub(crate) fn compile(access: Arc<Access>, version: u64) -> Policy {
-        let (mut own, mut roles) =
-            (HashMap::<String, RuleSet>::default(), HashMap::<String, RuleSet>::default());
-        let mut everybody = RuleSet::default();
-        for rule in built_in_rules().chain(access.rules.iter().cloned()) {
-            match rule.subject() {
-                Subject::User(name) => own.entry(name.to_owned()).or_default().add(rule),
-                Subject::Role(name) => roles.entry(name.to_owned()).or_default().add(rule),
-                Subject::Everybody => everybody.add(rule),
+    /// Compiles the state after `before`.
+    pub(crate) fn compile(access: Arc<Access>, before: Option<&Policy>) -> Policy {
+        let built_in = RuleList::from_iter(built_in_rules());
+        let (mut own, mut roles, mut everybody) = (HashMap::default(), HashMap::default(), Arc::default());
+        let mut by_subject = HashMap::default();
+        let lists = [built_in.by_subject(), access.rules.by_subject()];
+        for (subject, some_rules) in lists.into_iter().flatten() {
+            let rule_set = by_subject.entry(Arc::clone(subject)).or_insert_with(|| {
+                let kept = before.and_then(|before| before.unchanged_rules(subject, &access));
+                let rules = lists.iter().filter_map(|list| list.get(subject)).flat_map(|rules| rules.iter());
+                kept.unwrap_or_else(|| Arc::new(RuleSet::of(rules)))
+            });
+            match some_rules[0].subject() {
+                Subject::User(name) => drop(own.insert(name, Arc::clone(rule_set))),
+                Subject::Role(name) => drop(roles.insert(name.to_owned(), Arc::clone(rule_set))),
+                Subject::Everybody => everybody = Arc::clone(rule_set),
             }
         }
-        let roles: HashMap<_, _> = roles.into_iter().map(|(name, rules)| (name, Arc::new(rules))).collect();
         let users = access.users.iter().map(|(name, user)| {
             let of_roles = user.roles.iter().filter_map(|role| roles.get(role).cloned());
             let compiled = CompiledUser {
-                rule_sets: own.remove(name).map(Arc::new).into_iter().chain(of_roles).collect(),
+                rule_sets: own.remove(name.as_str()).into_iter().chain(of_roles).collect(),
                 is_administrator: user.has_role(ADMIN_ROLE),
                 salt: user.password.as_ref().map(|keys| keys.sha256.salt.clone()),
                 quota: user.quota,
             };
             (name.clone(), compiled)
         });
-        Policy { users: users.collect(), roles, everybody, access, version }
+        let version = before.map_or(0, |before| before.version + 1);
+        Policy { users: users.collect(), roles, everybody, by_subject, access, version }
+    }
+
+    /// The compiled rules of a subject, if it has the same in `next`. Shared lists are equal at a glance.
+    fn unchanged_rules(&self, subject: &str, next: &Access) -> Option<Arc<RuleSet>> {
+        let is_unchanged =
+            self.access.rules.by_subject().get(subject) == next.rules.by_subject().get(subject);
+        self.by_subject.get(subject).filter(|_| is_unchanged).cloned()
     }
 
     /// The rights of a client that has logged in.
@@ -174,11 +190,17 @@ impl<'policy> Rights<'policy> {
         let policy = self.policy;
         let of_token = self.token_roles().filter_map(|role| policy.roles.get(role));
         let of_user = self.user.into_iter().flat_map(|user| &user.rule_sets);
-        of_user.chain(of_token).map(|rule_set| &**rule_set).chain([&policy.everybody])
+        of_user.chain(of_token).chain([&policy.everybody]).map(|rule_set| &**rule_set)
     }
 }
 
 impl RuleSet {
+    fn of<'rule>(rules: impl Iterator<Item = &'rule Rule>) -> RuleSet {
+        let mut set = RuleSet::default();
+        rules.for_each(|rule| set.add(rule.clone()));
+        set
+    }
+
     fn add(&mut self, rule: Rule) {
         let (by_name, name) = match rule.resource.host_and_name() {
             Some((host, name)) => (self.by_host.entry(host).or_default(), name),

@@ -77,8 +77,7 @@ impl VirtualHost {
         if if_unused {
             self.catch_up().await?;
             let image = self.image();
-            if image.topology.hosts.get(&self.name).is_some_and(|host| !host.bindings(name, None).is_empty())
-            {
+            if image.topology.hosts.get(&self.name).is_some_and(|host| host.bindings.by_key(name).is_some()) {
                 return Err(PRECONDITION_FAILED.because(format_args!("{named} in use")));
             }
         }
@@ -117,10 +116,8 @@ impl VirtualHost {
             charged_to: String::new(),
         };
         let image = self.image();
-        let known = image.topology.hosts.get(&self.name).map(|host| host.bindings(source, Some(key)));
-        let is_known = |binding: &Binding| {
-            known.is_some_and(|known| known.binary_search_by(|it| Binding::cmp(it, binding)).is_ok())
-        };
+        let host = image.topology.hosts.get(&self.name);
+        let is_known = |binding: &Binding| host.is_some_and(|host| host.bindings.contains(binding));
         let is_unread = !reads_arguments && binding.arguments.len() > UNREAD_ARGUMENTS_BYTES_MAX;
         // A binding from before the level was raised has kept its arguments.
         if is_unread && image.has(HASHED_ARGUMENTS) && !is_known(&binding) {

@@ -13,6 +13,7 @@ use mq_broker::amqp::{self, Names};
 use mq_broker::api::Error;
 use mq_broker::controller::{Exchange, Host, Image};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Bound;
 use std::sync::Arc;
 
 /// The longest name or routing key that AMQP can carry.
@@ -88,10 +89,11 @@ impl Inspector {
         from: (&'a str, &'a str),
     ) -> Result<impl Iterator<Item = Hop<'a>>, Error> {
         self.find(host, name)?;
-        let all = self.host(host).map(|it| it.bindings(name, None)).unwrap_or_default();
-        let first = all.partition_point(|it| (it.key.as_str(), it.destination.as_str()) < from);
-        Ok(all[first..]
-            .iter()
+        let by_key = self.host(host).and_then(|it| it.bindings.by_key(name)).into_iter();
+        Ok(by_key
+            .flat_map(move |it| it.range::<_, str>((Bound::Included(from.0), Bound::Unbounded)))
+            .flat_map(|(_, with_key)| with_key)
+            .skip_while(move |it| (it.key.as_str(), it.destination.as_str()) < from)
             .map(|binding| Hop::Binding(binding))
             .filter(move |hop| self.shows_destination(host, hop)))
     }

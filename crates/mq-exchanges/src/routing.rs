@@ -152,21 +152,23 @@ impl<'a, 'm> Search<'a, 'm> {
         match routes_as.as_deref().unwrap_or(&exchange.kind) {
             "direct" => {
                 self.budget.spend_on_key(keys.len()).await?;
-                keys.iter().for_each(|key| self.follow(host.bindings(name, Some(*key))));
+                self.follow(keys.iter().filter_map(|key| host.bindings.with_key(name, key)).flatten());
             }
             "topic" => {
-                let matched = topic::matching(host.bindings(name, None), keys, &mut self.budget).await?;
-                matched.into_values().for_each(|bindings| self.follow(bindings));
+                if let Some(bindings) = host.bindings.by_key(name) {
+                    let matched = topic::matching(bindings, keys, &mut self.budget).await?;
+                    self.follow(matched.into_values().flatten());
+                }
             }
             "headers" => {
-                for binding in host.bindings(name, None) {
+                for binding in Vec::from_iter(host.bindings.of(name)) {
                     self.budget.spend_on_arguments(&binding.arguments).await;
                     if self.matches_headers(&stored(&binding.arguments)) {
-                        self.follow(std::slice::from_ref(binding));
+                        self.follow([binding]);
                     }
                 }
             }
-            _ => self.follow(host.bindings(name, None)),
+            _ => self.follow(host.bindings.of(name)),
         }
         if self.found_count() == found_before
             && let Some(alternate) = argument(exchange, ALTERNATE_EXCHANGE)
@@ -187,7 +189,7 @@ impl<'a, 'm> Search<'a, 'm> {
         self.route.queues.len() + self.pending.len()
     }
 
-    fn follow(&mut self, bindings: &'a [Arc<Binding>]) {
+    fn follow(&mut self, bindings: impl IntoIterator<Item = &'a Arc<Binding>>) {
         for binding in bindings {
             self.note(|| Hop::Binding(binding));
             match binding.is_to_exchange {

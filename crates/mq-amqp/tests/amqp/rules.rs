@@ -45,7 +45,7 @@ pub(crate) async fn set_rules(running: &Running, rules: &str) {
         }
     };
     let (local, rules) = (running.local(), Vec::from_iter(rules.split_terminator(", ").map(parse)));
-    let before = local.access().all().unwrap().rules.clone();
+    let before = local.access().all().unwrap().rules.iter().cloned().collect::<Vec<_>>();
     if !before.is_empty() {
         local.access().change(Change::RemoveRules(Rules { rules: before }), false).await.unwrap();
     }

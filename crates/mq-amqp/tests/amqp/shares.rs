@@ -72,9 +72,7 @@ async fn arguments_that_an_exchange_never_reads_take_little_and_still_tell_bindi
     }
     let sizes = || {
         let image = running.local().image();
-        Vec::from_iter(
-            image.topology.hosts["/"].bindings("amq.direct", None).iter().map(|it| it.arguments.len()),
-        )
+        Vec::from_iter(image.topology.hosts["/"].bindings.of("amq.direct").map(|it| it.arguments.len()))
     };
     assert!(sizes().len() == 2 && sizes().iter().all(|bytes| *bytes < 64), "{:?}", sizes());
     for (byte, left) in [(3, 2), (1, 1), (2, 0)] {

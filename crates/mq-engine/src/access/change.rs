@@ -104,7 +104,7 @@ impl Access {
             Change::DeleteRole(name) => next.delete_role(name)?,
             Change::AddRules(Rules { rules }) => {
                 rules.iter().try_for_each(|rule| self.check_subject(rule.subject()))?;
-                add_sorted(&mut next.rules, rules);
+                rules.iter().for_each(|rule| next.rules.insert(rule.clone()));
             }
             Change::RemoveRules(Rules { rules }) => next.remove_rules(rules)?,
             Change::SetQuota(SetQuota { user, quota }) if user.is_empty() => next.default_quota = *quota,
@@ -131,7 +131,7 @@ impl Access {
                            them; first remove these rules, or revoke the role that has them";
             return Err(Error::InvalidRequest { field: "user", problem: problem.to_owned() });
         }
-        self.rules.retain(|rule| rule.subject() != Subject::User(name));
+        self.rules.remove_subject(Subject::User(name));
         Ok(())
     }
 
@@ -176,17 +176,17 @@ impl Access {
             return invalid(format!("user {user:?} still has the role {name:?}; revoke it first"));
         }
         self.roles.retain(|role| role != name);
-        self.rules.retain(|rule| rule.subject() != Subject::Role(name));
+        self.rules.remove_subject(Subject::Role(name));
         Ok(())
     }
 
     /// A missing rule is an error, or a typing mistake would leave a permission in place unnoticed.
     fn remove_rules(&mut self, rules: &[Rule]) -> Result<(), Error> {
-        if let Some(missing) = rules.iter().find(|rule| self.rules.binary_search(rule).is_err()) {
+        if let Some(missing) = rules.iter().find(|rule| !self.rules.contains(rule)) {
             let problem = format!("there is no rule \"{missing}\", or it is built in; nothing was removed");
             return Err(Error::InvalidRequest { field: "rules", problem });
         }
-        self.rules.retain(|rule| !rules.contains(rule));
+        rules.iter().for_each(|rule| self.rules.remove(rule));
         Ok(())
     }
 

@@ -1,14 +1,16 @@
 //! Who may do what: the users, roles, rules and quotas in the cluster's metadata, and how they are changed.
 //!
-//! `mq-auth` judges calls by them. The types are their own wire format: tags are never renumbered or reused.
+//! `mq-auth` judges calls by them. Most types are their own wire format: tags are never renumbered or reused.
 
 mod change;
 mod rule;
+mod rule_list;
 mod validate;
 mod virtual_host;
 
 pub use change::{AlterUser, Change, CreateUser, Rules, SetQuota};
 pub use rule::{Operation, Resource, ResourceType, Rule, Subject, built_in_rules};
+pub use rule_list::RuleList;
 pub use validate::{KAFKA_OPERATIONS, check_role_name, check_user_name};
 pub use virtual_host::DEFAULT_HOST;
 
@@ -20,25 +22,48 @@ pub const ADMIN_ROLE: &str = "admin";
 /// The roles that every cluster has.
 pub const BUILT_IN_ROLES: [&str; 4] = [ADMIN_ROLE, "operator", "reader", "writer"];
 
+/// All users, roles, rules and quotas of a cluster.
+///
+/// Once there is a user, there is an administrator. Rules and users name only users and roles that exist.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Access {
+    /// Whether rules are enforced: a [`Mode`].
+    pub mode: i32,
+    /// The users by name.
+    pub users: BTreeMap<String, User>,
+    /// The roles that are not built in, sorted.
+    pub roles: Vec<String>,
+    /// The rules that are not built in.
+    pub rules: RuleList,
+    /// The quota of each user that has none of its own.
+    pub default_quota: Option<Quota>,
+    /// Random bytes from which brokers derive salts for users that do not exist. If these salts differed between
+    /// brokers or restarts, a stranger could tell them from real ones.
+    pub decoy_seed: Vec<u8>,
+}
+
 messages! {
-    /// All users, roles, rules and quotas of a cluster.
-    ///
-    /// Once there is a user, there is an administrator. Rules and users name only users and roles that exist.
-    pub struct Access {
-        /// Whether rules are enforced.
+    /// [`Access`] in a snapshot.
+    pub(crate) struct AccessWire {
         #[prost(enumeration = "Mode", tag = "1")]
-        pub mode: i32,
-        /// The users by name.
-        pub users: BTreeMap<String, User> = 2,
-        /// The roles that are not built in, sorted.
-        pub roles: Vec<String> = 3,
-        /// The rules that are not built in, sorted.
-        pub rules: Vec<Rule> = 4,
-        /// The quota of each user that has none of its own.
-        pub default_quota: Option<Quota> = 5,
-        /// Random bytes from which brokers derive salts for users that do not exist. If these salts differed between
-        /// brokers or restarts, a stranger could tell them from real ones.
-        pub decoy_seed: Vec<u8> = 6,
+        mode: i32,
+        users: BTreeMap<String, User> = 2,
+        roles: Vec<String> = 3,
+        rules: Vec<Rule> = 4,
+        default_quota: Option<Quota> = 5,
+        decoy_seed: Vec<u8> = 6,
+    }
+}
+
+impl From<Access> for AccessWire {
+    fn from(Access { mode, users, roles, rules, default_quota, decoy_seed }: Access) -> AccessWire {
+        AccessWire { mode, users, roles, rules: rules.iter().cloned().collect(), default_quota, decoy_seed }
+    }
+}
+
+impl From<AccessWire> for Access {
+    fn from(AccessWire { mode, users, roles, rules, default_quota, decoy_seed }: AccessWire) -> Access {
+        Access { mode, users, roles, rules: rules.into_iter().collect(), default_quota, decoy_seed }
     }
 }
 
@@ -123,6 +148,11 @@ impl fmt::Display for Quota {
 }
 
 impl Access {
+    /// Whether rules are enforced.
+    pub fn mode(&self) -> Mode {
+        Mode::try_from(self.mode).unwrap_or_default()
+    }
+
     /// Whether there is a role of this name.
     pub fn has_role(&self, name: &str) -> bool {
         BUILT_IN_ROLES.contains(&name) || self.roles.binary_search_by(|role| role.as_str().cmp(name)).is_ok()

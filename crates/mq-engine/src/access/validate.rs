@@ -11,10 +11,10 @@ use mq_types::name::{NAME_BYTES_MAX, check_group_name, check_topic_name};
 /// The operations that only Kafka's ACLs need.
 pub const KAFKA_OPERATIONS: Feature = Feature { name: "a rule with this operation", level: Level::SECOND };
 
-/// Every broker keeps all users, roles and rules in memory, and compiles them at each change.
+/// Every broker keeps all users, roles and rules in memory. A change compiles all users, and the rules of its subjects.
 const USERS_MAX: usize = 10_000;
 const ROLES_MAX: usize = 1_000;
-const RULES_MAX: usize = 10_000;
+const RULES_MAX: usize = 20_000;
 /// A check looks at each role of a user.
 const USER_ROLES_MAX: usize = 32;
 /// How many rules one change may name.
@@ -82,7 +82,7 @@ impl Access {
             }
             Change::AddRules(Rules { rules }) => {
                 check_rules(rules)?;
-                check_count("rules", self.rules.len() + rules.len(), RULES_MAX)
+                check_count("rules", self.rules.count() + rules.len(), RULES_MAX)
             }
             Change::RemoveRules(Rules { rules }) => check_rules(rules),
             Change::DeleteUser(_) | Change::DeleteRole(_) | Change::SetQuota(_) => Ok(()),

@@ -4,9 +4,8 @@ use super::{DeclaredQueue, Image, QueueConfig};
 use crate::api::{Error, invalid};
 use mq_types::name::check_group_name;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-/// How many groups may have configs. Each change copies those of all.
+/// How many groups may have configs.
 pub(super) const GROUPS_MAX_COUNT: usize = 10_000;
 /// The configs that a group can have. Setting them needs no right to the topics, so none of them affects a topic's
 /// producers or its other groups.
@@ -57,9 +56,11 @@ impl Image {
     }
 
     pub(super) fn configure_group(&mut self, group: &str, change: &GroupConfigs) {
-        let groups = Arc::make_mut(&mut self.group_configs);
-        change.apply_to(&mut groups.entry(group.to_owned()).or_default().set);
-        groups.retain(|_, configs| !configs.set.is_empty());
+        let configs = &mut self.group_configs.entry(group.to_owned()).or_default().set;
+        change.apply_to(configs);
+        if configs.is_empty() {
+            self.group_configs.remove(group);
+        }
         self.topics.change_each(
             |topic| topic.queues.contains_key(group),
             |topic| {

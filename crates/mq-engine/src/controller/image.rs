@@ -56,9 +56,9 @@ pub struct Image {
     pub access: Arc<Access>,
     /// AMQP's exchanges, queues and bindings. Images share them until they change.
     pub topology: Arc<super::Topology>,
-    /// The configs for the queues of groups, by group. Images share them until they change.
-    pub group_configs: Arc<BTreeMap<String, super::GroupConfigs>>,
-    /// The configs that Kafka's tools have set on brokers; under `None`, the defaults of all. Shared in the same way.
+    /// The configs for the queues of groups, by group.
+    pub group_configs: OrdMap<String, super::GroupConfigs>,
+    /// The configs that Kafka's tools have set on brokers; under `None`, the defaults of all. Shared until they change.
     pub broker_configs: Arc<BTreeMap<Option<BrokerId>, BTreeMap<String, String>>>,
     /// Where operators have cut logs, ordered by quorum and then by offset. Shared in the same way.
     pub cuts: Arc<Vec<super::Cut>>,
@@ -166,7 +166,7 @@ impl Default for Image {
             next_allocation: BTreeMap::new(),
             access: Arc::default(),
             topology: Arc::default(),
-            group_configs: Arc::default(),
+            group_configs: OrdMap::new(),
             broker_configs: Arc::default(),
             cuts: Arc::default(),
         }

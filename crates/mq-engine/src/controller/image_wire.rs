@@ -12,7 +12,7 @@ use super::{
     Assignment, BrokerConfigs, Cut, GroupConfigs, Image, PartitionInfo, QueueInfo, Recovery, ReplicaInfo,
     Topic,
 };
-use crate::access::Access;
+use crate::access::{Access, AccessWire};
 use bytes::Bytes;
 use mq_types::{BrokerId, Index, PartitionId, QuorumId, ReplicaId, Term};
 use prost::Message;
@@ -60,7 +60,7 @@ messages! {
         #[prost(bytes = "vec", repeated, tag = "14")]
         removed_directories: Vec<Vec<u8>>,
         next_producer_id: i64 = 15,
-        access: Option<Access> = 16,
+        access: Option<AccessWire> = 16,
         topology: Option<TopologyWire> = 17,
         group_configs: BTreeMap<String, GroupConfigs> = 18,
         broker_configs: Vec<BrokerConfigs> = 19,
@@ -131,10 +131,10 @@ impl From<&Image> for ImageWire {
             next_quorum: image.next_quorum,
             next_producer_id: image.next_producer_id,
             topology: (!image.topology.hosts.is_empty()).then(|| TopologyWire::from(&*image.topology)),
-            group_configs: (*image.group_configs).clone(),
+            group_configs: image.group_configs.clone().into_iter().collect(),
             broker_configs: broker_configs.collect(),
             cuts: image.cuts.to_vec(),
-            access: (!image.access.users.is_empty()).then(|| Access::clone(&image.access)),
+            access: (!image.access.users.is_empty()).then(|| Access::clone(&image.access).into()),
             next_allocation: image.next_allocation.iter().map(|(broker, next)| (broker.0, *next)).collect(),
             controller_assignment: (image.controller_assignment != Assignment::default())
                 .then(|| PartitionWire::of(QuorumId::CONTROLLER, &image.controller_assignment)),
@@ -171,10 +171,10 @@ impl TryFrom<ImageWire> for Image {
                 .unwrap_or_default(),
             level: level_from_wire(wire.level),
             topology: Arc::new(wire.topology.unwrap_or_default().into()),
-            group_configs: Arc::new(wire.group_configs),
+            group_configs: wire.group_configs.into_iter().collect(),
             broker_configs: Arc::new(broker_configs.collect()),
             cuts: Arc::new(wire.cuts),
-            access: Arc::new(wire.access.unwrap_or_default()),
+            access: Arc::new(wire.access.unwrap_or_default().into()),
             #[cfg(mq_next_level)]
             greetings: brokers_from_wire(wire.greetings),
             leaving: brokers_from_wire(wire.leaving),

@@ -63,5 +63,7 @@ pub(crate) use silence::Silence;
 pub use survivors::{Answers, GivenUp, HasMajority, Survivors};
 pub use topic_config::{CompactionConfig, TopicConfig};
 pub use topics::Topics;
-pub use topology::{Binding, ByName, DeclaredQueue, Exchange, Host, Topology};
+pub use topology::{
+    Binding, BindingMap, BindingSet, Bindings, ByName, DeclaredQueue, Exchange, Host, Topology,
+};
 pub use wire::DecodeError;

@@ -290,13 +290,12 @@ impl Image {
                     }
                 });
             }
-            Some(QueueAction::DeleteExchange(())) => self.change_host(host, |host| {
-                host.exchanges.remove(name);
-                host.unbind(|it| it.source == *name || (it.is_to_exchange && it.destination == *name));
-            }),
+            Some(QueueAction::DeleteExchange(())) => {
+                self.change_host(host, |host| host.delete_exchange(name));
+            }
             Some(QueueAction::Bind(binding)) => self.change_host(host, |host| host.bind(binding)),
             Some(QueueAction::Unbind(binding)) => {
-                self.change_host(host, |host| host.unbind(|it| it == binding));
+                self.change_host(host, |host| host.unbind([binding.clone().into()]));
             }
         }
         Ok(Reply::Done)
@@ -336,10 +335,7 @@ impl Image {
             self.topics.get_mut(&topic_id).filter(|topic| topic.queues.contains_key(DeclaredQueue::GROUP));
         let removed = topic.and_then(|topic| Arc::make_mut(topic).queues.remove(DeclaredQueue::GROUP));
         if let Some(QueueInfo { amqp_host: Some(host), amqp_name, .. }) = removed {
-            self.change_host(&host, |host| {
-                host.queues.remove(&amqp_name);
-                host.unbind(|it| !it.is_to_exchange && it.destination == amqp_name);
-            });
+            self.change_host(&host, |host| host.delete_queue(&amqp_name));
         }
     }
 

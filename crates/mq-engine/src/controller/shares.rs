@@ -256,9 +256,7 @@ impl Image {
                 let topic = self.live_topic_mut(TopicId::from_slice(&configure.topic_id)?).ok()?;
                 Some(&mut topic.queues.get_mut(name)?.charged_to)
             }
-            QueueAction::ConfigureGroup(_) => {
-                Some(&mut Arc::make_mut(&mut self.group_configs).get_mut(name)?.charged_to)
-            }
+            QueueAction::ConfigureGroup(_) => Some(&mut self.group_configs.get_mut(name)?.charged_to),
             _ => None,
         }
     }

@@ -1,7 +1,9 @@
 //! AMQP's exchanges, queues and bindings, as the image keeps them. Arguments are AMQP's tables, which only brokers read.
 
+mod bindings;
 mod stored;
 
+pub use bindings::{BindingMap, BindingSet, Bindings};
 pub use stored::ByName;
 pub(super) use stored::TopologyWire;
 
@@ -9,9 +11,8 @@ use bytes::Bytes;
 use mq_types::TopicId;
 use prost::Message;
 use std::cmp::Ordering;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use stored::field_bytes;
 
 /// Everything that AMQP's clients have declared.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -27,10 +28,8 @@ pub struct Host {
     pub exchanges: ByName<Exchange>,
     /// The queues by name.
     pub queues: ByName<DeclaredQueue>,
-    /// All bindings, sorted. Routing searches them as a slice, so a change copies a pointer for each.
-    bindings: Arc<Vec<Arc<Binding>>>,
-    /// Their size in a snapshot.
-    bindings_bytes: usize,
+    /// The bindings.
+    pub bindings: Bindings,
 }
 
 messages! {
@@ -180,14 +179,6 @@ impl Host {
         self.exchanges.contains_key(name) || Host::predeclared_kind(name).is_some()
     }
 
-    /// The bindings to an exchange: all, or those with this routing key.
-    pub fn bindings(&self, source: &str, key: Option<&str>) -> &[Arc<Binding>] {
-        let order =
-            |it: &Binding| it.source.as_str().cmp(source).then(it.key.as_str().cmp(key.unwrap_or(&it.key)));
-        let rest = &self.bindings[self.bindings.partition_point(|it| order(it).is_lt())..];
-        &rest[..rest.partition_point(|it| order(it).is_eq())]
-    }
-
     /// For each exchange, queue and binding: the user that it is charged to, and its size in bytes.
     pub(super) fn charges(&self) -> impl Iterator<Item = (&str, usize)> {
         let exchanges =
@@ -197,15 +188,9 @@ impl Host {
     }
 
     pub(super) fn charge_binding(&mut self, binding: &Binding, user: &str) {
-        let Ok(at) = self.position_of(binding) else { return };
-        let binding = Arc::make_mut(&mut Arc::make_mut(&mut self.bindings)[at]);
-        self.bindings_bytes -= field_bytes(binding.encoded_len());
-        user.clone_into(&mut binding.charged_to);
-        self.bindings_bytes += field_bytes(binding.encoded_len());
-    }
-
-    fn position_of(&self, binding: &Binding) -> Result<usize, usize> {
-        self.bindings.binary_search_by(|other| Binding::cmp(other, binding))
+        if self.bindings.remove(binding).is_some() {
+            self.bindings.insert(Binding { charged_to: user.to_owned(), ..binding.clone() });
+        }
     }
 
     /// Adds a binding, unless one of its ends is missing.
@@ -213,57 +198,34 @@ impl Host {
         let to = &binding.destination;
         let has_destination =
             if binding.is_to_exchange { self.has_exchange(to) } else { self.queues.contains_key(to) };
-        if let (Err(at), true) =
-            (self.position_of(binding), has_destination && self.has_exchange(&binding.source))
-        {
-            self.bindings_bytes += field_bytes(binding.encoded_len());
-            Arc::make_mut(&mut self.bindings).insert(at, Arc::new(binding.clone()));
+        if has_destination && self.has_exchange(&binding.source) {
+            self.bindings.insert(binding.clone());
         }
     }
 
-    /// Removes these bindings, and the exchanges that end with their last one.
-    pub(super) fn unbind(&mut self, is_removed: impl Fn(&Binding) -> bool) {
-        let removed = self.remove_bindings(is_removed);
-        let ended = self.exchanges_ending_with(&removed);
-        if !ended.is_empty() {
-            ended.iter().for_each(|name| self.exchanges.remove(name));
-            self.remove_bindings(|it| it.is_to_exchange && ended.contains(&it.destination));
-        }
-    }
-
-    fn remove_bindings(&mut self, is_removed: impl Fn(&Binding) -> bool) -> Vec<Arc<Binding>> {
-        let Some(first) = self.bindings.iter().position(|it| is_removed(it)) else { return Vec::new() };
-        let removed =
-            Vec::from_iter(Arc::make_mut(&mut self.bindings).extract_if(first.., |it| is_removed(it)));
-        self.bindings_bytes -= removed.iter().map(|it| field_bytes(it.encoded_len())).sum::<usize>();
-        removed
-    }
-
-    /// The exchanges that end because these bindings were removed, and those that end because they were bound only to such
-    /// exchanges. A chain of them may be as long as the topology is large, so the bindings are not searched for each link.
-    fn exchanges_ending_with(&self, removed: &[Arc<Binding>]) -> BTreeSet<String> {
-        let is_auto_delete = |name: &str| self.exchanges.get(name).is_some_and(|it| it.is_auto_delete);
-        let mut pending = Vec::from_iter(removed.iter().map(|binding| binding.source.as_str()));
-        pending.retain(|name| is_auto_delete(name) && self.bindings(name, None).is_empty());
-        if pending.is_empty() {
-            return BTreeSet::new();
-        }
-        let mut sources_of = BTreeMap::<&str, Vec<&str>>::new();
-        for binding in self.bindings.iter().filter(|it| it.is_to_exchange && is_auto_delete(&it.source)) {
-            sources_of.entry(&binding.destination).or_default().push(&binding.source);
-        }
-        let (mut ended, mut bindings_left) = (BTreeSet::new(), BTreeMap::new());
-        while let Some(name) = pending.pop() {
-            ended.insert(name.to_owned());
-            for source in sources_of.remove(name).unwrap_or_default() {
-                let count = bindings_left.entry(source).or_insert_with(|| self.bindings(source, None).len());
-                *count -= 1;
-                if *count == 0 {
-                    pending.push(source);
-                }
+    /// Removes these bindings, the exchanges that end with their last one, and so on with the bindings to those.
+    pub(super) fn unbind(&mut self, bindings: impl IntoIterator<Item = Arc<Binding>>) {
+        let mut pending = Vec::from_iter(bindings);
+        while let Some(binding) = pending.pop() {
+            let source = &binding.source;
+            if self.bindings.remove(&binding).is_some()
+                && self.bindings.by_key(source).is_none()
+                && self.exchanges.get(source).is_some_and(|it| it.is_auto_delete)
+            {
+                self.exchanges.remove(source);
+                pending.extend(self.bindings.to_exchange(source));
             }
         }
-        ended
+    }
+
+    pub(super) fn delete_exchange(&mut self, name: &str) {
+        self.exchanges.remove(name);
+        self.unbind(Vec::from_iter(self.bindings.of(name).cloned().chain(self.bindings.to_exchange(name))));
+    }
+
+    pub(super) fn delete_queue(&mut self, name: &str) {
+        self.queues.remove(name);
+        self.unbind(self.bindings.to_queue(name));
     }
 }
 
@@ -297,9 +259,9 @@ mod tests {
                 host.bind(&Binding { source, key, destination, is_to_exchange: true, ..Binding::default() });
             }
         }
-        host.unbind(|it| it.source == "d" && it.key == "1");
-        assert_eq!((host.exchanges.len(), host.bindings.len()), (9, 21));
-        host.unbind(|it| it.source == "d");
+        host.unbind(host.bindings.with_key("d", "1").unwrap().clone());
+        assert_eq!((host.exchanges.len(), host.bindings.iter().count()), (9, 21));
+        host.unbind(host.bindings.with_key("d", "2").unwrap().clone());
         assert_eq!(Vec::from_iter(host.exchanges.keys()), ["above_kept", "fork", "kept", "loop", "unbound"]);
         let left = host.bindings.iter().step_by(2).map(|it| (it.source.as_str(), it.destination.as_str()));
         assert_eq!(Vec::from_iter(left), [("above_kept", "kept"), ("fork", "kept"), ("loop", "loop")]);
@@ -316,7 +278,7 @@ mod tests {
             &|host| host.bind(&binding),
             &|host| host.charge_binding(&binding, &"u".repeat(200)),
             &|host| host.queues.change("q", |queue| queue.charged_to = "u".repeat(200)),
-            &|host| host.unbind(|_| true),
+            &|host| host.unbind([binding.clone().into()]),
             &|host| host.queues.remove("q"),
         ];
         let mut topology = Topology::default();

@@ -113,9 +113,12 @@ fn of_two_changes_that_each_remove_an_administrator_the_second_is_refused_when_i
 
 #[test]
 fn rules_go_with_their_user_and_with_their_role() {
-    assert_eq!(after(&changes()[..8]).rules, [Rule { deny: false, ..rule("b") }, rule("role:r")]);
-    assert_eq!(after(&changes()[..9]).rules, [rule("role:r")]);
-    assert_eq!(after(&changes()).rules, []);
+    assert_eq!(
+        after(&changes()[..8]).rules,
+        [Rule { deny: false, ..rule("b") }, rule("role:r")].into_iter().collect()
+    );
+    assert_eq!(after(&changes()[..9]).rules, [rule("role:r")].into_iter().collect());
+    assert_eq!(after(&changes()).rules, [].into_iter().collect());
 }
 
 #[test]

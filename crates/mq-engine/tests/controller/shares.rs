@@ -113,7 +113,10 @@ fn partitions_are_charged_to_who_adds_them_until_their_topic_is_purged() {
 fn another_user_removes_a_binding_and_the_configs_of_a_group_name_their_user() {
     let mut operator = at_level(Level::THIRD);
     operator.ask(by("eve", change("", QueueAction::Bind(binding(1))))).unwrap();
-    assert_eq!(operator.image().topology.hosts["/"].bindings("amq.direct", None)[0].charged_to, "eve");
+    assert_eq!(
+        operator.image().topology.hosts["/"].bindings.of("amq.direct").next().unwrap().charged_to,
+        "eve"
+    );
     operator.ask(by("bob", change("", QueueAction::Unbind(binding(1))))).unwrap();
     assert!(operator.image().topology.hosts.is_empty());
     let set = GroupConfigs { set: configs(&[("lock.ms", "5")]), ..GroupConfigs::default() };

@@ -58,7 +58,7 @@ fn plain_route(host: &Host, message: &Message) -> (Vec<String>, bool) {
         };
         is_delayed |= exchange.kind == DELAYED;
         let kind = argument(exchange, DELAYED_TYPE).unwrap_or_else(|| exchange.kind.clone());
-        let matched = Vec::from_iter(host.bindings(&name, None).iter().filter(|it| match kind.as_str() {
+        let matched = Vec::from_iter(host.bindings.of(&name).filter(|it| match kind.as_str() {
             "direct" => keys(message).any(|key| it.key == key),
             "topic" => keys(message).any(|key| plain_matches_topic(&it.key, key)),
             "headers" => plain_matches_headers(&stored(&it.arguments), message),
@@ -76,8 +76,7 @@ fn plain_route(host: &Host, message: &Message) -> (Vec<String>, bool) {
 }
 
 fn host_with(bindings: impl IntoIterator<Item = Binding>) -> Host {
-    let sorted = Vec::from_iter(BTreeSet::from_iter(bindings));
-    Host::with_bindings(sorted)
+    Host { bindings: bindings.into_iter().collect(), ..Host::default() }
 }
 
 /// A host in which each pattern binds a queue of the same name to `amq.topic`.

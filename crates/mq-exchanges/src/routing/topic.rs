@@ -1,97 +1,76 @@
 //! Finds the bindings of a topic exchange whose patterns match a key. In a pattern, `*` is one word and `#` any number.
 //!
-//! Bindings are sorted by their patterns, so those that begin with the same words are neighbours. That makes the list a
-//! trie of words in which a binary search finds each child: an index that takes no memory and is never out of date.
+//! Bindings are sorted by their patterns, so those that begin with the same words are neighbours. That makes the map a
+//! trie of words in which one search finds each child: an index that takes no memory and is never out of date.
 //!
 //! The search enters a node at most once, with all positions in the key that the node's words can lead to. So it never
 //! backtracks, and at worst looks at each word of each pattern once.
 
 use super::budget::{Budget, OverBudget};
-use mq_broker::controller::Binding;
+use mq_broker::controller::{BindingMap, BindingSet};
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::ops::Bound;
 
 /// The longest routing key. It has at most one word more than bytes.
 pub(super) const KEY_BYTES_MAX: usize = 255;
 
 /// The bindings that match any of these keys, by their patterns. `bindings` are those of one exchange.
 pub(super) async fn matching<'a>(
-    bindings: &'a [Arc<Binding>],
+    bindings: &'a BindingMap,
     keys: &[&str],
     budget: &mut Budget,
-) -> Result<BTreeMap<&'a str, &'a [Arc<Binding>]>, OverBudget> {
-    let (without_words, with_words) = bindings.split_at(bindings.partition_point(|it| it.key.is_empty()));
-    let (mut matched, mut pending, mut words) = (BTreeMap::new(), Vec::new(), Vec::new());
+) -> Result<BTreeMap<&'a str, &'a BindingSet>, OverBudget> {
+    let (mut matched, mut pending, mut words, mut pattern) =
+        (BTreeMap::new(), Vec::new(), Vec::new(), String::new());
+    let mut note =
+        |pattern: &str| matched.extend(bindings.get_key_value(pattern).map(|(it, set)| (&**it, set)));
     for key in keys {
         let key = Key::new(key);
         budget.spend_on_key(key.words_count).await?;
         if key.words_count == 0 {
-            matched.insert("", without_words);
+            note("");
         }
-        pending.push((Node { bindings: with_words, prefix_bytes: 0 }, Positions::only(0)));
+        // A node is the words that some patterns begin with, each with its dot.
+        pending.push(("", Positions::only(0)));
         while let Some((node, positions)) = pending.pop() {
-            node.words_to_try(&key, &mut words);
+            words_to_try(bindings, node, &key, &mut words);
             budget.spend_on_key(words.len()).await?;
             for word in &words {
                 let positions = key.advance(positions, word);
                 if positions.is_empty() {
                     continue;
                 }
-                let (ending, child) = node.follow(word);
-                if let Some(first) = ending.first().filter(|_| positions.contains(key.words_count)) {
-                    matched.insert(first.key.as_str(), ending);
+                pattern.clear();
+                pattern.extend([node, word]);
+                // The empty pattern has no word, not an empty one.
+                if positions.contains(key.words_count) && !pattern.is_empty() {
+                    note(&pattern);
                 }
-                if !child.bindings.is_empty() {
-                    pending.push((child, positions));
-                }
+                pattern.push('.');
+                let longer = patterns_below(bindings, &pattern).next();
+                pending.extend(longer.map(|longer| (&longer[..pattern.len()], positions)));
             }
         }
     }
     Ok(matched)
 }
 
-/// The bindings whose patterns begin with the same words, and have at least one more.
-struct Node<'a> {
-    bindings: &'a [Arc<Binding>],
-    /// The length of those words, each with its dot.
-    prefix_bytes: usize,
+fn patterns_below<'a>(bindings: &'a BindingMap, node: &str) -> impl Iterator<Item = &'a str> {
+    let from_node = bindings.range::<_, str>((Bound::Included(node), Bound::Unbounded));
+    from_node.map(|(pattern, _)| &**pattern).take_while(move |pattern| pattern.starts_with(node))
 }
 
-impl<'a> Node<'a> {
-    fn rest<'b>(&self, binding: &'b Binding) -> &'b str {
-        &binding.key[self.prefix_bytes..]
-    }
-
-    /// Fills `words` with the words that could come next: those of the patterns or those of the key, whichever are fewer.
-    fn words_to_try<'w>(&self, key: &Key<'w>, words: &mut Vec<&'w str>)
-    where
-        'a: 'w,
-    {
+/// Fills `words` with the words that could come next: those of the patterns or those of the key, whichever are fewer.
+fn words_to_try<'a>(bindings: &'a BindingMap, node: &str, key: &Key<'a>, words: &mut Vec<&'a str>) {
+    let rests = patterns_below(bindings, node).map(|pattern| &pattern[node.len()..]);
+    words.clear();
+    words.extend(rests.take(key.words.len()).map(|rest| rest.split_once('.').map_or(rest, |(word, _)| word)));
+    if words.len() < key.words.len() {
+        words.sort_unstable();
+        words.dedup();
+    } else {
         words.clear();
-        if self.bindings.len() < key.words.len() {
-            for binding in self.bindings {
-                let rest = self.rest(binding);
-                words.push(rest.split_once('.').map_or(rest, |(word, _)| word));
-            }
-            words.sort_unstable();
-            words.dedup();
-        } else {
-            words.extend(key.words.keys().copied());
-        }
-    }
-
-    /// The bindings whose patterns end with this next word, and those whose patterns go on after it.
-    fn follow(&self, word: &str) -> (&'a [Arc<Binding>], Node<'a>) {
-        let from_word = &self.bindings[self.bindings.partition_point(|it| self.rest(it) < word)..];
-        let begins = |it: &Arc<Binding>| self.rest(it).starts_with(word);
-        let count = if from_word.first().is_some_and(begins) { from_word.partition_point(begins) } else { 0 };
-        // Other bytes sort before the dot and after it: `a`, `a-b`, `a.b`, `ab`.
-        let next_byte = |it: &Arc<Binding>| it.key.as_bytes().get(self.prefix_bytes + word.len()).copied();
-        let with_word = &from_word[..count];
-        let ending = &with_word[..with_word.partition_point(|it| next_byte(it).is_none())];
-        let from_dot = &with_word[with_word.partition_point(|it| next_byte(it) < Some(b'.'))..];
-        let bindings = &from_dot[..from_dot.partition_point(|it| next_byte(it) == Some(b'.'))];
-        (ending, Node { bindings, prefix_bytes: self.prefix_bytes + word.len() + 1 })
+        words.extend(key.words.keys().copied());
     }
 }
 

@@ -191,7 +191,8 @@ fn all_but(missing: &str, method: &str) -> Vec<String> {
 }
 
 async fn set_rules(running: &Running, permissions: &[String]) {
-    let before = running.administrator().access().all().expect("it may").rules.clone();
+    let before =
+        running.administrator().access().all().expect("it may").rules.iter().cloned().collect::<Vec<_>>();
     if !before.is_empty() {
         running.change_access(Change::RemoveRules(Rules { rules: before })).await;
     }

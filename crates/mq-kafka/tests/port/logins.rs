@@ -163,7 +163,8 @@ async fn a_user_may_do_what_acls_allow_and_is_told_what_is_forbidden() {
     );
 
     allow(&mut admin, READ).await;
-    let rules = running.local().access().all().expect("it is local").rules.clone();
+    let rules =
+        running.local().access().all().expect("it is local").rules.iter().cloned().collect::<Vec<_>>();
     assert_eq!(Vec::from_iter(rules.iter().map(ToString::to_string)), ["allow ada read topic:ord*"]);
     let refused = ada.try_produce(&produce_request(0, batch(b"x").to_bytes())).await;
     assert_eq!(refused.error_code, ErrorCode::TOPIC_AUTHORIZATION_FAILED);

@@ -5,7 +5,6 @@ use imbl::OrdMap;
 use prost::Message;
 use std::collections::BTreeMap;
 use std::ops::Deref;
-use std::sync::Arc;
 
 messages! {
     pub(in crate::controller) struct TopologyWire {
@@ -69,17 +68,8 @@ impl Topology {
 }
 
 impl Host {
-    /// A host with only these bindings, which must be sorted.
-    pub fn with_bindings(bindings: Vec<Binding>) -> Host {
-        Host {
-            bindings_bytes: bindings.iter().map(|binding| field_bytes(binding.encoded_len())).sum(),
-            bindings: Arc::new(bindings.into_iter().map(Arc::new).collect()),
-            ..Host::default()
-        }
-    }
-
     pub(crate) fn size_bytes(&self) -> usize {
-        self.exchanges.size_bytes + self.queues.size_bytes + self.bindings_bytes
+        self.exchanges.size_bytes + self.queues.size_bytes + self.bindings.size_bytes
     }
 }
 
@@ -101,7 +91,7 @@ impl From<TopologyWire> for Topology {
         let from_wire = |host: HostWire| Host {
             exchanges: host.exchanges.into_iter().collect(),
             queues: host.queues.into_iter().collect(),
-            ..Host::with_bindings(host.bindings)
+            bindings: host.bindings.into_iter().collect(),
         };
         Topology { hosts: wire.hosts.into_iter().map(|(name, host)| (name, from_wire(host))).collect() }
     }
