@@ -111,6 +111,20 @@ pub(crate) fn check_failover(world: &mut World) -> Result<(), String> {
         wait_for_sleep(world, quorum, Some(leader))?;
     }
     world.network.heal();
+    let leader = wait_for_sleep(world, quorum, None)?;
+    check_return_of_follower(world, quorum, leader)
+}
+
+/// A follower that is not heard for a while notices nothing, and sleeps on. So its leader alone must notice its return.
+fn check_return_of_follower(world: &mut World, quorum: QuorumId, leader: BrokerIndex) -> Result<(), String> {
+    let follower =
+        views(world, quorum).into_iter().map(|(broker, _)| broker).find(|broker| *broker != leader);
+    let follower = follower.expect("the partition has three replicas");
+    for other in (0..world.brokers.len()).filter(|other| *other != follower) {
+        world.network.cut(follower, other);
+    }
+    wait_for_sleep(world, quorum, Some(follower))?;
+    world.network.heal();
     wait_for_sleep(world, quorum, None).map(drop)
 }
 
