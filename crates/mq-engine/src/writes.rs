@@ -26,10 +26,13 @@ pub(crate) struct Writes {
     commit: Index,
     /// The latest plausible append time, in ms since the Unix epoch. A trim ignores later ones.
     plausible_time_ms_max: i64,
-    /// The next write, as far as it is known. Raft's part is added when it is issued.
-    next: ReplicaWrite,
-    /// Whether `next` must be issued at the end of this turn even if Raft has nothing to write.
-    is_due: bool,
+    quorum: QuorumId,
+    replica: ReplicaId,
+    /// The next write, if one must be issued at the end of this turn even if Raft has nothing to write. Raft's part is
+    /// added when it is issued.
+    next: Option<Box<ReplicaWrite>>,
+    /// A new size of segments, which waits for the next write.
+    segment_size_bytes_max: Option<u64>,
     /// Writes that the shell is carrying out, oldest first.
     in_flight: VecDeque<InFlight>,
     /// Applied control entries, each with the write that makes its effect durable; oldest first. Until that write is
@@ -84,8 +87,10 @@ impl Writes {
             last: WriteNumber(0),
             commit,
             plausible_time_ms_max: i64::MAX,
-            next: ReplicaWrite::new(quorum, replica),
-            is_due: false,
+            quorum,
+            replica,
+            next: None,
+            segment_size_bytes_max: None,
             in_flight: VecDeque::new(),
             commit_barriers: VecDeque::new(),
         }
@@ -93,8 +98,7 @@ impl Writes {
 
     /// The next write, to add changes to. It is issued at the end of this turn at the latest.
     pub(crate) fn next_write(&mut self) -> &mut ReplicaWrite {
-        self.is_due = true;
-        &mut self.next
+        self.next.get_or_insert_with(|| Box::new(ReplicaWrite::new(self.quorum, self.replica)))
     }
 
     /// Adds a record of the new members to the next write.
@@ -125,13 +129,13 @@ impl Writes {
     /// Turns the next write into the deletion of the replica. It carries nothing else: on a full disk earlier writes
     /// may never have been carried out, and the deletion must not depend on them.
     pub(crate) fn delete(&mut self) {
-        let nothing = ReplicaWrite::new(self.next.quorum, self.next.replica);
-        *self.next_write() = ReplicaWrite { delete: true, ..nothing };
+        (self.next, self.segment_size_bytes_max) = (None, None);
+        self.next_write().delete = true;
     }
 
     /// Sets the size at which a segment is full. The next write carries it; no write is issued for it alone.
     pub(crate) fn set_segment_size(&mut self, bytes_max: u64) {
-        self.next.segment_size_bytes_max = Some(bytes_max);
+        self.segment_size_bytes_max = Some(bytes_max);
     }
 
     /// Keeps the stored commit index below `index` until the next write, which stores the effect of that entry, is
@@ -158,23 +162,25 @@ impl Writes {
 
     /// Whether a write that swaps segments is due or in flight.
     pub(crate) fn is_swapping(&self) -> bool {
-        self.next.swap.is_some() || self.in_flight.iter().any(|flight| flight.has_swap)
+        self.next.as_ref().is_some_and(|next| next.swap.is_some())
+            || self.in_flight.iter().any(|flight| flight.has_swap)
     }
 
     /// Whether a write that seals the active segment is due or in flight.
     pub(crate) fn is_rolling(&self) -> bool {
-        self.next.roll || self.in_flight.iter().any(|flight| flight.changes.rolled)
+        self.next.as_ref().is_some_and(|next| next.roll)
+            || self.in_flight.iter().any(|flight| flight.changes.rolled)
     }
 
     /// Whether a write that marks the replica as lost is due or in flight.
     pub(crate) fn is_marking_lost(&self) -> bool {
-        matches!(self.next.health, Some(ReplicaHealth::Lost(_)))
+        self.next.as_ref().is_some_and(|next| matches!(next.health, Some(ReplicaHealth::Lost(_))))
             || self.in_flight.iter().any(|flight| flight.changes.lost.is_some())
     }
 
     /// Whether no write is due or in flight.
     pub(crate) fn is_quiet(&self) -> bool {
-        self.in_flight.is_empty() && !self.is_due
+        self.in_flight.is_empty() && self.next.is_none()
     }
 
     /// Frees the room that past writes have needed.
@@ -184,8 +190,9 @@ impl Writes {
 
     /// Issues the write that Raft asks for, together with all other changes that are due.
     pub(crate) fn issue(&mut self, persist: Persist, applied: Index) -> Effect {
-        self.next.vote = persist.vote;
-        self.next.entries = persist.entries;
+        let next = self.next_write();
+        next.vote = persist.vote;
+        next.entries = persist.entries;
         if let Some(install) = persist.install {
             return self.issue_install(persist.number, install);
         }
@@ -195,17 +202,18 @@ impl Writes {
     /// Issues the write that replaces the log by an install snapshot. Trims and rolls of the old log are dropped.
     fn issue_install(&mut self, persist_number: u64, install: InstallSnapshot) -> Effect {
         let start = install.start;
-        self.next.install = Some((start, install.membership.clone()));
-        self.next.snapshot = install.image.clone().map(|data| Snapshot { index: start.prev_index, data });
-        self.next.trim = None;
-        self.next.roll = false;
+        let next = self.next_write();
+        next.install = Some((start, install.membership.clone()));
+        next.snapshot = install.image.clone().map(|data| Snapshot { index: start.prev_index, data });
+        next.trim = None;
+        next.roll = false;
         self.commit_barriers.clear();
         self.issue_next(Some(persist_number), Some(install), start.prev_index)
     }
 
     /// Issues the next write if one is due.
     pub(crate) fn issue_due(&mut self, applied: Index) -> Option<Effect> {
-        self.is_due.then(|| self.issue_next(None, None, applied))
+        self.next.is_some().then(|| self.issue_next(None, None, applied))
     }
 
     fn issue_next(
@@ -214,9 +222,8 @@ impl Writes {
         installed: Option<InstallSnapshot>,
         applied: Index,
     ) -> Effect {
-        let empty = ReplicaWrite::new(self.next.quorum, self.next.replica);
-        let mut write = std::mem::replace(&mut self.next, empty);
-        self.is_due = false;
+        let mut write = self.next.take().expect("a write is due");
+        write.segment_size_bytes_max = self.segment_size_bytes_max.take();
         self.last = WriteNumber(self.last.0 + 1);
         self.commit = self.next_commit(applied);
         write.plausible_time_ms_max = self.plausible_time_ms_max;
@@ -243,7 +250,7 @@ impl Writes {
             installed,
         };
         self.in_flight.push_back(InFlight { number: self.last, changes, has_swap: write.swap.is_some() });
-        Effect::Persist { number: self.last, write: Box::new(write) }
+        Effect::Persist { number: self.last, write }
     }
 
     /// Holds messages back until the write that they depend on is durable. Returns the messages if it is durable

@@ -8,6 +8,7 @@ use mq_types::{QuorumId, ReplicaId, Term};
 use parking_lot::RwLock;
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Bound;
+use std::sync::OnceLock;
 use tokio::sync::watch;
 
 /// The views and readers of all shards.
@@ -29,8 +30,8 @@ pub struct Views {
 struct Watched {
     view: watch::Sender<PartitionView>,
     /// A channel of its own, or each append would wake every consumer that only waits for a new leader. Changed and read
-    /// under the lock of `view`, so the two always agree.
-    leadership: watch::Sender<Leadership>,
+    /// under the lock of `view`, so the two always agree. Made when somebody first waits.
+    leadership: OnceLock<watch::Sender<Leadership>>,
 }
 
 /// The leader, its term, and whether this broker's replica serves.
@@ -48,14 +49,15 @@ impl Views {
             let new = leadership(&view);
             watched.view.send_modify(|published| {
                 *published = view;
-                watched.leadership.send_if_modified(|old| std::mem::replace(old, new) != new);
+                if let Some(leadership) = watched.leadership.get() {
+                    leadership.send_if_modified(|old| std::mem::replace(old, new) != new);
+                }
             });
             return;
         }
         drop(views);
         let mut views = self.views.write();
-        let leadership = watch::Sender::new(leadership(&view));
-        views.insert(quorum, Watched { view: watch::Sender::new(view), leadership });
+        views.insert(quorum, Watched { view: watch::Sender::new(view), leadership: OnceLock::new() });
         drop(views);
         self.quorum_changes.send_modify(|changes| *changes += 1);
     }
@@ -133,7 +135,8 @@ impl Views {
         let views = self.views.read();
         let watched = views.get(&quorum).map(|watched| {
             let view = watched.view.borrow();
-            (watched.leadership.subscribe(), leadership(&view))
+            let now = leadership(&view);
+            (watched.leadership.get_or_init(|| watch::Sender::new(now)).subscribe(), now)
         });
         async move {
             match watched {

@@ -128,7 +128,14 @@ impl<R: Clone + Default> Batches<R> {
                 encode(builder)?;
             }
             _ => {
-                let mut builder = BatchBuilder::with_capacity(std::mem::take(&mut self.next_capacity_bytes));
+                // After a full batch this one is likely to fill up too, and growing would copy it again and again.
+                let full_bytes = self
+                    .waiting
+                    .back()
+                    .map_or(0, |full| max_bytes.min(BATCH_BYTES).min(full.size_bytes() * 5 / 4));
+                let mut builder = BatchBuilder::with_capacity(
+                    std::mem::take(&mut self.next_capacity_bytes).max(full_bytes),
+                );
                 let compression =
                     compression_for(record, builder.size_bytes_with(record), max_bytes, oversize)?;
                 encode(&mut builder)?;

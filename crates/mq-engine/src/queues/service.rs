@@ -42,7 +42,7 @@ pub(crate) struct Queues {
     unsaved_bytes: usize,
     /// The last entry that this snapshot covers.
     saved_index: Index,
-    leader: Option<Leader>,
+    leader: Option<Box<Leader>>,
     /// The number of the newest lock. It outlives the leader, which may begin again in one term.
     last_lock: u64,
     unconfirmed: VecDeque<Unconfirmed>,
@@ -111,12 +111,12 @@ impl Queues {
     pub(crate) fn is_quiet(&self) -> bool {
         self.unconfirmed.is_empty()
             && self.requests.is_empty()
-            && self.leader.as_ref().is_none_or(Leader::is_quiet)
+            && self.leader.as_deref().is_none_or(Leader::is_quiet)
     }
 
     pub(crate) fn recount(&self) {
         self.state.backlogs.values().for_each(|backlog| backlog.assert_counts(Check::Recount));
-        self.leader.iter().for_each(Leader::recount);
+        self.leader.iter().for_each(|leader| leader.recount());
     }
 
     pub(crate) fn has_work(&self) -> bool {
@@ -202,7 +202,7 @@ impl Queues {
         }
         let (Some(topic), Some(builder), true) = (topic, builder, self.has_work()) else { return };
         self.needs_run = false;
-        let leader = self.leader.get_or_insert_with(|| Leader::new(status.leadership.term));
+        let leader = self.leader.get_or_insert_with(|| Box::new(Leader::new(status.leadership.term)));
         let mut context = TurnContext {
             quorum: status.quorum,
             term: status.leadership.term,

@@ -134,6 +134,11 @@ impl Lag {
         has_changed
     }
 
+    pub(super) fn release_memory(&mut self) {
+        self.scratch = Vec::new();
+        self.followers.shrink_to_fit();
+    }
+
     fn follower(&mut self, replica: ReplicaId, now: Checkpoint) -> &mut Follower {
         let known = self.followers.iter().position(|follower| follower.replica == replica);
         let at = known.unwrap_or_else(|| {

@@ -99,6 +99,7 @@ impl Replica {
         let member = self.member.as_mut().expect("a settled replica has a member");
         member.release_memory();
         self.needs_publish |= self.lag.refresh(member, turn.now.wall_ms);
+        self.lag.release_memory();
         self.writes.release_memory();
         self.machine.partition_mut().into_iter().for_each(Partition::release_memory);
         let leader = member.leader().filter(|leader| *leader != self.replica);
