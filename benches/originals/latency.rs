@@ -60,7 +60,8 @@ fn plot(curves: &[Curves; 2], path: &Path) -> Result<()> {
             .build_cartesian_2d(0..LOADS[LOADS.len() - 1], (1.0..2.0 * latency_ms_max).log_scale())?;
         chart
             .configure_mesh()
-            .max_light_lines(0)
+            .light_line_style(TRANSPARENT)
+            .max_light_lines(1)
             .label_style(FONT)
             .x_desc("thousand records of 1 KiB a second")
             .x_label_formatter(&|load| (load / 1_000).to_string())

@@ -71,8 +71,9 @@ fn no_acknowledgement_leaves_before_the_sync_that_covers_it() {
     match check(&calls, &acknowledged, BEGIN.as_bytes(), END as u8) {
         Ok(count) => {
             let syncs = calls.iter().filter(|call| call.is_sync()).count();
+            let direct = calls.iter().filter(|call| call.name == "pwrite64").count();
             mq_tests::print_always(&format!(
-                "{count} acknowledgements left after the sync that covers them; {syncs} syncs"
+                "{count} acknowledgements left after the sync that covers them; {syncs} syncs, {direct} direct writes"
             ));
         }
         Err((records, early)) => panic!("broken after {records} records: {early}"),
@@ -105,6 +106,7 @@ fn start_traced(data: &Path, trace: &Path) -> Mqd {
     let mut traced = Command::new("strace");
     traced.args(strace::ARGUMENTS).arg("-o").arg(trace);
     traced.arg(mqd.get_program()).args(mqd.get_args()).stdin(Stdio::null()).env_remove("MQ_BROKERS");
+    traced.env("MQ__LOG__DIRECT_WRITE_BYTES", "8KiB"); // the large records
     Mqd::start_by(traced, data, grpc, admin)
 }
 

@@ -9,7 +9,7 @@ use mq_proto::v1::admin_service_client::AdminServiceClient;
 use mq_proto::v1::consumer_service_client::ConsumerServiceClient;
 use mq_proto::v1::producer_service_client::ProducerServiceClient;
 use mq_tests::ledger::{self, Identity, Ledger, ReadRecord};
-use mq_tests::process::{Mqd, free_address, scratch};
+use mq_tests::process::{self, Mqd, free_address, scratch};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use std::path::Path;
@@ -103,7 +103,11 @@ fn cycle(
     sequences: &mut [u64],
 ) -> Option<Duration> {
     let started = Instant::now();
-    let mut mqd = Mqd::start_at(data, free_address(), free_address());
+    let (grpc, admin) = (free_address(), free_address());
+    let mut command = process::command(data, grpc, admin);
+    // No direct writes, only those, and a mixture.
+    command.env("MQ__LOG__DIRECT_WRITE_BYTES", ["0", "1", "8KiB"][moment.as_millis() as usize % 3]);
+    let mut mqd = Mqd::start_by(command, data, grpc, admin);
     runtime().block_on(async {
         let channel = mqd.channel().await;
         if first {

@@ -7,6 +7,7 @@ mod chaos;
 mod cli;
 mod cuts;
 mod deleted_files;
+mod direct_writes;
 mod failed_sync;
 mod full_disk;
 mod grpc_web;

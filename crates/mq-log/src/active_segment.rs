@@ -4,6 +4,7 @@
 //! `round`).
 
 use crate::DiskFile;
+use crate::appender::{Appender, WriteHints};
 use crate::frame::{ChecksumSeed, FrameHeader, HEADER_BYTES};
 use crate::segment::{Segment, SegmentEnd};
 use crate::segment_header::{self, SegmentHeader};
@@ -15,18 +16,9 @@ use std::ops::Range;
 
 /// Payloads up to this size are copied into one buffer. The kernel gets larger ones as slices of their own.
 const COPIED_BYTES_MAX: usize = 2 << 10;
-/// An encoding buffer that has grown beyond this size is freed after the write.
-const SCRATCH_BYTES_MAX: usize = 1 << 20;
-
-/// Writes up to this size go where zeros were written before, so that their sync changes nothing but data. A sync
-/// that must also store a new file length, or blocks that are written for the first time, takes 1.5 times as long.
-/// For larger writes that matters less than writing everything twice.
-const WRITE_INTO_ZEROS_BYTES_MAX: u64 = 64 << 10;
-/// The most zeros written ahead at once. A small segment gets fewer: a quarter of its size.
-const ZEROS_BYTES_MAX: u64 = 256 << 10;
-/// The fewest zeros written ahead at once.
-const ZEROS_BYTES_MIN: u64 = 16 << 10;
-static ZEROS: [u8; ZEROS_BYTES_MAX as usize] = [0; ZEROS_BYTES_MAX as usize];
+/// While rounds sync the whole file system, index points wait in memory for up to so many bytes of frames. Otherwise each
+/// round would store twice as many files. Recovery finds lost points again, by reading these frames.
+const UNINDEXED_BYTES_MAX: u64 = 512 << 10;
 
 /// The active segment with its two open files.
 #[derive(Debug)]
@@ -43,8 +35,6 @@ pub(crate) struct ActiveSegment<F> {
     pub(crate) position: u64,
     /// The end of the space that is allocated in the file.
     pub(crate) allocated: u64,
-    /// The end of the zeros that were written ahead after the last frame.
-    zeros_end: u64,
     /// The header of the last frame; `before_first` while the segment is empty.
     pub(crate) last: FrameHeader,
     /// When the first entry with a known time was appended.
@@ -53,10 +43,9 @@ pub(crate) struct ActiveSegment<F> {
     pub(crate) points: u64,
     /// The next frame at or after this position gets an index point.
     pub(crate) next_point_at: u64,
-    /// Where the bytes begin that were written since the last [`ActiveSegment::take_cached_range`] and are in the
-    /// page cache.
-    cached_from: Option<u64>,
-    scratch: Vec<u8>,
+    /// The points after those in the index file.
+    unwritten_points: Vec<Point>,
+    appender: Appender<F>,
 }
 
 /// A buffer of a vectored write: a range of the encoding buffer, or a payload that is written without a copy.
@@ -95,13 +84,12 @@ impl<F: DiskFile> ActiveSegment<F> {
             frames_at,
             position: frames_at,
             allocated: frames_at,
-            zeros_end: frames_at,
             last: frame_header,
             first_appended_at_ms: None,
             points: 0,
             next_point_at: frames_at,
-            cached_from: None,
-            scratch: Vec::new(),
+            unwritten_points: Vec::new(),
+            appender: Appender::new(),
         }
     }
 
@@ -121,56 +109,48 @@ impl<F: DiskFile> ActiveSegment<F> {
         commit: Index,
         synced: Index,
         index_interval_bytes: u64,
+        hints: WriteHints,
     ) -> io::Result<u64> {
         let commit = commit.min(synced).max(self.last.commit);
         let begin = self.position;
-        self.cached_from.get_or_insert(begin);
-        let mut scratch = std::mem::take(&mut self.scratch);
-        scratch.clear();
+        let copied_bytes = |entry: &Entry| entry.body.len_bytes().min(batch::HEADER_BYTES + COPIED_BYTES_MAX);
+        let mut scratch =
+            Vec::with_capacity(entries.iter().map(|entry| HEADER_BYTES + copied_bytes(entry)).sum());
         let mut buffers = Vec::new();
-        let mut points = Vec::new();
         for entry in entries {
             let header = FrameHeader::of_entry(entry, commit, synced);
             assert!(header.follows(&self.last), "entry {} does not follow {:?}", entry.index, self.last);
             self.encode(&header, &entry.body, &mut scratch, &mut buffers);
             if self.position >= self.next_point_at {
-                points.extend_from_slice(&Point::of(&header, self.position).encode(&self.seed));
+                self.unwritten_points.push(Point::of(&header, self.position));
                 self.next_point_at = self.position + index_interval_bytes;
             }
             self.first_appended_at_ms = self.first_appended_at_ms.or(header.time_ms());
             self.position += header.frame_bytes();
             self.last = header;
         }
-        let mut slices: Vec<IoSlice<'_>> = buffers
-            .iter()
-            .map(|buffer| match buffer {
-                WriteBuffer::Copied(range) => IoSlice::new(&scratch[range.clone()]),
-                WriteBuffer::Shared(bytes) => IoSlice::new(bytes),
-            })
-            .collect();
-        let zeros = self.zeros_ahead(self.position - begin);
-        slices.extend((!zeros.is_empty()).then(|| IoSlice::new(zeros)));
-        self.file.write_at(begin, &mut slices)?;
-        self.zeros_end = self.zeros_end.max(self.position + zeros.len() as u64);
-        if !points.is_empty() {
-            sparse_index::write_points(&self.index_file, self.points, &points)?;
-            self.points += (points.len() / sparse_index::POINT_BYTES) as u64;
-        }
-        if scratch.capacity() <= SCRATCH_BYTES_MAX {
-            self.scratch = scratch;
-        }
+        let parts = Vec::from_iter(buffers.into_iter().map(|buffer| match buffer {
+            WriteBuffer::Copied(range) => &scratch[range],
+            WriteBuffer::Shared(bytes) => bytes,
+        }));
+        self.appender.write(&self.file, begin..self.allocated, &parts, hints)?;
         assert!(self.position >= begin + (entries.len() * HEADER_BYTES) as u64);
-        Ok(self.position - begin + points.len() as u64)
+        // The first point never waits: many logs have no other, and recovery would have to write to all their indexes.
+        let can_wait =
+            |oldest: &Point| self.points > 0 && self.position - oldest.position <= UNINDEXED_BYTES_MAX;
+        let points_wait = hints.syncs_file_system && self.unwritten_points.first().is_some_and(can_wait);
+        Ok(self.position - begin + if points_wait { 0 } else { self.write_points()? })
     }
 
-    /// The zeros to write after the frames of a write of this size.
-    fn zeros_ahead(&self, write_bytes: u64) -> &'static [u8] {
-        if write_bytes > WRITE_INTO_ZEROS_BYTES_MAX || self.position <= self.zeros_end {
-            return &[];
+    /// Writes the points that the index file lacks, and returns the number of bytes written.
+    pub(crate) fn write_points(&mut self) -> io::Result<u64> {
+        let points = std::mem::take(&mut self.unwritten_points);
+        let bytes = Vec::from_iter(points.iter().flat_map(|point| point.encode(&self.seed)));
+        if !bytes.is_empty() {
+            sparse_index::write_points(&self.index_file, self.points, &bytes)?;
+            self.points += points.len() as u64;
         }
-        let wanted = (self.position / 4).clamp(ZEROS_BYTES_MIN, ZEROS_BYTES_MAX);
-        let room = self.allocated.saturating_sub(self.position);
-        &ZEROS[..wanted.min(room) as usize]
+        Ok(bytes.len() as u64)
     }
 
     fn encode<'a>(
@@ -207,9 +187,7 @@ impl<F: DiskFile> ActiveSegment<F> {
 
     /// The range written since the last call, if it has at least `bytes_min` bytes.
     pub(crate) fn take_cached_range(&mut self, bytes_min: u64) -> Option<(F, Range<u64>)> {
-        let from = self.cached_from.filter(|from| self.position - from >= bytes_min)?;
-        self.cached_from = Some(self.position);
-        Some((self.file.clone(), from..self.position))
+        Some((self.file.clone(), self.appender.take_cached_range(self.position, bytes_min)?))
     }
 
     /// The present end of the segment.
@@ -234,7 +212,11 @@ impl<F: DiskFile> ActiveSegment<F> {
             end: self.end(),
             file: Some(self.file.clone()),
             replay_file: Default::default(),
-            points: Points::Growing { file: self.index_file.clone(), count: self.points },
+            points: Points::Growing {
+                file: self.index_file.clone(),
+                count: self.points,
+                unwritten: self.unwritten_points.as_slice().into(),
+            },
         }
     }
 }

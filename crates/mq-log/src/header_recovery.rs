@@ -11,6 +11,7 @@ use crate::segment;
 use crate::segment_header::{self, BadSegmentHeader, SegmentHeader};
 use crate::sparse_index;
 use crate::state_record::{ReplicaState, SegmentState};
+use crate::state_recovery::Purpose;
 use crate::walk::{Step, Walker};
 use mq_types::{Index, TermHistory};
 use std::io;
@@ -43,13 +44,15 @@ pub(crate) fn open_listed<D: Disk>(
     dir: &Path,
     state: &ReplicaState,
     listed: &SegmentState,
-    is_to_be_synced: bool,
+    purpose: Purpose,
 ) -> Result<Option<ListedSegment<D::File>>, OpenError> {
     let path = segment::segment_path(dir, listed.first_index, listed.number);
     let Some(file) = open(disk, &path)? else { return Ok(None) };
-    if is_to_be_synced && !mq_types::planted!("no_sync_on_open") {
+    if purpose != Purpose::Inspection && !mq_types::planted!("no_sync_on_open") {
         // The page cache may hold bytes that never reached the disk. Make them durable before reading them.
-        file.sync_data().map_err(io_failed("sync", &path))?;
+        if purpose == Purpose::Recovery {
+            file.sync_data().map_err(io_failed("sync", &path))?;
+        }
         file.drop_cached(0..u64::MAX).map_err(io_failed("drop the cache of", &path))?;
     }
     let (header, source) = match SegmentHeader::read(&file).map_err(io_failed("read", &path))? {
@@ -76,7 +79,7 @@ pub(crate) fn open_listed<D: Disk>(
 }
 
 /// `None`: there is no such file.
-pub(crate) fn open<D: Disk>(disk: &D, path: &Path) -> Result<Option<D::File>, OpenError> {
+fn open<D: Disk>(disk: &D, path: &Path) -> Result<Option<D::File>, OpenError> {
     match disk.open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         other => other.map(Some).map_err(io_failed("open", path)),
@@ -130,7 +133,7 @@ fn terms_up_to<D: Disk>(
     before: &SegmentState,
     next: &SegmentState,
 ) -> Result<Option<TermHistory>, OpenError> {
-    let opened = open_listed(disk, dir, state, before, false)?;
+    let opened = open_listed(disk, dir, state, before, Purpose::Inspection)?;
     let Some(opened) = opened.filter(|opened| opened.source != HeaderSource::Rebuilt) else {
         return Ok(None);
     };

@@ -14,6 +14,7 @@ mod no_asserts;
 
 mod active_segment;
 mod allocate;
+mod appender;
 mod bad_blocks;
 mod cached_tail;
 pub mod compaction;

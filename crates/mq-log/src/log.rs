@@ -4,6 +4,7 @@
 //! files are synced, and when old ones are deleted.
 
 use crate::active_segment::ActiveSegment;
+use crate::appender::WriteHints;
 use crate::frame::{ChecksumSeed, FrameHeader, HEADER_BYTES};
 use crate::paths;
 use crate::segment::{self, Segment, SegmentEnd, Target};
@@ -19,6 +20,7 @@ use mq_types::{Entry, Index, Offset, QuorumId, ReplicaId, TermHistory};
 use std::io;
 use std::ops::Range;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 
 /// The durable part of a log, which is what a [`crate::Reader`] reads: everything up to the end of the last round,
@@ -36,13 +38,23 @@ pub(crate) struct DurableLog<F: DiskFile> {
     pub(crate) term_history: TermHistory,
     /// The index of the snapshot that the state record names.
     pub(crate) snapshot_index: Option<Index>,
+    /// Whether somebody has read records near the end since the last write.
+    pub(crate) was_read: AtomicBool,
 }
 
 impl<F: DiskFile> DurableLog<F> {
     /// A log of these segments, without a snapshot.
     pub(crate) fn new(start: TrimPoint, segments: Vec<Arc<Segment<F>>>) -> DurableLog<F> {
-        let term_history = TermHistory::default();
-        DurableLog { start, segments, is_deleted: false, swaps_count: 0, term_history, snapshot_index: None }
+        let (term_history, was_read) = Default::default();
+        DurableLog {
+            start,
+            segments,
+            is_deleted: false,
+            swaps_count: 0,
+            term_history,
+            snapshot_index: None,
+            was_read,
+        }
     }
 }
 
@@ -66,6 +78,8 @@ pub(crate) struct Log<D: Disk> {
     pub(crate) swaps_count: u64,
     pub(crate) segment_size_bytes_max: u64,
     pub(crate) index_interval_bytes: u64,
+    /// How many bytes were appended since somebody last read near the end.
+    unread_bytes: u64,
     pub(crate) durable_log: Arc<RwLock<DurableLog<D::File>>>,
 }
 
@@ -127,6 +141,7 @@ impl<D: Disk> Log<D> {
             swaps_count: 0,
             segment_size_bytes_max: options.segment_size_bytes_max,
             index_interval_bytes: options.index_interval_bytes,
+            unread_bytes: u64::MAX,
             durable_log: Arc::new(RwLock::new(DurableLog::new(start, Vec::new()))),
         }
     }
@@ -258,6 +273,7 @@ impl<D: Disk> Log<D> {
         if !new_segment.keeps_bytes_after_end {
             self.active.file.set_len(self.active.position)?;
         }
+        self.active.write_points()?;
         self.active.index_file.set_len(sparse_index::point_position(self.active.points))?;
         self.sealed.push(Arc::new(self.active.to_segment().sealed(self.active.end())));
         let is_dropped =
@@ -320,9 +336,25 @@ impl<D: Disk> Log<D> {
         self.synced = self.synced.min(previous.index);
     }
 
+    /// Whether a reader is near the end: one has read there within the last `cached_bytes` that were appended.
+    pub(crate) fn has_reader(&mut self, cached_bytes: u64) -> bool {
+        if self
+            .durable_log
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .was_read
+            .swap(false, Ordering::Relaxed)
+        {
+            self.unread_bytes = 0;
+        }
+        self.unread_bytes < cached_bytes
+    }
+
     /// Appends entries to the active segment.
-    pub(crate) fn append(&mut self, entries: &[Entry]) -> io::Result<u64> {
-        let bytes = self.active.append(entries, self.commit, self.synced, self.index_interval_bytes)?;
+    pub(crate) fn append(&mut self, entries: &[Entry], hints: WriteHints) -> io::Result<u64> {
+        let bytes =
+            self.active.append(entries, self.commit, self.synced, self.index_interval_bytes, hints)?;
+        self.unread_bytes = self.unread_bytes.saturating_add(bytes);
         for entry in entries {
             self.term_history.append(entry.index, entry.term, entry.base_offset);
         }

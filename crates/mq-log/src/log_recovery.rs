@@ -85,7 +85,7 @@ pub(crate) fn find<D: Disk>(
         found.sealed.push(Arc::new(segment));
         found.is_damaged |= source != HeaderSource::Stored;
     }
-    let Some(opened) = open_listed(disk, &dir, state, newest, purpose == Purpose::Recovery)? else {
+    let Some(opened) = open_listed(disk, &dir, state, newest, purpose)? else {
         found.lost = Some(LostReason::MissingSegment);
         return Ok(found);
     };
@@ -112,7 +112,7 @@ fn find_sealed<D: Disk>(
     listed: &SegmentState,
 ) -> Result<Option<SealedSegment<D::File>>, OpenError> {
     let Some(ListedSegment { file, header, source, frames_at }) =
-        open_listed(disk, dir, state, listed, false)?
+        open_listed(disk, dir, state, listed, Purpose::Inspection)?
     else {
         return Ok(None);
     };

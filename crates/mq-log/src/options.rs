@@ -20,6 +20,8 @@ pub struct Options {
     /// A read at least this far from the end of its log, and beyond the cached tail, is a replay: it leaves nothing in
     /// the page cache. In bytes. Readers that lag less share the pages that one of them has read.
     pub replay_lag_bytes_min: u64,
+    /// Writes of at least this size bypass the page cache, unless their log has a reader near its end; `None`: none do.
+    pub direct_write_bytes_min: Option<u64>,
     /// The seed of the segments' salts. Draw it at random for every start: a client that can guess a salt can forge a
     /// frame inside a record.
     pub salt_seed: [u8; 32],
@@ -37,6 +39,7 @@ impl Options {
             state_log_size_bytes_max: 64 << 20,
             cached_tail_bytes_max: 64 << 20,
             replay_lag_bytes_min: 256 << 20,
+            direct_write_bytes_min: Some(64 << 10),
             salt_seed,
         }
     }

@@ -21,6 +21,7 @@ use mq_types::{
 };
 use std::io;
 use std::path::PathBuf;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError, RwLock};
 
 /// How often one read goes on after it has found only entries without records. Bounds the time that it takes.
@@ -370,6 +371,15 @@ impl<D: Disk> Reader<D> {
         Ok(found.map(|frame| frame.meta()))
     }
 
+    /// Has the writer keep the next records in the page cache.
+    fn note_read_near_end(&self) {
+        self.durable_log
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .was_read
+            .store(true, Ordering::Relaxed);
+    }
+
     /// Passes whole frames to `take`, beginning with the first one that `is_wanted` accepts, until `take` returns
     /// false: at most `max_bytes` of payload, but at least one frame. Frames without room are not read from the disk.
     /// After an error, no frame was passed.
@@ -412,6 +422,8 @@ impl<D: Disk> Reader<D> {
                         cursor.read_ahead(&frame, left_bytes);
                         if frame.end_position() <= replay_end {
                             replay::frame_read(&segment, cursor.walker.file(), &frame);
+                        } else if !taken {
+                            self.note_read_near_end();
                         }
                         if !take(frame) {
                             return Ok(());

@@ -29,7 +29,7 @@
 //! stay until then.
 
 use crate::cached_tail::CachedTail;
-use crate::disk::{Disk, DiskFile};
+use crate::disk::{DirEntry, Disk};
 use crate::repair::state::give_up_uncertain;
 use crate::replica_recovery::{ReopenedReplica, recover};
 use crate::salts::Salts;
@@ -37,8 +37,8 @@ use crate::shard_store::{Replica, ShardStore};
 use crate::state_log::{StateIoError, StateLog};
 use crate::state_record::{StateBlock, StateFileSet};
 use crate::state_recovery::{FoundState, Purpose};
-use crate::sync_plan::SYNC_ALL_FILES_MIN_COUNT;
-use crate::{Options, deletion, paths, segment, state_recovery};
+use crate::sync_plan::syncs_at_once;
+use crate::{Options, deletion, paths, state_recovery};
 use mq_types::persist::{RecoveredReplica, ReplicaHealth};
 use mq_types::{Index, QuorumId, ReplicaId, SegmentNumber, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,8 +46,11 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// How much of each newest segment is read ahead, in bytes: its header, and all of a small log.
-const PREFETCHED_BYTES: u64 = 16 << 10;
+/// Replicas are recovered in up to so many groups side by side, each with at least so many of them.
+const GROUPS_MAX_COUNT: usize = 16;
+const GROUP_REPLICAS_MIN_COUNT: usize = 32;
+
+type Reopened<D> = BTreeMap<(QuorumId, ReplicaId), Box<ReopenedReplica<D>>>;
 
 /// An opened shard.
 #[derive(Debug)]
@@ -183,52 +186,45 @@ pub(crate) fn open_state<D: Disk>(
     // The record of a deleted replica can be forgotten once its directory is gone.
     state.replicas.retain(|ids, record| record.health != ReplicaHealth::Deleted || present.contains(ids));
 
-    let mut salts: Vec<Salts> =
-        (0..options.shards).map(|shard| Salts::new(options.salt_seed, u64::from(shard))).collect();
-    let purpose = sync_all_logs(&disk, &state)?;
-    let mut replicas = BTreeMap::new();
-    for (ids, record) in std::mem::take(&mut state.replicas) {
-        let synced_index = state.synced_index_of(&record);
-        let salts = &mut salts[usize::from(ids.0.shard(options.shards).0)];
-        let reopened = match record.health {
-            ReplicaHealth::Deleted => ReopenedReplica::deleted(record),
-            _ => recover(
-                &disk,
-                record,
-                synced_index,
-                salts,
-                &options,
-                approved_cuts.get(&ids).copied(),
-                purpose,
-            )?,
-        };
-        replicas.insert(ids, reopened);
-    }
+    let replicas = recover_all(&disk, &options, &mut state, approved_cuts)?;
 
     let set = state.highest_set_number + 1;
     let generation = state.highest_generation + 1;
     let state_logs = write_state(&disk, &replicas, &options, set, generation)?;
     remove_old_state(&disk, &state)?;
     clean_up(&disk, present, &replicas)?;
-    Ok(assemble(disk, &options, salts, state_logs, replicas, set))
+    Ok(assemble(disk, &options, state_logs, replicas, set))
 }
 
-/// Syncs many logs at once, and lets the disk read their beginnings side by side. One by one, each log waits for the disk
-/// three times. Returns what is left to do for each.
-fn sync_all_logs<D: Disk>(disk: &D, state: &FoundState) -> Result<Purpose, OpenError> {
-    if state.replicas.len() < SYNC_ALL_FILES_MIN_COUNT || !disk.can_sync_all() {
-        return Ok(Purpose::Recovery);
+/// Recovery steps 3 to 7 for the replicas of `state`, which it takes from there.
+fn recover_all<D: Disk>(
+    disk: &D,
+    options: &Options,
+    state: &mut FoundState,
+    approved_cuts: &BTreeMap<(QuorumId, ReplicaId), Index>,
+) -> Result<Reopened<D>, OpenError> {
+    let mut purpose = Purpose::Recovery;
+    if syncs_at_once(disk, state.replicas.len()) {
+        disk.sync_all().map_err(io_failed("sync", Path::new(".")))?;
+        purpose = Purpose::RecoveryOfSynced;
     }
-    disk.sync_all().map_err(io_failed("sync", Path::new(".")))?;
-    for record in state.replicas.values() {
-        let Some(newest) = record.segments.last() else { continue };
-        let dir = paths::replica_dir(record.quorum, record.replica);
-        let path = segment::segment_path(&dir, newest.first_index, newest.number);
-        let Some(file) = crate::header_recovery::open(disk, &path)? else { continue };
-        file.drop_cached(0..u64::MAX).map_err(io_failed("drop the cache of", &path))?;
-        file.prefetch(PREFETCHED_BYTES);
-    }
-    Ok(Purpose::RecoveryOfSynced)
+    let records = Vec::from_iter(std::mem::take(&mut state.replicas));
+    let groups = records.chunks(records.len().div_ceil(GROUPS_MAX_COUNT).max(GROUP_REPLICAS_MIN_COUNT));
+    // The first streams of salts are those of the shards.
+    let recovered =
+        disk.side_by_side(groups.zip(u64::from(options.shards)..).collect(), |(group, stream)| {
+            let (mut salts, mut replicas) = (Salts::new(options.salt_seed, stream), Vec::new());
+            for (ids, record) in group.iter().cloned() {
+                let (synced_index, cut) = (state.synced_index_of(&record), approved_cuts.get(&ids).copied());
+                let reopened = match record.health {
+                    ReplicaHealth::Deleted => ReopenedReplica::deleted(record),
+                    _ => recover(disk, record, synced_index, &mut salts, options, cut, purpose)?,
+                };
+                replicas.push((ids, Box::new(reopened)));
+            }
+            Ok(replicas)
+        });
+    Ok(recovered.into_iter().collect::<Result<Vec<_>, OpenError>>()?.into_iter().flatten().collect())
 }
 
 pub(crate) fn make_directory<D: Disk>(disk: &D, path: &Path) -> Result<(), OpenError> {
@@ -255,7 +251,7 @@ pub(crate) fn replica_directories<D: Disk>(disk: &D) -> Result<BTreeSet<(QuorumI
 /// Recovery step 8: writes every record into a new set of state files, one for each shard, and makes the set durable.
 fn write_state<D: Disk>(
     disk: &D,
-    replicas: &BTreeMap<(QuorumId, ReplicaId), ReopenedReplica<D>>,
+    replicas: &Reopened<D>,
     options: &Options,
     set: u64,
     generation: u64,
@@ -310,18 +306,19 @@ fn remove_old_state<D: Disk>(disk: &D, state: &FoundState) -> Result<(), OpenErr
 fn clean_up<D: Disk>(
     disk: &D,
     present: &BTreeSet<(QuorumId, ReplicaId)>,
-    replicas: &BTreeMap<(QuorumId, ReplicaId), ReopenedReplica<D>>,
+    replicas: &Reopened<D>,
 ) -> Result<(), OpenError> {
     let mut has_changed = false;
     for &(quorum, replica) in present {
         let dir = paths::replica_dir(quorum, replica);
         match replicas.get(&(quorum, replica)) {
             Some(reopened) if reopened.state.health != ReplicaHealth::Deleted => {
-                // The files of a lost replica stay as they are, so that somebody can examine them.
-                if reopened.log.is_some() {
-                    let quarantine = paths::quarantine_dir(quorum, replica);
-                    remove_unlisted(disk, &dir, &reopened.listed_files(), &quarantine)?;
-                }
+                remove_unlisted(
+                    disk,
+                    &dir,
+                    &reopened.unlisted_files,
+                    &paths::quarantine_dir(quorum, replica),
+                )?;
             }
             Some(reopened) if reopened.state.is_quarantined => {
                 crate::quarantine::keep_replica(disk, quorum, replica)
@@ -351,11 +348,9 @@ fn clean_up<D: Disk>(
 fn remove_unlisted<D: Disk>(
     disk: &D,
     dir: &Path,
-    listed: &BTreeSet<String>,
+    unlisted: &[DirEntry],
     quarantine: &Path,
 ) -> Result<(), OpenError> {
-    let mut unlisted = disk.list(dir).map_err(io_failed("list", dir))?;
-    unlisted.retain(|entry| !entry.is_dir && !listed.contains(&entry.name));
     if unlisted.is_empty() {
         return Ok(());
     }
@@ -383,15 +378,14 @@ fn remove_unlisted<D: Disk>(
 fn assemble<D: Disk>(
     disk: D,
     options: &Arc<Options>,
-    salts: Vec<Salts>,
     state_logs: Vec<StateLog<D::File>>,
-    replicas: BTreeMap<(QuorumId, ReplicaId), ReopenedReplica<D>>,
+    replicas: Reopened<D>,
     set: u64,
 ) -> Vec<OpenedShard<D>> {
     let disks = std::iter::repeat_n(disk, state_logs.len()).map(|disk| disk.for_writer());
     let mut shards: Vec<OpenedShard<D>> = state_logs
         .into_iter()
-        .zip(salts)
+        .zip((0..).map(|shard| Salts::new(options.salt_seed, shard)))
         .zip(disks)
         .map(|((state_log, salts), disk)| OpenedShard {
             store: ShardStore {

@@ -1,6 +1,6 @@
 //! Recovery of one replica: steps 3 to 7 of the list in `recovery`.
 
-use crate::disk::Disk;
+use crate::disk::{DirEntry, Disk};
 use crate::frame::FrameHeader;
 use crate::log::{DurableLog, Log};
 use crate::log_recovery::{self, FoundLog};
@@ -34,6 +34,8 @@ pub(crate) struct ReopenedReplica<D: Disk> {
     /// The log, open for appending; `None` if the replica is lost or deleted.
     pub(crate) log: Option<Log<D>>,
     pub(crate) durable_log: Arc<RwLock<DurableLog<D::File>>>,
+    /// The files that the record does not list. Those of a lost replica are left out: they stay, for somebody to examine.
+    pub(crate) unlisted_files: Vec<DirEntry>,
     /// The synced index of the newest segment according to the old state files.
     synced_index_found: Option<Index>,
 }
@@ -43,7 +45,14 @@ impl<D: Disk> ReopenedReplica<D> {
     pub(crate) fn deleted(state: ReplicaState) -> ReopenedReplica<D> {
         let durable_log = DurableLog { is_deleted: true, ..DurableLog::new(state.start, Vec::new()) };
         let durable_log = Arc::new(RwLock::new(durable_log));
-        ReopenedReplica { state, for_engine: None, log: None, durable_log, synced_index_found: None }
+        ReopenedReplica {
+            state,
+            for_engine: None,
+            log: None,
+            durable_log,
+            unlisted_files: Vec::new(),
+            synced_index_found: None,
+        }
     }
 
     /// The synced index for the new state files. A lost replica keeps the one that was found, which tells how much is
@@ -55,16 +64,17 @@ impl<D: Disk> ReopenedReplica<D> {
         };
         Some(SyncedIndex { quorum: self.state.quorum, replica: self.state.replica, segment, index })
     }
+}
 
-    /// The names of the files that the replica's record lists.
-    pub(crate) fn listed_files(&self) -> BTreeSet<String> {
-        let segments = self.state.segments.iter().flat_map(|segment| {
-            let (first_index, number) = (segment.first_index, segment.number);
-            [ReplicaFile::Segment { first_index, number }, ReplicaFile::Index { first_index, number }]
-        });
-        let snapshot = self.state.snapshot_index.map(|index| ReplicaFile::Snapshot { index });
-        segments.chain(snapshot).map(ReplicaFile::name).collect()
-    }
+/// Those of a directory's files that a record does not list.
+fn unlisted(files: &[DirEntry], state: &ReplicaState) -> Vec<DirEntry> {
+    let segments = state.segments.iter().flat_map(|segment| {
+        let (first_index, number) = (segment.first_index, segment.number);
+        [ReplicaFile::Segment { first_index, number }, ReplicaFile::Index { first_index, number }]
+    });
+    let snapshot = state.snapshot_index.map(|index| ReplicaFile::Snapshot { index });
+    let listed = BTreeSet::from_iter(segments.chain(snapshot).map(ReplicaFile::name));
+    files.iter().filter(|file| !file.is_dir && !listed.contains(&file.name)).cloned().collect()
 }
 
 /// The end of the readable part of a log: the last entry, the commit index, and the terms up to there.
@@ -208,7 +218,7 @@ pub(crate) fn recover<D: Disk>(
     };
     let FoundReplica { mut state, found_log, snapshot, segments, readable_end, tail, high_watermark } =
         examined;
-    let log = match state.health {
+    let (log, unlisted_files) = match state.health {
         ReplicaHealth::Sound | ReplicaHealth::Damaged => {
             // A corrupt snapshot is dropped, so that the next one can have the same index.
             state.snapshot_index = snapshot.as_ref().map(|snapshot| snapshot.index);
@@ -216,9 +226,11 @@ pub(crate) fn recover<D: Disk>(
                 producer_replay =
                     producer_replay::read(disk, &dir, &segments, state.snapshot_index, end.commit)?;
             }
-            Some(reopen_log(disk, &dir, found_log, &mut state, readable_end.as_ref(), salts, options)?)
+            let files = disk.list(&dir).map_err(io_failed("list", &dir))?;
+            let log = reopen_log(disk, &files, found_log, &mut state, readable_end.as_ref(), salts, options)?;
+            (Some(log), unlisted(&files, &state))
         }
-        ReplicaHealth::Lost(_) | ReplicaHealth::Deleted => None,
+        ReplicaHealth::Lost(_) | ReplicaHealth::Deleted => (None, Vec::new()),
     };
     let durable_log = match &log {
         Some(log) => log.durable_log.clone(),
@@ -241,6 +253,7 @@ pub(crate) fn recover<D: Disk>(
         for_engine: Some(for_engine),
         log,
         durable_log,
+        unlisted_files,
         synced_index_found: synced_index,
     })
 }
@@ -331,7 +344,7 @@ fn read_snapshot<D: Disk>(
 /// Recovery step 7: reopens the log for appending. After a torn end or damage in the newest segment, a new one begins.
 fn reopen_log<D: Disk>(
     disk: &D,
-    dir: &Path,
+    files: &[DirEntry],
     found_log: FoundLog<D::File>,
     state: &mut ReplicaState,
     readable_end: Option<&ReadableEnd>,
@@ -347,8 +360,9 @@ fn reopen_log<D: Disk>(
     log.term_history.trim(state.start.prev_index);
     log.commit = readable_end.commit;
     log.synced = readable_end.last.index;
-    log.next_number = next_number(disk, dir, log.next_number)?;
+    log.next_number = next_number(files, log.next_number);
     if found_log.needs_new_segment {
+        let dir = &log.dir.clone();
         let new_segment = NewSegment::after_invalid_bytes(SegmentNumber(log.next_number), &log.active.last);
         let first_index = log.active.last.index.next();
         let path = segment::segment_path(dir, first_index, new_segment.number);
@@ -374,13 +388,12 @@ fn reopen_log<D: Disk>(
 }
 
 /// A segment number that no file in the directory has, not even one that an interrupted round has left behind.
-pub(crate) fn next_number<D: Disk>(disk: &D, dir: &Path, at_least: u64) -> Result<u64, OpenError> {
-    let entries = disk.list(dir).map_err(io_failed("list", dir))?;
+pub(crate) fn next_number(entries: &[DirEntry], at_least: u64) -> u64 {
     let numbers = entries.iter().filter_map(|entry| match ReplicaFile::parse(&entry.name)? {
         ReplicaFile::Segment { number, .. } | ReplicaFile::Index { number, .. } => Some(number.sequence()),
         ReplicaFile::Snapshot { .. } => None,
     });
-    Ok(numbers.max().map_or(at_least, |number| at_least.max(number + 1)))
+    numbers.max().map_or(at_least, |number| at_least.max(number + 1))
 }
 
 fn describe_for_engine<F: crate::DiskFile>(

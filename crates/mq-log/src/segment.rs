@@ -151,11 +151,14 @@ impl<F: DiskFile> Segment<F> {
                 && point.position >= self.frames_at
         };
         let found = match &self.points {
-            Points::Growing { file, count } => sparse_index::last_matching(
-                *count,
-                |at| sparse_index::read_point(file, at, &self.seed),
-                holds,
-            )?,
+            Points::Growing { file, count, unwritten } => match unwritten.iter().rposition(holds) {
+                Some(at) => SearchResult::Point(count + at as u64, unwritten[at]),
+                None => sparse_index::last_matching(
+                    *count,
+                    |at| sparse_index::read_point(file, at, &self.seed),
+                    holds,
+                )?,
+            },
             Points::Sealed(points) => {
                 let points = match points.get() {
                     Some(points) => points,

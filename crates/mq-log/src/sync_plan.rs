@@ -5,17 +5,24 @@
 
 use crate::{Disk, DiskFile};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsString;
 use std::io;
 use std::path::PathBuf;
 
 /// From this number of files on, the whole file system is synced at once. Each sync of a single file waits for the
 /// file system's journal.
-pub(crate) const SYNC_ALL_FILES_MIN_COUNT: usize = 16;
+const SYNC_ALL_FILES_MIN_COUNT: usize = 16;
+
+/// Whether so many files are synced by one sync of the whole file system.
+pub(crate) fn syncs_at_once(disk: &impl Disk, files_count: usize) -> bool {
+    files_count >= SYNC_ALL_FILES_MIN_COUNT && disk.can_sync_all()
+}
 
 /// The files and directories to sync.
 #[derive(Debug)]
 pub(crate) struct SyncPlan<F> {
-    files: BTreeMap<PathBuf, F>,
+    /// By their paths, which take far less time to compare as strings.
+    files: BTreeMap<OsString, F>,
     /// Directories are synced after the files, each of them once.
     directories: BTreeSet<PathBuf>,
 }
@@ -33,7 +40,7 @@ impl<F: DiskFile> SyncPlan<F> {
     }
 
     pub(crate) fn add_file(&mut self, path: PathBuf, file: F) {
-        self.files.insert(path, file);
+        self.files.insert(path.into(), file);
     }
 
     pub(crate) fn add_directory(&mut self, path: PathBuf) {
@@ -42,7 +49,7 @@ impl<F: DiskFile> SyncPlan<F> {
 
     /// Whether [`SyncPlan::run`] syncs the whole file system.
     pub(crate) fn syncs_file_system(&self, disk: &impl Disk) -> bool {
-        self.files.len() >= SYNC_ALL_FILES_MIN_COUNT && disk.can_sync_all()
+        syncs_at_once(disk, self.files.len())
     }
 
     /// Syncs everything, and returns the number of syncs. A failed sync is never repeated.
@@ -54,6 +61,10 @@ impl<F: DiskFile> SyncPlan<F> {
             return Ok(1);
         }
         let count = self.files.len() + self.directories.len();
+        // The disk stores the later files while the first one is waited for.
+        for (path, file) in self.files.iter().skip(1) {
+            file.begin_sync().map_err(|source| SyncError { path: path.into(), source })?;
+        }
         for (path, file) in self.files {
             if mq_types::planted!("no_sync") {
                 continue;
@@ -62,7 +73,7 @@ impl<F: DiskFile> SyncPlan<F> {
             if mq_types::planted!("sync_tried_again_after_an_error") {
                 synced = synced.or_else(|_| file.sync_data());
             }
-            synced.map_err(|source| SyncError { path, source })?;
+            synced.map_err(|source| SyncError { path: path.into(), source })?;
         }
         for path in self.directories {
             if mq_types::planted!("no_directory_sync") {

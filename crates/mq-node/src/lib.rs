@@ -62,6 +62,7 @@ mod tails;
 mod ticker;
 pub mod timestamp_index;
 mod unsent_records;
+mod unused_files;
 mod views;
 mod writer;
 

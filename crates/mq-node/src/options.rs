@@ -56,6 +56,8 @@ pub struct Options {
     pub cached_bytes_max: u64,
     /// Whether one sync of the whole file system may replace the syncs of many files. Default true.
     pub syncfs: bool,
+    /// Writes of at least this many bytes bypass the page cache, unless a reader is near the end of their log; 0: none do.
+    pub direct_write_bytes_min: u64,
     /// How fast, and how often, all logs are verified in the background. Default: 8 MiB/s, every 7 days.
     pub scrub: mq_log::ScrubOptions,
     /// What compaction may take of this broker.
@@ -145,6 +147,7 @@ impl Options {
             preallocate_step_bytes: 16 << 20,
             cached_bytes_max: 64 << 20,
             syncfs: true,
+            direct_write_bytes_min: 64 << 10,
             scrub: mq_log::ScrubOptions::default(),
             compaction: CompactionOptions::default(),
             limits: Limits::default(),

@@ -167,6 +167,7 @@ fn open_storage(options: &Options) -> Result<OpenedStorage, StartError> {
         preallocate_step_bytes: options.preallocate_step_bytes,
         // Rounded up, because 0 has another meaning.
         cached_tail_bytes_max: options.cached_bytes_max.div_ceil(u64::from(options.shards)),
+        direct_write_bytes_min: Some(options.direct_write_bytes_min).filter(|bytes| *bytes > 0),
         ..mq_log::Options::new(options.shards, rand::random())
     };
     // Opened before the logs: opening them takes a little space, and the ballast may be all that is left.
@@ -238,6 +239,7 @@ async fn assemble(
         files_to_delete: Arc::default(),
     };
     node.threads = Mutex::new(start_threads(options, &node, &data_dir, &writers, shards)?);
+    tokio::spawn(node.ended.clone().run_until_cancelled_owned(crate::unused_files::run(disk.clone())));
     tokio::spawn(deletion::run(disk, writers.files_to_delete, node.ended.clone()));
     start_tasks(options, &node);
     Ok(Arc::new(node))

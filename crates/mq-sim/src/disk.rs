@@ -84,6 +84,9 @@ impl BrokerDisk {
             preallocate_step_bytes: self.options.preallocate_step_bytes,
             index_interval_bytes: self.options.index_interval_bytes,
             state_log_size_bytes_max: self.options.state_log_bytes,
+            // In half of the processes, direct writes and others take turns.
+            direct_write_bytes_min: salt_seed[0].is_multiple_of(2).then_some(2 * u64::from(salt_seed[1])),
+            cached_tail_bytes_max: 1,
             ..mq_log::Options::new(shards, salt_seed)
         }
     }

@@ -217,6 +217,7 @@ fn broker_options(
         preallocate_step_bytes: config.log.preallocate_bytes,
         cached_bytes_max: config.log.cached_bytes,
         syncfs: config.log.syncfs,
+        direct_write_bytes_min: config.log.direct_write_bytes,
         compaction: mq_broker::CompactionOptions {
             key_map_bytes_max: to_usize(config.compaction.key_map_bytes),
             busy_percent_max: config.compaction.busy_percent,

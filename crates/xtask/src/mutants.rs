@@ -32,10 +32,16 @@ struct Detector {
 
 const ACK_ORDER: Detector = Detector { name: "ack_order", program: "cluster", filter: "ack_order::" };
 const POWER_CUTS: Detector = Detector { name: "power_cuts", program: "power_cuts", filter: "power_cuts" };
-const CRASH_STATES: Detector = Detector { name: "crash_states", program: "crash", filter: "states::" };
+const CRASH_STATES: Detector = Detector { name: "crash_states", program: "crash", filter: "states::every" };
+const DIRECT_STATES: Detector =
+    Detector { name: "direct_states", program: "crash", filter: "states::direct" };
 const TWO_MOVES: Detector = Detector { name: "two_moves", program: "engine", filter: "two_moves" };
 
-const MUTANTS: [Mutant; 5] = [
+const MUTANTS: [Mutant; 6] = [
+    Mutant {
+        name: "direct_write_forgets_last_block",
+        detectors: &[(&DIRECT_STATES, "is not what was written")],
+    },
     Mutant { name: "vote_by_stale_metadata", detectors: &[(&TWO_MOVES, "acknowledged records are deleted")] },
     Mutant {
         name: "no_sync",

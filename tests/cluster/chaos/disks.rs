@@ -47,7 +47,13 @@ fn remount(disks: Vec<FileSystem>) -> Result<Vec<FileSystem>, String> {
 #[test]
 fn power_cuts_of_all_brokers_lose_nothing_acknowledged() {
     let dir = scratch();
-    let cluster = Cluster::new(dir.path());
+    let mut cluster = Cluster::new(dir.path());
+    // A majority writes directly, except right after a read.
+    for host in &mut cluster.hosts[1..] {
+        host.environment.extend(
+            ["MQ__LOG__DIRECT_WRITE_BYTES", "MQ__LOG__CACHED_BYTES"].map(|key| (key, "1".to_owned())),
+        );
+    }
     let tried =
         mount_disks(&cluster, LARGE_DISK_BYTES).and_then(|disks| disks[0].cut_power().and(remount(disks)));
     let mut disks = match tried {

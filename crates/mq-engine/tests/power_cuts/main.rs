@@ -102,6 +102,9 @@ fn log_options() -> mq_log::Options {
         preallocate_step_bytes: 4 << 10,
         index_interval_bytes: 512,
         state_log_size_bytes_max: 4 << 10,
+        // Direct writes and others take turns.
+        direct_write_bytes_min: Some(200),
+        cached_tail_bytes_max: 1,
         ..mq_log::Options::new(1, [3; 32])
     }
 }

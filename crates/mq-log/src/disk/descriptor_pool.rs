@@ -63,18 +63,24 @@ impl<F: Closable> DescriptorPool<F> {
         self.table().open.remove(&number);
     }
 
+    /// Asks each file once to close, as long as more than `kept_count` are open.
+    pub(super) fn close_unused(&self, kept_count: usize) {
+        for _ in (0..self.open_count()).take_while(|_| self.open_count() > kept_count) {
+            self.ask_next();
+        }
+    }
+
     /// Closes one idle file. Returns false if all are in use.
     fn close_idle(&self) -> bool {
         // The first request only clears the mark that a file was used recently, so ask every file twice.
-        let requests = 2 * self.open_count();
-        for _ in 0..requests {
-            // Do not hold the lock while a file closes: closing may need a sync.
-            let file = self.table().next();
-            if file.is_some_and(|file| file.close_if_idle()) {
-                return true;
-            }
-        }
-        false
+        (0..2 * self.open_count()).any(|_| self.ask_next())
+    }
+
+    /// Returns whether the next file has closed.
+    fn ask_next(&self) -> bool {
+        // Do not hold the lock while a file closes: closing may need a sync.
+        let file = self.table().next();
+        file.is_some_and(|file| file.close_if_idle())
     }
 
     fn open_count(&self) -> usize {

@@ -434,6 +434,10 @@ impl DiskFile for MemFile {
         fault.map_or(Ok(()), |fault| Err(error_of(fault)))
     }
 
+    fn open_direct(&self) -> Option<MemFile> {
+        Some(self.clone())
+    }
+
     fn sync_data(&self) -> io::Result<()> {
         let (mut state, _, fault) = self.disk.begin_change()?;
         let content = state.content(self.node)?;

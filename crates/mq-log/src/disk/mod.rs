@@ -25,18 +25,24 @@ mod mem_crash;
 mod mem_dir;
 mod mem_file;
 mod os;
+mod os_direct;
+mod os_file;
 mod os_read;
 mod os_scan;
 mod os_space;
 
 pub use mem::{Fault, MemDisk, MemFile, MemMap};
 pub use mem_crash::{ChangedPart, Crash, UnsyncedChange};
-pub use os::{OsDisk, OsFile, OsMap};
+pub use os::{OsDisk, OsMap};
+pub use os_file::OsFile;
 
 use std::fmt::Debug;
 use std::io::{self, IoSlice};
 use std::ops::{Deref, Range};
 use std::path::Path;
+
+/// Direct writes begin and end at multiples of this, in bytes.
+pub const DIRECT_BLOCK_BYTES: u64 = 4 << 10;
 
 /// An entry of a directory.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -108,6 +114,12 @@ pub trait Disk: Clone + Debug + Send + Sync + 'static {
         true
     }
 
+    /// Runs jobs that use different files, and returns their results in order. A real disk gives each a thread, so that
+    /// their waits overlap.
+    fn side_by_side<J: Send, T: Send>(&self, jobs: Vec<J>, run: impl Fn(J) -> T + Sync) -> Vec<T> {
+        jobs.into_iter().map(run).collect()
+    }
+
     /// The same disk for one more writer. Every writer that calls [`Disk::sync_all`] needs its own, because the
     /// kernel reports a failed write once per open handle: with a shared handle, another writer might receive the
     /// error.
@@ -126,6 +138,17 @@ pub trait DiskFile: Clone + Debug + Send + Sync + 'static {
 
     /// Writes all slices one after the other from `position` on, and extends the file where needed.
     fn write_at(&self, position: u64, slices: &mut [IoSlice<'_>]) -> io::Result<()>;
+
+    /// The same file for writes that bypass the page cache, and for nothing else; `None` where that is not possible. They
+    /// must be whole blocks of [`DIRECT_BLOCK_BYTES`], and become durable like any other: by a sync of `self`.
+    fn open_direct(&self) -> Option<Self> {
+        None
+    }
+
+    /// Lets the disk begin with what the next sync will wait for. An error counts as that of a sync.
+    fn begin_sync(&self) -> io::Result<()> {
+        Ok(())
+    }
 
     /// Makes bytes and length durable. Must not be repeated after a failure.
     fn sync_data(&self) -> io::Result<()>;
@@ -161,9 +184,6 @@ pub trait DiskFile: Clone + Debug + Send + Sync + 'static {
     /// Drops this range of the file from the page cache where it is already on the disk, so that the next read comes
     /// from the disk. May drop more of the file than asked.
     fn drop_cached(&self, range: Range<u64>) -> io::Result<()>;
-
-    /// Lets the disk begin to read the bytes below `end` into the page cache. Only a hint.
-    fn prefetch(&self, _end: u64) {}
 
     /// Maps the whole file into memory. Allowed only for files that are never changed again, such as the index of a
     /// sealed segment.

@@ -18,6 +18,7 @@ use crate::salts::Salts;
 use crate::segment::{self, Segment, SegmentEnd};
 use crate::segment_header::SegmentHeader;
 use crate::state_record::{ReplicaState, SegmentState};
+use crate::state_recovery::Purpose;
 use crate::sync_plan::SyncPlan;
 use crate::torn_end::scan;
 use crate::torn_write;
@@ -208,7 +209,7 @@ impl<F: DiskFile> CutPoint<F> {
             loss.add_segment(listed, last_index);
             let path = segment::segment_path(dir, listed.first_index, listed.number);
             let Some(ListedSegment { file, header, frames_at, .. }) =
-                open_listed(disk, dir, state, listed, false)?
+                open_listed(disk, dir, state, listed, Purpose::Inspection)?
             else {
                 continue;
             };
@@ -255,7 +256,7 @@ impl<F: DiskFile> CutPoint<F> {
         let header = SegmentHeader {
             quorum: state.quorum,
             replica: state.replica,
-            number: SegmentNumber(next_number(disk, dir, newest + 1)?),
+            number: SegmentNumber(next_number(&disk.list(dir).map_err(io_failed("list", dir))?, newest + 1)),
             salt: salts.draw(),
             prev_index: previous.index,
             prev_term: previous.term,
@@ -340,7 +341,7 @@ fn last_with_terms<D: Disk>(
     for (at, segment) in segments.iter().enumerate().rev() {
         let listed = state.segments.iter().find(|listed| listed.number == segment.number);
         let listed = listed.expect("only listed segments are opened");
-        let Some(opened) = open_listed(disk, dir, state, listed, false)? else {
+        let Some(opened) = open_listed(disk, dir, state, listed, Purpose::Inspection)? else {
             let changed = io::Error::new(
                 io::ErrorKind::InvalidData,
                 "the segment's header reads differently each time",

@@ -230,3 +230,38 @@ pub(crate) fn run_whole(shards: Shards) -> (MemDisk, Known) {
     scenario(&mut run, shards).expect("nothing stops it");
     (disk, run.known)
 }
+
+/// Runs writes of every way, each after each other way, until the disk stops at this operation; `None`: they end before.
+pub(crate) fn run_appends_until(operation: u64) -> Option<(MemDisk, Known)> {
+    let disk = MemDisk::new();
+    let mut run = Run::new(&disk);
+    let options = Options {
+        direct_write_bytes_min: Some(1_000),
+        index_interval_bytes: 100,
+        preallocate_step_bytes: 8 << 10,
+        ..Options::new(1, [1; 32])
+    };
+    run.shards = open(&disk, options);
+    let quorums = Vec::from_iter((0..16).map(|at| QuorumId(PARTITION.0 + at)));
+    run.round(&Vec::from_iter(quorums.iter().map(|quorum| create(*quorum, 2, None))))
+        .expect("nothing stops it");
+    let to_all = |run: &mut Run, first_sizes: &[u32]| {
+        let write = |quorum: &QuorumId| {
+            let (model, sizes) = (run.model(*quorum), if *quorum == PARTITION { first_sizes } else { &[1] });
+            ReplicaWrite { entries: model.next_entries(2, sizes), ..model.write() }
+        };
+        run.round(&Vec::from_iter(quorums.iter().map(write)))
+    };
+    to_all(&mut run, &[1]).expect("nothing stops it");
+    disk.plan_fault(disk.operations() + operation, Fault::Stop);
+    let mut appends = || {
+        for sizes in [&[1; 9][..], &[1; 25], &[1], &[1; 9]] {
+            run.append(PARTITION, 2, sizes)?;
+        }
+        to_all(&mut run, &[1; 9])?;
+        let model = run.model(PARTITION).clone();
+        run.round(&[ReplicaWrite { roll: true, ..model.write() }])?;
+        run.append(PARTITION, 2, &[1; 9])
+    };
+    appends().is_err().then_some((disk, run.known))
+}

@@ -8,7 +8,7 @@
 
 use crate::fixture::known::Known;
 use crate::fixture::*;
-use crate::scenario::{Shards, run_until, run_whole};
+use crate::scenario::{Shards, run_appends_until, run_until, run_whole};
 use mq_log::disk::{Crash, Fault, UnsyncedChange};
 use mq_log::{Disk, MemDisk, OpenedShard};
 use mq_types::SegmentNumber;
@@ -46,8 +46,7 @@ struct Search {
 }
 
 impl Search {
-    fn operation(&mut self, operation: u64, shards: Shards) -> Result<(), String> {
-        let (disk, known) = run_until(operation, shards);
+    fn stopped_at(&mut self, (disk, known): (MemDisk, Known)) -> Result<(), String> {
         let unsynced = disk.unsynced();
         self.tally.unsynced_max = unsynced.len().max(self.tally.unsynced_max);
         for kept in self.subsets(&unsynced) {
@@ -195,7 +194,7 @@ fn search(shards: Shards) {
     let (disk, _) = run_whole(shards);
     let mut search = Search { random: ChaCha8Rng::seed_from_u64(7), tally: Tally::default() };
     for operation in 0..disk.operations() {
-        if let Err(what) = search.operation(operation, shards) {
+        if let Err(what) = search.stopped_at(run_until(operation, shards)) {
             panic!("broken after {} crash states: {what}\nin operation {operation}", search.tally.states);
         }
     }
@@ -211,4 +210,15 @@ fn search(shards: Shards) {
 #[test]
 fn every_state_that_a_crash_may_leave_is_what_was_written() {
     search([1, 1, 1]);
+}
+
+#[test]
+fn direct_writes_and_waiting_index_points_leave_only_states_that_recover() {
+    let mut search = Search { random: ChaCha8Rng::seed_from_u64(1), tally: Tally::default() };
+    for (operation, stopped) in (0..).map_while(run_appends_until).enumerate() {
+        if let Err(what) = search.stopped_at(stopped) {
+            panic!("broken after {} crash states: {what}\nin operation {operation}", search.tally.states);
+        }
+    }
+    assert!(search.tally.states > 500, "only {} states", search.tally.states);
 }

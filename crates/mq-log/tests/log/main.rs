@@ -9,6 +9,7 @@ mod sized_log;
 mod watched_disk;
 
 mod damaged_replica;
+mod direct_writes;
 mod disk_conformance;
 mod disk_errors;
 mod file_checks;
@@ -19,6 +20,7 @@ mod golden;
 mod healing;
 mod inspect;
 mod log_end;
+mod many_logs;
 mod properties;
 mod read_cost;
 mod reader;

@@ -508,39 +508,3 @@ fn members_that_came_with_an_install_snapshot_may_be_ahead_of_the_log() {
     assert_eq!((found.health, found.last_index, found.commit), (ReplicaHealth::Sound, Index(10), Index(10)));
     assert_eq!(found.membership, members);
 }
-
-/// So many logs are synced together before they are read, not one by one.
-#[test]
-fn what_recovery_finds_in_many_logs_survives_a_power_cut_wherever_their_last_round_has_ended() {
-    let created = MemDisk::new();
-    let create = NewReplica {
-        start: TrimPoint::INITIAL,
-        membership: membership(1, &[1]),
-        accepted: true,
-        snapshot: None,
-    };
-    let models = Vec::from_iter(
-        (0..16).map(|at| Model::of(&create, mq_types::QuorumId(PARTITION.0 + at), replica(1))),
-    );
-    let creation = |model: &Model| ReplicaWrite { create: Some(create.clone()), ..model.write() };
-    fresh(&created).persist_round(models.iter().map(creation).collect()).expect("nothing fails");
-    let appends = Vec::from_iter(
-        models.iter().map(|model| ReplicaWrite { entries: model.next_entries(2, &[1]), ..model.write() }),
-    );
-    for fault in [Fault::Stop, Fault::Io] {
-        for operation in 0.. {
-            let disk = created.fork();
-            let (mut store, _) = reopen(&disk, 2);
-            disk.plan_fault(disk.operations() + operation, fault);
-            if store.persist_round(appends.clone()).is_ok() {
-                assert!(operation > 16);
-                break;
-            }
-            let disk = crash_process(&disk);
-            let (_, found) = reopen(&disk, 3);
-            assert!(found.iter().all(|replica| replica.health == ReplicaHealth::Sound));
-            let (_, again) = reopen(&disk.crash(Crash::Machine { seed: operation }), 4);
-            assert_eq!(again, found, "{fault:?} at operation {operation}");
-        }
-    }
-}

@@ -18,7 +18,7 @@ pub(crate) struct SizedLog {
 }
 
 pub(crate) fn defaults() -> Options {
-    Options::new(1, [1; 32])
+    Options { direct_write_bytes_min: None, ..Options::new(1, [1; 32]) }
 }
 
 impl SizedLog {

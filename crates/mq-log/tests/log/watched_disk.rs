@@ -15,6 +15,8 @@ pub(crate) struct Calls {
     pub(crate) reads: Vec<(u64, usize)>,
     /// The sizes of the slices of every write.
     pub(crate) writes: Vec<Vec<usize>>,
+    /// The bytes of every direct write. They are not among the `writes`.
+    pub(crate) direct_writes: Vec<Range<u64>>,
     /// The end of every allocation that succeeded.
     pub(crate) allocations: Vec<u64>,
     /// The ranges that were dropped from the page cache.
@@ -44,7 +46,7 @@ impl WatchedDisk {
     }
 
     fn watch(&self, path: &Path, inner: MemFile) -> WatchedFile {
-        WatchedFile { inner, path: path.to_owned(), disk: self.clone() }
+        WatchedFile { inner, path: path.to_owned(), disk: self.clone(), is_direct: false }
     }
 }
 
@@ -88,6 +90,7 @@ pub(crate) struct WatchedFile {
     inner: MemFile,
     path: PathBuf,
     disk: WatchedDisk,
+    is_direct: bool,
 }
 
 impl WatchedFile {
@@ -108,8 +111,15 @@ impl DiskFile for WatchedFile {
         self.inner.read_at(position, len_max)
     }
     fn write_at(&self, position: u64, slices: &mut [IoSlice<'_>]) -> Result<()> {
-        self.note(|calls| calls.writes.push(slices.iter().map(|slice| slice.len()).collect()));
+        let sizes = slices.iter().map(|slice| slice.len());
+        self.note(|calls| match self.is_direct {
+            true => calls.direct_writes.push(position..position + sizes.sum::<usize>() as u64),
+            false => calls.writes.push(sizes.collect()),
+        });
         self.inner.write_at(position, slices)
+    }
+    fn open_direct(&self) -> Option<WatchedFile> {
+        Some(WatchedFile { is_direct: true, ..self.clone() })
     }
     fn allocate(&self, end: u64) -> Result<()> {
         self.inner.allocate(end).inspect(|()| self.note(|calls| calls.allocations.push(end)))

@@ -17,7 +17,7 @@ const FUNCTION_LINES_MAX: usize = 70;
 
 /// Crates that must be deterministic: they have no clock, random numbers, threads or I/O.
 const PURE: [&str; 7] = ["mq-types", "mq-log", "mq-raft", "mq-checker", "mq-engine", "mq-peer", "mq-writer"];
-/// The only file that calls the operating system. It may contain `unsafe` and use `std::fs`.
+/// The only file that may contain `unsafe`. It and the files `os_*.rs` beside it may call the operating system.
 const OS_FILE: &str = "crates/mq-log/src/disk/os.rs";
 
 /// Types that deterministic crates may not use, each with the reason or the alternative.
@@ -136,7 +136,7 @@ impl File<'_> {
             .find(|(name, _)| path.split("::").any(|segment| segment == *name))
             .or_else(|| IMPURE_MODULES.iter().find(|(module, _)| is_within(path, module)));
         if let Some((name, instead)) = found
-            && !(self.path == OS_FILE && name.starts_with("std::"))
+            && !(self.path.starts_with(OS_FILE.trim_end_matches(".rs")) && name.starts_with("std::"))
         {
             self.find("impure", line, name, format!("{name} in a crate that only decides: {instead}"));
         }

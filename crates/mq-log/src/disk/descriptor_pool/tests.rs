@@ -38,3 +38,16 @@ fn only_a_lack_of_descriptors_closes_a_file_and_each_is_asked_twice_at_most() {
         );
     }
 }
+
+#[test]
+fn unused_files_are_asked_once_and_only_while_more_than_those_to_keep_are_open() {
+    for (kept_count, requests) in [(3, [0; 3]), (2, [1; 3])] {
+        let pool = DescriptorPool::new(usize::MAX);
+        let files = [9; 3].map(|closes_at| Arc::new(File { closes_at, requests: AtomicU32::new(0) }));
+        for file in &files {
+            pool.add(file);
+        }
+        pool.close_unused(kept_count);
+        assert_eq!(files.map(|file| file.requests.load(Relaxed)), requests);
+    }
+}

@@ -9,6 +9,9 @@ section! {
     /// Bytes of the newest records, over all partitions, that stay in the page cache for readers. Older
     /// records are read from the disk. 0: the kernel decides.
     cached_bytes: Size(0..=1024 * GIB) = BROKER.cached_bytes_max;
+    /// Writes of at least this size bypass the page cache, unless a reader is near the end of their partition.
+    /// That takes less CPU. It needs ext4 or XFS, Linux 6.1, and log.cached_bytes above 0. 0: no write does.
+    direct_write_bytes: Size(0..=GIB) = BROKER.direct_write_bytes_min;
     /// The most disk space that is allocated at once for a growing segment. Small logs get less.
     preallocate_bytes: Size(4 * KIB..=GIB) = BROKER.preallocate_step_bytes;
     /// Whether one syncfs replaces the fdatasync of 16 or more files (on ext4 only). That is much faster
