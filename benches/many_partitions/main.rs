@@ -25,7 +25,7 @@ const PARTITIONS: u32 = 1_000;
 const IDLE_CPU_PERCENT_MAX: f64 = 2.0;
 const RESIDENT_BYTES_MAX: f64 = 150.0 * MIB;
 /// The target for writing to all partitions in turn over writing to one.
-const ALL_RATIO_MIN: f64 = 0.3;
+const ALL_RATIO_MIN: f64 = 0.7;
 /// The sizes of a batch.
 const BATCH_BYTES: [usize; 3] = [1 << 10, 16 << 10, 256 << 10];
 /// The batch size with a target, which is the usual one of producers to many partitions.

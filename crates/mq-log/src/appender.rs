@@ -7,11 +7,14 @@
 //!   that must also store a new file length, or blocks that are written for the first time, takes 1.5 times as long.
 //! * **Plain**: all others.
 
-use crate::DiskFile;
 use crate::disk::DIRECT_BLOCK_BYTES;
+use crate::sync_plan::syncs_at_once;
+use crate::{Disk, DiskFile, Options};
 use std::io::{self, IoSlice};
 use std::ops::Range;
 
+/// A round with more logs writes none directly. Direct writes wait for the disk one by one, and the others all at once.
+const DIRECT_LOGS_MAX_COUNT: usize = 15;
 /// For larger writes, a quicker sync matters less than writing everything twice.
 const WRITE_INTO_ZEROS_BYTES_MAX: u64 = 64 << 10;
 /// The most zeros written ahead at once. A small segment gets fewer: a quarter of its size.
@@ -24,9 +27,28 @@ static ZEROS: [u8; ZEROS_BYTES_MAX as usize] = [0; ZEROS_BYTES_MAX as usize];
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct WriteHints {
     /// The smallest direct write, in bytes; `None`: the write must go through the page cache.
-    pub(crate) direct_bytes_min: Option<u64>,
+    direct_bytes_min: Option<u64>,
     /// Whether the whole file system will be synced. That stores all metadata anyway, and also files that need no sync.
     pub(crate) syncs_file_system: bool,
+}
+
+impl WriteHints {
+    /// For one of `logs_count` logs in a round, which has got `unread_bytes` since somebody read near its end. Without
+    /// `has_room` the disk is nearly full, and a direct write might lack room for the file system's own records.
+    pub(crate) fn new(
+        disk: &impl Disk,
+        options: &Options,
+        logs_count: usize,
+        unread_bytes: u64,
+        has_room: bool,
+    ) -> WriteHints {
+        let needs_cache = options.cached_tail_bytes_max == 0 || unread_bytes < options.cached_tail_bytes_max;
+        let may_be_direct = !needs_cache && has_room && logs_count <= DIRECT_LOGS_MAX_COUNT;
+        WriteHints {
+            direct_bytes_min: options.direct_write_bytes_min.filter(|_| may_be_direct),
+            syncs_file_system: syncs_at_once(disk, logs_count),
+        }
+    }
 }
 
 /// What earlier writes to one file have left.

@@ -38,7 +38,8 @@ pub(crate) struct ListedSegment<F> {
     pub(crate) frames_at: u64,
 }
 
-/// Opens a listed segment; `None` if the file is missing or cannot be shown to be the listed segment.
+/// Opens a listed segment; `None` if the file is missing or cannot be shown to be the listed segment. Sealed
+/// segments are durable already, and are opened as for an inspection.
 pub(crate) fn open_listed<D: Disk>(
     disk: &D,
     dir: &Path,

@@ -336,18 +336,13 @@ impl<D: Disk> Log<D> {
         self.synced = self.synced.min(previous.index);
     }
 
-    /// Whether a reader is near the end: one has read there within the last `cached_bytes` that were appended.
-    pub(crate) fn has_reader(&mut self, cached_bytes: u64) -> bool {
-        if self
-            .durable_log
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .was_read
-            .swap(false, Ordering::Relaxed)
-        {
+    /// How to append in a round that writes to so many logs. `has_room`: the disk is not nearly full.
+    pub(crate) fn write_hints(&mut self, options: &Options, logs_count: usize, has_room: bool) -> WriteHints {
+        let durable_log = self.durable_log.read().unwrap_or_else(PoisonError::into_inner);
+        if durable_log.was_read.swap(false, Ordering::Relaxed) {
             self.unread_bytes = 0;
         }
-        self.unread_bytes < cached_bytes
+        WriteHints::new(&self.disk, options, logs_count, self.unread_bytes, has_room)
     }
 
     /// Appends entries to the active segment.

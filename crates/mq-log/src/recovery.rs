@@ -5,7 +5,7 @@
 //!     record and synced index. A replica for which these are not certain is lost. If it may be the only copy of
 //!     its log, the directory is not opened.
 //!
-//! For each replica that is not deleted, `replica_recovery::recover` runs steps 3 to 7:
+//! For each replica that is not deleted, `replica_recovery::recover` runs steps 3 to 7, for groups of them side by side:
 //!
 //!  3. `log_recovery::find` opens the segments that the record lists. The record also says where each sealed segment
 //!     ends, so only the newest one is read further. It is synced first. `header_recovery` replaces a corrupt header.

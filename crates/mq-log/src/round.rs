@@ -13,7 +13,6 @@
 //! An error after step 1 is final, since what the disk holds is uncertain then.
 
 use crate::allocate::{AllocatedWrite, SegmentFiles, failed, is_full};
-use crate::appender::WriteHints;
 use crate::cached_tail;
 use crate::deletion::DeletingItem;
 use crate::log::Log;
@@ -22,7 +21,7 @@ use crate::segment::{self, Segment};
 use crate::segment_header::SegmentHeader;
 use crate::shard_store::{PersistError, Replica, RoundReport, ShardStore, severity};
 use crate::state_record::{ReplicaState, StateBlock};
-use crate::sync_plan::{SyncError, SyncPlan, syncs_at_once};
+use crate::sync_plan::{SyncError, SyncPlan};
 use crate::write_plan::NewSegment;
 use crate::{Disk, DiskFile, snapshot};
 use mq_types::QuorumId;
@@ -159,13 +158,7 @@ impl<D: Disk> ShardStore<D> {
             self.unrecorded_synced.insert(write.quorum);
             let log = log_of(&mut self.replicas, write.quorum);
             let path = segment::segment_path(&dir, log.active.first_index(), log.active.number);
-            // On a nearly full disk, a direct write might need room for the file system's own records.
-            let cached_bytes = self.options.cached_tail_bytes_max;
-            let needs_cache = log.has_reader(cached_bytes) || cached_bytes == 0 || !self.allocates_ahead;
-            let hints = WriteHints {
-                direct_bytes_min: self.options.direct_write_bytes_min.filter(|_| !needs_cache),
-                syncs_file_system: syncs_at_once(&self.disk, pending.logs_count),
-            };
+            let hints = log.write_hints(&self.options, pending.logs_count, self.allocates_ahead);
             report.written_bytes += log.append(entries, hints).map_err(failed("write to", &path))?;
             pending.to_sync.add_file(path, log.active.file.clone());
         }

@@ -33,7 +33,9 @@ fn append_to_each(models: &mut [Model]) -> Vec<ReplicaWrite> {
 
 #[test]
 fn index_points_wait_in_memory_where_readers_find_them() {
-    let mut log = SizedLog::of(&[60_000]);
+    let mut log = SizedLog::with(mq_log::Options { direct_write_bytes_min: Some(1), ..defaults() });
+    log.append(2, &[60_000]);
+    log.calls.take(&first_segment());
     let mut others = create_logs(&mut log.store, 15);
     let points_count = |log: &SizedLog| (log.len_bytes(&first_index_file()) - 32) / 48;
     for (offset, written_count) in (1..).zip([1, 1, 1, 1, 1, 1, 1, 1, 10, 10]) {
@@ -41,7 +43,11 @@ fn index_points_wait_in_memory_where_readers_find_them() {
         log.model.apply(&write);
         log.store.persist_round([vec![write], append_to_each(&mut others)].concat()).unwrap();
         assert_eq!(points_count(&log), written_count, "offset {offset}");
-        assert_eq!(log.len_bytes(&first_segment()), log.reader().size_bytes(), "no zeros are written ahead");
+        assert_eq!(
+            log.len_bytes(&first_segment()),
+            log.reader().size_bytes(),
+            "no zeros, and no whole blocks"
+        );
         log.reader().meta_at(Offset(offset)).unwrap();
         assert_eq!(log.calls.take(&first_segment()).reads[0].0, 136 + 60_000 * offset);
     }

@@ -189,9 +189,13 @@ impl Peers {
     }
 
     fn report_unreachable(&self, broker: BrokerId, quorums: impl IntoIterator<Item = QuorumId>) {
+        // All at once: there may be tens of thousands, and each would wake its shard for a turn.
+        let mut by_shard = BTreeMap::<_, Vec<_>>::new();
         for quorum in quorums {
-            self.inboxes.of(quorum).push([Input::Unreachable { quorum, broker }]);
+            let shard = usize::from(quorum.shard(self.inboxes.shard_count()).0);
+            by_shard.entry(shard).or_default().push(Input::Unreachable { quorum, broker });
         }
+        by_shard.into_iter().for_each(|(shard, inputs)| self.inboxes[shard].push(inputs));
     }
 
     /// Makes the roster durable, with at least this age. A failure is only logged, so that a broker with a full disk
