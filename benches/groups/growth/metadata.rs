@@ -6,7 +6,7 @@ use anyhow::Result;
 use mq_benches::amqp_client::{Client, table};
 use mq_benches::bench::Run;
 use mq_benches::client::connect;
-use mq_benches::cluster::{Cluster, wait};
+use mq_benches::cluster::{Cluster, retry, wait};
 use mq_benches::report::{Entry, Row, Target};
 use mq_proto::v1;
 use mq_proto::v1::group_service_client::GroupServiceClient;
@@ -59,19 +59,21 @@ pub(super) fn groups(run: &Run, cluster: &mut Cluster, entry: &mut Entry) -> Res
 /// The rules are spread over [`USERS_COUNT`] users.
 pub(super) fn rules(run: &Run, cluster: &mut Cluster, entry: &mut Entry) -> Result<()> {
     let name = |number| format!("user-{}", number % USERS_COUNT);
-    let administrator = |number| v1::CreateUserRequest {
-        name: name(number),
-        password: (number == 0).then(|| PASSWORD.to_owned()),
-        roles: vec!["admin".to_owned()],
-        ..Default::default()
-    };
-    let runtime = &cluster.runtime;
-    runtime.block_on(cluster.client.create_user(administrator(0)))?;
-    let credentials = Some(mq_client::Credentials::password(&name(0), PASSWORD));
+    let (password_file, broker) = (cluster.dir.path().join("admin.password"), &mut cluster.brokers[0]);
+    std::fs::write(&password_file, PASSWORD)?;
+    broker.set_variable("MQ__SECURITY__ADMIN_PASSWORD_FILE", &password_file);
+    broker.kill()?;
+    broker.start_again()?;
+    let (runtime, credentials) =
+        (&cluster.runtime, Some(mq_client::Credentials::password("admin", PASSWORD)));
     let options = mq_client::Options { credentials, ..Default::default() };
-    let client =
-        runtime.block_on(mq_client::Client::connect([cluster.brokers[0].grpc.to_string()], options))?;
-    (1..USERS_COUNT).try_for_each(|number| runtime.block_on(client.create_user(administrator(number))))?;
+    let client = retry(|| {
+        Ok(runtime.block_on(mq_client::Client::connect([broker.grpc.to_string()], options.clone()))?)
+    })?;
+    for number in 0..USERS_COUNT {
+        let user = v1::CreateUserRequest { name: name(number), ..Default::default() };
+        retry(|| Ok(runtime.block_on(client.create_user(user.clone()))?))?;
+    }
     let add = |number: usize| {
         let topic =
             v1::Resource { r#type: v1::ResourceType::Topic.into(), name: number.to_string(), prefix: false };

@@ -21,6 +21,9 @@ const WAKES_AT_ONCE_MAX: usize = 512;
 /// While so many replicas get ticks, as few as possible are woken. Otherwise turns would get so long that those which are
 /// awake hardly get their work done, and never sleep again.
 const TICKED_COUNT_GOAL: usize = 4_096;
+/// When a broker is down and very many replicas sleep, none is woken for so many ticks. Otherwise each step in the election
+/// of a busy partition would share its sync with hundreds of others.
+const HEAD_START_TICKS: usize = 5;
 /// How many replicas apply their retention in one tick.
 const RETENTIONS_PER_TICK_MAX: usize = 1_024;
 
@@ -33,6 +36,8 @@ pub(crate) struct Schedule {
     alarms: Alarms,
     /// The replicas that wait for their turn to be started or woken.
     to_wake: VecDeque<QuorumId>,
+    /// For how many more ticks they all wait.
+    head_start_ticks: usize,
     /// Whether this broker was fit to lead when `to_wake` was made.
     was_fit: bool,
     next_retention_ms: u64,
@@ -84,6 +89,7 @@ impl Engine {
     pub(crate) fn tick_replicas(&mut self, missed_ticks: usize, wall_ms: Option<i64>, turn: &mut Turn) {
         let is_fit = self.is_fit_to_lead();
         self.schedule.pulses.tick(is_fit, turn);
+        self.schedule.head_start_ticks = self.schedule.head_start_ticks.saturating_sub(1);
         self.follow_brokers();
         let Schedule { ticked, pulses, alarms, .. } = &mut self.schedule;
         ticked.extend(std::iter::from_fn(|| alarms.pop_due(turn.now)));
@@ -138,6 +144,10 @@ impl Engine {
                 self.touched.insert(*quorum);
             }
         }
+        // Not while any wait already, or a link that breaks again and again would keep them asleep.
+        if self.schedule.to_wake.is_empty() && self.sleeping_count() > WAKES_AT_ONCE_MAX {
+            self.schedule.head_start_ticks = HEAD_START_TICKS;
+        }
         self.schedule.pulses.peer_down(broker);
         self.follow_brokers();
     }
@@ -164,6 +174,7 @@ impl Engine {
         let room = TICKED_COUNT_GOAL.saturating_sub(self.schedule.ticked.len());
         let mut left_count = room.clamp(WAKES_AT_ONCE_MIN, WAKES_AT_ONCE_MAX);
         while left_count > 0
+            && self.schedule.head_start_ticks == 0
             && let Some(quorum) = self.schedule.to_wake.pop_front()
         {
             let Schedule { pulses, was_fit, .. } = &self.schedule;

@@ -396,6 +396,7 @@ fn assemble<D: Disk>(
                 state_set: set,
                 replicas: BTreeMap::new(),
                 unrecorded_synced: BTreeSet::new(),
+                unindexed: BTreeSet::new(),
                 cached_tail: CachedTail::new(options.cached_tail_bytes_max),
                 directories_to_move: BTreeMap::new(),
                 allocates_ahead: true,

@@ -159,6 +159,7 @@ impl<D: Disk> ShardStore<D> {
             let log = log_of(&mut self.replicas, write.quorum);
             let path = segment::segment_path(&dir, log.active.first_index(), log.active.number);
             let hints = log.write_hints(&self.options, pending.logs_count, self.allocates_ahead);
+            self.unindexed.extend(hints.syncs_file_system.then_some(write.quorum));
             report.written_bytes += log.append(entries, hints).map_err(failed("write to", &path))?;
             pending.to_sync.add_file(path, log.active.file.clone());
         }

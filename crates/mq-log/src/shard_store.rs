@@ -31,6 +31,8 @@ pub struct ShardStore<D: Disk> {
     pub(crate) replicas: BTreeMap<QuorumId, Box<Replica<D>>>,
     /// Replicas whose synced index has grown since the state file last got it (see [`SyncedIndex`]).
     pub(crate) unrecorded_synced: BTreeSet<QuorumId>,
+    /// Replicas whose newest index points may be in memory only.
+    pub(crate) unindexed: BTreeSet<QuorumId>,
     /// Deleted replicas whose directories still have to be moved, each with whether it goes to the quarantine.
     pub(crate) directories_to_move: BTreeMap<(QuorumId, ReplicaId), bool>,
     /// The newest bytes of all logs, which stay in the page cache.
@@ -221,13 +223,14 @@ impl<D: Disk> ShardStore<D> {
         self.allocates_ahead = allocates_ahead;
     }
 
-    /// Does what rounds have put off: writes synced indexes to the state file, without a sync, and moves directories of
+    /// Does what rounds have put off: writes index points and synced indexes, without a sync, and moves directories of
     /// deleted replicas that a full disk has kept in place. Call it after about a second without a round.
     ///
     /// Returns false if the disk is still too full for some of it. Call again later then.
     pub fn idle(&mut self) -> Result<bool, PersistError> {
         self.guarded(|store| {
             store.move_deleted_replicas()?;
+            store.write_waiting_points()?;
             if store.unrecorded_synced.is_empty() {
                 return Ok(store.directories_to_move.is_empty());
             }
@@ -242,6 +245,18 @@ impl<D: Disk> ShardStore<D> {
             }
             Ok(store.directories_to_move.is_empty())
         })
+    }
+
+    /// Their space was allocated with that of their frames.
+    fn write_waiting_points(&mut self) -> Result<(), PersistError> {
+        for quorum in std::mem::take(&mut self.unindexed) {
+            if let Some(log) = self.replicas.get_mut(&quorum).and_then(|replica| replica.log.as_mut()) {
+                log.active
+                    .write_points()
+                    .map_err(crate::allocate::failed("write to the index in", &log.dir))?;
+            }
+        }
+        Ok(())
     }
 
     /// Closes the store after writing and syncing the synced indexes.

@@ -114,7 +114,7 @@ impl Cluster {
             for (to, message) in std::mem::take(&mut self.brokers[from].sent) {
                 match message {
                     PeerMessage::Raft(_) | PeerMessage::Pulse(_) => self.carry(from, to, message),
-                    PeerMessage::Command(Command::AcceptReplica { replica, directory, .. }) => {
+                    PeerMessage::Command(Command::AcceptReplica { quorum: QUORUM, replica, directory }) => {
                         self.accept_replica(replica, directory);
                     }
                     PeerMessage::Command(command) => self.commands.push(command),

@@ -33,6 +33,11 @@ fn append_to_each(models: &mut [Model]) -> Vec<ReplicaWrite> {
 
 #[test]
 fn index_points_wait_in_memory_where_readers_find_them() {
+    check_waiting_points(SizedLog::roll);
+    check_waiting_points(|log| assert!(log.store.idle().unwrap()));
+}
+
+fn check_waiting_points(end_the_wait: fn(&mut SizedLog)) {
     let mut log = SizedLog::with(mq_log::Options { direct_write_bytes_min: Some(1), ..defaults() });
     log.append(2, &[60_000]);
     log.calls.take(&first_segment());
@@ -41,17 +46,17 @@ fn index_points_wait_in_memory_where_readers_find_them() {
     for (offset, written_count) in (1..).zip([1, 1, 1, 1, 1, 1, 1, 1, 10, 10]) {
         let write = ReplicaWrite { entries: log.entries(2, &[60_000]), ..log.model.write() };
         log.model.apply(&write);
-        log.store.persist_round([vec![write], append_to_each(&mut others)].concat()).unwrap();
+        log.store.persist_round([vec![write], append_to_each(&mut others)].concat()).expect("nothing fails");
         assert_eq!(points_count(&log), written_count, "offset {offset}");
         assert_eq!(
             log.len_bytes(&first_segment()),
             log.reader().size_bytes(),
             "no zeros, and no whole blocks"
         );
-        log.reader().meta_at(Offset(offset)).unwrap();
+        log.reader().meta_at(Offset(offset)).expect("it is sound");
         assert_eq!(log.calls.take(&first_segment()).reads[0].0, 136 + 60_000 * offset);
     }
-    log.roll();
+    end_the_wait(&mut log);
     assert_eq!(points_count(&log), 11);
 }
 

@@ -1,12 +1,12 @@
 //! Idle partitions sleep, and wake up when they must. Broker 1, at position 0, has the preferred leader.
 
-use super::{Cluster, QUORUM, elected};
-use crate::shell::base_offset;
+use super::{Cluster, QUORUM, elected, only_topic};
+use crate::shell::{DIRECTORY, base_offset};
 use mq_engine::api::{Acks, Request};
-use mq_engine::controller::Command;
+use mq_engine::controller::{Command, PartitionInfo};
 use mq_engine::{Input, PeerMessage, Pulse, Recipient};
 use mq_types::message::MessageKind;
-use mq_types::{BrokerId, Level, Offset, ShardId, Term, TopicId};
+use mq_types::{BrokerId, Level, Offset, PartitionId, QuorumId, ShardId, Term, TopicId};
 use std::collections::BTreeSet;
 
 #[derive(Default)]
@@ -180,4 +180,37 @@ fn a_leader_stays_awake_while_a_follower_that_answers_lacks_an_entry() {
         (cluster.brokers[2].views[&QUORUM].high_watermark, cluster.sleeping_counts()),
         (Offset(4), [1; 3])
     );
+}
+
+#[test]
+fn a_busy_partition_fails_over_before_many_sleeping_ones_even_if_their_broker_is_reported_again_and_again() {
+    let mut cluster = Cluster::start();
+    cluster.image.level = Level::FOURTH;
+    let partitions = &mut only_topic(&mut cluster.image).partitions;
+    for number in 1..=520 {
+        let quorum = QuorumId(QUORUM.0 + 2 * u64::from(number));
+        partitions.push(PartitionInfo { id: PartitionId(number), quorum, ..partitions[0].clone() });
+    }
+    cluster.publish_image();
+    cluster.settle();
+    for partition in &mut only_topic(&mut cluster.image).partitions {
+        partition.assignment.replicas.iter_mut().for_each(|it| it.accepted_directory = Some(DIRECTORY));
+    }
+    cluster.publish_image();
+    cluster.pass(3_000);
+    cluster.produce(0, 1, Acks::Majority);
+    cluster.pass(200);
+    assert_eq!(cluster.sleeping_counts(), [520; 3]);
+
+    cluster.isolated.insert(0);
+    let serving_counts = [(); 6].map(|()| {
+        [1, 2].into_iter().for_each(|at| cluster.tell(at, Input::PeerDown { broker: BrokerId(1) }));
+        cluster.pass(100);
+        cluster.brokers[1..]
+            .iter()
+            .flat_map(|broker| broker.views.values())
+            .filter(|view| view.serving)
+            .count()
+    });
+    assert_eq!(serving_counts, [1, 1, 1, 1, 513, 521]);
 }
