@@ -30,7 +30,17 @@ struct Flip {
     of: Option<(QuorumId, ReplicaId)>,
     file: PathBuf,
     bit: u64,
+    /// The bit's value before.
+    was_set: bool,
     target: Target,
+}
+
+impl Flip {
+    /// Whether the bit is still wrong in these contents of its file. The write after a direct one repeats the last block
+    /// from memory, and so restores it.
+    fn lasts_in(&self, bytes: &[u8]) -> bool {
+        is_set(bytes, self.bit) != self.was_set
+    }
 }
 
 /// What a flip has made corrupt.
@@ -112,7 +122,9 @@ impl BitFlips {
         for flip in self.of(of) {
             match &flip.target {
                 Target::Frame { frame, risks_replica } => {
-                    if segments.iter().any(|segment| segment.path == flip.file && is_in_log(frame, segment)) {
+                    if segments.iter().any(|segment| segment.path == flip.file && is_in_log(frame, segment))
+                        && disk.bytes(&flip.file).is_ok_and(|bytes| flip.lasts_in(&bytes))
+                    {
                         corruption.risks_replica |= risks_replica;
                         corruption.entries.push(frame.indexes.clone());
                     }
@@ -187,7 +199,7 @@ impl BitFlips {
                 let bit =
                     bit_in(if hides_header || random.one_in(4) { &header } else { &frame.bytes }, random);
                 let target = Target::Frame { frame: frame.clone(), risks_replica };
-                self.flip(disk, Flip { of: Some(of), file: segment.path.clone(), bit, target });
+                self.flip(disk, Some(of), segment.path.clone(), bit, target);
             }
         }
         self.flips.len() > count_before
@@ -210,7 +222,7 @@ impl BitFlips {
         }
         let bit = bit_in(&(0..contents.len() as u64), random);
         contents[(bit / 8) as usize] ^= 1 << (bit % 8);
-        self.flip(disk, Flip { of: Some(of), file, bit, target: Target::Snapshot { contents } });
+        self.flip(disk, Some(of), file, bit, Target::Snapshot { contents });
         true
     }
 
@@ -231,15 +243,23 @@ impl BitFlips {
         // A corrupt last block could pass for a torn write.
         let bytes = if random.one_in(3) { last } else { random.pick(&blocks) }.clone();
         let bit = bit_in(&bytes, random);
-        self.flip(disk, Flip { of: None, file, bit, target: Target::StateBlock { bytes } });
+        self.flip(disk, None, file, bit, Target::StateBlock { bytes });
         true
     }
 
-    fn flip(&mut self, disk: &MemDisk, flip: Flip) {
+    fn flip(
+        &mut self,
+        disk: &MemDisk,
+        of: Option<(QuorumId, ReplicaId)>,
+        file: PathBuf,
+        bit: u64,
+        target: Target,
+    ) {
         // A second flip would restore the bit.
-        if !self.in_file(&flip.file).any(|earlier| earlier.bit == flip.bit) {
-            disk.flip_bit(&flip.file, flip.bit).expect("the directory has just listed this file");
-            self.flips.push(flip);
+        if !self.in_file(&file).any(|earlier| earlier.bit == bit) {
+            let was_set = is_set(&disk.bytes(&file).expect("the directory has just listed this file"), bit);
+            disk.flip_bit(&file, bit).expect("it was just read");
+            self.flips.push(Flip { of, file, bit, was_set, target });
         }
     }
 
@@ -255,10 +275,16 @@ impl BitFlips {
     fn as_written(&self, disk: &MemDisk, file: &Path) -> Vec<u8> {
         let mut bytes = disk.bytes(file).expect("the directory has just listed this file");
         for flip in self.in_file(file) {
-            bytes[(flip.bit / 8) as usize] ^= 1 << (flip.bit % 8);
+            if flip.lasts_in(&bytes) {
+                bytes[(flip.bit / 8) as usize] ^= 1 << (flip.bit % 8);
+            }
         }
         bytes
     }
+}
+
+fn is_set(bytes: &[u8], bit: u64) -> bool {
+    bytes[(bit / 8) as usize] & (1 << (bit % 8)) != 0
 }
 
 fn bit_in(bytes: &Range<u64>, random: &mut Random) -> u64 {
