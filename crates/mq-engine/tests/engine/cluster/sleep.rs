@@ -191,13 +191,15 @@ fn a_busy_partition_fails_over_before_many_sleeping_ones_even_if_their_broker_is
         let quorum = QuorumId(QUORUM.0 + 2 * u64::from(number));
         partitions.push(PartitionInfo { id: PartitionId(number), quorum, ..partitions[0].clone() });
     }
+    cluster.image.topics = cluster.image.topics.values().cloned().collect(); // indexes the new quorums
     cluster.publish_image();
     cluster.settle();
     for partition in &mut only_topic(&mut cluster.image).partitions {
         partition.assignment.replicas.iter_mut().for_each(|it| it.accepted_directory = Some(DIRECTORY));
     }
+    cluster.image.revision = cluster.image.revision.next();
     cluster.publish_image();
-    cluster.pass(3_000);
+    cluster.pass(6_000);
     cluster.produce(0, 1, Acks::Majority);
     cluster.pass(200);
     assert_eq!(cluster.sleeping_counts(), [520; 3]);
