@@ -93,7 +93,8 @@ fn hole_of_one_frame<F: DiskFile>(active: &ActiveSegment<F>) -> io::Result<Optio
     // Whatever has zeroed a sector of the frame may have zeroed acknowledged frames after it too.
     let next = Walker::new(file.clone(), active.seed.clone(), end_position, len, Some(last)).step()?;
     let is_end_certain = matches!(next, Step::Frame(_))
-        || !torn_write::has_unwritten_sector(file, active.position, end_position)?;
+        || !torn_write::has_unwritten_sector(file, active.position, end_position)?
+        || identify(file, &active.seed, end_position, len)?.is_some_and(|next| next.header.follows(&last));
     Ok(is_end_certain.then_some(Hole { last, end_position }))
 }
 

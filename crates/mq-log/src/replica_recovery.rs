@@ -18,7 +18,7 @@ use crate::walk::Step;
 use crate::write_plan::NewSegment;
 use crate::{Options, producer_replay, snapshot};
 use mq_types::persist::{
-    LostReason, ProducerReplay, RecoveredEntry, RecoveredReplica, ReplicaHealth, Snapshot, Vote,
+    LostReason, ProducerReplay, RecoveredEntry, RecoveredReplica, ReplicaHealth, Snapshot, TrimPoint, Vote,
 };
 use mq_types::{Index, Offset, SegmentNumber, Term, TermHistory};
 use std::collections::BTreeSet;
@@ -220,11 +220,14 @@ pub(crate) fn recover<D: Disk>(
         examined;
     let (log, unlisted_files) = match state.health {
         ReplicaHealth::Sound | ReplicaHealth::Damaged => {
-            // A corrupt snapshot is dropped, so that the next one can have the same index.
-            state.snapshot_index = snapshot.as_ref().map(|snapshot| snapshot.index);
+            // A corrupt snapshot is dropped, unless nothing else would tell the next recovery that there was one.
+            let snapshot_index = snapshot.as_ref().map(|snapshot| snapshot.index);
+            let has_lost_snapshot =
+                snapshot_index != state.snapshot_index && is_trimmed_without_records(&state);
+            state.snapshot_index.take_if(|_| snapshot.is_none() && !has_lost_snapshot);
             if let Some(end) = readable_end.as_ref().filter(|_| state.quorum.is_partition()) {
-                producer_replay =
-                    producer_replay::read(disk, &dir, &segments, state.snapshot_index, end.commit)?;
+                producer_replay = producer_replay::read(disk, &dir, &segments, snapshot_index, end.commit)?;
+                producer_replay.has_lost_snapshot = has_lost_snapshot;
             }
             let files = disk.list(&dir).map_err(io_failed("list", &dir))?;
             let log = reopen_log(disk, &files, found_log, &mut state, readable_end.as_ref(), salts, options)?;
@@ -256,6 +259,12 @@ pub(crate) fn recover<D: Disk>(
         unlisted_files,
         synced_index_found: synced_index,
     })
+}
+
+fn is_trimmed_without_records(ReplicaState { quorum, start, .. }: &ReplicaState) -> bool {
+    quorum.is_partition()
+        && start.prev_index > TrimPoint::INITIAL.prev_index
+        && start.base_offset == Offset(0)
 }
 
 /// The segments that join without a gap from the log's start.

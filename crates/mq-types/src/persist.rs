@@ -323,6 +323,9 @@ pub struct ProducerReplay {
     pub controls: Vec<Bytes>,
     /// Whether a corrupt frame was met.
     pub has_corrupt_frame: bool,
+    /// Whether the snapshot is corrupt, in a log from which entries were trimmed, but no records. Such a log may also never
+    /// have had one.
+    pub has_lost_snapshot: bool,
 }
 
 /// The durable state of a replica after a restart.

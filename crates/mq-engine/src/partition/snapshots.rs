@@ -147,7 +147,8 @@ impl Partition {
 fn stored_queues(found: &RecoveredReplica) -> Option<QueueState> {
     let stored = found.snapshot.as_ref().and_then(|snapshot| decode_queues(&snapshot.data));
     // Without a snapshot, trimmed records show that there was one, and that it is lost.
-    let stored = stored.or_else(|| (found.start.base_offset == Offset(0)).then(QueueState::default));
+    let had_none = found.start.base_offset == Offset(0) && !found.producer_replay.has_lost_snapshot;
+    let stored = stored.or_else(|| had_none.then(QueueState::default));
     stored.map(|state| state.trimmed_to(found.start))
 }
 

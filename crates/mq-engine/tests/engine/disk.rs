@@ -239,6 +239,7 @@ impl Stored {
             commit,
             high_watermark: self.end_offset(commit),
             producer_replay: ProducerReplay {
+                has_lost_snapshot: false,
                 controls: replayed
                     .clone()
                     .filter_map(|entry| {

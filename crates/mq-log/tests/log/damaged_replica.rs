@@ -253,3 +253,35 @@ fn a_controller_replica_with_other_voters_outlives_a_corrupt_snapshot_or_committ
         }
     }
 }
+
+/// Without an append time, a frame ends in zeros. If only those reach into a sector, it looks as if that were not written.
+#[test]
+fn two_frames_in_a_row_with_a_flipped_byte_are_identified_wherever_a_sector_begins() {
+    let mut log = SizedLog::empty();
+    log.change(add_voters);
+    for term in 2..14 {
+        let mut entries = log.model.next_entries(term, &[0]);
+        (entries[0].body, entries[0].appended_at_ms) = (Body::NoOp, 0);
+        log.change(|write| write.entries = entries);
+    }
+    for pair in frames_of(&log.disk, &first_segment()).windows(2) {
+        let disk = crash_process(&log.disk.fork());
+        let flip = |bytes: &mut Vec<u8>| pair.iter().for_each(|(_, frame)| bytes[frame.start as usize] ^= 1);
+        disk.damage(&first_segment(), flip).unwrap();
+        let found = reopen(&disk, 2).1.remove(0);
+        assert_eq!((found.health, found.last_index), (Damaged, Index(13)), "{pair:?}");
+    }
+}
+
+#[test]
+fn every_recovery_tells_of_a_corrupt_snapshot_that_has_replaced_entries_without_records() {
+    let mut log = SizedLog::empty();
+    log.append_body(Body::NoOp);
+    log.change(snapshot_at(2, "queues"));
+    log.change(trim_to(2));
+    assert!(!log.restart().producer_replay.has_lost_snapshot);
+    log.disk.damage(&partition_files(&log.disk, ".snap")[0], |bytes| bytes[50] ^= 1).unwrap();
+    assert_eq!([(); 2].map(|()| log.restart().producer_replay.has_lost_snapshot), [true; 2]);
+    log.change(snapshot_at(2, "refilled"));
+    assert!(!log.restart().producer_replay.has_lost_snapshot);
+}

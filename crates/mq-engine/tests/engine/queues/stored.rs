@@ -122,3 +122,19 @@ fn a_partition_without_queues_misses_no_entry_when_its_whole_log_is_trimmed() {
     assert!(stored.snapshot.as_ref().unwrap().index < stored.start.prev_index);
     assert!(broker.crash().shards[0].engine.queue_state(QUORUM).unwrap().is_complete());
 }
+
+/// The trimmed entries may have created queues, although they have no records.
+#[test]
+fn entries_without_records_are_missed_if_their_snapshot_is_lost() {
+    let mut broker = Broker::founded(1);
+    broker.create_topic("a", 1, &[]);
+    for has_lost_snapshot in [false, true] {
+        let mut recovered = broker.shards[0].disk.recover();
+        let found = recovered.iter_mut().find(|found| found.quorum == QUORUM).unwrap();
+        (found.start.prev_index, found.start.prev_term) = (found.last_index, found.vote.term);
+        (found.commit, found.tail) = (found.last_index, Vec::new());
+        found.producer_replay = mq_types::persist::ProducerReplay { has_lost_snapshot, ..Default::default() };
+        let engine = mq_engine::Engine::new(broker.options.clone(), recovered).unwrap();
+        assert_eq!(engine.queue_state(QUORUM).unwrap().is_complete(), !has_lost_snapshot);
+    }
+}
