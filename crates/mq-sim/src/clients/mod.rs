@@ -36,6 +36,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use transactions::{LEDGER, TransactionCall, Transactions};
 
+/// A coordinator holds a join for half a second, and answers at its next tick.
+const JOIN_TIMEOUT_US_MIN: u64 = 650_000;
+
 /// The topics that have clients and judges of their own. All other clients leave them alone.
 pub(crate) const HIDDEN_TOPICS: [&str; 4] =
     [LEDGER, crate::job::JOBS, publishers::TOPICS[0], publishers::TOPICS[1]];
@@ -208,10 +211,13 @@ impl Clients {
         self.last_call += 1;
         let call = CallId(self.last_call);
         let now_us = io.context.now_us();
-        // To give up on a heartbeat that the coordinator may still hold is one more fault, and must end with the others.
+        // To give up on a request that the coordinator may still hold is one more fault, and must end with the others.
         let held_us = match &request {
             ClientRequest::Group { request, .. } if self.healed_at_us.is_some() => match &**request {
                 mq_engine::groups::Request::Heartbeat(heartbeat) => u64::from(heartbeat.max_wait_ms) * 1_000,
+                mq_engine::groups::Request::Join(_) => {
+                    JOIN_TIMEOUT_US_MIN.saturating_sub(self.config.load.timeout_us)
+                }
                 _ => 0,
             },
             _ => 0,
