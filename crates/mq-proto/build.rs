@@ -5,7 +5,7 @@ use std::{env, error::Error, fs, path::PathBuf};
 use protox::{prost::Message, prost_reflect::DescriptorPool};
 
 /// The files with services that brokers serve, and their imports.
-const FILES: [&str; 11] = [
+const FILES: [&str; 13] = [
     "mq/v1/access_service.proto",
     "mq/v1/admin_service.proto",
     "mq/v1/cluster_service.proto",
@@ -16,6 +16,8 @@ const FILES: [&str; 11] = [
     "mq/v1/producer_service.proto",
     "mq/v1/queue_service.proto",
     "mq/v1/record.proto",
+    "mq/v1/search_service.proto",
+    "mq/v1/stats_service.proto",
     "mq/v1/transaction_service.proto",
 ];
 

@@ -12,6 +12,7 @@ use crate::policy::{Policy, Rights};
 use crate::quota::Usages;
 use crate::session::{Principal, Proof, Session};
 use crate::token::Tokens;
+use crate::verified::VerifiedPasswords;
 use arc_swap::ArcSwap;
 use mq_engine::access::{ADMIN_ROLE, Access, Mode, Operation, Rule};
 use mq_engine::api::Error;
@@ -53,6 +54,8 @@ pub struct Authority {
     pub(crate) changes: watch::Sender<()>,
     pub(crate) hasher: Hasher,
     pub(crate) lockout: Arc<Mutex<Lockout>>,
+    /// Locked only on the thread of the hasher.
+    pub(crate) verified: Arc<Mutex<VerifiedPasswords>>,
     pub(crate) tokens: Option<Tokens>,
     pub(crate) audit: Audit,
     pub(crate) usages: Usages,
@@ -71,6 +74,7 @@ impl Authority {
             changes: watch::Sender::new(()),
             hasher: Hasher::start()?,
             lockout: Arc::default(),
+            verified: Arc::default(),
             audit: Audit::default(),
             usages: Usages::default(),
         })

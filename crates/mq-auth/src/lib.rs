@@ -1,7 +1,7 @@
 //! Finds out who a client is, and decides what it may do; the same for all protocols.
 //!
 //! Reading order: `session` (who is calling), `authority` (the one object that a broker has), `policy` (the compiled
-//! rules), `login` (the three ways to log in, with `password`, `lockout`, `token`, `key_set`, `download` and
+//! rules), `login` (the ways to log in, with `password`, `verified`, `lockout`, `ticket`, `token`, `key_set`, `download` and
 //! `certificate_rules`), `sasl` (the same for Kafka and AMQP), `connection` (remembers logins), `audit`, `quota`. The
 //! users and rules themselves are part of the cluster's metadata, in `mq-engine`.
 
@@ -22,7 +22,9 @@ mod policy;
 mod quota;
 pub mod sasl;
 mod session;
+mod ticket;
 mod token;
+mod verified;
 
 pub use address::choose_eviction;
 pub use amqp_name::{AmqpName, after_host, in_topic_name};
@@ -36,6 +38,7 @@ pub use password::{Hash, Password, yield_to_clients};
 pub use permission::{Need, Permission};
 pub use quota::Meter;
 pub use session::Session;
+pub use ticket::Ticket;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

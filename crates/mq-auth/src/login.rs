@@ -1,4 +1,4 @@
-//! Logs a client in: by password, by token or by certificate.
+//! Logs a client in: by password, by ticket, by token or by certificate.
 
 use crate::audit::Outcome;
 use crate::authority::Authority;
@@ -6,6 +6,7 @@ use crate::lockout::{Failure, Pair};
 use crate::password::{Hash, Password};
 use crate::policy::Policy;
 use crate::session::{Login, Principal, Proof, Rejection, Session};
+use crate::ticket;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use mq_engine::access::{PasswordKeys, ScramKeys};
 use mq_tls::Certificate;
@@ -131,6 +132,9 @@ impl Authority {
         let policy = self.policy.load_full();
         let login = match credentials.0 {
             Shown::Password { user, password } => self.check_password(&policy, client, user, password).await,
+            Shown::Token(token) if token.starts_with(ticket::PREFIX) => {
+                ticket::verify(&policy, &token).map_err(Rejected::because)
+            }
             Shown::Token(token) => self.check_token(&token).await,
             Shown::PasswordOrToken { user, secret } => {
                 self.check_password_or_token(&policy, client, user, &secret).await
@@ -230,13 +234,13 @@ impl Authority {
     ) -> Result<Login, Rejected> {
         let keys = stored_keys(policy, &user, Hash::Sha256);
         let (salt, pair) = (keys.salt.clone(), Pair::new(client.ip(), &keys.salt));
-        let lockout = Arc::clone(&self.lockout);
+        let (lockout, verified) = (Arc::clone(&self.lockout), Arc::clone(&self.verified));
         let checked = async {
             lockout.lock().check(&pair)?;
             // Checked again in turn, or a thousand guesses at once would all pass before the first has failed.
             let in_turn = move || {
                 lockout.lock().check(&pair)?;
-                let is_right = password.matches(&keys);
+                let is_right = verified.lock().matches(&password, &keys);
                 lockout.lock().note(pair, is_right)
             };
             self.hasher.run_for(client.ip(), in_turn).await

@@ -125,7 +125,9 @@ impl Policy {
                 Ok(Rights { token: Some(Arc::clone(token)), ..rights })
             }
             (Proof::Recorded { is_deleted: true, .. }, _) | (_, None) => Err("its user was deleted"),
-            (Proof::Password { salt }, Some(user)) if user.salt.as_ref() != Some(salt) => {
+            (Proof::Password { salt } | Proof::Ticket { salt, .. }, Some(user))
+                if user.salt.as_ref() != Some(salt) =>
+            {
                 Err("its password was changed")
             }
             _ => Ok(rights),

@@ -45,6 +45,8 @@ pub(crate) struct Login {
 pub(crate) enum Proof {
     /// The password with this salt.
     Password { salt: Vec<u8> },
+    /// A ticket for the password with this salt.
+    Ticket { salt: Vec<u8>, expires_at_ms: i64 },
     /// A certificate of a user who exists.
     Certificate { expires_at_ms: i64 },
     /// The newest token that the client has shown. All copies of its session see a renewal.
@@ -68,7 +70,9 @@ impl Login {
     pub(crate) fn expires_at_ms(&self) -> Option<i64> {
         match &self.proof {
             Proof::Password { .. } | Proof::Recorded { .. } => None,
-            Proof::Certificate { expires_at_ms } => Some(*expires_at_ms),
+            Proof::Certificate { expires_at_ms } | Proof::Ticket { expires_at_ms, .. } => {
+                Some(*expires_at_ms)
+            }
             Proof::Token(token) => Some(token.load().expires_at_ms),
         }
     }
@@ -138,11 +142,12 @@ impl Session {
         self.login().map(|login| login.user.as_str())
     }
 
-    /// How the client has logged in: `password`, `certificate`, `token` or `socket`. `None`: it has not.
+    /// How the client has logged in: `password`, `ticket`, `certificate`, `token` or `socket`. `None`: it has not.
     pub fn method(&self) -> Option<&'static str> {
         match (&self.principal, self.login().map(|login| &login.proof)) {
             (Principal::Local, _) => Some("socket"),
             (_, Some(Proof::Password { .. })) => Some("password"),
+            (_, Some(Proof::Ticket { .. })) => Some("ticket"),
             (_, Some(Proof::Certificate { .. })) => Some("certificate"),
             (_, Some(Proof::Token(_))) => Some("token"),
             (_, Some(Proof::Recorded { .. }) | None) => None,

@@ -4,6 +4,7 @@
 
 use crate::coordinators::Coordinators;
 use crate::health::{self};
+use crate::history::History;
 use crate::metrics::Measured;
 use crate::open_connections::{ListedConnection, OpenConnections};
 use crate::producer_ids::ProducerIds;
@@ -11,6 +12,7 @@ use crate::queueing::Queues;
 use crate::shared_limits::{Connections, WatchedLimits};
 use crate::shutdown::EndOnDrop;
 use crate::survey::Surveyor;
+use crate::totals;
 use crate::transactions::Transactions;
 use futures::future::BoxFuture;
 use mq_auth::Session;
@@ -54,6 +56,7 @@ pub(crate) struct Parts {
     pub(crate) queues: Arc<Queues>,
     pub(crate) surveyor: Arc<Surveyor>,
     pub(crate) measured: Measured,
+    pub(crate) history: Arc<History>,
     pub(crate) settings: Settings,
     pub(crate) kafka_endpoints: Vec<String>,
     pub(crate) connections: Connections,
@@ -149,5 +152,17 @@ impl Services for Parts {
 
     fn connections(&self, call: &call::Connections) -> response::Connections {
         self.open_connections.select(call, None)
+    }
+
+    fn totals(&self, call: call::Totals) -> response::Totals {
+        let rate = |metric, topic| self.history.latest_rate(metric, topic);
+        match call.of_queues {
+            true => response::Totals { queues: totals::of_queues(&self.node), topics: Vec::new() },
+            false => response::Totals { topics: totals::of_topics(&self.node, rate), queues: Vec::new() },
+        }
+    }
+
+    fn history(&self, call: &call::History) -> response::History {
+        self.history.read(call)
     }
 }

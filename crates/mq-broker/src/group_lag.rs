@@ -6,7 +6,7 @@
 use crate::survey::Surveyor;
 use futures::StreamExt;
 use mq_auth::Session;
-use mq_engine::controller::Image;
+use mq_engine::controller::{Image, Topic};
 use mq_engine::groups::{self, GroupDescription};
 use mq_node::forward::calls;
 use mq_node::{Bounds, Position, REPORT_WAIT, ResolvedPartition, Tail};
@@ -62,7 +62,30 @@ impl PartitionLag {
     }
 }
 
+/// The lag in some partitions together. A figure is `None` if it is unknown for one of them.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Lag {
+    /// The sum of [`PartitionLag::lag_records`].
+    pub records: Option<u64>,
+    /// The highest [`PartitionLag::lag_ms`].
+    pub ms: Option<u64>,
+}
+
+impl Lag {
+    pub(crate) fn of(partitions: &[PartitionLag]) -> Lag {
+        Lag {
+            records: partitions.iter().map(PartitionLag::lag_records).sum(),
+            ms: partitions.iter().try_fold(0, |most, lag| Some(lag.lag_ms?.unsigned_abs().max(most))),
+        }
+    }
+}
+
 impl GroupStatus {
+    /// The partitions of each topic.
+    pub(crate) fn by_topic(&self) -> impl Iterator<Item = &[PartitionLag]> {
+        self.partitions.chunk_by(|one, next| one.partition.topic.id == next.partition.topic.id)
+    }
+
     /// A group whose lag is not measured yet.
     pub(crate) fn new(image: &Image, group: GroupDescription) -> GroupStatus {
         let offsets =
@@ -71,10 +94,8 @@ impl GroupStatus {
             let all = member.assignment.partitions.iter().chain(&member.assignment.revoking);
             all.map(|held| (held.partition, (&member.id, held.changed_at_ms)))
         }));
-        let topics = offsets.keys().chain(holders.keys()).filter_map(|key| image.topics.get(&key.topic()));
-        let live = topics.filter(|topic| topic.deleted_at_ms.is_none()).map(|topic| (&topic.name, topic));
         let mut partitions = Vec::new();
-        for topic in BTreeMap::from_iter(live).into_values() {
+        for topic in topics_of(image, &group) {
             partitions.extend(topic.partitions.iter().map(|info| {
                 let key = groups::TopicPartition::new(topic.id, info.id);
                 let (offset, holder) = (offsets.get(&key), holders.get(&key).copied());
@@ -95,6 +116,16 @@ impl GroupStatus {
         }
         GroupStatus { group, partitions }
     }
+}
+
+/// The live topics in which a group has an offset or a member, by name.
+pub(crate) fn topics_of<'a>(image: &'a Image, group: &GroupDescription) -> Vec<&'a Arc<Topic>> {
+    let held =
+        group.members.iter().flat_map(|it| it.assignment.partitions.iter().chain(&it.assignment.revoking));
+    let partitions = group.offsets.iter().map(|it| it.position.partition).chain(held.map(|it| it.partition));
+    let topics = partitions.filter_map(|partition| image.topics.get(&partition.topic()));
+    let live = topics.filter(|topic| topic.deleted_at_ms.is_none()).map(|topic| (&topic.name, topic));
+    BTreeMap::from_iter(live).into_values().collect()
 }
 
 impl Surveyor {

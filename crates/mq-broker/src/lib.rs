@@ -1,10 +1,10 @@
 //! The broker that front ends call: sessions and their permissions, topics, groups, queues and transactions.
 //!
 //! Reading order:
-//! 1. `session`: what a client can call, and the permission that each call needs. [`cursor`] is for readers.
+//! 1. `session`: what a client can call, and the permission that each call needs. [`cursor`] and [`search`] are for readers.
 //! 2. `broker` (the parts), `start` and `shutdown`.
 //! 3. The parts: `coordinators`, `transactions` with `orphans`, `producer_ids`, `queueing` with [`amqp`], and `survey`
-//!    with `group_lag` and `diagnosis`.
+//!    with `group_lag` and `diagnosis`. `history` and `totals` are for overviews.
 //!
 //! The shards, the disk and the other brokers are in `mq-node`, and the rules in `mq-engine`.
 
@@ -20,6 +20,7 @@ mod first_administrator;
 mod group_lag;
 mod health;
 mod held_back;
+mod history;
 mod metadata;
 mod metrics;
 mod open_connections;
@@ -28,17 +29,20 @@ mod produce;
 mod producer_ids;
 mod queueing;
 mod quotas;
+pub mod search;
 mod session;
 mod shared_limits;
 mod shutdown;
 mod start;
 mod stop_check;
 mod survey;
+mod totals;
 mod transactions;
 
 pub use broker::{Broker, Settings};
 pub use each_broker::Answers;
-pub use group_lag::{GroupStatus, PartitionLag};
+pub use group_lag::{GroupStatus, Lag, PartitionLag};
+pub use history::{Metric, SERIES_PER_CALL_MAX};
 pub use mq_auth::Session;
 pub use mq_engine::fetch::Isolation;
 pub use mq_engine::partition::RESUMING_PRODUCERS;
@@ -49,6 +53,7 @@ pub use mq_node::{
     FoundOffset, Limits, Metrics, OffsetSpec, Options, PeerStatus, RecoverError, ResolvedPartition,
     ScrubOptions, StartError, StopError, SurvivingBroker, TopicPartition, WhenFull, wall_ms,
 };
+pub use mq_peer::wire::response::{QueueTotals, TopicTotals};
 pub use mq_peer::{BROKERS_MAX, Objection, RecoveryPlan};
 pub use mq_tls as tls;
 pub use open_connections::{ConnectionId, ListedConnection, PROTOCOLS};
@@ -60,8 +65,9 @@ pub use queueing::{
 pub use quotas::ReadCharge;
 pub use session::{
     AccessCalls, BrokerSession, ClientConnection, ConfigCalls, ConnectionFilter, DiagnosisCalls, DiskUse,
-    Enlisted, FoundRecord, GroupCalls, OperationCalls, PartitionDiskUse, Permissions, QueueCalls,
-    RecoveredPartition, RecoveryOptions, SelectedConnections, TopicDiskUse, TransactionCalls,
+    Enlisted, FoundRecord, GroupCalls, GroupLags, OperationCalls, PartitionDiskUse, Permissions, QueueCalls,
+    RecoveredPartition, RecoveryOptions, Samples, SelectedConnections, SeriesName, StatsCalls, TopicDiskUse,
+    TransactionCalls,
 };
 pub use shared_limits::{Connections, CountedConnection};
 pub use stop_check::{AffectedQuorum, AffectedQuorums, StopCheck};

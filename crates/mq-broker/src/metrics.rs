@@ -2,7 +2,7 @@
 
 mod groups;
 mod partitions;
-mod queues;
+pub(crate) mod queues;
 
 use crate::api::Error;
 use mq_auth::Session;

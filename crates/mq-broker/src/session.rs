@@ -4,7 +4,7 @@
 //! works on every broker: what needs the leader is forwarded to it.
 //!
 //! This file has the calls on topics and records. `subjects` leads to the others: groups, queues, transactions, configs,
-//! access, diagnosis and operations.
+//! access, diagnosis, stats and operations.
 //!
 //! Each call checks its permission in this module, before it does anything, so no front end can forget to. Every call
 //! that returns a `Result` can therefore also fail with UNAUTHENTICATED, SESSION_EXPIRED or FORBIDDEN.
@@ -21,6 +21,7 @@ mod login;
 mod operations;
 mod permissions;
 mod queues;
+mod stats;
 mod subjects;
 mod timestamps;
 mod transactions;
@@ -35,6 +36,7 @@ pub use groups::GroupCalls;
 pub use operations::{OperationCalls, RecoveredPartition, RecoveryOptions};
 pub use permissions::Permissions;
 pub use queues::QueueCalls;
+pub use stats::{GroupLags, Samples, SeriesName, StatsCalls};
 pub use timestamps::FoundRecord;
 pub use transactions::{Enlisted, TransactionCalls};
 
@@ -450,7 +452,7 @@ impl BrokerSession {
         self.count_if_error(self.permissions().authorize(permission))
     }
 
-    fn require_topic(&self, operation: Operation, name: &str) -> Result<(), Error> {
+    pub(crate) fn require_topic(&self, operation: Operation, name: &str) -> Result<(), Error> {
         self.count_if_error(self.permissions().authorize_topic(operation, name))
     }
 

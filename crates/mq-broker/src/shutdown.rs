@@ -6,6 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+/// How long a stop waits for the history to be saved.
+const HISTORY_WAIT: Duration = Duration::from_millis(500);
+
 impl Broker {
     /// For a program that ends some clients' connections before it calls [`Broker::stop`]: from here on, the records of
     /// consumers that end count no attempt.
@@ -22,6 +25,8 @@ impl Broker {
     /// Stopping took too long, or the logs could not be closed. Nothing acknowledged is lost by that.
     pub async fn stop(&self, within: Duration) -> Result<(), StopError> {
         self.expect_stop();
+        // A disk that hangs must not keep this broker from handing its partitions over.
+        _ = tokio::time::timeout(HISTORY_WAIT, Arc::clone(&self.parts.history).close()).await;
         self.parts.node.stop(within).await
     }
 }

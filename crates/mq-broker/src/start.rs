@@ -3,6 +3,7 @@
 use crate::broker::{Broker, Parts, Settings};
 use crate::coordinators::Coordinators;
 use crate::first_administrator::create_first_administrator;
+use crate::history::History;
 use crate::metrics::{BrokerMetrics, Measured};
 use crate::producer_ids::ProducerIds;
 use crate::queueing::{Maintenance, Queues};
@@ -79,6 +80,7 @@ async fn start(
         queues: Arc::new(Queues::new(node(), Arc::clone(&producer_ids))),
         producer_ids,
         surveyor: Arc::new(Surveyor::new(node())),
+        history: Arc::new(History::open(node(), measured.clone(), &options.data_dir)),
         measured,
         settings: Settings {
             segment_bytes_default: options.segment_size_bytes_max,
@@ -111,6 +113,7 @@ fn start_tasks(options: &Options, parts: &Parts) {
     let measuring = parts.measured.groups.clone().measure(Arc::clone(&parts.surveyor), interval);
     let (stopping, transactions) = (|| parts.node.stopping.clone(), || Arc::clone(&parts.transactions));
     tokio::spawn(stopping().run_until_cancelled_owned(measuring));
+    tokio::spawn(stopping().run_until_cancelled_owned(Arc::clone(&parts.history).run()));
     tokio::spawn(stopping().run_until_cancelled_owned(transactions().end_overdue_transactions()));
     tokio::spawn(stopping().run_until_cancelled_owned(transactions().end_orphans()));
     tokio::spawn(stopping().run_until_cancelled_owned(Maintenance::run(Arc::clone(&parts.queues))));

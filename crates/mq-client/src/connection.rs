@@ -11,6 +11,7 @@ use mq_proto::v1::{
     cluster_service_client::ClusterServiceClient, consumer_service_client::ConsumerServiceClient,
     exchange_service_client::ExchangeServiceClient, group_service_client::GroupServiceClient,
     producer_service_client::ProducerServiceClient, queue_service_client::QueueServiceClient,
+    search_service_client::SearchServiceClient, stats_service_client::StatsServiceClient,
     transaction_service_client::TransactionServiceClient,
 };
 use tonic::{
@@ -160,6 +161,8 @@ impl Connection {
         cluster: ClusterServiceClient,
         transaction: TransactionServiceClient,
         exchange: ExchangeServiceClient,
+        search: SearchServiceClient,
+        stats: StatsServiceClient,
         group: GroupServiceClient,
         queue: QueueServiceClient,
         consumer: ConsumerServiceClient,

@@ -95,7 +95,9 @@ mod producer;
 mod queue_consumer;
 mod queues;
 mod reader;
+mod search;
 mod security;
+mod stats;
 mod transactions;
 
 pub use client::Client;
@@ -107,4 +109,5 @@ pub use options::{DEFAULT_ENDPOINT, Options};
 pub use producer::{Ack, BatchAck, BatchDelivery, Delivery, Producer, ProducerOptions, ProducerRecord};
 pub use queue_consumer::{QueueConsumer, QueueEvent, QueueOptions};
 pub use reader::{Reader, ReaderOptions};
+pub use search::Search;
 pub use security::{Credentials, Tls};

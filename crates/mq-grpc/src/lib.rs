@@ -3,17 +3,20 @@
 //!
 //! `server` combines two halves: `services` (one file per service) and `transport` (logins, and the memory for
 //! requests and responses). `status` is the only place where an error becomes a gRPC status. `transport` makes a
-//! `call` of each request, and the services answer it.
+//! `call` of each request, and the services answer it. `gateway` lets the HTTP API call them too.
 
 mod call;
+mod gateway;
 mod server;
 mod services;
 mod starting;
 mod status;
 mod transport;
 
+pub use gateway::{Gateway, Services, Web};
 pub use server::Grpc;
 pub use starting::serve_while_starting;
+pub use status::status;
 
 #[cfg(test)]
 mod tests;

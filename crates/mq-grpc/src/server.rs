@@ -1,6 +1,7 @@
 //! The gRPC server: all services on one port.
 
 use crate::call::{Call, Shared};
+use crate::gateway::{Gateway, Web};
 use crate::services::access::Access;
 use crate::services::admin::Admin;
 use crate::services::cluster::Cluster;
@@ -9,10 +10,14 @@ use crate::services::exchange::Exchange;
 use crate::services::group::Group;
 use crate::services::producer::Producer;
 use crate::services::queue::Queue;
+use crate::services::search::Searches;
+use crate::services::stats::Stats;
 use crate::services::transaction::Transactions;
 use crate::transport::calls::Calls;
+use crate::transport::guard::is_call;
 use crate::transport::logins::{self, HEALTH_CHECK};
 use crate::transport::request_body;
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use http::{HeaderName, Method};
 use mq_broker::tls::Port;
@@ -25,6 +30,8 @@ use mq_proto::v1::exchange_service_server::ExchangeServiceServer;
 use mq_proto::v1::group_service_server::GroupServiceServer;
 use mq_proto::v1::producer_service_server::ProducerServiceServer;
 use mq_proto::v1::queue_service_server::QueueServiceServer;
+use mq_proto::v1::search_service_server::SearchServiceServer;
+use mq_proto::v1::stats_service_server::StatsServiceServer;
 use mq_proto::v1::transaction_service_server::TransactionServiceServer;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -33,7 +40,7 @@ use tonic::server::NamedService;
 use tonic::service::Routes;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
-use tower::ServiceBuilder;
+use tower::{ServiceBuilder, ServiceExt};
 
 const PROTOCOL: HttpProtocol = HttpProtocol {
     name: "grpc",
@@ -50,6 +57,8 @@ pub struct Grpc {
     pub public_health_checks: bool,
     /// The web pages that may call, and the host names under which the broker is called.
     pub http: HttpOptions,
+    /// The HTTP API and the console. `None`: only gRPC and grpc-web are served.
+    pub web: Option<Arc<dyn Web>>,
     /// A socket that is served too, where root and the user of this process are administrators without a login.
     pub socket: Option<UnixListener>,
     /// Connections that were accepted on the port while the broker started, and not read from.
@@ -62,7 +71,7 @@ impl FrontEnd for Grpc {
     }
 }
 
-async fn run(Grpc { public_health_checks, http, socket, held }: Grpc, mut ports: Ports) {
+async fn run(Grpc { public_health_checks, http, web, socket, held }: Grpc, mut ports: Ports) {
     let pool = Arc::clone(&ports.pool);
     let broker = &pool.broker;
     let shared = Arc::new(Shared { limits: pool.limits, ..Shared::default() });
@@ -85,19 +94,29 @@ async fn run(Grpc { public_health_checks, http, socket, held }: Grpc, mut ports:
         .add_service(ClusterServiceServer::new(Cluster))
         .add_service(GroupServiceServer::new(Group))
         .add_service(QueueServiceServer::new(Queue))
+        .add_service(SearchServiceServer::new(Searches))
+        .add_service(StatsServiceServer::new(Stats))
         .add_service(TransactionServiceServer::new(Transactions))
         .prepare();
     let request_budget = pool.request_budget.clone();
+    let gateway = Gateway { routes: routes.clone(), request_budget: request_budget.clone() };
     let routes =
         ServiceBuilder::new().map_request(move |request| meter(&request_budget, request)).service(routes);
     let guard = Arc::new(HttpGuard::new("grpc", http));
-    let cors = guard.cors([Method::POST]).expose_headers(EXPOSED_HEADERS.map(HeaderName::from_static));
-    let calls = ServiceBuilder::new()
-        .map_request(|request: http::Request<hyper::body::Incoming>| request.map(tonic::body::Body::new))
-        .layer_fn(|inner| Calls::new(inner, &pool, Arc::clone(&guard), Arc::clone(&shared)))
-        .layer(cors)
+    let cors =
+        guard.cors([Method::GET, Method::POST]).expose_headers(EXPOSED_HEADERS.map(HeaderName::from_static));
+    let grpc = ServiceBuilder::new()
         .layer(tonic_web::GrpcWebLayer::new())
         .service_fn(move |request| logins::serve(routes.clone(), request, public_health_checks));
+    let served_web = web.clone();
+    let calls = ServiceBuilder::new()
+        .map_request(|request: http::Request<hyper::body::Incoming>| request.map(tonic::body::Body::new))
+        .layer_fn(|inner| Calls::new(inner, &pool, Arc::clone(&guard), Arc::clone(&shared), web.clone()))
+        .layer(cors)
+        .service_fn(move |request| match served_web.as_ref().filter(|_| !is_call(&request)) {
+            Some(web) => Arc::clone(web).serve(request, gateway.clone()).map(Ok).left_future(),
+            None => grpc.clone().oneshot(request).right_future(),
+        });
     let report_health = async move {
         if let Some(caught_up) = caught_up
             && stopped.run_until_cancelled(caught_up).await.is_some()
@@ -129,7 +148,7 @@ fn meter(
 const HEALTH_REQUEST_BYTES_MAX: usize = 1_024;
 
 /// The names whose health grpc.health.v1 reports: the whole server, and every service.
-const HEALTH_NAMES: [&str; 10] = [
+const HEALTH_NAMES: [&str; 12] = [
     "",
     AccessServiceServer::<Access>::NAME,
     ProducerServiceServer::<Producer>::NAME,
@@ -139,6 +158,8 @@ const HEALTH_NAMES: [&str; 10] = [
     ExchangeServiceServer::<Exchange>::NAME,
     GroupServiceServer::<Group>::NAME,
     QueueServiceServer::<Queue>::NAME,
+    SearchServiceServer::<Searches>::NAME,
+    StatsServiceServer::<Stats>::NAME,
     TransactionServiceServer::<Transactions>::NAME,
 ];
 
@@ -163,12 +184,15 @@ fn reflection() -> tonic_reflection::server::Builder<'static> {
         .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
 }
 
-/// The headers in which a web page finds the reason of a failed call.
-const EXPOSED_HEADERS: [&str; 6] = [
+/// The headers in which a web page finds the reason of a failed call, and where to read on.
+const EXPOSED_HEADERS: [&str; 9] = [
     "grpc-status",
     "grpc-message",
     "grpc-status-details-bin",
     "mq-reason",
     "mq-retriable",
     "mq-retry-after-ms",
+    "retry-after",
+    "mq-cursor",
+    "mq-more",
 ];

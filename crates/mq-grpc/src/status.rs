@@ -68,7 +68,7 @@ pub(crate) fn counted(error: Error) -> Failure {
 }
 
 /// The status for an error that the broker has counted already.
-pub(crate) fn status(error: &Error) -> Status {
+pub fn status(error: &Error) -> Status {
     build(error, None)
 }
 

@@ -45,7 +45,7 @@ impl Router {
         let bounds = self.bounds(caller, partition).await?;
         let read = self.batches_from_copies(caller, partition, bounds, from, bytes_max).await?;
         let ReadBatches { batches, next_offset, .. } = read.ok_or(error)?;
-        self.local.replicas.metrics.count_fetched(&batches);
+        self.local.replicas.metrics.count_fetched(partition.quorum, &batches);
         Ok(Fetched { batches, next_offset, bounds })
     }
 

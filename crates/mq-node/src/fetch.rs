@@ -63,7 +63,7 @@ impl LocalReads {
             }
         };
         assert!(next_offset <= until.max(from), "read up to {next_offset}, beyond {until}");
-        self.replicas.metrics.count_fetched(&batches);
+        self.replicas.metrics.count_fetched(partition.quorum, &batches);
         Ok(Fetched { batches, next_offset, bounds })
     }
 

@@ -30,6 +30,10 @@ pub trait Services: Send + Sync {
     fn deliver_reply(&self, call: call::DirectReply) -> bool;
     /// Lists or closes connections of clients.
     fn connections(&self, call: &call::Connections) -> response::Connections;
+    /// Sums over the partitions that this broker leads.
+    fn totals(&self, call: call::Totals) -> response::Totals;
+    /// This broker's samples.
+    fn history(&self, call: &call::History) -> response::History;
 }
 
 /// What brokers should report.

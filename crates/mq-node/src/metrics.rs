@@ -4,11 +4,13 @@ mod open_files;
 pub(crate) mod peers;
 pub(crate) mod security;
 
+use crate::traffic::Traffic;
 use mq_log::compaction::CompactionStep;
 use mq_log::healing::HealingStep;
 use mq_types::compaction::CompactionReport;
-use mq_types::{Batch, ErrorReason, ShardId};
+use mq_types::{Batch, ErrorReason, QuorumId, ShardId};
 use open_files::OpenFiles;
+use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
@@ -17,6 +19,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Metric, Registry, Unit};
 use std::sync::atomic::AtomicU64;
+use std::time::Duration;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub(crate) struct ByShard {
@@ -34,6 +37,7 @@ macro_rules! metrics {
         /// The metrics of one broker.
         pub struct Metrics {
             registry: Registry,
+            traffic: Mutex<Traffic>,
             $(pub(crate) $name: $type,)+
         }
 
@@ -45,7 +49,7 @@ macro_rules! metrics {
                 let own = registry.sub_registry_with_prefix("mq");
                 $(let $name = register(own, stringify!($name), $help, metrics!(@new $type $(, $buckets)?));)+
                 collectors.into_iter().for_each(|collector| own.register_collector(collector));
-                Metrics { registry, $($name),+ }
+                Metrics { registry, traffic: Mutex::default(), $($name),+ }
             }
         }
     };
@@ -148,9 +152,48 @@ impl Metrics {
             .any(|shard| self.disk_full.get(&ByShard { shard }).is_some_and(|full| full.get() != 0))
     }
 
-    pub(crate) fn count_fetched(&self, batches: &[Batch]) {
+    /// The free space of the data directory, as the writers have last measured it.
+    pub fn disk_free_bytes(&self) -> u64 {
+        self.disk_available_bytes.get().unsigned_abs()
+    }
+
+    /// The free space beyond the reserve.
+    pub fn disk_spare_bytes(&self) -> u64 {
+        self.disk_free_bytes().saturating_sub(self.disk_reserve_bytes.get().unsigned_abs())
+    }
+
+    /// The traffic since the last call.
+    pub fn take_traffic(&self) -> Traffic {
+        std::mem::take(&mut self.traffic.lock())
+    }
+
+    /// `commit_took` is `None` if the producer has not waited for the commit.
+    pub(crate) fn count_produced(
+        &self,
+        quorum: QuorumId,
+        record_count: u64,
+        size_bytes: u64,
+        commit_took: Option<Duration>,
+    ) {
+        self.produced_records.inc_by(record_count);
+        self.produced_bytes.inc_by(size_bytes);
+        let mut traffic = self.traffic.lock();
+        let partition = traffic.partitions.entry(quorum).or_default();
+        partition.records_in += record_count;
+        partition.bytes_in += size_bytes;
+        if let Some(took) = commit_took {
+            traffic.count_commit(took);
+            self.commit_seconds.observe(took.as_secs_f64());
+        }
+    }
+
+    pub(crate) fn count_fetched(&self, quorum: QuorumId, batches: &[Batch]) {
+        let size_bytes = batches.iter().map(|batch| batch.len_bytes() as u64).sum();
         self.fetched_records.inc_by(batches.iter().map(|batch| u64::from(batch.record_count())).sum());
-        self.fetched_bytes.inc_by(batches.iter().map(|batch| batch.len_bytes() as u64).sum());
+        self.fetched_bytes.inc_by(size_bytes);
+        if size_bytes > 0 {
+            self.traffic.lock().partitions.entry(quorum).or_default().bytes_out += size_bytes;
+        }
     }
 
     pub(crate) fn count_compaction(&self, step: &CompactionStep) {

@@ -58,8 +58,8 @@ pub(crate) struct PendingRequests {
 
 struct PendingRequest {
     reply_to: oneshot::Sender<api::Outcome>,
-    /// The size of the batch to append, in bytes; 0 for other requests.
-    batch_bytes: u64,
+    /// The partition of the batch to append, and its size in bytes; `None` for other requests.
+    batch: Option<(QuorumId, u64)>,
     permits: Permits,
     submitted_at: Instant,
 }
@@ -252,13 +252,16 @@ impl Shard {
     fn reply(&mut self, id: RequestId, outcome: api::Outcome) {
         let pending = self.pending.requests.remove(&id);
         let pending = pending.unwrap_or_else(|| panic!("request {} has two replies, or never came", id.0));
-        if let Ok(Reply::Produced(produced)) = &outcome {
-            self.replicas.metrics.produced_records.inc_by(produced.record_count.into());
-            self.replicas.metrics.produced_bytes.inc_by(pending.batch_bytes);
-            self.read_pacer.count_produced(pending.batch_bytes);
-            if produced.durability == api::Durability::MajorityFsync {
-                self.replicas.metrics.commit_seconds.observe(pending.submitted_at.elapsed().as_secs_f64());
-            }
+        if let (Ok(Reply::Produced(produced)), Some((quorum, size_bytes))) = (&outcome, pending.batch) {
+            let has_waited = produced.durability == api::Durability::MajorityFsync;
+            let commit_took = has_waited.then(|| pending.submitted_at.elapsed());
+            self.replicas.metrics.count_produced(
+                quorum,
+                produced.record_count.into(),
+                size_bytes,
+                commit_took,
+            );
+            self.read_pacer.count_produced(size_bytes);
             if produced.durability == api::Durability::None {
                 self.pending.unwritten.push(pending.permits);
             }
@@ -279,11 +282,13 @@ impl PendingRequests {
         let ClientRequest { request, reply_to, permits, submitted_at } = client;
         self.last_request += 1;
         let id = RequestId(self.last_request);
-        let batch_bytes = match &request {
-            api::Request::Produce(produce) => produce.batch.batch().len_bytes() as u64,
-            _ => 0,
+        let batch = match &request {
+            api::Request::Produce(produce) => {
+                Some((produce.quorum, produce.batch.batch().len_bytes() as u64))
+            }
+            _ => None,
         };
-        self.requests.insert(id, PendingRequest { reply_to, batch_bytes, permits, submitted_at });
+        self.requests.insert(id, PendingRequest { reply_to, batch, permits, submitted_at });
         Input::Request { id, request }
     }
 }

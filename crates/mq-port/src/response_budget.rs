@@ -154,6 +154,13 @@ impl CallBudget {
         Some(ResponsePermit { of_share, of_budget, response: None, connection: Arc::clone(&self.connection) })
     }
 
+    /// The same as [`CallBudget::try_acquire`] for a response of any size, which stalls its connection like any other.
+    pub fn try_acquire_stalling(&self, bytes: usize) -> Option<ResponsePermit> {
+        let mut permit = self.try_acquire(bytes.min(self.budget.share_bytes))?;
+        permit.response = (bytes > 0).then(|| self.connection.response_begins());
+        Some(permit)
+    }
+
     /// The same as [`CallBudget::acquire`], but fails after a while. For long polls, which must return in time.
     ///
     /// # Errors

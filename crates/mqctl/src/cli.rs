@@ -13,6 +13,8 @@ pub mod log;
 pub mod mirror;
 mod produce;
 pub mod queue;
+pub mod search;
+pub mod stats;
 pub mod transaction;
 
 use std::path::PathBuf;
@@ -96,6 +98,12 @@ pub enum Command {
     /// Print records
     #[command(after_help = examples::CONSUME)]
     Consume(Consume),
+    /// Let the broker find the records that match a filter
+    #[command(after_help = examples::search::SEARCH)]
+    Search(search::Search),
+    /// Rank topics, groups and queues by size, rate or lag; show the last hour or day
+    #[command(subcommand, after_help = examples::stats::STATS)]
+    Stats(stats::Stats),
     /// Show consumer groups and their lag; set their offsets
     #[command(subcommand, after_help = examples::GROUP)]
     Group(group::Group),

@@ -4,6 +4,8 @@ pub(crate) mod access;
 pub(crate) mod connection;
 pub(crate) mod exchange;
 pub(crate) mod queue;
+pub(crate) mod search;
+pub(crate) mod stats;
 pub(crate) mod transaction;
 
 pub(crate) const TOPIC: &str = "\

@@ -37,11 +37,13 @@ pub mod exchange;
 pub mod group;
 pub mod mirror;
 pub mod queue;
+pub mod stats;
 pub mod transaction;
 
 use std::collections::BTreeMap;
 
 use mq_client::v1::{self, ConfigSource};
+pub use mq_notation::json_record::Record;
 use mq_types::TopicId;
 use serde::Serialize;
 
@@ -124,29 +126,6 @@ pub struct TopicDescription {
 pub struct Failure {
     pub error: String,
     pub reason: &'static str,
-}
-
-/// A record as `consume` prints it, one per line, and as `produce -f json` reads it. Keys and values that are not UTF-8
-/// are in `key_hex` and `value_hex` instead.
-#[derive(Debug, Serialize)]
-pub struct Record<'a> {
-    pub topic: &'a str,
-    pub partition: i32,
-    pub offset: i64,
-    pub timestamp_ms: i64,
-    #[serde(flatten, serialize_with = "key_field")]
-    pub key: Option<&'a [u8]>,
-    #[serde(flatten, serialize_with = "value_field")]
-    pub value: Option<&'a [u8]>,
-    pub headers: Vec<Header<'a>>,
-}
-
-/// A header of a record.
-#[derive(Debug, Serialize)]
-pub struct Header<'a> {
-    pub key: &'a str,
-    #[serde(flatten, serialize_with = "value_field")]
-    pub value: Option<&'a [u8]>,
 }
 
 /// The report of `produce`.
@@ -303,47 +282,4 @@ impl From<v1::PartitionStatus> for Partition {
         partition.moving = status.moving.map(Move::from);
         partition
     }
-}
-
-impl<'a> Record<'a> {
-    /// The record as `consume -o json` prints it.
-    pub fn new(topic: &'a str, partition: i32, record: &'a v1::Record) -> Record<'a> {
-        let headers = record.headers.iter().map(|h| Header { key: &h.key, value: h.value.as_deref() });
-        Record {
-            topic,
-            partition,
-            offset: record.offset,
-            timestamp_ms: timestamp_ms(record.timestamp.as_ref()),
-            key: record.key.as_deref(),
-            value: record.value.as_deref(),
-            headers: headers.collect(),
-        }
-    }
-}
-
-fn key_field<S: serde::Serializer>(bytes: &Option<&[u8]>, out: S) -> Result<S::Ok, S::Error> {
-    bytes_field(("key", "key_hex"), *bytes, out)
-}
-
-fn value_field<S: serde::Serializer>(bytes: &Option<&[u8]>, out: S) -> Result<S::Ok, S::Error> {
-    bytes_field(("value", "value_hex"), *bytes, out)
-}
-
-fn bytes_field<S: serde::Serializer>(
-    (as_text, as_hex): (&'static str, &'static str),
-    bytes: Option<&[u8]>,
-    out: S,
-) -> Result<S::Ok, S::Error> {
-    use serde::ser::SerializeMap;
-
-    let mut map = out.serialize_map(Some(1))?;
-    match bytes.map(|bytes| std::str::from_utf8(bytes).map_err(|_| bytes)) {
-        None => map.serialize_entry(as_text, &None::<&str>)?,
-        Some(Ok(text)) => map.serialize_entry(as_text, text)?,
-        Some(Err(bytes)) => {
-            let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-            map.serialize_entry(as_hex, &hex)?;
-        }
-    }
-    map.end()
 }

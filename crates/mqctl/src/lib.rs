@@ -14,7 +14,6 @@ pub mod json;
 pub mod json_input;
 pub mod kafka;
 pub mod mirror;
-pub mod offset_range;
 pub mod output;
 pub mod profile;
 pub mod queue_headers;
@@ -26,8 +25,9 @@ pub mod suggest;
 mod table;
 mod target;
 pub mod text_input;
-pub mod time;
 pub mod units;
+
+pub use mq_notation::{offset_range, time};
 
 use std::{io, process::ExitCode};
 

@@ -6,8 +6,8 @@ use std::io::{self, Write};
 
 use bytes::Bytes;
 use mq_client::v1::{Header, Record};
+pub use mq_notation::time::timestamp_ms;
 use mq_types::printable::{printable, printable_except};
-use prost_types::Timestamp;
 
 /// Why a format could not be parsed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -132,11 +132,6 @@ pub fn printable_record(record: &Record) -> Record {
         headers: record.headers.iter().map(header).collect(),
         ..record.clone()
     }
-}
-
-/// A timestamp in ms since the Unix epoch; -1 if it is unknown.
-pub fn timestamp_ms(timestamp: Option<&Timestamp>) -> i64 {
-    timestamp.map_or(-1, |at| at.seconds.saturating_mul(1000).saturating_add(i64::from(at.nanos / 1_000_000)))
 }
 
 /// Prints headers as `a=1,b=2`, like kcat.

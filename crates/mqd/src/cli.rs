@@ -151,9 +151,16 @@ impl Serve {
 /// The arguments of `mqd demo`.
 #[derive(Debug, Args)]
 pub(crate) struct Demo {
-    /// Number of brokers, at most 7. With three or more, a leader is killed in the middle.
-    #[arg(long, value_name = "N", default_value = "1", value_parser = clap::value_parser!(u32).range(1..=DEMO_BROKERS_MAX))]
+    /// Number of brokers, at most 7. With three or more, a leader is killed in the middle, unless they serve.
+    #[arg(long, value_name = "N", default_value = "1", default_value_if("serve", "true", "3"))]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=DEMO_BROKERS_MAX))]
     pub(crate) brokers: u32,
+    /// Runs three brokers with the traffic of a small shop until ctrl-C, to be looked at in the console.
+    #[arg(long, conflicts_with = "file")]
+    pub(crate) serve: bool,
+    /// The port of the console, on 127.0.0.1; 0: a free one [default: 9650 if that is free].
+    #[arg(long, requires = "serve")]
+    pub(crate) port: Option<u16>,
     /// The file to produce, one record per line [default: mq's README].
     pub(crate) file: Option<PathBuf>,
 }

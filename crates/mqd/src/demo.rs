@@ -1,12 +1,16 @@
 //! `mqd demo`: runs brokers in this process, produces the lines of a file, reads them back and compares them. In a
-//! cluster that can spare a broker, a leader is killed after half of the lines.
+//! cluster that can spare a broker, a leader is killed after half of the lines. With `--serve`, the brokers run a `shop`
+//! instead.
 //!
 //! Records take the same path as those of any client: gRPC over loopback, acknowledged after they are synced to disk.
 
 mod cluster;
+mod shop;
 
 use self::cluster::Cluster;
+use self::shop::Shop;
 use crate::cli::Demo;
+use crate::config::Config;
 use crate::signals::Signals;
 use crate::telemetry;
 use anyhow::{Context, anyhow, bail, ensure};
@@ -17,6 +21,7 @@ use mq_client::v1::{
 use mq_client::{Client, Producer, ProducerOptions, ProducerRecord};
 use std::fs::File;
 use std::io::{Read, Write};
+use std::net::TcpListener;
 use std::ops::Range;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -50,15 +55,18 @@ pub(crate) async fn run(demo: &Demo) -> anyhow::Result<()> {
     let mut signals = Signals::listen().context("the system gave no signal handlers")?;
     let directory = tempfile::Builder::new().prefix("mq-demo-").tempdir();
     let directory = directory.context("could not make a temporary directory; TMPDIR says where")?;
-    let mut cluster = Cluster::start(directory.path(), demo.brokers).await?;
+    let mut cluster = Cluster::start(directory.path(), demo.brokers, first_port(demo)).await?;
     let (brokers, endpoints) = (counted(demo.brokers as usize, "broker"), cluster.endpoints().join(", "));
     say(&format!(
         "{} {brokers} in this process, gRPC on {endpoints}, on a temporary directory\n",
         strong("mq demo:")
     ));
+    let work = async {
+        if demo.serve { serve(&cluster).await } else { round_trip(&mut cluster, &name, &lines).await }
+    };
     let result = tokio::select! {
-        result = round_trip(&mut cluster, &name, &lines) => result,
-        signal = signals.stop() => Err(anyhow!("interrupted by {signal}")),
+        result = work => result,
+        signal = signals.stop() => if demo.serve { Ok(()) } else { Err(anyhow!("interrupted by {signal}")) },
     };
     signals.exit_at_next();
     let stopped = cluster.stop().await;
@@ -70,8 +78,28 @@ pub(crate) async fn run(demo: &Demo) -> anyhow::Result<()> {
            mqctl topic create hello --partitions 3          in another terminal\n  \
            echo 'hello, world' | mqctl produce hello\n  \
            mqctl consume hello -o start:end\n",
-        good("All was right.")
+        good(if demo.serve { "The demo has ended, and its data is deleted." } else { "All was right." })
     ));
+    Ok(())
+}
+
+/// With the default port, `mqctl` finds the demo by itself.
+fn first_port(demo: &Demo) -> u16 {
+    let default = Config::default().grpc.listen;
+    demo.port
+        .unwrap_or_else(|| if demo.serve && TcpListener::bind(default).is_ok() { default.port() } else { 0 })
+}
+
+/// Returns only if the shop cannot open.
+async fn serve(cluster: &Cluster) -> anyhow::Result<()> {
+    let endpoints = cluster.endpoints();
+    let shop = Shop::open(&endpoints, cluster.virtual_host()?).await?;
+    say_step("topics", "orders, payments, page-views and emails get records all the time");
+    say_step("groups", "billing and fraud-check keep up; analytics lags");
+    say_step("queues", "mailers has dead letters; the exchange shop routes to the warehouses");
+    let url = strong(&format!("http://{}/", endpoints[0]));
+    say(&format!("\nThe console is at {url} until you press ctrl-C."));
+    shop.run().await;
     Ok(())
 }
 

@@ -37,6 +37,7 @@ macro_rules! front_ends {
                 grpc = %running.grpc_address,
                 $($section = running.ports.iter().find(|it| it.0 == $name).map(|it| it.1.as_str()),)+
                 admin = %running.admin_address,
+                console = %running.console_url(config),
                 data = %config.broker.data_dir.display(),
                 partitions = running.partition_count,
                 start_ms = running.start_duration.as_millis(),

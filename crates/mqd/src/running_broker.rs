@@ -22,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 /// A broker that is serving.
 pub(crate) struct RunningBroker {
     pub(crate) broker: Broker,
+    pub(crate) exchanges: Arc<mq_exchanges::Exchanges>,
     pub(crate) grpc_address: SocketAddr,
     /// The other protocols that have ports: the name of each, and its addresses.
     pub(crate) ports: Vec<(&'static str, String)>,
@@ -83,7 +84,7 @@ impl RunningBroker {
         let (broker, Opened { socket, held }) =
             slow_start::answer_during(start, &grpc_listener, &admin, &config.broker.data_dir).await;
         let broker = broker?;
-        exchanges.get_or_init(|| mq_exchanges::Exchanges::start(&broker));
+        let exchanges = Arc::clone(exchanges.get_or_init(|| mq_exchanges::Exchanges::start(&broker)));
         let start_duration = begun.elapsed();
         admin.started(broker.clone());
         let (socket_file, socket) = socket.or_else(|| bind_socket(config)).unzip();
@@ -99,6 +100,7 @@ impl RunningBroker {
         Ok(RunningBroker {
             partition_count: broker.partition_count(),
             broker,
+            exchanges,
             grpc_address,
             ports,
             admin_address,
@@ -107,6 +109,18 @@ impl RunningBroker {
             admin_stop,
             socket_file,
         })
+    }
+
+    /// The address of the console, as a browser takes it.
+    pub(crate) fn console_url(&self, config: &Config) -> String {
+        let scheme = if self.broker.tls().is_some() { "https" } else { "http" };
+        match config.grpc.advertise.as_str() {
+            "" if self.grpc_address.ip().is_unspecified() => {
+                format!("{scheme}://localhost:{}/", self.grpc_address.port())
+            }
+            "" => format!("{scheme}://{}/", self.grpc_address),
+            advertised => format!("{scheme}://{advertised}/"),
+        }
     }
 
     /// Waits until the cluster expels this broker, or the front ends end without having been stopped. Returns the reason.
@@ -268,7 +282,14 @@ fn port_limits(config: &Config) -> mq_port::Limits {
 }
 
 fn grpc(config: &Config) -> Grpc {
+    let oidc = mq_http::OidcLogin {
+        issuer: config.oidc.issuer.clone(),
+        client_id: config.oidc.console_client_id.clone(),
+        scope: config.oidc.console_scope.clone(),
+        origins: config.oidc.console_origins.clone(),
+    };
     Grpc {
+        web: Some(Arc::new(mq_http::Http { oidc: Some(oidc).filter(|it| !it.client_id.is_empty()) })),
         public_health_checks: config.security.public_health_checks,
         http: http_options(config),
         ..Grpc::default()

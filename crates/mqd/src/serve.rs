@@ -129,7 +129,9 @@ fn announce(config: &Config, running: &RunningBroker) {
     let ports =
         String::from_iter(running.ports.iter().map(|(name, all)| format!(", {name} {all}{with_tls}")));
     let line = format!(
-        "mqd {version} is ready: gRPC {grpc}{with_tls}{ports}, admin {scheme}://{admin}, broker {broker}, data {data}, {recovered}"
+        "mqd {version} is ready: gRPC {grpc}{with_tls}{ports}, admin {scheme}://{admin}, broker {broker}, data {data}, {recovered}, \
+         console {}",
+        running.console_url(config)
     );
     let _ = writeln!(std::io::stdout(), "{line}");
 }

@@ -22,12 +22,13 @@ use Imports::{Lower, Only};
 
 /// Every crate with its layer, highest first. Crates of one layer never import each other.
 const TABLE: &[(u8, &str, Imports)] = &[
-    (10, "mq-benches", Lower),
-    (9, "mq-tests", Lower),
-    (9, "mq-fuzz", Lower),
-    (9, "mq-examples", Only(&["mq-client"])),
-    (8, "mqd", Lower),
-    (7, "mq-grpc", Only(&["mq-broker", "mq-exchanges", "mq-port", "mq-types", "mq-proto"])),
+    (11, "mq-benches", Lower),
+    (10, "mq-tests", Lower),
+    (10, "mq-fuzz", Lower),
+    (10, "mq-examples", Only(&["mq-client"])),
+    (9, "mqd", Lower),
+    (8, "mq-http", Only(&["mq-broker", "mq-grpc", "mq-notation", "mq-port", "mq-types", "mq-proto"])),
+    (7, "mq-grpc", Only(&["mq-broker", "mq-exchanges", "mq-findings", "mq-port", "mq-types", "mq-proto"])),
     (7, "mq-kafka", Only(&["mq-broker", "mq-kafka-wire", "mq-port", "mq-types"])),
     (7, "mq-amqp", Only(&["mq-amqp-wire", "mq-broker", "mq-exchanges", "mq-port", "mq-types"])),
     (7, "mq-testkit", Only(&["mq-broker", "mq-exchanges", "mq-port", "mq-types"])),
@@ -43,12 +44,23 @@ const TABLE: &[(u8, &str, Imports)] = &[
     (
         2,
         "mqctl",
-        Only(&["mq-client", "mq-findings", "mq-kafka-wire", "mq-log", "mq-tls", "mq-types", "mq-proto"]),
+        Only(&[
+            "mq-client",
+            "mq-findings",
+            "mq-kafka-wire",
+            "mq-log",
+            "mq-notation",
+            "mq-tls",
+            "mq-types",
+            "mq-proto",
+        ]),
     ),
     (1, "mq-raft", Lower),
     (1, "mq-log", Lower),
     (1, "mq-client", Lower),
     (1, "mq-findings", Lower),
+    (1, "mq-filter", Lower),
+    (1, "mq-notation", Lower),
     (1, "mq-checker", Lower),
     (0, "mq-types", Lower),
     (0, "mq-tls", Lower),
@@ -60,7 +72,7 @@ const TABLE: &[(u8, &str, Imports)] = &[
 
 /// Whether a crate is part of the shell that is shipped, from `mq-auth` up to `mqd`.
 pub(crate) fn is_shell(name: &str) -> bool {
-    name == "mq-auth" || (name != "mq-sim" && entry(name).is_some_and(|(layer, _)| (4..=8).contains(&layer)))
+    name == "mq-auth" || (name != "mq-sim" && entry(name).is_some_and(|(layer, _)| (4..=9).contains(&layer)))
 }
 
 /// One of our crates and its imports among the others.

@@ -3,7 +3,7 @@
 
 use super::{counters, gauges};
 use crate::classic_members::decode_members;
-use crate::group_lag::{GroupStatus, PartitionLag};
+use crate::group_lag::{GroupStatus, Lag, PartitionLag};
 use crate::survey::Surveyor;
 use arc_swap::ArcSwap;
 use mq_auth::Session;
@@ -36,12 +36,12 @@ const TOPIC_GAUGES: [TopicGauge; 3] = [
     (
         "group_lag_records",
         "Offsets of the topic that the group has not committed. Absent while unknown.",
-        |lags| lags.iter().map(|lag| Some(lag.lag_records()? as f64)).sum(),
+        |lags| Some(Lag::of(lags).records? as f64),
     ),
     (
         "group_lag_seconds",
         "The age of the topic's oldest record that the group has not committed. Absent while unknown.",
-        |lags| Some(lags.iter().try_fold(0, |most, lag| Some(lag.lag_ms?.max(most)))? as f64 / 1_000.0),
+        |lags| Some(Lag::of(lags).ms? as f64 / 1_000.0),
     ),
     (
         "group_partitions_out_of_range",
@@ -50,11 +50,12 @@ const TOPIC_GAUGES: [TopicGauge; 3] = [
     ),
 ];
 
-fn by_topic(status: &GroupStatus) -> impl Iterator<Item = &[PartitionLag]> {
-    status.partitions.chunk_by(|one, next| one.partition.topic.id == next.partition.topic.id)
-}
-
 impl GroupMetrics {
+    /// Each measured group with its lag.
+    pub(crate) fn lags(&self) -> Vec<(String, Lag)> {
+        self.0.load().groups.iter().map(|it| (it.group.name.clone(), Lag::of(&it.partitions))).collect()
+    }
+
     pub(super) fn encode(&self, encoder: &mut DescriptorEncoder) -> fmt::Result {
         let Measurement { groups, omitted_count } = &*self.0.load_full();
         let help = "Groups that have no metrics, because there are too many (groups.metrics_series_max).";
@@ -66,7 +67,8 @@ impl GroupMetrics {
         let rebalances = labelled().map(|(labels, group)| (labels, group.rebalance_count));
         counters(encoder, "group_rebalances", help, rebalances)?;
         for (name, help, value) in TOPIC_GAUGES {
-            let topics = groups.iter().flat_map(|it| by_topic(it).map(|lags| (it.group.name.as_str(), lags)));
+            let topics =
+                groups.iter().flat_map(|it| it.by_topic().map(|lags| (it.group.name.as_str(), lags)));
             let series = topics.filter_map(|(group, lags)| {
                 Some(([("group", group), ("topic", &lags[0].partition.topic.name)], value(lags)?))
             });
@@ -102,7 +104,7 @@ async fn led_groups(node: &Node) -> Measurement {
                 let mut status = GroupStatus::new(&image, group);
                 // Otherwise a measurement would keep a copy of all that the coordinators hold.
                 (status.group.members, status.group.offsets) = Default::default();
-                let series_count = by_topic(&status).count().max(1);
+                let series_count = status.by_topic().count().max(1);
                 if series_count > series_left || status.partitions.len() > partitions_left {
                     found.omitted_count += 1;
                     continue;

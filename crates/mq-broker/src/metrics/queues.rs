@@ -5,14 +5,16 @@ use crate::amqp;
 use mq_engine::controller::{DeclaredQueue, Image};
 use mq_engine::queues::{ACK_AGE_BOUNDS_MS, DiscardCause, Summary};
 use mq_node::{Views, wall_ms};
+use mq_types::TopicId;
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType::Histogram;
 use std::fmt;
 
 /// A queue with the summaries of the partitions that this broker leads.
-struct LedQueue<'a> {
+pub(crate) struct LedQueue<'a> {
     topic: &'a str,
-    group: &'a str,
+    pub(crate) topic_id: TopicId,
+    pub(crate) group: &'a str,
     summaries: Vec<Summary>,
 }
 
@@ -70,7 +72,7 @@ pub(super) fn encode(metrics: &BrokerMetrics, encoder: &mut DescriptorEncoder) -
     Ok(())
 }
 
-fn led_queues<'a>(image: &'a Image, views: &Views) -> Vec<LedQueue<'a>> {
+pub(crate) fn led_queues<'a>(image: &'a Image, views: &Views) -> Vec<LedQueue<'a>> {
     let mut queues = Vec::new();
     let topics = image.names.values().map(|id| &image.topics[id]);
     for topic in topics.filter(|topic| !topic.queues.is_empty() && !image.is_exclusive(topic)) {
@@ -79,7 +81,7 @@ fn led_queues<'a>(image: &'a Image, views: &Views) -> Vec<LedQueue<'a>> {
             let mut summaries = Vec::from_iter(led.extract_if(.., |summary| summary.queue == info.id));
             summaries.iter_mut().for_each(|summary| amqp::correct_for_stream(summary, image, topic, group));
             if !summaries.is_empty() {
-                queues.push(LedQueue { topic: &topic.name, group, summaries });
+                queues.push(LedQueue { topic: &topic.name, topic_id: topic.id, group, summaries });
             }
         }
     }
@@ -91,11 +93,11 @@ impl LedQueue<'_> {
         [("topic", self.topic), ("group", self.group)]
     }
 
-    fn sum(&self, value: impl Fn(&Summary) -> u64) -> u64 {
+    pub(crate) fn sum(&self, value: impl Fn(&Summary) -> u64) -> u64 {
         self.summaries.iter().map(value).sum()
     }
 
-    fn oldest_age_ms(&self) -> i64 {
+    pub(crate) fn oldest_age_ms(&self) -> i64 {
         let oldest_ms = self.summaries.iter().filter_map(|summary| summary.oldest_appended_at_ms).min();
         oldest_ms.map_or(0, |at_ms| wall_ms().saturating_sub(at_ms).max(0))
     }

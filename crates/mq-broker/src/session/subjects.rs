@@ -2,7 +2,7 @@
 
 use super::{
     AccessCalls, BrokerSession, ConfigCalls, DiagnosisCalls, GroupCalls, OperationCalls, QueueCalls,
-    TransactionCalls,
+    StatsCalls, TransactionCalls,
 };
 use mq_engine::access::Operation::{AlterConfigs, DescribeConfigs};
 
@@ -40,6 +40,11 @@ impl BrokerSession {
     /// Health, explanations and surveys.
     pub fn diagnosis(&self) -> DiagnosisCalls<'_> {
         DiagnosisCalls { client: self }
+    }
+
+    /// Lists with figures, and the history.
+    pub fn stats(&self) -> StatsCalls<'_> {
+        StatsCalls { client: self }
     }
 
     /// Transfers of leaders, recoveries, and the connections of clients.

@@ -2,6 +2,7 @@
 
 mod messages;
 
+use super::convert::from_ms;
 use crate::call::Call;
 use crate::status::{Answer, counted};
 use mq_broker::access::{self, AlterUser, Change, CreateUser, Mode, PasswordKeys, Rules, SetQuota};
@@ -15,6 +16,7 @@ pub(crate) struct Access;
 service! {
     impl AccessService for Access;
     describe_session(v1::DescribeSessionRequest) -> v1::DescribeSessionResponse;
+    create_ticket(v1::CreateTicketRequest) -> v1::CreateTicketResponse;
     describe_access(v1::DescribeAccessRequest) -> v1::DescribeAccessResponse;
     explain_access(v1::ExplainAccessRequest) -> v1::ExplainAccessResponse;
     set_mode(v1::SetModeRequest) -> v1::SetModeResponse;
@@ -38,6 +40,11 @@ async fn describe_session(call: &Call, _: v1::DescribeSessionRequest) -> Answer<
         mode: messages::mode_message(call.broker.access().cluster_mode()).into(),
         enforced: authority.mode() == Mode::Enforce,
     })
+}
+
+async fn create_ticket(call: &Call, _: v1::CreateTicketRequest) -> Answer<v1::CreateTicketResponse> {
+    let ticket = call.broker.authority().create_ticket(call.broker.session(), mq_broker::wall_ms())?;
+    Ok(v1::CreateTicketResponse { ticket: ticket.text, expires_at: Some(from_ms(ticket.expires_at_ms)) })
 }
 
 async fn describe_access(call: &Call, _: v1::DescribeAccessRequest) -> Answer<v1::DescribeAccessResponse> {

@@ -51,4 +51,6 @@ mod read;
 mod readers;
 mod record;
 mod response_stream;
+pub(crate) mod search;
+pub(crate) mod stats;
 pub(crate) mod transaction;

@@ -2,7 +2,7 @@
 
 mod acks;
 mod lock_token;
-mod messages;
+pub(super) mod messages;
 mod pull;
 mod results;
 mod stream;
@@ -15,6 +15,7 @@ use super::deadline::time_left;
 use super::group::budget::{RESPONSE_ESTIMATE_BYTES, SMALL_BYTES, within_budget};
 use super::group::messages::{client_id, not_negative};
 use super::response_stream::Responses;
+use super::transaction::explain_held_back;
 use crate::call::Call;
 use crate::status::{Answer, counted};
 use futures::stream::{StreamExt, TryStreamExt, iter};
@@ -47,6 +48,7 @@ service! {
     purge(v1::PurgeRequest) -> v1::PurgeResponse;
     list_queues(v1::ListQueuesRequest) -> v1::ListQueuesResponse;
     describe_queue(v1::DescribeQueueRequest) -> v1::DescribeQueueResponse;
+    explain_queue(v1::ExplainQueueRequest) -> v1::ExplainQueueResponse;
     configure_queue(v1::ConfigureQueueRequest) -> v1::ConfigureQueueResponse;
     delete_queue(v1::DeleteQueueRequest) -> v1::DeleteQueueResponse;
 }
@@ -140,6 +142,16 @@ async fn describe_queue(call: &Call, request: v1::DescribeQueueRequest) -> Answe
         })
     })
     .await
+}
+
+async fn explain_queue(call: &Call, request: v1::ExplainQueueRequest) -> Answer<v1::ExplainQueueResponse> {
+    let v1::ExplainQueueRequest { topic, group } = request;
+    let held_back = v1::ExplainHeldBackRequest { topic: topic.clone(), ..Default::default() };
+    let mut findings =
+        mq_findings::of_queue(&describe_queue(call, v1::DescribeQueueRequest { topic, group }).await?);
+    findings.extend(explain_held_back(call, held_back).await?.findings);
+    findings.sort_by_key(|finding| finding.severity() != v1::Severity::Error);
+    Ok(v1::ExplainQueueResponse { findings })
 }
 
 async fn configure_queue(

@@ -64,7 +64,7 @@ async fn abort_transaction(
     Ok(v1::AbortTransactionResponse { transaction })
 }
 
-async fn explain_held_back(
+pub(super) async fn explain_held_back(
     call: &Call,
     request: v1::ExplainHeldBackRequest,
 ) -> Answer<v1::ExplainHeldBackResponse> {

@@ -3,6 +3,7 @@
 
 use super::{guard, response_body};
 use crate::call::{Call, Shared};
+use crate::gateway::Web;
 use crate::services::deadline::time_left;
 use crate::status::{add_reason, rejection_status};
 use futures::FutureExt;
@@ -35,16 +36,24 @@ pub(crate) struct Calls<S> {
     shared: Arc<Shared>,
     budget: Arc<ResponseBudget>,
     broker: Broker,
+    web: Option<Arc<dyn Web>>,
 }
 
 impl<S> Calls<S> {
-    pub(crate) fn new(inner: S, pool: &Pool, guard: Arc<HttpGuard>, shared: Arc<Shared>) -> Calls<S> {
+    pub(crate) fn new(
+        inner: S,
+        pool: &Pool,
+        guard: Arc<HttpGuard>,
+        shared: Arc<Shared>,
+        web: Option<Arc<dyn Web>>,
+    ) -> Calls<S> {
         let permits = Arc::new(Semaphore::new(pool.limits.calls_max_count));
         Calls {
             inner,
             permits,
             guard,
             shared,
+            web,
             budget: Arc::clone(&pool.response_budget),
             broker: pool.broker.clone(),
         }
@@ -88,7 +97,7 @@ where
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        if let Some(refusal) = guard::refusal(&self.guard, &self.broker, &request) {
+        if let Some(refusal) = guard::refusal(&self.guard, &self.broker, &request, self.web.is_some()) {
             return std::future::ready(Ok(refusal.map(Body::new))).boxed();
         }
         let connection = Arc::clone(&HttpClient::of(&request).connection);
@@ -101,7 +110,11 @@ where
             broker = broker.without_forwarding();
         }
         let Some(permit) = self.acquire_permit(&connection) else {
-            return std::future::ready(Ok(self.too_many_calls(&broker).into_http())).boxed();
+            let refusal = match self.web.as_ref().filter(|_| !guard::is_call(&request)) {
+                Some(web) => web.refuse(self.too_many_calls(&broker)),
+                None => self.too_many_calls(&broker).into_http(),
+            };
+            return std::future::ready(Ok(refusal)).boxed();
         };
         let budget = CallBudget::new(Arc::clone(&self.budget), connection);
         let call = Call { broker, budget, shared: Arc::clone(&self.shared) };

@@ -14,13 +14,15 @@ const WEB_ENDINGS: [&[u8]; 4] = [b"-web", b"-web+proto", b"-web-text", b"-web-te
 /// An open call keeps its headers, and each takes about 100 bytes of memory however short it is.
 const HEADERS_MAX_COUNT: usize = 256;
 
-/// The response to a request that is neither a call nor a preflight that the [`HttpGuard`] allows.
+/// The response to a request that is refused. Only with `serves_web` may it be neither a call nor a preflight.
 pub(super) fn refusal(
     guard: &HttpGuard,
     broker: &Broker,
     request: &Request<Body>,
+    serves_web: bool,
 ) -> Option<Response<String>> {
     match guard.check(request, HttpClient::of(request).protection(broker)) {
+        Ok(()) if serves_web => refuse_if_too_many_headers(request),
         Ok(()) => refuse_if_no_call(request).or_else(|| refuse_if_too_many_headers(request)),
         Err(refusal) => Some(forbidden(&refusal)),
     }
@@ -37,11 +39,14 @@ fn forbidden(refusal: &HttpRefusal) -> Response<String> {
 
 /// Over HTTP/2, tonic carries out a request of any method and content type. A browser sends a GET or `text/plain` to any
 /// origin without a preflight.
+pub(crate) fn is_call(request: &Request<Body>) -> bool {
+    request.method() == Method::POST && request.headers().get(CONTENT_TYPE).is_some_and(is_grpc_type)
+}
+
 fn refuse_if_no_call(request: &Request<Body>) -> Option<Response<String>> {
-    let has_grpc_type = || request.headers().get(CONTENT_TYPE).is_some_and(is_grpc_type);
     let status = match *request.method() {
         Method::OPTIONS => return None, // the layer of CORS answers preflights
-        Method::POST if has_grpc_type() => return None,
+        _ if is_call(request) => return None,
         Method::POST => StatusCode::UNSUPPORTED_MEDIA_TYPE,
         _ => StatusCode::METHOD_NOT_ALLOWED,
     };

@@ -43,7 +43,7 @@ where
     })
 }
 
-async fn log_in(request: &mut Request<Body>) -> Result<(), Status> {
+pub(crate) async fn log_in(request: &mut Request<Body>) -> Result<(), Status> {
     let call: Call = request.extensions_mut().remove().expect("the layer of calls comes first");
     let broker = HttpClient::log_in(request, call.broker).await.map_err(|error| status(&error))?;
     // The call is charged already, as the requests of streams are before their pause. Otherwise those would always go first.

@@ -11,12 +11,14 @@ mod find_leader;
 mod find_offset;
 mod get_bounds;
 mod group;
+mod history;
 mod mark;
 mod measure_disk;
 mod queue;
 mod read_copy;
 mod report;
 mod tails;
+mod totals;
 mod transfer_leader;
 
 pub(crate) use await_revision::AwaitRevision;
@@ -37,7 +39,7 @@ pub use transfer_leader::TransferLeader;
 use super::call::{Attached, Call, Codec, Receiver, WireReply, WireRequest};
 use crate::append::Append;
 use crate::local::ReportRequest;
-use mq_peer::wire::call::{Connections, DirectReply};
+use mq_peer::wire::call::{Connections, DirectReply, History, Totals};
 
 /// Implements [`Call`] and `dispatch` from rows of `type: request => reply`, which name variants in `forward.proto`.
 /// Of two types that share a request, the first has a test after `if`.
@@ -82,6 +84,7 @@ calls! {
     FindOffset: FindOffset => Found,
     GetBounds: GetBounds => Bounds,
     Group: Group => Group,
+    History: History => History,
     Mark: Mark => Marked,
     MeasureDisk: DiskUse => DiskUse,
     Queue: Queue => Queue,
@@ -89,6 +92,7 @@ calls! {
     FindInCopy: ReadCopy => Found,
     ReportRequest: Report => Report,
     Tails: Tails => Tails,
+    Totals: Totals => Totals,
     TransferLeader: TransferLeader => TransferredTo,
 }
 

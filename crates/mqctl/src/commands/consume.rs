@@ -3,7 +3,7 @@
 mod held_back;
 mod member;
 mod offsets;
-mod printer;
+pub(super) mod printer;
 mod worker;
 
 use std::{collections::BTreeMap, convert::Infallible, time::Duration};
@@ -22,7 +22,6 @@ use crate::{
     exit::{Exit, usage},
     offset_range::OffsetBound,
     output::{NOT_PRINTED, Output, print_message, stdout_closed},
-    record_format::{JSON, RecordFormat},
     session::Session,
 };
 
@@ -40,14 +39,7 @@ pub(super) async fn run(globals: &Globals, output: Output, args: Consume) -> any
     if args.follow && args.offset.to.is_some() {
         return Err(usage("--follow waits for ever and a range FROM:TO ends: leave one of them out"));
     }
-    let format = match output.is_json() || args.format == JSON {
-        true => None,
-        false => Some(
-            RecordFormat::parse(&args.format)
-                .map_err(|error| usage(format!("-f {}: {error}", args.format)))?,
-        ),
-    };
-    let mut printer = Printer::new(format, args.count);
+    let mut printer = Printer::new(&args.format, output, args.count)?;
     if let Some(group) = &args.member.group {
         let options = member::options(&args)?;
         let session = Session::open(globals, output).await?;

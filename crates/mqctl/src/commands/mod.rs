@@ -31,6 +31,8 @@ mod queue;
 mod queue_change;
 mod queue_explain;
 mod quota;
+mod search;
+mod stats;
 mod topic;
 mod topic_alter;
 mod topic_delete;
@@ -66,6 +68,8 @@ pub async fn run(cli: Cli, output: Output) -> anyhow::Result<Exit> {
         Command::Topic(command) => return topic(&open().await?, command).await,
         Command::Produce(args) => return produce::run(&globals, output, args).await,
         Command::Consume(args) => return consume::run(&globals, output, args).await,
+        Command::Search(args) => return search::run(&globals, output, args).await,
+        Command::Stats(command) => stats::run(&open().await?, command).await?,
         Command::Group(command) => group(&open().await?, command).await?,
         Command::Queue(command) => queue(&open().await?, command).await?,
         Command::Transaction(command) => transaction::run(&open().await?, command).await?,

@@ -80,6 +80,7 @@ impl LoadedConfig {
             (("tls.peer_dir", &config.tls.peer_dir), tls_dir),
             (("tls.user_rules", &config.tls.user_rules), tls_dir),
             (("oidc.keys", &config.oidc.keys), issuer),
+            (("oidc.console_client_id", &config.oidc.console_client_id), issuer),
             (audience, issuer),
             (issuer, audience),
         ];

@@ -5,9 +5,12 @@ use crate::config::{Config, LogFormat};
 use crate::running_broker::RunningBroker;
 use crate::telemetry::{self, LogLevelHandle};
 use anyhow::{Context, bail};
+use mq_broker::Session;
+use mq_exchanges::VirtualHost;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::net::TcpSocket;
 use tokio::sync::oneshot;
@@ -24,16 +27,24 @@ pub(super) struct Cluster {
     brokers: BTreeMap<u32, Embedded>,
 }
 
+type OpenHost = dyn Fn() -> VirtualHost + Send + Sync;
+
 struct Embedded {
     grpc_address: SocketAddr,
+    /// Opens AMQP's default virtual host on this broker. Weak, so that a killed broker ends.
+    open_host: Weak<OpenHost>,
     /// A message stops the broker cleanly. Dropping this kills it.
     stop: oneshot::Sender<()>,
     ended: JoinHandle<anyhow::Result<()>>,
 }
 
 impl Cluster {
-    /// Starts the log, and brokers with the ids from 1 on free ports.
-    pub(super) async fn start(directory: &Path, broker_count: u32) -> anyhow::Result<Cluster> {
+    /// Starts the log, and brokers with the ids from 1 on free ports; the first one has `first_port` for gRPC.
+    pub(super) async fn start(
+        directory: &Path,
+        broker_count: u32,
+        first_port: u16,
+    ) -> anyhow::Result<Cluster> {
         // The demo's own output is on stdout. In a cluster, the warnings would be about the broker that it kills.
         let level = if broker_count == 1 { "warn" } else { "error" };
         let level_handle = telemetry::start(&level.parse().expect("a level"), LogFormat::Text, None);
@@ -45,7 +56,7 @@ impl Cluster {
             let mut config = Config::default();
             config.broker.id = broker_id;
             config.broker.data_dir = directory.join(format!("broker-{broker_id}"));
-            config.grpc.listen = ANY_PORT;
+            config.grpc.listen = SocketAddr::new(ANY_PORT.ip(), if broker_id == 1 { first_port } else { 0 });
             config.admin.listen = ANY_PORT;
             config.peer.listen = peer_listen;
             config.peer.seeds = if broker_count == 1 { Vec::new() } else { seeds.clone() };
@@ -64,6 +75,11 @@ impl Cluster {
     /// The gRPC addresses of the brokers, by ascending id.
     pub(super) fn endpoints(&self) -> Vec<String> {
         self.brokers.values().map(|broker| broker.grpc_address.to_string()).collect()
+    }
+
+    /// AMQP's default virtual host, as a client of the first broker has it.
+    pub(super) fn virtual_host(&self) -> anyhow::Result<VirtualHost> {
+        Ok(self.brokers.values().find_map(|broker| broker.open_host.upgrade()).context("no broker runs")?())
     }
 
     /// Kills a broker, and waits until its tasks have ended.
@@ -94,18 +110,21 @@ impl Embedded {
                 let running = tokio::time::timeout(START_WAIT, RunningBroker::start(&config, level_handle));
                 let running =
                     running.await.with_context(|| format!("it was in no cluster after {START_WAIT:?}"))??;
-                let _ = started.send(running.grpc_address);
+                let (exchanges, session) =
+                    (Arc::clone(&running.exchanges), running.broker.with_session(Session::local("demo")));
+                let open_host: Arc<OpenHost> = Arc::new(move || VirtualHost::open(&exchanges, &session, "/"));
+                let _ = started.send((running.grpc_address, Arc::downgrade(&open_host)));
                 match stop_ordered.await {
                     Ok(()) => running.stop(STOP_WAIT).await,
                     Err(_) => Ok(()),
                 }
             })
         });
-        let Ok(grpc_address) = address.await else {
+        let Ok((grpc_address, open_host)) = address.await else {
             ended.await??;
             bail!("it has ended without a reason");
         };
-        Ok(Embedded { grpc_address, stop, ended })
+        Ok(Embedded { grpc_address, open_host, stop, ended })
     }
 }
 

@@ -74,6 +74,9 @@ const PASSED_ON: &[(&str, &str)] = &[
     ("oidc.user_claim", "email"),
     ("oidc.user_prefix", ""),
     ("oidc.roles_claim", "roles"),
+    ("oidc.console_client_id", "other"),
+    ("oidc.console_scope", "mq"),
+    ("oidc.console_origins", "https://token.example"),
 ];
 /// Keys that `mqd` uses itself. They are tested with the process and the configuration.
 const USED_BY_MQD: [&str; 14] = [
@@ -164,13 +167,18 @@ async fn handed_over(config: &Config) -> String {
 
 #[tokio::test]
 async fn every_key_has_an_effect() {
-    let [issuer, audience, kafka] =
-        [("oidc.issuer", "https://id.example"), ("oidc.audience", "mq"), ("kafka.listen", "127.0.0.1:1")]
-            .map(|(key, value)| ("--test", key, Some(value)));
-    let default = config::load(None, [], &[issuer, audience, kafka]).expect("it is legal");
+    let [issuer, audience, console, kafka] = [
+        ("oidc.issuer", "https://id.example"),
+        ("oidc.audience", "mq"),
+        ("oidc.console_client_id", "console"),
+        ("kafka.listen", "127.0.0.1:1"),
+    ]
+    .map(|(key, value)| ("--test", key, Some(value)));
+    let default = config::load(None, [], &[issuer, audience, console, kafka]).expect("it is legal");
     for &(key, value) in PASSED_ON {
-        let changed = config::load(None, [], &[issuer, audience, kafka, ("--test", key, Some(value))])
-            .expect("it is legal");
+        let changed =
+            config::load(None, [], &[issuer, audience, console, kafka, ("--test", key, Some(value))])
+                .expect("it is legal");
         assert_ne!(
             handed_over(&changed.config).await,
             handed_over(&default.config).await,

@@ -139,7 +139,7 @@ pub(super) fn changes(image: &Image, changes: Vec<groups::OffsetChange>) -> Vec<
     changes.into_iter().map(change).collect()
 }
 
-pub(super) fn summary(group: &groups::GroupDescription) -> v1::GroupSummary {
+pub(crate) fn summary(group: &groups::GroupDescription) -> v1::GroupSummary {
     let state = match group.member_count {
         0 => v1::GroupState::Empty,
         _ if group.is_rebalancing => v1::GroupState::Rebalancing,

@@ -99,7 +99,7 @@ pub(super) fn queue(queue: &ResolvedQueue) -> v1::Queue {
     }
 }
 
-pub(super) fn dead_letter_route(route: DeadLetterRoute) -> v1::DeadLetterRoute {
+pub(crate) fn dead_letter_route(route: DeadLetterRoute) -> v1::DeadLetterRoute {
     let (topic, exchange, routing_key) = match route.target {
         DeadLetterTarget::Topic(topic) => (topic, None, None),
         DeadLetterTarget::Exchange { name, routing_key } => (String::new(), Some(name), routing_key),

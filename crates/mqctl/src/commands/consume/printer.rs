@@ -12,9 +12,10 @@ use mq_types::printable::printable_json;
 
 use super::at_offset;
 use crate::{
+    exit::usage,
     json,
-    output::NOT_PRINTED,
-    record_format::{RecordFormat, printable_record, timestamp_ms},
+    output::{NOT_PRINTED, Output},
+    record_format::{JSON, RecordFormat, printable_record, timestamp_ms},
     session::Session,
 };
 
@@ -23,7 +24,7 @@ const WRITE_BYTES: usize = 256 << 10;
 /// Append times requested in one call.
 const TIMES_PER_CALL: usize = 1_000;
 
-pub(super) struct Printer {
+pub(in crate::commands) struct Printer {
     out: BufWriter<io::Stdout>,
     /// The format of a record; `None`: JSON.
     format: Option<RecordFormat>,
@@ -33,9 +34,20 @@ pub(super) struct Printer {
 }
 
 impl Printer {
-    pub(super) fn new(format: Option<RecordFormat>, count: Option<u64>) -> Printer {
+    /// `format` is the argument of `-f`.
+    pub(in crate::commands) fn new(
+        format: &str,
+        output: Output,
+        count: Option<u64>,
+    ) -> anyhow::Result<Printer> {
+        let format = match output.is_json() || format == JSON {
+            true => None,
+            false => {
+                Some(RecordFormat::parse(format).map_err(|error| usage(format!("-f {format}: {error}")))?)
+            }
+        };
         let out = BufWriter::with_capacity(WRITE_BYTES, io::stdout());
-        Printer { out, format, remaining: count, is_terminal: io::stdout().is_terminal() }
+        Ok(Printer { out, format, remaining: count, is_terminal: io::stdout().is_terminal() })
     }
 
     /// The records of a response that are to be printed: those before `stop`, up to the count asked for.
@@ -47,7 +59,7 @@ impl Printer {
     }
 
     /// Prints records of one partition. Returns `Break` once the count asked for is reached.
-    pub(super) async fn print(
+    pub(in crate::commands) async fn print(
         &mut self,
         session: &Session,
         named: &TopicPartition,

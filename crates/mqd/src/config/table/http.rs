@@ -4,7 +4,7 @@ use crate::config::declare::section;
 
 section! {
     [http]
-    /// The origins of web pages that may call the gRPC port (by grpc-web) and the admin port, such as
+    /// The origins of web pages that may call the gRPC port (by HTTP or grpc-web) and the admin port, such as
     /// "https://app.example.org". Pages of other origins get 403. Programs that are no browsers need no entry.
     allowed_origins: Origins = Vec::new();
     /// Further names under which this broker is called, such as "mq.example.org" or "*.mq.example.org".

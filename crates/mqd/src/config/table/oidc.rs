@@ -22,4 +22,11 @@ section! {
     /// A claim with roles that a token's holder gets, such as "roles" or "realm_access.roles". Whoever can
     /// put "admin" there is an administrator. Empty: none.
     roles_claim: Text = String::new();
+    /// The id of the console at the provider: a public client with PKCE, whose redirect URI is the console's
+    /// address. Empty: the console logs in with passwords only.
+    console_client_id: Text = String::new();
+    /// The scopes that the console asks for. They must give an access token for oidc.audience.
+    console_scope: Text = "openid".to_owned();
+    /// The origin of the provider's token endpoint, if it is not that of oidc.issuer. The console may call it.
+    console_origins: Origins = Vec::new();
 }

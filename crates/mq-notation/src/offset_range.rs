@@ -7,9 +7,10 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use mq_proto::v1::{Anchor, OffsetSpec, SearchRequest, offset_spec::Spec};
 use prost_types::Timestamp;
 
-use crate::time::{digits, parse_ms};
+use crate::time::{digits, parse_ms, timestamp_of_ms};
 
 /// One end of a range, which can mean another offset in each partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -116,16 +117,32 @@ impl OffsetBound {
     /// The time of this bound, if it is given as one. Durations count back from `now`.
     pub fn timestamp(self, now: SystemTime) -> Option<Timestamp> {
         match self {
-            OffsetBound::Time(ms) => Some(Timestamp {
-                seconds: ms.div_euclid(1000),
-                nanos: (ms.rem_euclid(1000) * 1_000_000) as i32, // below a second, so it fits
-            }),
+            OffsetBound::Time(ms) => Some(timestamp_of_ms(ms)),
             OffsetBound::Ago(before) => {
                 let at = now.checked_sub(before).unwrap_or(SystemTime::UNIX_EPOCH);
                 Some(at.max(SystemTime::UNIX_EPOCH).into())
             }
             OffsetBound::Start | OffsetBound::End | OffsetBound::Last(_) | OffsetBound::Offset(_) => None,
         }
+    }
+}
+
+impl OffsetRange {
+    /// A search of this range; `None` if its end counts back from the end of the log, which a search cannot do.
+    pub fn search(self, now: SystemTime) -> Option<SearchRequest> {
+        let spec = |bound| {
+            let spec = match bound {
+                OffsetBound::Start | OffsetBound::Last(_) => Some(Spec::Anchor(Anchor::Earliest.into())),
+                OffsetBound::End => Some(Spec::Anchor(Anchor::Latest.into())),
+                OffsetBound::Offset(offset) => Some(Spec::Offset(offset)),
+                OffsetBound::Time(_) | OffsetBound::Ago(_) => bound.timestamp(now).map(Spec::Time),
+            };
+            OffsetSpec { spec }
+        };
+        let last_offsets = if let OffsetBound::Last(count) = self.from { Some(count) } else { None };
+        let (start, stop) = (Some(spec(self.from)), self.to.map(spec));
+        let request = SearchRequest { start, stop, last_offsets, ..SearchRequest::default() };
+        (!matches!(self.to, Some(OffsetBound::Last(_)))).then_some(request)
     }
 }
 

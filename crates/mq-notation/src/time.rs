@@ -44,3 +44,14 @@ fn epoch_ms(number: i64) -> i64 {
     }
     ms
 }
+
+/// A timestamp in ms since the Unix epoch; -1 if it is unknown.
+pub fn timestamp_ms(timestamp: Option<&prost_types::Timestamp>) -> i64 {
+    timestamp.map_or(-1, |at| at.seconds.saturating_mul(1000).saturating_add(i64::from(at.nanos / 1_000_000)))
+}
+
+/// The timestamp for ms since the Unix epoch.
+pub fn timestamp_of_ms(ms: i64) -> prost_types::Timestamp {
+    let nanos = (ms.rem_euclid(1000) * 1_000_000) as i32; // below a second, so it fits
+    prost_types::Timestamp { seconds: ms.div_euclid(1000), nanos }
+}

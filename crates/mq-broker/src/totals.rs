@@ -1,0 +1,45 @@
+//! This broker's part of the lists of topics and queues: sums over the partitions that it leads.
+
+use crate::history::Metric;
+use crate::metrics::queues::led_queues;
+use mq_node::Node;
+use mq_peer::wire::response::{QueueTotals, TopicTotals};
+use mq_types::TopicId;
+
+/// `rate` gives this broker's present rates.
+pub(crate) fn of_topics(node: &Node, rate: impl Fn(Metric, TopicId) -> f64) -> Vec<TopicTotals> {
+    let image = node.images.current();
+    let all = image.topics.values().map(|topic| {
+        let mut totals = TopicTotals {
+            topic_id: topic.id.0.to_vec(),
+            records_in_per_second: rate(Metric::RecordsIn, topic.id),
+            bytes_in_per_second: rate(Metric::BytesIn, topic.id),
+            bytes_out_per_second: rate(Metric::BytesOut, topic.id),
+            ..TopicTotals::default()
+        };
+        for view in
+            topic.partitions.iter().filter_map(|it| node.views.view(it.quorum)).filter(|view| view.serving)
+        {
+            totals.led_count += 1;
+            totals.size_bytes += view.size_bytes;
+            totals.offset_count += view.high_watermark.0 - view.log_start.0;
+        }
+        totals
+    });
+    all.filter(|it| it.led_count > 0 || it.bytes_in_per_second + it.bytes_out_per_second > 0.0).collect()
+}
+
+pub(crate) fn of_queues(node: &Node) -> Vec<QueueTotals> {
+    let image = node.images.current();
+    let all = led_queues(&image, &node.views).into_iter().map(|queue| QueueTotals {
+        topic_id: queue.topic_id.0.to_vec(),
+        group: queue.group.to_owned(),
+        led_count: queue.sum(|_| 1),
+        ready_count: queue.sum(|it| it.ready_count),
+        locked_count: queue.sum(|it| it.locked_count),
+        parked_count: queue.sum(|it| it.parked_count),
+        dead_count: queue.sum(|it| it.dead_count),
+        oldest_age_ms: queue.oldest_age_ms().unsigned_abs(),
+    });
+    all.collect()
+}

@@ -1,0 +1,9 @@
+version: v2
+clean: true
+inputs:
+  - directory: ../../../proto
+    paths: [../../../proto/mq/v1]
+plugins:
+  - local: protoc-gen-es
+    out: src/gen
+    opt: target=ts

@@ -1,0 +1,79 @@
+// The clients of the broker's services, and the token that they send.
+
+import { Code, ConnectError, createClient, type Interceptor } from "@connectrpc/connect";
+import { createGrpcWebTransport } from "@connectrpc/connect-web";
+import { signal } from "@preact/signals";
+import { AccessService } from "./gen/mq/v1/access_service_pb";
+import { AdminService } from "./gen/mq/v1/admin_service_pb";
+import { ClusterService } from "./gen/mq/v1/cluster_service_pb";
+import { ConsumerService } from "./gen/mq/v1/consumer_service_pb";
+import type { ItemError } from "./gen/mq/v1/error_pb";
+import { ExchangeService } from "./gen/mq/v1/exchange_service_pb";
+import { GroupService } from "./gen/mq/v1/group_service_pb";
+import { ProducerService } from "./gen/mq/v1/producer_service_pb";
+import { QueueService } from "./gen/mq/v1/queue_service_pb";
+import { SearchService } from "./gen/mq/v1/search_service_pb";
+import { StatsService } from "./gen/mq/v1/stats_service_pb";
+import { TransactionService } from "./gen/mq/v1/transaction_service_pb";
+
+const TOKEN_KEY = "mq.token";
+const CALL_TIMEOUT_MS = 20_000;
+
+/** In local storage and not in a cookie, which all ports of a host would share. */
+export const token = signal(localStorage.getItem(TOKEN_KEY));
+addEventListener("storage", () => {
+  token.value = localStorage.getItem(TOKEN_KEY);
+});
+
+export function setToken(text: string | null): void {
+  if (text === null) localStorage.removeItem(TOKEN_KEY);
+  else localStorage.setItem(TOKEN_KEY, text);
+  token.value = text;
+}
+
+const identify: Interceptor = (next) => (request) => {
+  if (token.peek() && !request.header.has("authorization"))
+    request.header.set("authorization", `Bearer ${token.peek()}`);
+  request.header.set("mq-client-id", "mq-console");
+  return next(request);
+};
+
+// Relative, so that a proxy may serve the console below a path.
+const transport = createGrpcWebTransport({ baseUrl: ".", interceptors: [identify], defaultTimeoutMs: CALL_TIMEOUT_MS });
+
+export const api = {
+  access: createClient(AccessService, transport),
+  admin: createClient(AdminService, transport),
+  cluster: createClient(ClusterService, transport),
+  consumer: createClient(ConsumerService, transport),
+  exchange: createClient(ExchangeService, transport),
+  group: createClient(GroupService, transport),
+  producer: createClient(ProducerService, transport),
+  queue: createClient(QueueService, transport),
+  search: createClient(SearchService, transport),
+  stats: createClient(StatsService, transport),
+  transaction: createClient(TransactionService, transport),
+};
+
+/** Why something has failed. */
+export interface Failure {
+  message: string;
+  code?: Code;
+  /** No broker has answered, so a change may have been made or not. */
+  isUnanswered: boolean;
+}
+
+export function failureOf(error: unknown): Failure {
+  if (!(error instanceof ConnectError))
+    return { message: error instanceof Error ? error.message : String(error), isUnanswered: false };
+  const isUnanswered = !error.metadata.has("mq-reason") && error.code !== Code.PermissionDenied;
+  return { message: isUnanswered ? "The broker does not answer." : error.rawMessage, code: error.code, isUnanswered };
+}
+
+/** The items of a response, unless one has failed. */
+export function allSucceeded<Item extends { error?: ItemError }>(items: Item[]): Item[] {
+  const failed = items.filter((item) => item.error);
+  if (failed.length > 0)
+    throw new Error(`${failed.length} of ${items.length} partitions failed: ${failed[0]?.error?.message}`);
+  return items;
+}

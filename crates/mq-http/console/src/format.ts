@@ -1,0 +1,86 @@
+// Numbers, sizes and times for people. A figure that is missing or negative is unknown, and never shown as 0.
+
+import { type Timestamp, timestampMs } from "@bufbuild/protobuf/wkt";
+
+type Figure = number | bigint | undefined;
+
+const whole = new Intl.NumberFormat("en-US");
+const short = new Intl.NumberFormat("en-US", { notation: "compact", maximumSignificantDigits: 3 });
+
+function ifKnown(format: (value: number | bigint) => string): (value: Figure) => string {
+  return (value) => (value === undefined || value < 0 ? "unknown" : format(value));
+}
+
+function rounded(value: number): number {
+  return Number(value.toFixed(value < 10 ? 1 : 0));
+}
+
+export const count = ifKnown((value) => whole.format(value));
+export const compact = ifKnown((value) => short.format(value));
+/** Without separators, so that it can be copied. */
+export const offset = ifKnown(String);
+
+export const bytes = ifKnown((value) => {
+  const power = Math.min(5, Math.floor(Math.log10(Math.max(1, Number(value))) / 3));
+  return `${Number((Number(value) / 1000 ** power).toPrecision(3))} ${["B", "kB", "MB", "GB", "TB", "PB"][power]}`;
+});
+export const byteRate = ifKnown((value) => `${bytes(value)}/s`);
+
+/** Takes ms. */
+export const duration = ifKnown((value) => {
+  const seconds = Number(value) / 1000;
+  if (seconds > 0 && seconds < 1) return `${rounded(Number(value))} ms`;
+  if (seconds < 120) return `${rounded(seconds)} s`;
+  if (seconds < 7200) return `${rounded(seconds / 60)} min`;
+  return seconds < 172_800 ? `${rounded(seconds / 3600)} h` : `${rounded(seconds / 86_400)} days`;
+});
+
+export function counted(value: number | bigint, noun: string): string {
+  return `${count(value)} ${noun}${Number(value) === 1 ? "" : "s"}`;
+}
+
+/** Local time as "2026-01-31 12:00:00.000". */
+export function localTime(ms: number): string {
+  return new Date(ms - new Date(ms).getTimezoneOffset() * 60_000).toISOString().replace("T", " ").slice(0, -1);
+}
+
+/** Without the date if that is today's. */
+export function time(at: Timestamp | undefined): string {
+  return at ? localTime(timestampMs(at)).replace(localTime(Date.now()).slice(0, 11), "") : "–";
+}
+
+export function ago(at: Timestamp | undefined): string {
+  return at ? `${duration(Math.max(0, Math.round((Date.now() - timestampMs(at)) / 1000)) * 1000)} ago` : "–";
+}
+
+/** The name of an enum's value as mqctl writes it. */
+export function word(name: string | undefined): string {
+  return (name ?? "unknown").toLowerCase().replaceAll("_", "-");
+}
+
+/** Escapes control, invisible and bidirectional characters, but for line feeds and tabs. */
+export function visible(text: string): string {
+  return text.replace(
+    /[^\P{Cc}\n\t]|[\p{Bidi_Control}\u200b\u2028\u2029\ufeff]/gu,
+    (sign) => `\\u{${sign.charCodeAt(0).toString(16)}}`,
+  );
+}
+
+/** A word as a shell reads it back unchanged. */
+export function quoted(text: string): string {
+  return /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`;
+}
+
+type Word = string | number | bigint | false | undefined | Word[];
+
+/** A command line. Arguments that are false or undefined are left out. */
+export function mqctl(command: string, ...args: Word[]): string {
+  const words = (word: Word): string[] =>
+    Array.isArray(word) ? word.flatMap(words) : word === false || word === undefined ? [] : [quoted(String(word))];
+  return ["mqctl", command, ...words(args)].join(" ");
+}
+
+/** A flag with its value, or nothing if that is empty. */
+export function flag(name: string, value: string | number | undefined): Word {
+  return value !== undefined && value !== "" && [name, value];
+}

@@ -1,0 +1,76 @@
+// Who may do what: the mode, and the tabs for users, roles and rules.
+
+import type { VNode } from "preact";
+import { api } from "../api";
+import { mqctl, word } from "../format";
+import { type DescribeSessionResponse, Mode } from "../gen/mq/v1/access_service_pb";
+import { usePoll } from "../poll";
+import { Action, propose } from "../ui/change";
+import { Badge, Card, Page, Tabs } from "../ui/layout";
+import { Empty, Loaded } from "../ui/states";
+import { Check, Rules } from "./rules";
+import { Roles, Users } from "./users";
+
+const MODES = [Mode.ENFORCE, Mode.OBSERVE, Mode.OPEN];
+
+function setMode(present: Mode): void {
+  propose({
+    title: "Change the mode",
+    action: "Change",
+    text: "With enforce, a call needs a login and a rule. With observe, everybody may do everything, and the audit log says who would be refused. With open, it does not.",
+    fields: { mode: { label: "Mode", options: MODES.map((mode) => word(Mode[mode])), value: word(Mode[present]) } },
+    command: ({ mode }) => mqctl("auth", mode),
+    run: ({ mode }, validateOnly) =>
+      api.access.setMode({ mode: MODES.find((it) => word(Mode[it]) === mode), validateOnly }),
+    done: () => "Changed the mode.",
+  });
+}
+
+function Administration(): VNode {
+  const polled = usePoll((options) => api.access.describeAccess({}, options), [], 10_000);
+  return (
+    <Loaded polled={polled}>
+      {(access) => (
+        <Tabs
+          tabs={{
+            Users: <Users access={access} />,
+            Roles: <Roles access={access} />,
+            Rules: <Rules rules={access.rules} />,
+            Check: <Check users={access.users} />,
+          }}
+        />
+      )}
+    </Loaded>
+  );
+}
+
+export function Access({ session: { user, roles, mode, enforced } }: { session: DescribeSessionResponse }): VNode {
+  const isAdministrator = roles.includes("admin");
+  const outsider = user ? (
+    <Empty title="Only administrators manage access">
+      You are {user}, with {roles.length > 0 ? `the roles ${roles.join(", ")}` : "no role"}. Ask an administrator for
+      the rights that you need.
+    </Empty>
+  ) : (
+    <Empty
+      title="Whoever reaches this cluster may use it"
+      command="mqctl --local mq-data user create admin --role admin"
+    >
+      Log in as an administrator to change that. If there is none yet, run this on a broker’s machine, with its data
+      directory:
+    </Empty>
+  );
+  return (
+    <Page
+      title="Access"
+      detail={
+        <Badge tone={enforced ? "good" : "warn"}>
+          {enforced ? "rules are enforced" : `${word(Mode[mode])}: rules are not enforced`}
+        </Badge>
+      }
+      actions={isAdministrator && <Action label="Change mode" onClick={() => setMode(mode)} />}
+    >
+      {isAdministrator ? <Administration /> : <Card>{outsider}</Card>}
+    </Page>
+  );
+}

@@ -1,0 +1,83 @@
+// The overview: what is wrong, how the cluster has done lately, and where the load and the lag are.
+
+import { Code } from "@connectrpc/connect";
+import type { VNode } from "preact";
+import { api } from "../api";
+import { bytes, count } from "../format";
+import { BrokerState } from "../gen/mq/v1/cluster_service_pb";
+import { usePoll } from "../poll";
+import { href } from "../router";
+import { Findings } from "../ui/findings";
+import { Card, Page, Tiles } from "../ui/layout";
+import { Plots, SpanChoice } from "../ui/plots";
+import { Loaded, Notice } from "../ui/states";
+import { type Column, Table } from "../ui/table";
+import { GROUP_COLUMNS, NoGroups } from "./groups";
+import { NoTopics, TOPIC_COLUMNS } from "./topics";
+
+function top(sortBy: string): { page: { sortBy: string; descending: boolean; pageSize: number } } {
+  return { page: { sortBy, descending: true, pageSize: 5 } };
+}
+
+function only<Row>(columns: Column<Row>[], ...fields: string[]): Column<Row>[] {
+  return columns.filter(({ sortBy = "" }) => fields.includes(sortBy));
+}
+
+export function Overview(): VNode {
+  const brokers = usePoll((options) => api.cluster.describeCluster({}, options), []).data?.brokers;
+  const health = usePoll((options) => api.cluster.checkHealth({}, options), []);
+  const topics = usePoll((options) => api.stats.listTopicStats(top("bytes_in_per_second"), options), []);
+  const groups = usePoll((options) => api.stats.listGroupStats(top("lag_ms"), options), []);
+  const queues = usePoll((options) => api.stats.listQueueStats(top("dead_count"), options), []).data;
+  const link = (section: string, text: string, sort?: string): VNode => <a href={href([section], { sort })}>{text}</a>;
+  const isHidden = health.failure?.code === Code.PermissionDenied;
+  return (
+    <Page title="Overview" actions={!isHidden && <SpanChoice />}>
+      {isHidden ? (
+        <Notice tone="plain">
+          This page has what your rules let you see. The cluster’s health and plots need the right to describe the
+          cluster.
+        </Notice>
+      ) : (
+        <Findings polled={health} allClear="Healthy: the brokers report no problem." />
+      )}
+      <Tiles
+        tiles={{
+          "Brokers up":
+            brokers &&
+            link("brokers", `${brokers.filter((it) => it.state === BrokerState.UP).length} of ${brokers.length}`),
+          Topics: topics.data && link("topics", count(topics.data.totalCount)),
+          Partitions: topics.data && link("topics", count(topics.data.total?.partitionCount), "-partition_count"),
+          Stored: topics.data && link("topics", bytes(topics.data.total?.sizeBytes), "-size_bytes"),
+          Groups: groups.data && link("groups", count(groups.data.totalCount)),
+          "Dead letters": queues && link("queues", count(queues.total?.deadCount), "-dead_count"),
+        }}
+      />
+      <Plots titles={["Throughput", "Records written", "Commit latency", "Lag", "Queued records", "Free disk space"]} />
+      <div class="pair">
+        <Card title="Busiest topics" actions={link("topics", "All topics")}>
+          <Loaded polled={topics}>
+            {({ topics }) => (
+              <Table
+                rows={topics}
+                columns={only(TOPIC_COLUMNS, "name", "size_bytes", "records_in_per_second", "bytes_in_per_second")}
+                empty={<NoTopics />}
+              />
+            )}
+          </Loaded>
+        </Card>
+        <Card title="Groups furthest behind" actions={link("groups", "All groups")}>
+          <Loaded polled={groups}>
+            {({ groups }) => (
+              <Table
+                rows={groups}
+                columns={only(GROUP_COLUMNS, "name", "lag_ms", "lag_records", "member_count")}
+                empty={<NoGroups />}
+              />
+            )}
+          </Loaded>
+        </Card>
+      </div>
+    </Page>
+  );
+}

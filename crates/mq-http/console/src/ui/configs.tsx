@@ -1,0 +1,82 @@
+// The configs of a topic or a queue, with their documentation.
+
+import type { VNode } from "preact";
+import { bytes, duration, mqctl } from "../format";
+import { type Config, ConfigSource } from "../gen/mq/v1/admin_service_pb";
+import { param } from "../router";
+import { Action, propose } from "./change";
+import { ParamInput } from "./controls";
+import { Badge, Card } from "./layout";
+import { Empty } from "./states";
+import { Table } from "./table";
+
+/** A new value of these may delete records. */
+const DELETING_KEYS =
+  /^(retention\.|cleanup\.policy|ttl\.ms|length\.max|dead\.(letters|max)|overflow|auto\.delete|idle\.max)/;
+
+interface Props {
+  configs: Config[];
+  kind: "topic" | "queue";
+  names: string[];
+  alter: (change: { set?: Record<string, string>; unset?: string[] }, validateOnly: boolean) => Promise<unknown>;
+}
+
+function inUnits({ key, value }: Config): string | undefined {
+  if (!/^\d{4,15}$/.test(value)) return undefined;
+  return key.endsWith(".ms") ? duration(Number(value)) : key.endsWith(".bytes") ? bytes(Number(value)) : undefined;
+}
+
+export function Configs({ configs, kind, names, alter }: Props): VNode {
+  const edit = ({ key, value, documentation, defaultValue }: Config): void =>
+    propose({
+      title: `Change ${key}`,
+      action: "Change",
+      text: documentation,
+      fields: { value: { label: "Value", value, hint: `Empty: the default${defaultValue && `, ${defaultValue}`}.` } },
+      lacksDryRun: kind === "queue",
+      confirmName: DELETING_KEYS.test(key) ? names[0] : undefined,
+      command: ({ value }) => mqctl(`${kind} alter`, names, value ? ["--set", `${key}=${value}`] : ["--unset", key]),
+      run: ({ value }, validateOnly) => alter(value ? { set: { [key]: value } } : { unset: [key] }, validateOnly),
+      done: () => `Changed ${key}.`,
+    });
+  const isSet = (config: Config): boolean => config.source === ConfigSource.SELF;
+  const rows = configs
+    .filter(({ key }) => key.includes(param("q").trim()))
+    .sort((one, other) => Number(isSet(other)) - Number(isSet(one)));
+  return (
+    <Card>
+      <div class="bar">
+        <ParamInput name="q" label="Filter configs" isInstant />
+      </div>
+      <Table
+        rows={rows}
+        empty={<Empty title="No configs match">Try a shorter part of the key.</Empty>}
+        columns={[
+          {
+            title: "Key",
+            style: "wrap",
+            cell: (it) => (
+              <>
+                <code>{it.key}</code> {isSet(it) && <Badge>set</Badge>}
+                <p class="muted minor">{it.documentation}</p>
+              </>
+            ),
+          },
+          {
+            title: "Value",
+            cell: (it) => (
+              <>
+                <code>{it.value || "–"}</code>
+                <p class="muted">{inUnits(it)}</p>
+              </>
+            ),
+          },
+          {
+            title: "",
+            cell: (it) => !it.readOnly && <Action label="Edit" subject={it.key} onClick={() => edit(it)} />,
+          },
+        ]}
+      />
+    </Card>
+  );
+}

@@ -1,0 +1,83 @@
+// Inputs whose values are parameters of the URL.
+
+import type { VNode } from "preact";
+import { useEffect, useState } from "preact/hooks";
+import { param, setParams } from "../router";
+
+const TYPING_PAUSE_MS = 150;
+
+/** A handler of a form, which gets the form's fields by name. */
+export function onSubmit(
+  submit: (field: (name: string) => string) => void,
+): (event: Event & { currentTarget: HTMLFormElement }) => void {
+  return (event) => {
+    event.preventDefault();
+    const data = new FormData(event.currentTarget);
+    submit((name) => String(data.get(name) ?? ""));
+  };
+}
+
+interface InputProps {
+  name: string;
+  label: string;
+  placeholder?: string;
+  class?: string;
+  /** Changes the parameter while the user types. Otherwise the form around it does. */
+  isInstant?: boolean;
+}
+
+export function ParamInput({ name, label, placeholder = label, isInstant, class: style }: InputProps): VNode {
+  const [typed, setTyped] = useState<{ text: string; over: string }>();
+  if (typed && typed.over !== param(name)) setTyped(undefined);
+  useEffect(() => {
+    if (!isInstant || !typed) return;
+    const timer = setTimeout(() => setParams({ [name]: typed.text, skip: "" }), TYPING_PAUSE_MS);
+    return () => clearTimeout(timer);
+  }, [typed, name, isInstant]);
+  return (
+    <input
+      type="search"
+      class={style}
+      name={name}
+      aria-label={label}
+      placeholder={placeholder}
+      spellcheck={false}
+      autocomplete="off"
+      autocapitalize="none"
+      value={typed?.text ?? param(name)}
+      onInput={(event) => setTyped({ text: event.currentTarget.value, over: param(name) })}
+    />
+  );
+}
+
+interface ChoiceProps {
+  name: string;
+  label: string;
+  /** Each as its value and its label. */
+  options: [string, string][];
+  value?: string;
+}
+
+export function ParamSelect({ name, label, options, value = param(name) }: ChoiceProps): VNode {
+  return (
+    <select aria-label={label} value={value} onChange={(event) => setParams({ [name]: event.currentTarget.value })}>
+      {options.map(([value, text]) => (
+        <option key={value} value={value}>
+          {text}
+        </option>
+      ))}
+    </select>
+  );
+}
+
+export function ParamButtons({ name, label, options, value: current = param(name) }: ChoiceProps): VNode {
+  return (
+    <fieldset class="segments" aria-label={label}>
+      {options.map(([value, text]) => (
+        <button key={value} type="button" aria-pressed={value === current} onClick={() => setParams({ [name]: value })}>
+          {text}
+        </button>
+      ))}
+    </fieldset>
+  );
+}

@@ -1,0 +1,66 @@
+//! The text from which a reader goes on. Clients store it, so its fields keep their numbers.
+
+use crate::refusal::Refusal;
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine};
+use bytes::Bytes;
+use mq_proto::v1;
+use prost::Message;
+
+/// A cursor for more partitions might not fit into a header.
+pub(crate) const PARTITIONS_MAX: usize = 1_000;
+
+/// Encoded with a checksum behind it: a cursor that is cut off must not be taken for an earlier one.
+#[derive(Message)]
+struct Cursor {
+    #[prost(bytes = "bytes", tag = "1")]
+    topic_id: Bytes,
+    /// Sorted. Empty: all partitions, also later ones.
+    #[prost(int32, repeated, tag = "2")]
+    partitions: Vec<i32>,
+    #[prost(int64, repeated, tag = "3")]
+    from_offsets: Vec<i64>,
+    /// Empty: the ranges are open.
+    #[prost(int64, repeated, tag = "4")]
+    to_offsets: Vec<i64>,
+    #[prost(bool, tag = "5")]
+    is_backward: bool,
+}
+
+/// The cursor after this response of a search.
+pub(crate) fn encode(search: &v1::SearchRequest, response: &v1::SearchResponse) -> String {
+    let ranges = || response.remaining.iter();
+    let cursor = Cursor {
+        topic_id: response.topic_id.clone(),
+        partitions: ranges().filter(|_| !search.partitions.is_empty()).map(|range| range.partition).collect(),
+        from_offsets: ranges().map(|range| range.from_offset).collect(),
+        to_offsets: ranges().filter_map(|range| range.to_offset).collect(),
+        is_backward: search.backward,
+    };
+    let mut bytes = cursor.encode_to_vec();
+    bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
+    BASE64.encode(bytes)
+}
+
+/// The search that goes on from a cursor.
+pub(crate) fn decode(text: &[u8]) -> Result<v1::SearchRequest, Refusal> {
+    let bytes = BASE64.decode(text.trim_ascii()).unwrap_or_default();
+    let checked =
+        bytes.split_last_chunk().filter(|(body, sum)| crc32fast::hash(body) == u32::from_le_bytes(**sum));
+    let cursor =
+        checked.and_then(|(body, _)| Cursor::decode(body).ok()).filter(|it| !it.from_offsets.is_empty());
+    let Cursor { topic_id, partitions, from_offsets, to_offsets, is_backward } = cursor.ok_or_else(|| {
+        Refusal::invalid("cursor", "expected the header mq-cursor, or the id of an event, unchanged")
+    })?;
+    let resume = from_offsets.into_iter().enumerate().map(|(index, from_offset)| v1::SearchRange {
+        partition: partitions.get(index).copied().unwrap_or(index as i32),
+        from_offset,
+        to_offset: to_offsets.get(index).copied(),
+    });
+    Ok(v1::SearchRequest {
+        resume: resume.collect(),
+        topic_id,
+        partitions,
+        backward: is_backward,
+        ..Default::default()
+    })
+}

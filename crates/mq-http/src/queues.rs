@@ -1,0 +1,144 @@
+//! The short routes of a queue's workers: `pull` locks records, and `ack` says what has become of them.
+
+use crate::query::Query;
+use crate::read::WAIT_MS_MAX;
+use crate::refusal::{Refusal, reason_of};
+use crate::respond::{self, JSON};
+use crate::{Request, Response, body};
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine};
+use bytes::Bytes;
+use mq_grpc::Services;
+use mq_notation::json_record::Record;
+use mq_proto::v1::queue_service_client::QueueServiceClient;
+use mq_proto::v1::{self, AckAction};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use std::collections::BTreeMap;
+
+const ACK_EXAMPLE: &str = r#"expected lock tokens by action, such as {"accept":["TOKEN"]}"#;
+
+#[derive(Serialize)]
+struct Delivery<'a> {
+    #[serde(flatten)]
+    record: Record<'a>,
+    attempt: i32,
+    lock_ms: i32,
+    lock_token: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Acks {
+    accept: Vec<String>,
+    release: Vec<String>,
+    reject: Vec<String>,
+    renew: Vec<String>,
+    r#return: Vec<String>,
+    delay_ms: Option<i32>,
+    lock_ms: Option<i32>,
+    reason: String,
+}
+
+pub(crate) async fn pull(
+    services: &Services,
+    request: Request,
+    topic: String,
+    group: String,
+) -> Result<Response, Refusal> {
+    let query = Query::of(&request, &["limit", "wait_ms", "lock_ms"])?;
+    let pull = v1::PullRequest {
+        group,
+        topics: vec![topic.clone()],
+        max_records: query.number("limit", 1..=i32::MAX)?.unwrap_or(1),
+        max_wait_ms: query.number("wait_ms", 0..=WAIT_MS_MAX)?,
+        lock_ms: query.number("lock_ms", 1..=i32::MAX)?.unwrap_or(0),
+    };
+    if !matches!(body::read(services, request).await?.0.trim_ascii(), b"" | b"{}") {
+        return Err(Refusal::invalid(
+            "body",
+            "a pull has none; limit, wait_ms and lock_ms belong in the query",
+        ));
+    }
+    let (response, topic) = (client(services).pull(pull).await?.into_inner(), &topic);
+    let deliveries = Vec::from_iter(response.locked.iter().flat_map(|locked| {
+        locked.deliveries.iter().filter_map(move |delivery| {
+            Some(Delivery {
+                record: Record::new(
+                    topic,
+                    locked.topic_partition.as_ref()?.partition,
+                    delivery.record.as_ref()?,
+                ),
+                attempt: delivery.attempt,
+                lock_ms: locked.lock_ms,
+                lock_token: encode_token(topic, &delivery.lock_token),
+            })
+        })
+    }));
+    Ok(respond::translated(services, JSON, respond::line(&BTreeMap::from([("records", deliveries)]))))
+}
+
+/// Fails if any ack does, so that a script cannot overlook a lost lock.
+pub(crate) async fn ack(
+    services: &Services,
+    request: Request,
+    topic: &str,
+    group: String,
+) -> Result<Response, Refusal> {
+    Query::of(&request, &[])?;
+    let acks = parse(topic, &body::read(services, request).await?.0)?;
+    let failures =
+        client(services).acknowledge(v1::AcknowledgeRequest { group, acks }).await?.into_inner().failures;
+    // Acks may be repeated, so a retry is worth it if it may help any of them.
+    let Some(error) = failures.iter().filter_map(|it| it.error.clone()).max_by_key(|error| error.retriable)
+    else {
+        return Ok(respond::whole(JSON, "{}\n"));
+    };
+    let failures = failures.iter().map(|failure| {
+        let tokens = Vec::from_iter(failure.lock_tokens.iter().map(|token| encode_token(topic, token)));
+        json!({"error": failure.error.as_ref().map(|error| reason_of(error).name()), "lock_tokens": tokens})
+    });
+    Err(Refusal::from(error).with_member("failures", &Vec::from_iter(failures)))
+}
+
+fn parse(topic: &str, body: &[u8]) -> Result<Vec<v1::Ack>, Refusal> {
+    let json = body::checked_json(body)?;
+    let given: Acks = serde_json::from_slice(json)
+        .map_err(|error| Refusal::invalid("body", format!("{ACK_EXAMPLE}: {error}")))?;
+    let actions = [
+        (AckAction::Accept, given.accept, None, String::new()),
+        (AckAction::Release, given.release, given.delay_ms, String::new()),
+        (AckAction::Reject, given.reject, None, given.reason),
+        (AckAction::Renew, given.renew, given.lock_ms, String::new()),
+        (AckAction::Return, given.r#return, None, String::new()),
+    ];
+    let mut acks = Vec::new();
+    for (action, tokens, delay_ms, reason) in actions {
+        let lock_tokens =
+            tokens.iter().map(|token| decode_token(topic, token)).collect::<Result<Vec<_>, _>>()?;
+        if !lock_tokens.is_empty() {
+            acks.push(v1::Ack { lock_tokens, action: action.into(), delay_ms, reason });
+        }
+    }
+    // Serde also takes the fields from an array, by their positions.
+    if acks.is_empty() || json.trim_ascii_start().starts_with(b"[") {
+        return Err(Refusal::invalid("body", ACK_EXAMPLE));
+    }
+    Ok(acks)
+}
+
+fn client(services: &Services) -> QueueServiceClient<Services> {
+    QueueServiceClient::new(services.clone()).max_decoding_message_size(usize::MAX)
+}
+
+/// A token of gRPC finds its topic by itself. This one begins with the checksum of the topic's name, so that an ack at
+/// the path of another topic is refused.
+fn encode_token(topic: &str, token: &[u8]) -> String {
+    BASE64.encode([&crc32fast::hash(topic.as_bytes()).to_le_bytes(), token].concat())
+}
+
+fn decode_token(topic: &str, text: &str) -> Result<Bytes, Refusal> {
+    let bytes = BASE64.decode(text).unwrap_or_default();
+    let token =
+        bytes.strip_prefix(&crc32fast::hash(topic.as_bytes()).to_le_bytes()).map(Bytes::copy_from_slice);
+    token.ok_or_else(|| Refusal::invalid("body", "a token is not the lock_token of a pull from this topic"))
+}

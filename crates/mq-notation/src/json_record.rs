@@ -1,0 +1,176 @@
+//! Records as JSON objects, one per line. What [`Record`] writes, [`Line`] reads, so copied records keep their keys,
+//! values, headers, timestamps and partitions, including nulls and binary data.
+
+use bytes::Bytes;
+use mq_proto::v1;
+use serde::{Deserialize, Deserializer, Serialize, de::IgnoredAny};
+
+use crate::time::{timestamp_ms, timestamp_of_ms};
+
+/// A record as `consume` prints it, one per line, and as `produce -f json` reads it. Keys and values that are not UTF-8
+/// are in `key_hex` and `value_hex` instead.
+#[derive(Debug, Serialize)]
+pub struct Record<'a> {
+    topic: &'a str,
+    partition: i32,
+    offset: i64,
+    timestamp_ms: i64,
+    /// `None`: null.
+    #[serde(flatten, serialize_with = "key_field")]
+    pub key: Option<&'a [u8]>,
+    /// `None`: null.
+    #[serde(flatten, serialize_with = "value_field")]
+    pub value: Option<&'a [u8]>,
+    headers: Vec<Header<'a>>,
+}
+
+/// A header of a record.
+#[derive(Debug, Serialize)]
+struct Header<'a> {
+    key: &'a str,
+    #[serde(flatten, serialize_with = "value_field")]
+    value: Option<&'a [u8]>,
+}
+
+impl<'a> Record<'a> {
+    /// The record as `consume -o json` prints it.
+    pub fn new(topic: &'a str, partition: i32, record: &'a v1::Record) -> Record<'a> {
+        let headers = record.headers.iter().map(|h| Header { key: &h.key, value: h.value.as_deref() });
+        Record {
+            topic,
+            partition,
+            offset: record.offset,
+            timestamp_ms: timestamp_ms(record.timestamp.as_ref()),
+            key: record.key.as_deref(),
+            value: record.value.as_deref(),
+            headers: headers.collect(),
+        }
+    }
+}
+
+fn key_field<S: serde::Serializer>(bytes: &Option<&[u8]>, out: S) -> Result<S::Ok, S::Error> {
+    bytes_field(("key", "key_hex"), *bytes, out)
+}
+
+fn value_field<S: serde::Serializer>(bytes: &Option<&[u8]>, out: S) -> Result<S::Ok, S::Error> {
+    bytes_field(("value", "value_hex"), *bytes, out)
+}
+
+fn bytes_field<S: serde::Serializer>(
+    (as_text, as_hex): (&'static str, &'static str),
+    bytes: Option<&[u8]>,
+    out: S,
+) -> Result<S::Ok, S::Error> {
+    use serde::ser::SerializeMap;
+
+    let mut map = out.serialize_map(Some(1))?;
+    match bytes.map(|bytes| std::str::from_utf8(bytes).map_err(|_| bytes)) {
+        None => map.serialize_entry(as_text, &None::<&str>)?,
+        Some(Ok(text)) => map.serialize_entry(as_text, text)?,
+        Some(Err(bytes)) => {
+            let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
+            let hex = String::from_iter(digits.filter_map(|digit| char::from_digit(digit.into(), 16)));
+            map.serialize_entry(as_hex, &hex)?;
+        }
+    }
+    map.end()
+}
+
+/// A record to be appended.
+#[derive(Debug)]
+pub struct Line {
+    /// `None`: the key decides.
+    pub partition: Option<i32>,
+    /// The record, without an offset.
+    pub record: v1::Record,
+}
+
+/// One line of input. Unknown fields are refused, since a mistyped `value` would store a null.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct JsonRecord {
+    partition: Option<i32>,
+    timestamp_ms: Option<i64>,
+    #[serde(default, deserialize_with = "present")]
+    key: Option<Option<String>>,
+    key_hex: Option<String>,
+    #[serde(default, deserialize_with = "present")]
+    value: Option<Option<String>>,
+    value_hex: Option<String>,
+    #[serde(default)]
+    headers: Vec<JsonHeader>,
+    /// The topic that the record was copied from. Ignored: the caller names the target.
+    #[serde(default, rename = "topic")]
+    _topic: IgnoredAny,
+    /// The offset in that topic. Ignored: the broker assigns a new one.
+    #[serde(default, rename = "offset")]
+    _offset: IgnoredAny,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct JsonHeader {
+    key: String,
+    #[serde(default, deserialize_with = "present")]
+    value: Option<Option<String>>,
+    value_hex: Option<String>,
+}
+
+impl Line {
+    /// Parses one line.
+    ///
+    /// # Errors
+    /// What is wrong with the line, for people.
+    pub fn parse(line: &[u8]) -> Result<Line, String> {
+        // Serde would also take the fields from an array, by their positions.
+        if line.trim_ascii_start().starts_with(b"[") {
+            return Err("this is an array; expected one object on each line".to_owned());
+        }
+        let JsonRecord { partition, timestamp_ms, key, key_hex, value, value_hex, headers, .. } =
+            serde_json::from_slice(line).map_err(|error| error.to_string())?;
+        if let Some(partition) = partition.filter(|&partition| partition < 0) {
+            return Err(format!("{partition} is not a partition"));
+        }
+        let header = |JsonHeader { key, value, value_hex }| {
+            let value = bytes("value", value, value_hex)?.ok_or("a header has no \"value\"")?;
+            Ok::<_, String>(v1::Header { key, value })
+        };
+        let record = v1::Record {
+            key: bytes("key", key, key_hex)?.flatten(),
+            value: bytes("value", value, value_hex)?
+                .ok_or("there is no \"value\"; write null to send a tombstone")?,
+            headers: headers.into_iter().map(header).collect::<Result<_, _>>()?,
+            timestamp: timestamp_ms.filter(|&ms| ms != -1).map(timestamp_of_ms), // -1: not known
+            offset: 0,
+        };
+        Ok(Line { partition, record })
+    }
+}
+
+/// The bytes of a field given either as text, or as hexadecimal digits under its name with `_hex`. `None` means that
+/// the field is absent, `Some(None)` that it is null.
+fn bytes(
+    name: &str,
+    text: Option<Option<String>>,
+    hex: Option<String>,
+) -> Result<Option<Option<Bytes>>, String> {
+    match (text, hex) {
+        (Some(_), Some(_)) => Err(format!("{name} and {name}_hex say the same: leave one of them out")),
+        (text, None) => Ok(text.map(|text| text.map(Bytes::from))),
+        (None, Some(hex)) => match decode_hex(&hex) {
+            Some(bytes) => Ok(Some(Some(bytes.into()))),
+            None => Err(format!("{name}_hex is not pairs of hexadecimal digits")),
+        },
+    }
+}
+
+fn decode_hex(hex: &str) -> Option<Vec<u8>> {
+    let (pairs, []) = hex.as_bytes().as_chunks::<2>() else { return None };
+    let digit = |digit: u8| char::from(digit).to_digit(16).map(|digit| digit as u8); // below 16
+    pairs.iter().map(|&[high, low]| Some(digit(high)? << 4 | digit(low)?)).collect()
+}
+
+/// Deserializes null as `Some(None)`, which distinguishes it from an absent field.
+fn present<'de, D: Deserializer<'de>>(field: D) -> Result<Option<Option<String>>, D::Error> {
+    Option::deserialize(field).map(Some)
+}

@@ -1,0 +1,88 @@
+//! The arguments of `stats`.
+
+use std::time::Duration;
+
+use clap::{Args, Subcommand, ValueEnum};
+
+use super::OutputArgs;
+use crate::examples::stats as examples;
+
+/// Rank topics, groups and queues by size, rate or lag; show the last hour or day.
+#[derive(Debug, Subcommand)]
+pub enum Stats {
+    /// List topics with their size, traffic and lag
+    #[command(after_help = examples::TOPICS)]
+    Topics(Page),
+    /// List groups with their lag
+    #[command(after_help = examples::GROUPS)]
+    Groups(OfTopic),
+    /// List queues with the number of records in each state
+    #[command(after_help = examples::QUEUES)]
+    Queues(OfTopic),
+    /// Show the samples of a metric
+    #[command(after_help = examples::HISTORY)]
+    History(History),
+}
+
+/// Which rows of a list to show.
+#[derive(Debug, Args)]
+pub struct Page {
+    /// Only names that contain this text
+    pub text: Option<String>,
+    /// Sort by this field of the JSON, the highest first [default: by name]
+    #[arg(long, value_name = "FIELD")]
+    pub sort: Option<String>,
+    /// Show at most this many rows
+    #[arg(short = 'n', long, default_value = "100", value_parser = clap::value_parser!(i32).range(1..=1_000))]
+    pub count: i32,
+    /// Leave out this many rows first
+    #[arg(long, value_name = "COUNT", default_value = "0", value_parser = clap::value_parser!(i32).range(0..))]
+    pub skip: i32,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+/// `stats groups` and `stats queues`.
+#[derive(Debug, Args)]
+pub struct OfTopic {
+    /// Only those of this topic
+    #[arg(long)]
+    pub topic: Option<String>,
+    #[command(flatten)]
+    pub page: Page,
+}
+
+/// `stats history`.
+#[derive(Debug, Args)]
+pub struct History {
+    /// What was sampled
+    pub metric: Metric,
+    /// Of this topic, or with --group of this queue [default: of the cluster]
+    #[arg(long)]
+    pub topic: Option<String>,
+    /// Of this group
+    #[arg(long)]
+    pub group: Option<String>,
+    /// Only the part of this broker
+    #[arg(long, value_name = "ID", value_parser = clap::value_parser!(i32).range(1..))]
+    pub on_broker: Option<i32>,
+    /// How far back: up to 1h in steps of 5 s, or up to 24h in steps of 2 min
+    #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = humantime::parse_duration)]
+    pub last: Duration,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+/// The metrics of the history, with their numbers in the API.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub enum Metric {
+    RecordsIn = 1,
+    BytesIn = 2,
+    BytesOut = 3,
+    CommitSeconds = 4,
+    DiskFreeBytes = 5,
+    LagSeconds = 6,
+    LagRecords = 7,
+    ReadyRecords = 8,
+    DeadRecords = 9,
+}
