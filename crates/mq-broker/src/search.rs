@@ -173,7 +173,11 @@ impl Search {
 
     /// What the search has done so far.
     pub fn progress(&self) -> Progress {
-        self.progress
+        // What lies before the first round is the past, and not something that a tail has missed.
+        let skips_rest = self.query.is_tail() && !self.round.is_first && self.is_round_over();
+        let skipped_offsets =
+            self.progress.skipped_offsets + if skips_rest { self.remaining_offsets() } else { 0 };
+        Progress { skipped_offsets, ..self.progress }
     }
 
     /// For each partition, where the matches lie that no turn has returned yet.
@@ -266,8 +270,13 @@ impl Search {
     }
 
     async fn step(&mut self, index: usize) -> Result<(), Error> {
-        let step = self.scans[index].step(&self.client, &self.query, &self.filter, &mut self.progress);
-        self.round.waiting_bytes += step.await?;
+        let (share_bytes, scan) = (WAITING_BYTES_MAX / self.scans.len(), &mut self.scans[index]);
+        let waiting_bytes = scan.step(&self.client, &self.query, &self.filter, &mut self.progress).await?;
+        // The matches of all partitions wait at the same time, so a step is large only if it keeps few.
+        if 4 * waiting_bytes <= share_bytes {
+            scan.double_step();
+        }
+        self.round.waiting_bytes += waiting_bytes;
         Ok(())
     }
 
@@ -305,8 +314,7 @@ impl Search {
             }
         }
         if self.query.is_tail() {
-            // What lies before the first round is the past, and not something that the tail has missed.
-            self.progress.skipped_offsets += if self.round.is_first { 0 } else { self.remaining_offsets() };
+            self.progress = self.progress();
             self.match_count = 0;
         }
         for scan in &mut self.scans {

@@ -16,6 +16,7 @@ use mq_types::ErrorReason;
 use prost::Message;
 use serde::Serialize;
 use std::collections::BTreeMap;
+use tonic::{Code, Status};
 
 /// The records and headers of one batch together.
 const BATCH_ELEMENTS_MAX: usize = 100_000;
@@ -40,7 +41,7 @@ pub(crate) async fn record(
     let query = Query::of(&request, &["key", "partition", "headers"])?;
     let (partition, headers) = (query.number("partition", 0..=i32::MAX)?, kept_headers(&request, &query)?);
     services.wait_to_produce().await;
-    let (value, _permit) = body::read(services, request).await?;
+    let (value, _) = body::read(services, request).await?;
     let key = query.bytes("key").map(Bytes::copy_from_slice);
     let records = vec![v1::Record { key, value: Some(value), headers, ..Default::default() }];
     let request = v1::ProduceRequest { topic, partition, records, ..Default::default() };
@@ -139,18 +140,25 @@ impl Batch<'_> {
         let mut parts = self.parts();
         parts.reverse();
         while let Some(mut part) = parts.pop() {
-            let response = self.send(&part).await?;
+            let response = self.send(&part).await.inspect_err(|status| {
+                // Only with these does a stream promise that it has not carried out its request.
+                if !matches!(status.code(), Code::Unavailable | Code::Unauthenticated) {
+                    self.fail(&part, ErrorReason::OutcomeUnknown);
+                }
+            })?;
             let produced = response.response.unwrap_or_default().partitions;
             match response.error {
                 // The topic takes less than the default.
                 Some(error) if reason_of(&error) == ErrorReason::BatchTooLarge && part.len() > 1 => {
                     parts.extend([part.split_off(part.len() / 2), part]);
                 }
-                Some(error) => {
-                    let failed = Outcome::Failed { error: reason_of(&error).name() };
-                    part.iter().for_each(|index| self.outcomes[*index] = failed);
+                Some(error) if reason_of(&error) == ErrorReason::PartlyAppended => {
                     self.note(&part, &produced);
                     return Err(produced.into_iter().find_map(|it| it.error).unwrap_or(error).into());
+                }
+                Some(error) => {
+                    self.fail(&part, reason_of(&error));
+                    return Err(error.into());
                 }
                 None => self.note(&part, &produced),
             }
@@ -179,7 +187,7 @@ impl Batch<'_> {
     }
 
     /// By a stream, because only its response says what has become of each record, however many there are.
-    async fn send(&self, part: &[usize]) -> Result<v1::ProduceStreamResponse, Refusal> {
+    async fn send(&self, part: &[usize]) -> Result<v1::ProduceStreamResponse, Status> {
         let request = v1::ProduceRequest {
             topic: self.topic.clone(),
             topic_id: self.topic_id.clone(),
@@ -193,7 +201,11 @@ impl Batch<'_> {
             ProducerServiceClient::new(self.services.clone()).max_decoding_message_size(usize::MAX);
         let response = client.produce_stream(requests).await?.into_inner().message().await?;
         self.services.replace_responses(0);
-        Ok(response.ok_or(Error::WRONG_REPLY)?)
+        response.ok_or_else(|| mq_grpc::status(&Error::WRONG_REPLY))
+    }
+
+    fn fail(&mut self, part: &[usize], reason: ErrorReason) {
+        part.iter().for_each(|index| self.outcomes[*index] = Outcome::Failed { error: reason.name() });
     }
 
     fn note(&mut self, part: &[usize], partitions: &[v1::ProducedPartition]) {

@@ -10,7 +10,7 @@ use std::{
 use mq_proto::v1::{Anchor, OffsetSpec, SearchRequest, offset_spec::Spec};
 use prost_types::Timestamp;
 
-use crate::time::{digits, parse_ms, timestamp_of_ms};
+use crate::time::{digits, parse_duration, parse_ms, timestamp_of_ms};
 
 /// One end of a range, which can mean another offset in each partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -148,7 +148,7 @@ impl OffsetRange {
 
 fn parse_time(text: &str) -> Option<OffsetBound> {
     if let Some(before) = text.strip_prefix('-') {
-        return humantime::parse_duration(before).ok().map(OffsetBound::Ago);
+        return parse_duration(before).ok().map(OffsetBound::Ago);
     }
     parse_ms(text).map(OffsetBound::Time)
 }

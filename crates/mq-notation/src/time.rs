@@ -1,6 +1,9 @@
 //! Parses times as people write them (`consume -o @…`, `produce -f %d`): a date, a date with a time, or a number since
 //! 1970.
 
+use std::time::Duration;
+
+use humantime::DurationError;
 use jiff::{Timestamp, civil::DateTime, tz::TimeZone};
 
 /// Parses a time to ms since the Unix epoch. Without a zone the time is local, as `date` prints it.
@@ -22,6 +25,19 @@ pub fn parse_ms_in(text: &str, zone: &TimeZone) -> Option<i64> {
     let with_zone = text.parse::<Timestamp>();
     let at = with_zone.or_else(|_| zone.to_timestamp(text.parse::<DateTime>()?)).ok()?;
     Some(at.as_millisecond())
+}
+
+/// Parses a duration such as `1h 30m`. Its terms are added here, because humantime panics if a carry overflows.
+pub fn parse_duration(text: &str) -> Result<Duration, DurationError> {
+    let ends_term = |(at, sign): &(usize, char)| {
+        sign.is_ascii_digit() && text[..*at].trim_end().ends_with(char::is_alphabetic)
+    };
+    let (mut start, mut sum) = (0, Duration::ZERO);
+    for end in text.char_indices().filter(ends_term).map(|(at, _)| at).chain([text.len()]) {
+        let term = humantime::parse_duration(&text[std::mem::replace(&mut start, end)..end])?;
+        sum = sum.checked_add(term).ok_or(DurationError::NumberOverflow)?;
+    }
+    Ok(sum)
 }
 
 /// Parses a number of digits only: `+5` and `1_000` are refused.

@@ -165,7 +165,7 @@ pub enum Command {
     #[command(after_help = examples::HEALTHCHECK)]
     Healthcheck {
         /// How long to wait for an answer
-        #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = humantime::parse_duration)]
+        #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = mq_notation::time::parse_duration)]
         timeout: std::time::Duration,
         #[command(flatten)]
         output: OutputArgs,
@@ -385,7 +385,7 @@ pub struct Member {
     #[arg(long, value_name = "REGEX", requires = "group", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub pattern: Option<String>,
     /// For how long the member keeps its partitions without a connection [default: the broker's]
-    #[arg(long, value_name = "DURATION", requires = "group", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "DURATION", requires = "group", value_parser = mq_notation::time::parse_duration)]
     pub session_timeout: Option<std::time::Duration>,
     /// Be a static member, which keeps its partitions if it is restarted within the session timeout
     #[arg(long, value_name = "ID", requires = "group")]

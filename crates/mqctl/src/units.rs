@@ -5,7 +5,7 @@ use bytesize::ByteSize;
 /// Parses a duration such as `7d` or `1h 30m`. A fraction of a millisecond is refused: rounded to 0, a retention would
 /// delete everything.
 pub fn duration_ms(text: &str) -> Option<i64> {
-    let duration = humantime::parse_duration(text).ok()?;
+    let duration = mq_notation::time::parse_duration(text).ok()?;
     i64::try_from(duration.as_millis()).ok().filter(|_| duration.subsec_nanos().is_multiple_of(1_000_000))
 }
 

@@ -19,7 +19,7 @@ fn one_readable_line_says_when_it_is_ready_and_where() {
     let mqd = Mqd::start(directory.path(), &[]);
     let data = directory.path().join("data");
     let expected = format!(
-        "mqd {} is ready: gRPC {}, admin http://{}, broker 1, data {}, no partitions yet\n",
+        "mqd {} is ready: gRPC {}, admin http://{}, broker 1, data {}, no partitions yet, console http://{1}/\n",
         env!("CARGO_PKG_VERSION"),
         mqd.grpc,
         mqd.admin,

@@ -5,6 +5,7 @@
 mod cargo;
 pub mod changes;
 pub mod chaos;
+pub mod console;
 pub mod dist;
 pub mod fuzz;
 pub mod layers;

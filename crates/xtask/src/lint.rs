@@ -11,7 +11,7 @@ use std::{
 use anyhow::{Context, Result};
 use cargo_metadata::Metadata;
 
-use crate::tidy;
+use crate::{console, tidy};
 
 const EXEMPT: &str = "crates/xtask/lint-exempt.txt";
 /// Source code in a language that has no tools in [`LANGUAGES`] yet.
@@ -114,6 +114,9 @@ pub fn check(root: &Path, exempt: &str, scratch: &Path) -> Result<Report> {
         let Some(language) = LANGUAGES.iter().find(|known| known.extensions.contains(&extension)) else {
             continue;
         };
+        if file.starts_with(console::DIRECTORY) && language.extensions.contains(&"ts") {
+            continue; // the step `console` checks these as one project
+        }
         let is_test = file.split('/').any(|part| part == "tests");
         let needs_jars = extension == "java" && !is_test && path.with_file_name("pom.xml").exists();
         if needs_jars && !MAVEN.check(&path.with_file_name("pom.xml"), &file, scratch, &mut report)? {

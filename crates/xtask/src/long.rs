@@ -16,7 +16,7 @@ use clap::{Args, ValueEnum};
 
 use crate::{
     cargo::{command, execute, succeeds},
-    chaos, dist,
+    chaos, console, dist,
     search::{self, Search},
     steps::{self, Outcome},
 };
@@ -63,6 +63,8 @@ enum Step {
     Upgrade,
     /// The clients in all languages.
     Languages,
+    /// Every change in the console, single sign-on, and Schemathesis against the HTTP API.
+    Browser,
     /// Random programs against mq, RabbitMQ and Kafka, and the frameworks of the last two.
     Originals,
     /// `cargo install` from a git URL, and a program outside the workspace.
@@ -92,10 +94,15 @@ pub fn run(metadata: &Metadata, long: &Long) -> Result<bool> {
     for step in Step::value_variants().iter().filter(|step| long.only.is_none_or(|only| only == **step)) {
         let name = format!("{step:?}").to_lowercase();
         println!("\n==> {name}: {:.0} of {minutes} minutes are left", minutes_left().max(0.0));
+        if let Some(why) = console::missing_for_test().filter(|_| *step == Step::Browser) {
+            outcomes.push((name, Outcome::Skipped(why.to_owned())));
+            continue;
+        }
         let outcome = Outcome::of(|| match step {
             Step::Chaos => chaos::faults(metadata, 100 * minutes / FULL_MINUTES, &mut results),
             Step::Upgrade => chaos::upgrade(metadata, &mut results),
             Step::Languages => steps::run_clients(metadata, "languages", &["all"]),
+            Step::Browser => console::test(metadata, "long"),
             Step::Originals => steps::run_clients(metadata, "originals", &["compare", "frameworks"]),
             Step::Install => test_install(metadata, "cargo", metadata.workspace_root.as_std_path()),
             Step::Packages => test_packages(metadata, &long.profile),

@@ -8,7 +8,7 @@ use std::{
 use anyhow::{Context, Result};
 use cargo_metadata::MetadataCommand;
 use clap::Parser;
-use xtask::{chaos, dist, fuzz, layers, long, mutate, search::Background, steps, tidy};
+use xtask::{chaos, console, dist, fuzz, layers, long, mutate, search::Background, steps, tidy};
 
 /// Checks and chores of the repository.
 #[derive(Parser)]
@@ -27,6 +27,8 @@ enum Command {
         #[arg(long, conflicts_with = "only")]
         quick: bool,
     },
+    /// Build the bundle of the console, after a change of its sources or of a .proto file. Needs Node.
+    Console,
     /// Make a tarball and a Debian package with the static programs, in target/packages.
     Dist {
         /// The cargo profile; `release` builds in half the time, and gives slower programs.
@@ -61,6 +63,7 @@ fn main() -> Result<ExitCode> {
             io::stdout().write_all(layers::render(&metadata).as_bytes())?;
             true
         }
+        Command::Console => console::build(&metadata)?,
         Command::Fuzz { minutes, target } => fuzz::run(&metadata, minutes, target.as_deref())?,
         Command::Long(long) => long::run(&metadata, &long)?,
         Command::Upgrade => chaos::upgrade(&metadata, &mut String::new())?,

@@ -14,7 +14,7 @@ use cargo_metadata::Metadata;
 
 use crate::{
     cargo::{build_programs, cargo_command, has_cargo_command, succeeds},
-    lint, mutants,
+    console, lint, mutants,
     search::Search,
     test_runner, tidy,
 };
@@ -36,6 +36,10 @@ pub enum Work {
     Tidy,
     /// The linters and type checkers of other languages.
     Lint,
+    /// The console's linter, types and bundle.
+    Console,
+    /// The short tests of the console in a browser.
+    Browser,
     /// The tests of the debug build.
     Tests,
     /// The short tests of the crates that have changed, and of those that depend on them.
@@ -57,6 +61,8 @@ enum Needs {
     CargoDeny,
     /// A local copy of cargo-deny's advisory database. Nothing is downloaded.
     Advisories,
+    /// What this function names as missing.
+    Programs(fn() -> Option<&'static str>),
 }
 
 /// How a step ended.
@@ -106,10 +112,11 @@ const FMT: Step = step("fmt", Work::Cargo(&["fmt", "--all", "--check"]));
 const TIDY: Step = step("tidy", Work::Tidy);
 
 /// All steps in the order in which they report, cheap ones first.
-const STEPS: [Step; 18] = [
+const STEPS: [Step; 20] = [
     FMT,
     TIDY,
     step("lint", Work::Lint),
+    Step { name: "console", work: Work::Console, needs: Needs::Programs(console::missing_for_check) },
     Step {
         name: "deny",
         work: Work::Cargo(&["deny", "check", "--hide-inclusion-graph", "bans", "licenses", "sources"]),
@@ -127,6 +134,7 @@ const STEPS: [Step; 18] = [
     step("languages", Work::Clients("languages", &["python", "node", "rust"])),
     step("kafka", Work::Clients("kafka", &["all"])),
     step("replay", Work::Clients("originals", &["replay"])),
+    Step { name: "browser", work: Work::Browser, needs: Needs::Programs(console::missing_for_test) },
     step("mutants", Work::Mutants),
     step("doc", Work::Cargo(&["doc", "--workspace", "--no-deps"])),
     step("scenarios", Work::Search(Search::Tests("runs"))),
@@ -212,6 +220,8 @@ impl Step {
         Outcome::of(|| match self.work {
             Work::Tidy => tidy::report(metadata),
             Work::Lint => lint::run(metadata),
+            Work::Console => console::check(metadata),
+            Work::Browser => console::test(metadata, "short"),
             Work::Tests => test_runner::run_all(metadata),
             Work::ChangedTests => test_runner::run_changed(metadata),
             Work::Mutants => mutants::run(metadata),
@@ -235,6 +245,7 @@ impl Needs {
     fn missing(&self) -> Option<&'static str> {
         match self {
             Needs::Nothing => None,
+            Needs::Programs(missing) => missing(),
             _ if !has_cargo_command("deny") => Some("cargo-deny is not installed"),
             Needs::CargoDeny => None,
             Needs::Advisories => (!has_advisories()).then_some("no advisory database on this machine"),
@@ -248,6 +259,8 @@ impl fmt::Display for Step {
         match self.work {
             Work::Tidy => f.write_str("cargo xtask tidy"),
             Work::Lint => f.write_str("the linters and type checkers of other languages"),
+            Work::Console => f.write_str("its linter and types, and its bundle against its sources"),
+            Work::Browser => f.write_str("the console in Chromium, against real brokers"),
             Work::Tests => f.write_str("all tests of the debug build"),
             Work::ChangedTests => f.write_str("the crates that have changed, and those that depend on them"),
             Work::Mutants => f.write_str("planted bugs against the tests that must find them"),

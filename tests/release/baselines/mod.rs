@@ -7,6 +7,7 @@ mod configs;
 mod exit_codes;
 mod first_client;
 mod flags;
+mod http_routes;
 mod json;
 mod metrics;
 mod names;

@@ -25,6 +25,8 @@ pages! {
     groups: "docs/use/groups.md" needs A_BROKER,
     queues: "docs/use/queues.md" needs A_BROKER,
     compaction: "docs/use/compaction.md" needs A_BROKER,
+    search: "docs/use/search.md" needs A_BROKER,
+    http: "docs/use/http.md" needs A_BROKER,
     kafka: "docs/use/kafka.md" needs NOTHING,
     amqp: "docs/use/amqp.md" needs NOTHING,
     install: "docs/operate/install.md" needs NOTHING,

@@ -10,4 +10,5 @@ mod provider;
 mod quotas;
 mod rules;
 mod sasl;
+mod tickets;
 mod tokens;

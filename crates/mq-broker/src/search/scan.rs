@@ -149,13 +149,11 @@ impl Scan {
                 yielded_at = Instant::now();
             }
         }
-        let waiting_bytes = self.waiting.iter().map(|found| memory_bytes(&found.record)).sum();
-        // The matches of all partitions wait at the same time, so a step is large only if it keeps few.
-        let share_bytes = super::WAITING_BYTES_MAX / self.partition.topic.partitions.len();
-        if 2 * waiting_bytes <= share_bytes {
-            self.step_bytes = STEP_BYTES_MAX.min(2 * self.step_bytes);
-        }
-        Ok(waiting_bytes)
+        Ok(self.waiting.iter().map(|found| memory_bytes(&found.record)).sum())
+    }
+
+    pub(super) fn double_step(&mut self) {
+        self.step_bytes = STEP_BYTES_MAX.min(2 * self.step_bytes);
     }
 
     async fn read_forward(&mut self, client: &BrokerSession) -> Result<Vec<Record>, Error> {

@@ -3,6 +3,7 @@
 use crate::running::{
     Running, assert_refused, at_offset, at_time, from, record, serve, start_three, to_partition, within,
 };
+use crate::search;
 use mq_proto::v1;
 use std::time::Duration;
 
@@ -44,6 +45,9 @@ async fn wait_for_offsets(cluster: &[Running], expected: &[i64]) {
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
         }
+        let request = v1::SearchRequest { topic: "users".to_owned(), backward: true, ..Default::default() };
+        let found = search::offsets(&search::search(running, request).await);
+        assert!(found.iter().rev().eq(expected), "a search backward has found {found:?}");
     }
 }
 

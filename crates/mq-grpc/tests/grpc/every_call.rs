@@ -12,10 +12,11 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
 /// The calls that are served. Each is tested in the file of its service. All others are not built yet.
-const SERVED: [&str; 73] = [
+const SERVED: [&str; 80] = [
     "AccessService/AddRules",
     "AccessService/AlterUser",
     "AccessService/CreateRole",
+    "AccessService/CreateTicket",
     "AccessService/CreateUser",
     "AccessService/DeleteRole",
     "AccessService/DeleteUser",
@@ -76,12 +77,18 @@ const SERVED: [&str; 73] = [
     "QueueService/ConfigureQueue",
     "QueueService/DeleteQueue",
     "QueueService/DescribeQueue",
+    "QueueService/ExplainQueue",
     "QueueService/ListQueues",
     "QueueService/Peek",
     "QueueService/Pull",
     "QueueService/Purge",
     "QueueService/Redrive",
     "QueueService/StreamingPull",
+    "SearchService/Search",
+    "StatsService/ListGroupStats",
+    "StatsService/ListQueueStats",
+    "StatsService/ListTopicStats",
+    "StatsService/ReadHistory",
     "TransactionService/AbortTransaction",
     "TransactionService/DescribeTransaction",
     "TransactionService/ExplainHeldBack",

@@ -26,6 +26,8 @@ mod queue_streams;
 mod queues;
 mod read;
 mod running;
+mod search;
+mod stats;
 mod stop;
 mod stop_check;
 mod timestamps;

@@ -1,15 +1,19 @@
 //! Every call says in its `.proto` file what it needs, and needs exactly that. A new call fails these tests until it
 //! has such a line, and a request here.
 
-use crate::running::{Running, at_anchor, at_offset, from, partition_of, start, to_partition};
-use crate::users::rules;
+use crate::running::{Running, at_anchor, at_offset, from, partition_of, start, start_as, to_partition};
+use crate::users::{of, rules};
+use http_body_util::BodyExt;
 use mq_broker::QueueDefaults;
 use mq_broker::access::{Change, Operation, ResourceType, Rules};
 use mq_proto::{FILE_DESCRIPTOR_SET, v1};
 use prost::Message;
 use prost::bytes::{BufMut, Bytes};
+use prost_reflect::{DescriptorPool, DynamicMessage};
 use prost_types::FileDescriptorSet;
 use std::collections::BTreeMap;
+use std::sync::{Arc, LazyLock};
+use tower::ServiceExt;
 
 const LOGIN: &str = "a login";
 const ADMINISTRATOR: &str = "an administrator";
@@ -104,7 +108,7 @@ fn request(method: &str, topic_id: &Bytes, lock_token: &Bytes) -> Option<Vec<u8>
         "CheckStop" => request!(CheckStopRequest { broker_id: 1 }),
         "DescribeDisks" | "ListConnections" | "CloseConnections" => Vec::new(),
         "DescribeExchange" | "TraceRoute" => request!(DescribeExchangeRequest { exchange: "t" }),
-        "Read" => request!(ReadRequest { topic: "t" }),
+        "Read" | "Search" => request!(ReadRequest { topic: "t" }),
         "Fetch" => request!(FetchRequest { partitions: all() }),
         "FetchStream" => request!(FetchStreamRequest { action: start }),
         "ListOffsets" => request!(ListOffsetsRequest { partitions: first() }),
@@ -139,7 +143,8 @@ fn queue_request(method: &str, lock_token: &Bytes) -> Option<Vec<u8>> {
             request!(StreamingPullRequest { action: v1::streaming_pull_request::Action::Start(start) })
         }
         "Cancel" => request!(CancelRequest { topic: "t", group: "g", offsets: vec![9] }),
-        "Peek" | "Redrive" | "Purge" | "DescribeQueue" | "ConfigureQueue" | "DeleteQueue" => {
+        "Peek" | "Redrive" | "Purge" | "DescribeQueue" | "ExplainQueue" | "ConfigureQueue"
+        | "DeleteQueue" => {
             request!(DescribeQueueRequest { topic: "t", group: "g" })
         }
         "ExplainHeldBack" => request!(ExplainHeldBackRequest { topic: "t" }),
@@ -163,6 +168,26 @@ async fn is_refused(running: &Running, user: &str, call: &str, request: &[u8]) -
             .any(|said| String::from_utf8_lossy(&response).contains(said)),
         Err(reason) => ["FORBIDDEN", "UNKNOWN_TOPIC"].contains(&reason.as_str()),
     }
+}
+
+/// The same as [`is_refused`], as JSON unless the call is a two-way stream.
+async fn is_refused_as_json(running: &Running, user: &str, call: &str, request: &[u8]) -> bool {
+    static DESCRIPTORS: LazyLock<DescriptorPool> =
+        LazyLock::new(|| DescriptorPool::decode(FILE_DESCRIPTOR_SET).expect("our own descriptors"));
+    let (service, name) = call.split_once('/').expect("a service and a method");
+    let service = DESCRIPTORS.get_service_by_name(&format!("mq.v1.{service}")).expect("it is declared");
+    let method = service.methods().find(|method| method.name() == name).expect("it is declared");
+    if method.is_client_streaming() {
+        return is_refused(running, user, call, request).await;
+    }
+    let json =
+        serde_json::to_string(&DynamicMessage::decode(method.input(), request).expect("it is a request"));
+    let request = http::Request::post(format!("/mq.v1.{call}")).header("content-type", "application/json");
+    let mut request = request.body(tonic::body::Body::new(json.expect("it is valid"))).expect("it is valid");
+    request.headers_mut().extend(of(user, ()).into_parts().0.into_headers());
+    let mut body = running.channel().oneshot(request).await.expect("it is answered").into_body();
+    let first = body.frame().await.and_then(|frame| frame.ok()?.into_data().ok()).expect("there is a body");
+    ["FORBIDDEN", "UNKNOWN_TOPIC"].iter().any(|reason| String::from_utf8_lossy(&first).contains(reason))
 }
 
 /// Every permission on `t`, `g`, the transactional id `x` and the cluster that does not include `missing`.
@@ -201,7 +226,16 @@ async fn set_rules(running: &Running, permissions: &[String]) {
 
 #[tokio::test]
 async fn every_call_works_with_what_it_declares_and_not_with_all_the_rest() {
-    let running = start().await;
+    try_every_call(start().await, is_refused).await;
+}
+
+#[tokio::test]
+async fn every_call_needs_the_same_as_json() {
+    let grpc = mq_grpc::Grpc { web: Some(Arc::new(mq_http::Http::default())), ..Default::default() };
+    try_every_call(start_as(grpc).await, is_refused_as_json).await;
+}
+
+async fn try_every_call(running: Running, is_refused: impl AsyncFn(&Running, &str, &str, &[u8]) -> bool) {
     let topic_id = running.create("t", 1).await.topic_id;
     running.append("t", 0, &["a"]).await;
     let lock_token = running.pull("t", 1).await.remove(0).lock_token;

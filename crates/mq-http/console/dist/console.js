@@ -9115,6 +9115,21 @@ async function finishLogin() {
   return (await processAuthorizationCodeResponse(server, client, response)).access_token;
 }
 
+// src/command.ts
+function quoted(text) {
+  return /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`;
+}
+function flag(name, value) {
+  if (value === void 0 || value === "" || typeof value === "boolean") return { words: value ? [name] : [] };
+  return { words: String(value).startsWith("-") ? [`${name}=${value}`] : [name, String(value)] };
+}
+function mqctl(command, ...args) {
+  const names2 = args.flat().flatMap((arg) => typeof arg === "object" ? [] : String(arg));
+  const options = args.flat().flatMap((arg) => typeof arg === "object" ? arg.words : []);
+  const words = names2.some((name) => name.startsWith("-")) ? [...options, "--", ...names2] : [...names2, ...options];
+  return ["mqctl", command, ...words.map(quoted)].join(" ");
+}
+
 // src/format.ts
 var whole = new Intl.NumberFormat("en-US");
 var short = new Intl.NumberFormat("en-US", { notation: "compact", maximumSignificantDigits: 3 });
@@ -9159,16 +9174,6 @@ function visible(text) {
     /[^\P{Cc}\n\t]|[\p{Bidi_Control}\u200b\u2028\u2029\ufeff]/gu,
     (sign2) => `\\u{${sign2.charCodeAt(0).toString(16)}}`
   );
-}
-function quoted(text) {
-  return /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`;
-}
-function mqctl(command, ...args) {
-  const words = (word2) => Array.isArray(word2) ? word2.flatMap(words) : word2 === false || word2 === void 0 ? [] : [quoted(String(word2))];
-  return ["mqctl", command, ...words(args)].join(" ");
-}
-function flag(name, value) {
-  return value !== void 0 && value !== "" && [name, value];
 }
 
 // src/poll.ts
@@ -9475,7 +9480,7 @@ function Loaded({
 }
 function Unanswered({ brokers }) {
   if (!brokers?.length) return null;
-  return /* @__PURE__ */ a4(Notice, { tone: "warn", children: brokers.map(({ brokerId, reason }) => `The part of broker ${brokerId} is missing: ${reason}.`).join(" ") });
+  return /* @__PURE__ */ a4(Notice, { tone: "warn", children: brokers.map(({ brokerId, reason }) => `This leaves out broker ${brokerId}: ${reason}.`).join(" ") });
 }
 
 // src/ui/change.tsx
@@ -9581,7 +9586,7 @@ function ChangeDialog({ change: change2 }) {
       Input,
       {
         name: "confirm",
-        field: { label: `This cannot be undone. Type \u201C${name}\u201D to go on` },
+        field: { label: `${change2.lasting ?? "This"} cannot be undone. Type \u201C${name}\u201D to go on` },
         value: typedName,
         onChange: setTypedName
       }
@@ -9822,13 +9827,14 @@ var COLUMNS = [
   { title: "Who", cell: (it2) => it2.subject },
   {
     title: "Operation",
+    style: "folds",
     cell: (it2) => /* @__PURE__ */ a4($, { children: [
       /* @__PURE__ */ a4(Badge, { tone: it2.deny ? "bad" : "good", children: it2.deny ? "deny" : "allow" }),
       " ",
       word(Operation[it2.operation])
     ] })
   },
-  { title: "Resource", style: "mono fill", cell: (it2) => `${resourceText(it2)}${it2.host && ` from ${it2.host}`}` },
+  { title: "Resource", style: "mono wrap", cell: (it2) => `${resourceText(it2)}${it2.host && ` from ${it2.host}`}` },
   {
     title: "",
     cell: (it2) => it2.builtIn ? /* @__PURE__ */ a4(Badge, { children: "built in" }) : /* @__PURE__ */ a4(Action, { label: "Remove", subject: ruleWords(it2).join(" "), onClick: () => removeRule(it2) })
@@ -9924,8 +9930,8 @@ function createUser(hint) {
     command: ({ name, password, roles }) => mqctl(
       "user create",
       name,
-      names(roles).map((role) => ["--role", role]),
-      !password && "--no-password"
+      names(roles).map((role) => flag("--role", role)),
+      flag("--no-password", !password)
     ),
     run: ({ name, password, roles }, validateOnly) => api.access.createUser({ name, password: password || void 0, roles: names(roles), validateOnly }),
     done: () => "Created the user."
@@ -9944,9 +9950,9 @@ function editUser({ name, roles: before }, hint) {
     command: ({ roles, password }) => mqctl(
       "user alter",
       name,
-      granted(roles).map((role) => ["--grant", role]),
-      revoked(roles).map((role) => ["--revoke", role]),
-      password !== "" && "--ask-password"
+      granted(roles).map((role) => flag("--grant", role)),
+      revoked(roles).map((role) => flag("--revoke", role)),
+      flag("--ask-password", password !== "")
     ),
     run: ({ roles, password }, validateOnly) => api.access.alterUser({
       name,
@@ -10188,7 +10194,7 @@ function move(status) {
         isRequired: true
       }
     },
-    command: ({ to }) => mqctl("partition move", partitionName(status), "--to", ids(to).join()),
+    command: ({ to }) => mqctl("partition move", partitionName(status), flag("--to", ids(to).join())),
     run: ({ to }, validateOnly) => api.cluster.movePartition({ topicPartition: status.topicPartition, toBrokerIds: ids(to), validateOnly }),
     preview: ({ planned }) => planned && /* @__PURE__ */ a4(Moves, { moves: [planned] }),
     done: () => `${partitionName(status)} is being moved.`
@@ -10252,7 +10258,7 @@ function drain({ brokerId }) {
     title: `Drain broker ${brokerId}`,
     action: "Drain",
     fields: { what: { label: "Take away", options: [LEADERS, "all replicas"] } },
-    command: ({ what }) => mqctl("cluster drain", brokerId, what === LEADERS && "--leaders-only"),
+    command: ({ what }) => mqctl("cluster drain", brokerId, flag("--leaders-only", what === LEADERS)),
     run: ({ what }, validateOnly) => api.cluster.drainBroker({ brokerId, leadersOnly: what === LEADERS, validateOnly }),
     preview: Moves,
     done: () => `Broker ${brokerId} is being drained.`
@@ -10294,7 +10300,7 @@ function Brokers() {
     Page,
     {
       title: "Brokers",
-      detail: polled.data && `Level ${polled.data.level}, as broker ${polled.data.brokerId} sees them`,
+      detail: polled.data && `As broker ${polled.data.brokerId} sees them \xB7 cluster level ${polled.data.level}`,
       actions: /* @__PURE__ */ a4(Action, { label: "Rebalance", onClick: rebalance }),
       children: [
         /* @__PURE__ */ a4(Card, { children: /* @__PURE__ */ a4(Loaded, { polled, children: ({ brokers, controllerLeaderId }) => /* @__PURE__ */ a4(
@@ -10459,7 +10465,7 @@ var TONES = { [3 /* ERROR */]: "bad", [2 /* WARNING */]: "warn" };
 function linkOf(subject) {
   const [, topic, partition] = subject.match(/^([\w.-]+)\/(\d+)$/) ?? [];
   if (topic) return href(["topics", topic], { tab: "partitions", explain: partition });
-  return /^(broker \d+|controller|\d+ partitions)$/.test(subject) ? href(["brokers"]) : void 0;
+  return /^((broker \d+(, )?)+|controller|\d+ partitions)$/.test(subject) ? href(["brokers"]) : void 0;
 }
 function Finding({ code, subject, message, severity, since }) {
   const link = code === "OPEN_TRANSACTION" ? href(["transactions"]) : linkOf(subject);
@@ -10477,6 +10483,15 @@ function Finding({ code, subject, message, severity, since }) {
     ] })
   ] });
 }
+function merged(findings) {
+  const all = /* @__PURE__ */ new Map();
+  for (const finding of findings) {
+    const key = `${finding.code} ${finding.subject.replace(/^broker \d+$/, "")} ${finding.message}`;
+    const first = all.get(key);
+    all.set(key, first ? { ...first, subject: `${first.subject}, ${finding.subject}` } : finding);
+  }
+  return [...all.values()];
+}
 function Findings({
   polled,
   allClear
@@ -10484,7 +10499,7 @@ function Findings({
   if (!polled.failure && !polled.data?.findings.length) {
     return allClear ? /* @__PURE__ */ a4(Notice, { tone: polled.data ? "good" : "plain", children: polled.data ? allClear : "Checking\u2026" }) : null;
   }
-  return /* @__PURE__ */ a4(Card, { title: "Findings", children: /* @__PURE__ */ a4(Loaded, { polled, children: ({ findings }) => /* @__PURE__ */ a4($, { children: [
+  return /* @__PURE__ */ a4(Card, { title: "Findings", children: /* @__PURE__ */ a4(Loaded, { polled: { ...polled, data: polled.data && merged(polled.data.findings) }, children: (findings) => /* @__PURE__ */ a4($, { children: [
     findings.slice(0, SHOWN_COUNT).map(Finding),
     findings.length > SHOWN_COUNT && /* @__PURE__ */ a4("details", { children: [
       /* @__PURE__ */ a4("summary", { children: [
@@ -14893,7 +14908,7 @@ function plotOptions(element, { format, lines }, onCursor) {
   return {
     width: element.clientWidth,
     height: HEIGHT2,
-    padding: [8, 24, 0, 0],
+    padding: [10, 28, 0, 0],
     legend: { show: false },
     cursor: { y: false, drag: { x: false }, sync: { key: "all" } },
     hooks: { setCursor: [(plot) => onCursor(plot.cursor.idx ?? null)] },
@@ -14908,8 +14923,8 @@ function plotOptions(element, { format, lines }, onCursor) {
       },
       {
         ...axis,
-        size: 66,
-        space: 28,
+        size: 62,
+        space: 22,
         grid: { stroke: colour("line"), width: 1 },
         values: (_6, ticks2) => ticks2.map(format)
       }
@@ -14987,7 +15002,7 @@ var GROUP_COLUMNS = [
   { title: "Topics", style: "minor muted", cell: (it2) => it2.topics.join(", ") }
 ];
 function NoGroups({ topic = "orders" }) {
-  return /* @__PURE__ */ a4(Empty, { title: "No groups yet", command: mqctl("consume", topic, "-g", "readers"), children: "A group appears when its first consumer joins." });
+  return /* @__PURE__ */ a4(Empty, { title: "No groups yet", command: mqctl("consume", topic, flag("-g", "readers")), children: "A group appears when its first consumer joins." });
 }
 function GroupList({ topic }) {
   return /* @__PURE__ */ a4(
@@ -15040,9 +15055,8 @@ function seek(group, lags) {
     command: ({ to, topic, partition }) => mqctl(
       "group seek",
       group,
-      "--to",
-      positionWord(parsePosition(to)),
-      topic !== ALL_TOPICS && ["--topic", topic],
+      flag("--to", positionWord(parsePosition(to))),
+      flag("--topic", topic !== ALL_TOPICS && topic),
       flag("--partition", partition)
     ),
     run: ({ to, topic, partition }, validateOnly) => {
@@ -15323,7 +15337,7 @@ var TOPIC_COLUMNS = [
   },
   { title: "In", sortBy: "bytes_in_per_second", style: "number", cell: (it2) => byteRate(it2.bytesInPerSecond) },
   { title: "Out", sortBy: "bytes_out_per_second", style: "number minor", cell: (it2) => byteRate(it2.bytesOutPerSecond) },
-  { title: "Groups", sortBy: "group_count", style: "number minor", cell: (it2) => count(it2.groupCount) },
+  { title: "Groups", sortBy: "group_count", style: "number minor", cell: (it2) => it2.topic && count(it2.groupCount) },
   {
     title: "Lag",
     sortBy: "lag_ms",
@@ -15395,7 +15409,7 @@ function purgeTopic({ name, topicId }) {
     text: "All its records are deleted from the disks.",
     confirmName: name,
     command: () => mqctl("topic trash purge", uuid(topicId)),
-    run: (_6, validateOnly) => api.admin.deleteTopic({ topic: name, topicId, purge: true, validateOnly }),
+    run: (_6, validateOnly) => api.admin.deleteTopic({ topicId, purge: true, validateOnly }),
     done: () => `Purged ${name}.`
   });
 }
@@ -15487,7 +15501,7 @@ function Overview() {
 }
 
 // src/ui/configs.tsx
-var DELETING_KEYS = /^(retention\.|cleanup\.policy|ttl\.ms|length\.max|dead\.(letters|max)|overflow|auto\.delete|idle\.max)/;
+var DELETING_KEYS = /^(retention\.|cleanup\.policy|ttl\.ms|length\.max|dead\.letters|overflow|auto\.delete|idle\.max)/;
 function inUnits({ key, value }) {
   if (!/^\d{4,15}$/.test(value)) return void 0;
   return key.endsWith(".ms") ? duration(Number(value)) : key.endsWith(".bytes") ? bytes(Number(value)) : void 0;
@@ -15500,7 +15514,8 @@ function Configs({ configs, kind, names: names2, alter }) {
     fields: { value: { label: "Value", value, hint: `Empty: the default${defaultValue && `, ${defaultValue}`}.` } },
     lacksDryRun: kind === "queue",
     confirmName: DELETING_KEYS.test(key) ? names2[0] : void 0,
-    command: ({ value: value2 }) => mqctl(`${kind} alter`, names2, value2 ? ["--set", `${key}=${value2}`] : ["--unset", key]),
+    lasting: "A new value may delete records, which",
+    command: ({ value: value2 }) => mqctl(`${kind} alter`, names2, value2 ? flag("--set", `${key}=${value2}`) : flag("--unset", key)),
     run: ({ value: value2 }, validateOnly) => alter(value2 ? { set: { [key]: value2 } } : { unset: [key] }, validateOnly),
     done: () => `Changed ${key}.`
   });
@@ -15735,7 +15750,7 @@ function redrive(queue, row) {
     action: "Redrive",
     lacksDryRun: true,
     text: "A redriven record is ready again, with all its attempts.",
-    command: () => mqctl("queue redrive", queue.topic, queue.group, row && ["-p", row.partition, "--offset", row.offset]),
+    command: () => mqctl("queue redrive", queue.topic, queue.group, flag("-p", row?.partition), flag("--offset", row?.offset)),
     run: () => api.queue.redrive({ ...queue, partition: row?.partition, offsets: row && [row.offset] }),
     done: ({ recordCount }) => `Redrove ${counted(recordCount, "record")}.`
   });
@@ -15747,7 +15762,7 @@ function drop(queue, row) {
     text: "No worker of this queue gets the record any more.",
     confirmName: queue.topic,
     lacksDryRun: true,
-    command: () => mqctl("queue cancel", queue.topic, queue.group, "-p", row.partition, "--offset", row.offset),
+    command: () => mqctl("queue cancel", queue.topic, queue.group, flag("-p", row.partition), flag("--offset", row.offset)),
     run: () => api.queue.cancel({ ...queue, partition: row.partition, offsets: [row.offset] }),
     done: ({ recordCount }) => `Dropped ${counted(recordCount, "record")}.`
   });
@@ -15759,7 +15774,7 @@ function purge(queue, dead) {
     text: "No worker of this queue gets them any more.",
     confirmName: queue.topic,
     lacksDryRun: true,
-    command: () => mqctl("queue purge", queue.topic, queue.group, dead && "--dead"),
+    command: () => mqctl("queue purge", queue.topic, queue.group, flag("--dead", dead)),
     run: () => api.queue.purge({ ...queue, dead }),
     done: ({ recordCount }) => `Purged ${counted(recordCount, "record")}.`
   });
@@ -15793,7 +15808,7 @@ function QueueRecords({ queue, partitions }) {
         empty: /* @__PURE__ */ a4(Empty, { title: `No ${state} records`, children: STATES[state].meaning }),
         columns: [
           {
-            title: "Offset",
+            title: "Part./offset",
             style: "mono",
             cell: (it2) => /* @__PURE__ */ a4("button", { type: "button", class: "opens", onClick: () => setOpened(it2), children: placeOf(it2) })
           },
@@ -15861,7 +15876,7 @@ var COLUMNS2 = [
   }
 ];
 function QueueList({ topic }) {
-  const empty = /* @__PURE__ */ a4(Empty, { title: "No queues yet", command: mqctl("consume", topic ?? "jobs", "--queue", "workers"), children: "A queue gives each record of a topic to one worker. It appears with its first worker." });
+  const empty = /* @__PURE__ */ a4(Empty, { title: "No queues yet", command: mqctl("consume", topic ?? "jobs", flag("--queue", "workers")), children: "A queue gives each record of a topic to one worker. It appears with its first worker." });
   return /* @__PURE__ */ a4(
     StatsTable,
     {
@@ -15904,7 +15919,7 @@ function Consumers({ queue, partitions }) {
     Table,
     {
       rows: partitions.flatMap(({ partition, consumers }) => consumers.map((it2) => ({ ...it2, partition }))),
-      empty: /* @__PURE__ */ a4(Empty, { title: "No consumers", command: mqctl("consume", queue.topic, "--queue", queue.group), children: "Records wait until a worker comes." }),
+      empty: /* @__PURE__ */ a4(Empty, { title: "No consumers", command: mqctl("consume", queue.topic, flag("--queue", queue.group)), children: "Records wait until a worker comes." }),
       columns: [
         { title: "Consumer", style: "fill", cell: (it2) => it2.label || "(single pulls)" },
         { title: "Partition", style: "number", cell: (it2) => it2.partition },
@@ -17965,7 +17980,7 @@ function Graph({ topology, route: route2 }) {
     const { points: points2, x: x4, y: y5, width } = graph.edge(line.from.id, line.to.id);
     const [from, to] = [graph.node(line.from.id), graph.node(line.to.id)];
     const sign2 = Math.sign(to.x - from.x);
-    const under = (point) => point.x === x4 ? [-1, 1].map((side) => ({ x: x4 + side * sign2 * width / 3, y: y5 })) : [point];
+    const under = (point) => point.x === x4 ? [-1, 1].map((side) => ({ x: x4 + side * sign2 * width / 2, y: y5 })) : [point];
     const path = sign2 === 0 ? points2 : [
       { x: from.x + sign2 * WIDTH2 / 2, y: from.y },
       ...points2.slice(1, -1).flatMap(under),
@@ -18473,7 +18488,7 @@ function produce({ name, topicId }, after, copied = create(RecordSchema, { value
       encoding: { label: "Written as", options: [TEXT, HEX], value: first.encoding },
       blank: { label: "Blank means", options: [EMPTY, NULL], value: first.blank }
     },
-    command: (form) => `printf %s ${quoted(contentJson(record(form)))} | ${mqctl("produce", name, "-f", "json", flag("-p", form.partition))}`,
+    command: (form) => `printf %s ${quoted(contentJson(record(form)))} | ${mqctl("produce", name, flag("-f", "json"), flag("-p", form.partition))}`,
     run: (form) => api.producer.produce({
       topic: name,
       topicId,
@@ -18519,7 +18534,7 @@ function columns() {
   });
   return [
     {
-      title: "Offset",
+      title: "Part./offset",
       style: "mono",
       cell: (it2) => /* @__PURE__ */ a4("button", { type: "button", class: "opens", onClick: () => setParams({ record: placeOf2(it2) }), children: placeOf2(it2) })
     },
@@ -18773,7 +18788,7 @@ function Drawer({
 async function findTopic(name, known, options) {
   const [topic] = (await api.admin.listTopics({ namePattern: name.replace(/[\\.+*?()|[\]{}^$]/g, "\\$&") }, options)).topics;
   if (topic && (!known || known.topicId.join() === topic.topicId.join())) return topic;
-  const message = topic ? `${name} was deleted and created again. Reload the page to see the new topic.` : `There is no topic ${name}.`;
+  const message = topic ? `${name} was deleted and created again. Reload the page to see the new topic.` : `There is no topic \u201C${name}\u201D.`;
   throw new ConnectError(message, Code.NotFound, { "mq-reason": "UNKNOWN_TOPIC" });
 }
 function addPartitions({ name, topicId, partitionCount }) {
@@ -18783,7 +18798,7 @@ function addPartitions({ name, topicId, partitionCount }) {
     confirmName: name,
     text: "Keys are then spread anew, so a key\u2019s new records may be read before its old ones.",
     fields: { total: { label: "New total", kind: "number", value: String(partitionCount + 1), isRequired: true } },
-    command: ({ total }) => mqctl("topic alter", name, "--partitions", total),
+    command: ({ total }) => mqctl("topic alter", name, flag("--partitions", total)),
     run: ({ total }, validateOnly) => api.admin.addPartitions({ topic: name, topicId, partitionCount: Number(total), validateOnly }),
     done: ({ topic }) => `${name} has ${topic?.partitionCount} partitions.`
   });
@@ -18797,7 +18812,7 @@ function trim({ name, topicId, partitionCount }) {
       to: { label: "Delete all records before", hint: POSITIONS, isRequired: true },
       partition: { label: "Partition", kind: "number", hint: "Empty: all." }
     },
-    command: ({ to, partition }) => mqctl("topic trim", name, "--to", positionWord(parsePosition(to)), flag("--partition", partition)),
+    command: ({ to, partition }) => mqctl("topic trim", name, flag("--to", positionWord(parsePosition(to))), flag("--partition", partition)),
     run: async ({ to, partition }, validateOnly) => {
       const [spec, numbers] = [parsePosition(to), partition ? [Number(partition)] : [...Array(partitionCount).keys()]];
       const partitions = numbers.map((partition2) => ({ topicPartition: { topic: name, topicId, partition: partition2 }, spec }));
@@ -18822,7 +18837,8 @@ function deleteTopic(topic) {
     title: `Delete ${topic.name}`,
     action: "Delete",
     confirmName: topic.name,
-    text: "Its clients fail at once. The topic goes to the trash, and is lost for good when the grace period is over.",
+    lasting: "After the grace period, this",
+    text: "Its clients fail at once. The topic goes to the trash, from which it can be restored for a grace period.",
     command: () => mqctl("topic delete", topic.name),
     run: (_6, validateOnly) => api.admin.deleteTopic({ topic: topic.name, topicId: topic.topicId, validateOnly }),
     done: () => `Moved ${topic.name} to the trash.`,
@@ -18999,9 +19015,6 @@ function Session() {
 }
 function Sidebar({ session, onLogin }) {
   const current = route.value.path[0] ?? "overview";
-  y2(() => {
-    document.querySelector(".sidebar [aria-current]")?.scrollIntoView({ inline: "center", block: "nearest" });
-  }, [current]);
   return /* @__PURE__ */ a4("header", { class: "sidebar", children: [
     /* @__PURE__ */ a4("a", { class: "brand", href: "#/", children: [
       /* @__PURE__ */ a4("img", { src: "console/icon.svg", alt: "", width: "26", height: "26" }),

@@ -2,7 +2,7 @@
 
 import { Code } from "@connectrpc/connect";
 import { Fragment, type VNode } from "preact";
-import { useEffect, useErrorBoundary, useState } from "preact/hooks";
+import { useErrorBoundary, useState } from "preact/hooks";
 import { api, setToken, token } from "./api";
 import { type DescribeSessionResponse, Mode } from "./gen/mq/v1/access_service_pb";
 import { isReturning } from "./oidc";
@@ -80,9 +80,6 @@ function Session(): VNode {
 
 function Sidebar({ session, onLogin }: { session: DescribeSessionResponse; onLogin: () => void }): VNode {
   const current = route.value.path[0] ?? "overview";
-  useEffect(() => {
-    document.querySelector(".sidebar [aria-current]")?.scrollIntoView({ inline: "center", block: "nearest" });
-  }, [current]);
   return (
     <header class="sidebar">
       <a class="brand" href="#/">

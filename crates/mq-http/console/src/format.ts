@@ -65,22 +65,3 @@ export function visible(text: string): string {
     (sign) => `\\u{${sign.charCodeAt(0).toString(16)}}`,
   );
 }
-
-/** A word as a shell reads it back unchanged. */
-export function quoted(text: string): string {
-  return /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`;
-}
-
-type Word = string | number | bigint | false | undefined | Word[];
-
-/** A command line. Arguments that are false or undefined are left out. */
-export function mqctl(command: string, ...args: Word[]): string {
-  const words = (word: Word): string[] =>
-    Array.isArray(word) ? word.flatMap(words) : word === false || word === undefined ? [] : [quoted(String(word))];
-  return ["mqctl", command, ...words(args)].join(" ");
-}
-
-/** A flag with its value, or nothing if that is empty. */
-export function flag(name: string, value: string | number | undefined): Word {
-  return value !== undefined && value !== "" && [name, value];
-}

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use mqctl::offset_range::{OffsetBound, OffsetError, OffsetRange};
+use mq_notation::offset_range::{OffsetBound, OffsetError, OffsetRange};
 
 fn range(text: &str) -> OffsetRange {
     text.parse().unwrap_or_else(|error| panic!("{text}: {error}"))

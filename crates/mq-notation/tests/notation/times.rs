@@ -1,7 +1,7 @@
 //! Parsing of times.
 
 use jiff::tz::TimeZone;
-use mqctl::time::parse_ms_in;
+use mq_notation::time::{parse_duration, parse_ms_in};
 
 /// Parses with a zone one hour ahead of UTC, two in summer. A POSIX zone needs no time zone database.
 fn parse(text: &str) -> Option<i64> {
@@ -42,4 +42,12 @@ fn ambiguous_text_is_not_a_time() {
         assert_eq!(parse(text), None, "{text}");
     }
     assert_eq!(parse("2023-11-14T22:13[America/New_York]"), None, "a zone that would be passed over");
+}
+
+#[test]
+fn the_terms_of_a_duration_are_added_and_an_overflow_is_an_error() {
+    assert_eq!(parse_duration("1h 30m1.5s 2000µs").map(|sum| sum.as_millis()), Ok(5_401_502));
+    for text in ["18446744073709551615s 1000000000ns", "18446744073709551615.5s0.5s", "", "1h 5"] {
+        assert!(parse_duration(text).is_err(), "{text}");
+    }
 }

@@ -45,7 +45,7 @@ pub struct BenchProduce {
     pub rate: Option<u32>,
     /// How long a batch waits for more records [default: 5ms with --rate, 0ms with --outstanding]; at full speed no
     /// batch has to wait
-    #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "DURATION", value_parser = mq_notation::time::parse_duration)]
     pub linger: Option<Duration>,
     /// Number of connections that send
     #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=CONNECTIONS_MAX))]
@@ -70,7 +70,7 @@ pub struct BenchEndToEnd {
     #[arg(long, value_name = "COUNT", default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..=RATE_RECORDS_PER_SECOND_MAX))]
     pub rate: u32,
     /// How long a batch waits for more records
-    #[arg(long, value_name = "DURATION", default_value = "0ms", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "DURATION", default_value = "0ms", value_parser = mq_notation::time::parse_duration)]
     pub linger: Duration,
     #[command(flatten)]
     pub output: OutputArgs,
@@ -167,7 +167,7 @@ pub struct BenchConsume {
 }
 
 fn duration(text: &str) -> Result<Duration, String> {
-    match humantime::parse_duration(text) {
+    match mq_notation::time::parse_duration(text) {
         Ok(Duration::ZERO) => Err("write more than nothing, e.g. 10s".to_owned()),
         Ok(duration) => Ok(duration),
         Err(error) => Err(format!("{error}; write e.g. 10s or 2m")),

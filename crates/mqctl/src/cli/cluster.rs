@@ -35,7 +35,7 @@ pub enum Cluster {
         #[command(flatten)]
         broker: BrokerChoice,
         /// While the answer is no, ask again for this long
-        #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
+        #[arg(long, value_name = "DURATION", value_parser = mq_notation::time::parse_duration)]
         wait: Option<Duration>,
         #[command(flatten)]
         output: OutputArgs,
@@ -83,7 +83,7 @@ pub struct SlowChange {
     #[arg(long, conflicts_with = "timeout")]
     pub no_wait: bool,
     /// Stop waiting after this time and exit with 1; the change goes on
-    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = mq_notation::time::parse_duration)]
     pub timeout: Duration,
     #[command(flatten)]
     pub output: OutputArgs,

@@ -17,7 +17,7 @@ pub enum Debugging {
         #[arg(long, value_hint = ValueHint::FilePath)]
         file: Option<PathBuf>,
         /// Write what there is after this time; one call gets a third of it
-        #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = humantime::parse_duration)]
+        #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = mq_notation::time::parse_duration)]
         timeout: Duration,
         #[command(flatten)]
         output: OutputArgs,

@@ -29,7 +29,7 @@ pub struct Produce {
     #[arg(short = 'H', long = "header", value_name = "KEY=VALUE", value_parser = key_value)]
     pub headers: Vec<(String, String)>,
     /// Queues deliver each record only so long after it was sent, e.g. 90s or 1h
-    #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration, conflicts_with = "at")]
+    #[arg(long, value_name = "DURATION", value_parser = mq_notation::time::parse_duration, conflicts_with = "at")]
     pub delay: Option<Duration>,
     /// Queues deliver the records only from this time on: 2026-01-31T12:00 (local time), 2026-01-31T12:00:00Z, or s or
     /// ms since 1970

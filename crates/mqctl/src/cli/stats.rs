@@ -67,7 +67,7 @@ pub struct History {
     #[arg(long, value_name = "ID", value_parser = clap::value_parser!(i32).range(1..))]
     pub on_broker: Option<i32>,
     /// How far back: up to 1h in steps of 5 s, or up to 24h in steps of 2 min
-    #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = mq_notation::time::parse_duration)]
     pub last: Duration,
     #[command(flatten)]
     pub output: OutputArgs,

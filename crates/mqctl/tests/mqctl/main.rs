@@ -26,14 +26,13 @@ mod json_shapes;
 mod log;
 mod log_repair;
 mod mirror;
-mod offset_range;
 mod operating;
 mod produce;
 mod queues;
 mod saved_input;
 #[cfg(target_os = "linux")]
+mod search;
 mod terminal;
-mod times;
 mod topics;
 mod transactions;
 mod typed_input;

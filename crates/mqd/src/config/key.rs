@@ -86,7 +86,7 @@ impl Field {
             Field::Addresses(field) => fill(field(config), each(raw, |text| text.parse().ok())),
             Field::Size(field, range) => fill(field(config), size(raw).filter(|size| range.contains(size))),
             Field::Duration(field, range) => {
-                let span = text(raw).and_then(|text| humantime::parse_duration(text).ok());
+                let span = text(raw).and_then(|text| mq_notation::time::parse_duration(text).ok());
                 // Fractions of a millisecond are refused, because nothing in mq measures them.
                 let span = span.filter(|span| range.contains(span) && span.subsec_nanos() % 1_000_000 == 0);
                 fill(field(config), span)

@@ -33,6 +33,7 @@ pub(super) fn run_all(runs: &mut Runs) {
     topics_and_records(runs, dir.path());
     groups(runs, &runtime, &client);
     queues(runs, &runtime, &client);
+    stats(runs);
     transactions(runs, kafka);
     exchanges(runs, amqp);
     benches(runs);
@@ -63,6 +64,7 @@ fn topics_and_records(runs: &mut Runs, dir: &Path) {
         "produce t -k key -H h=1 a b c",
         &format!("produce t --file {} -f %k,%h;%v\\n", bytes.display()),
         "consume t -o start:end",
+        "search t offset>=0",
         "topic list",
         "topic describe t",
         "topic trim t --to 1 --yes",
@@ -94,6 +96,13 @@ fn groups(runs: &mut Runs, runtime: &tokio::runtime::Runtime, client: &Client) {
     runs.ok(&["group list", "group history g", &format!("group remove-member g {id} --dry-run")]);
     runtime.block_on(member.close()).expect("it leaves");
     runs.ok(&["group seek idle -t t --to 1", "group delete idle --dry-run"]);
+}
+
+fn stats(runs: &mut Runs) {
+    runs.until("stats topics", &["/total/size_bytes", "/total/lag_ms"]);
+    runs.until("stats groups", &["/rows/0/topics/0", "/total/lag_ms"]);
+    runs.until("stats queues", &["/rows/0", "/total/ready_count"]);
+    runs.until("stats history bytes-in --last 5s", &["/samples/0/value"]);
 }
 
 fn transactions(runs: &mut Runs, kafka: std::net::SocketAddr) {

@@ -2,7 +2,8 @@
 
 import type { VNode } from "preact";
 import { api } from "../api";
-import { mqctl, word } from "../format";
+import { mqctl } from "../command";
+import { word } from "../format";
 import { type DescribeSessionResponse, Mode } from "../gen/mq/v1/access_service_pb";
 import { usePoll } from "../poll";
 import { Action, propose } from "../ui/change";

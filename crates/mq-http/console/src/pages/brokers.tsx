@@ -2,7 +2,8 @@
 
 import type { VNode } from "preact";
 import { api } from "../api";
-import { bytes, count, counted, mqctl, word } from "../format";
+import { flag, mqctl } from "../command";
+import { bytes, count, counted, word } from "../format";
 import { type Broker, type BrokerDisk, BrokerState, Drain } from "../gen/mq/v1/cluster_service_pb";
 import { usePoll } from "../poll";
 import { href } from "../router";
@@ -19,7 +20,7 @@ function drain({ brokerId }: Broker): void {
     title: `Drain broker ${brokerId}`,
     action: "Drain",
     fields: { what: { label: "Take away", options: [LEADERS, "all replicas"] } },
-    command: ({ what }) => mqctl("cluster drain", brokerId, what === LEADERS && "--leaders-only"),
+    command: ({ what }) => mqctl("cluster drain", brokerId, flag("--leaders-only", what === LEADERS)),
     run: ({ what }, validateOnly) => api.cluster.drainBroker({ brokerId, leadersOnly: what === LEADERS, validateOnly }),
     preview: Moves,
     done: () => `Broker ${brokerId} is being drained.`,
@@ -64,7 +65,7 @@ export function Brokers(): VNode {
   return (
     <Page
       title="Brokers"
-      detail={polled.data && `Level ${polled.data.level}, as broker ${polled.data.brokerId} sees them`}
+      detail={polled.data && `As broker ${polled.data.brokerId} sees them · cluster level ${polled.data.level}`}
       actions={<Action label="Rebalance" onClick={rebalance} />}
     >
       <Card>

@@ -2,7 +2,8 @@
 
 import type { VNode } from "preact";
 import { api } from "../api";
-import { counted, duration, flag, mqctl } from "../format";
+import { flag, mqctl } from "../command";
+import { counted, duration } from "../format";
 import type { ClientConnection } from "../gen/mq/v1/cluster_service_pb";
 import { numberParam, param } from "../router";
 import { Action, propose } from "../ui/change";

@@ -2,7 +2,8 @@
 
 import type { VNode } from "preact";
 import { api } from "../api";
-import { ago, count, counted, duration, flag, mqctl, offset, time } from "../format";
+import { flag, mqctl } from "../command";
+import { ago, count, counted, duration, offset, time } from "../format";
 import type { GroupLag, GroupMember, OffsetChange } from "../gen/mq/v1/group_service_pb";
 import { usePoll } from "../poll";
 import { POSITIONS, parsePosition, positionWord } from "../position";
@@ -56,9 +57,8 @@ function seek(group: string, lags: GroupLag[]): void {
       mqctl(
         "group seek",
         group,
-        "--to",
-        positionWord(parsePosition(to)),
-        topic !== ALL_TOPICS && ["--topic", topic],
+        flag("--to", positionWord(parsePosition(to))),
+        flag("--topic", topic !== ALL_TOPICS && topic),
         flag("--partition", partition),
       ),
     run: ({ to, topic, partition }, validateOnly) => {

@@ -2,7 +2,8 @@
 
 import type { VNode } from "preact";
 import { api } from "../api";
-import { count, duration, mqctl } from "../format";
+import { flag, mqctl } from "../command";
+import { count, duration } from "../format";
 import { GroupState } from "../gen/mq/v1/group_service_pb";
 import type { GroupStats } from "../gen/mq/v1/stats_service_pb";
 import { href } from "../router";
@@ -35,7 +36,7 @@ export const GROUP_COLUMNS: Column<GroupStats>[] = [
 
 export function NoGroups({ topic = "orders" }: { topic?: string }): VNode {
   return (
-    <Empty title="No groups yet" command={mqctl("consume", topic, "-g", "readers")}>
+    <Empty title="No groups yet" command={mqctl("consume", topic, flag("-g", "readers"))}>
       A group appears when its first consumer joins.
     </Empty>
   );

@@ -2,7 +2,8 @@
 
 import type { VNode } from "preact";
 import { api } from "../api";
-import { bytes, mqctl, offset } from "../format";
+import { flag, mqctl } from "../command";
+import { bytes, offset } from "../format";
 import type { PartitionMove, PartitionStatus } from "../gen/mq/v1/cluster_service_pb";
 import type { TopicPartition } from "../gen/mq/v1/record_pb";
 import { href } from "../router";
@@ -53,7 +54,7 @@ function move(status: PartitionStatus): void {
         isRequired: true,
       },
     },
-    command: ({ to }) => mqctl("partition move", partitionName(status), "--to", ids(to).join()),
+    command: ({ to }) => mqctl("partition move", partitionName(status), flag("--to", ids(to).join())),
     run: ({ to }, validateOnly) =>
       api.cluster.movePartition({ topicPartition: status.topicPartition, toBrokerIds: ids(to), validateOnly }),
     preview: ({ planned }) => planned && <Moves moves={[planned]} />,

@@ -2,7 +2,8 @@
 
 import type { VNode } from "preact";
 import { api } from "../api";
-import { count, mqctl } from "../format";
+import { flag, mqctl } from "../command";
+import { count } from "../format";
 import type { DeadLetterRoute, QueuePartition } from "../gen/mq/v1/queue_service_pb";
 import { usePoll } from "../poll";
 import { go, href } from "../router";
@@ -46,7 +47,7 @@ function Consumers({ queue, partitions }: { queue: QueueName; partitions: QueueP
       <Table
         rows={partitions.flatMap(({ partition, consumers }) => consumers.map((it) => ({ ...it, partition })))}
         empty={
-          <Empty title="No consumers" command={mqctl("consume", queue.topic, "--queue", queue.group)}>
+          <Empty title="No consumers" command={mqctl("consume", queue.topic, flag("--queue", queue.group))}>
             Records wait until a worker comes.
           </Empty>
         }

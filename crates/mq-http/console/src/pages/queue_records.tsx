@@ -4,7 +4,8 @@ import type { CallOptions } from "@connectrpc/connect";
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { api } from "../api";
-import { ago, counted, mqctl, time, word } from "../format";
+import { flag, mqctl } from "../command";
+import { ago, counted, time, word } from "../format";
 import { DeathCause, type QueuedRecord, type QueuePartition, RecordState } from "../gen/mq/v1/queue_service_pb";
 import { RecordDetail, Snippet } from "../records/detail";
 import { param } from "../router";
@@ -105,7 +106,7 @@ function redrive(queue: QueueName, row?: Row): void {
     lacksDryRun: true,
     text: "A redriven record is ready again, with all its attempts.",
     command: () =>
-      mqctl("queue redrive", queue.topic, queue.group, row && ["-p", row.partition, "--offset", row.offset]),
+      mqctl("queue redrive", queue.topic, queue.group, flag("-p", row?.partition), flag("--offset", row?.offset)),
     run: () => api.queue.redrive({ ...queue, partition: row?.partition, offsets: row && [row.offset] }),
     done: ({ recordCount }) => `Redrove ${counted(recordCount, "record")}.`,
   });
@@ -118,7 +119,8 @@ function drop(queue: QueueName, row: Row): void {
     text: "No worker of this queue gets the record any more.",
     confirmName: queue.topic,
     lacksDryRun: true,
-    command: () => mqctl("queue cancel", queue.topic, queue.group, "-p", row.partition, "--offset", row.offset),
+    command: () =>
+      mqctl("queue cancel", queue.topic, queue.group, flag("-p", row.partition), flag("--offset", row.offset)),
     run: () => api.queue.cancel({ ...queue, partition: row.partition, offsets: [row.offset] }),
     done: ({ recordCount }) => `Dropped ${counted(recordCount, "record")}.`,
   });
@@ -131,7 +133,7 @@ function purge(queue: QueueName, dead: boolean): void {
     text: "No worker of this queue gets them any more.",
     confirmName: queue.topic,
     lacksDryRun: true,
-    command: () => mqctl("queue purge", queue.topic, queue.group, dead && "--dead"),
+    command: () => mqctl("queue purge", queue.topic, queue.group, flag("--dead", dead)),
     run: () => api.queue.purge({ ...queue, dead }),
     done: ({ recordCount }) => `Purged ${counted(recordCount, "record")}.`,
   });
@@ -163,7 +165,7 @@ export function QueueRecords({ queue, partitions }: { queue: QueueName; partitio
         empty={<Empty title={`No ${state} records`}>{STATES[state].meaning}</Empty>}
         columns={[
           {
-            title: "Offset",
+            title: "Part./offset",
             style: "mono",
             cell: (it) => (
               <button type="button" class="opens" onClick={() => setOpened(it)}>

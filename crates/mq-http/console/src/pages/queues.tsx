@@ -2,7 +2,8 @@
 
 import type { VNode } from "preact";
 import { api } from "../api";
-import { count, mqctl } from "../format";
+import { flag, mqctl } from "../command";
+import { count } from "../format";
 import type { QueueStats } from "../gen/mq/v1/stats_service_pb";
 import { href } from "../router";
 import { Page } from "../ui/layout";
@@ -40,7 +41,7 @@ const COLUMNS: Column<QueueStats>[] = [
 
 export function QueueList({ topic }: { topic?: string }): VNode {
   const empty = (
-    <Empty title="No queues yet" command={mqctl("consume", topic ?? "jobs", "--queue", "workers")}>
+    <Empty title="No queues yet" command={mqctl("consume", topic ?? "jobs", flag("--queue", "workers"))}>
       A queue gives each record of a topic to one worker. It appears with its first worker.
     </Empty>
   );

@@ -3,7 +3,8 @@
 import { create } from "@bufbuild/protobuf";
 import type { VNode } from "preact";
 import { api } from "../api";
-import { flag, mqctl, word } from "../format";
+import { flag, mqctl } from "../command";
+import { word } from "../format";
 import {
   Operation,
   OperationSchema,
@@ -87,13 +88,14 @@ const COLUMNS: Column<Rule>[] = [
   { title: "Who", cell: (it) => it.subject },
   {
     title: "Operation",
+    style: "folds",
     cell: (it) => (
       <>
         <Badge tone={it.deny ? "bad" : "good"}>{it.deny ? "deny" : "allow"}</Badge> {word(Operation[it.operation])}
       </>
     ),
   },
-  { title: "Resource", style: "mono fill", cell: (it) => `${resourceText(it)}${it.host && ` from ${it.host}`}` },
+  { title: "Resource", style: "mono wrap", cell: (it) => `${resourceText(it)}${it.host && ` from ${it.host}`}` },
   {
     title: "",
     cell: (it) =>

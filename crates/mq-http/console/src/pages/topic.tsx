@@ -4,7 +4,8 @@ import { type CallOptions, Code, ConnectError } from "@connectrpc/connect";
 import type { VNode } from "preact";
 import { useRef } from "preact/hooks";
 import { allSucceeded, api } from "../api";
-import { counted, flag, mqctl, offset } from "../format";
+import { flag, mqctl } from "../command";
+import { counted, offset } from "../format";
 import { ConfigScope, type Topic as Described } from "../gen/mq/v1/admin_service_pb";
 import { usePoll } from "../poll";
 import { POSITIONS, parsePosition, positionWord } from "../position";
@@ -29,7 +30,7 @@ async function findTopic(name: string, known: Described | undefined, options?: C
   if (topic && (!known || known.topicId.join() === topic.topicId.join())) return topic;
   const message = topic
     ? `${name} was deleted and created again. Reload the page to see the new topic.`
-    : `There is no topic ${name}.`;
+    : `There is no topic “${name}”.`;
   throw new ConnectError(message, Code.NotFound, { "mq-reason": "UNKNOWN_TOPIC" });
 }
 
@@ -40,7 +41,7 @@ function addPartitions({ name, topicId, partitionCount }: Described): void {
     confirmName: name,
     text: "Keys are then spread anew, so a key’s new records may be read before its old ones.",
     fields: { total: { label: "New total", kind: "number", value: String(partitionCount + 1), isRequired: true } },
-    command: ({ total }) => mqctl("topic alter", name, "--partitions", total),
+    command: ({ total }) => mqctl("topic alter", name, flag("--partitions", total)),
     run: ({ total }, validateOnly) =>
       api.admin.addPartitions({ topic: name, topicId, partitionCount: Number(total), validateOnly }),
     done: ({ topic }) => `${name} has ${topic?.partitionCount} partitions.`,
@@ -57,7 +58,7 @@ function trim({ name, topicId, partitionCount }: Described): void {
       partition: { label: "Partition", kind: "number", hint: "Empty: all." },
     },
     command: ({ to, partition }) =>
-      mqctl("topic trim", name, "--to", positionWord(parsePosition(to)), flag("--partition", partition)),
+      mqctl("topic trim", name, flag("--to", positionWord(parsePosition(to))), flag("--partition", partition)),
     run: async ({ to, partition }, validateOnly) => {
       const [spec, numbers] = [parsePosition(to), partition ? [Number(partition)] : [...Array(partitionCount).keys()]];
       const partitions = numbers.map((partition) => ({ topicPartition: { topic: name, topicId, partition }, spec }));
@@ -85,7 +86,8 @@ function deleteTopic(topic: Described): void {
     title: `Delete ${topic.name}`,
     action: "Delete",
     confirmName: topic.name,
-    text: "Its clients fail at once. The topic goes to the trash, and is lost for good when the grace period is over.",
+    lasting: "After the grace period, this",
+    text: "Its clients fail at once. The topic goes to the trash, from which it can be restored for a grace period.",
     command: () => mqctl("topic delete", topic.name),
     run: (_, validateOnly) => api.admin.deleteTopic({ topic: topic.name, topicId: topic.topicId, validateOnly }),
     done: () => `Moved ${topic.name} to the trash.`,

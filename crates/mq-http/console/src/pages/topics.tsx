@@ -2,7 +2,8 @@
 
 import type { VNode } from "preact";
 import { api } from "../api";
-import { ago, byteRate, bytes, count, counted, flag, mqctl } from "../format";
+import { flag, mqctl } from "../command";
+import { ago, byteRate, bytes, count, counted } from "../format";
 import type { Topic } from "../gen/mq/v1/admin_service_pb";
 import type { TopicStats } from "../gen/mq/v1/stats_service_pb";
 import { toHex } from "../records/bytes";
@@ -26,7 +27,7 @@ export const TOPIC_COLUMNS: Column<TopicStats>[] = [
   },
   { title: "In", sortBy: "bytes_in_per_second", style: "number", cell: (it) => byteRate(it.bytesInPerSecond) },
   { title: "Out", sortBy: "bytes_out_per_second", style: "number minor", cell: (it) => byteRate(it.bytesOutPerSecond) },
-  { title: "Groups", sortBy: "group_count", style: "number minor", cell: (it) => count(it.groupCount) },
+  { title: "Groups", sortBy: "group_count", style: "number minor", cell: (it) => it.topic && count(it.groupCount) },
   {
     title: "Lag",
     sortBy: "lag_ms",
@@ -108,7 +109,7 @@ function purgeTopic({ name, topicId }: Topic): void {
     text: "All its records are deleted from the disks.",
     confirmName: name,
     command: () => mqctl("topic trash purge", uuid(topicId)),
-    run: (_, validateOnly) => api.admin.deleteTopic({ topic: name, topicId, purge: true, validateOnly }),
+    run: (_, validateOnly) => api.admin.deleteTopic({ topicId, purge: true, validateOnly }),
     done: () => `Purged ${name}.`,
   });
 }

@@ -2,7 +2,8 @@
 
 import type { VNode } from "preact";
 import { api } from "../api";
-import { ago, counted, duration, mqctl, word } from "../format";
+import { mqctl } from "../command";
+import { ago, counted, duration, word } from "../format";
 import { type Transaction, TransactionState } from "../gen/mq/v1/transaction_service_pb";
 import { param } from "../router";
 import { Action, propose } from "../ui/change";

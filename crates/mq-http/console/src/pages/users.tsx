@@ -2,7 +2,8 @@
 
 import type { VNode } from "preact";
 import { api } from "../api";
-import { byteRate, count, flag, mqctl } from "../format";
+import { flag, mqctl } from "../command";
+import { byteRate, count } from "../format";
 import type { DescribeAccessResponse, Quota, User } from "../gen/mq/v1/access_service_pb";
 import { href, param } from "../router";
 import { Action, type Field, propose } from "../ui/change";
@@ -32,8 +33,8 @@ function createUser(hint: string): void {
       mqctl(
         "user create",
         name,
-        names(roles).map((role) => ["--role", role]),
-        !password && "--no-password",
+        names(roles).map((role) => flag("--role", role)),
+        flag("--no-password", !password),
       ),
     run: ({ name, password, roles }, validateOnly) =>
       api.access.createUser({ name, password: password || undefined, roles: names(roles), validateOnly }),
@@ -55,9 +56,9 @@ function editUser({ name, roles: before }: User, hint: string): void {
       mqctl(
         "user alter",
         name,
-        granted(roles).map((role) => ["--grant", role]),
-        revoked(roles).map((role) => ["--revoke", role]),
-        password !== "" && "--ask-password",
+        granted(roles).map((role) => flag("--grant", role)),
+        revoked(roles).map((role) => flag("--revoke", role)),
+        flag("--ask-password", password !== ""),
       ),
     run: ({ roles, password }, validateOnly) =>
       api.access.alterUser({

@@ -2,7 +2,7 @@
 
 import { create } from "@bufbuild/protobuf";
 import { api } from "../api";
-import { flag, mqctl, quoted } from "../format";
+import { flag, mqctl, quoted } from "../command";
 import type { Topic } from "../gen/mq/v1/admin_service_pb";
 import { RecordSchema, type Record as StoredRecord } from "../gen/mq/v1/record_pb";
 import { propose } from "../ui/change";
@@ -72,7 +72,7 @@ export function produce(
       blank: { label: "Blank means", options: [EMPTY, NULL], value: first.blank },
     },
     command: (form) =>
-      `printf %s ${quoted(contentJson(record(form)))} | ${mqctl("produce", name, "-f", "json", flag("-p", form.partition))}`,
+      `printf %s ${quoted(contentJson(record(form)))} | ${mqctl("produce", name, flag("-f", "json"), flag("-p", form.partition))}`,
     run: (form) =>
       api.producer.produce({
         topic: name,

@@ -3,7 +3,8 @@
 import type { VNode } from "preact";
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { failureOf } from "../api";
-import { bytes, counted, localTime, mqctl, offset, time } from "../format";
+import { mqctl } from "../command";
+import { bytes, counted, localTime, offset, time } from "../format";
 import type { Topic } from "../gen/mq/v1/admin_service_pb";
 import type { SearchMatch } from "../gen/mq/v1/search_service_pb";
 import { isVisible, usePoll } from "../poll";
@@ -60,7 +61,7 @@ function columns(): Column<SearchMatch>[] {
   });
   return [
     {
-      title: "Offset",
+      title: "Part./offset",
       style: "mono",
       cell: (it) => (
         <button type="button" class="opens" onClick={() => setParams({ record: placeOf(it) })}>

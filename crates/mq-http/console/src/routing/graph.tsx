@@ -88,7 +88,7 @@ export function Graph({ topology, route }: { topology: Topology; route?: Edge[] 
     const [from, to] = [graph.node(line.from.id), graph.node(line.to.id)];
     const sign = Math.sign(to.x - from.x);
     const under = (point: Point): Point[] =>
-      point.x === x ? [-1, 1].map((side) => ({ x: x + (side * sign * width) / 3, y })) : [point];
+      point.x === x ? [-1, 1].map((side) => ({ x: x + (side * sign * width) / 2, y })) : [point];
     const path =
       sign === 0
         ? points

@@ -31,6 +31,8 @@ export interface Change<Name extends string = string, Result = unknown> {
   fields?: Record<Name, Field>;
   /** The change cannot be undone, and this must be typed. */
   confirmName?: string;
+  /** What cannot be undone, if that is not the change itself. */
+  lasting?: string;
   /** The call has no `validateOnly`, so `run` is called only once. */
   lacksDryRun?: boolean;
   command(values: Record<Name, string>): string;
@@ -170,7 +172,7 @@ function ChangeDialog({ change }: { change: Change }): VNode {
         {name !== undefined && (
           <Input
             name="confirm"
-            field={{ label: `This cannot be undone. Type “${name}” to go on` }}
+            field={{ label: `${change.lasting ?? "This"} cannot be undone. Type “${name}” to go on` }}
             value={typedName}
             onChange={setTypedName}
           />

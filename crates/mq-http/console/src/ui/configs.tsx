@@ -1,7 +1,8 @@
 // The configs of a topic or a queue, with their documentation.
 
 import type { VNode } from "preact";
-import { bytes, duration, mqctl } from "../format";
+import { flag, mqctl } from "../command";
+import { bytes, duration } from "../format";
 import { type Config, ConfigSource } from "../gen/mq/v1/admin_service_pb";
 import { param } from "../router";
 import { Action, propose } from "./change";
@@ -12,7 +13,7 @@ import { Table } from "./table";
 
 /** A new value of these may delete records. */
 const DELETING_KEYS =
-  /^(retention\.|cleanup\.policy|ttl\.ms|length\.max|dead\.(letters|max)|overflow|auto\.delete|idle\.max)/;
+  /^(retention\.|cleanup\.policy|ttl\.ms|length\.max|dead\.letters|overflow|auto\.delete|idle\.max)/;
 
 interface Props {
   configs: Config[];
@@ -35,7 +36,9 @@ export function Configs({ configs, kind, names, alter }: Props): VNode {
       fields: { value: { label: "Value", value, hint: `Empty: the default${defaultValue && `, ${defaultValue}`}.` } },
       lacksDryRun: kind === "queue",
       confirmName: DELETING_KEYS.test(key) ? names[0] : undefined,
-      command: ({ value }) => mqctl(`${kind} alter`, names, value ? ["--set", `${key}=${value}`] : ["--unset", key]),
+      lasting: "A new value may delete records, which",
+      command: ({ value }) =>
+        mqctl(`${kind} alter`, names, value ? flag("--set", `${key}=${value}`) : flag("--unset", key)),
       run: ({ value }, validateOnly) => alter(value ? { set: { [key]: value } } : { unset: [key] }, validateOnly),
       done: () => `Changed ${key}.`,
     });

@@ -14,7 +14,7 @@ const TONES: Partial<Record<Severity, Tone>> = { [Severity.ERROR]: "bad", [Sever
 function linkOf(subject: string): string | undefined {
   const [, topic, partition] = subject.match(/^([\w.-]+)\/(\d+)$/) ?? [];
   if (topic) return href(["topics", topic], { tab: "partitions", explain: partition });
-  return /^(broker \d+|controller|\d+ partitions)$/.test(subject) ? href(["brokers"]) : undefined;
+  return /^((broker \d+(, )?)+|controller|\d+ partitions)$/.test(subject) ? href(["brokers"]) : undefined;
 }
 
 function Finding({ code, subject, message, severity, since }: HealthFinding): VNode {
@@ -29,6 +29,17 @@ function Finding({ code, subject, message, severity, since }: HealthFinding): VN
       </div>
     </div>
   );
+}
+
+/** Findings that say the same of several brokers become one. */
+function merged(findings: HealthFinding[]): HealthFinding[] {
+  const all = new Map<string, HealthFinding>();
+  for (const finding of findings) {
+    const key = `${finding.code} ${finding.subject.replace(/^broker \d+$/, "")} ${finding.message}`;
+    const first = all.get(key);
+    all.set(key, first ? { ...first, subject: `${first.subject}, ${finding.subject}` } : finding);
+  }
+  return [...all.values()];
 }
 
 /** Without `allClear`, nothing is shown while there is no finding. */
@@ -46,8 +57,8 @@ export function Findings({
   }
   return (
     <Card title="Findings">
-      <Loaded polled={polled}>
-        {({ findings }) => (
+      <Loaded polled={{ ...polled, data: polled.data && merged(polled.data.findings) }}>
+        {(findings) => (
           <>
             {findings.slice(0, SHOWN_COUNT).map(Finding)}
             {findings.length > SHOWN_COUNT && (

@@ -112,7 +112,7 @@ function plotOptions(
   return {
     width: element.clientWidth,
     height: HEIGHT,
-    padding: [8, 24, 0, 0],
+    padding: [10, 28, 0, 0],
     legend: { show: false },
     cursor: { y: false, drag: { x: false }, sync: { key: "all" } },
     hooks: { setCursor: [(plot) => onCursor(plot.cursor.idx ?? null)] },
@@ -128,8 +128,8 @@ function plotOptions(
       },
       {
         ...axis,
-        size: 66,
-        space: 28,
+        size: 62,
+        space: 22,
         grid: { stroke: colour("line"), width: 1 },
         values: (_, ticks) => ticks.map(format),
       },

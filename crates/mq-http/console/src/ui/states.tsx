@@ -111,7 +111,7 @@ export function Unanswered({ brokers }: { brokers: UnansweredBroker[] | undefine
   if (!brokers?.length) return null;
   return (
     <Notice tone="warn">
-      {brokers.map(({ brokerId, reason }) => `The part of broker ${brokerId} is missing: ${reason}.`).join(" ")}
+      {brokers.map(({ brokerId, reason }) => `This leaves out broker ${brokerId}: ${reason}.`).join(" ")}
     </Notice>
   );
 }

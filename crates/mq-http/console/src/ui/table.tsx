@@ -17,7 +17,7 @@ export interface Column<Row> {
   /** Empty: the column has buttons. */
   title: string;
   cell: (row: Row) => ComponentChildren;
-  /** Classes: `number`, `mono`, `wrap`, `fill` (takes the rest, and is cut), `minor` (not on small screens). */
+  /** Classes: `number`, `mono`, `wrap`, `fill` (is cut to fit); on small screens `minor` is hidden, and `folds` wraps. */
   style?: string;
   /** The field by which the broker sorts this column. */
   sortBy?: string;

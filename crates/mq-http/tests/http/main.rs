@@ -1,0 +1,9 @@
+//! The HTTP API on a real broker, over HTTP/1. Browsers and Connect's own client are in `console/tests`, and the
+//! permissions of all calls as JSON in the tests of `mq-grpc`.
+
+mod calls;
+mod logins;
+mod produce;
+mod queues;
+mod read;
+mod server;

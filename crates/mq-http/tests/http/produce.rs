@@ -1,0 +1,105 @@
+//! Single records and batches.
+
+use crate::server::{JSON, start};
+use serde_json::{Value, json};
+
+const BATCH: &str = "/v1/topics/t/batch";
+
+fn lines(records: impl IntoIterator<Item = Value>) -> String {
+    records.into_iter().map(|record| format!("{record}\r\n")).collect()
+}
+
+#[tokio::test]
+async fn the_body_is_the_value_and_only_the_named_headers_are_kept() {
+    let server = start().await;
+    let headers = [("x-signature", "one"), ("x-signature", "two"), ("cookie", "secret"), JSON];
+    let line = "POST /v1/topics/t/records/?partition=1&key=a+b%2Bc&headers=X-Signature,absent";
+    assert_eq!(
+        server.send(line, &headers, &b" \xff\r\n"[..]).await.ok(),
+        json!({"partition": 1, "offset": 0})
+    );
+    server.append(1, "").await;
+    for query in [
+        "headers=Cookie",
+        "headers=a,authorization",
+        "headers=x-signature,X-Signature",
+        "kye=a",
+        "key=a&key=b",
+    ] {
+        server
+            .send(&format!("POST /v1/topics/t/records?{query}"), &headers, "x")
+            .await
+            .refused(400, "INVALID_REQUEST");
+    }
+    let [first, empty] = &server.read("").await.lines()[..] else { panic!("two records were stored") };
+    assert_eq!([&first["key"], &first["value_hex"], &empty["value"]], ["a b+c", "20ff0d0a", ""]);
+    assert_eq!(
+        first["headers"],
+        json!([{"key": "X-Signature", "value": "one"}, {"key": "X-Signature", "value": "two"}])
+    );
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn a_batch_with_one_bad_line_stores_nothing() {
+    let server = start().await;
+    for (bad, said) in [
+        (r#"{"key":"k","vaule":"x"}"#, "line 3: unknown field `vaule`"),
+        (r#"{"key":"k"}"#, "write null to send a tombstone"),
+        (r#"{"value":{"a":1}}"#, "expected a string"),
+        ("[null,null,null,null,null,null]", "an array"),
+    ] {
+        server.post(BATCH, format!("\u{feff}{{\"value\":\"good\"}}\n\n{bad}")).await.refused(400, said);
+    }
+    server.post(BATCH, "{\"value\":\"\"}\n".repeat(100_001)).await.refused(413, "100000 records");
+    assert_eq!(server.read("").await.values(), "");
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn a_batch_larger_than_the_topic_takes_keeps_its_order_and_says_where_each_line_is() {
+    let server = start().await;
+    server
+        .call(
+            "AdminService/AlterConfigs",
+            json!({"scope": "CONFIG_SCOPE_TOPIC", "name": "t", "set": {"max.message.bytes": "50000"}}),
+        )
+        .await;
+    let line = |n: usize| json!({"key": n.to_string(), "value": "x".repeat(2_000), "partition": (n / 500 != 1).then_some(n % 2)});
+    let places = &server.post(BATCH, lines((0..1_100).map(line))).await.ok()["records"];
+    let (mut query, mut numbers) = (String::new(), [Vec::new(), Vec::new()]);
+    while let Some(page) = Some(server.read(&query).await).filter(|page| !page.text.is_empty()) {
+        for record in page.lines() {
+            let number: usize = record["key"].as_str().unwrap().parse().unwrap();
+            assert_eq!(places[number], json!({"partition": record["partition"], "offset": record["offset"]}));
+            numbers[usize::from(record["partition"] == 1)].push(number);
+        }
+        query = format!("cursor={}", page.header("mq-cursor"));
+    }
+    assert!(numbers.iter().all(|numbers| numbers.is_sorted()));
+    assert_eq!(numbers.concat().len(), 1_100);
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn a_retry_is_offered_only_if_nothing_was_stored() {
+    let server = start().await;
+    let set = json!({"length.max": "1", "overflow": "refuse"});
+    server.call("QueueService/ConfigureQueue", json!({"topic": "t", "group": "g", "set": set})).await;
+    server.append(1, "fills the queue").await;
+    let batch = lines(
+        [json!(0), json!(1), json!(null)].map(|partition| json!({"partition": partition, "value": "x"})),
+    );
+    let partly = server.post(BATCH, batch).await;
+    let outcomes = json!([{"partition": 0, "offset": 0}, {"error": "QUEUE_FULL"}, {"error": "NOT_SENT"}]);
+    assert_eq!(
+        (&partly.refused(409, "PARTLY_APPENDED")["records"], partly.header("retry-after")),
+        (&outcomes, "")
+    );
+    let refused = server.post("/v1/topics/t/records", "x").await;
+    assert_eq!(
+        (&refused.refused(429, "QUEUE_FULL")["retriable"], refused.header("retry-after")),
+        (&json!(true), "1")
+    );
+    server.stop().await;
+}

@@ -1,0 +1,37 @@
+//! Pulls and acks.
+
+use crate::server::start;
+use serde_json::json;
+
+#[tokio::test]
+async fn a_record_is_released_rejected_and_its_lost_lock_is_an_error() {
+    let server = start().await;
+    server.append(0, "job").await;
+    let pull = async || {
+        server.post("/v1/queues/t/a%2Fb/pull?wait_ms=50000&lock_ms=99000", "").await.ok()["records"][0].take()
+    };
+    let ack = async |body: serde_json::Value| server.post("/v1/queues/t/a%2Fb/ack", body.to_string()).await;
+    let first = pull().await;
+    assert_eq!(json!([first["value"], first["attempt"], first["lock_ms"]]), json!(["job", 1, 99_000]));
+    let old = json!([first["lock_token"]]);
+    ack(json!({"acept": old})).await.refused(400, "unknown field");
+    ack(json!({})).await.refused(400, "lock tokens by action");
+    server
+        .post("/v1/queues/other/a%2Fb/ack", json!({"accept": old}).to_string())
+        .await
+        .refused(400, "this topic");
+    server.post("/v1/queues/t/a%2Fb/pull", r#"{"limit":5}"#).await.refused(400, "in the query");
+    ack(json!({"release": old, "delay_ms": 0})).await.ok();
+
+    let second = pull().await;
+    assert_eq!(second["attempt"], 2);
+    assert_eq!(
+        ack(json!({"accept": old})).await.refused(400, "LOCK_LOST")["failures"][0]["lock_tokens"],
+        old
+    );
+    ack(json!({"reject": [second["lock_token"]], "reason": "no use"})).await.ok();
+    let queue = json!({"topic": "t", "group": "a/b"});
+    assert_eq!(server.call("QueueService/Peek", queue.clone()).await["records"][0]["deathReason"], "no use");
+    assert_eq!(server.call("QueueService/ExplainQueue", queue).await["findings"][0]["code"], "DEAD_LETTERS");
+    server.stop().await;
+}

@@ -1,0 +1,93 @@
+//! Pages with their cursors, and server-sent events.
+
+use crate::server::{Answer, Server, start};
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
+use mq_testkit::within;
+use serde_json::json;
+
+const EVENTS: (&str, &str) = ("accept", "text/event-stream");
+
+/// The values 0 to 5, by turns in the two partitions.
+async fn start_with_records() -> Server {
+    let server = start().await;
+    let lines = (0..6)
+        .map(|n| format!("{}\n", json!({"partition": n % 2, "timestamp_ms": n, "value": n.to_string()})));
+    server.post("/v1/topics/t/batch", String::from_iter(lines)).await.ok();
+    server
+}
+
+async fn after(server: &Server, page: &Answer, query: &str) -> Answer {
+    server.read(&format!("cursor={}&{query}", page.header("mq-cursor"))).await
+}
+
+#[tokio::test]
+async fn a_cursor_goes_on_in_the_range_and_direction_of_its_page() {
+    let server = start_with_records().await;
+    for (query, first, rest) in [
+        ("", "0 1", "2 3 4 5"),
+        ("backward=true", "5 4", "3 2 1 0"),
+        ("to=2", "0 1", "2 3"),
+        ("from=-1", "4 5", ""),
+        ("from=@-1h&partition=1", "1 3", "5"),
+        ("filter=value%3E2", "3 4", "5"),
+    ] {
+        let page = server.read(&format!("limit=2&{query}")).await;
+        assert_eq!([page.values(), after(&server, &page, "").await.values()], [first, rest], "{query}");
+        assert_eq!(page.header("mq-more") == "false", rest.is_empty(), "{query}");
+    }
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn a_cursor_never_skips_records_without_an_error() {
+    let server = start_with_records().await;
+    let (early, end) = (server.read("limit=1").await, server.read("from=end").await);
+    let add = async {
+        server.call("AdminService/AddPartitions", json!({"topic": "t", "partitionCount": 3})).await;
+        server.append(2, "new").await;
+    };
+    assert_eq!(tokio::join!(after(&server, &end, "wait_ms=50000"), add).0.values(), "new");
+    assert_eq!(after(&server, &end, "").await.values(), "new");
+
+    let cursor = end.header("mq-cursor");
+    server.read(&format!("cursor={}", &cursor[..cursor.len() - 4])).await.refused(400, "unchanged");
+    let trim = json!({"partitions": [{"topicPartition": {"topic": "t"}, "spec": {"offset": 2}}]});
+    server.call("AdminService/DeleteRecords", trim).await;
+    after(&server, &early, "").await.refused(400, "OFFSET_OUT_OF_RANGE");
+    server.call("AdminService/DeleteTopic", json!({"topic": "t"})).await;
+    server.call("AdminService/CreateTopic", json!({"topic": "t"})).await;
+    after(&server, &end, "").await.refused(400, "TOPIC_ID_MISMATCH");
+    server.stop().await;
+}
+
+/// The events up to the end of the one that has this text.
+async fn events_until(body: &mut Incoming, text: &str) -> String {
+    let mut events = String::new();
+    while !(events.contains(text) && events.ends_with("\n\n")) {
+        let frame = within(body.frame()).await.expect("the stream goes on").expect("it is whole");
+        events += &String::from_utf8_lossy(frame.data_ref().expect("there are no trailers"));
+    }
+    events
+}
+
+#[tokio::test]
+async fn events_follow_the_topic_go_on_from_their_id_and_end_with_the_reason() {
+    let server = start_with_records().await;
+    let bounded = server.send("GET /v1/topics/t/records?to=end", &[EVENTS], "").await.text;
+    assert_eq!(bounded.split("\n\n").filter(|event| event.starts_with("data: {\"topic\"")).count(), 6);
+    assert!(bounded.ends_with("\n\nevent: end\ndata: {}\n\n"), "{bounded}");
+
+    let line = "GET /v1/topics/t/records?from=end";
+    let mut body = server.open(line, &[EVENTS], "").await.into_body();
+    server.append(0, "live\n\nevent: forged").await;
+    let events = events_until(&mut body, "live").await;
+    assert!(!events.contains("\nevent"), "{events}");
+    server.append(1, "missed").await;
+    let id = events.rsplit("id: ").next().unwrap().trim();
+    let mut body = server.open(line, &[EVENTS, ("last-event-id", id)], "").await.into_body();
+    assert_eq!(events_until(&mut body, "missed").await.matches("data: ").count(), 1);
+    server.call("AdminService/DeleteTopic", json!({"topic": "t"})).await;
+    assert!(events_until(&mut body, "event: error").await.contains("UNKNOWN_TOPIC"));
+    server.stop().await;
+}

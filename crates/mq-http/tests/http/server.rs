@@ -1,0 +1,131 @@
+//! A broker with the topic `t` of two partitions, and requests to it, each on a new connection.
+
+use bytes::Bytes;
+use http::{HeaderMap, Request, Response};
+use http_body_util::{BodyExt, Full};
+use hyper::body::Incoming;
+use hyper_util::rt::TokioIo;
+use mq_port::{Limits, Pool};
+use mq_testkit::{Started, within};
+use serde_json::{Value, json};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use tokio::net::TcpStream;
+
+pub(crate) const JSON: (&str, &str) = ("content-type", "application/json");
+
+pub(crate) struct Server {
+    pub(crate) started: Started,
+    pub(crate) address: SocketAddr,
+}
+
+#[derive(Debug)]
+pub(crate) struct Answer {
+    pub(crate) status: u16,
+    pub(crate) headers: HeaderMap,
+    pub(crate) text: String,
+}
+
+pub(crate) async fn start() -> Server {
+    start_with(Limits::default()).await
+}
+
+pub(crate) async fn start_with(limits: Limits) -> Server {
+    let started = mq_testkit::start(|options| options.limits = mq_testkit::patient(options.limits)).await;
+    let (listener, address) = mq_testkit::listen().await;
+    let grpc =
+        Box::new(mq_grpc::Grpc { web: Some(Arc::new(mq_http::Http::default())), ..Default::default() });
+    tokio::spawn(mq_port::serve(
+        grpc,
+        Pool::new(started.broker.clone(), limits),
+        vec![listener],
+        started.broker.stopping(),
+    ));
+    let server = Server { started, address };
+    server.call("AdminService/CreateTopic", json!({"topic": "t", "partition_count": 2})).await;
+    server
+}
+
+impl Server {
+    /// `line` is a method and a path.
+    pub(crate) async fn open(
+        &self,
+        line: &str,
+        headers: &[(&str, &str)],
+        body: impl Into<Bytes>,
+    ) -> Response<Incoming> {
+        let socket = TokioIo::new(TcpStream::connect(self.address).await.expect("the broker accepts"));
+        let (mut sender, connection) =
+            hyper::client::conn::http1::handshake(socket).await.expect("it is connected");
+        tokio::spawn(connection);
+        let (method, path) = line.split_once(' ').expect("two words");
+        let request = Request::builder().method(method).uri(path).header("host", "localhost");
+        let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
+        within(sender.send_request(request.body(Full::new(body.into())).expect("it is valid")))
+            .await
+            .expect("it is answered")
+    }
+
+    pub(crate) async fn send(&self, line: &str, headers: &[(&str, &str)], body: impl Into<Bytes>) -> Answer {
+        let (head, body) = self.open(line, headers, body).await.into_parts();
+        let body = within(body.collect()).await.expect("it is whole").to_bytes();
+        Answer {
+            status: head.status.as_u16(),
+            headers: head.headers,
+            text: String::from_utf8_lossy(&body).into(),
+        }
+    }
+
+    pub(crate) async fn post(&self, path: &str, body: impl Into<Bytes>) -> Answer {
+        self.send(&format!("POST {path}"), &[JSON], body).await
+    }
+
+    /// The response of a call that must succeed.
+    pub(crate) async fn call(&self, name: &str, request: Value) -> Value {
+        self.post(&format!("/mq.v1.{name}"), request.to_string()).await.ok()
+    }
+
+    pub(crate) async fn append(&self, partition: i32, value: &str) {
+        self.post(&format!("/v1/topics/t/records?partition={partition}"), value.to_owned()).await.ok();
+    }
+
+    pub(crate) async fn read(&self, query: &str) -> Answer {
+        self.send(&format!("GET /v1/topics/t/records?{query}"), &[], "").await
+    }
+
+    pub(crate) async fn stop(self) {
+        self.started.broker.stop(mq_testkit::LONG).await.expect("the broker stops");
+    }
+}
+
+impl Answer {
+    pub(crate) fn header(&self, name: &str) -> &str {
+        self.headers.get(name).map_or("", |value| value.to_str().expect("it is ASCII"))
+    }
+
+    #[track_caller]
+    pub(crate) fn lines(&self) -> Vec<Value> {
+        assert_eq!(self.status, 200, "{}", self.text);
+        self.text.lines().map(|line| serde_json::from_str(line).expect("it is JSON")).collect()
+    }
+
+    #[track_caller]
+    pub(crate) fn ok(&self) -> Value {
+        self.lines().remove(0)
+    }
+
+    #[track_caller]
+    pub(crate) fn values(&self) -> String {
+        Vec::from_iter(self.lines().iter().map(|line| line["value"].as_str().expect("it is text"))).join(" ")
+    }
+
+    /// The error, which must have this status and say this.
+    #[track_caller]
+    pub(crate) fn refused(&self, status: u16, said: &str) -> Value {
+        assert!(
+            self.status == status && self.text.contains(said),
+            "expected {status} with {said:?}: {self:?}"
+        );
+        serde_json::from_str(&self.text).expect("it is JSON")
+    }
+}
