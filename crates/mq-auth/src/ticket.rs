@@ -28,19 +28,19 @@ pub struct Ticket {
     pub expires_at_ms: i64,
 }
 
-impl Authority {
+impl Ticket {
     /// A ticket for the user of this session, which lasts from `now_ms` on.
     ///
     /// # Errors
     /// The session does not rest on the user's present password. A ticket that gave a new one would never expire.
-    pub fn create_ticket(&self, session: &Session, now_ms: i64) -> Result<Ticket, Error> {
+    pub fn create(authority: &Authority, session: &Session, now_ms: i64) -> Result<Ticket, Error> {
         if let Some(why) = session.login_error() {
             return Err(Error::Unauthenticated { why: why.to_owned() });
         }
         let Some(Login { user, proof: Proof::Password { salt } }) = session.login() else {
             return Err(invalid("authorization", "a ticket needs a login with a user and a password"));
         };
-        let policy = self.policy.load();
+        let policy = authority.policy.load();
         let keys = stored_keys(&policy, user, Hash::Sha256);
         if keys.salt != *salt {
             return Err(Error::SessionExpired { why: "its password was changed" });

@@ -77,6 +77,6 @@ pub use survey::{BrokerState, MoveProgress, QuorumState, ReplicaState, Survey};
 pub mod auth {
     pub use mq_auth::{
         AUDIT_TARGET, AuditedChange, Authority, ConnectionLogins, Credentials, Hash, Meter, OidcOptions,
-        Options, choose_eviction, sasl, yield_to_clients,
+        Options, Ticket, choose_eviction, sasl, yield_to_clients,
     };
 }

@@ -1,3 +1,5 @@
+//! What each term matches, and which texts are no filter.
+
 use super::*;
 use mq_types::Offset;
 use mq_types::batch::RecordHeader;

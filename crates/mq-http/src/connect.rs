@@ -61,7 +61,7 @@ pub(crate) async fn call(
     let allowed: &[_] =
         if method.is_server_streaming() { &[JSON, JSON_ENVELOPES, PROTO_ENVELOPES] } else { &[JSON, PROTO] };
     let content_type = content_type(&request, allowed).ok_or_else(|| {
-        let problem = format!("expected {}; with curl, use --json", allowed.join(" or "));
+        let problem = format!("expected application/grpc or {}; with curl, use --json", allowed.join(" or "));
         Refusal::invalid("content-type", problem).with_code(StatusCode::UNSUPPORTED_MEDIA_TYPE)
     })?;
     Query::of(&request, &[])?;

@@ -40,7 +40,7 @@ pub(crate) fn missing_for_check() -> Option<&'static str> {
     (!is_installed("npm")).then_some("npm is not installed")
 }
 
-/// Why [`test`] cannot run on this machine.
+/// Why [`test()`] cannot run on this machine.
 pub(crate) fn missing_for_test() -> Option<&'static str> {
     let has_browser = is_installed("chromium") || env::var_os("MQ_CHROMIUM").is_some();
     missing_for_check()

@@ -7,6 +7,7 @@ use crate::call::Call;
 use crate::status::{Answer, counted};
 use mq_broker::access::{self, AlterUser, Change, CreateUser, Mode, PasswordKeys, Rules, SetQuota};
 use mq_broker::api::{Error, invalid};
+use mq_broker::auth::Ticket;
 use mq_proto::v1;
 use mq_proto::v1::access_service_server::AccessService;
 
@@ -43,7 +44,7 @@ async fn describe_session(call: &Call, _: v1::DescribeSessionRequest) -> Answer<
 }
 
 async fn create_ticket(call: &Call, _: v1::CreateTicketRequest) -> Answer<v1::CreateTicketResponse> {
-    let ticket = call.broker.authority().create_ticket(call.broker.session(), mq_broker::wall_ms())?;
+    let ticket = Ticket::create(call.broker.authority(), call.broker.session(), mq_broker::wall_ms())?;
     Ok(v1::CreateTicketResponse { ticket: ticket.text, expires_at: Some(from_ms(ticket.expires_at_ms)) })
 }
 

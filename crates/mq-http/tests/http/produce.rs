@@ -1,6 +1,6 @@
 //! Single records and batches.
 
-use crate::server::{JSON, start};
+use crate::server::{JSON, start, start_with};
 use serde_json::{Value, json};
 
 const BATCH: &str = "/v1/topics/t/batch";
@@ -83,7 +83,7 @@ async fn a_batch_larger_than_the_topic_takes_keeps_its_order_and_says_where_each
 
 #[tokio::test]
 async fn a_retry_is_offered_only_if_nothing_was_stored() {
-    let server = start().await;
+    let server = start_with(mq_port::Limits { followed_partitions_max_count: 1, ..Default::default() }).await;
     let set = json!({"length.max": "1", "overflow": "refuse"});
     server.call("QueueService/ConfigureQueue", json!({"topic": "t", "group": "g", "set": set})).await;
     server.append(1, "fills the queue").await;
@@ -96,9 +96,10 @@ async fn a_retry_is_offered_only_if_nothing_was_stored() {
         (&partly.refused(409, "PARTLY_APPENDED")["records"], partly.header("retry-after")),
         (&outcomes, "")
     );
-    let refused = server.post("/v1/topics/t/records", "x").await;
+    server.call("AdminService/AddPartitions", json!({"topic": "t", "partitionCount": 17})).await;
+    let refused = server.read("").await;
     assert_eq!(
-        (&refused.refused(429, "QUEUE_FULL")["retriable"], refused.header("retry-after")),
+        (&refused.refused(429, "OVERLOADED")["retriable"], refused.header("retry-after")),
         (&json!(true), "1")
     );
     server.stop().await;

@@ -101,6 +101,7 @@ fn groups(runs: &mut Runs, runtime: &tokio::runtime::Runtime, client: &Client) {
 fn stats(runs: &mut Runs) {
     runs.until("stats topics", &["/total/size_bytes", "/total/lag_ms"]);
     runs.until("stats groups", &["/rows/0/topics/0", "/total/lag_ms"]);
+    runs.ok(&["queue alter jobs counted --set lock.ms=600000"]);
     runs.until("stats queues", &["/rows/0", "/total/ready_count"]);
     runs.until("stats history bytes-in --last 5s", &["/samples/0/value"]);
 }

@@ -1,3 +1,5 @@
+//! Gaps, coarse steps, a full store, and its file.
+
 use super::*;
 use crate::history::file;
 
