@@ -195,9 +195,20 @@ fn login(driver: &mut Driver) {
 
 /// Prints the services that server reflection lists.
 fn reflect(driver: &mut Driver) {
-    let expected =
-        ["Access", "Admin", "Cluster", "Consumer", "Exchange", "Group", "Producer", "Queue", "Transaction"]
-            .map(|name| format!("mq.v1.{name}Service"));
+    let expected = [
+        "Access",
+        "Admin",
+        "Cluster",
+        "Consumer",
+        "Exchange",
+        "Group",
+        "Producer",
+        "Queue",
+        "Search",
+        "Stats",
+        "Transaction",
+    ]
+    .map(|name| format!("mq.v1.{name}Service"));
     assert_eq!(driver.spawn(0, &["reflect"]).finish(), expected);
 }
 
