@@ -82,7 +82,7 @@ pub use node::Node;
 pub use options::{CompactionOptions, FatalError, FatalHook, Limits, Options, StartError, StopError};
 pub use partition::{Bounds, Fetched, FoundOffset, OffsetSpec, ResolvedPartition, TopicPartition, WhenFull};
 pub use peers::{PeerStatus, Peers};
-pub use records::RecordReader;
+pub use records::{RecordReader, detached};
 pub use refusals::{NO_LEADER, RETRY_SOON_MS, acquire};
 pub use replicas::Replicas;
 pub use security::Security;

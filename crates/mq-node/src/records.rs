@@ -66,7 +66,7 @@ impl RecordReader<'_> {
 }
 
 /// A record with bytes of its own. Records that are far apart would each keep their whole batch in memory.
-fn detached(mut record: Record) -> Record {
+pub fn detached(mut record: Record) -> Record {
     let values = record.headers.iter_mut().map(|header| &mut header.value);
     for bytes in values.chain([&mut record.key, &mut record.value]).flatten() {
         *bytes = bytes.to_vec().into();

@@ -10,7 +10,7 @@ use crate::cursor::Stall;
 use crate::{BrokerSession, ResolvedPartition};
 use bytes::Bytes;
 use mq_filter::Filter;
-use mq_node::{RETRY_SOON_MS, record_bytes};
+use mq_node::{RETRY_SOON_MS, detached, record_bytes};
 use mq_types::Offset;
 use mq_types::batch::Record;
 use std::collections::VecDeque;
@@ -138,7 +138,7 @@ impl Scan {
             progress.scanned_bytes += record_bytes(&record) as u64;
             self.reached_ms = Some(record.timestamp_ms);
             if filter.matches(partition, &record) {
-                self.waiting.push_back(copy_out(
+                self.waiting.push_back(cut_to_size(
                     partition,
                     record,
                     query.field_bytes_max.unwrap_or(usize::MAX),
@@ -208,13 +208,12 @@ impl Scan {
     }
 }
 
-/// Without a copy, each match would keep its whole batch in memory.
-fn copy_out(partition: u32, mut record: Record, field_bytes_max: usize) -> Match {
+fn cut_to_size(partition: u32, mut record: Record, field_bytes_max: usize) -> Match {
     let (value_size_bytes, mut is_cut) = (record.value.as_ref().map_or(0, Bytes::len), false);
     let values = record.headers.iter_mut().map(|header| &mut header.value);
     for bytes in values.chain([&mut record.key, &mut record.value]).flatten() {
         is_cut |= bytes.len() > field_bytes_max;
-        *bytes = Bytes::copy_from_slice(&bytes[..bytes.len().min(field_bytes_max)]);
+        bytes.truncate(field_bytes_max);
     }
-    Match { partition, record, value_size_bytes, is_cut }
+    Match { partition, record: detached(record), value_size_bytes, is_cut }
 }
