@@ -63,6 +63,7 @@ async fn list_topic_stats(
         let impatient = call.broker.waiting_for_leaders(COORDINATOR_WAIT);
         let groups =
             impatient.stats().groups(|_, topics| topics.iter().any(|topic| page.includes(&topic.name)));
+        let groups = async { if request.without_groups { None } else { groups.await.ok() } };
         let (topics, groups) = tokio::join!(call.broker.stats().topics(), groups);
         let mut lags = HashMap::<_, Vec<_>>::new();
         for (topic, lag) in groups.iter().flatten().flat_map(|group| &group.topics) {
@@ -70,7 +71,7 @@ async fn list_topic_stats(
         }
         let answers = topics.map_err(counted)?;
         let (topics, total_count, total) = page.cut(answers.items.iter().map(|(topic, parts)| {
-            let lags = groups.is_ok().then(|| lags.remove(&topic.id).unwrap_or_default());
+            let lags = groups.is_some().then(|| lags.remove(&topic.id).unwrap_or_default());
             (topic.name.clone(), topic_row(topic, parts.as_deref(), lags.as_deref()))
         }));
         Ok(v1::ListTopicStatsResponse {

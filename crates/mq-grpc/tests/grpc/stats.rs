@@ -21,7 +21,7 @@ async fn list<T: prost::Message + Default + 'static>(
     of: &str,
     page: v1::StatsPage,
 ) -> T {
-    let request = v1::ListTopicStatsRequest { page: Some(page) };
+    let request = v1::ListTopicStatsRequest { page: Some(page), without_groups: false };
     running.ask(user, &format!("StatsService/List{of}Stats"), request).await.expect("a login is enough")
 }
 

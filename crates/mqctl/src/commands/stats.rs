@@ -27,8 +27,13 @@ pub(super) async fn run(session: &Session, command: Stats) -> anyhow::Result<()>
 }
 
 async fn topics(session: &Session, args: Page) -> anyhow::Result<()> {
-    let found =
-        session.call(session.client.list_topic_stats(v1::ListTopicStatsRequest { page: page(args) })).await?;
+    let found = session
+        .call(
+            session
+                .client
+                .list_topic_stats(v1::ListTopicStatsRequest { page: page(args), without_groups: false }),
+        )
+        .await?;
     let list: List<TopicStats> = list(found.topics, found.total_count, found.total, found.unanswered);
     print(session, &list, |table| {
         table

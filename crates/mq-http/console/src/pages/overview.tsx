@@ -26,7 +26,10 @@ function only<Row>(columns: Column<Row>[], ...fields: string[]): Column<Row>[] {
 export function Overview(): VNode {
   const brokers = usePoll((options) => api.cluster.describeCluster({}, options), []).data?.brokers;
   const health = usePoll((options) => api.cluster.checkHealth({}, options), []);
-  const topics = usePoll((options) => api.stats.listTopicStats(top("bytes_in_per_second"), options), []);
+  const topics = usePoll(
+    (options) => api.stats.listTopicStats({ ...top("bytes_in_per_second"), withoutGroups: true }, options),
+    [],
+  );
   const groups = usePoll((options) => api.stats.listGroupStats(top("lag_ms"), options), []);
   const queues = usePoll((options) => api.stats.listQueueStats(top("dead_count"), options), []).data;
   const link = (section: string, text: string, sort?: string): VNode => <a href={href([section], { sort })}>{text}</a>;
