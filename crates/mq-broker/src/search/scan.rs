@@ -20,9 +20,13 @@ use tokio::time::Instant;
 
 const STEP_BYTES_MIN: usize = 16 << 10;
 pub(super) const STEP_BYTES_MAX: usize = 1 << 20;
+/// Steps grow up to this size. A larger read would keep a core from producers for too long.
+const STEP_BYTES: usize = 128 << 10;
 const FIRST_WINDOW_OFFSETS: u64 = 16;
-/// A slow filter lets other searches run this often.
-const YIELD_INTERVAL: Duration = Duration::from_millis(5);
+/// A search lets others run this often.
+const YIELD_INTERVAL: Duration = Duration::from_micros(20);
+/// A search that has scanned so much is no page, and gives way to other threads too.
+const LONG_SEARCH_BYTES: u64 = 8 << 20;
 
 pub(super) struct Scan {
     pub(super) partition: ResolvedPartition,
@@ -145,7 +149,11 @@ impl Scan {
                 ));
             }
             if yielded_at.elapsed() >= YIELD_INTERVAL {
-                tokio::task::yield_now().await;
+                // A low priority is not enough: Linux lets a thread use up its time slice while a producer's waits.
+                if progress.scanned_bytes > LONG_SEARCH_BYTES && !query.follows {
+                    std::thread::yield_now();
+                }
+                tokio::task::consume_budget().await;
                 yielded_at = Instant::now();
             }
         }
@@ -153,7 +161,7 @@ impl Scan {
     }
 
     pub(super) fn double_step(&mut self) {
-        self.step_bytes = STEP_BYTES_MAX.min(2 * self.step_bytes);
+        self.step_bytes = STEP_BYTES.min(2 * self.step_bytes);
     }
 
     async fn read_forward(&mut self, client: &BrokerSession) -> Result<Vec<Record>, Error> {
