@@ -133,10 +133,19 @@ pub(crate) fn topics_of<'a>(image: &'a Image, group: &GroupDescription) -> Vec<&
 impl Surveyor {
     /// Fills in the bounds and the lag. The bounds are newer than the offsets, so a busy group never seems to be ahead.
     pub(crate) async fn measure_lag(&self, session: &Session, groups: &mut [GroupStatus]) {
-        let positions = BTreeSet::from_iter(
-            groups.iter().flat_map(|group| &group.partitions).map(PartitionLag::position),
-        );
-        let tails = self.tails_of_all_brokers(session, positions).await;
+        self.measure_lag_with(session, groups, &mut BTreeMap::new()).await;
+    }
+
+    /// The same as [`Surveyor::measure_lag`], but asks only for the positions that `tails` lacks, and adds them.
+    pub(crate) async fn measure_lag_with(
+        &self,
+        session: &Session,
+        groups: &mut [GroupStatus],
+        tails: &mut BTreeMap<Position, Tail>,
+    ) {
+        let positions = groups.iter().flat_map(|group| &group.partitions).map(PartitionLag::position);
+        let missing = positions.filter(|position| !tails.contains_key(position)).collect();
+        tails.append(&mut self.tails_of_all_brokers(session, missing).await);
         for lag in groups.iter_mut().flat_map(|group| &mut group.partitions) {
             let Some(tail) = tails.get(&lag.position()) else { continue };
             lag.bounds = Some(tail.bounds);

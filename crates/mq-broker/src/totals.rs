@@ -2,6 +2,7 @@
 
 use crate::history::Metric;
 use crate::metrics::queues::led_queues;
+use mq_engine::PartitionView;
 use mq_node::Node;
 use mq_peer::wire::response::{QueueTotals, TopicTotals};
 use mq_types::TopicId;
@@ -17,12 +18,15 @@ pub(crate) fn of_topics(node: &Node, rate: impl Fn(Metric, TopicId) -> f64) -> V
             bytes_out_per_second: rate(Metric::BytesOut, topic.id),
             ..TopicTotals::default()
         };
-        for view in
-            topic.partitions.iter().filter_map(|it| node.views.view(it.quorum)).filter(|view| view.serving)
+        let sizes = |view: &PartitionView| {
+            view.serving.then(|| (view.size_bytes, view.high_watermark - view.log_start))
+        };
+        for (size_bytes, offset_count) in
+            topic.partitions.iter().filter_map(|it| node.views.with_view(it.quorum, sizes)?)
         {
             totals.led_count += 1;
-            totals.size_bytes += view.size_bytes;
-            totals.offset_count += view.high_watermark.0 - view.log_start.0;
+            totals.size_bytes += size_bytes;
+            totals.offset_count += offset_count;
         }
         totals
     });

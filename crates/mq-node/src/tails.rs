@@ -45,7 +45,7 @@ impl Tails {
     }
 
     fn tail(&self, (quorum, offset): Position, may_read: bool) -> Option<Tail> {
-        let bounds = Bounds::of(&self.logs.views.view(quorum).filter(|view| view.serving)?);
+        let bounds = self.logs.views.with_view(quorum, |view| view.serving.then(|| Bounds::of(view)))??;
         let first = offset.max(bounds.log_start);
         let age_ms = match first < bounds.high_watermark {
             true => self

@@ -84,8 +84,12 @@ impl Views {
 
     /// The newest view of a quorum.
     pub fn view(&self, quorum: QuorumId) -> Option<PartitionView> {
-        let views = self.views.read();
-        views.get(&quorum).map(|watched| watched.view.borrow().clone())
+        self.with_view(quorum, PartitionView::clone)
+    }
+
+    /// Reads a part of the newest view, which is cheaper than a copy. Its shard cannot publish meanwhile.
+    pub fn with_view<T>(&self, quorum: QuorumId, read: impl FnOnce(&PartitionView) -> T) -> Option<T> {
+        self.views.read().get(&quorum).map(|watched| read(&watched.view.borrow()))
     }
 
     /// A channel with the newest view of a quorum.

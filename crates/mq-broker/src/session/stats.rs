@@ -12,7 +12,7 @@ use mq_engine::access::Operation::Describe;
 use mq_engine::controller::{Feature, Topic};
 use mq_engine::groups::{GroupDescription, GroupPage, List, Request};
 use mq_node::forward::Call;
-use mq_node::{Services, wall_ms};
+use mq_node::{Position, Services, Tail, wall_ms};
 use mq_peer::wire::call;
 use mq_peer::wire::response::{QueueTotals, TopicTotals};
 use mq_types::{BrokerId, Level};
@@ -117,6 +117,7 @@ impl StatsCalls<'_> {
         let (image, mut listed, mut next) = (self.client.image(), Vec::new(), Some(String::new()));
         let (mut unmeasured, mut unmeasured_count, mut left_count) =
             (Vec::new(), 0, LAG_PARTITIONS_MAX_COUNT);
+        let mut tails = BTreeMap::new();
         while let Some(after) = next {
             let list = Request::List(List { after, with_details: true, page_size: 0 });
             let page: GroupPage = self.client.groups().call(list).await?.try_into()?;
@@ -137,12 +138,12 @@ impl StatsCalls<'_> {
                 (left_count, unmeasured_count) = (left_count - count, unmeasured_count + count);
                 unmeasured.push(GroupStatus::new(&image, group));
                 if unmeasured_count >= LAG_PARTITIONS_PER_SURVEY {
-                    listed.extend(self.measure(std::mem::take(&mut unmeasured)).await);
+                    listed.extend(self.measure(std::mem::take(&mut unmeasured), &mut tails).await);
                     unmeasured_count = 0;
                 }
             }
         }
-        listed.extend(self.measure(unmeasured).await);
+        listed.extend(self.measure(unmeasured, &mut tails).await);
         Ok(listed)
     }
 
@@ -197,8 +198,16 @@ impl StatsCalls<'_> {
         })
     }
 
-    async fn measure(self, mut groups: Vec<GroupStatus>) -> impl Iterator<Item = GroupLags> + use<> {
-        self.client.parts.surveyor.measure_lag(self.client.session(), &mut groups).await;
+    /// Groups that keep up with a topic have the same offsets, so `tails` has most of them after the first survey.
+    async fn measure(
+        self,
+        mut groups: Vec<GroupStatus>,
+        tails: &mut BTreeMap<Position, Tail>,
+    ) -> impl Iterator<Item = GroupLags> + use<> {
+        if tails.len() > LAG_PARTITIONS_PER_SURVEY {
+            tails.clear();
+        }
+        self.client.parts.surveyor.measure_lag_with(self.client.session(), &mut groups, tails).await;
         groups.into_iter().map(|status| {
             let topics =
                 status.by_topic().map(|lags| (Arc::clone(&lags[0].partition.topic), Lag::of(lags))).collect();
