@@ -6,6 +6,8 @@ pub const DELIVER_AT_HEADER: &str = "mq-deliver-at";
 pub const TTL_HEADER: &str = "mq-ttl-ms";
 /// The header with a record's priority, in decimal digits. Higher ones are delivered first.
 pub const PRIORITY_HEADER: &str = "mq-priority";
+/// The header with a record's tag, which the filters of queues call `TAGS`.
+pub const TAG_HEADER: &str = "mq-tag";
 
 /// The number that queues read in the value of such a header; `None`: they ignore the header.
 pub fn number(value: &[u8]) -> Option<i64> {

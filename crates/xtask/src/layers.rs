@@ -40,7 +40,7 @@ const TABLE: &[(u8, &str, Imports)] = &[
     (3, "mq-auth", Only(&["mq-engine", "mq-tls", "mq-types"])),
     (3, "mq-peer", Only(&["mq-engine", "mq-types"])),
     (3, "mq-writer", Lower),
-    (2, "mq-engine", Only(&["mq-kafka-wire", "mq-raft", "mq-types"])),
+    (2, "mq-engine", Only(&["mq-condition", "mq-kafka-wire", "mq-raft", "mq-types"])),
     (
         2,
         "mqctl",
@@ -60,6 +60,7 @@ const TABLE: &[(u8, &str, Imports)] = &[
     (1, "mq-client", Lower),
     (1, "mq-findings", Lower),
     (1, "mq-filter", Lower),
+    (1, "mq-condition", Lower),
     (1, "mq-notation", Lower),
     (1, "mq-checker", Lower),
     (0, "mq-types", Lower),
