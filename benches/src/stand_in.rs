@@ -81,6 +81,27 @@ impl ProducerService for StandIn {
         Ok(Response::new(ReceiverStream::new(receiver)))
     }
 
+    type WatchUnresolvedStream = tokio_stream::Empty<Result<v1::WatchUnresolvedResponse, Status>>;
+
+    async fn recall(&self, _: Request<v1::RecallRequest>) -> Result<Response<v1::RecallResponse>, Status> {
+        Err(not_measured())
+    }
+
+    async fn prepare(&self, _: Request<v1::PrepareRequest>) -> Result<Response<v1::PrepareResponse>, Status> {
+        Err(not_measured())
+    }
+
+    async fn resolve(&self, _: Request<v1::ResolveRequest>) -> Result<Response<v1::ResolveResponse>, Status> {
+        Err(not_measured())
+    }
+
+    async fn watch_unresolved(
+        &self,
+        _: Request<v1::WatchUnresolvedRequest>,
+    ) -> Result<Response<Self::WatchUnresolvedStream>, Status> {
+        Err(not_measured())
+    }
+
     async fn init_producer(
         &self,
         _: Request<v1::InitProducerRequest>,

@@ -107,6 +107,7 @@ impl Channel {
             return Ok(Source::Stream(Box::new(reader)));
         }
         let options = SubscribeOptions {
+            pull_records_max: u64::MAX,
             // Known to the leader before the client has its answer, or a message that cannot wait would be dropped.
             credit: credit(self.deliveries.is_flowing(), requested.no_ack, requested.prefetch),
             lock_ms: lock_ms(arguments)?,

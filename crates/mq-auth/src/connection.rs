@@ -32,6 +32,16 @@ impl ConnectionLogins {
     /// The session of a request with this `authorization` header. Waits if the user opens more connections than its
     /// quota allows.
     pub async fn session(&self, authority: &Authority, authorization: Option<&[u8]>) -> Session {
+        self.session_by(authority, authorization, Credentials::from_authorization).await
+    }
+
+    /// The same as [`ConnectionLogins::session`], for a protocol that has its own way to `read` the header.
+    pub async fn session_by(
+        &self,
+        authority: &Authority,
+        authorization: Option<&[u8]>,
+        read: impl FnOnce(&[u8]) -> Credentials,
+    ) -> Session {
         let authorization = authorization.filter(|value| !value.is_empty());
         if self.client.is_local() || (authorization.is_none() && self.certificate.is_none()) {
             return self.client.clone();
@@ -40,19 +50,17 @@ impl ConnectionLogins {
         match self.current(authority, &hash) {
             Some(session) => session,
             // Boxed, so that the futures of all later calls are small.
-            None => Box::pin(self.log_in(authority, authorization, hash)).await,
+            None => Box::pin(self.log_in(authority, authorization.map(read), hash)).await,
         }
     }
 
-    async fn log_in(&self, authority: &Authority, authorization: Option<&[u8]>, hash: Digest) -> Session {
+    async fn log_in(&self, authority: &Authority, shown: Option<Credentials>, hash: Digest) -> Session {
         let _turn = self.logging_in.lock().await;
         if let Some(session) = self.current(authority, &hash) {
             return session;
         }
-        let credentials = match (authorization, &self.certificate) {
-            (None, Some(certificate)) => Credentials::from_certificate(certificate.clone()),
-            _ => Credentials::from_authorization(authorization.unwrap_or_default()),
-        };
+        let shown = shown.or_else(|| self.certificate.clone().map(Credentials::from_certificate));
+        let credentials = shown.expect("a request without a header and a certificate does not log in");
         let session = authority.log_in(&self.client, credentials).await;
         if !self.remembered.lock().iter().any(|(_, known)| known.user() == session.user()) {
             authority.charge_connection(&session).await;

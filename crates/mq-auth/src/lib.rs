@@ -1,7 +1,7 @@
 //! Finds out who a client is, and decides what it may do; the same for all protocols.
 //!
 //! Reading order: `session` (who is calling), `authority` (the one object that a broker has), `policy` (the compiled
-//! rules), `login` (the ways to log in, with `password`, `verified`, `lockout`, `ticket`, `token`, `key_set`, `download` and
+//! rules), `login` (the ways to log in, with `password`, `verified`, `lockout`, `signature`, `ticket`, `token`, `key_set`, `download` and
 //! `certificate_rules`), `sasl` (the same for Kafka and AMQP), `connection` (remembers logins), `audit`, `quota`. The
 //! users and rules themselves are part of the cluster's metadata, in `mq-engine`.
 
@@ -22,6 +22,7 @@ mod policy;
 mod quota;
 pub mod sasl;
 mod session;
+mod signature;
 mod ticket;
 mod token;
 mod verified;
@@ -38,6 +39,7 @@ pub use password::{Hash, Password, yield_to_clients};
 pub use permission::{Need, Permission};
 pub use quota::Meter;
 pub use session::Session;
+pub use signature::Signature;
 pub use ticket::Ticket;
 
 use std::time::{SystemTime, UNIX_EPOCH};

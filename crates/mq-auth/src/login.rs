@@ -1,4 +1,4 @@
-//! Logs a client in: by password, by ticket, by token or by certificate.
+//! Logs a client in: by password, by ticket, by signature, by token or by certificate.
 
 use crate::audit::Outcome;
 use crate::authority::Authority;
@@ -6,6 +6,7 @@ use crate::lockout::{Failure, Pair};
 use crate::password::{Hash, Password};
 use crate::policy::Policy;
 use crate::session::{Login, Principal, Proof, Rejection, Session};
+use crate::signature::Signature;
 use crate::ticket;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use mq_engine::access::{PasswordKeys, ScramKeys};
@@ -33,6 +34,7 @@ pub(crate) enum Shown {
         secret: String,
     },
     Certificate(Certificate),
+    Signature(Signature),
     /// Why it cannot be checked at all.
     Unusable(&'static str),
 }
@@ -54,6 +56,13 @@ impl Credentials {
         };
         let expected = "`authorization` is malformed; expected \"Basic \" and USER:PASSWORD in base64, or \"Bearer TOKEN\"";
         Credentials(shown.unwrap_or(Shown::Unusable(expected)))
+    }
+
+    /// The same for RocketMQ's clients, which sign this date.
+    pub fn from_signature(authorization: &[u8], date: &[u8]) -> Credentials {
+        let malformed =
+            Shown::Unusable("`authorization` is no signature of `x-mq-date-time` by MQv2-HMAC-SHA1");
+        Credentials(Signature::parse(authorization, date).map_or(malformed, Shown::Signature))
     }
 
     /// A user's name and password.
@@ -140,6 +149,7 @@ impl Authority {
                 self.check_password_or_token(&policy, client, user, &secret).await
             }
             Shown::Certificate(certificate) => self.check_certificate(&policy, &certificate),
+            Shown::Signature(signature) => signature.verify(self, &policy, client),
             Shown::Unusable(why) => Err(Rejected::because(why)),
         };
         self.session_after(&policy, client, login)

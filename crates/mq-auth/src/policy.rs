@@ -6,7 +6,8 @@ use crate::session::{Login, Proof, Session, Token};
 use foldhash::HashMap;
 use ipnet::IpNet;
 use mq_engine::access::{
-    ADMIN_ROLE, Access, DEFAULT_HOST, Operation, Quota, ResourceType, Rule, RuleList, Subject, built_in_rules,
+    ADMIN_ROLE, Access, AccessKey, DEFAULT_HOST, Operation, Quota, ResourceType, Rule, RuleList, Subject,
+    built_in_rules,
 };
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -16,6 +17,8 @@ pub(crate) struct Policy {
     pub(crate) access: Arc<Access>,
     /// Counts the states that this broker has had.
     pub(crate) version: u64,
+    /// The access keys by their ids, each with its user.
+    pub(crate) keys: HashMap<String, (String, AccessKey)>,
     users: HashMap<String, CompiledUser>,
     roles: HashMap<String, Arc<RuleSet>>,
     everybody: Arc<RuleSet>,
@@ -92,7 +95,8 @@ impl Policy {
             (name.clone(), compiled)
         });
         let version = before.map_or(0, |before| before.version + 1);
-        Policy { users: users.collect(), roles, everybody, by_subject, access, version }
+        let keys = access.keys().map(|(user, key)| (key.id.clone(), (user.clone(), key.clone()))).collect();
+        Policy { keys, users: users.collect(), roles, everybody, by_subject, access, version }
     }
 
     /// The compiled rules of a subject, if it has the same in `next`. Shared lists are equal at a glance.
@@ -129,6 +133,9 @@ impl Policy {
                 if user.salt.as_ref() != Some(salt) =>
             {
                 Err("its password was changed")
+            }
+            (Proof::Key(key), _) if self.keys.get(&key.id).is_none_or(|(_, stored)| stored != key) => {
+                Err("its access key was deleted")
             }
             _ => Ok(rights),
         }

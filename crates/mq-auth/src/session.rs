@@ -47,6 +47,8 @@ pub(crate) enum Proof {
     Password { salt: Vec<u8> },
     /// A ticket for the password with this salt.
     Ticket { salt: Vec<u8>, expires_at_ms: i64 },
+    /// A signature by this access key.
+    Key(mq_engine::access::AccessKey),
     /// A certificate of a user who exists.
     Certificate { expires_at_ms: i64 },
     /// The newest token that the client has shown. All copies of its session see a renewal.
@@ -69,7 +71,7 @@ impl Login {
     /// When the token or the certificate expires, in ms since the Unix epoch.
     pub(crate) fn expires_at_ms(&self) -> Option<i64> {
         match &self.proof {
-            Proof::Password { .. } | Proof::Recorded { .. } => None,
+            Proof::Password { .. } | Proof::Key(_) | Proof::Recorded { .. } => None,
             Proof::Certificate { expires_at_ms } | Proof::Ticket { expires_at_ms, .. } => {
                 Some(*expires_at_ms)
             }
@@ -142,12 +144,13 @@ impl Session {
         self.login().map(|login| login.user.as_str())
     }
 
-    /// How the client has logged in: `password`, `ticket`, `certificate`, `token` or `socket`. `None`: it has not.
+    /// How the client has logged in: `password`, `ticket`, `key`, `certificate`, `token` or `socket`. `None`: it has not.
     pub fn method(&self) -> Option<&'static str> {
         match (&self.principal, self.login().map(|login| &login.proof)) {
             (Principal::Local, _) => Some("socket"),
             (_, Some(Proof::Password { .. })) => Some("password"),
             (_, Some(Proof::Ticket { .. })) => Some("ticket"),
+            (_, Some(Proof::Key(_))) => Some("key"),
             (_, Some(Proof::Certificate { .. })) => Some("certificate"),
             (_, Some(Proof::Token(_))) => Some("token"),
             (_, Some(Proof::Recorded { .. }) | None) => None,

@@ -59,15 +59,15 @@ pub use mq_tls as tls;
 pub use open_connections::{ConnectionId, ListedConnection, PROTOCOLS};
 pub use produce::{Produce, QueuedBatch};
 pub use queueing::{
-    Credit, DeadLetterRoute, DeadLetterTarget, Locked, Oversize, QueueDefaults, QueuePartition, Receipt,
-    ResolvedQueue, SharedCredit, SubscribeOptions, Subscription,
+    Credit, DeadLetterRoute, DeadLetterTarget, LockOrigin, Locked, Oversize, QueueDefaults, QueuePartition,
+    Receipt, ResolvedQueue, SharedCredit, SubscribeOptions, Subscription,
 };
 pub use quotas::ReadCharge;
 pub use session::{
     AccessCalls, BrokerSession, ClientConnection, ConfigCalls, ConnectionFilter, DiagnosisCalls, DiskUse,
-    Enlisted, FoundRecord, GroupCalls, GroupLags, OperationCalls, PartitionDiskUse, Permissions, QueueCalls,
-    RecoveredPartition, RecoveryOptions, Samples, SelectedConnections, SeriesName, StatsCalls, TopicDiskUse,
-    TransactionCalls,
+    Enlisted, FoundRecord, GroupCalls, GroupLags, HalfCalls, HalfHandle, OperationCalls, PartitionDiskUse,
+    Permissions, PublishCalls, QueueCalls, RecoveredPartition, RecoveryOptions, Samples, SelectedConnections,
+    SeriesName, StatsCalls, TopicDiskUse, TransactionCalls, Watcher,
 };
 pub use shared_limits::{Connections, CountedConnection};
 pub use stop_check::{AffectedQuorum, AffectedQuorums, StopCheck};
@@ -77,6 +77,6 @@ pub use survey::{BrokerState, MoveProgress, QuorumState, ReplicaState, Survey};
 pub mod auth {
     pub use mq_auth::{
         AUDIT_TARGET, AuditedChange, Authority, ConnectionLogins, Credentials, Hash, Meter, OidcOptions,
-        Options, Ticket, choose_eviction, sasl, yield_to_clients,
+        Options, Signature, Ticket, choose_eviction, sasl, yield_to_clients,
     };
 }

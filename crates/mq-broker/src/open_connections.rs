@@ -11,7 +11,7 @@ use std::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 /// The protocols of the ports for clients.
-pub const PROTOCOLS: [&str; 3] = ["grpc", "kafka", "amqp"];
+pub const PROTOCOLS: [&str; 5] = ["grpc", "kafka", "amqp", "rocketmq", "zeromq"];
 /// What is kept of the name that a client gives itself, in bytes.
 const CLIENT_NAME_BYTES_MAX: usize = 128;
 

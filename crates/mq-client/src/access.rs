@@ -43,6 +43,27 @@ impl Client {
         self.call(request, rpc!(access.delete_user)).await.map(drop)
     }
 
+    /// Gives a user an access key.
+    pub async fn create_access_key(
+        &self,
+        request: v1::CreateAccessKeyRequest,
+    ) -> Result<v1::CreateAccessKeyResponse, ClientError> {
+        self.call(request, rpc!(access.create_access_key)).await
+    }
+
+    /// Returns access keys, without their secrets.
+    pub async fn list_access_keys(
+        &self,
+        request: v1::ListAccessKeysRequest,
+    ) -> Result<Vec<v1::AccessKey>, ClientError> {
+        Ok(self.query(request, rpc!(access.list_access_keys)).await?.keys)
+    }
+
+    /// Deletes an access key.
+    pub async fn delete_access_key(&self, request: v1::DeleteAccessKeyRequest) -> Result<(), ClientError> {
+        self.call(request, rpc!(access.delete_access_key)).await.map(drop)
+    }
+
     /// Creates a role.
     pub async fn create_role(&self, request: v1::CreateRoleRequest) -> Result<(), ClientError> {
         self.call(request, rpc!(access.create_role)).await.map(drop)

@@ -84,6 +84,7 @@ mod call;
 mod client_connections;
 mod connection;
 mod consumer;
+mod decisions;
 mod error;
 mod exchanges;
 mod groups;
@@ -102,6 +103,7 @@ mod transactions;
 
 pub use client::Client;
 pub use consumer::{Consumer, ConsumerEvent, ConsumerOptions};
+pub use decisions::UnresolvedHalves;
 pub use error::{Attempt, ClientError, Failure};
 pub use mq_proto::v1;
 pub use mq_types::batch::{BatchBuilder, NewRecord};

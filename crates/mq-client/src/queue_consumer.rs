@@ -97,6 +97,7 @@ impl Client {
             max_outstanding_bytes: i64::try_from(options.bytes_max.max(1)).unwrap_or(i64::MAX),
             lock_ms: milliseconds(options.lock),
             first_limit: None,
+            filter: None,
         };
         let stream = Stream::new(self.clone(), start, options.reconnect_timeout);
         let task = Task::spawn(stream, State::new(options));

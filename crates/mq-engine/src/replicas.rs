@@ -132,6 +132,12 @@ impl Engine {
             id: info.id,
             name: name.clone(),
             config: QueueConfig::of(&info.configs),
+            filter: info
+                .configs
+                .get(QueueConfig::FILTER)
+                .and_then(|text| text.parse().ok())
+                .map(std::sync::Arc::new),
+            filter_hash: info.filter_hash(),
             later_quorums_from: QuorumId(info.later_quorums_from),
         };
         let state = TopicState {

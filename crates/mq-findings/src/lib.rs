@@ -57,7 +57,20 @@ fn of_partition(topic: &str, of: &QueuePartition) -> impl Iterator<Item = Health
         );
         finding(Severity::Warning, FindingCode::InvalidHeaders, message, None)
     });
-    [unavailable, waiting, dead, trimmed, discarded, invalid].into_iter().flatten()
+    let conflict = of.wanted_filter.as_ref().map(|wanted| {
+        let wanted =
+            if wanted.is_empty() { "no filter".to_owned() } else { format!("the filter {wanted:?}") };
+        let message =
+            format!("a consumer with {wanted} gets nothing until those with another have been gone for 10 s");
+        finding(Severity::Warning, FindingCode::FilterConflict, message, None)
+    });
+    let committed = (of.committed_count > 0).then(|| {
+        let count = counted(of.committed_count, "committed half message");
+        let message =
+            format!("{count} not appended yet; if that lasts, see whether the topic takes such records");
+        finding(Severity::Warning, FindingCode::CommittedNotAppended, message, None)
+    });
+    [unavailable, waiting, dead, trimmed, discarded, invalid, conflict, committed].into_iter().flatten()
 }
 
 fn discards_text(of: &QueuePartition) -> String {

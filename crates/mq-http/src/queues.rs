@@ -47,6 +47,7 @@ pub(crate) async fn pull(
 ) -> Result<Response, Refusal> {
     let query = Query::of(&request, &["limit", "wait_ms", "lock_ms"])?;
     let pull = v1::PullRequest {
+        filter: None,
         group,
         topics: vec![topic.clone()],
         max_records: query.number("limit", 1..=i32::MAX)?.unwrap_or(1),

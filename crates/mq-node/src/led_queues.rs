@@ -17,7 +17,7 @@ pub struct LedQueues {
 
 /// Whether a queue has dead letters to pass on, has records that pin the log, or is abandoned.
 pub fn may_need_maintenance(summary: &Summary) -> bool {
-    summary.dead_count > 0 || summary.is_pinning || summary.is_abandoned
+    summary.dead_count + summary.committed_count > 0 || summary.is_pinning || summary.is_abandoned
 }
 
 impl LedQueues {

@@ -12,7 +12,7 @@ use mq_auth::Session;
 use mq_engine::Input;
 use mq_engine::api::Error;
 use mq_engine::fetch::Isolation;
-use mq_engine::queues::{RecordInfo, Scan, Scanned};
+use mq_engine::queues::{Scan, Scanned};
 use mq_log::ReadBatches;
 use mq_types::{Offset, QuorumId};
 use std::ops::Range;
@@ -38,14 +38,14 @@ impl ScanReader {
         &self.router.local.reads.logs
     }
 
-    /// Carries out a scan away from the shard's thread, unless its records are decoded already.
+    /// Carries out a scan away from the shard's thread, unless its records are decoded already and need no filter.
     pub(crate) fn scan(self: &Arc<Self>, scan: Scan, inbox: &Arc<Inbox>, runtime: &Handle) {
-        let cached = self.cache.get(scan.quorum, scan.locations.start.0);
-        if let Some(span) = cached.filter(|span| span.has_times()) {
+        let cached = self.cache.get(scan.quorum, scan.locations.start.0).filter(|span| span.has_times());
+        if let Some(span) = cached.clone().filter(|_| scan.filter.is_none()) {
             return inbox.push([scanned(scan, Ok(span))]);
         }
         let (reader, inbox) = (Arc::clone(self), Arc::clone(inbox));
-        let work = move |_permit| match reader.read(scan.quorum, &scan.locations) {
+        let work = move |_permit| match cached.map_or_else(|| reader.read(scan.quorum, &scan.locations), Ok) {
             Err(error) if is_unreadable(&error) => reader.scan_copies(scan, inbox, error),
             span => inbox.push([scanned(scan, span)]),
         };
@@ -138,7 +138,7 @@ fn select_records(span: &Span, scan: &Scan) -> Scanned {
     let until = scan.locations.end.min(Offset(span.offsets.end));
     let wanted = span.position(scan.locations.start.0)..span.position(until.max(scan.locations.start).0);
     Scanned {
-        records: wanted.map(|at| RecordInfo::of(&span.records[at], span.appended_at_ms[at])).collect(),
+        records: wanted.map(|at| scan.describe(&span.records[at], span.appended_at_ms[at])).collect(),
         until,
     }
 }

@@ -133,6 +133,12 @@ codes! {
     QuarantinedReplica = "QUARANTINED_REPLICA";
     /// A partition of the queue does not answer. `mqctl explain partition` says why.
     QueueUnavailable = "QUEUE_UNAVAILABLE";
+    /// A consumer gets nothing, because others use the queue with another filter. Give all consumers of a group the same
+    /// filter, or this one a group of its own.
+    FilterConflict = "FILTER_CONFLICT";
+    /// Half messages are committed, and their topic has not taken them yet. If that lasts, the topic has no leader, a full
+    /// queue, or a config that refuses them. They are tried every second.
+    CommittedNotAppended = "COMMITTED_NOT_APPENDED";
     /// A member holds up a rebalance: it does not release a partition, join or sync. That ends after the rebalance timeout,
     /// or with `mqctl group remove-member`.
     RebalanceStuck = "REBALANCE_STUCK";

@@ -26,16 +26,18 @@ impl Level {
     pub const SECOND: Level = Level(2);
     /// The level after that.
     pub const THIRD: Level = Level(3);
-    /// The newest level that changes what the engine does.
+    /// Level 4.
     pub const FOURTH: Level = Level(4);
-    /// The newest level.
+    /// Level 5.
     pub const FIFTH: Level = Level(5);
+    /// The newest level.
+    pub const SIXTH: Level = Level(6);
 }
 
 impl Levels {
     /// The levels that this build supports. The test of upgrades makes a build with one more.
     pub const SUPPORTED: Levels =
-        Levels { oldest: Level::FIRST, newest: Level(Level::FIFTH.0 + cfg!(mq_next_level) as u32) };
+        Levels { oldest: Level::FIRST, newest: Level(Level::SIXTH.0 + cfg!(mq_next_level) as u32) };
 
     /// Whether `level` is one of these.
     pub fn contains(self, level: Level) -> bool {

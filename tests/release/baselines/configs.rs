@@ -76,6 +76,7 @@ fn check(name: &str, definitions: &[&ConfigDef], accepts: fn(&BTreeMap<String, S
             ValueType::Number { smallest, largest, .. } => vec![smallest.to_string(), largest.to_string()],
             ValueType::Ratio { .. } => vec!["0".to_owned(), "1".to_owned()],
             ValueType::Choice { choices } => choices.iter().map(|&choice| choice.to_owned()).collect(),
+            ValueType::Condition => vec!["TAGS = 'air'".to_owned()],
             ValueType::Replicas => vec!["*".to_owned(), "0:1,0:2".to_owned()],
             ValueType::Topic => vec!["a-topic".to_owned()],
         };

@@ -27,6 +27,12 @@ pub(super) fn queue_change(image: &Image, change: &QueueChange) -> String {
         QueueAction::ConfigureGroup(change) => {
             format!("configure group {}: {}", quoted(name), set_and_unset(&change.set, &change.unset))
         }
+        QueueAction::AddCompanion(add) => {
+            format!(
+                "keep half messages of topic {}",
+                image.topics.get(&add.topic()).map_or("(deleted)", |it| &it.name)
+            )
+        }
         QueueAction::Delete(id) => deletion(image, name, *id),
         QueueAction::Declare(declare) => {
             let queue = &declare.queue;
@@ -62,7 +68,7 @@ pub(super) fn queue_change(image: &Image, change: &QueueChange) -> String {
     }
 }
 
-/// What an operation does to the records of a queue. `None`: the operation only reads, or is a consumer's daily work.
+/// What an operation does to the records of a queue. `None`: the operation only reads, or is a client's daily work.
 pub(crate) fn records_change(of: &QueuePartition, operation: &Operation) -> Option<String> {
     let queue = || format!("{}/{}", queue(&of.queue.topic, &of.queue.group), of.partition);
     Some(match operation {
@@ -77,6 +83,9 @@ pub(crate) fn records_change(of: &QueuePartition, operation: &Operation) -> Opti
         | Operation::Describe(_)
         | Operation::Peek(_)
         | Operation::CountDiscards(_)
+        | Operation::WantFilter(_)
+        | Operation::Recall(_)
+        | Operation::Resolve(_)
         | Operation::SetPrefetch(_) => return None,
     })
 }

@@ -1,5 +1,5 @@
-//! The maintenance of the queues that this broker leads: passes dead letters on, appends records again that pin the log, and
-//! deletes queues that are abandoned. The engine's summaries of the queues (`mq_node::LedQueues`) say what is due.
+//! The maintenance of the queues that this broker leads: passes dead letters and committed half messages on,
+//! appends records again that pin the log, and deletes queues that are abandoned. The engine's summaries of the queues (`mq_node::LedQueues`) say what is due.
 
 use super::{QueuePartition, Queues, ResolvedQueue};
 use crate::api::Error;
@@ -96,6 +96,7 @@ impl Maintenance {
         let passes_on = of.queue.dead_letter_target(&image).is_some();
         let outcome = match summary.dead_count > 0 && passes_on {
             true => self.pass_dead_letters_on(&of, state).await,
+            false if summary.committed_count > 0 => super::halves::copy_committed(self, &of).await,
             false => Ok(()),
         };
         let mut from = summary.is_pinning.then_some(Offset(0));

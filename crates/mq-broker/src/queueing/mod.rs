@@ -4,22 +4,25 @@
 //! other reader, so no record passes through an engine, and no reply of a leader is large.
 //!
 //! Reading order: `subscription` (a consumer), `publisher` (records that the broker appends
-//! itself), `maintenance` (what the leader of a queue does unasked), `dead_letter_route` and `dead_letters`, `discards`.
+//! itself), `maintenance` (what the leader of a queue does unasked), `dead_letter_route` and `dead_letters`, `halves`, `discards`.
 
 mod dead_letter_route;
 mod dead_letters;
 mod discards;
+mod halves;
+mod lock_token;
 mod maintenance;
 mod publisher;
 mod queue;
 mod subscription;
 
 pub use dead_letter_route::{DeadLetterRoute, DeadLetterTarget};
+pub use lock_token::LockOrigin;
 pub(crate) use maintenance::Maintenance;
 pub use mq_engine::client::credit::Credit;
 pub use mq_engine::client::publisher::Oversize;
-pub(crate) use publisher::publish;
 pub use publisher::{Publisher, Receipt};
+pub(crate) use publisher::{check_key, publish, publish_run};
 pub use queue::{Locked, QueueDefaults, QueuePartition, ResolvedQueue};
 pub use subscription::{SharedCredit, SubscribeOptions, Subscription};
 
@@ -116,7 +119,11 @@ impl Queues {
         from: &QueuePartition,
         mut pull: Pull,
     ) -> impl Future<Output = Result<Pulled, Error>> {
-        if pull.records_max > 0 && self.node.images.current().has(LOCK_SECRETS) {
+        let image = self.node.images.current();
+        let info =
+            image.topics.get(&from.queue.topic.id).and_then(|topic| topic.queues.get(&from.queue.group));
+        pull.filter_hash = info.map_or(0, controller::QueueInfo::filter_hash);
+        if pull.records_max > 0 && image.has(LOCK_SECRETS) {
             pull.secret = rand::random();
         }
         pull.broker = pull.presence.is_none().then_some(self.node.meta.broker_id.0);

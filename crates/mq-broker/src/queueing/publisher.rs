@@ -1,19 +1,20 @@
-//! Appends the records that come one by one: AMQP's messages, and dead letters.
+//! Appends the records that come one by one: the messages of AMQP, RocketMQ and ZeroMQ, and dead letters.
 //!
 //! Each partition has a *sender*, which all connections share. Its task carries out the steps of
 //! [`mq_engine::client::publisher`], which has the rules.
 
 use super::Queues;
 use super::dead_letters::dead_letter_refused;
-use crate::api::{Acks, Error};
+use crate::api::{Acks, Error, Produced, invalid};
 use crate::produce::{Produce, queue_batch};
 use mq_auth::Session;
+use mq_engine::client::copies::with_new_record;
 use mq_engine::client::publisher::{Batches, FailureContext, Oversize, PartialFailure, Step};
 use mq_engine::controller::{Image, Topic, TopicConfig};
 use mq_node::forward::Caller;
-use mq_node::{TopicPartition, WhenFull};
-use mq_types::batch::{Batch, NewRecord};
-use mq_types::{ErrorReason, QuorumId, TopicId};
+use mq_node::{ResolvedPartition, TopicPartition, WhenFull};
+use mq_types::batch::{Batch, NewRecord, Record};
+use mq_types::{ErrorReason, Offset, QuorumId, TopicId};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -49,12 +50,12 @@ struct Sender {
 #[derive(Default)]
 struct State {
     batches: Batches<Arc<BatchResult>>,
-    /// The topic's `max.message.bytes`, parsed once for each version of the topic.
-    max_bytes: usize,
-    parsed_from: Option<Arc<Topic>>,
+    /// The topic's configs, parsed once for each version of the topic.
+    parsed: Option<(Arc<Topic>, TopicConfig)>,
 }
 
-type BatchResult = SetOnce<Result<(), Refusal>>;
+/// The offset of a batch's first record, if any is stored, and what has become of the others.
+type BatchResult = SetOnce<(Option<Offset>, Result<(), Refusal>)>;
 
 /// The records of a batch that are not confirmed.
 struct Refusal {
@@ -76,13 +77,14 @@ impl Receipt {
     fn refused(quorum: QuorumId, error: Error) -> Receipt {
         let refusal =
             Refusal { partial_failure: PartialFailure { stored_count: 0, error }, are_dead_letters: false };
-        Receipt { quorum, result: Arc::new(SetOnce::new_with(Some(Err(refusal)))), position: 0 }
+        Receipt { quorum, result: Arc::new(SetOnce::new_with(Some((None, Err(refusal))))), position: 0 }
     }
 
     /// Why the record is not confirmed, if that is known by now.
     fn refusal(&self) -> Option<&Refusal> {
         self.result
             .get()?
+            .1
             .as_ref()
             .err()
             .filter(|refusal| self.position >= refusal.partial_failure.stored_count)
@@ -115,7 +117,21 @@ impl Receipt {
         self.refusal().map_or(Ok(()), |refusal| Err(refusal.partial_failure.error.clone()))
     }
 
-    /// The same for a dead letter, which is not lost if its new queue makes a dead letter of it again.
+    /// The same as [`Receipt::outcome`], with the record's offset.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn offset(&self) -> Result<Offset, Error> {
+        self.outcome().await?;
+        let base_offset = self.result.get().and_then(|(base_offset, _)| *base_offset);
+        Ok(base_offset.ok_or(Error::Internal { what: "a stored batch has no offset" })?.plus(self.position))
+    }
+
+    pub(crate) fn is_stored(&self) -> bool {
+        self.is_done() && self.refusal().is_none()
+    }
+
+    /// The same as [`Receipt::outcome`] for a dead letter, which is not lost if its new queue makes a dead letter of it again.
     pub(super) async fn outcome_of_dead_letter(&self) -> Result<(), Error> {
         let outcome = self.outcome().await;
         if self.refusal().is_some_and(|refusal| refusal.are_dead_letters) { Ok(()) } else { outcome }
@@ -159,35 +175,92 @@ pub(crate) fn publish(
     record: &NewRecord<'_>,
     oversize: Oversize,
 ) -> Receipt {
-    let new = || Arc::new(Sender { topic: topic.id, partition, state: Mutex::default() });
-    let quorum = topic.partitions[partition as usize].quorum;
-    let sender = Arc::clone(queues.publisher.senders.lock().entry(quorum).or_insert_with(new));
-    let mut state = sender.state.lock();
-    if !state.parsed_from.as_ref().is_some_and(|parsed| Arc::ptr_eq(parsed, topic)) {
-        state.max_bytes = TopicConfig::of(topic).max_message_bytes as usize;
-        state.parsed_from = Some(Arc::clone(topic));
+    let sender = Sender::of(queues, topic, partition);
+    sender.push(&mut sender.state.lock(), queues, topic, record, oversize)
+}
+
+/// Queues the first record, and as many further ones as go into the same batch. So those that get stored are the first.
+pub(crate) fn publish_run(queues: &Arc<Queues>, to: &ResolvedPartition, records: &[Record]) -> Vec<Receipt> {
+    let sender = Sender::of(queues, &to.topic, to.partition);
+    let (mut state, mut receipts) = (sender.state.lock(), Vec::<Receipt>::new());
+    let config = state.config(&to.topic);
+    for record in records {
+        let is_taken = with_new_record(record, &[], |record| {
+            let joins = state.batches.would_join(record, config.max_message_bytes as usize)
+                && check_key(&config, record.key.is_some()).is_ok();
+            let is_taken = receipts.last().is_none_or(|last| joins && !last.is_done());
+            receipts.extend(
+                is_taken.then(|| sender.push(&mut state, queues, &to.topic, record, Oversize::Refuse)),
+            );
+            is_taken
+        });
+        if !is_taken {
+            break;
+        }
     }
-    let max_bytes = state.max_bytes;
-    let queued = match state.batches.push(record, max_bytes, oversize) {
-        Ok(queued) => queued,
-        Err(error) => return Receipt::refused(quorum, error),
-    };
-    // Counted under the lock, so that the sender cannot subtract these bytes first.
-    queues.publisher.waiting_bytes.fetch_add(queued.added_bytes, Ordering::Relaxed);
-    if queued.starts_sending {
-        tokio::spawn(Arc::clone(&sender).send_batches(Arc::clone(queues)));
+    receipts
+}
+
+/// The leader would refuse the whole batch, with the records of other clients.
+pub(crate) fn check_key(config: &TopicConfig, has_key: bool) -> Result<(), Error> {
+    match has_key || config.compaction.is_none() {
+        true => Ok(()),
+        false => Err(invalid(
+            "key",
+            "a record has no key, and the topic is compacted (cleanup.policy): give each record a key",
+        )),
     }
-    Receipt { quorum, result: queued.reply_to, position: queued.position }
+}
+
+impl State {
+    fn config(&mut self, topic: &Arc<Topic>) -> TopicConfig {
+        self.parsed.take_if(|(parsed, _)| !Arc::ptr_eq(parsed, topic));
+        self.parsed.get_or_insert_with(|| (Arc::clone(topic), TopicConfig::of(topic))).1
+    }
 }
 
 impl Sender {
+    fn of(queues: &Queues, topic: &Topic, partition: u32) -> Arc<Sender> {
+        let new = || Arc::new(Sender { topic: topic.id, partition, state: Mutex::default() });
+        Arc::clone(
+            queues
+                .publisher
+                .senders
+                .lock()
+                .entry(topic.partitions[partition as usize].quorum)
+                .or_insert_with(new),
+        )
+    }
+
+    fn push(
+        self: &Arc<Self>,
+        state: &mut State,
+        queues: &Arc<Queues>,
+        topic: &Arc<Topic>,
+        record: &NewRecord<'_>,
+        oversize: Oversize,
+    ) -> Receipt {
+        let (quorum, config) = (topic.partitions[self.partition as usize].quorum, state.config(topic));
+        let push = |()| state.batches.push(record, config.max_message_bytes as usize, oversize);
+        let queued = match check_key(&config, record.key.is_some()).and_then(push) {
+            Ok(queued) => queued,
+            Err(error) => return Receipt::refused(quorum, error),
+        };
+        // Counted under the lock, so that the sender cannot subtract these bytes first.
+        queues.publisher.waiting_bytes.fetch_add(queued.added_bytes, Ordering::Relaxed);
+        if queued.starts_sending {
+            tokio::spawn(Arc::clone(self).send_batches(Arc::clone(queues)));
+        }
+        Receipt { quorum, result: queued.reply_to, position: queued.position }
+    }
+
     async fn send_batches(self: Arc<Self>, queues: Arc<Queues>) {
         let (caller, publisher) = (Caller::new(Session::local("queues")), &queues.publisher);
         let mut next = self.state.lock().batches.pop(None);
         while let Some(queued) = next {
             let (size_bytes, began) = (queued.size_bytes(), Instant::now());
             let (mut append, result) = queued.into_append(self.topic, 0);
-            let (whole, mut step) = (append.batch().clone(), append.attempt());
+            let (whole, mut step, mut base_offset) = (append.batch().clone(), append.attempt(), None);
             let outcome = loop {
                 let next_step = match step {
                     Step::GetProducerId => queues
@@ -195,9 +268,10 @@ impl Sender {
                         .new_producer_id(&caller)
                         .await
                         .map(|id| append.got_producer_id(id)),
-                    Step::Produce(batch) => {
-                        self.produce(&queues, &caller, batch).await.map(|()| append.stored())
-                    }
+                    Step::Produce(batch) => self.produce(&queues, &caller, batch).await.map(|produced| {
+                        base_offset = produced.base_offset;
+                        append.stored()
+                    }),
                     Step::Pause(ms) | Step::WaitForDisk(ms) => {
                         let blocked = usize::from(matches!(step, Step::WaitForDisk(_)));
                         publisher.blocked_count.fetch_add(blocked, Ordering::Relaxed);
@@ -218,12 +292,11 @@ impl Sender {
             };
             let overflow = outcome.as_ref().err().filter(|it| it.error.reason() == ErrorReason::QueueFull);
             let first_refused = overflow.map(|it| it.stored_count);
-            let answer =
-                move |are_dead_letters| {
-                    drop(result.set(
-                        outcome.map_err(|partial_failure| Refusal { partial_failure, are_dead_letters }),
-                    ));
-                };
+            let answer = move |are_dead_letters| {
+                let outcome =
+                    outcome.map_err(|partial_failure| Refusal { partial_failure, are_dead_letters });
+                drop(result.set((base_offset, outcome)));
+            };
             match first_refused {
                 Some(from) => {
                     dead_letter_refused(&queues, &caller, self.topic, self.partition, &whole, from, answer)
@@ -237,7 +310,7 @@ impl Sender {
         }
     }
 
-    async fn produce(&self, queues: &Arc<Queues>, caller: &Caller, batch: Batch) -> Result<(), Error> {
+    async fn produce(&self, queues: &Arc<Queues>, caller: &Caller, batch: Batch) -> Result<Produced, Error> {
         let to = TopicPartition {
             topic: String::new(),
             partition: self.partition.into(),
@@ -250,7 +323,7 @@ impl Sender {
             expected_next_offset: None,
             timeout: ATTEMPT_TIME_MAX,
         };
-        queue_batch(&queues.node, caller, produce, WhenFull::Refuse, None).await?.outcome().await.map(drop)
+        queue_batch(&queues.node, caller, produce, WhenFull::Refuse, None).await?.outcome().await
     }
 
     /// Whether the topic is that of an exclusive queue whose connection has ended.

@@ -47,6 +47,10 @@ pub enum QueueDefaults {
     Native,
     /// As Kafka's share groups behave.
     ShareGroup,
+    /// As RocketMQ's consumer groups behave.
+    RocketMq,
+    /// For ZeroMQ's workers, which cannot say that a record has failed.
+    ZeroMq,
 }
 
 impl ResolvedQueue {

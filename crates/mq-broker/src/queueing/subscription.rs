@@ -29,6 +29,8 @@ use tokio_util::sync::CancellationToken;
 pub struct SubscribeOptions {
     /// How much it may hold, in all partitions together.
     pub credit: Credit,
+    /// The most records that [`Subscription::next`] returns at once. Few more than that wait for a client that is busy.
+    pub pull_records_max: u64,
     /// How long its locks last. 0: as the queues' configs say.
     pub lock_ms: u32,
     /// A subscriber is sent records; a holder asks for each with [`Subscription::get`].
@@ -49,6 +51,7 @@ impl Default for SubscribeOptions {
     fn default() -> SubscribeOptions {
         SubscribeOptions {
             credit: Credit::NONE,
+            pull_records_max: u64::MAX,
             lock_ms: 0,
             role: Role::Subscriber,
             label: String::new(),
@@ -106,9 +109,19 @@ impl Subscription {
         queues: &[ResolvedQueue],
         options: SubscribeOptions,
     ) -> Result<Subscription, Error> {
-        let SubscribeOptions { credit, lock_ms, role, label, priority, is_auto_ack, shared_credit } = options;
+        let SubscribeOptions {
+            credit,
+            pull_records_max,
+            lock_ms,
+            role,
+            label,
+            priority,
+            is_auto_ack,
+            shared_credit,
+        } = options;
         let mut consumer = Consumer::new(role, credit);
         consumer.lock_ms = lock_ms;
+        consumer.pull_records_max = pull_records_max;
         consumer.priority = priority;
         consumer.is_auto_ack = is_auto_ack;
         let state = State {
@@ -171,6 +184,11 @@ impl Subscription {
             }
         }
         Ok(None)
+    }
+
+    /// How many records the consumer holds.
+    pub fn held_count(&self) -> u64 {
+        self.shared.state.lock().consumer.used_count()
     }
 
     /// Reads locked records. Those that cannot be read are given back, and left out.

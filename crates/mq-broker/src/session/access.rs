@@ -3,7 +3,9 @@
 use super::BrokerSession;
 use crate::api::Error;
 use mq_auth::{Password, Permission};
-use mq_engine::access::{Access, Change, Mode, Operation, PasswordKeys, Resource, Rule, check_user_name};
+use mq_engine::access::{
+    Access, AccessKey, Change, CreateKey, Mode, Operation, PasswordKeys, Resource, Rule, check_user_name,
+};
 use mq_engine::controller::Request;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -85,6 +87,27 @@ impl AccessCalls<'_> {
     pub async fn password_keys(self, password: String) -> Result<PasswordKeys, Error> {
         self.all()?;
         Ok(self.client.authority().derive_keys(self.client.count_if_error(Password::new(password))?).await)
+    }
+
+    /// Gives a user an access key, and returns it. An id or a secret that is not given is random.
+    ///
+    /// # Errors
+    /// As for [`AccessCalls::change`].
+    pub async fn create_key(
+        self,
+        user: String,
+        id: Option<String>,
+        secret: Option<String>,
+        validate_only: bool,
+    ) -> Result<AccessKey, Error> {
+        let key = AccessKey {
+            id: id.unwrap_or_else(|| format!("MQ{:016X}", rand::random::<u64>())),
+            secret: secret.unwrap_or_else(|| format!("{:032x}", rand::random::<u128>())),
+            created_at_ms: mq_node::wall_ms(),
+        };
+        self.change(Change::CreateKey(CreateKey { user, key: key.clone() }.into()), validate_only)
+            .await
+            .map(|()| key)
     }
 
     /// Changes users, roles, rules or quotas. Returns when the change is in force on all brokers that keep up.

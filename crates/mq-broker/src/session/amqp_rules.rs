@@ -8,7 +8,7 @@ use crate::api::Error;
 use mq_auth::{Need, Permission, Session};
 use mq_engine::access::Operation::{self, Create, Delete, Describe, Read, Write};
 use mq_engine::access::{DEFAULT_HOST, Mode};
-use mq_engine::controller::{DeclaredQueue, Image, Reply, Topic};
+use mq_engine::controller::{DeclaredQueue, Image, Reply, Topic, topic_of_companion};
 use mq_engine::queues::ConsumerId;
 use mq_node::Node;
 use mq_node::health::Finding;
@@ -28,6 +28,9 @@ pub(crate) fn judge<T>(
     judge: impl FnOnce(Permission<'_>) -> T,
 ) -> T {
     let Some((operation, topic)) = permission.on_topic() else { return judge(permission) };
+    // A companion has the rules of its topic.
+    let (topic, permission) =
+        topic_of_companion(topic).map_or((topic, permission), |own| (own, Permission::topic(operation, own)));
     // An open cluster looks at rules only to explain them to an administrator, who has logged in or is local.
     if node.security.authority.mode() == Mode::Open && session.method().is_none() {
         return judge(permission);
@@ -84,7 +87,7 @@ impl Permissions<'_> {
         }
         let names = image.names.range::<_, str>((Bound::Included(prefix), Bound::Unbounded));
         let topics = names.take_while(|(name, _)| name.starts_with(prefix)).map(|(_, id)| &image.topics[id]);
-        let mut matched = topics.filter(|topic| !image.is_exclusive(topic));
+        let mut matched = topics.filter(|topic| !image.is_unlisted(topic));
         if matched.all(|topic| self.allows(Permission::topic(Read, &topic.name))) {
             return Ok(());
         }

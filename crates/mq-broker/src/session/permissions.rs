@@ -26,18 +26,32 @@ pub struct Permissions<'a> {
     pub(super) owner: Option<ConsumerId>,
 }
 
+/// In every mode, a companion can only be described. A reader would get half messages that are not committed.
+fn check_companion(permission: Permission<'_>) -> Result<(), Error> {
+    match permission.on_topic() {
+        Some((Describe | Operation::DescribeConfigs, _)) | None => Ok(()),
+        Some((_, name)) if controller::topic_of_companion(name).is_none() => Ok(()),
+        Some(_) => Err(crate::api::invalid(
+            "topic",
+            "it keeps the half messages of another topic, and ends with that; only `mqctl queue` shows and changes them",
+        )),
+    }
+}
+
 impl<'a> Permissions<'a> {
     /// Checks that the caller has this permission.
     ///
     /// # Errors
     /// As for [`Authority::authorize`](crate::auth::Authority::authorize).
     pub fn authorize(self, permission: Permission<'_>) -> Result<(), Error> {
-        self.judge(permission, |permission| self.authority().authorize(self.session, permission))
+        self.judge(permission, |permission| self.authority().authorize(self.session, permission))?;
+        check_companion(permission)
     }
 
     /// Whether the caller has this permission.
     pub fn allows(self, permission: Permission<'_>) -> bool {
         self.judge(permission, |permission| self.authority().allows(self.session, permission))
+            && check_companion(permission).is_ok()
     }
 
     pub(super) fn authorize_topic(self, operation: Operation, name: &str) -> Result<(), Error> {

@@ -6,28 +6,26 @@ use super::BrokerSession;
 use crate::api::Error;
 use crate::audit::{audited, records_change};
 use crate::queueing::{
-    Credit, DeadLetterRoute, Locked, QueueDefaults, QueuePartition, ResolvedQueue, SubscribeOptions,
-    Subscription,
+    DeadLetterRoute, Locked, QueuePartition, ResolvedQueue, SubscribeOptions, Subscription,
 };
 use crate::quotas::ReadCharge;
-use futures::stream::FuturesUnordered;
-use futures::{FutureExt, StreamExt};
+use futures::FutureExt;
 use mq_auth::{Meter, Need, Permission};
 use mq_engine::access::Operation::{self as Right, Alter, AlterConfigs, Delete, Describe, Read, Write};
 use mq_engine::controller::{self, Configure, DeclaredQueue, QueueAction, QueueConfig};
 use mq_engine::queues::{
-    Ack, Acknowledge, Delivery, Item, Operation, PULL_WAIT_MS_MAX, Peek, Peeked, Prefetch, Pull, Pulled,
-    Reply, Role, Summary, Token, Tokens, Verdict,
+    Ack, Acknowledge, Delivery, Item, Operation, Peek, Peeked, Pull, Pulled, Reply, Role, Summary, Token,
+    Tokens, Verdict,
 };
 use mq_node::forward::Caller;
 use mq_types::Offset;
 use mq_types::batch::Record;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 /// The pause before records are given back that could not be read, and before a pull that has failed is repeated.
-const FAILURE_PAUSE: Duration = Duration::from_millis(100);
+pub(super) const FAILURE_PAUSE: Duration = Duration::from_millis(100);
 
 /// The calls of one session about queues.
 #[derive(Clone, Copy)]
@@ -61,26 +59,6 @@ impl QueueCalls<'_> {
         .collect()
     }
 
-    /// The same as [`QueueCalls::find`] for a consumer, but creates the queue if it is missing.
-    ///
-    /// # Errors
-    /// There is no such topic, it has too many queues, or the controller has no leader.
-    pub async fn open(self, topic: &str, group: &str, kind: QueueDefaults) -> Result<ResolvedQueue, Error> {
-        self.authorize_queue((Read, topic), (Read, group))?;
-        let found = self.client.topic(topic)?;
-        if let Ok(queue) = ResolvedQueue::of(&found, group) {
-            return Ok(queue);
-        }
-        let set: &[_] = match kind {
-            QueueDefaults::Native => &[],
-            QueueDefaults::ShareGroup => {
-                &[("start", "latest"), ("backoff.ms", "0"), ("dead.letters", "discard")]
-            }
-        };
-        let set = set.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
-        self.apply_configs(topic, group, Configure { set, only_if_new: true, ..Configure::default() }).await
-    }
-
     /// Sets and unsets configs of a queue, which is created if it is missing.
     ///
     /// # Errors
@@ -102,7 +80,7 @@ impl QueueCalls<'_> {
         configure: Configure,
     ) -> Result<ResolvedQueue, Error> {
         let set = &configure.set;
-        self.authorize_queue((AlterConfigs, topic), (Alter, group))?;
+        self.authorize_operator((AlterConfigs, topic), (Alter, group))?;
         // The broker will read the one and write to the other on this client's behalf.
         if let Some(target) = QueueConfig::dead_letter_topic(set) {
             self.client.require_topic(Read, topic)?;
@@ -126,7 +104,7 @@ impl QueueCalls<'_> {
         self.change_queues(group, QueueAction::ConfigureGroup(change)).await
     }
 
-    async fn apply_configs(
+    pub(super) async fn apply_configs(
         self,
         topic: &str,
         group: &str,
@@ -148,7 +126,8 @@ impl QueueCalls<'_> {
     /// # Errors
     /// The controller has no leader, or the outcome is unknown.
     pub async fn delete(self, queue: &ResolvedQueue) -> Result<(), Error> {
-        let on_topic = if queue.group == DeclaredQueue::GROUP { Delete } else { Describe };
+        let on_topic =
+            if queue.group == DeclaredQueue::GROUP || queue.topic.is_companion() { Delete } else { Describe };
         self.authorize_queue((on_topic, &queue.topic.name), (Delete, &queue.group))?;
         self.change_queues(&queue.group, QueueAction::Delete(queue.id)).await
     }
@@ -177,7 +156,7 @@ impl QueueCalls<'_> {
     /// # Errors
     /// As for [`QueueCalls::describe`].
     pub async fn peek(self, of: &QueuePartition, peek: Peek) -> Result<Vec<Item>, Error> {
-        self.authorize_on(of, Read, Read)?;
+        self.authorize_operator((Read, &of.queue.topic.name), (Read, &of.queue.group))?;
         let peeked: Peeked = self.call(of, Operation::Peek(peek)).await?.try_into()?;
         Ok(peeked.items)
     }
@@ -187,7 +166,10 @@ impl QueueCalls<'_> {
     /// # Errors
     /// As for [`QueueCalls::describe`], or the outcome is unknown.
     pub async fn change(self, of: &QueuePartition, change: Operation) -> Result<u64, Error> {
-        self.authorize_on(of, Read, Alter)?;
+        match change {
+            Operation::Restart(_) => self.authorize_on(of, Read, Alter)?, // it would revive half messages
+            _ => self.authorize_operator((Read, &of.queue.topic.name), (Alter, &of.queue.group))?,
+        }
         let action = records_change(of, &change)
             .ok_or(Error::Internal { what: "this request does not change a queue" })?;
         let audit = self.client.begin_audit(|_| Some(action));
@@ -217,92 +199,6 @@ impl QueueCalls<'_> {
         let verdict =
             if self.client.parts.queues.is_stop_expected() { Verdict::Return } else { Verdict::Release };
         let _ = self.acknowledge(of, vec![Ack { is_implied: true, ..Ack::new(verdict, tokens) }]).await;
-    }
-
-    /// Locks records in any of these partitions, and waits for the first one if none is ready. The locks belong to nobody:
-    /// they last for `lock_ms`, or with 0 as their queue says. No record is locked while the call waits, so it may be dropped.
-    ///
-    /// # Errors
-    /// Nothing was locked, and a queue is gone or no partition has a leader.
-    pub async fn pull(
-        self,
-        from: &[QueuePartition],
-        credit: Credit,
-        wait: Duration,
-        lock_ms: u32,
-    ) -> Result<Vec<Locked>, Error> {
-        let deadline = Instant::now() + wait;
-        let mut candidates = Vec::from_iter(from);
-        // Partitions take turns in coming first.
-        candidates.rotate_left(rand::random_range(0..from.len().max(1)));
-        loop {
-            let locked = self.take(&candidates, credit, lock_ms, candidates.len() == from.len()).await?;
-            let left = deadline.saturating_duration_since(Instant::now());
-            if !locked.is_empty() || left.is_zero() || credit.is_empty() {
-                return Ok(locked);
-            }
-            let wait_ms = left.as_millis().clamp(1, PULL_WAIT_MS_MAX.into()) as u32;
-            let prefetch = Prefetch { records: credit.records, bytes: credit.bytes, ..Prefetch::default() };
-            let ask = Pull { prefetch: Some(prefetch), ..Credit::NONE.pull(wait_ms, 0) };
-            let asking = from.iter().map(|of| {
-                let asked = self.pull_for(of, ask.clone(), Role::Holder);
-                async move { (of, asked.await) }
-            });
-            let mut asking = FuturesUnordered::from_iter(Vec::from_iter(asking));
-            candidates.clear();
-            while candidates.is_empty()
-                && let Ok(Some((of, asked))) = tokio::time::timeout_at(deadline, asking.next()).await
-            {
-                match asked {
-                    Ok(pulled) if pulled.has_more => candidates.push(of),
-                    // A leader with too many pulls answers the oldest early. Asking again at once would push out the next.
-                    Ok(_) if asking.is_empty() => {
-                        sleep(FAILURE_PAUSE.min(deadline - Instant::now()) / 4).await;
-                    }
-                    Ok(_) => {}
-                    Err(error)
-                        if error.reason().is_transient() && self.client.node().check_running().is_ok() =>
-                    {
-                        sleep(FAILURE_PAUSE).await;
-                    }
-                    Err(error) => return Err(error),
-                }
-            }
-        }
-    }
-
-    /// Locks what is ready in these partitions. One without a leader is passed over, unless `are_all` and none has one.
-    async fn take(
-        self,
-        from: &[&QueuePartition],
-        mut credit: Credit,
-        lock_ms: u32,
-        are_all: bool,
-    ) -> Result<Vec<Locked>, Error> {
-        let (mut all, mut failures) = (Vec::new(), Vec::new());
-        let client =
-            if from.len() > 1 { &self.client.waiting_for_leaders(FAILURE_PAUSE) } else { self.client };
-        for of in from {
-            if credit.is_empty() {
-                break;
-            }
-            match client.queues().pull_for(of, credit.pull(0, lock_ms), Role::Holder).await {
-                Ok(pulled) => {
-                    let locked = Locked::new(of, pulled);
-                    credit = locked.as_ref().map_or(credit, |it| {
-                        credit.less(Credit {
-                            records: it.deliveries.len() as u64,
-                            bytes: it.size_bytes() as u64,
-                        })
-                    });
-                    all.extend(locked);
-                }
-                Err(error) if error.reason().is_transient() || !all.is_empty() => failures.push(error),
-                Err(error) => return Err(error),
-            }
-        }
-        let have_all_failed = are_all && failures.len() == from.len();
-        failures.pop().filter(|_| have_all_failed).map_or(Ok(all), Err)
     }
 
     /// Starts a consumer of these queues.
@@ -336,7 +232,7 @@ impl QueueCalls<'_> {
     /// # Errors
     /// As for [`BrokerSession::fetch`].
     pub async fn read_queued(self, of: &QueuePartition, location: u64) -> Result<Option<Record>, Error> {
-        self.authorize_on(of, Read, Read)?;
+        self.authorize_operator((Read, &of.queue.topic.name), (Read, &of.queue.group))?;
         let mut reader = self.client.node().record_reader(&self.client.caller, of.resolved());
         let record = self.client.count_if_error(reader.read(location, 16).await)?;
         let charge = record.as_ref().map(ReadCharge::of_record).unwrap_or_default();
@@ -388,7 +284,7 @@ impl QueueCalls<'_> {
     }
 
     /// Makes a change whose permission is checked already.
-    async fn change_queues(self, group: &str, action: QueueAction) -> Result<(), Error> {
+    pub(super) async fn change_queues(self, group: &str, action: QueueAction) -> Result<(), Error> {
         let changed = self.client.parts.queues.change_queues(&self.client.caller, "", group, action).await;
         self.client.count_if_error(changed)
     }
@@ -398,11 +294,16 @@ impl QueueCalls<'_> {
             .count_if_error(self.client.parts.queues.call_queue(&self.client.caller, of, operation).await)
     }
 
+    /// For the calls that the queue of a companion takes too.
+    fn authorize_operator(self, (on_topic, topic): (Right, &str), group: (Right, &str)) -> Result<(), Error> {
+        self.authorize_queue((on_topic, controller::topic_of_companion(topic).unwrap_or(topic)), group)
+    }
+
     fn authorize_on(self, of: &QueuePartition, on_topic: Right, on_group: Right) -> Result<(), Error> {
         self.authorize_queue((on_topic, &of.queue.topic.name), (on_group, &of.queue.group))
     }
 
-    fn authorize_queue(
+    pub(super) fn authorize_queue(
         self,
         (on_topic, topic): (Right, &str),
         (on_group, group): (Right, &str),

@@ -79,7 +79,7 @@ impl StatsCalls<'_> {
         }
         let image = self.client.image();
         let live =
-            image.topics.values().filter(|topic| topic.deleted_at_ms.is_none() && !image.is_exclusive(topic));
+            image.topics.values().filter(|topic| topic.deleted_at_ms.is_none() && !image.is_unlisted(topic));
         let items = live.map(|topic| {
             let parts = parts.remove(&topic.id.0[..]);
             (Arc::clone(topic), parts.filter(|parts| is_whole(topic, parts.iter().map(|it| it.led_count))))

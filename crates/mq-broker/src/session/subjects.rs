@@ -1,8 +1,8 @@
 //! Leads from a session to its calls on each subject. A handle only borrows the session, so it costs nothing.
 
 use super::{
-    AccessCalls, BrokerSession, ConfigCalls, DiagnosisCalls, GroupCalls, OperationCalls, QueueCalls,
-    StatsCalls, TransactionCalls,
+    AccessCalls, BrokerSession, ConfigCalls, DiagnosisCalls, GroupCalls, HalfCalls, OperationCalls,
+    PublishCalls, QueueCalls, StatsCalls, TransactionCalls,
 };
 use mq_engine::access::Operation::{AlterConfigs, DescribeConfigs};
 
@@ -15,6 +15,16 @@ impl BrokerSession {
     /// Queues.
     pub fn queues(&self) -> QueueCalls<'_> {
         QueueCalls { client: self }
+    }
+
+    /// Records that come one by one.
+    pub fn publishing(&self) -> PublishCalls<'_> {
+        PublishCalls { client: self }
+    }
+
+    /// Half messages.
+    pub fn halves(&self) -> HalfCalls<'_> {
+        HalfCalls { client: self }
     }
 
     /// Transactions.

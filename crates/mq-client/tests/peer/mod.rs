@@ -233,6 +233,36 @@ impl ProducerService for Peer {
         Err(Status::unimplemented("not in this test"))
     }
 
+    type WatchUnresolvedStream = tokio_stream::Empty<Result<mq_client::v1::WatchUnresolvedResponse, Status>>;
+
+    async fn recall(
+        &self,
+        _: Request<mq_client::v1::RecallRequest>,
+    ) -> Result<Response<mq_client::v1::RecallResponse>, Status> {
+        Err(Status::unimplemented(""))
+    }
+
+    async fn prepare(
+        &self,
+        _: Request<mq_client::v1::PrepareRequest>,
+    ) -> Result<Response<mq_client::v1::PrepareResponse>, Status> {
+        Err(Status::unimplemented(""))
+    }
+
+    async fn resolve(
+        &self,
+        _: Request<mq_client::v1::ResolveRequest>,
+    ) -> Result<Response<mq_client::v1::ResolveResponse>, Status> {
+        Err(Status::unimplemented(""))
+    }
+
+    async fn watch_unresolved(
+        &self,
+        _: Request<mq_client::v1::WatchUnresolvedRequest>,
+    ) -> Result<Response<Self::WatchUnresolvedStream>, Status> {
+        Err(Status::unimplemented(""))
+    }
+
     async fn init_producer(
         &self,
         _: Request<v1::InitProducerRequest>,

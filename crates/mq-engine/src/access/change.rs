@@ -3,7 +3,7 @@
 //! What keeps [`Access`] consistent is checked when a change is applied. So of two changes that each remove one of the
 //! last two administrators, the second is refused.
 
-use super::{ADMIN_ROLE, Access, BUILT_IN_ROLES, Mode, PasswordKeys, Quota, Rule, Subject, User};
+use super::{ADMIN_ROLE, Access, BUILT_IN_ROLES, CreateKey, Mode, PasswordKeys, Quota, Rule, Subject, User};
 use crate::api::Error;
 use std::fmt;
 
@@ -37,6 +37,12 @@ pub enum Change {
     /// Set or remove a quota.
     #[prost(message, tag = "9")]
     SetQuota(SetQuota),
+    /// Give a user an access key.
+    #[prost(message, boxed, tag = "10")]
+    CreateKey(Box<CreateKey>),
+    /// Delete the access key with this id.
+    #[prost(string, tag = "11")]
+    DeleteKey(String),
 }
 
 messages! {
@@ -109,6 +115,8 @@ impl Access {
             Change::RemoveRules(Rules { rules }) => next.remove_rules(rules)?,
             Change::SetQuota(SetQuota { user, quota }) if user.is_empty() => next.default_quota = *quota,
             Change::SetQuota(SetQuota { user, quota }) => next.user_mut(user)?.quota = *quota,
+            Change::CreateKey(create) => next.create_key(create)?,
+            Change::DeleteKey(id) => next.delete_key(id)?,
         }
         if next.users.values().any(|user| user.has_role(ADMIN_ROLE)) {
             return Ok(next);
@@ -190,7 +198,7 @@ impl Access {
         Ok(())
     }
 
-    fn user_mut(&mut self, name: &str) -> Result<&mut User, Error> {
+    pub(super) fn user_mut(&mut self, name: &str) -> Result<&mut User, Error> {
         self.users.get_mut(name).ok_or_else(|| unknown_user(name))
     }
 
@@ -235,6 +243,10 @@ impl fmt::Display for Change {
                 write!(f, "alter user {name}: {password} the password, grant {grant:?}, revoke {revoke:?}")
             }
             Change::DeleteUser(name) => write!(f, "delete user {name}"),
+            Change::CreateKey(create) => {
+                write!(f, "create access key {} for user {}", create.key.id, create.user)
+            }
+            Change::DeleteKey(id) => write!(f, "delete access key {id}"),
             Change::CreateRole(name) => write!(f, "create role {name}"),
             Change::DeleteRole(name) => write!(f, "delete role {name}"),
             Change::AddRules(Rules { rules }) => write!(f, "add rules: {}", list(rules)),

@@ -3,12 +3,14 @@
 //! `mq-auth` judges calls by them. Most types are their own wire format: tags are never renumbered or reused.
 
 mod change;
+mod key;
 mod rule;
 mod rule_list;
 mod validate;
 mod virtual_host;
 
 pub use change::{AlterUser, Change, CreateUser, Rules, SetQuota};
+pub use key::{ACCESS_KEYS, AccessKey, CreateKey};
 pub use rule::{Operation, Resource, ResourceType, Rule, Subject, built_in_rules};
 pub use rule_list::RuleList;
 pub use validate::{KAFKA_OPERATIONS, check_role_name, check_user_name};
@@ -87,6 +89,8 @@ messages! {
         pub roles: Vec<String> = 2,
         /// `None`: the default quota.
         pub quota: Option<Quota> = 3,
+        /// The user's access keys, the oldest first.
+        pub keys: Vec<AccessKey> = 4,
     }
 
     /// What is stored of a password.

@@ -85,7 +85,10 @@ impl Access {
                 check_count("rules", self.rules.count() + rules.len(), RULES_MAX)
             }
             Change::RemoveRules(Rules { rules }) => check_rules(rules),
-            Change::DeleteUser(_) | Change::DeleteRole(_) | Change::SetQuota(_) => Ok(()),
+            Change::CreateKey(create) => create.key.validate(),
+            Change::DeleteKey(_) | Change::DeleteUser(_) | Change::DeleteRole(_) | Change::SetQuota(_) => {
+                Ok(())
+            }
         }
     }
 }

@@ -40,6 +40,8 @@ pub struct Consumer<W> {
     pub is_finishing: bool,
     /// See [`Pull::lock_ms`].
     pub lock_ms: u32,
+    /// The most records that one pull asks for.
+    pub pull_records_max: u64,
     /// Whether its records are accepted as soon as they are sent.
     pub is_auto_ack: bool,
     /// A limit on the records that it holds together with other consumers.
@@ -79,6 +81,7 @@ impl<W> Consumer<W> {
             priority: 0,
             is_finishing: false,
             lock_ms: 0,
+            pull_records_max: u64::MAX,
             is_auto_ack: false,
             shared_records_max: None,
             failure: None,
@@ -155,8 +158,9 @@ impl<W> Consumer<W> {
         let mut credit = Credit::NONE;
         if !asks_first {
             let left = self.credit.less(self.used);
-            let records = Some(reserve_shared(left.records.min(RESERVED_RECORDS_MAX_COUNT)))
-                .filter(|count| *count > 0)?;
+            let records =
+                Some(reserve_shared(left.records.min(self.pull_records_max).min(RESERVED_RECORDS_MAX_COUNT)))
+                    .filter(|count| *count > 0)?;
             credit = Credit { records, bytes: left.bytes.min(PULL_BYTES_MAX) };
             assert_eq!(self.feeds[feed.0].reserved.replace(credit), None, "a feed has one pull at a time");
             self.used.replace_part(Credit::NONE, credit);

@@ -8,6 +8,7 @@ pub mod copies;
 pub mod credit;
 pub mod dead_letters;
 pub mod finisher;
+pub mod half;
 pub mod holder;
 pub mod membership;
 pub mod publisher;

@@ -121,9 +121,9 @@ impl<R: Clone + Default> Batches<R> {
         let encode = |builder: &mut BatchBuilder| {
             builder.push(record).map_err(|error| Error::CorruptBatch { problem: error.to_string() })
         };
-        let mut bytes_before = 0;
+        let (mut bytes_before, joins) = (0, self.would_join(record, max_bytes));
         match self.waiting.back_mut().map(|newest| &mut newest.builder) {
-            Some(builder) if builder.size_bytes_with(record) <= max_bytes.min(BATCH_BYTES) => {
+            Some(builder) if joins => {
                 bytes_before = builder.size_bytes();
                 encode(builder)?;
             }
@@ -151,6 +151,13 @@ impl<R: Clone + Default> Batches<R> {
             added_bytes: builder.size_bytes() - bytes_before,
             starts_sending: !std::mem::replace(&mut self.is_sending, true),
         })
+    }
+
+    /// Whether [`Batches::push`] would add this record to the batch of the one before.
+    pub fn would_join(&self, record: &NewRecord<'_>, max_bytes: usize) -> bool {
+        self.waiting
+            .back()
+            .is_some_and(|newest| newest.builder.size_bytes_with(record) <= max_bytes.min(BATCH_BYTES))
     }
 
     /// The batch to send after the one that has `ended`. With `None` the loop ends, until a push starts another.

@@ -151,7 +151,7 @@ impl Image {
         self.topics.change(topic_id, |topic| topic.deleted_at_ms = Some(at_ms));
         let named = self.names.remove(&name);
         assert_eq!(named, Some(topic_id), "the live topic {name:?} has its name");
-        Ok(Reply::Deleted)
+        self.companion(topic_id).map(|it| it.id).map_or(Ok(Reply::Deleted), |id| self.delete_topic(id, at_ms))
     }
 
     /// Restoring a live topic succeeds without a change, since the reply to a first attempt may have been lost.
@@ -162,6 +162,7 @@ impl Image {
             self.check_name_free(&name)?;
             self.topics.change(topic_id, |topic| topic.deleted_at_ms = None);
             self.names.insert(name, topic_id);
+            self.companion(topic_id).map(|it| it.id).map(|id| self.restore_topic(id)).transpose()?;
         }
         Ok(self.current_topic(topic_id))
     }
@@ -185,7 +186,7 @@ impl Image {
             self.replicas_to_delete.entry(partition.quorum).or_default().extend(partition.assignment.ids());
         }
         self.advance_removals();
-        Ok(Reply::Deleted)
+        self.companion(topic_id).map(|it| it.id).map_or(Ok(Reply::Deleted), |id| self.purge_topic(id, None))
     }
 
     fn restart_trash_grace(

@@ -1,5 +1,6 @@
 //! How a config of topics or queues is defined, checked and read.
 
+use mq_condition::{Condition, InvalidCondition};
 use mq_types::name::{NameError, check_topic_name};
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -42,6 +43,8 @@ pub enum ValueType {
     Topic,
     /// `*` for all replicas of a topic, or a list like `0:1,0:2` of partitions and brokers. The default is none.
     Replicas,
+    /// A condition on headers in SQL92. The default is none.
+    Condition,
 }
 
 impl ValueType {
@@ -75,6 +78,14 @@ pub enum ConfigError {
         key: &'static str,
         /// What is wrong with the value.
         error: NameError,
+    },
+    /// The value is no condition.
+    #[error("{key}: {error}")]
+    NotACondition {
+        /// The name of the config.
+        key: &'static str,
+        /// What is wrong with the value, and where.
+        error: InvalidCondition,
     },
     /// The value is not a list of replicas.
     #[error("{key}={value:?} is neither * nor a list of partitions and brokers, like 0:1,0:2")]
@@ -198,6 +209,10 @@ impl ConfigDef {
             ValueType::Topic => {
                 check_topic_name(value).map_err(|error| ConfigError::NotATopic { key: self.name, error })
             }
+            ValueType::Condition => value
+                .parse::<Condition>()
+                .map(drop)
+                .map_err(|error| ConfigError::NotACondition { key: self.name, error }),
             ValueType::Replicas if is_list_of_replicas(value) => Ok(()),
             ValueType::Replicas => Err(ConfigError::NotReplicas { key: self.name, value: truncated(value) }),
             ValueType::Choice { choices } => {
@@ -214,7 +229,7 @@ impl ConfigDef {
             ValueType::Number { default, .. } => default.to_string(),
             ValueType::Ratio { default } => default.to_string(),
             ValueType::Choice { choices } => choices[0].to_owned(),
-            ValueType::Topic | ValueType::Replicas => String::new(),
+            ValueType::Topic | ValueType::Replicas | ValueType::Condition => String::new(),
         }
     }
 

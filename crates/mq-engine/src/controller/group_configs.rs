@@ -62,7 +62,7 @@ impl Image {
             self.group_configs.remove(group);
         }
         self.topics.change_each(
-            |topic| topic.queues.contains_key(group),
+            |topic| topic.queues.contains_key(group) && !topic.is_companion(),
             |topic| {
                 topic.queues.get_mut(group).into_iter().for_each(|queue| change.apply_to(&mut queue.configs));
             },

@@ -10,6 +10,7 @@ mod broker_configs;
 mod cluster_command_wire;
 mod command;
 mod command_wire;
+mod companion;
 mod config_def;
 #[expect(clippy::module_inception, reason = "a file is named for the noun it holds")]
 mod controller;
@@ -44,6 +45,7 @@ pub use acting_user::ActingUser;
 pub use assignment::{Assignment, ReplicaInfo, ReportedHealth};
 pub use broker_configs::BrokerConfigs;
 pub use command::{ClusterCommand, Command, PlannedMove};
+pub use companion::{AddCompanion, HALF_MESSAGES, UNRESOLVED_GROUP, topic_of_companion};
 pub use config_def::{ConfigDef, ConfigEntry, ConfigError, ValueType};
 pub use controller::{Controller, Options, RecoverError};
 pub use cuts::Cut;

@@ -7,12 +7,13 @@ use super::plan::check_partition_count;
 use super::topology::{Binding, DeclaredQueue, Exchange, Host};
 use super::wire::{brokers_from_wire, brokers_to_wire};
 use super::{
-    ActingUser, GroupConfigs, Image, LeaderView, Options, QueueConfig, Rejection, Reply, Topic,
+    ActingUser, AddCompanion, GroupConfigs, Image, LeaderView, Options, QueueConfig, Rejection, Reply, Topic,
     place_replicas,
 };
 use crate::api::{Error, invalid};
 use bytes::Bytes;
 use mq_types::name::{check_group_name, check_topic_name};
+use mq_types::partitioner::murmur2;
 use mq_types::{BrokerId, TopicId};
 use prost::{Message, Oneof};
 use std::collections::BTreeMap;
@@ -43,12 +44,23 @@ messages! {
     }
 }
 
+impl QueueInfo {
+    /// Tells the queue's filter from its others; 0: it has none.
+    pub fn filter_hash(&self) -> u32 {
+        self.configs
+            .get(QueueConfig::FILTER)
+            .map_or(0, |text| murmur2(text.as_bytes()).cast_unsigned().max(1))
+    }
+}
+
 /// A queue as the partitions of its topic need it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct QueueOfTopic {
     pub(crate) id: u64,
     pub(crate) name: String,
     pub(crate) config: QueueConfig,
+    pub(crate) filter: Option<Arc<mq_condition::Condition>>,
+    pub(crate) filter_hash: u32,
     pub(crate) later_quorums_from: mq_types::QuorumId,
 }
 
@@ -60,7 +72,7 @@ messages! {
         /// The virtual host, for a change of the topology.
         pub host: String = 2,
         /// What to do; `None`: something that this version does not know.
-        #[prost(oneof = "QueueAction", tags = "3, 4, 5, 6, 7, 8, 9, 10")]
+        #[prost(oneof = "QueueAction", tags = "3, 4, 5, 6, 7, 8, 9, 10, 11")]
         pub action: Option<QueueAction>,
     }
 }
@@ -92,6 +104,9 @@ pub enum QueueAction {
     /// Sets configs of all queues of a group, also of later ones.
     #[prost(message, tag = "10")]
     ConfigureGroup(GroupConfigs),
+    /// Gives a topic its companion for half messages, unless it has one.
+    #[prost(message, tag = "11")]
+    AddCompanion(AddCompanion),
 }
 
 messages! {
@@ -138,6 +153,9 @@ impl QueueChange {
             Some(QueueAction::Declare(it)) if !it.brokers.is_empty() => {
                 vec![brokers_from_wire(it.brokers.clone())]
             }
+            Some(QueueAction::AddCompanion(it)) if !it.brokers.is_empty() => {
+                vec![brokers_from_wire(it.brokers.clone())]
+            }
             _ => Vec::new(),
         }
     }
@@ -171,6 +189,7 @@ impl QueueChange {
                     place_topic(image, view, options, declare)?;
                 }
             }
+            Some(QueueAction::AddCompanion(add)) => add.plan(image, view, options)?,
             Some(_) => {}
         }
         Ok(self)
@@ -179,8 +198,12 @@ impl QueueChange {
 
 fn check_configure(image: &Image, group: &str, configure: &Configure) -> Result<(), Error> {
     check_group_name(group).map_err(|error| invalid("group", error))?;
+    if configure.set.contains_key(QueueConfig::FILTER) {
+        image.require(crate::queues::FILTERS)?;
+    }
     let topic = TopicId::from_slice(&configure.topic_id).and_then(|id| image.topics.get(&id));
     let Some(topic) = topic else { return Ok(()) }; // refused when it is applied
+    topic.check_companion_configs(group, configure)?;
     let mut configs = match topic.queues.get(group) {
         Some(queue) => queue.configs.clone(),
         None if group == DeclaredQueue::GROUP => {
@@ -238,6 +261,11 @@ impl Image {
         self.declared_queue(topic).is_some_and(|queue| queue.owner.is_some())
     }
 
+    /// Whether lists of topics and the patterns of subscriptions leave this topic out.
+    pub fn is_unlisted(&self, topic: &Topic) -> bool {
+        self.is_exclusive(topic) || topic.is_companion()
+    }
+
     /// The AMQP queue on this topic.
     pub fn declared_queue(&self, topic: &Topic) -> Option<&DeclaredQueue> {
         let info = topic.queues.get(DeclaredQueue::GROUP)?;
@@ -251,6 +279,9 @@ impl Image {
             None => {}
             Some(QueueAction::Configure(configure)) => self.configure_queue(name, id, configure)?,
             Some(QueueAction::ConfigureGroup(change)) => self.configure_group(name, change),
+            Some(QueueAction::AddCompanion(add)) => {
+                self.add_companion(add.topic(), id, &change.placement())?
+            }
             Some(QueueAction::Delete(id)) => self.delete_queue(name, *id)?,
             Some(QueueAction::Declare(_)) if self.topology.queue(host, name).is_some() => {}
             Some(QueueAction::Declare(declare)) => {

@@ -22,6 +22,8 @@ configs! {
         "What happens to records that are rejected, expire, overflow or use up their attempts.";
     DEAD_MAX = "dead.max": LIMIT,
         "Delivery pauses while a partition has so many dead letters. -1: it never does.";
+    FILTER = "filter": ValueType::Condition,
+        "A condition on headers, such as TAGS = 'air' AND weight > 5. Records that do not match are settled without a delivery.";
     IDLE_MAX_MS = "idle.max.ms": LIMIT,
         "The queue is deleted when no consumer has used it for so long, in milliseconds. -1: never.";
     KEY_ORDER = "key.order": ValueType::FLAG,
@@ -70,6 +72,11 @@ pub struct QueueConfig {
 impl QueueConfig {
     /// All configs of queues, sorted by name.
     pub const DEFINITIONS: &[&ConfigDef] = CONFIGS;
+
+    /// The name of the config with a queue's filter.
+    pub const FILTER: &str = FILTER.name;
+    /// The name of the config with the topic for its dead letters.
+    pub const DEAD_LETTER_TOPIC: &str = DEAD_LETTER_TOPIC.name;
 
     /// Checks configs that a client wants a queue to have.
     ///

@@ -195,6 +195,10 @@ impl Request {
             Request::RecordCuts(_) => Some(super::Cut::FEATURE),
             Request::RecoverPartition { .. } => Some(super::Recovery::FEATURE),
             Request::ConfigureBroker { .. } => Some(BrokerConfigs::FEATURE),
+            Request::ChangeAccess {
+                change: access::Change::CreateKey(_) | access::Change::DeleteKey(_),
+                ..
+            } => Some(access::ACCESS_KEYS),
             _ => None,
         }
     }

@@ -188,6 +188,9 @@ impl Image {
             Some(QueueAction::Declare(_) | QueueAction::DeclareExchange(_) | QueueAction::Bind(_)) => {
                 vec![topology]
             }
+            Some(QueueAction::AddCompanion(_)) if !change.placement().is_empty() => {
+                vec![claim(Limit::Partitions, 1)]
+            }
             Some(QueueAction::ConfigureGroup(configs))
                 if !configs.set.is_empty() && !self.group_configs.contains_key(&change.name) =>
             {
@@ -255,6 +258,10 @@ impl Image {
             QueueAction::Configure(configure) => {
                 let topic = self.live_topic_mut(TopicId::from_slice(&configure.topic_id)?).ok()?;
                 Some(&mut topic.queues.get_mut(name)?.charged_to)
+            }
+            QueueAction::AddCompanion(add) => {
+                let id = self.companion(add.topic())?.id;
+                Some(&mut self.live_topic_mut(id).ok()?.charged_to)
             }
             QueueAction::ConfigureGroup(_) => Some(&mut self.group_configs.get_mut(name)?.charged_to),
             _ => None,

@@ -164,7 +164,7 @@ impl BrokerWire {
 
 messages! {
     pub(super) struct AccessChangeWire {
-        #[prost(oneof = "Change", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
+        #[prost(oneof = "Change", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11")]
         change: Option<Change>,
     }
 }

@@ -101,7 +101,7 @@ impl Group {
         for (pattern, subscriptions) in by_pattern {
             let first_new_quorum = first_subscribed(&pattern_key(pattern));
             // No member could read an exclusive queue, which belongs to an AMQP connection.
-            let is_shared = |name: &&str| image.topic(name).is_some_and(|topic| !image.is_exclusive(topic));
+            let is_shared = |name: &&str| image.topic(name).is_some_and(|topic| !image.is_unlisted(topic));
             patterns
                 .names_matching(pattern)
                 .filter(is_shared)

@@ -40,6 +40,8 @@ messages! {
         pub(super) was_redriven: bool = 7,
         /// How many deliveries have ended without failing.
         pub(super) returns_count: u32 = 8,
+        /// Whether the record is a half message that waits to be copied to its topic. It is then never due.
+        pub(super) is_committed: bool = 9,
     }
 
     /// Why a record has become a dead letter.
@@ -94,16 +96,20 @@ impl Status {
     /// Whether a change concerns records with this status.
     pub(super) fn is_touched_by(&self, change: &Change) -> bool {
         match change {
+            _ if self.is_committed && !mq_types::planted!("purge_takes_committed_half") => {
+                *change == Change::Settle(())
+            }
             Change::Defer(_) => self.is_ready(),
             Change::Wake(now_ms) => self.due_ms.is_some_and(|due_ms| due_ms <= *now_ms),
             Change::DeadLetter(_) | Change::Purge(false) => self.death.is_none(),
             Change::Redrive(()) | Change::Purge(true) => self.death.is_some(),
-            Change::SetPriority(_) | Change::Settle(()) => true,
+            Change::SetPriority(_) | Change::Settle(()) | Change::Commit(()) => true,
             Change::Open(_)
             | Change::Restart(_)
             | Change::RaiseDeliveryBound(_)
             | Change::Close(())
             | Change::Subscribe(())
+            | Change::Recall(())
             | Change::Copy(()) => false,
         }
     }
@@ -131,6 +137,7 @@ impl Status {
                 Status { death: Some(Box::new(death.clone())), ..delivered(has_failed, has_failed) }
             }
             Change::Redrive(()) => Status { attempts: 0, was_redriven: true, ..ready },
+            Change::Commit(()) => Status { is_committed: true, due_ms: Some(i64::MAX), ..Status::default() },
             _ => return None,
         })
     }
@@ -158,6 +165,7 @@ pub(super) struct QueueBacklog {
     count: u64,
     parked_count: u64,
     dead_count: u64,
+    committed_count: u64,
     /// The reasons of dead records, and the keys of parked ones.
     extra_bytes: u64,
 }
@@ -199,6 +207,10 @@ impl QueueBacklog {
 
     pub(super) fn dead_count(&self) -> u64 {
         self.dead_count
+    }
+
+    pub(super) fn committed_count(&self) -> u64 {
+        self.committed_count
     }
 
     pub(super) fn runs_count(&self) -> usize {
@@ -247,7 +259,9 @@ impl QueueBacklog {
         if check == Check::Recount && self.runs.len() <= RECOUNTED_MAX_COUNT {
             let mut recounted = QueueBacklog::default();
             self.runs.iter().for_each(|(run, status)| recounted.count_in(run, status, u64::wrapping_add));
-            let counts = |it: &QueueBacklog| [it.count, it.parked_count, it.dead_count, it.extra_bytes];
+            let counts = |it: &QueueBacklog| {
+                [it.count, it.parked_count, it.dead_count, it.committed_count, it.extra_bytes]
+            };
             assert_eq!(counts(self), counts(&recounted), "the counts of a backlog are those of its runs");
         }
     }
@@ -255,6 +269,7 @@ impl QueueBacklog {
     fn count_in(&mut self, offsets: &Range<Offset>, status: &Status, add: fn(u64, u64) -> u64) {
         let count = offsets.end - offsets.start;
         self.count = add(self.count, count);
+        self.committed_count = add(self.committed_count, if status.is_committed { count } else { 0 });
         if let Some(death) = &status.death {
             self.dead_count = add(self.dead_count, count);
             self.extra_bytes = add(self.extra_bytes, count.wrapping_mul(death.reason.len() as u64));

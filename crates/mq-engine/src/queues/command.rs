@@ -49,6 +49,12 @@ pub(super) enum Change {
     /// The queue has had a subscriber, so it may end with its last one.
     #[prost(message, tag = "15")]
     Subscribe(()),
+    /// Records are settled in all queues, also in those that begin later.
+    #[prost(message, tag = "16")]
+    Recall(()),
+    /// Half messages are committed: they stay parked until they are settled.
+    #[prost(message, tag = "17")]
+    Commit(()),
 }
 
 messages! {
@@ -71,7 +77,7 @@ messages! {
         pub(super) queue: u64 = 1,
         /// Ascending runs of offsets, each as its distance from the end of the one before, and its length.
         runs: Vec<u64> = 2,
-        #[prost(oneof = "Change", tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15")]
+        #[prost(oneof = "Change", tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17")]
         pub(super) change: Option<Change>,
     }
 

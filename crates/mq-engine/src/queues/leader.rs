@@ -8,6 +8,8 @@ mod acks;
 mod consumers;
 mod credit;
 mod death_times;
+mod decisions;
+mod filter;
 mod inspection;
 mod key_order;
 mod limits;
@@ -95,6 +97,8 @@ pub(super) struct Leader {
     /// The entry that opens, closes or restarts queues. Until it is applied, requests for such queues wait.
     opening: Option<Index>,
     postponed: Vec<(RequestId, Request)>,
+    /// The recalls that are not applied yet, each with its entry.
+    recalling: BTreeMap<Offset, Index>,
     scanned: Vec<(Scan, Result<Scanned, String>)>,
     /// The newest entry with commands.
     last_entry: Index,
@@ -182,6 +186,7 @@ impl Leader {
         if self.opening.take_if(|opening| *opening <= index).is_some() {
             self.listed = None;
         }
+        self.recalling.retain(|_, entry| index < *entry);
         for (id, queue) in &mut self.queues {
             let Some(backlog) = state.backlogs.get(id) else { continue };
             let mut own = commands.commands.iter().filter(|command| command.queue == *id);
@@ -251,8 +256,11 @@ impl Leader {
         let mut changes = Vec::from_iter(ended.map(|id| (*id, Change::Close(()))));
         for listed in topic.queues.iter() {
             match (self.queues.get_mut(&listed.id), context.state.backlogs.get(&listed.id)) {
-                (Some(queue), Some(backlog)) => queue.configure(listed.config, backlog),
-                (None, Some(_)) => drop(self.queues.insert(listed.id, Queue::new(listed, context))),
+                (Some(queue), Some(backlog)) => queue.configure(listed, backlog),
+                (None, Some(_)) => {
+                    let queue = self.queues.entry(listed.id).or_insert(Queue::new(listed, context));
+                    queue.paused_until = self.recalling.values().max().copied().unwrap_or_default();
+                }
                 (_, None) => {
                     // A replica that has missed entries may have missed the queue's opening, and must skip no record.
                     let skips = listed.config.starts_at_latest
@@ -278,6 +286,13 @@ impl Leader {
         topic: &TopicState,
         context: &mut TurnContext<'_>,
     ) -> Result<Option<Reply>, Error> {
+        if self.postpones(&request, context) {
+            self.postponed.push((id, request));
+            return Ok(None);
+        }
+        if let Some(Operation::Recall(recall)) = request.operation {
+            return Ok(Some(Reply::Changed(self.recall(recall, context)?)));
+        }
         let Some(queue) = self.queues.get_mut(&request.queue) else {
             if topic.queues.iter().any(|listed| listed.id == request.queue) {
                 self.postponed.push((id, request));
@@ -316,6 +331,11 @@ impl Leader {
                 queue.totals.count_discards(discards.cause(), discards.count);
                 Reply::Changed(0)
             }
+            Operation::Resolve(decision) => {
+                return Ok(Some(Reply::Changed(queue.resolve(decision, context)?)));
+            }
+            Operation::Recall(_) => unreachable!("a recall needs no queue"),
+            Operation::WantFilter(text) => Reply::Changed(queue.grant_filter(text, context.now_ms()).into()),
             Operation::Describe(is_use) => Reply::Described(Box::new(queue.describe(is_use, context))),
             Operation::SetPrefetch(change) => queue.set_prefetch(&change, context),
             Operation::Peek(peek) => Reply::Peeked(queue.peek(&peek, context)),
@@ -324,10 +344,10 @@ impl Leader {
         Ok(None)
     }
 
-    /// Tells the shell how the queues stand: now and then, and at once when there are new dead letters to pass on.
+    /// Tells the shell how the queues stand: now and then, and at once when there are new records to pass on.
     fn summarize(&mut self, context: &mut TurnContext<'_>) {
         let now_ms = context.now_ms();
-        let news = self.queues.values_mut().map(|queue| std::mem::take(&mut queue.has_new_dead_letters));
+        let news = self.queues.values_mut().map(|queue| std::mem::take(&mut queue.has_more_to_pass_on));
         let is_urgent = news.fold(false, |any, has_news| any | has_news);
         if *self.summaries_due_ms.get_or_insert(now_ms + SUMMARY_INTERVAL_MS) > now_ms && !is_urgent {
             return;

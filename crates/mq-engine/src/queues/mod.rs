@@ -30,11 +30,13 @@ pub use backlog::{Cause, Death};
 pub use command::QueueCommands;
 pub use dead_path::{DEAD_PATH_HEADER, DeadPath};
 pub use discards::{DiscardCause, Discards};
+pub use mq_condition::Condition;
 use mq_types::Level;
 pub use reply::{ACK_AGE_BOUNDS_MS, ConsumerSummary, Delivery, Item, Peeked, Pulled, Reply, Summary, Totals};
 pub use request::{
     Ack, Acknowledge, ConsumerId, LEASE_MS, Offsets, Operation, PEEK_ITEMS_MAX, PULL_WAIT_MS_MAX, Peek,
-    Prefetch, PrefetchChange, Presence, Pull, Request, Role, Selection, Token, Tokens, Verdict,
+    Prefetch, PrefetchChange, Presence, Pull, Recall, Request, Resolve, Role, Selection, Token, Tokens,
+    Verdict,
 };
 pub use scan::{
     APPENDED_AT_HEADER, COPY_OF_HEADER, DELIVER_AT_HEADER, PRIORITY_HEADER, RecordInfo, Scan, Scanned,
@@ -47,6 +49,10 @@ pub use state::QueueState;
 pub const LOCK_SECRETS: Feature = Feature { name: "a lock that cannot be guessed", level: Level::SECOND };
 /// [`Operation::SetPrefetch`].
 pub const PREFETCH_CHANGES: Feature = Feature { name: "a change of prefetch", level: Level::SECOND };
+/// The config `filter`, and [`Operation::WantFilter`]. An older leader would deliver all records.
+pub const FILTERS: Feature = Feature { name: "the filter of a queue", level: Level::SIXTH };
+/// [`Operation::Recall`].
+pub const RECALLS: Feature = Feature { name: "recalling a record", level: Level::SIXTH };
 /// [`Delivery::returns_count`]. An older replica would not count.
 const RETURNS_COUNT: Feature = Feature { name: "the count of a record's returns", level: Level::SECOND };
 

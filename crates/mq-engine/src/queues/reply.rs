@@ -132,6 +132,10 @@ messages! {
         pub is_pinning: bool = 13,
         /// How many subscribers it has.
         pub subscribers_count: u32 = 14,
+        /// How many of the parked records are [committed](super::Selection::Committed).
+        pub committed_count: u64 = 15,
+        /// The filter of a consumer that waits until the queue's own is unused. Only in replies.
+        pub wanted_filter: Option<String> = 16,
     }
 
     /// A consumer, as the leader of one partition knows it.
@@ -163,6 +167,8 @@ messages! {
         pub invalid_headers: u64 = 7,
         /// The offset of the newest such record.
         pub last_invalid_header_offset: Option<u64> = 8,
+        /// Records that were settled because they do not match the filter.
+        pub filtered: u64 = 9,
     }
 }
 

@@ -17,7 +17,7 @@ pub struct Request {
     #[prost(uint64, tag = "1")]
     pub queue: u64,
     /// What to do; `None`: something that this version does not know.
-    #[prost(oneof = "Operation", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11")]
+    #[prost(oneof = "Operation", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14")]
     pub operation: Option<Operation>,
 }
 
@@ -54,6 +54,15 @@ pub enum Operation {
     /// Changes a consumer's prefetch while its pull waits, and ends that pull.
     #[prost(message, tag = "11")]
     SetPrefetch(PrefetchChange),
+    /// Asks whether a consumer may give the queue this filter, or with an empty one none. The reply counts 1 if it may.
+    #[prost(string, tag = "12")]
+    WantFilter(String),
+    /// Settles a record in all present and future queues. The request's queue means nothing.
+    #[prost(message, tag = "13")]
+    Recall(Recall),
+    /// Decides on a half message. The reply counts 0 if an earlier decision has been carried out already.
+    #[prost(message, tag = "14")]
+    Resolve(Resolve),
 }
 
 impl Operation {
@@ -71,8 +80,11 @@ impl Operation {
 impl Request {
     /// Whether the request does no harm twice. A pull is not repeated: its successor says that the reply was lost.
     pub fn is_repeatable(&self) -> bool {
-        use Operation::{Acknowledge, Describe, Peek, Settle};
-        matches!(self.operation, Some(Acknowledge(_) | Describe(_) | Peek(_) | Settle(_)))
+        use Operation::{Acknowledge, Describe, Peek, Recall, Resolve, Settle, WantFilter};
+        matches!(
+            self.operation,
+            Some(Acknowledge(_) | Describe(_) | Peek(_) | Settle(_) | WantFilter(_) | Recall(_) | Resolve(_))
+        )
     }
 
     /// Whether the leader may hold the request for seconds.
@@ -102,6 +114,9 @@ messages! {
         pub secret: u64,
         /// Without a presence: the broker that hands the records out. If that is down, they expire without an attempt.
         pub broker: Option<u32> = 8,
+        /// The [`QueueInfo::filter_hash`](crate::controller::QueueInfo::filter_hash) that the caller knows. A leader whose
+        /// metadata is behind would otherwise settle what the new filter wants.
+        pub filter_hash: u32 = 9,
     }
 
     /// How much a consumer may hold. The leader takes the consumer's locks off, and so knows its credit between two
@@ -176,6 +191,24 @@ messages! {
         /// locked.
         #[prost(fixed64, tag = "5")]
         pub secret: u64,
+    }
+
+    /// A record to recall.
+    #[derive(Copy)]
+    pub struct Recall {
+        /// The record.
+        pub offset: u64 = 1,
+        /// The due time that the caller's broker has read in the record, in ms since the Unix epoch.
+        pub due_ms: i64 = 2,
+    }
+
+    /// A decision on a half message.
+    #[derive(Copy)]
+    pub struct Resolve {
+        /// The half message, in its companion.
+        pub offset: u64 = 1,
+        /// `false`: it is rolled back.
+        pub is_commit: bool = 2,
     }
 
     /// Some tokens.
@@ -286,4 +319,6 @@ pub enum Selection {
     Dead = 4,
     /// Records that hold back so much of the log that they should be appended again.
     Pinning = 5,
+    /// Half messages that are committed, and have yet to be copied to their topic.
+    Committed = 6,
 }

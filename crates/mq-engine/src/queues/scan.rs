@@ -1,9 +1,11 @@
 //! Scans: the shell reads records ahead of their delivery, and tells the leader what it must know of each. So the bytes
 //! of records never enter the engine.
 
+use mq_condition::Condition;
 use mq_types::batch::Record;
 use mq_types::{Offset, QuorumId, partitioner, queue_header};
 use std::ops::Range;
+use std::sync::Arc;
 
 pub use mq_types::queue_header::{DELIVER_AT_HEADER, PRIORITY_HEADER, TTL_HEADER};
 
@@ -23,9 +25,17 @@ pub struct Scan {
     pub locations: Range<Offset>,
     /// How far these locations are behind the offsets by which the queue knows the records.
     pub(super) distance: u64,
+    /// The queue's filter when the scan was asked for.
+    pub filter: Option<Arc<Condition>>,
 }
 
 impl Scan {
+    /// What the shell reports of a record that it has read.
+    pub fn describe(&self, record: &Record, appended_at_ms: i64) -> RecordInfo {
+        let is_unwanted = self.filter.as_ref().is_some_and(|filter| !filter.matches(record));
+        RecordInfo { is_unwanted, ..RecordInfo::of(record, appended_at_ms) }
+    }
+
     /// The offset by which the queue knows the record at this location.
     pub(super) fn offset_at(&self, location: Offset) -> Offset {
         Offset(location.0.saturating_sub(self.distance))
@@ -64,6 +74,8 @@ pub struct RecordInfo {
     pub priority: u8,
     /// Whether one of the last three headers cannot have the effect that its producer has meant.
     pub has_invalid_header: bool,
+    /// Whether it does not match [`Scan::filter`].
+    pub is_unwanted: bool,
 }
 
 impl RecordInfo {
@@ -94,6 +106,7 @@ impl RecordInfo {
             key: record.key.as_deref().map_or(0, hash),
             appended_at_ms,
             original_appended_at_ms,
+            is_unwanted: false,
             due_ms,
             ttl_ms,
             priority: priority.map_or(0, |priority| u8::try_from(priority).unwrap_or(u8::MAX)),

@@ -76,7 +76,7 @@ impl Queues {
 
     /// Whether recovery needs entries after the last snapshot. It also does to see that it has missed none.
     pub(crate) fn needs_saving(&self) -> bool {
-        self.unsaved_bytes > 0 || (self.saved_index < self.state.index() && !self.state.backlogs.is_empty())
+        self.unsaved_bytes > 0 || (self.saved_index < self.state.index() && !self.state.is_empty())
     }
 
     /// Recovery has applied all entries that it could read up to this one.
@@ -86,20 +86,27 @@ impl Queues {
 
     /// How many bytes of control entries recovery would need, and about how many a snapshot has.
     pub(crate) fn unsaved_and_size_bytes(&self) -> (usize, usize) {
-        (self.unsaved_bytes, self.state.size_bytes() as usize)
+        (
+            self.unsaved_bytes,
+            self.state.size_bytes() as usize + self.state.recalled.len() * size_of::<Range<Offset>>(),
+        )
     }
 
     /// Applies a committed entry.
     pub(crate) fn apply(&mut self, meta: &EntryMeta, control: Option<(&Control, usize)>) {
         let Some(mut transitions) = self.state.advance(meta) else { return };
-        let mut commands = &QueueCommands::default();
+        let (mut commands, had_recalls) = (&QueueCommands::default(), !self.state.recalled.is_empty());
         match control {
             Some((Control::SetLogStart { offset }, _)) => self.state.trim(*offset, &mut transitions),
             Some((Control::Queues(own), _)) => commands = own,
             None => {}
         }
         self.state.apply(commands, meta.base_offset, &mut transitions);
-        if !commands.commands.is_empty() || transitions.values().any(|changed| !changed.is_empty()) {
+        let has_ended_recalls = had_recalls && self.state.recalled.is_empty();
+        if has_ended_recalls
+            || !commands.commands.is_empty()
+            || transitions.values().any(|changed| !changed.is_empty())
+        {
             self.unsaved_bytes += control.map_or(1, |(_, size_bytes)| size_bytes);
         }
         if let Some(leader) = self.leader.as_mut().filter(|leader| leader.term == meta.term) {

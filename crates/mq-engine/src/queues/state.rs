@@ -8,7 +8,7 @@ use super::command::{Change, QueueCommand, QueueCommands};
 use mq_types::persist::TrimPoint;
 use mq_types::{EntryKind, EntryMeta, Index, Offset, Term};
 use prost::Message;
-use rangemap::RangeMap;
+use rangemap::{RangeMap, RangeSet};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -24,6 +24,8 @@ pub struct QueueState {
     pub(super) backlogs: BTreeMap<u64, QueueBacklog>,
     /// For records that were appended again: how far behind each its newest copy is.
     copies: RangeMap<Offset, u64>,
+    /// The locations of recalled records and of their copies, until they are trimmed.
+    pub(super) recalled: RangeSet<Offset>,
     /// The command that announces copies, if it was in the last entry.
     announced: Option<QueueCommand>,
     /// Whether corruption has hidden entries from this replica. Records that they have settled come again.
@@ -33,8 +35,8 @@ pub struct QueueState {
 impl Default for QueueState {
     fn default() -> QueueState {
         let TrimPoint { prev_index: index, prev_term: term, .. } = TrimPoint::INITIAL;
-        let (backlogs, copies) = Default::default();
-        QueueState { index, term, backlogs, copies, announced: None, has_missed_entries: false }
+        let (backlogs, copies, recalled) = Default::default();
+        QueueState { index, term, backlogs, copies, recalled, announced: None, has_missed_entries: false }
     }
 }
 
@@ -74,6 +76,11 @@ impl QueueState {
         copies.chain(original.map(|run| run.start)).min().unwrap_or(END)
     }
 
+    /// Whether there are no queues, and no recalls for later ones.
+    pub(super) fn is_empty(&self) -> bool {
+        self.backlogs.is_empty() && self.recalled.is_empty()
+    }
+
     pub(super) fn size_bytes(&self) -> u64 {
         self.backlogs.values().map(QueueBacklog::size_bytes).sum()
     }
@@ -91,6 +98,7 @@ impl QueueState {
         if meta.index <= self.index && !is_covered {
             self.backlogs.clear(); // they have settled offsets that new records will get
             self.copies.clear();
+            self.recalled.clear();
         }
         self.has_missed_entries |= !continues && !is_covered;
         let announced = self.announced.take().filter(|_| continues && meta.term == self.term);
@@ -105,7 +113,7 @@ impl QueueState {
     /// The state of a snapshot, for a log that begins here. Without queues, a trim takes no snapshot for entries that
     /// have no records: they have changed nothing, and are not missed.
     pub(crate) fn trimmed_to(mut self, start: TrimPoint) -> QueueState {
-        if self.backlogs.is_empty() && self.index < start.prev_index {
+        if self.is_empty() && self.index < start.prev_index {
             (self.index, self.term, self.announced) = (start.prev_index, start.prev_term, None);
         }
         self
@@ -129,6 +137,10 @@ impl QueueState {
             let count = (run.end - run.start).min(batch.end - location);
             if count > 0 {
                 self.copies.insert(run.start..run.start + count, location - run.start);
+                let is_recalled = |at: &u64| self.recalled.contains(&(run.start + *at));
+                for at in Vec::from_iter((0..count).filter(is_recalled)) {
+                    self.recalled.insert((location + at).alone());
+                }
                 location = location + count;
             }
         }
@@ -150,6 +162,10 @@ impl QueueState {
                     self.announced = Some(command.clone());
                 }
                 (Change::Copy(()), _) => self.announced = Some(command.clone()),
+                (Change::Recall(()), _) => {
+                    let offsets = command.runs().flat_map(|run| Offset::each(run.start..run.end.min(end)));
+                    offsets.for_each(|offset| self.recall(offset, transitions));
+                }
                 (Change::Open(from), None) => self.open(command.queue, end.min(Offset(*from)), Offset(0)),
                 (Change::Restart(from), Some(&mut QueueBacklog { delivery_bound, .. })) => {
                     self.open(command.queue, end.min(Offset(*from)), delivery_bound);
@@ -171,6 +187,16 @@ impl QueueState {
         }
     }
 
+    /// A copy may have been appended since the leader has allowed the recall.
+    fn recall(&mut self, offset: Offset, transitions: &mut Transitions) {
+        for location in [offset, self.location(offset)] {
+            self.recalled.insert(location.alone());
+            for (queue, backlog) in &mut self.backlogs {
+                backlog.apply(&Change::Settle(()), location.alone(), transitions.entry(*queue).or_default());
+            }
+        }
+    }
+
     fn open(&mut self, queue: u64, from: Offset, delivery_bound: Offset) {
         let mut backlog = QueueBacklog::starting_at(from);
         backlog.delivery_bound = delivery_bound;
@@ -178,11 +204,19 @@ impl QueueState {
             let copies = run.start.max(from) + *distance..run.end + *distance;
             backlog.apply(&Change::Settle(()), copies, &mut Vec::new());
         }
+        for run in
+            self.recalled.overlapping(from..END).filter(|_| !mq_types::planted!("later_queue_ignores_recall"))
+        {
+            backlog.apply(&Change::Settle(()), run.clone(), &mut Vec::new());
+        }
         self.backlogs.insert(queue, backlog);
     }
 
     /// Settles the records that are deleted by a new log start.
     pub(super) fn trim(&mut self, log_start: Offset, transitions: &mut Transitions) {
+        if log_start > Offset(0) {
+            self.recalled.remove(Offset(0)..log_start);
+        }
         let kept_from = |distance: u64| Offset(log_start.0.saturating_sub(distance));
         let deleted = self.copies.iter().map(|(run, distance)| run.start..run.end.min(kept_from(*distance)));
         for run in Vec::from_iter(deleted.filter(|run| !run.is_empty())) {
@@ -217,7 +251,9 @@ impl QueueState {
         });
         let copies =
             self.copies.iter().map(|(run, distance)| RunWire { distance: *distance, ..RunWire::of(run) });
+        let recalled = self.recalled.iter().filter(|_| !mq_types::planted!("snapshot_without_recalls"));
         let wire = StateWire {
+            recalled: recalled.map(RunWire::of).collect(),
             backlogs: backlogs.collect(),
             copies: copies.collect(),
             announced: self.announced.clone(),
@@ -228,7 +264,8 @@ impl QueueState {
 
     /// Decodes a snapshot as of this entry; `None` if this version cannot have written it.
     pub(crate) fn decode(bytes: &[u8], index: Index, term: Term) -> Option<QueueState> {
-        let StateWire { backlogs, copies, announced, has_missed_entries } = StateWire::decode(bytes).ok()?;
+        let StateWire { backlogs, copies, announced, has_missed_entries, recalled } =
+            StateWire::decode(bytes).ok()?;
         let mut state = QueueState { index, term, announced, has_missed_entries, ..QueueState::default() };
         for BacklogWire { queue, runs, delivery_bound, trimmed_count, had_subscriber } in backlogs {
             let (mut backlog, mut end) = (QueueBacklog::default(), Offset(0));
@@ -245,6 +282,7 @@ impl QueueState {
         for run in copies {
             state.copies.insert(run.offsets().filter(|it| run.distance <= END - it.end)?, run.distance);
         }
+        state.recalled = recalled.iter().map(RunWire::offsets).collect::<Option<_>>()?;
         Some(state)
     }
 }
@@ -255,6 +293,7 @@ messages! {
         copies: Vec<RunWire> = 21,
         announced: Option<QueueCommand> = 22,
         has_missed_entries: bool = 23,
+        recalled: Vec<RunWire> = 24,
     }
 
     struct BacklogWire {

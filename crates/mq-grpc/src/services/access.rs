@@ -29,6 +29,9 @@ service! {
     add_rules(v1::AddRulesRequest) -> v1::AddRulesResponse;
     remove_rules(v1::RemoveRulesRequest) -> v1::RemoveRulesResponse;
     set_quota(v1::SetQuotaRequest) -> v1::SetQuotaResponse;
+    create_access_key(v1::CreateAccessKeyRequest) -> v1::CreateAccessKeyResponse;
+    list_access_keys(v1::ListAccessKeysRequest) -> v1::ListAccessKeysResponse;
+    delete_access_key(v1::DeleteAccessKeyRequest) -> v1::DeleteAccessKeyResponse;
 }
 
 async fn describe_session(call: &Call, _: v1::DescribeSessionRequest) -> Answer<v1::DescribeSessionResponse> {
@@ -124,6 +127,47 @@ async fn set_quota(call: &Call, request: v1::SetQuotaRequest) -> Answer<v1::SetQ
     check_administrator(call)?;
     let quota = request.quota.map(messages::quota).transpose()?;
     apply(call, Change::SetQuota(SetQuota { user: request.user, quota }), request.validate_only).await
+}
+
+async fn create_access_key(
+    call: &Call,
+    request: v1::CreateAccessKeyRequest,
+) -> Answer<v1::CreateAccessKeyResponse> {
+    check_administrator(call)?;
+    let v1::CreateAccessKeyRequest { user, id, secret, validate_only } = request;
+    let shows_secret = secret.is_none() && !validate_only;
+    let key =
+        call.broker.access().create_key(user.clone(), id, secret, validate_only).await.map_err(counted)?;
+    Ok(v1::CreateAccessKeyResponse {
+        key: Some(key_message((&user, &key))),
+        secret: if shows_secret { key.secret } else { String::new() },
+    })
+}
+
+async fn list_access_keys(
+    call: &Call,
+    request: v1::ListAccessKeysRequest,
+) -> Answer<v1::ListAccessKeysResponse> {
+    let (access, user) = (call.broker.access().all().map_err(counted)?, request.user);
+    if !user.is_empty() && !access.users.contains_key(&user) {
+        return Err(access::check_user_name(&user).err().unwrap_or(Error::UnknownUser { user }).into());
+    }
+    let keys = access.keys().filter(|(owner, _)| user.is_empty() || **owner == user);
+    let response = v1::ListAccessKeysResponse { keys: keys.map(key_message).collect() };
+    call.budget.hand_over(call.budget.acquire_in_time(prost::Message::encoded_len(&response)).await?);
+    Ok(response)
+}
+
+async fn delete_access_key(
+    call: &Call,
+    request: v1::DeleteAccessKeyRequest,
+) -> Answer<v1::DeleteAccessKeyResponse> {
+    check_administrator(call)?;
+    apply(call, Change::DeleteKey(request.id), request.validate_only).await
+}
+
+fn key_message((user, key): (&String, &access::AccessKey)) -> v1::AccessKey {
+    v1::AccessKey { id: key.id.clone(), user: user.clone(), created_at: Some(from_ms(key.created_at_ms)) }
 }
 
 /// The broker would refuse everybody else too, but only after this service has told them what is wrong with a request.

@@ -38,6 +38,7 @@ pub(crate) mod convert;
 mod cursor;
 mod cuts;
 pub(crate) mod deadline;
+mod decisions;
 pub(crate) mod describe;
 mod disks;
 pub(crate) mod exchange;

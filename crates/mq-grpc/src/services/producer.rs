@@ -2,6 +2,7 @@
 
 use super::convert::{to_topic_partition, topic_id, topic_name};
 use super::deadline::time_left;
+use super::decisions::{prepare, recall, resolve, watch_unresolved};
 use super::produce_stream::produce_stream;
 use super::record;
 use super::response_stream::Responses;
@@ -28,10 +29,14 @@ const KEYLESS_TOPICS_MAX: usize = 100_000;
 pub(crate) struct Producer;
 
 service! {
-    impl ProducerService for Producer, ProduceStreamStream of v1::ProduceStreamResponse;
+    impl ProducerService for Producer, ProduceStreamStream of v1::ProduceStreamResponse, WatchUnresolvedStream of v1::WatchUnresolvedResponse;
     produce(v1::ProduceRequest, time_left) -> v1::ProduceResponse;
     produce_stream(Streaming<v1::ProduceStreamRequest>) -> Responses<v1::ProduceStreamResponse>;
     init_producer(v1::InitProducerRequest) -> v1::InitProducerResponse;
+    recall(v1::RecallRequest) -> v1::RecallResponse;
+    prepare(v1::PrepareRequest) -> v1::PrepareResponse;
+    resolve(v1::ResolveRequest) -> v1::ResolveResponse;
+    watch_unresolved(v1::WatchUnresolvedRequest) -> Responses<v1::WatchUnresolvedResponse>;
 }
 
 async fn produce(

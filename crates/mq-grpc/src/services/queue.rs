@@ -1,7 +1,6 @@
 //! QueueService: workers that lock and acknowledge single records, and what operators do with queues.
 
 mod acks;
-mod lock_token;
 pub(super) mod messages;
 mod pull;
 mod results;
@@ -234,7 +233,8 @@ async fn read_items(
     for item in items {
         let Some(read) = broker.queues().read_queued(of, item.location).await.transpose() else { continue };
         let charge = read.as_ref().map(mq_broker::ReadCharge::of_record).unwrap_or_default();
-        let record = messages::queued_record(item, read);
+        let half = broker.halves().handle_of(of, mq_types::Offset(item.offset));
+        let record = messages::queued_record(item, read, half);
         if size_bytes + record.encoded_len() > bytes_max && !records.is_empty() {
             next_offset = record.offset;
             broker.refund(charge);

@@ -43,7 +43,10 @@ impl Worker {
             ..Default::default()
         };
         worker.send(Action::Start(start)).await;
-        assert_eq!(worker.next().await, Ok(Event::Started(v1::StreamingPullStarted { takes_limits: true })));
+        assert_eq!(
+            worker.next().await,
+            Ok(Event::Started(v1::StreamingPullStarted { takes_limits: true, takes_filters: true }))
+        );
         worker
     }
 

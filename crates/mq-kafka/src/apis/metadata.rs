@@ -94,7 +94,7 @@ fn cluster_operations(call: &Call, is_asked: bool) -> i32 {
 
 /// The names that a request for all topics gets. The topic of an exclusive AMQP queue is private to one connection.
 pub(super) fn listed_topics(image: &Image) -> impl Iterator<Item = String> {
-    image.names.iter().filter(|(_, id)| !image.is_exclusive(&image.topics[*id])).map(|(name, _)| name.clone())
+    image.names.iter().filter(|(_, id)| !image.is_unlisted(&image.topics[*id])).map(|(name, _)| name.clone())
 }
 
 /// Waits a moment for partitions without a leader. In Kafka a new partition has one at once, and some clients fail otherwise.

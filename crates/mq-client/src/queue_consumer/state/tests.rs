@@ -21,7 +21,7 @@ impl Run {
     fn start(takes_limits: bool) -> Run {
         let mut state = State::new(QueueOptions { records_max: 8_192, ..QueueOptions::default() });
         let now = Instant::now();
-        state.receive(Event::Started(StreamingPullStarted { takes_limits }), now);
+        state.receive(Event::Started(StreamingPullStarted { takes_limits, ..Default::default() }), now);
         Run { state, now, token_count: 0, limit: None, acks: Vec::new(), correlation_id: 0 }
     }
 
@@ -226,7 +226,8 @@ fn a_new_call_gets_no_records_until_the_acks_of_the_last_one_are_answered() {
     assert_eq!(run.state.first_limit(), 1);
     run.state.acknowledge(ack(AckAction::Accept, held), run.now);
     assert_eq!(run.state.first_limit(), 0);
-    run.state.receive(Event::Started(StreamingPullStarted { takes_limits: true }), run.now);
+    run.state
+        .receive(Event::Started(StreamingPullStarted { takes_limits: true, ..Default::default() }), run.now);
     assert!(run.take().is_empty());
     assert_eq!(run.limit, Some(0));
     run.answer(&[]);

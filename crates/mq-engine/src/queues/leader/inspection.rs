@@ -24,9 +24,14 @@ impl Queue {
             locked_count: self.taken.locked_count,
             parked_count: backlog.parked_count(),
             dead_count: backlog.dead_count(),
+            committed_count: backlog.committed_count(),
+            wanted_filter: None,
             trimmed_count: backlog.trimmed_count,
             oldest_offset: backlog.first().min(end).0,
-            oldest_appended_at_ms: oldest.map(|known| known.appended_at_ms).min(),
+            oldest_appended_at_ms: oldest
+                .map(|known| known.appended_at_ms)
+                .chain(self.filter.stopped_at_ms)
+                .min(),
             consumers: Vec::new(),
             obstacle: String::new(),
             totals: self.totals.clone(),
@@ -58,7 +63,11 @@ impl Queue {
         });
         let summary = Summary { consumers: consumers.collect(), ..self.summary(context) };
         let obstacle = (summary.ready_count > 0).then(|| self.obstacle(context)).flatten();
-        Summary { obstacle: obstacle.unwrap_or_default(), ..summary }
+        Summary {
+            obstacle: obstacle.unwrap_or_default(),
+            wanted_filter: self.filter.wanted(context.now_ms()),
+            ..summary
+        }
     }
 
     /// Why ready records are not delivered.
@@ -116,7 +125,9 @@ impl Queue {
                 offset: offset.0,
                 location: context.state.location(offset).0,
                 attempts: status.attempts,
-                due_ms: status.due_ms,
+                due_ms: status
+                    .due_ms
+                    .map(|due_ms| if status.is_committed { context.turn.now.wall_ms } else { due_ms }),
                 death: status.death.as_deref().cloned(),
                 holder: lock.map(|lock| label(lock).unwrap_or_default()),
             }
@@ -137,6 +148,7 @@ impl Queue {
             Selection::All => Box::new(all),
             Selection::Parked if status.due_ms.is_some() => Box::new(all),
             Selection::Dead if status.death.is_some() => Box::new(all),
+            Selection::Committed if status.is_committed => Box::new(all),
             Selection::Ready if status.is_ready() => {
                 Box::new(all.filter(|offset| self.taken.get(*offset).is_none()))
             }
@@ -144,7 +156,9 @@ impl Queue {
             Selection::Pinning => Box::new(all.filter(|offset| {
                 self.pinning_below.is_some_and(|below| context.state.location(*offset) < below)
             })),
-            Selection::Parked | Selection::Dead | Selection::Ready => Box::new(std::iter::empty()),
+            Selection::Parked | Selection::Dead | Selection::Ready | Selection::Committed => {
+                Box::new(std::iter::empty())
+            }
         }
     }
 }

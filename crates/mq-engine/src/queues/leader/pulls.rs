@@ -60,6 +60,7 @@ impl Queue {
         pull: Pull,
         context: &mut TurnContext<'_>,
     ) -> Result<Option<Reply>, Error> {
+        self.filter.check(&pull)?;
         let lock_ms = if pull.lock_ms == 0 { self.config.lock_ms } else { pull.lock_ms };
         let consumer = pull.presence.as_ref().map(|presence| presence.consumer);
         let role = pull.presence.as_ref().map(Presence::role);

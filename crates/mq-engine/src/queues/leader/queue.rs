@@ -4,6 +4,7 @@ use super::TurnContext;
 use super::consumers::Consumers;
 use super::credit::FreeCredit;
 use super::death_times::DeathTimes;
+use super::filter::Filter;
 use super::lookahead::{Known, Lookahead};
 use super::taken::{Hold, Outcome, TakenRecords};
 use super::waiting_pulls::WaitingPulls;
@@ -52,6 +53,7 @@ pub(super) struct Queue {
     pub(super) id: u64,
     pub(super) name: String,
     pub(super) config: QueueConfig,
+    pub(super) filter: Filter,
     pub(super) lookahead: Lookahead,
     pub(super) taken: TakenRecords,
     /// Taken records that a command changes without settling them, by the entry of the command.
@@ -83,7 +85,8 @@ pub(super) struct Queue {
     pub(super) scan_pause: Option<ScanPause>,
     /// Records that are located below this offset should be appended again.
     pub(super) pinning_below: Option<Offset>,
-    pub(super) has_new_dead_letters: bool,
+    /// Whether there are new dead letters, or new half messages that are committed.
+    pub(super) has_more_to_pass_on: bool,
     death_times: DeathTimes,
     pub(super) used_at_ms: u64,
     /// When the queue last had a subscriber; `None`: never.
@@ -104,6 +107,7 @@ impl Queue {
             id: listed.id,
             name: listed.name.clone(),
             config: listed.config,
+            filter: Filter::of(listed),
             lookahead: Lookahead::default(),
             taken: TakenRecords::default(),
             changing: VecDeque::new(),
@@ -124,7 +128,7 @@ impl Queue {
             is_read_far_enough: false,
             scan_pause: None,
             pinning_below: None,
-            has_new_dead_letters: backlog.dead_count() > 0,
+            has_more_to_pass_on: backlog.dead_count() + backlog.committed_count() > 0,
             death_times: DeathTimes::default(),
             used_at_ms: now_ms,
             subscribed_at_ms: backlog.had_subscriber.then_some(now_ms),
@@ -134,8 +138,9 @@ impl Queue {
         queue
     }
 
-    pub(super) fn configure(&mut self, config: QueueConfig, backlog: &QueueBacklog) {
-        if std::mem::replace(&mut self.config, config) != config {
+    pub(super) fn configure(&mut self, listed: &QueueOfTopic, backlog: &QueueBacklog) {
+        let has_new_filter = self.set_filter(listed);
+        if std::mem::replace(&mut self.config, listed.config) != listed.config || has_new_filter {
             self.rebuild(backlog);
         }
     }
@@ -150,6 +155,7 @@ impl Queue {
     fn rebuild(&mut self, backlog: &QueueBacklog) {
         self.lookahead = Lookahead::new(self.config.has_key_order, self.has_length_limit());
         self.parked.clear();
+        self.filter.stopped_at_ms = None;
         for offset in Vec::from_iter(self.taken.iter().map(|(offset, _)| offset)) {
             self.taken.known_mut(offset).map(Option::take);
         }
@@ -162,7 +168,7 @@ impl Queue {
         if status.is_ready() {
             return self.lookahead.add_unread(status.priority_level, offsets);
         }
-        let Some(due_ms) = status.due_ms else { return };
+        let Some(due_ms) = status.due_ms.filter(|_| !status.is_committed) else { return };
         self.parked.insert(ParkedRun { due_ms, start: offsets.start, end: offsets.end });
         if let Some(keys) = self.lookahead.keys.as_mut().filter(|_| status.key != 0) {
             self.newly_parked.push(Followers { key: status.key, from: offsets.end, due_ms });
@@ -186,7 +192,8 @@ impl Queue {
                 Some(to) => self.index(offsets.clone(), to),
                 None => self.free(offsets.clone(), |_| {}),
             }
-            self.has_new_dead_letters |= to.as_ref().is_some_and(|to| to.death.is_some());
+            self.has_more_to_pass_on |= to.as_ref().is_some_and(|to| to.death.is_some() || to.is_committed);
+            self.filter.stopped_at_ms = None;
         }
         let comes_back = |Transition { from, to, .. }: &Transition| {
             to.as_ref().is_some_and(|to| to.is_ready() && (to.was_delivered || !from.is_ready()))

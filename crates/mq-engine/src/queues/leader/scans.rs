@@ -29,7 +29,10 @@ impl Queue {
         };
         let is_paused = self.scan_pause.as_ref().is_some_and(|pause| context.now_ms() < pause.until_ms);
         self.is_read_far_enough = false;
-        if self.is_scanning || is_paused || context.locks_left == 0 {
+        if self.may_filter() {
+            self.filter.stopped_at_ms = None;
+        }
+        if self.is_scanning || is_paused || self.filter.stopped_at_ms.is_some() || context.locks_left == 0 {
             return;
         }
         let wanted = self.lookahead.wanted(context.offsets.end, self.sorts(context));
@@ -57,7 +60,13 @@ impl Queue {
             return;
         }
         let locations = location..wanted.end.min(same_until) + distance;
-        let scan = Scan { quorum: context.quorum, queue: self.id, locations, distance };
+        let scan = Scan {
+            quorum: context.quorum,
+            queue: self.id,
+            locations,
+            distance,
+            filter: self.filter.condition.clone(),
+        };
         context.turn.push_last(Effect::Scan(scan));
         self.is_scanning = true;
     }
@@ -76,6 +85,9 @@ impl Queue {
     ) {
         self.is_scanning = false;
         self.scan_pause = None;
+        if scan.filter != self.filter.condition && !mq_types::planted!("scan_by_the_former_filter_counts") {
+            return;
+        }
         let outcome = outcome.and_then(|Scanned { records, until }| {
             let offsets = scan.offset_at(scan.locations.start)..scan.offset_at(until.min(scan.locations.end));
             if offsets.is_empty() {
@@ -113,6 +125,10 @@ impl Queue {
                 let offset = scan.offset_at(info.location);
                 self.skip(placed.end..offset, context);
                 placed.end = offset;
+                if info.is_unwanted && !self.may_filter() {
+                    self.filter.stopped_at_ms = Some(info.first_appended_at_ms(offset));
+                    break 'reading;
+                }
                 let is_placed = match self.read_record(offset, status, info, has_taken, context) {
                     Ok(None) => true,
                     Ok(Some(known)) => has_room && self.lookahead.put(status.priority_level, offset, known),
@@ -167,6 +183,9 @@ impl Queue {
         let known = self.known(offset, info, status);
         if may_be_taken && self.taken.get(offset).is_some() {
             self.note_taken(offset, known);
+            return Ok(None);
+        }
+        if info.is_unwanted && self.filter_out(offset, status, context) {
             return Ok(None);
         }
         let before = self.lookahead.keys.as_ref().and_then(|keys| keys.before(known.key, offset));

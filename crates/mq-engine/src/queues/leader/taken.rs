@@ -72,6 +72,7 @@ impl Outcome {
             Change::DeadLetter(ref death) => {
                 Outcome::ParkedOrDead { ends_delivery: death.cause().is_failure() }
             }
+            Change::Commit(()) => Outcome::ParkedOrDead { ends_delivery: false },
             _ => unreachable!("no other change takes its records"),
         }
     }

@@ -1,8 +1,8 @@
 //! The acks of one request: checks them, sorts them by partition, and reports those that have failed.
 
-use super::lock_token::{self, Origin};
 use crate::services::group::messages::not_negative;
 use crate::status::{item_error, rejected};
+use mq_broker::LockOrigin;
 use mq_broker::api::{Error, invalid};
 use mq_broker::queues::{Ack, Token, Verdict};
 use mq_broker::{BrokerSession, QueuePartition, TopicPartition};
@@ -19,7 +19,7 @@ const TOKEN_HELD_BYTES: usize = 128;
 const ACK_HELD_BYTES: usize = 2 << 10;
 
 /// The acks of a request by partition, in their order.
-pub(super) struct Acks(pub(super) BTreeMap<Origin, Vec<Ack>>);
+pub(super) struct Acks(pub(super) BTreeMap<LockOrigin, Vec<Ack>>);
 
 impl Acks {
     /// Checks all acks, so that a request that is refused has done nothing.
@@ -30,16 +30,16 @@ impl Acks {
                 format!("there are {count}; expected {TOKENS_MAX_COUNT} at most: send several requests");
             return Err(invalid("lock_tokens", problem));
         }
-        let mut all = BTreeMap::<Origin, Vec<Ack>>::new();
+        let mut all = BTreeMap::<LockOrigin, Vec<Ack>>::new();
         for ack in given {
             let action = Ack {
                 delay_ms: ack.delay_ms.map(|delay_ms| not_negative("delay_ms", delay_ms)).transpose()?,
                 reason: ack.reason.chars().take(REASON_CHARS_MAX).collect(),
                 ..Ack::new(verdict(ack.action)?, Vec::new())
             };
-            let mut sorted = BTreeMap::<Origin, Vec<Token>>::new();
+            let mut sorted = BTreeMap::<LockOrigin, Vec<Token>>::new();
             for bytes in &ack.lock_tokens {
-                let (origin, token) = lock_token::decode(bytes)?;
+                let (origin, token) = LockOrigin::decode(bytes)?;
                 sorted.entry(origin).or_default().push(token);
             }
             for (origin, tokens) in sorted {
@@ -69,8 +69,12 @@ fn verdict(action: i32) -> Result<Verdict, Error> {
 }
 
 /// The partition that a lock token of this group comes from.
-pub(super) fn resolve(broker: &BrokerSession, group: &str, origin: Origin) -> Result<QueuePartition, Error> {
-    let Origin { topic, queue: queue_id, partition } = origin;
+pub(super) fn resolve(
+    broker: &BrokerSession,
+    group: &str,
+    origin: LockOrigin,
+) -> Result<QueuePartition, Error> {
+    let LockOrigin { topic, queue: queue_id, partition } = origin;
     let find = || {
         let by_id =
             TopicPartition { topic: String::new(), topic_id: Some(topic), partition: partition.into() };
@@ -86,7 +90,7 @@ pub(super) fn resolve(broker: &BrokerSession, group: &str, origin: Origin) -> Re
 
 /// What to tell the client about acks of these tokens, if not all of them count. `outcome` has the lost tokens.
 pub(super) fn failure(
-    origin: Origin,
+    origin: LockOrigin,
     tokens: Vec<Token>,
     outcome: Result<Vec<Token>, Error>,
 ) -> Option<v1::AckFailure> {

@@ -1,14 +1,14 @@
 //! Converts what the broker says about queues and their records into the API's messages.
 
-use super::lock_token::Origin;
 use crate::services::admin::config;
 use crate::services::convert::{from_ms, topic_partition};
 use crate::services::record::{copy_out, message};
 use crate::status::item_error;
+use mq_broker::LockOrigin;
 use mq_broker::api::{Error, invalid};
 use mq_broker::controller::QueueConfig;
 use mq_broker::queues::{Cause, Delivery, DiscardCause, Item, Selection, Summary};
-use mq_broker::{DeadLetterRoute, DeadLetterTarget, Locked, ResolvedQueue};
+use mq_broker::{DeadLetterRoute, DeadLetterTarget, HalfHandle, Locked, ResolvedQueue};
 use mq_port::COPIES;
 use mq_proto::v1;
 use mq_types::batch::Record;
@@ -26,7 +26,7 @@ pub(super) fn held_bytes(locked: &Locked) -> usize {
 /// The message for those of the locked records that were read.
 pub(super) fn locked_records(locked: &Locked, read: Vec<(Delivery, Record)>) -> v1::LockedRecords {
     let tokens = Vec::from_iter(read.iter().map(|(delivery, _)| delivery.token));
-    let tokens = Origin::of(&locked.from).encode(tokens.into_iter());
+    let tokens = LockOrigin::of(&locked.from).encode(tokens.into_iter());
     let deliveries = read.into_iter().zip(tokens).map(|((delivery, record), lock_token)| v1::Delivery {
         record: Some(message(record)),
         lock_token,
@@ -60,7 +60,11 @@ pub(super) fn selection(state: i32) -> Result<Selection, Error> {
 }
 
 /// What a peek shows of a record. One that cannot be read is shown too, so that an operator can cancel it.
-pub(super) fn queued_record(item: Item, read: Result<Record, Error>) -> v1::QueuedRecord {
+pub(super) fn queued_record(
+    item: Item,
+    read: Result<Record, Error>,
+    half: Option<HalfHandle>,
+) -> v1::QueuedRecord {
     let state = match item {
         Item { death: Some(_), .. } => v1::RecordState::Dead,
         Item { holder: Some(_), .. } => v1::RecordState::Locked,
@@ -85,6 +89,7 @@ pub(super) fn queued_record(item: Item, read: Result<Record, Error>) -> v1::Queu
         holder: item.holder.unwrap_or_default(),
         due_at: item.due_ms.map(from_ms),
         died_at: item.death.as_ref().map(|death| from_ms(death.at_ms)),
+        half_handle: half.map(|handle| handle.to_string()).unwrap_or_default(),
         death_cause: cause.into(),
         death_reason: item.death.map(|death| death.reason).unwrap_or_default(),
     }
@@ -145,6 +150,9 @@ pub(super) fn partition(number: u32, described: Result<Summary, Error>) -> v1::Q
         redelivered_count: summary.totals.redelivered.cast_signed(),
         discarded_count: summary.totals.discarded.cast_signed(),
         discarded_by_cause: discards.map(|(cause, count)| (cause.to_owned(), count)).collect(),
+        filtered_count: summary.totals.filtered.cast_signed(),
+        wanted_filter: summary.wanted_filter,
+        committed_count: summary.committed_count.cast_signed(),
         invalid_header_count: summary.totals.invalid_headers.cast_signed(),
         last_invalid_header_offset: summary.totals.last_invalid_header_offset.unwrap_or(0).cast_signed(),
     }

@@ -125,9 +125,10 @@ impl Stream {
         let credit_max = options.credit;
         options.credit = limited(credit_max, "first_limit", start.first_limit.unwrap_or(i32::MAX))?;
         let is_paused = options.credit.records == 0;
-        let (queues, followed) = open_queues(&call, &start.group, start.topics).await?;
+        let filter = start.filter.as_deref().map(|filter| (filter, Duration::MAX));
+        let (queues, followed) = open_queues(&call, &start.group, start.topics, filter).await?;
         let subscription = call.broker.queues().subscribe(queues, options).await.map_err(counted)?;
-        let started = Event::Started(v1::StreamingPullStarted { takes_limits: true });
+        let started = Event::Started(v1::StreamingPullStarted { takes_limits: true, takes_filters: true });
         Ok(Stream {
             group: start.group,
             subscription: Arc::new(subscription),

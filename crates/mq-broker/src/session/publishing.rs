@@ -1,0 +1,127 @@
+//! The calls of front ends whose records come one by one. The broker's publisher joins them into batches.
+
+use super::BrokerSession;
+use crate::api::{Error, invalid};
+use crate::queueing::{Receipt, publish_run};
+use mq_auth::Meter;
+use mq_engine::access::Operation::Write;
+use mq_engine::controller::{Request, Topic};
+use mq_engine::queues::{Operation, RECALLS, Recall, RecordInfo};
+use mq_node::forward::calls;
+use mq_node::{ResolvedPartition, record_bytes};
+use mq_types::batch::Record;
+use mq_types::{ErrorReason, Offset};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The pause before records are published again that were not confirmed.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// The calls of one session for single records.
+#[derive(Clone, Copy)]
+pub struct PublishCalls<'a> {
+    pub(super) client: &'a BrokerSession,
+}
+
+impl PublishCalls<'_> {
+    /// The topic of this name, which is created if it is missing.
+    ///
+    /// # Errors
+    /// As for [`BrokerSession::change_metadata`].
+    pub async fn open_topic(
+        self,
+        name: &str,
+        partition_count: Option<u32>,
+        configs: BTreeMap<String, String>,
+    ) -> Result<Arc<Topic>, Error> {
+        match self.client.topic_or_forbidden(name) {
+            Err(error) if error.reason() == ErrorReason::UnknownTopic => {}
+            found => return self.client.count_if_error(found),
+        }
+        let request = Request::CreateTopic {
+            name: name.to_owned(),
+            topic_id: self.client.new_topic_id(),
+            partition_count,
+            replication_factor: None,
+            configs,
+            validate_only: false,
+        };
+        match Box::pin(self.client.change_metadata(request)).await {
+            // Another client has created it, and this broker may not know yet.
+            Err(error) if error.reason() == ErrorReason::TopicExists => {
+                drop(Box::pin(self.client.node().router.confirmed_image(&self.client.caller)).await?);
+            }
+            created => drop(created?),
+        }
+        self.client.topic(name)
+    }
+
+    /// Queues a record behind all earlier ones of its partition. The front end must not let a client choose headers
+    /// that begin with `mq-amqp`: nothing checks their `user_id`.
+    ///
+    /// # Errors
+    /// The client may not write to the topic. The receipt has all other errors.
+    pub async fn publish(self, to: &ResolvedPartition, record: &Record) -> Result<Receipt, Error> {
+        self.client.charge(Meter::BytesIn, record_bytes(record));
+        Ok(self.queue(to, std::slice::from_ref(record)).await?.remove(0))
+    }
+
+    /// Stores records in their order, however long that takes, for a client that cannot be told of a failure. A record
+    /// may be stored twice if its partition has no leader for half a minute.
+    ///
+    /// # Errors
+    /// The broker stops, or a record can never be stored. Those before it are stored.
+    pub async fn store_in_order(self, to: &ResolvedPartition, mut records: &[Record]) -> Result<(), Error> {
+        self.client.charge(Meter::BytesIn, records.iter().map(record_bytes).sum());
+        let may_pass = |reason: ErrorReason| reason.is_transient() || reason == ErrorReason::QueueFull;
+        while !records.is_empty() {
+            // Only one batch is on its way, since a later one could be stored after this one has failed.
+            let receipts = self.queue(to, records).await?;
+            let outcome = receipts[receipts.len() - 1].outcome().await;
+            records = &records[receipts.partition_point(Receipt::is_stored)..];
+            match self.client.count_if_error(outcome) {
+                Err(error) if may_pass(error.reason()) => tokio::time::sleep(RETRY_PAUSE).await,
+                outcome => outcome?,
+            }
+        }
+        Ok(())
+    }
+
+    async fn queue(self, to: &ResolvedPartition, records: &[Record]) -> Result<Vec<Receipt>, Error> {
+        let queues = &self.client.parts.queues;
+        self.client.require_topic(Write, &to.topic.name)?;
+        self.client.node().check_running()?;
+        queues.publisher.wait_for_room().await;
+        Ok(publish_run(queues, to, records))
+    }
+
+    /// Takes a delayed record back from all queues, also from later ones. `is_meant` says whether the record at this
+    /// offset is the one that the client has appended. A recall may be repeated.
+    ///
+    /// # Errors
+    /// There is no such record, it is due already, or the partition has no leader.
+    pub async fn recall(
+        self,
+        from: &ResolvedPartition,
+        offset: Offset,
+        is_meant: impl FnOnce(&Record) -> bool,
+    ) -> Result<(), Error> {
+        let (client, node) = (self.client, self.client.node());
+        client.require_topic(Write, &from.topic.name)?;
+        client.count_if_error(node.images.current().require(RECALLS))?;
+        let bounds = client.bounds(from).await?;
+        let record = match (bounds.log_start..bounds.high_watermark).contains(&offset) {
+            true => client
+                .count_if_error(node.record_reader(&client.caller, from.clone()).read(offset.0, 1).await)?,
+            false => None,
+        };
+        let due_ms = record.filter(is_meant).and_then(|record| RecordInfo::of(&record, 0).due_ms);
+        let missing = || invalid("offset", format!("{from} has no delayed record at offset {offset}"));
+        let recall = Recall { offset: offset.0, due_ms: client.count_if_error(due_ms.ok_or_else(missing))? };
+        client
+            .call_leader(calls::Queue { partition: from.clone(), request: Operation::Recall(recall).on(0) })
+            .await
+            .map(drop)
+    }
+}
