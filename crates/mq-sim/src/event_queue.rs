@@ -67,6 +67,8 @@ pub(crate) enum Event {
     JobsTurn,
     /// The brokers' own publishers act.
     PublishersTurn,
+    /// The users of filters, recalls and half messages act.
+    DecisionsTurn,
     /// The administrator refreshes the clients' metadata and may change topics.
     AdminTurn,
     /// A fault of this kind begins.

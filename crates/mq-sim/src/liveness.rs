@@ -72,6 +72,12 @@ pub(crate) fn check(world: &mut World) -> Result<(), String> {
             |world: &World| world.clients.publishers.as_ref().map_or(Ok(()), Publishers::are_drained);
         wait(world, until_us, "publishers do not finish", are_drained)?;
     }
+    if world.config.has_decisions {
+        let until_us = world.context.now_us() + QUEUES_US_MAX;
+        wait(world, until_us, "decisions are not carried out", |world| {
+            world.clients.decisions.are_carried_out()
+        })?;
+    }
     // While a leader appends, its followers are an entry behind, and only chance would show them equal.
     let until_us = world.context.now_us() + REST_US_MAX;
     wait(world, until_us, "idle partitions keep writing", partitions_are_at_rest)?;

@@ -232,9 +232,15 @@ fn scenario_for(bug: &str, planted_in: &[String]) -> Option<Scenario> {
     let needs_corruption = ["healing", "damage", "incomplete_state", "corrupt", "lost_state"];
     if needs_corruption.iter().any(|word| bug.contains(word)) {
         Some(Scenario::Corruption)
+    } else if is_of_decisions(bug) {
+        Some(Scenario::Decisions)
     } else {
         (is_in("/queues/") || is_in("/client/consumer")).then_some(Scenario::Queues)
     }
+}
+
+fn is_of_decisions(bug: &str) -> bool {
+    bug.split('_').any(|word| ["filter", "recall", "recalls", "half", "access"].contains(&word))
 }
 
 /// Whether a run can reach this bug in this file. Most runs have no groups, no queues and no compaction.
@@ -244,7 +250,7 @@ fn may_run(config: &RunConfig, bug: &str, file: &str) -> bool {
         && (config.groups.classic_members > 0 || !file.contains("/classic"))
         && (config.groups.migrating_members > 0 || !(file.contains("/migration") || file.contains("/mixed")))
         && (config.publishers.is_some() || !(file.contains("/publisher") || file.contains("/dead_letters")))
-        && (config.jobs.is_some() || !file.contains("/queues/"))
+        && (config.jobs.is_some() || config.has_decisions || !file.contains("/queues/"))
         && (config.compaction.is_some() || !(file.contains("/compaction") || bug.contains("less_compacted")))
 }
 

@@ -11,7 +11,7 @@ use mq_engine::Input;
 use mq_engine::api::Error;
 use mq_engine::client::copies::CopyBatch;
 use mq_engine::fetch::Isolation;
-use mq_engine::queues::{RecordInfo, Scan, Scanned};
+use mq_engine::queues::{Scan, Scanned};
 use mq_log::{MemDisk, ReadError, Reader};
 use mq_types::batch::Record;
 use mq_types::{Offset, QuorumId};
@@ -36,7 +36,8 @@ pub(crate) fn read_record(
 impl Broker {
     pub(crate) fn schedule_scan(&mut self, shard: usize, scan: Scan, context: &mut SimContext) {
         let mut random = Random::new(context.now_us() ^ scan.queue, "scans");
-        let is_slow = self.config.jobs.is_some_and(|options| random.one_in(options.slow_scans_one_in));
+        let is_slow = self.config.jobs.is_some_and(|options| random.one_in(options.slow_scans_one_in))
+            || (scan.filter.is_some() && random.one_in(3));
         let wait_us = if is_slow { random.below(SCAN_WAIT_US_MAX) } else { 0 };
         let event =
             Event::Scan { broker: self.index, incarnation: self.incarnation, shard, scan: Box::new(scan) };
@@ -66,7 +67,7 @@ impl Broker {
                         .filter(|batch| !batch.attributes().is_control())
                         .flat_map(payload::decoded);
                     let wanted = found.filter(|record| scan.locations.contains(&record.offset));
-                    records.extend(wanted.map(|record| RecordInfo::of(&record, appended_at_ms)));
+                    records.extend(wanted.map(|record| scan.describe(&record, appended_at_ms)));
                     Ok(())
                 });
                 filtered

@@ -34,6 +34,8 @@ pub enum Scenario {
     Queues,
     /// As `swarm`, and in every run bits flip often and replicas heal.
     Corruption,
+    /// As `swarm` without flipped bits, and with filters, recalls, half messages and access keys.
+    Decisions,
 }
 
 /// The options of the network. Rates are in millionths of all messages.
@@ -142,6 +144,8 @@ pub struct RunConfig {
     pub(crate) jobs: Option<JobOptions>,
     /// `None`: brokers publish nothing themselves. They do in a quarter of the runs without queues and compaction.
     pub(crate) publishers: Option<Route>,
+    /// See [`Scenario::Decisions`].
+    pub(crate) has_decisions: bool,
     /// The mean time between two faults of each kind, in microseconds.
     pub(crate) faults: BTreeMap<FaultKind, u64>,
 }
@@ -163,6 +167,9 @@ impl RunConfig {
         if scenario == Scenario::Corruption {
             rot.insert(FaultKind::BitFlip, FREQUENT_FLIPS_MEAN_US);
         }
+        // A replica that has missed entries may forget a decision, as it may an ack.
+        let has_decisions = scenario == Scenario::Decisions;
+        rot.retain(|kind, _| !has_decisions || *kind != FaultKind::BitFlip);
         let groups = GroupOptions::draw(&mut Random::new(seed, "groups"));
         let of_groups = draw_faults(&mut Random::new(seed, "group faults"), scenario, |kind| {
             groups.members > 0 && is_of_groups(kind)
@@ -210,6 +217,7 @@ impl RunConfig {
                 .filter(|_| level >= mq_types::Level::SECOND),
             jobs,
             publishers,
+            has_decisions,
             faults: draw_faults(random, scenario, is_common)
                 .into_iter()
                 .chain(rot)
@@ -249,7 +257,11 @@ impl RunConfig {
 
 fn draw_level(random: &mut Random, scenario: Scenario) -> mq_types::Level {
     let levels = mq_types::Levels::SUPPORTED;
-    if random.one_in(4) && scenario != Scenario::Corruption { levels.oldest } else { levels.newest }
+    if random.one_in(4) && !matches!(scenario, Scenario::Corruption | Scenario::Decisions) {
+        levels.oldest
+    } else {
+        levels.newest
+    }
 }
 
 fn draw_contest(random: &mut Random, groups: &GroupOptions) -> Option<Contest> {

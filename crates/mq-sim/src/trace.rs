@@ -153,6 +153,7 @@ pub(crate) fn event_numbers(event: &Event) -> [u64; 4] {
         Event::TransactionsTurn => [41, 0, 0, 0],
         Event::JobsTurn => [42, 0, 0, 0],
         Event::PublishersTurn => [49, 0, 0, 0],
+        Event::DecisionsTurn => [50, 0, 0, 0],
         Event::Scan { broker, scan, .. } => [43, *broker as u64, scan.queue, scan.locations.start.0],
         Event::HealingStep { broker, .. } => [44, *broker as u64, 0, 0],
         Event::AdminTurn => [15, 0, 0, 0],

@@ -188,6 +188,10 @@ impl Broker {
                 {
                     context.history.fact(context.queue.now_us(), Fact::Policy { quorum, retention: true });
                 }
+                if let Some(companion) = image.topic(crate::clients::COMPANION) {
+                    let quorum = companion.partitions[0].quorum;
+                    context.history.fact(context.queue.now_us(), Fact::Policy { quorum, retention: true });
+                }
                 self.creates_cluster &= image.cluster_id.is_empty();
                 process.image = Arc::clone(&image);
                 for other in 1..process.shards.len() {

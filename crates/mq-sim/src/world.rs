@@ -118,6 +118,11 @@ impl World {
                 let io = &mut ClientIo { network: &mut self.network, context: &mut self.context };
                 return self.clients.run_publishers(&self.brokers, io);
             }
+            Event::DecisionsTurn => {
+                let io = &mut ClientIo { network: &mut self.network, context: &mut self.context };
+                let quorums = self.clients.run_decisions(&self.brokers, io)?;
+                return quorums.into_iter().try_for_each(|quorum| self.compare_queue_states(quorum));
+            }
             Event::AdminTurn => {
                 let broker = self.random.below(self.brokers.len() as u64) as BrokerIndex;
                 if let Some(process) = &self.brokers[broker].process {

@@ -87,5 +87,8 @@ fn each_scenario_has_only_its_own_kinds_of_faults() {
 fn scenarios_keep_their_names_on_the_command_line() {
     let values = Scenario::value_variants().iter().filter_map(ValueEnum::to_possible_value);
     let names: Vec<String> = values.map(|value| value.get_name().to_owned()).collect();
-    assert_eq!(names, ["swarm", "calm", "network", "disk", "process", "time", "queues", "corruption"]);
+    assert_eq!(
+        names,
+        ["swarm", "calm", "network", "disk", "process", "time", "queues", "corruption", "decisions"]
+    );
 }

@@ -5,6 +5,7 @@
 
 mod admin;
 mod consumer;
+mod decisions;
 mod groups;
 mod jobs;
 mod metadata;
@@ -21,6 +22,8 @@ use crate::random::Random;
 use crate::run_config::{Contest, RunConfig};
 use admin::{Admin, AdminAction};
 use consumer::{Consumer, PendingFetch};
+pub(crate) use decisions::COMPANION;
+use decisions::{DecisionCall, Decisions};
 pub(crate) use groups::GroupOptions;
 use groups::{ClassicGroup, GroupCall, Groups, MemberFetch, Streams};
 use jobs::{JobCall, Jobs};
@@ -40,8 +43,8 @@ use transactions::{LEDGER, TransactionCall, Transactions};
 const JOIN_TIMEOUT_US_MIN: u64 = 650_000;
 
 /// The topics that have clients and judges of their own. All other clients leave them alone.
-pub(crate) const HIDDEN_TOPICS: [&str; 4] =
-    [LEDGER, crate::job::JOBS, publishers::TOPICS[0], publishers::TOPICS[1]];
+pub(crate) const HIDDEN_TOPICS: [&str; 6] =
+    [LEDGER, crate::job::JOBS, publishers::TOPICS[0], publishers::TOPICS[1], decisions::TOPIC, COMPANION];
 
 /// A request without a response yet.
 #[derive(Debug)]
@@ -73,6 +76,7 @@ enum Purpose {
     Transaction(TransactionCall),
     Job(JobCall),
     Publisher(PublisherCall),
+    Decision(DecisionCall),
     Controller(AdminAction),
 }
 
@@ -89,6 +93,7 @@ pub(crate) struct Clients {
     pub(crate) transactions: Transactions,
     pub(crate) jobs: Option<Jobs>,
     pub(crate) publishers: Option<Publishers>,
+    pub(crate) decisions: Decisions,
     admin: Admin,
     calls: BTreeMap<CallId, Call>,
     last_call: u64,
@@ -125,6 +130,7 @@ impl Clients {
             transactions: Transactions::new(config),
             jobs: config.jobs.map(|options| Jobs::new(config.seed, config.level, options)),
             publishers: config.publishers.map(|route| Publishers::new(config.seed, config.brokers, route)),
+            decisions: Decisions::new(config),
             admin: Admin::default(),
             calls: BTreeMap::new(),
             last_call: 0,
@@ -149,6 +155,9 @@ impl Clients {
         }
         if self.publishers.is_some() {
             context.schedule_after(0, Event::PublishersTurn);
+        }
+        if self.config.has_decisions {
+            context.schedule_after(0, Event::DecisionsTurn);
         }
         for number in 0..self.producers.len() {
             context.schedule_after(self.random.below(50_000), Event::ProducerTurn { number });
@@ -282,6 +291,7 @@ impl Clients {
             }
             Purpose::Job(call) => self.job_answered(call, broker, Some(answer), context.now_us()),
             Purpose::Publisher(call) => self.publisher_answered(call, Some(answer), context.now_us()),
+            Purpose::Decision(call) => self.decisions.answered(call, Some(answer)),
             Purpose::Transfer => {
                 if matches!(answer, ClientResponse::Engine(Ok(_))) {
                     crate::sometimes!("an operator chose a leader");
@@ -319,6 +329,7 @@ impl Clients {
             Purpose::Transaction(call) => self.transaction_answered(call, broker, None, context.now_us()),
             Purpose::Job(call) => self.job_answered(call, broker, None, context.now_us()),
             Purpose::Publisher(call) => self.publisher_answered(call, None, context.now_us()),
+            Purpose::Decision(call) => self.decisions.answered(call, None),
             Purpose::Latest { is_hinted: false, .. } | Purpose::Transfer => {}
             Purpose::Controller(order) => {
                 self.metadata.controller = None;

@@ -1,0 +1,272 @@
+//! A producer that recalls some of its records, and the consumers of three queues: a plain one, one that is created at the
+//! end, and one whose filter keeps changing and whose consumer is often away.
+//!
+//! - D4: no queue delivers a record whose recall has succeeded, while clocks are right.
+//! - D5: the first delivery of a record matches the filter that its consumer knows.
+//! - D6: a record is settled only if it was accepted, may be recalled, or did not match while a consumer asked.
+//! - D7: no filter settles a record of which an attempt has failed.
+
+use super::{DecisionCall, NO_REPLY, TOPIC, TOPIC_ID, Turn, record};
+use bytes::Bytes;
+use mq_engine::api::{self, Error, Outcome};
+use mq_engine::client::credit::Credit;
+use mq_engine::controller::{Configure, QueueAction, QueueConfig};
+use mq_engine::queues::{
+    Ack, Acknowledge, DELIVER_AT_HEADER, Delivery, Operation, Pull, Recall, Reply, Verdict,
+};
+use std::collections::BTreeMap;
+
+const QUEUES: [&str; 3] = ["plain", "late", "filtered"];
+const LATE: usize = 1;
+const FILTERED: usize = 2;
+/// Each record is of one of so many kinds, and each filter refuses one.
+const KINDS_COUNT: u64 = 3;
+/// For how long a pull without a reply may still reach a leader, in ms.
+const LOST_PULL_MS: i64 = 60_000;
+
+#[derive(Clone, Copy, Debug)]
+pub(in crate::clients) enum Call {
+    Produce(Sent),
+    Recall(u64),
+    Pull(usize, Option<Filter>),
+    Describe(usize),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::clients) struct Filter {
+    refused_kind: usize,
+    hash: u32,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(in crate::clients) struct Sent {
+    kind: usize,
+    at_ms: i64,
+    due_ms: Option<i64>,
+}
+
+#[derive(Debug, Default)]
+struct Fate {
+    /// `None`: the producer has got no reply.
+    sent: Option<Sent>,
+    /// How many recalls were not refused as invalid.
+    recalls_count: u32,
+    is_recalled: bool,
+    is_delivered: bool,
+    has_failed_in_filtered: bool,
+    is_accepted: [bool; QUEUES.len()],
+}
+
+#[derive(Default)]
+pub(super) struct Selection {
+    records: BTreeMap<u64, Fate>,
+    /// Each queue has settled all records below its offset.
+    judged_until: [u64; QUEUES.len()],
+    has_nothing_ready: [bool; QUEUES.len()],
+    is_away: bool,
+    /// The pulls from the filtered queue that are on their way, and until when a lost one may be.
+    pulls: Vec<Filter>,
+    lost_until_ms: i64,
+    /// Until when a leader may have filtered out each kind.
+    refused_until_ms: [i64; KINDS_COUNT as usize],
+}
+
+fn present_filter(turn: &Turn) -> Option<Filter> {
+    let info = turn.image.topic(TOPIC)?.queues.get(QUEUES[FILTERED])?;
+    Some(Filter {
+        refused_kind: info.configs[QueueConfig::FILTER][..1].parse().ok()?,
+        hash: info.filter_hash(),
+    })
+}
+
+fn configure(queue: usize, turn: &mut Turn) {
+    // No two filters have the same text.
+    let filter = (queue == FILTERED).then(|| {
+        (QueueConfig::FILTER, format!("{} <> kind AND {} > 0", turn.random.below(KINDS_COUNT), turn.now_ms))
+    });
+    let set =
+        [("attempts.max", "-1".to_owned()), ("backoff.max.ms", "400".to_owned())].into_iter().chain(filter);
+    let set = set.map(|(key, value)| (key.to_owned(), value)).collect();
+    let configure = Configure { topic_id: Bytes::from_static(&TOPIC_ID.0), set, ..Configure::default() };
+    turn.change_queues(QUEUES[queue], QueueAction::Configure(configure));
+}
+
+impl Selection {
+    /// A pull that waits while the filter changes is served by the new one.
+    pub(super) fn excuse(&mut self, turn: &Turn) {
+        if turn.now_ms <= self.lost_until_ms {
+            self.refused_until_ms.fill(turn.now_ms);
+        }
+        for filter in
+            self.pulls.iter().copied().chain(present_filter(turn).filter(|_| !self.pulls.is_empty()))
+        {
+            self.refused_until_ms[filter.refused_kind] = turn.now_ms;
+        }
+    }
+
+    pub(super) fn act(&mut self, turn: &mut Turn) {
+        self.is_away = !turn.is_draining && self.is_away != turn.random.one_in(20);
+        for (queue, name) in QUEUES.into_iter().enumerate() {
+            let exists = turn.image.topic(TOPIC).is_some_and(|topic| topic.queues.contains_key(name));
+            match turn.random.below(8) {
+                0 if !exists && (queue != LATE || turn.is_draining) => configure(queue, turn),
+                1 => turn.ask(
+                    TOPIC,
+                    Some(name),
+                    Operation::DESCRIBE,
+                    DecisionCall::Selection(Call::Describe(queue)),
+                ),
+                2..5 if exists && !(queue == FILTERED && self.is_away) => self.pull(queue, turn),
+                _ => {}
+            }
+        }
+        match turn.random.below(24) {
+            _ if turn.is_draining => {}
+            0 => configure(FILTERED, turn),
+            1..10 => {
+                let due_ms = turn.random.one_in(3).then(|| turn.now_ms + turn.random.below(1_200) as i64);
+                let sent = Sent { kind: turn.random.below(KINDS_COUNT) as usize, at_ms: turn.now_ms, due_ms };
+                let headers =
+                    [("kind", sent.kind as i64)].into_iter().chain(due_ms.map(|ms| (DELIVER_AT_HEADER, ms)));
+                turn.produce(TOPIC, &[record(headers)], DecisionCall::Selection(Call::Produce(sent)));
+            }
+            10..13 => self.recall(turn),
+            _ => {}
+        }
+    }
+
+    fn pull(&mut self, queue: usize, turn: &mut Turn) {
+        let filter = present_filter(turn).filter(|_| queue == FILTERED);
+        let credit = Credit {
+            records: if turn.is_draining { 200 } else { turn.random.scaled(1..=16) },
+            bytes: u64::MAX,
+        };
+        let pull = Pull { filter_hash: filter.map_or(0, |filter| filter.hash), ..credit.pull(0, 600) };
+        self.pulls.extend(filter);
+        turn.ask(
+            TOPIC,
+            Some(QUEUES[queue]),
+            Operation::Pull(pull),
+            DecisionCall::Selection(Call::Pull(queue, filter)),
+        );
+    }
+
+    fn recall(&mut self, turn: &mut Turn) {
+        let mut delayed =
+            self.records.iter_mut().filter_map(|(offset, fate)| Some((*offset, fate.sent?.due_ms?, fate)));
+        if let Some((offset, due_ms, fate)) = delayed.next_back() {
+            fate.recalls_count += 1;
+            turn.ask(
+                TOPIC,
+                None,
+                Operation::Recall(Recall { offset, due_ms }),
+                DecisionCall::Selection(Call::Recall(offset)),
+            );
+        }
+    }
+
+    pub(super) fn answered(&mut self, call: Call, outcome: Outcome, turn: &mut Turn) -> Result<(), String> {
+        if let Call::Pull(_, Some(filter)) = call {
+            self.pulls.remove(self.pulls.iter().position(|it| *it == filter).expect("it was on its way"));
+            if outcome.as_ref().is_err_and(|error| *error == NO_REPLY) {
+                self.lost_until_ms = turn.now_ms + LOST_PULL_MS;
+            }
+        }
+        match (call, outcome) {
+            (Call::Produce(sent), Ok(api::Reply::Produced(produced))) => {
+                self.note(produced.base_offset.expect("a majority has it").0, turn, |fate| {
+                    fate.sent = Some(sent)
+                })
+            }
+            (Call::Recall(offset), Ok(_)) => self.note(offset, turn, |fate| fate.is_recalled = true),
+            (Call::Recall(offset), Err(Error::InvalidRequest { .. })) => {
+                self.note(offset, turn, |fate| fate.recalls_count -= 1)
+            }
+            (Call::Pull(queue, filter), Ok(api::Reply::Queue(Reply::Pulled(pulled)))) => {
+                let acks = pulled
+                    .deliveries
+                    .iter()
+                    .map(|it| self.delivered(queue, filter, it, turn))
+                    .collect::<Result<Vec<_>, _>>()?;
+                if !acks.is_empty() {
+                    turn.ask(
+                        TOPIC,
+                        Some(QUEUES[queue]),
+                        Operation::Acknowledge(Acknowledge { acks }),
+                        DecisionCall::Ignored,
+                    );
+                }
+                Ok(())
+            }
+            (Call::Describe(queue), Ok(api::Reply::Queue(Reply::Described(summary)))) => {
+                self.has_nothing_ready[queue] =
+                    turn.is_draining && summary.ready_count + summary.locked_count == 0;
+                self.judge_settled(queue, summary.oldest_offset)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn note(&mut self, offset: u64, turn: &Turn, change: impl FnOnce(&mut Fate)) -> Result<(), String> {
+        let fate = self.records.entry(offset).or_default();
+        change(fate);
+        match fate.is_recalled && fate.is_delivered && !turn.has_wrong_clocks {
+            true => Err(format!("D4: record {offset} is recalled, and delivered: {fate:?}")),
+            false => Ok(()),
+        }
+    }
+
+    fn delivered(
+        &mut self,
+        queue: usize,
+        filter: Option<Filter>,
+        delivery: &Delivery,
+        turn: &mut Turn,
+    ) -> Result<Ack, String> {
+        let (token, accepts) = (delivery.token, turn.is_draining || !turn.random.one_in(3));
+        self.note(token.offset, turn, |fate| {
+            fate.is_delivered = true;
+            fate.is_accepted[queue] |= accepts;
+            fate.has_failed_in_filtered |= queue == FILTERED && token.attempts > 0;
+        })?;
+        let is_refused = filter
+            .zip(self.records[&token.offset].sent)
+            .is_some_and(|(it, sent)| it.refused_kind == sent.kind);
+        if is_refused && !delivery.is_redelivered && filter == present_filter(turn) {
+            return Err(format!("D5: record {} is delivered against {filter:?}", token.offset));
+        }
+        Ok(Ack::new(if accepts { Verdict::Accept } else { Verdict::Release }, vec![token]))
+    }
+
+    fn judge_settled(&mut self, queue: usize, until: u64) -> Result<(), String> {
+        let from = self.judged_until[queue];
+        self.judged_until[queue] = until.max(from);
+        for (offset, fate) in self.records.range(from..until.max(from)) {
+            let Some(sent) = fate.sent.filter(|_| !fate.is_accepted[queue] && fate.recalls_count == 0) else {
+                continue;
+            };
+            if queue != FILTERED || self.refused_until_ms[sent.kind] < sent.at_ms {
+                return Err(format!(
+                    "D6: queue {} has settled record {offset} for no reason: {fate:?}",
+                    QUEUES[queue]
+                ));
+            }
+            if fate.has_failed_in_filtered {
+                return Err(format!("D7: a filter has settled record {offset} after an attempt: {fate:?}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// A wrong clock may have parked records for longer than a run takes.
+    pub(super) fn is_drained(&self, turn: &Turn) -> Result<(), String> {
+        let end = self.records.last_key_value().map_or(0, |(offset, _)| offset + 1);
+        let is_drained = |queue: usize| {
+            self.has_nothing_ready[queue] && (turn.has_wrong_clocks || self.judged_until[queue] >= end)
+        };
+        match (0..QUEUES.len()).all(is_drained) {
+            true => Ok(()),
+            false => Err(format!("the queues have settled {:?} of {end} records", self.judged_until)),
+        }
+    }
+}
