@@ -9,6 +9,8 @@ pub mod debug;
 pub mod exchange;
 pub mod group;
 pub(crate) mod habits;
+pub mod half;
+pub mod key;
 pub mod log;
 pub mod mirror;
 mod produce;
@@ -113,6 +115,9 @@ pub enum Command {
     /// Show the transactions of Kafka's producers; abort one that holds readers back
     #[command(subcommand, after_help = examples::transaction::TRANSACTION)]
     Transaction(transaction::Transaction),
+    /// Store a record that nobody gets until it is committed; list, commit or roll back such half messages
+    #[command(subcommand, after_help = examples::transaction::HALF)]
+    Half(half::Half),
     /// Show AMQP's exchanges and their bindings; trace the route of a message
     #[command(subcommand, after_help = examples::exchange::EXCHANGE)]
     Exchange(exchange::Exchange),
@@ -137,6 +142,9 @@ pub enum Command {
     /// Create, list, change and delete users
     #[command(subcommand, after_help = examples::access::USER)]
     User(access::User),
+    /// Create, list and delete the access keys with which RocketMQ's clients log in
+    #[command(subcommand, after_help = examples::access::KEY)]
+    Key(key::Key),
     /// Create, list and delete roles
     #[command(subcommand, after_help = examples::access::ROLE)]
     Role(access::Role),

@@ -34,7 +34,7 @@ pub struct ConnectionFilter {
     #[arg(long, value_name = "BROKER", value_parser = broker_id)]
     pub on_broker: Option<i32>,
     /// Only those of this protocol
-    #[arg(long, value_parser = ["grpc", "kafka", "amqp"])]
+    #[arg(long, value_parser = ["grpc", "kafka", "amqp", "rocketmq", "zeromq"])]
     pub protocol: Option<String>,
 }
 

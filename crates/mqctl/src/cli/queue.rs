@@ -34,6 +34,9 @@ pub enum Queue {
     /// Settle single records, so that they are not delivered
     #[command(after_help = examples::CANCEL)]
     Cancel(QueueCancel),
+    /// Take a delayed record back from all queues of its topic, also from later ones
+    #[command(after_help = examples::RECALL)]
+    Recall(QueueRecall),
     /// Settle all records that are ready or parked, or all dead letters
     #[command(after_help = examples::PURGE)]
     Purge(QueuePurge),
@@ -130,6 +133,20 @@ pub struct QueueCancel {
     #[arg(long = "offset", value_name = "N", required = true, value_delimiter = ',',
         value_parser = clap::value_parser!(i64).range(0..))]
     pub offsets: Vec<i64>,
+}
+
+/// `queue recall`.
+#[derive(Debug, Args)]
+pub struct QueueRecall {
+    /// The topic
+    pub topic: String,
+    #[command(flatten)]
+    pub only: OnlyPartition,
+    /// The offset of the record; needs -p if the topic has several partitions
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..))]
+    pub offset: i64,
+    #[command(flatten)]
+    pub output: OutputArgs,
 }
 
 /// `queue purge`.

@@ -17,7 +17,9 @@ mod explain;
 mod generate;
 mod group;
 mod group_change;
+mod half;
 mod healthcheck;
+mod key;
 mod log;
 mod log_repair;
 mod mirror;
@@ -72,6 +74,8 @@ pub async fn run(cli: Cli, output: Output) -> anyhow::Result<Exit> {
         Command::Stats(command) => stats::run(&open().await?, command).await?,
         Command::Group(command) => group(&open().await?, command).await?,
         Command::Queue(command) => queue(&open().await?, command).await?,
+        Command::Half(command) => half::run(&open().await?, command).await?,
+        Command::Key(command) => key::run(&open().await?, command).await?,
         Command::Transaction(command) => transaction::run(&open().await?, command).await?,
         Command::Exchange(Exchange::List { vhost, .. }) => exchange::list(&open().await?, vhost).await?,
         Command::Exchange(Exchange::Describe(args)) => exchange::describe(&open().await?, args).await?,
@@ -145,6 +149,7 @@ async fn queue(session: &Session, command: Queue) -> anyhow::Result<()> {
         Queue::Redrive(args) => queue_change::redrive(session, args).await,
         Queue::TakeOver(args) => queue_change::take_over(session, args).await,
         Queue::Cancel(args) => queue_change::cancel(session, args).await,
+        Queue::Recall(args) => queue_change::recall(session, args).await,
         Queue::Purge(args) => queue_change::purge(session, args).await,
         Queue::Delete(args) => queue_change::delete(session, args).await,
     }

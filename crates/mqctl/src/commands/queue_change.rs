@@ -1,14 +1,18 @@
 //! `mqctl queue alter`, `redrive`, `take-over`, `cancel`, `purge` and `delete`.
 
 use anyhow::bail;
-use mq_client::v1::{CancelRequest, ConfigureQueueRequest, PurgeRequest, RedriveRequest};
+use mq_client::v1::{
+    CancelRequest, ConfigureQueueRequest, PurgeRequest, RecallRequest, RedriveRequest, TopicPartition,
+};
 
 use super::{
     queue::{find, group_of, groups_on, route_text, warn_of_similar_queue},
     topic::config_table,
 };
 use crate::{
-    cli::queue::{OneQueue, OnlyPartition, QueueAlter, QueueCancel, QueueDelete, QueuePurge, QueueRedrive},
+    cli::queue::{
+        OneQueue, OnlyPartition, QueueAlter, QueueCancel, QueueDelete, QueuePurge, QueueRecall, QueueRedrive,
+    },
     exit::usage,
     json::{
         Config,
@@ -87,6 +91,23 @@ pub(super) async fn cancel(session: &Session, args: QueueCancel) -> anyhow::Resu
     let request = CancelRequest { topic, group, partition, offsets: args.offsets };
     let count = session.call(session.client.cancel_records(request)).await?;
     report(session, &queue, false, count, &format!("cancelled {count} of {}", counted(named_count, "record")))
+}
+
+/// `queue recall`.
+pub(super) async fn recall(
+    session: &Session,
+    QueueRecall { topic, only, offset, .. }: QueueRecall,
+) -> anyhow::Result<()> {
+    let sole = (session.topic(&topic).await?.partitions.len() == 1).then_some(0);
+    let partition = only
+        .partition
+        .or(sole)
+        .ok_or_else(|| usage(format!("{topic} has several partitions; name one with -p")))?;
+    let topic_partition =
+        Some(TopicPartition { topic: topic.clone(), partition, ..TopicPartition::default() });
+    session.call(session.client.recall(RecallRequest { topic_partition, offset })).await?;
+    session.say(&format!("recalled the record at offset {offset} of {topic}/{partition}"));
+    session.output.print_json(&crate::json::queue::Recalled { topic, partition, offset })
 }
 
 /// `queue purge`.

@@ -92,3 +92,12 @@ Examples:
 
 New brokers get the next ids in their order, unless one is written ID=HOST. Give each its own directory, as mqd \
 --tls-dir DIR/HOST. Run the same command again to renew; brokers reload their files by themselves.";
+
+pub(crate) const KEY: &str = "\
+Examples:
+  mqctl key create billing
+  mqctl key create billing --id rocketmq2 --secret-file secret.txt
+  mqctl key list
+  mqctl key delete rocketmq2
+
+A key has the rights of its user. Brokers store its secret as it is, so never import a password.";

@@ -99,3 +99,11 @@ Examples:
 The bench makes a queue of its own, and deletes it at the end; the records stay in the topic. A record counts when the \
 consumer's ack is durable, and \"end to end\" is the time until then. Without --rate, that time is mostly spent in the \
 backlog. Each record is verified, and none may be missing.";
+
+pub(crate) const RECALL: &str = "\
+Examples:
+  mqctl queue recall reminders --offset 7
+  mqctl queue recall reminders -p 2 --offset 7
+  mqctl queue recall reminders --offset 7 -o json
+
+A record can be recalled until it is due. Readers of the log still see it.";

@@ -26,3 +26,12 @@ Examples:
 
 No reader of committed records ever gets the transaction's records, and its staged offsets are dropped. A producer \
 that still runs fails at its next call. A transaction that is decided as committed is refused.";
+
+pub(crate) const HALF: &str = "\
+Examples:
+  mqctl half prepare payments paid --key order-7
+  mqctl half list payments
+  mqctl half commit payments HANDLE
+  mqctl half rollback payments HANDLE
+
+The first decision holds. Until there is one, the topic's producers are asked for it every 30 s, 15 times.";

@@ -82,3 +82,21 @@ impl Quota {
         }
     }
 }
+
+from_message! { key: v1::AccessKey =>
+    /// A key in `key list`.
+    pub struct Key {
+        pub id: String,
+        pub user: String,
+        pub created_at_ms: Option<i64> = super::time_ms(key.created_at),
+    }
+}
+
+/// `key create`.
+#[derive(Serialize)]
+pub struct NewKey {
+    pub dry_run: bool,
+    pub id: String,
+    /// Only one that the broker has made.
+    pub secret: Option<String>,
+}

@@ -10,7 +10,7 @@ from_message! { connection: v1::ClientConnection =>
     pub struct Connection {
         pub connection_id: String,
         pub broker_id: i32,
-        /// "grpc", "kafka" or "amqp".
+        /// "grpc", "kafka", "amqp", "rocketmq" or "zeromq".
         pub protocol: String,
         pub user: String,
         /// Null on the socket in the data directory.

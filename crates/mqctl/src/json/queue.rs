@@ -70,6 +70,7 @@ from_message! { described: v1::QueuePartition =>
         pub redelivered_count: i64,
         pub discarded_count: i64,
         pub discarded_by_cause: BTreeMap<String, i64>,
+        pub filtered_count: i64,
         pub invalid_header_count: i64,
         pub last_invalid_header_offset: Option<i64> =
             (described.invalid_header_count > 0).then_some(described.last_invalid_header_offset),
@@ -224,4 +225,12 @@ pub fn config(described: v1::Config) -> Config {
     let is_set = described.source() == v1::ConfigSource::Self_;
     let config = Config::from(described);
     Config { source: if is_set { "queue" } else { config.source }, ..config }
+}
+
+/// `queue recall`.
+#[derive(Debug, Serialize)]
+pub struct Recalled {
+    pub topic: String,
+    pub partition: i32,
+    pub offset: i64,
 }

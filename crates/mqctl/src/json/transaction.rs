@@ -1,4 +1,4 @@
-//! The JSON of the commands that show and abort transactions.
+//! The JSON of the commands that show and abort transactions, and of those about half messages.
 
 use mq_client::v1::{self, TransactionState};
 use serde::Serialize;
@@ -46,4 +46,30 @@ pub struct Abort {
     pub dry_run: bool,
     /// As it was before the command.
     pub transaction: Description,
+}
+
+/// `half prepare`.
+#[derive(Debug, Serialize)]
+pub struct Prepared {
+    pub handle: String,
+}
+
+/// `half commit` and `half rollback`.
+#[derive(Debug, Serialize)]
+pub struct Resolved {
+    pub already_resolved: bool,
+}
+
+/// A message in `half list`. `queue peek` shows all of its record.
+#[derive(Debug, Serialize)]
+pub struct Half {
+    pub handle: String,
+    /// In the companion.
+    pub offset: i64,
+    pub timestamp_ms: Option<i64>,
+    pub unanswered_check_count: i32,
+    /// Whether producers are not asked any more.
+    pub given_up: bool,
+    /// The beginning of the value, as text.
+    pub value_preview: String,
 }

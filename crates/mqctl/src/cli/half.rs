@@ -1,0 +1,55 @@
+//! The commands about half messages.
+
+use clap::{Args, Subcommand};
+
+use super::{OutputArgs, key_value};
+use crate::examples::transaction::HALF;
+
+/// Half messages.
+#[derive(Debug, Subcommand)]
+pub enum Half {
+    /// Store a half message, and print its handle
+    #[command(after_help = HALF)]
+    Prepare {
+        /// The topic that gets the record when it is committed
+        topic: String,
+        /// The record's value
+        value: String,
+        /// The record's key
+        #[arg(short, long)]
+        key: Option<String>,
+        /// A header of the record
+        #[arg(short = 'H', long = "header", value_name = "KEY=VALUE", value_parser = key_value)]
+        headers: Vec<(String, String)>,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
+    /// List the oldest half messages of a topic that are not appended or rolled back
+    #[command(after_help = HALF)]
+    List {
+        /// The topic
+        topic: String,
+        /// How many to list at most
+        #[arg(short = 'n', long, default_value_t = 100)]
+        count: usize,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
+    /// Append a half message to its topic
+    #[command(after_help = HALF)]
+    Commit(OneHalf),
+    /// Discard a half message
+    #[command(after_help = HALF)]
+    Rollback(OneHalf),
+}
+
+/// A half message to decide on.
+#[derive(Debug, Args)]
+pub struct OneHalf {
+    /// The topic
+    pub topic: String,
+    /// What `half prepare` or `half list` has printed; RocketMQ's clients call it the transaction id
+    pub handle: String,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}

@@ -1,0 +1,48 @@
+//! The commands about access keys.
+
+use std::path::PathBuf;
+
+use clap::Subcommand;
+
+use super::{OutputArgs, access::Change};
+use crate::examples::access::KEY;
+
+/// Access keys.
+#[derive(Debug, Subcommand)]
+pub enum Key {
+    /// Give a user a key, and print its id and secret
+    #[command(after_help = KEY)]
+    Create {
+        /// The user
+        #[arg(value_name = "USER")]
+        owner: String,
+        /// The id, instead of a random one
+        #[arg(long)]
+        id: Option<String>,
+        /// A file with the secret, instead of a random one
+        #[arg(long, value_name = "FILE")]
+        secret_file: Option<PathBuf>,
+        #[command(flatten)]
+        change: Change,
+    },
+    /// List keys, without their secrets
+    #[command(after_help = KEY)]
+    List {
+        /// Only those of this user
+        #[arg(value_name = "USER")]
+        owner: Option<String>,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
+    /// Delete a key, and end its sessions
+    #[command(after_help = KEY)]
+    Delete {
+        /// The key's id
+        id: String,
+        /// Do not ask
+        #[arg(short, long)]
+        yes: bool,
+        #[command(flatten)]
+        change: Change,
+    },
+}
