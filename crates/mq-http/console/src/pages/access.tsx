@@ -1,4 +1,4 @@
-// Who may do what: the mode, and the tabs for users, roles and rules.
+// Who may do what: the mode, and the tabs for users, roles, rules and keys.
 
 import type { VNode } from "preact";
 import { api } from "../api";
@@ -9,6 +9,7 @@ import { usePoll } from "../poll";
 import { Action, propose } from "../ui/change";
 import { Badge, Card, Page, Tabs } from "../ui/layout";
 import { Empty, Loaded } from "../ui/states";
+import { Keys } from "./keys";
 import { Check, Rules } from "./rules";
 import { Roles, Users } from "./users";
 
@@ -37,6 +38,7 @@ function Administration(): VNode {
             Users: <Users access={access} />,
             Roles: <Roles access={access} />,
             Rules: <Rules rules={access.rules} />,
+            Keys: <Keys users={access.users} />,
             Check: <Check users={access.users} />,
           }}
         />

@@ -41,6 +41,8 @@ export function Connections(): VNode {
               ["grpc", "gRPC and HTTP"],
               ["kafka", "Kafka"],
               ["amqp", "AMQP"],
+              ["rocketmq", "RocketMQ"],
+              ["zeromq", "ZeroMQ"],
             ]}
           />
           <ParamInput name="user" label="User" isInstant />

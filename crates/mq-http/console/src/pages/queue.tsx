@@ -14,6 +14,7 @@ import { Card, Page, Tabs, Tiles } from "../ui/layout";
 import { Plots, SpanChoice } from "../ui/plots";
 import { Empty, Loaded } from "../ui/states";
 import { Table } from "../ui/table";
+import { ownTopic } from "./decisions";
 import { type QueueName, QueueRecords, sumOf } from "./queue_records";
 import { DeadCount } from "./queues";
 
@@ -66,6 +67,7 @@ export function Queue({ topic, group }: QueueName): VNode {
   const queue = { topic, group };
   const polled = usePoll((options) => api.queue.describeQueue(queue, options), []);
   const explained = usePoll((options) => api.queue.explainQueue(queue, options), []).data;
+  const filter = polled.data?.queue?.configs.filter;
   const route = polled.data?.deadLetterRoute;
   return (
     <Page
@@ -73,7 +75,13 @@ export function Queue({ topic, group }: QueueName): VNode {
       title={`${topic} / ${group}`}
       detail={
         <>
-          <a href={href(["topics", topic])}>Show the topic</a>
+          <a href={href(["topics", ownTopic(topic)])}>Show the topic</a>
+          {filter && (
+            <>
+              {" "}
+              · only <code>{filter}</code>
+            </>
+          )}
           {route && <Route route={route} />}
         </>
       }
@@ -81,7 +89,7 @@ export function Queue({ topic, group }: QueueName): VNode {
         polled.data && (
           <>
             <SpanChoice />
-            <Action label="Delete" onClick={() => deleteQueue(queue)} />
+            {topic === ownTopic(topic) && <Action label="Delete" onClick={() => deleteQueue(queue)} />}
           </>
         )
       }

@@ -14,6 +14,7 @@ import { ParamButtons } from "../ui/controls";
 import { Badge, Card, Dialog } from "../ui/layout";
 import { Empty, Notice } from "../ui/states";
 import { type Column, PAGE_ROWS, PagedTable } from "../ui/table";
+import { Resolutions, recall } from "./decisions";
 
 /** A page ends after so many calls, however few records they have found. */
 const PEEKS_MAX = 16;
@@ -71,6 +72,10 @@ export function sumOf(partitions: QueuePartition[], state: State): bigint | unde
 
 function placeOf({ partition, offset }: { partition: number; offset: bigint }): string {
   return `${partition}/${offset}`;
+}
+
+function isDelayed({ dueAt, failedAttempts, halfHandle, record }: Row): boolean {
+  return !!dueAt && !failedAttempts && !halfHandle && !!record?.headers.some(({ key }) => key === "mq-deliver-at");
 }
 
 /** A page over the partitions that have such records. Its token is the place at which it begins. */
@@ -185,7 +190,18 @@ export function QueueRecords({ queue, partitions }: { queue: QueueName; partitio
             cell: (it) => (
               <>
                 {isDead && <Action label="Redrive" subject={placeOf(it)} onClick={() => redrive(queue, it)} />}
-                <Action label="Drop" subject={placeOf(it)} onClick={() => drop(queue, it)} />
+                {isDelayed(it) && (
+                  <Action
+                    label="Recall"
+                    subject={placeOf(it)}
+                    onClick={() => recall(queue.topic, it.partition, it.offset)}
+                  />
+                )}
+                {it.halfHandle ? (
+                  <Resolutions companion={queue.topic} handle={it.halfHandle} subject={placeOf(it)} />
+                ) : (
+                  <Action label="Drop" subject={placeOf(it)} onClick={() => drop(queue, it)} />
+                )}
               </>
             ),
           },
