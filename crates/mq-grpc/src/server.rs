@@ -13,10 +13,10 @@ use crate::services::queue::Queue;
 use crate::services::search::Searches;
 use crate::services::stats::Stats;
 use crate::services::transaction::Transactions;
+use crate::status::rejection_status;
 use crate::transport::calls::Calls;
 use crate::transport::guard::is_call;
 use crate::transport::logins::{self, HEALTH_CHECK};
-use crate::transport::request_body;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use http::{HeaderName, Method};
@@ -141,7 +141,11 @@ fn meter(
     let connection = Arc::clone(&HttpClient::of(&request).connection);
     let broker = Call::of(request.extensions()).broker;
     let holds_permits = request.uri().path().ends_with("/ProduceStream");
-    request.map(|body| request_body::meter(body, budget.clone(), connection, holds_permits, broker))
+    request.map(|body| {
+        mq_port::grpc::meter(body, budget.clone(), connection, holds_permits, move |error| {
+            rejection_status(&broker, error)
+        })
+    })
 }
 
 /// A health check may come from a stranger, so it must need none of the memory that requests share.

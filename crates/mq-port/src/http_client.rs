@@ -6,7 +6,7 @@ use http::header::AUTHORIZATION;
 use http::{HeaderValue, Request};
 use mq_broker::access::Mode;
 use mq_broker::api::Error;
-use mq_broker::auth::ConnectionLogins;
+use mq_broker::auth::{ConnectionLogins, Credentials};
 use mq_broker::{Broker, BrokerSession};
 use std::sync::Arc;
 
@@ -50,14 +50,27 @@ impl HttpClient {
     /// # Errors
     /// As for [`Login::admit`](crate::Login::admit).
     pub async fn log_in<B>(request: &mut Request<B>, broker: BrokerSession) -> Result<BrokerSession, Error> {
+        HttpClient::log_in_by(request, broker, Credentials::from_authorization).await
+    }
+
+    /// The same as [`HttpClient::log_in`], for a protocol that has its own way to `read` the header `authorization`.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn log_in_by<B>(
+        request: &mut Request<B>,
+        broker: BrokerSession,
+        read: impl FnOnce(&[u8]) -> Credentials,
+    ) -> Result<BrokerSession, Error> {
         let (authorization, client) = (request.headers_mut().remove(AUTHORIZATION), HttpClient::of(request));
         let Some(logins) = &client.logins else {
             let error = Error::Unauthenticated { why: NEEDS_TLS.to_owned() };
             broker.count_rejection(&error);
             return Err(error);
         };
-        let session =
-            logins.session(broker.authority(), authorization.as_ref().map(HeaderValue::as_bytes)).await;
+        let session = logins
+            .session_by(broker.authority(), authorization.as_ref().map(HeaderValue::as_bytes), read)
+            .await;
         let broker = broker.logged_in(session);
         client.connection.admit(&broker, request.uri().path()).map(|()| broker)
     }

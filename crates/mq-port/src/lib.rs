@@ -4,10 +4,11 @@
 //! Reading order: `front_end`, `limits`, `listeners`, `pool` (admits connections), `connection`, `login`,
 //! `request_budget`, `response_budget`, `state_budget`, `workers`.
 //! For protocols on HTTP: `http_server`, `http_listeners`, `http_client` (who has sent a request), and `http_guard`,
-//! which keeps web pages away.
+//! which keeps web pages away. For those on gRPC: [`grpc`].
 
 mod connection;
 mod front_end;
+pub mod grpc;
 mod handshake_stream;
 mod http_client;
 mod http_guard;

@@ -6,9 +6,10 @@
 use crate::connection::Connection;
 use crate::limits::{ENVELOPE_BYTES, Limits};
 use crate::request_budget::RequestBudget;
-use crate::response_budget::ResponseBudget;
+use crate::response_budget::{RETRY_AFTER_MS, ResponseBudget};
 use crate::workers::{WorkerSlot, Workers};
 use mq_broker::access::Mode;
+use mq_broker::api::Error;
 use mq_broker::tls::{self, Accepted, Port, Stream};
 use mq_broker::{Broker, Session};
 use parking_lot::Mutex;
@@ -44,6 +45,7 @@ pub struct Pool {
     pub(crate) windows: Arc<Semaphore>,
     permits: Arc<Semaphore>,
     local_permits: Arc<Semaphore>,
+    call_permits: Arc<Semaphore>,
     /// Connections that may be strangers, the oldest first.
     newcomers: Mutex<Vec<Weak<Connection>>>,
     /// When the log last said that connections are refused.
@@ -81,6 +83,7 @@ impl Pool {
             )),
             permits: Arc::new(Semaphore::new(limits.connections_max_count)),
             local_permits: Arc::new(Semaphore::new(LOCAL_CONNECTIONS_MAX_COUNT)),
+            call_permits: Arc::new(Semaphore::new(limits.calls_max_count)),
             windows: Arc::new(Semaphore::new(limits.windows_bytes_max.min(Semaphore::MAX_PERMITS))),
             newcomers: Mutex::default(),
             logged_at: Mutex::default(),
@@ -132,7 +135,11 @@ impl Pool {
         session: &Session,
     ) -> io::Result<Accepted> {
         let Some(tls) = self.broker.tls().cloned() else {
-            return Ok(Accepted::Allowed(Stream::Left(TcpStream::from_std(socket)?)));
+            let socket = TcpStream::from_std(socket)?;
+            return Ok(Accepted::Allowed(match port {
+                Port::RocketMq => Box::pin(tls::accept_with_throwaway_certificate(socket)).await?,
+                _ => Stream::Left(socket),
+            }));
         };
         let mut handshake = JoinSet::new(); // ends the task when this future is dropped
         let accepting = async move { tls.accept(port, TcpStream::from_std(socket)?).await };
@@ -151,6 +158,27 @@ impl Pool {
                 Err(error)
             }
         }
+    }
+
+    /// The permit for a call on HTTP: one of the connection's own, or one of those that all connections share. Calls that
+    /// wait to log in leave half of those to the clients that are in.
+    ///
+    /// # Errors
+    /// Too many calls are open.
+    pub fn open_call(&self, connection: &Connection) -> Result<OwnedSemaphorePermit, Error> {
+        let most = self.limits.calls_max_count;
+        let permit = Arc::clone(&connection.reserved_calls).try_acquire_owned().ok().or_else(|| {
+            let is_scarce = self.call_permits.available_permits() <= most / 2;
+            Arc::clone(&self.call_permits)
+                .try_acquire_owned()
+                .ok()
+                .filter(|_| !(is_scarce && self.is_stranger(connection)))
+        });
+        permit.inspect(|_| connection.call_accepted()).ok_or_else(|| {
+            connection.call_rejected();
+            let problem = format!("no more than {most} calls may be open (limits.calls_max)");
+            Error::Overloaded { problem, retry_after_ms: RETRY_AFTER_MS }
+        })
     }
 
     /// Completes when the connection has been open for the time of a handshake, and is a stranger.

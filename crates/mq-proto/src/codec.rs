@@ -116,8 +116,8 @@ struct Field {
     message: Option<usize>,
 }
 
-/// The schemas of all messages of the API.
-struct Schemas {
+/// The schemas of all messages of an API.
+pub struct Schemas {
     /// The index in `schemas` for each message name.
     numbers: BTreeMap<String, usize>,
     schemas: Vec<Schema>,
@@ -125,12 +125,14 @@ struct Schemas {
 
 fn schemas() -> &'static Schemas {
     static SCHEMAS: OnceLock<Schemas> = OnceLock::new();
-    SCHEMAS.get_or_init(Schemas::of_api)
+    SCHEMAS.get_or_init(|| {
+        Schemas::of(&FileDescriptorSet::decode(crate::FILE_DESCRIPTOR_SET).expect("our own descriptors"))
+    })
 }
 
 impl Schemas {
-    fn of_api() -> Schemas {
-        let set = FileDescriptorSet::decode(crate::FILE_DESCRIPTOR_SET).expect("our own descriptors");
+    /// The schemas of the messages in these files.
+    pub fn of(set: &FileDescriptorSet) -> Schemas {
         let mut messages = Vec::new();
         for file in &set.file {
             let package = format!(".{}", file.package());
@@ -157,6 +159,13 @@ impl Schemas {
         };
         let schemas = messages.iter().map(|(_, message)| schema(message)).collect();
         Schemas { numbers, schemas }
+    }
+
+    /// Whether the lists in an encoded message have more than so many elements. `name` is like `.mq.v1.Record`.
+    pub fn exceeds(&self, name: &str, message: &[u8], mut elements_max: u32) -> bool {
+        self.numbers.get(name).is_some_and(|schema| {
+            self.count_elements(*schema, message, &mut elements_max, DEPTH_MAX) == Count::TooMany
+        })
     }
 
     fn of_request<U: Name>(&self) -> Option<usize> {

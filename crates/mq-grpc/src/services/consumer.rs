@@ -5,7 +5,6 @@ use super::convert::{
 };
 use super::cursor;
 use super::cuts;
-use super::deadline::time_left;
 use super::fetch_stream::fetch_stream;
 use super::read::read;
 use super::record::FRAMING_BYTES;
@@ -17,6 +16,7 @@ use mq_broker::api::{Error, invalid};
 use mq_broker::auth::Meter;
 use mq_broker::cursor::{Cursor, RETRY_PAUSE, wait_for_any};
 use mq_broker::{BrokerSession, OffsetSpec, ReadCharge, TopicPartition};
+use mq_port::grpc::time_left;
 use mq_port::{FollowedPartitions, ResponsePermit};
 use mq_proto::v1;
 use mq_proto::v1::consumer_service_server::ConsumerService;

@@ -37,7 +37,6 @@ pub(crate) mod consumer;
 pub(crate) mod convert;
 mod cursor;
 mod cuts;
-pub(crate) mod deadline;
 mod decisions;
 pub(crate) mod describe;
 mod disks;

@@ -1,7 +1,6 @@
 //! ProducerService: Produce, with one response for each request. The pipelined form is in `produce_stream`.
 
 use super::convert::{to_topic_partition, topic_id, topic_name};
-use super::deadline::time_left;
 use super::decisions::{prepare, recall, resolve, watch_unresolved};
 use super::produce_stream::produce_stream;
 use super::record;
@@ -13,6 +12,7 @@ use mq_broker::api::{Acks, Durability, Error, Produced, invalid};
 use mq_broker::controller::TopicConfig;
 use mq_broker::{Produce, QueuedBatch, ResolvedPartition, TopicPartition, WhenFull};
 use mq_port::Limits;
+use mq_port::grpc::time_left;
 use mq_proto::v1;
 use mq_proto::v1::producer_service_server::ProducerService;
 use mq_types::batch::ProducerIdentity;

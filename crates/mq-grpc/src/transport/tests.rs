@@ -1,6 +1,7 @@
 //! How long a response holds its memory.
 
-use super::response_body;
+mod request_body;
+
 use crate::tests::{body_of, next_data, session};
 use http_body::Body;
 use mq_port::{CallBudget, Connection, ResponseBudget};
@@ -16,7 +17,7 @@ fn a_response_keeps_its_memory_until_its_bytes_are_sent_and_its_call_until_it_en
     let calls = Arc::new(Semaphore::new(1));
     let open = Arc::clone(&calls).try_acquire_owned().expect("it is free");
     call.hand_over(call.try_acquire(30).expect("it is free"));
-    let mut body = response_body::bind(body_of(b"abc", 3), call, open);
+    let mut body = mq_port::grpc::bind(body_of(b"abc", 3), call, open);
     assert_eq!((body.is_end_stream(), body.size_hint().exact()), (false, Some(3)));
     let bytes = next_data(&mut body).expect("it is there").expect("it is good");
     assert_eq!((&bytes[..], body.is_end_stream()), (&b"abc"[..], true));

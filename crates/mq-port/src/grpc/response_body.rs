@@ -1,15 +1,15 @@
 //! The body of a response: its bytes hold the memory permits of their messages until the socket has taken them.
 
+use crate::{CallBudget, ResponsePermit};
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
-use mq_port::{CallBudget, ResponsePermit};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use tokio::sync::OwnedSemaphorePermit;
 use tonic::Status;
 
 /// Binds the permits of messages to their bytes, and the permit of the call to the end of the body.
-pub(crate) fn bind(
+pub fn bind(
     body: tonic::body::Body,
     budget: CallBudget,
     call_permit: OwnedSemaphorePermit,

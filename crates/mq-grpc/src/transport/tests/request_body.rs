@@ -1,8 +1,9 @@
 //! The memory that messages take while they arrive, wherever the network has cut them.
 
-use super::meter;
+use crate::status::rejection_status;
 use crate::tests::{Local, body_of, framed, next_data, session};
 use http_body::Body as _;
+use mq_port::grpc::meter;
 use mq_port::{Connection, RequestBudget};
 use std::sync::Arc;
 use tonic::body::Body;
@@ -18,7 +19,13 @@ fn messages(sizes: &[usize]) -> Vec<u8> {
 fn metered(local: &Local, body: Body, holds_permits: bool) -> (Body, Arc<Connection>) {
     let connection = Arc::new(Connection::new(session(), 0, LARGEST_BYTES));
     let budget = RequestBudget::new(LARGEST_BYTES, 1);
-    (meter(body, budget, Arc::clone(&connection), holds_permits, local.session.clone()), connection)
+    let broker = local.session.clone();
+    (
+        meter(body, budget, Arc::clone(&connection), holds_permits, move |error| {
+            rejection_status(&broker, error)
+        }),
+        connection,
+    )
 }
 
 /// Reads all messages, and returns the bytes that are taken of the budget after each piece.

@@ -3,14 +3,12 @@
 //! Looks at gRPC's frames only (a flag, four bytes of length, the message). A message that is complete in the data that
 //! has arrived anyway takes no permit, unless its reader may have to wait with the message in hand.
 
-use crate::status::rejection_status;
+use crate::{Connection, ENVELOPE_BYTES, RequestBudget, RequestPermit};
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use http_body::{Body, Frame, SizeHint};
-use mq_broker::BrokerSession;
 use mq_broker::api::{Error, SizeLimit};
-use mq_port::{Connection, ENVELOPE_BYTES, RequestBudget, RequestPermit};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -29,19 +27,19 @@ const SMALL_BYTES: usize = 16 << 10;
 
 /// Reads a request's body within the budget. With `holds_permits`, a message keeps its permit until its reader asks
 /// for the next message, because a stream may wait long before it can pass a message on. Otherwise a message keeps its
-/// permit until it is complete.
-pub(crate) fn meter(
+/// permit until it is complete. `reject` counts an error, and makes its status.
+pub fn meter(
     body: tonic::body::Body,
     budget: RequestBudget,
     connection: Arc<Connection>,
     holds_permits: bool,
-    broker: BrokerSession,
+    reject: impl Fn(&Error) -> Status + Send + Unpin + 'static,
 ) -> tonic::body::Body {
     tonic::body::Body::new(RequestBody {
         body,
         budget,
         connection,
-        broker,
+        reject,
         holds_permits,
         passed_on: false,
         prefix: [0; PREFIX_BYTES],
@@ -63,12 +61,11 @@ enum Memory {
     Taken { _permit: RequestPermit, late: Pin<Box<Sleep>> },
 }
 
-struct RequestBody {
+struct RequestBody<R> {
     body: tonic::body::Body,
     budget: RequestBudget,
     connection: Arc<Connection>,
-    /// Counts rejections.
-    broker: BrokerSession,
+    reject: R,
     holds_permits: bool,
     /// The message that holds the permit is complete, and in its reader's hands.
     passed_on: bool,
@@ -92,7 +89,7 @@ struct TooLarge {
     before: usize,
 }
 
-impl RequestBody {
+impl<R: Fn(&Error) -> Status> RequestBody<R> {
     /// The next frame from the client. A message is late only if nothing has arrived: the delay may be the broker's own.
     fn poll_arrival(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         if let Some(data) = self.held_back.take() {
@@ -107,7 +104,7 @@ impl RequestBody {
         let problem =
             format!("the rest of this request did not arrive within {} ms", MESSAGE_WAIT.as_millis());
         let error = Error::Overloaded { problem, retry_after_ms: RETRY_AFTER_MS };
-        Poll::Ready(Some(Err(rejection_status(&self.broker, &error))))
+        Poll::Ready(Some(Err((self.reject)(&error))))
     }
 
     /// Whether data has arrived that the reader has not got yet.
@@ -148,7 +145,7 @@ impl RequestBody {
     }
 }
 
-impl Body for RequestBody {
+impl<R: Fn(&Error) -> Status + Unpin> Body for RequestBody<R> {
     type Data = Bytes;
     type Error = Status;
 
@@ -172,7 +169,7 @@ impl Body for RequestBody {
             let max_bytes = (this.budget.message_bytes_max() - ENVELOPE_BYTES) as u64;
             let (limit, size_bytes) = (SizeLimit::Request, Some(size_bytes));
             let error = Error::BatchTooLarge { limit, size_bytes, max_bytes };
-            return Poll::Ready(Some(Err(rejection_status(&this.broker, &error))));
+            return Poll::Ready(Some(Err((this.reject)(&error))));
         }
         let Some(frame) = ready!(this.poll_arrival(context)) else {
             this.memory = Memory::None;
@@ -215,6 +212,3 @@ impl Body for RequestBody {
         if self.holds_data() { SizeHint::default() } else { self.body.size_hint() }
     }
 }
-
-#[cfg(test)]
-mod tests;

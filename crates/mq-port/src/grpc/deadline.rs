@@ -9,7 +9,7 @@ const RESPONSE_TIME_MAX: Duration = Duration::from_millis(100);
 const DIGITS_MAX: usize = 8;
 
 /// How long the work on a call may take; `None` if the call has no deadline.
-pub(crate) fn time_left(headers: &HeaderMap) -> Option<Duration> {
+pub fn time_left(headers: &HeaderMap) -> Option<Duration> {
     let timeout = parse(headers.get("grpc-timeout")?.to_str().ok()?)?;
     Some(timeout - (timeout / 10).min(RESPONSE_TIME_MAX))
 }
