@@ -10,6 +10,7 @@ mod connector;
 mod directory;
 mod issuer;
 mod pem;
+mod throwaway;
 mod tls;
 mod trust;
 
@@ -19,6 +20,7 @@ pub use connector::{Connector, provider_for_foreign_servers, read_authorities};
 pub use directory::{CA_FILE, CERTIFICATE_FILE, KEY_FILE, LoadError, broker_in, provider};
 pub use issuer::{Holder, IssueError, Issuer, KeyPair};
 pub use pem::{read_certificates_pem, read_key_pem};
+pub use throwaway::accept_with_throwaway_certificate;
 pub use tls::{
     Accepted, Expiry, Options, Port, Stream, Tls, adopt, begins_like_tls, certificate_of, socket_of,
 };

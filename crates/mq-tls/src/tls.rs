@@ -40,6 +40,8 @@ pub enum Port {
     Kafka,
     /// AMQP 0-9-1.
     Amqp,
+    /// RocketMQ's protocol, on gRPC.
+    RocketMq,
     /// HTTP/1.1.
     Admin,
     /// Other brokers, which must show a certificate.
@@ -169,7 +171,7 @@ impl Tls {
         }
         let loaded = self.loaded.load_full();
         let config = match port {
-            Port::Grpc => &loaded.grpc,
+            Port::Grpc | Port::RocketMq => &loaded.grpc,
             Port::Kafka | Port::Amqp => &loaded.unnamed,
             Port::Admin => &loaded.admin,
             Port::Peer => &loaded.peer_port,
