@@ -1,0 +1,164 @@
+//! ReceiveMessage: a long poll on the group's queue. The locks of a simple consumer belong to nobody, and end by their time.
+
+use crate::call::{Call, Responses};
+use crate::handles::ReceiptHandle;
+use crate::status::{Answer, Refusal, ok, refusal, require};
+use crate::wire::receive_message_response::Content;
+use crate::wire::{self, Code, FilterType, Resource, SystemProperties};
+use crate::{message, names};
+use futures::{StreamExt, stream};
+use mq_broker::api::Error;
+use mq_broker::auth::Meter;
+use mq_broker::client::credit::PULL_BYTES_MAX;
+use mq_broker::queues::{Condition, Delivery};
+use mq_broker::{Credit, LockOrigin, Locked, QueueDefaults, ResolvedQueue, wall_ms};
+use mq_port::{COPIES, FollowedPartitions, ResponsePermit};
+use mq_types::batch::Record;
+use prost::Message;
+use std::time::Duration;
+use tokio::time::Instant;
+
+const BATCH_MAX_COUNT: i32 = 1_024;
+const INVISIBLE_TIME_MAX: Duration = Duration::from_secs(12 * 3_600);
+/// A poll ends so long before its deadline, to leave time for reading what it has locked.
+const READ_TIME: Duration = Duration::from_millis(500);
+/// The size of a message besides its record.
+const ENVELOPE_BYTES: usize = 1 << 10;
+
+/// The messages of a response, encoded, and the permit for their memory.
+type Received = Option<(Vec<Vec<u8>>, ResponsePermit)>;
+
+/// A request that is checked.
+struct Poll<'call> {
+    call: &'call Call,
+    /// As the client has named it.
+    topic: Resource,
+    count: usize,
+    until: Instant,
+}
+
+pub(crate) fn invisible_ms(duration: Option<prost_types::Duration>) -> Answer<u32> {
+    let duration = duration.and_then(|it| Duration::try_from(it).ok()).filter(|it| *it <= INVISIBLE_TIME_MAX);
+    let problem = || refusal(Code::IllegalInvisibleTime, "a message is invisible for 0 to 12 hours");
+    Ok((duration.ok_or_else(problem)?.as_millis() as u32).max(1))
+}
+
+pub(crate) async fn receive(call: &Call, request: wire::ReceiveMessageRequest) -> Answer<Responses> {
+    let received = call.shared.stopping.run_until_cancelled(poll(call, request)).await.transpose()?.flatten();
+    let status = ok().filter(|_| received.as_ref().is_some_and(|(messages, _)| !messages.is_empty()));
+    let status = status.unwrap_or_else(|| wire::Status {
+        code: Code::MessageNotFound.into(),
+        message: "no new message".to_owned(),
+    });
+    let ((messages, permit), budget) = (received.unzip(), call.budget.clone());
+    // Python's push consumer drops the messages of a response without this time. The permit goes with the last bytes.
+    let last = stream::once(async move {
+        permit.into_iter().for_each(|permit| budget.hand_over(permit));
+        encode(Content::DeliveryTimestamp(message::timestamp(wall_ms())))
+    });
+    Ok(stream::iter([encode(Content::Status(status))])
+        .chain(stream::iter(messages.unwrap_or_default()))
+        .chain(last)
+        .boxed())
+}
+
+fn encode(content: Content) -> Vec<u8> {
+    wire::ReceiveMessageResponse { content: Some(content) }.encode_to_vec()
+}
+
+async fn poll(call: &Call, request: wire::ReceiveMessageRequest) -> Answer<Received> {
+    let named = request.message_queue.and_then(|queue| queue.topic);
+    let (topic, group) = (names::topic(&named)?, names::group(&request.group)?);
+    require(request.batch_size > 0, Code::BadRequest, "batch_size is at least 1")?;
+    let lock_ms = (!request.auto_renew).then(|| invisible_ms(request.invisible_duration)).transpose()?;
+    let wait = request.long_polling_timeout.map_or(Ok(Duration::MAX), Duration::try_from);
+    let wait = wait.map_err(|_| refusal(Code::IllegalPollingTime, "the time of a poll is not negative"))?;
+    let wait = wait.min(Duration::from_millis(call.shared.pool.limits.fetch_wait_ms_max));
+    let until = (Instant::now() + wait).min(call.deadline - READ_TIME);
+    let filter = request.filter_expression.unwrap_or_default();
+    let filter = match filter.r#type() {
+        FilterType::Sql if filter.expression.trim() != "*" => filter.expression.trim_end().to_owned(),
+        _ => Condition::text_for_tags(&filter.expression),
+    };
+    call.wait_for_quota(Meter::BytesOut).await?;
+    let opened = call
+        .broker
+        .queues()
+        .open_filtered((&topic, group), QueueDefaults::RocketMq, &filter, until - Instant::now())
+        .await;
+    let opened = opened.map_err(|error| match error {
+        Error::InvalidRequest { field: "filter", .. } => Refusal::of(&error, Code::IllegalFilterExpression),
+        error => error.into(),
+    });
+    let Some(queue) = opened? else { return Ok(None) };
+    let poll = Poll {
+        call,
+        topic: named.unwrap_or_default(),
+        count: request.batch_size.min(BATCH_MAX_COUNT) as usize,
+        until,
+    };
+    match lock_ms {
+        Some(lock_ms) => poll.of_simple_consumer(&queue, lock_ms).await,
+        None => poll.of_push_consumer(queue, request.attempt_id).await,
+    }
+}
+
+impl Poll<'_> {
+    async fn of_simple_consumer(&self, queue: &ResolvedQueue, lock_ms: u32) -> Answer<Received> {
+        let (queues, mut followed) = (self.call.broker.queues(), FollowedPartitions::default());
+        self.call.budget.follow(queue.topic.partitions.len(), &mut followed)?;
+        let credit = Credit { records: self.count as u64, bytes: PULL_BYTES_MAX };
+        let all = queues
+            .pull(&Vec::from_iter(queue.partitions()), credit, self.until - Instant::now(), lock_ms)
+            .await?;
+        let (permit, mut messages) = (self.memory_for(&all).await, Vec::new());
+        for locked in &all {
+            match permit {
+                Ok(_) => messages.extend(self.messages(locked, queues.read_locked(locked).await, 0)),
+                Err(_) => {
+                    queues
+                        .give_back(&locked.from, locked.deliveries.iter().map(|it| it.token).collect())
+                        .await
+                }
+            }
+        }
+        Ok(Some((messages, permit?)))
+    }
+
+    async fn of_push_consumer(&self, queue: ResolvedQueue, attempt_id: String) -> Answer<Received> {
+        let Call { broker, budget, shared, .. } = self.call;
+        let consumer = shared.push_consumers.open(self.call.client(), queue, broker, budget).await?;
+        let Some(mut turn) = consumer.turn(attempt_id).await else { return Ok(None) };
+        let Some(locked) = turn.next(self.count, self.until).await? else { return Ok(None) };
+        let permit = self.memory_for(std::slice::from_ref(locked)).await?;
+        let messages = self.messages(locked, consumer.subscription.read(locked).await, consumer.number);
+        turn.sent();
+        Ok(Some((messages, permit)))
+    }
+
+    async fn memory_for(&self, all: &[Locked]) -> Answer<ResponsePermit> {
+        let size_bytes: usize =
+            all.iter().map(|it| it.size_bytes() + it.deliveries.len() * ENVELOPE_BYTES).sum();
+        self.call
+            .budget
+            .acquire_in_time(COPIES * size_bytes)
+            .await
+            .map_err(|error| Refusal::counting(&self.call.broker, error))
+    }
+
+    fn messages(&self, locked: &Locked, read: Vec<(Delivery, Record)>, consumer: u64) -> Vec<Vec<u8>> {
+        let origin = LockOrigin::of(&locked.from);
+        let message = |(Delivery { token, .. }, record)| {
+            let system = SystemProperties {
+                receipt_handle: Some(ReceiptHandle { origin, token, consumer }.to_string()),
+                delivery_attempt: Some(token.attempts.saturating_add(1).cast_signed()),
+                ..Default::default()
+            };
+            let position = || {
+                format!("{}{:08X}{:016X}", hex::encode_upper(origin.topic.0), origin.partition, token.offset)
+            };
+            encode(Content::Message(message::of_record(&self.topic, record, system, position)))
+        };
+        read.into_iter().map(message).collect()
+    }
+}
