@@ -1,0 +1,194 @@
+//! PUSH and PUB: reads what has arrived, stores it, and reads again. Meanwhile TCP holds the sender back.
+//!
+//! Nothing is sent to such a socket unasked. If its program has exited, its kernel would answer with a reset, and discard
+//! what it has not sent yet.
+
+use crate::frames::Traffic;
+use crate::handshake::Peer;
+use crate::message::to_record;
+use crate::socket::{End, Input, Output, refused};
+use bytes::{BufMut, BytesMut};
+use futures::future::join_all;
+use mq_broker::auth::Meter;
+use mq_broker::controller::{Topic, TopicConfig};
+use mq_broker::{BrokerSession, ResolvedPartition, wall_ms};
+use mq_port::{Connection, Pool, RequestPermit};
+use mq_types::batch::Record;
+use mq_types::partitioner::partition_for_key;
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::io::ErrorKind;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::AsyncWriteExt;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+/// The most that is read at once: a little less than a batch takes.
+const READ_BYTES_MAX: usize = 960 << 10;
+/// A connection reads this much, and keeps this much of an unfinished message, outside the memory for requests.
+const FREE_BYTES: usize = 32 << 10;
+/// So many frames are stored at once. An empty one has 2 bytes, and about 100 as a record.
+const FRAMES_AT_ONCE_MAX_COUNT: usize = 8_192;
+/// How long the rest of a message that takes of the memory for requests may be in coming.
+const MESSAGE_WAIT: Duration = Duration::from_secs(30);
+/// A sender with heartbeats hears this often from a broker that does not read. Otherwise it would connect again, and lose
+/// what is on its way.
+const PONG_INTERVAL: Duration = Duration::from_millis(100);
+/// How long a connection that is being closed is read from.
+const CLOSING_TIME_MAX: Duration = Duration::from_secs(5);
+
+struct Sender<'a> {
+    broker: &'a BrokerSession,
+    topic: &'a str,
+    pool: &'a Pool,
+    connection: &'a Connection,
+    input: Input,
+    /// The data of the last PING; `None`: the sender has no heartbeats.
+    pings: &'a watch::Sender<Option<Vec<u8>>>,
+    /// Whether the broker waits for the sender, and not the other way round.
+    is_reading: &'a watch::Sender<bool>,
+}
+
+pub(crate) async fn serve(
+    peer: &Peer,
+    (input, mut output): (Input, Output),
+    topic: &str,
+    (pool, connection): (&Pool, &Connection),
+    closing: impl Future<Output = ()>,
+) -> Result<Infallible, End> {
+    peer.ready(&mut output).await?;
+    let (pings, is_reading) = (&watch::Sender::new(None), &watch::Sender::new(true));
+    let writing = async {
+        tokio::pin!(closing);
+        tokio::select! {
+            // A sender that has gone may have left messages to read.
+            _ = send_pongs(&mut output, pings.subscribe(), is_reading.subscribe()) => closing.await,
+            () = &mut closing => {}
+        }
+        // The sender closes its side when it sees this, and keeps its further messages for the next connection.
+        drop(output.socket.shutdown().await);
+        sleep(CLOSING_TIME_MAX).await;
+    };
+    tokio::select! {
+        biased;
+        () = writing => Err(refused("its last messages could not be stored before the connection was closed")),
+        ended = Sender { broker: &peer.broker, topic, pool, connection, input, pings, is_reading }.run() => ended,
+    }
+}
+
+async fn send_pongs(
+    output: &mut Output,
+    mut pings: watch::Receiver<Option<Vec<u8>>>,
+    mut is_reading: watch::Receiver<bool>,
+) -> Result<Infallible, End> {
+    drop(pings.changed().await);
+    loop {
+        output.pong(pings.borrow_and_update().as_deref().unwrap_or_default());
+        output.flush().await?;
+        let held_back = async {
+            drop(is_reading.wait_for(|is_reading| !is_reading).await);
+            sleep(PONG_INTERVAL).await;
+        };
+        tokio::select! {
+            _ = pings.changed() => {}
+            () = held_back => {}
+        }
+    }
+}
+
+impl Sender<'_> {
+    async fn run(mut self) -> Result<Infallible, End> {
+        let (mut memory, mut late_at): (Option<RequestPermit>, _) = (None, Instant::now() + MESSAGE_WAIT);
+        loop {
+            let topic = self.broker.topic(self.topic).map_err(End::Refused)?;
+            let message_bytes_max =
+                (TopicConfig::of(&topic).max_message_bytes as usize).min(self.pool.limits.request_bytes_max);
+            // Most rounds of a slow sender need no permit.
+            let mut outcome = self.read(FREE_BYTES);
+            if memory.is_none() && self.held_bytes() >= FREE_BYTES {
+                memory = Some(
+                    self.pool
+                        .request_budget
+                        .acquire(self.connection, message_bytes_max + 2 * READ_BYTES_MAX)
+                        .await,
+                );
+                late_at = Instant::now() + MESSAGE_WAIT;
+            }
+            if memory.is_some() {
+                outcome = outcome.and_then(|()| self.read(READ_BYTES_MAX - FREE_BYTES));
+            }
+            while self.store_some(&topic, message_bytes_max).await? {
+                late_at = Instant::now() + MESSAGE_WAIT;
+            }
+            outcome?;
+            if self.held_bytes() < FREE_BYTES {
+                (self.input.buffer, memory) = (BytesMut::from(&self.input.buffer[..]), None);
+            }
+            self.broker.wait_for_quota(Meter::BytesIn).await;
+            self.until_readable(memory.as_ref().map(|_| late_at)).await?;
+        }
+    }
+
+    fn held_bytes(&self) -> usize {
+        self.input.buffer.len() + self.input.decoder.held_bytes()
+    }
+
+    async fn until_readable(&self, late_at: Option<Instant>) -> Result<(), End> {
+        self.is_reading.send_replace(true);
+        let readable = self.input.socket.readable();
+        let waited = match late_at {
+            Some(late_at) => timeout_at(late_at, readable).await,
+            None => timeout(Duration::MAX, readable).await,
+        };
+        self.is_reading.send_replace(false);
+        tokio::task::consume_budget().await;
+        Ok(waited.map_err(|_| refused("the rest of a message has not come within 30 s"))??)
+    }
+
+    /// Reads what has arrived, up to so many bytes.
+    fn read(&mut self, bytes_max: usize) -> Result<(), End> {
+        self.input.buffer.reserve(bytes_max);
+        let mut room = (&mut self.input.buffer).limit(bytes_max);
+        while room.has_remaining_mut() {
+            match self.input.socket.try_read_buf(&mut room) {
+                Err(error) if error.kind() == ErrorKind::WouldBlock => break,
+                Ok(0) | Err(_) => return Err(End::Closed),
+                Ok(_) => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Stores complete messages, also those before a bad frame. Returns whether there were any.
+    async fn store_some(&mut self, topic: &Arc<Topic>, message_bytes_max: usize) -> Result<bool, End> {
+        let (count, now_ms) = (topic.partitions.len() as u32, wall_ms());
+        // The messages of a connection that have no key keep their order.
+        let keyless = partition_for_key(&self.connection.session.address.port().to_be_bytes(), count).0;
+        let (mut by_partition, mut frames_count, mut decoded) =
+            (BTreeMap::<u32, Vec<Record>>::new(), 0, Ok(()));
+        while frames_count < FRAMES_AT_ONCE_MAX_COUNT && decoded.is_ok() {
+            match self.input.decoder.decode(&mut self.input.buffer, message_bytes_max) {
+                Ok(Some(Traffic::Message(frames))) => {
+                    frames_count += frames.len();
+                    let record = to_record(frames, now_ms);
+                    let partition =
+                        record.key.as_ref().map_or(keyless, |key| partition_for_key(key, count).0);
+                    by_partition.entry(partition).or_default().push(record);
+                }
+                Ok(Some(Traffic::Command(name, data))) if name == "PING" => {
+                    drop(self.pings.send_replace(Some(data.to_vec())))
+                }
+                Ok(Some(Traffic::Command(..))) => {}
+                Ok(None) => break,
+                Err(bad) => decoded = Err(bad),
+            }
+        }
+        let publishing = self.broker.publishing();
+        let store = |(partition, records): (u32, Vec<Record>)| async move {
+            publishing.store_in_order(&ResolvedPartition::of(topic, partition.into())?, &records).await
+        };
+        join_all(by_partition.into_iter().map(store)).await.into_iter().collect::<Result<(), _>>()?;
+        Ok(decoded.map(|()| frames_count > 0)?)
+    }
+}
