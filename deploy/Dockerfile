@@ -19,7 +19,7 @@ ENV MQ_DEFAULT__BROKER__DATA_DIR=/data \
     MQ_DEFAULT__ADMIN__LISTEN=0.0.0.0:9652 \
     MQ_DEFAULT__SECURITY__ALLOW_INSECURE_LISTENERS=true
 VOLUME /data
-EXPOSE 5672 9092 9650 9651 9652
+EXPOSE 5672 8081 9092 9650 9651 9652
 
 HEALTHCHECK --interval=5s --timeout=5s --start-period=5m CMD ["mqctl", "healthcheck", "--local", "/data"]
 ENTRYPOINT ["mqd"]

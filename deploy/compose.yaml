@@ -14,6 +14,7 @@ x-broker: &broker
     # containers have another.
     MQ__KAFKA__LISTEN: 0.0.0.0:9092,0.0.0.0:29092
     MQ__AMQP__LISTEN: 0.0.0.0:5672
+    MQ__ROCKETMQ__LISTEN: 0.0.0.0:8081
     MQ__PEER__LISTEN: 0.0.0.0:9651
     MQ__PEER__SEEDS: mq1:9651,mq2:9651,mq3:9651
     # The volumes are on one file system, where each broker's syncfs would wait for the writes of all.
@@ -28,19 +29,19 @@ services:
     <<: *broker
     command: >-
       --broker-id 1 --grpc-advertise mq1:9650 --peer-advertise mq1:9651 --kafka-advertise 127.0.0.1:9092,mq1:29092
-    ports: ["127.0.0.1:9650:9650", "127.0.0.1:9652:9652", "127.0.0.1:9092:9092", "127.0.0.1:5672:5672"]
+    ports: ["127.0.0.1:9650:9650", "127.0.0.1:9652:9652", "127.0.0.1:9092:9092", "127.0.0.1:5672:5672", "127.0.0.1:8081:8081"]
     volumes: ["mq1:/data"]
   mq2:
     <<: *broker
     command: >-
       --broker-id 2 --grpc-advertise mq2:9650 --peer-advertise mq2:9651 --kafka-advertise 127.0.0.1:9093,mq2:29092
-    ports: ["127.0.0.1:9660:9650", "127.0.0.1:9662:9652", "127.0.0.1:9093:9092", "127.0.0.1:5673:5672"]
+    ports: ["127.0.0.1:9660:9650", "127.0.0.1:9662:9652", "127.0.0.1:9093:9092", "127.0.0.1:5673:5672", "127.0.0.1:8082:8081"]
     volumes: ["mq2:/data"]
   mq3:
     <<: *broker
     command: >-
       --broker-id 3 --grpc-advertise mq3:9650 --peer-advertise mq3:9651 --kafka-advertise 127.0.0.1:9094,mq3:29092
-    ports: ["127.0.0.1:9670:9650", "127.0.0.1:9672:9652", "127.0.0.1:9094:9092", "127.0.0.1:5674:5672"]
+    ports: ["127.0.0.1:9670:9650", "127.0.0.1:9672:9652", "127.0.0.1:9094:9092", "127.0.0.1:5674:5672", "127.0.0.1:8083:8081"]
     volumes: ["mq3:/data"]
 
   prometheus:

@@ -96,6 +96,12 @@ pub(crate) struct Serve {
     /// The addresses for RabbitMQ's clients, usually 127.0.0.1:5672 [default: none].
     #[arg(long, value_name = "ADDR,…")]
     amqp_listen: Option<String>,
+    /// The addresses for RocketMQ 5's clients, usually 127.0.0.1:8081 [default: none].
+    #[arg(long, value_name = "ADDR,…")]
+    rocketmq_listen: Option<String>,
+    /// The addresses for ZeroMQ's sockets with their topics, such as 127.0.0.1:5557=jobs [default: none].
+    #[arg(long, value_name = "ADDR=TOPIC,…")]
+    zeromq_listen: Option<String>,
     /// The address for other brokers [default: 127.0.0.1:9651].
     #[arg(long, value_name = "ADDR")]
     peer_listen: Option<String>,
@@ -130,12 +136,14 @@ pub(crate) struct Serve {
 
 impl Serve {
     /// Flags that set a configuration key: the flag, the key, and the value if given.
-    pub(crate) fn settings(&self) -> [(&'static str, &'static str, Option<&str>); 12] {
+    pub(crate) fn settings(&self) -> [(&'static str, &'static str, Option<&str>); 14] {
         [
             ("--data-dir", "broker.data_dir", self.data_dir.as_deref()),
             ("--grpc-listen", "grpc.listen", self.grpc_listen.as_deref()),
             ("--kafka-listen", "kafka.listen", self.kafka_listen.as_deref()),
             ("--amqp-listen", "amqp.listen", self.amqp_listen.as_deref()),
+            ("--rocketmq-listen", "rocketmq.listen", self.rocketmq_listen.as_deref()),
+            ("--zeromq-listen", "zeromq.listen", self.zeromq_listen.as_deref()),
             ("--kafka-advertise", "kafka.advertise", self.kafka_advertise.as_deref()),
             ("--peer-listen", "peer.listen", self.peer_listen.as_deref()),
             ("--grpc-advertise", "grpc.advertise", self.grpc_advertise.as_deref()),

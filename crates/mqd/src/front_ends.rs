@@ -52,6 +52,8 @@ front_ends! {
     |config, exchanges|
     kafka: "Kafka" = mq_kafka::Kafka { auto_create_topics: config.kafka.auto_create_topics };
     amqp: "AMQP" = mq_amqp::Amqp { virtual_hosts: config.amqp.vhosts.clone(), exchanges, ..Default::default() };
+    rocketmq: "RocketMQ" = mq_rocketmq::RocketMq { auto_create_topics: config.rocketmq.auto_create_topics };
+    zeromq: "ZeroMQ" = mq_zmtp::ZeroMq { topics: config.zeromq.listen.iter().map(|it| it.topic.clone()).collect() };
 }
 
 /// A front end that has its ports, and does not serve them yet.
@@ -68,13 +70,13 @@ pub(crate) struct Bound {
 impl Bound {
     async fn to(
         section: &str,
-        wanted: &[SocketAddr],
+        wanted: &[impl Clone + Into<SocketAddr>],
         name: &'static str,
         front_end: impl FrontEnd + 'static,
     ) -> anyhow::Result<Bound> {
         let (mut listeners, mut addresses) = (Vec::new(), Vec::new());
         for address in wanted {
-            let (listener, address) = bind(&format!("{section}.listen"), *address).await?;
+            let (listener, address) = bind(&format!("{section}.listen"), address.clone().into()).await?;
             listeners.push(listener);
             addresses.push(address);
         }

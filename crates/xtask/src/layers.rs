@@ -31,6 +31,8 @@ const TABLE: &[(u8, &str, Imports)] = &[
     (7, "mq-grpc", Only(&["mq-broker", "mq-exchanges", "mq-findings", "mq-port", "mq-types", "mq-proto"])),
     (7, "mq-kafka", Only(&["mq-broker", "mq-kafka-wire", "mq-port", "mq-types"])),
     (7, "mq-amqp", Only(&["mq-amqp-wire", "mq-broker", "mq-exchanges", "mq-port", "mq-types"])),
+    (7, "mq-rocketmq", Only(&["mq-broker", "mq-port", "mq-proto", "mq-types"])),
+    (7, "mq-zmtp", Only(&["mq-broker", "mq-port", "mq-types"])),
     (7, "mq-testkit", Only(&["mq-broker", "mq-exchanges", "mq-port", "mq-types"])),
     (6, "mq-port", Only(&["mq-broker"])),
     (6, "mq-exchanges", Only(&["mq-amqp-wire", "mq-auth", "mq-broker", "mq-types"])),

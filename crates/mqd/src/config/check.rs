@@ -3,14 +3,27 @@
 use super::{LoadedConfig, Source};
 
 impl LoadedConfig {
+    /// ZeroMQ's sockets have no TLS, so certificates do not protect their ports.
+    fn check_plain_ports(&self, problems: &mut Vec<String>) {
+        let exposed = self.config.zeromq.listen.iter().find(|port| !port.address.ip().is_loopback());
+        if let Some(port) = exposed.filter(|_| !self.config.security.allow_insecure_listeners) {
+            problems.push(format!(
+                "{}: zeromq.listen has {}, which other machines may reach, and ZeroMQ has no TLS. Listen on 127.0.0.1; or, \
+                 where the network itself keeps strangers out, set security.allow_insecure_listeners = true",
+                self.source("zeromq.listen"), port.address
+            ));
+        }
+    }
+
     /// Checks rules that involve several keys.
     pub(super) fn check(&self, problems: &mut Vec<String>) {
         let config = &self.config;
         let requires_tls = !config.tls.dir.is_empty() && !config.tls.allow_plaintext;
         let may_be_exposed = requires_tls || config.security.allow_insecure_listeners;
+        self.check_plain_ports(problems);
         let listeners = config.listeners();
         for (number, &(key, address)) in listeners.iter().enumerate() {
-            if !address.ip().is_loopback() && !may_be_exposed {
+            if !address.ip().is_loopback() && !may_be_exposed && key != "zeromq.listen" {
                 let at = self.source(key);
                 problems.push(format!(
                     "{at}: {key} is {address}, which other machines may reach, and TLS is not required. Listen on \

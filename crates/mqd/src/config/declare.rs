@@ -61,6 +61,7 @@ pub(super) mod value {
     pub(crate) use std::time::Duration;
 
     pub(crate) type Addresses = Vec<Address>;
+    pub(crate) type TopicPorts = Vec<crate::config::key::TopicPort>;
     pub(crate) type Size = u64;
     pub(crate) type Number = u32;
     pub(crate) type Bool = bool;

@@ -49,11 +49,26 @@ impl fmt::Display for RawValue {
     }
 }
 
+/// A port that serves one topic, written as `ADDRESS=TOPIC`.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct TopicPort {
+    pub(crate) address: SocketAddr,
+    pub(crate) topic: String,
+}
+
+impl From<TopicPort> for SocketAddr {
+    fn from(port: TopicPort) -> SocketAddr {
+        port.address
+    }
+}
+
 /// The field of [`Config`] that a key sets, with the type and range of its values.
 pub(crate) enum Field {
     Address(fn(&mut Config) -> &mut SocketAddr),
     /// A list, or a text with commas.
     Addresses(fn(&mut Config) -> &mut Vec<SocketAddr>),
+    /// A list, or a text with commas.
+    TopicPorts(fn(&mut Config) -> &mut Vec<TopicPort>),
     /// A number of bytes.
     Size(fn(&mut Config) -> &mut u64, RangeInclusive<u64>),
     Duration(fn(&mut Config) -> &mut Duration, RangeInclusive<Duration>),
@@ -84,6 +99,7 @@ impl Field {
         match self {
             Field::Address(field) => fill(field(config), text(raw).and_then(|text| text.parse().ok())),
             Field::Addresses(field) => fill(field(config), each(raw, |text| text.parse().ok())),
+            Field::TopicPorts(field) => fill(field(config), each(raw, topic_port)),
             Field::Size(field, range) => fill(field(config), size(raw).filter(|size| range.contains(size))),
             Field::Duration(field, range) => {
                 let span = text(raw).and_then(|text| mq_notation::time::parse_duration(text).ok());
@@ -129,6 +145,9 @@ impl Field {
                     "up to {ENDPOINTS_MAX} IP addresses with ports, such as \"127.0.0.1:9092,[::1]:9092\""
                 )
             }
+            Field::TopicPorts(_) => format!(
+                "up to {ENDPOINTS_MAX} IP addresses with ports and topics, such as \"127.0.0.1:5557=jobs\""
+            ),
             Field::Size(_, range) => {
                 let (from, to) = (show_size(*range.start()), show_size(*range.end()));
                 format!("a size from {from} to {to}, such as \"64KiB\", \"16MiB\" or a number of bytes")
@@ -180,6 +199,10 @@ impl Field {
             Field::Text(field) | Field::Endpoint(field) => quoted(field(config)),
             Field::Addresses(field) => {
                 toml::Value::from(Vec::from_iter(field(config).iter().map(SocketAddr::to_string))).to_string()
+            }
+            Field::TopicPorts(field) => {
+                let ports = field(config).iter().map(|port| format!("{}={}", port.address, port.topic));
+                toml::Value::from(Vec::from_iter(ports)).to_string()
             }
             Field::Names(field)
             | Field::Endpoints(field)
@@ -255,6 +278,12 @@ fn list(raw: &RawValue) -> Option<Vec<&str>> {
 /// Parses each value of a list.
 fn each<T>(raw: &RawValue, parse: impl Fn(&str) -> Option<T>) -> Option<Vec<T>> {
     list(raw)?.into_iter().map(parse).collect()
+}
+
+fn topic_port(text: &str) -> Option<TopicPort> {
+    let (address, topic) =
+        text.split_once('=').filter(|(_, topic)| mq_types::name::check_topic_name(topic).is_ok())?;
+    Some(TopicPort { address: address.parse().ok()?, topic: topic.to_owned() })
 }
 
 fn names(raw: &RawValue) -> Option<Vec<String>> {

@@ -23,11 +23,13 @@ mod log;
 mod oidc;
 mod peer;
 mod retention;
+mod rocketmq;
 mod scrub;
 mod security;
 mod telemetry;
 mod tls;
 mod topic_defaults;
+mod zeromq;
 
 /// Declares the sections, in the order in which they are printed.
 macro_rules! sections {
@@ -45,7 +47,7 @@ macro_rules! sections {
 }
 
 sections! {
-    broker grpc kafka amqp peer admin http limits topic_defaults cluster groups
+    broker grpc kafka amqp rocketmq zeromq peer admin http limits topic_defaults cluster groups
     retention log compaction scrub telemetry security tls oidc audit
 }
 
@@ -58,6 +60,9 @@ impl Config {
                 Field::Address(field) => always.push((key.name, *field(&mut config))),
                 Field::Addresses(field) => {
                     optional.extend(field(&mut config).iter().map(|at| (key.name, *at)));
+                }
+                Field::TopicPorts(field) => {
+                    optional.extend(field(&mut config).iter().map(|port| (key.name, port.address)))
                 }
                 _ => unreachable!("{} is declared as an address, or as a list of them", key.name),
             }

@@ -17,6 +17,7 @@ const PASSED_ON: &[(&str, &str)] = &[
     ("kafka.advertise", "mq.example.org:9092"),
     ("kafka.auto_create_topics", "false"),
     ("amqp.vhosts", "/,staging"),
+    ("rocketmq.auto_create_topics", "false"),
     ("peer.advertise", "mq.example.org:9651"),
     ("peer.seeds", "a:1,b:1"),
     ("peer.catch_up_bytes_per_second", "1MiB"),
@@ -79,11 +80,13 @@ const PASSED_ON: &[(&str, &str)] = &[
     ("oidc.console_origins", "https://token.example"),
 ];
 /// Keys that `mqd` uses itself. They are tested with the process and the configuration.
-const USED_BY_MQD: [&str; 14] = [
+const USED_BY_MQD: [&str; 16] = [
     "broker.stop_timeout",
     "grpc.listen",
     "kafka.listen",
     "amqp.listen",
+    "rocketmq.listen",
+    "zeromq.listen",
     "peer.listen",
     "admin.listen",
     "telemetry.level",
