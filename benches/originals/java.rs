@@ -1,4 +1,4 @@
-//! Installs Kafka's jars, and runs its tools and our own Java programs.
+//! Installs jars, and runs their tools and our own Java programs.
 
 use anyhow::{Context, Result, ensure};
 use std::path::{Path, PathBuf};
@@ -12,16 +12,16 @@ pub(crate) struct Java {
 }
 
 impl Java {
-    pub(crate) fn install(installed: PathBuf) -> Result<Java> {
+    /// `directory` has the `pom.xml` and these programs.
+    pub(crate) fn install(directory: &str, programs: &[&str], installed: PathBuf) -> Result<Java> {
+        let sources = Path::new(SOURCES).join(directory);
         let mut maven = Command::new("mvn");
-        maven
-            .args(["--quiet", "dependency:copy-dependencies", "--file"])
-            .arg(Path::new(SOURCES).join("pom.xml"));
+        maven.args(["--quiet", "dependency:copy-dependencies", "--file"]).arg(sources.join("pom.xml"));
         maven.arg(format!("-DoutputDirectory={}", installed.display()));
         output_of(maven.arg(format!("-DmarkersDirectory={}", installed.display())))?;
         let mut javac = Command::new("javac");
         javac.args(["-proc:none", "--class-path"]).arg(installed.join("*")).arg("-d").arg(&installed);
-        output_of(javac.current_dir(SOURCES).args(["Copy.java", "Latency.java"]))?;
+        output_of(javac.current_dir(sources).args(programs))?;
         Ok(Java { installed })
     }
 
@@ -37,7 +37,7 @@ impl Java {
         output_of(self.command().args(words.split_whitespace()))
     }
 
-    fn command(&self) -> Command {
+    pub(crate) fn command(&self) -> Command {
         let mut java = Command::new("java");
         java.args(["-Xmx1g", "--class-path"]).arg(format!("{0}:{0}/*", self.installed.display()));
         java

@@ -1,4 +1,4 @@
-//! Measures mq by turns with Kafka and RabbitMQ, which it installs and starts.
+//! Measures mq by turns with Kafka and RabbitMQ, which it installs and starts, and with RocketMQ.
 //!
 //! The README of the benchmarks explains the figures.
 
@@ -7,8 +7,10 @@ mod java;
 mod latency;
 mod pair;
 mod reading;
+mod rocketmq;
 mod turns;
 mod writing;
+mod zeromq;
 
 use anyhow::{Context, Result};
 use mq_benches::bench::{self, Run};
@@ -38,7 +40,15 @@ fn main() -> Result<()> {
     bench::main("originals", |run| {
         let mut entries = beside_kafka(run, 1, &ONE_BROKER)?;
         entries.extend(beside_kafka(run, BROKERS, &THREE_BROKERS)?);
-        entries.extend(measure_each(run, 1, &[("AMQP: publish to ack", amqp::measure)])?);
+        entries.extend(measure_each(
+            run,
+            1,
+            &[
+                ("AMQP: publish to ack", amqp::measure),
+                ("RocketMQ: send to delivery", rocketmq::measure),
+                ("ZeroMQ: PUSH to PULL", zeromq::measure),
+            ],
+        )?);
         Ok(entries)
     })
 }

@@ -36,7 +36,8 @@ pub(crate) struct Side {
 
 impl<'run> Pair<'run> {
     pub(crate) fn start(run: &'run Run, mqd: &Path, brokers_count: usize) -> Result<Pair<'run>> {
-        let java = Java::install(run.target.join("tmp/originals/benches"))?;
+        let java =
+            Java::install(".", &["Copy.java", "Latency.java"], run.target.join("tmp/originals/benches"))?;
         let majority = brokers_count / 2 + 1;
         let settings = format!(
             "log.flush.interval.messages=1\n\
@@ -118,13 +119,17 @@ impl<'run> Pair<'run> {
     }
 
     pub(crate) fn mqctl_bench(&self, words: &str, records: Records) -> Result<Round> {
-        let mut mqctl = Command::new(self.cluster.program.with_file_name("mqctl"));
-        mqctl.args(["--brokers", &self.cluster.brokers[0].grpc.to_string(), "bench"]).args(words.split(' '));
-        mqctl.args(["-n", &records.count.to_string(), "-q", "-o", "json"]);
-        Round::of(&self.mq.processes, records, || {
-            let report: serde_json::Value = serde_json::from_str(&output_of(&mut mqctl)?)?;
-            ensure!(report["records"] == records.count, "expected {} records: {report}", records.count);
-            report["records_per_second"].as_f64().context("mqctl has printed no rate")
-        })
+        mqctl_bench(&self.cluster, words, records)
     }
+}
+
+pub(crate) fn mqctl_bench(cluster: &Cluster, words: &str, records: Records) -> Result<Round> {
+    let mut mqctl = Command::new(cluster.program.with_file_name("mqctl"));
+    mqctl.args(["--brokers", &cluster.brokers[0].grpc.to_string(), "bench"]).args(words.split(' '));
+    mqctl.args(["-n", &records.count.to_string(), "-q", "-o", "json"]);
+    Round::of(&cluster.process_ids(), records, || {
+        let report: serde_json::Value = serde_json::from_str(&output_of(&mut mqctl)?)?;
+        ensure!(report["records"] == records.count, "expected {} records: {report}", records.count);
+        report["records_per_second"].as_f64().context("mqctl has printed no rate")
+    })
 }

@@ -180,7 +180,7 @@ impl Mqd {
     /// # Errors
     /// The broker does not start.
     pub fn restart_with_amqp(&mut self) -> Result<SocketAddr> {
-        self.restart_listening("--amqp-listen")
+        self.restart_listening("--amqp-listen", "")
     }
 
     /// The same for Kafka's protocol.
@@ -188,13 +188,17 @@ impl Mqd {
     /// # Errors
     /// The broker does not become ready.
     pub fn restart_with_kafka(&mut self) -> Result<SocketAddr> {
-        self.restart_listening("--kafka-listen")
+        self.restart_listening("--kafka-listen", "")
     }
 
-    fn restart_listening(&mut self, flag: &str) -> Result<SocketAddr> {
+    /// The same for any port, whose flag gets the address and then `suffix`.
+    ///
+    /// # Errors
+    /// The broker does not become ready.
+    pub fn restart_listening(&mut self, flag: &str, suffix: &str) -> Result<SocketAddr> {
         let address = free_address();
         self.kill()?;
-        self.command.args([flag, &address.to_string()]);
+        self.command.args([flag, &format!("{address}{suffix}")]);
         self.start_again()?;
         retry(|| self.is_ready().then_some(address).context("the broker is not ready"))
     }
