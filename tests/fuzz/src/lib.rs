@@ -5,6 +5,7 @@
 
 pub mod amqp_frames;
 pub mod batch_decoder;
+pub mod condition;
 /// A program's modules cannot be imported, so the source is included.
 #[path = "../../../crates/mqd/src/config/mod.rs"]
 #[cfg_attr(not(test), expect(dead_code, reason = "the program uses all of it"))]
@@ -17,9 +18,11 @@ mod live_broker;
 pub mod log_operations;
 pub mod peer_message;
 mod recovered;
+pub mod rocketmq_texts;
 pub mod segment_recovery;
 pub mod state_log;
 mod written;
+pub mod zmtp_frames;
 
 use std::path::{Path, PathBuf};
 
@@ -35,7 +38,7 @@ pub struct Target {
 }
 
 /// All fuzz targets.
-pub const TARGETS: [Target; 8] = [
+pub const TARGETS: [Target; 11] = [
     Target { name: "batch_decoder", check: batch_decoder::check, seeds: batch_decoder::seeds },
     Target { name: "segment_recovery", check: segment_recovery::check, seeds: segment_recovery::seeds },
     Target { name: "state_log", check: state_log::check, seeds: state_log::seeds },
@@ -44,6 +47,9 @@ pub const TARGETS: [Target; 8] = [
     Target { name: "peer_message", check: peer_message::check, seeds: peer_message::seeds },
     Target { name: "amqp_frames", check: amqp_frames::check, seeds: amqp_frames::seeds },
     Target { name: "kafka_request", check: kafka_request::check, seeds: kafka_request::seeds },
+    Target { name: "condition", check: condition::check, seeds: condition::seeds },
+    Target { name: "rocketmq_texts", check: rocketmq_texts::check, seeds: rocketmq_texts::seeds },
+    Target { name: "zmtp_frames", check: zmtp_frames::check, seeds: zmtp_frames::seeds },
 ];
 
 impl Target {

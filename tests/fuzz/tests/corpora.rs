@@ -77,3 +77,8 @@ fn the_corpus_of_the_amqp_frames_passes() {
 fn the_corpus_of_the_kafka_request_passes() {
     run("kafka_request");
 }
+
+#[test]
+fn the_corpora_of_filters_handles_and_zmtp_pass() {
+    ["condition", "rocketmq_texts", "zmtp_frames"].into_iter().for_each(run);
+}
