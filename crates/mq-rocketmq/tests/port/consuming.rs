@@ -1,0 +1,82 @@
+//! When a lock ends, and what its receipt handle is worth then.
+
+use crate::client::{Client, named, seconds, start, system};
+use mq_rocketmq::wire::{Code, ReceiveMessageRequest, SystemProperties};
+
+fn push(client: &Client, attempt_id: &str) -> ReceiveMessageRequest {
+    ReceiveMessageRequest {
+        auto_renew: true,
+        invisible_duration: None,
+        attempt_id: attempt_id.to_owned(),
+        ..client.poll()
+    }
+}
+
+#[tokio::test]
+async fn every_lasting_failure_of_an_ack_has_the_code_that_ends_its_retries() {
+    let (server, client) = start().await;
+    client.send("a", Default::default()).await;
+    let first = client.receive(client.poll()).await;
+    assert_eq!(client.change_duration(system(&first).receipt_handle(), seconds(0)).await, Code::Ok);
+    let second = client.receive(client.poll()).await;
+    let (expired, held) = (system(&first).receipt_handle(), system(&second).receipt_handle());
+    assert_eq!(system(&second).delivery_attempt(), 2);
+    let other = Client { group: named("other"), ..client.clone() };
+    other.receive(other.poll()).await;
+    assert_eq!(
+        [client.ack(expired).await, client.ack("00-0").await, other.ack(held).await],
+        [Code::InvalidReceiptHandle; 3]
+    );
+    assert_eq!([client.ack(held).await, client.ack(held).await], [Code::Ok; 2]);
+    let administrator = server.administrator();
+    administrator.queues().delete(&administrator.queues().find("t", "g").unwrap()).await.unwrap();
+    assert_eq!(client.ack(held).await, Code::InvalidReceiptHandle);
+}
+
+#[tokio::test]
+async fn a_push_consumer_that_repeats_a_poll_gets_its_messages_again() {
+    let (_server, client) = start().await;
+    client.send("a", Default::default()).await;
+    client.receive(push(&client, "lost")).await;
+    let again = client.receive(push(&client, "lost")).await;
+    assert_eq!((&again.body[..], system(&again).delivery_attempt()), (&b"a"[..], 1));
+    client.send("b", Default::default()).await;
+    assert_eq!(client.receive(push(&client, "next")).await.body, "b");
+}
+
+#[tokio::test]
+async fn the_locks_of_a_push_consumer_end_with_its_connection_or_its_farewell() {
+    let (server, client) = start().await;
+    client.send("a", Default::default()).await;
+    let leaving = server.connect().await;
+    leaving.receive(push(&leaving, "")).await;
+    drop(leaving);
+    client.receive(push(&client, "")).await;
+    client.status("NotifyClientTermination", ()).await;
+    assert_eq!(system(&client.receive(client.poll()).await).delivery_attempt(), 3);
+}
+
+#[tokio::test]
+async fn a_push_consumer_that_stops_polling_keeps_what_it_has_and_holds_up_nothing_else() {
+    let (server, client) = start().await;
+    client.send("held", Default::default()).await;
+    client.send("fetched ahead", Default::default()).await;
+    let busy = server.connect().await;
+    let held = busy.receive(push(&busy, "")).await;
+    let other = client.receive(client.poll()).await;
+    assert_eq!((&other.body[..], system(&other).delivery_attempt()), (&b"fetched ahead"[..], 1));
+    assert_eq!(busy.change_duration(system(&held).receipt_handle(), None).await, Code::Ok);
+    assert_eq!(busy.receive(push(&busy, "")).await.body, "held");
+}
+
+#[tokio::test]
+async fn a_dead_letter_waits_until_somebody_asks_and_keeps_its_fields() {
+    let (_server, client) = start().await;
+    client.send("poison", SystemProperties { tag: Some("air".into()), ..Default::default() }).await;
+    assert_eq!(client.reject(system(&client.receive(client.poll()).await).receipt_handle()).await, Code::Ok);
+    let inspector = Client { topic: named("%DLQ%g"), group: named("inspectors"), ..client };
+    assert_eq!(inspector.route().await, Code::Ok);
+    let dead = inspector.receive(inspector.poll()).await;
+    let origin = system(&dead).dead_letter_queue.as_ref().unwrap();
+    assert_eq!([system(&dead).tag(), &origin.topic, &origin.message_id], ["air", "t", "ID"]);
+}

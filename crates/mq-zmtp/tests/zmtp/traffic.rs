@@ -1,0 +1,98 @@
+//! What is stored and delivered, and what ends a connection.
+
+use crate::socket::{Server, Socket, greeting, socket_type};
+
+#[tokio::test]
+async fn a_worker_that_goes_loses_only_what_it_has_confirmed() {
+    let server = Server::start().await;
+    let address = server.listen("t").await;
+    let (mut push, mut first) =
+        (Socket::connect(address, "PUSH").await, Socket::connect(address, "PULL").await);
+    push.send("confirmed").await;
+    assert_eq!(first.receive().await, "confirmed");
+    first.confirm().await;
+    first.ping().await;
+    let messages = ["", "|", "key|value", "key|a||b|value", &"large".repeat(150_000)];
+    for message in messages {
+        push.send(message).await;
+        assert!(first.receive().await == message);
+    }
+    drop(first);
+    let mut second = Socket::connect(address, "PULL").await;
+    for message in messages {
+        assert!(second.receive().await == message);
+    }
+}
+
+#[tokio::test]
+async fn a_worker_that_confirms_nothing_leaves_the_rest_to_others() {
+    let server = Server::start().await;
+    let address = server.listen("t").await;
+    let (mut push, mut busy) =
+        (Socket::connect(address, "PUSH").await, Socket::connect(address, "PULL").await);
+    for number in 0..300 {
+        push.send(&number.to_string()).await;
+    }
+    for number in 0..256 {
+        assert_eq!(busy.receive().await, number.to_string());
+    }
+    assert_eq!(Socket::connect(address, "PULL").await.receive().await, "256");
+}
+
+#[tokio::test]
+async fn subscriptions_are_a_set_of_prefixes_in_either_form() {
+    let server = Server::start().await;
+    let address = server.listen("t").await;
+    assert_eq!(Socket::connect(address, "XPUB").await.expect("SUBSCRIBE").await, "");
+    let mut publisher = Socket::connect(address, "old PUB").await;
+    assert_eq!(publisher.receive().await, "\x01");
+    let (mut new, mut old) =
+        (Socket::connect(address, "SUB").await, Socket::connect(address, "old XSUB").await);
+    for (is_new, prefix) in [(true, "a"), (true, "abc"), (true, "b"), (true, "b"), (false, "b")] {
+        new.command(if is_new { "SUBSCRIBE" } else { "CANCEL" }, prefix.as_bytes()).await;
+        old.send(&format!("{}{prefix}", char::from(u8::from(is_new)))).await;
+    }
+    tokio::join!(new.ping(), old.ping());
+    for message in ["b", "", "abd", "c|a", "abc|x"] {
+        publisher.send(message).await;
+    }
+    for subscriber in [&mut new, &mut old] {
+        assert_eq!([subscriber.receive().await, subscriber.receive().await], ["abd", "abc|x"]);
+    }
+    for number in 0..1_023 {
+        new.command("SUBSCRIBE", number.to_string().as_bytes()).await;
+    }
+    assert_eq!(new.next().await, None);
+}
+
+#[tokio::test]
+async fn a_bad_frame_ends_its_connection_and_the_messages_before_it_are_stored() {
+    let server = Server::start().await;
+    let address = server.listen("t").await;
+    let mut worker = Socket::connect(address, "PULL").await;
+    Socket::connect(address, "PUSH").await.write(b"\x01\x0aunfinished\0\x09val").await;
+    for bad in [
+        &b"\x02\xff\xff\xff\xff\xff\xff\xff\xff"[..],
+        b"\x06\0\0\0\0\0\x10\0\0",
+        b"\x80\0",
+        b"\x04\0",
+        &[1, 0].repeat(1_025),
+    ] {
+        let mut push = Socket::connect(address, "PUSH").await;
+        push.write(&[b"\0\x06before", bad, b"\0\x05after"].concat()).await;
+        assert_eq!((push.next().await, worker.receive().await.as_str()), (None, "before"));
+    }
+}
+
+#[tokio::test]
+async fn other_versions_mechanisms_and_types_are_refused() {
+    let server = Server::start().await;
+    let address = server.listen("t").await;
+    for bad in [&b"GET / HTTP/1.1\r\n"[..], b"\xff\0\0\0\0\0\0\0\x01\x7f\x01", &greeting(1, "CURVE")] {
+        assert!(Socket::greet(address, bad).await.is_none());
+    }
+    let mut request = Socket::greet(address, &greeting(1, "NULL")).await.unwrap();
+    request.command("READY", &socket_type("REQ")).await;
+    assert!(request.expect("ERROR").await[1..].starts_with(b"mq serves only PUSH"));
+    assert!(server.administrator().topic("t").is_err());
+}
