@@ -5,6 +5,7 @@ mod copies;
 mod credit;
 mod dead_paths;
 mod discards;
+mod filters;
 mod headers;
 mod limits;
 mod returns;

@@ -12,17 +12,20 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
 /// The calls that are served. Each is tested in the file of its service. All others are not built yet.
-const SERVED: [&str; 80] = [
+const SERVED: [&str; 87] = [
     "AccessService/AddRules",
     "AccessService/AlterUser",
+    "AccessService/CreateAccessKey",
     "AccessService/CreateRole",
     "AccessService/CreateTicket",
     "AccessService/CreateUser",
+    "AccessService/DeleteAccessKey",
     "AccessService/DeleteRole",
     "AccessService/DeleteUser",
     "AccessService/DescribeAccess",
     "AccessService/DescribeSession",
     "AccessService/ExplainAccess",
+    "AccessService/ListAccessKeys",
     "AccessService/RemoveRules",
     "AccessService/SetMode",
     "AccessService/SetQuota",
@@ -70,8 +73,12 @@ const SERVED: [&str; 80] = [
     "GroupService/SeekGroup",
     "GroupService/UndoSeek",
     "ProducerService/InitProducer",
+    "ProducerService/Prepare",
     "ProducerService/Produce",
     "ProducerService/ProduceStream",
+    "ProducerService/Recall",
+    "ProducerService/Resolve",
+    "ProducerService/WatchUnresolved",
     "QueueService/Acknowledge",
     "QueueService/Cancel",
     "QueueService/ConfigureQueue",

@@ -6,6 +6,7 @@ mod cluster;
 mod compaction;
 mod connections;
 mod consume;
+mod decisions;
 mod disks;
 mod error_counts;
 mod every_call;

@@ -147,6 +147,12 @@ fn queue_request(method: &str, lock_token: &Bytes) -> Option<Vec<u8>> {
         | "DeleteQueue" => {
             request!(DescribeQueueRequest { topic: "t", group: "g" })
         }
+        "Recall" => request!(RecallRequest { topic_partition: partition_of("t", 0) }),
+        "Prepare" => request!(PrepareRequest { topic: "t", record: v1::Record::default() }),
+        "Resolve" => {
+            request!(ResolveRequest { topic: "t", handle: "0-0-0", resolution: v1::Resolution::Commit })
+        }
+        "WatchUnresolved" => request!(WatchUnresolvedRequest { topic: "t" }),
         "ExplainHeldBack" => request!(ExplainHeldBackRequest { topic: "t" }),
         "DescribeTransaction" | "AbortTransaction" => {
             request!(DescribeTransactionRequest { transactional_id: "x" })
