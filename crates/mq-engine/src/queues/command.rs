@@ -34,6 +34,9 @@ pub(super) enum Change {
     /// Dead records become ready.
     #[prost(message, tag = "10")]
     Redrive(()),
+    /// Half messages are committed: they stay parked until they are settled. A purge in the same entry must find them so.
+    #[prost(message, tag = "17")]
+    Commit(()),
     /// Records that are ready or parked are settled; with `true`, those that are dead.
     #[prost(bool, tag = "11")]
     Purge(bool),
@@ -52,9 +55,6 @@ pub(super) enum Change {
     /// Records are settled in all queues, also in those that begin later.
     #[prost(message, tag = "16")]
     Recall(()),
-    /// Half messages are committed: they stay parked until they are settled.
-    #[prost(message, tag = "17")]
-    Commit(()),
 }
 
 messages! {

@@ -1,10 +1,10 @@
-//! Who may replace a filter, and what waits for level 6.
+//! Who may replace a filter, what a commit withstands, and what waits for level 6.
 
-use super::Queue;
+use super::{PLAIN, Queue};
 use bytes::Bytes;
 use mq_engine::access::{AccessKey, Change, CreateKey};
 use mq_engine::controller::{AddCompanion, Configure, QueueAction, QueueChange, Request};
-use mq_engine::queues::Operation;
+use mq_engine::queues::{Operation, Resolve};
 use mq_types::Level;
 
 impl Queue {
@@ -52,4 +52,13 @@ fn filters_half_messages_and_access_keys_wait_for_their_level() {
         let refusal = queue.broker.control(request).unwrap_err().to_string();
         assert!(refusal.contains("level 6"), "{refusal}");
     }
+}
+
+#[test]
+fn a_purge_in_the_same_turn_leaves_a_committed_half_message() {
+    let mut queue = Queue::with(&[]);
+    queue.send(&[PLAIN; 2]);
+    queue.ask(Operation::Resolve(Resolve { offset: 0, is_commit: true }));
+    queue.call(Operation::Purge(false)).unwrap();
+    assert_eq!((queue.summary().committed_count, queue.counts()), (1, [0, 0, 1, 0]));
 }
