@@ -1,5 +1,6 @@
 //! The beginning and the end of a client's connection, as HTTP's library does not handle them.
 
+use crate::address_list::AddressLists;
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -22,13 +23,20 @@ pub(crate) struct HandshakeStream<S> {
     /// How many of these bytes are still to come.
     left_bytes: usize,
     handshake_done: CancellationToken,
+    address_lists: AddressLists,
     /// Ends the wait for the client to close its side. `None`: this side is still open.
     linger: Option<Pin<Box<Sleep>>>,
 }
 
 impl<S> HandshakeStream<S> {
     pub(crate) fn new(stream: S, handshake_done: CancellationToken) -> HandshakeStream<S> {
-        HandshakeStream { stream, left_bytes: PREFACE_BYTES, handshake_done, linger: None }
+        HandshakeStream {
+            stream,
+            left_bytes: PREFACE_BYTES,
+            handshake_done,
+            address_lists: AddressLists::START,
+            linger: None,
+        }
     }
 }
 
@@ -40,6 +48,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for HandshakeStream<S> {
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
+        self.address_lists.shorten(&mut buffer.filled_mut()[before..]);
         if self.left_bytes > 0 {
             self.left_bytes = self.left_bytes.saturating_sub(buffer.filled().len() - before);
             if self.left_bytes == 0 {

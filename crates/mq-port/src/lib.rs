@@ -6,6 +6,7 @@
 //! For protocols on HTTP: `http_server`, `http_listeners`, `http_client` (who has sent a request), and `http_guard`,
 //! which keeps web pages away. For those on gRPC: [`grpc`].
 
+mod address_list;
 mod connection;
 mod front_end;
 pub mod grpc;
