@@ -73,7 +73,8 @@ pub(crate) fn check(world: &mut World) -> Result<(), String> {
         wait(world, until_us, "publishers do not finish", are_drained)?;
     }
     if world.config.has_decisions {
-        let until_us = world.context.now_us() + QUEUES_US_MAX;
+        // With a low delivery bound, the queue that is created now gets one record for each pull.
+        let until_us = world.context.now_us() + 3 * QUEUES_US_MAX;
         wait(world, until_us, "decisions are not carried out", |world| {
             world.clients.decisions.are_carried_out()
         })?;

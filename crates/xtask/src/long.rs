@@ -73,6 +73,8 @@ enum Step {
     Packages,
     /// The simulator must find every planted bug.
     Hunt,
+    /// More seeds with filters, recalls and half messages.
+    Decisions,
     /// New seeds, for the rest of the time.
     Simulate,
 }
@@ -108,6 +110,9 @@ pub fn run(metadata: &Metadata, long: &Long) -> Result<bool> {
             Step::Packages => test_packages(metadata, &long.profile),
             // Each planted bug must be found within these seeds; without a bug, those that found one must find nothing.
             Step::Hunt => Search::Simulator(&["--mutants", "--seeds", "0..300"]).run(metadata),
+            Step::Decisions => {
+                Search::Simulator(&["--scenario", "decisions", "--seeds", "30..300"]).run(metadata)
+            }
             // The time that is left is taken after the build.
             Step::Simulate => simulate(&mut long.simulator(metadata)?, minutes_left()),
         });

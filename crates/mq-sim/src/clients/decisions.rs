@@ -133,7 +133,7 @@ fn record(headers: impl IntoIterator<Item = (&'static str, i64)>) -> Record {
     Record {
         offset: Offset(0),
         timestamp_ms: 0,
-        key: None,
+        key: Some(Bytes::from_static(&[0; 2])),
         value: Some(Bytes::from_static(&[0; 40])),
         headers: headers.collect(),
     }
@@ -206,8 +206,9 @@ impl Clients {
         }
         for (quorum, call, request) in std::mem::take(&mut self.decisions.turn.outbox) {
             // The informant may be a leader that does not know that it was deposed.
+            let leader = |informant: &Broker| informant.process.as_ref()?.views.get(&quorum)?.leader;
             let informant = self.decisions.turn.random.pick(brokers);
-            let leader = informant.process.as_ref().and_then(|process| process.views.get(&quorum)?.leader);
+            let leader = leader(informant).or_else(|| brokers.iter().find_map(leader));
             self.send_request(
                 leader.map_or(informant.index, |it| broker_index(it.broker())),
                 request,

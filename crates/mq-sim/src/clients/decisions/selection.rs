@@ -117,6 +117,7 @@ impl Selection {
                     DecisionCall::Selection(Call::Describe(queue)),
                 ),
                 2..5 if exists && !(queue == FILTERED && self.is_away) => self.pull(queue, turn),
+                _ if exists && turn.is_draining => self.pull(queue, turn),
                 _ => {}
             }
         }
