@@ -1,4 +1,4 @@
-//! Badly behaved clients on all three ports at once, against a broker whose memory the kernel caps at the stated bound.
+//! Badly behaved clients on all ports at once, against a broker whose memory the kernel caps at the stated bound.
 //!
 //! First the clients fill what the broker keeps: groups, queues and transactions. Then they add responses that nobody
 //! reads, requests that never end, and connections. That order is needed, since unfinished requests keep others out.
@@ -8,7 +8,7 @@
 
 use super::attacker::Attacker;
 use super::broker::{Broker, LIMITS, LOG_RECORDS, MIB};
-use super::{amqp, groups, kafka, manual, queues, read_nothing, write_slowly};
+use super::{amqp, groups, kafka, manual, queues, read_nothing, rocketmq, write_slowly, zeromq};
 use crate::chaos::kafka_client;
 use mq_tests::print_always;
 use mq_tests::process::free_address;
@@ -36,6 +36,8 @@ pub(crate) struct Target<'test> {
     pub(crate) broker: &'test Broker,
     pub(crate) kafka: SocketAddr,
     pub(crate) amqp: SocketAddr,
+    pub(crate) rocketmq: SocketAddr,
+    pub(crate) zeromq: SocketAddr,
     pub(crate) scale: u32,
     pub(crate) bound_bytes: u64,
 }
@@ -100,6 +102,7 @@ impl Target<'_> {
         let offered_bytes = (CONNECTIONS * CALLS) as u64 * u64::from(LOG_RECORDS) * MIB / 2;
         let load = Load::new("gRPC: responses that are never read", offered_bytes, readers);
         let load = load.and(kafka::unread_fetches(self).await).and(amqp::unread_deliveries(self).await);
+        let load = load.and(rocketmq::unread_messages(self).await).and(zeromq::unread_messages(self).await);
         while !self.broker.mqd.log().contains("it does not receive its responses") {
             pause().await;
         }
@@ -114,13 +117,17 @@ impl Target<'_> {
         let load = Load::new("gRPC: requests that never end", 4 * 4 * super::REQUEST_BYTES_MAX, writers);
         load.and(amqp::unfinished_handshakes_and_messages(self).await)
             .and(kafka::unfinished_requests(self).await)
+            .and(rocketmq::unfinished_requests(self).await)
+            .and(zeromq::unfinished_messages(self).await)
     }
 
     async fn take_all_connections(&self) -> Load {
         let mut open = Vec::new();
         loop {
-            let (address, greeting) = match open.len() % 2 {
+            let (address, greeting) = match open.len() % 4 {
                 0 => (self.kafka, kafka::greeting()),
+                1 => (self.rocketmq, super::attacker::PREFACE.to_vec()),
+                2 => (self.zeromq, vec![0xff]),
                 _ => (self.amqp, mq_amqp_wire::PROTOCOL_HEADER.to_vec()),
             };
             let mut client = Attacker::connect(address).await;
@@ -149,11 +156,13 @@ async fn hostile_load_on_all_ports_stays_below_the_stated_bound_and_loses_nothin
     let limits = [&LIMITS[..], &FURTHER_LIMITS].concat();
     let coordinators_bytes = u64::from(groups::filled_count(scale)) * manual::COORDINATOR_BYTES;
     let bound_bytes = manual::bound_bytes(&limits) + coordinators_bytes;
-    let (kafka, amqp) = (free_address(), free_address());
+    let [kafka, amqp, rocketmq, zeromq] = std::array::from_fn(|_| free_address());
     let (kafka_listen, amqp_listen) = (kafka.to_string(), amqp.to_string());
     let variables = [
         ("MQ__KAFKA__LISTEN", kafka_listen.as_str()),
         ("MQ__AMQP__LISTEN", amqp_listen.as_str()),
+        ("MQ__ROCKETMQ__LISTEN", &rocketmq.to_string()),
+        ("MQ__ZEROMQ__LISTEN", &format!("{zeromq}=t")),
         ("MQ__LIMITS__HANDSHAKE_TIMEOUT", "5m"),
         // The allocator would reserve a GiB at a time, which the cap counts as used.
         ("MIMALLOC_ARENA_RESERVE", "64MiB"),
@@ -164,7 +173,7 @@ async fn hostile_load_on_all_ports_stays_below_the_stated_bound_and_loses_nothin
     let (mut kafka_client, mut amqp_client) =
         (kafka_client::Client::connect(kafka).await, amqp::open(amqp).await);
 
-    let target = Target { broker: &broker, kafka, amqp, scale, bound_bytes };
+    let target = Target { broker: &broker, kafka, amqp, rocketmq, zeromq, scale, bound_bytes };
     target
         .stage("well-behaved clients", async {
             groups::commit_first_offsets(&target).await;
@@ -182,7 +191,7 @@ async fn hostile_load_on_all_ports_stays_below_the_stated_bound_and_loses_nothin
     broker.produce(b"meanwhile".to_vec()).await;
     drop(load);
 
-    let target = Target { broker: &broker, kafka, amqp, scale, bound_bytes };
+    let target = Target { broker: &broker, kafka, amqp, rocketmq, zeromq, scale, bound_bytes };
     target
         .stage("afterwards", async {
             kafka::check_kept(&mut kafka_client, offset, &batch).await;

@@ -1,7 +1,7 @@
 //! Attacks from outside. Whatever a client sends or refuses to receive, the broker's memory stays below the bound that
 //! docs/operate/sizing.md states, and a well-behaved client is served.
 //!
-//! The tests in this file are for gRPC's transport, produce and fetch. `all_ports` adds Kafka, AMQP, groups and queues.
+//! The tests in this file are for gRPC's transport, produce and fetch. `all_ports` adds the other ports, groups and queues.
 
 mod all_ports;
 mod amqp;
@@ -12,6 +12,8 @@ mod kafka;
 mod manual;
 mod payloads;
 mod queues;
+mod rocketmq;
+mod zeromq;
 
 use attacker::{
     Attacker, CONTINUATION, DATA, END_HEADERS, END_STREAM, HEADERS, PING, PREFACE, RST_STREAM, SETTINGS,
