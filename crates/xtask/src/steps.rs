@@ -112,7 +112,7 @@ const FMT: Step = step("fmt", Work::Cargo(&["fmt", "--all", "--check"]));
 const TIDY: Step = step("tidy", Work::Tidy);
 
 /// All steps in the order in which they report, cheap ones first.
-const STEPS: [Step; 21] = [
+const STEPS: [Step; 22] = [
     FMT,
     TIDY,
     step("lint", Work::Lint),
@@ -133,6 +133,7 @@ const STEPS: [Step; 21] = [
     // The stubs of Go and Java take minutes to compile, so `cargo xtask long` has these.
     step("languages", Work::Clients("languages", &["python", "node", "rust"])),
     step("kafka", Work::Clients("kafka", &["all"])),
+    step("rocketmq", Work::Clients("rocketmq", &["all"])),
     step("replay", Work::Clients("originals", &["replay"])),
     Step { name: "browser", work: Work::Browser, needs: Needs::Programs(console::missing_for_test) },
     step("mutants", Work::Mutants),
