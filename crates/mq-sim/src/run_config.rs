@@ -163,13 +163,7 @@ impl RunConfig {
         let has_more = has_more || moves && copies_min > 1;
         let brokers = if has_more { members.between(4..=5) as usize } else { 3 };
         let trims = !random.one_in(4);
-        let mut rot = draw_faults(&mut Random::new(seed, "rot"), scenario, is_of_reads);
-        if scenario == Scenario::Corruption {
-            rot.insert(FaultKind::BitFlip, FREQUENT_FLIPS_MEAN_US);
-        }
-        // A replica that has missed entries may forget a decision, as it may an ack.
-        let has_decisions = scenario == Scenario::Decisions;
-        rot.retain(|kind, _| !has_decisions || *kind != FaultKind::BitFlip);
+        let rot = draw_rot(&mut Random::new(seed, "rot"), scenario);
         let groups = GroupOptions::draw(&mut Random::new(seed, "groups"));
         let of_groups = draw_faults(&mut Random::new(seed, "group faults"), scenario, |kind| {
             groups.members > 0 && is_of_groups(kind)
@@ -217,7 +211,7 @@ impl RunConfig {
                 .filter(|_| level >= mq_types::Level::SECOND),
             jobs,
             publishers,
-            has_decisions,
+            has_decisions: scenario == Scenario::Decisions,
             faults: draw_faults(random, scenario, is_common)
                 .into_iter()
                 .chain(rot)
@@ -253,6 +247,18 @@ impl RunConfig {
     pub(crate) fn are_clocks_believed(&self) -> bool {
         !self.faults.contains_key(&FaultKind::ClockJump)
     }
+}
+
+fn draw_rot(random: &mut Random, scenario: Scenario) -> BTreeMap<FaultKind, u64> {
+    let mut rot = draw_faults(random, scenario, is_of_reads);
+    if scenario == Scenario::Corruption {
+        rot.insert(FaultKind::BitFlip, FREQUENT_FLIPS_MEAN_US);
+    }
+    if scenario == Scenario::Decisions {
+        // A replica that has missed entries may forget a decision, as it may an ack.
+        rot.remove(&FaultKind::BitFlip);
+    }
+    rot
 }
 
 fn draw_level(random: &mut Random, scenario: Scenario) -> mq_types::Level {

@@ -1,11 +1,12 @@
 //! The maintenance of the queues that this broker leads: passes dead letters and committed half messages on,
 //! appends records again that pin the log, and deletes queues that are abandoned. The engine's summaries of the queues (`mq_node::LedQueues`) say what is due.
 
-use super::{QueuePartition, Queues, ResolvedQueue};
+use super::{Oversize, QueuePartition, Queues, ResolvedQueue, publish};
 use crate::api::Error;
 use mq_auth::Session;
-use mq_engine::client::copies::CopyBatch;
+use mq_engine::client::copies::{CopyBatch, with_new_record};
 use mq_engine::client::dead_letters::DeadLetters;
+use mq_engine::client::half;
 use mq_engine::controller::{Image, QueueAction};
 use mq_engine::queues::{
     Item, Offsets, Operation, PEEK_ITEMS_MAX, Peek, Peeked, RecordInfo, Reply, Selection, Summary,
@@ -13,6 +14,7 @@ use mq_engine::queues::{
 use mq_node::forward::Caller;
 use mq_node::may_need_maintenance;
 use mq_types::batch::Record;
+use mq_types::partitioner::partition_for_key;
 use mq_types::{ErrorReason, Offset, QuorumId};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -96,7 +98,7 @@ impl Maintenance {
         let passes_on = of.queue.dead_letter_target(&image).is_some();
         let outcome = match summary.dead_count > 0 && passes_on {
             true => self.pass_dead_letters_on(&of, state).await,
-            false if summary.committed_count > 0 => super::halves::copy_committed(self, &of).await,
+            false if summary.committed_count > 0 => self.copy_committed(&of).await,
             false => Ok(()),
         };
         let mut from = summary.is_pinning.then_some(Offset(0));
@@ -110,6 +112,37 @@ impl Maintenance {
             self.delete_if_abandoned(&of.queue, passes_on).await?;
         }
         outcome
+    }
+
+    /// Tries each committed half message once. The rights and the quota of its producer have counted when it was prepared.
+    async fn copy_committed(&self, of: &QueuePartition) -> Result<(), Error> {
+        let (queues, mut from) = (&self.queues, Offset(0));
+        loop {
+            let _step = self.steps.acquire().await;
+            let committed = self.read_selected(of, Selection::Committed, from).await?;
+            let image = queues.node.images.current();
+            let Some(((last, _), topic)) = committed.last().zip(image.accompanied_by(&of.queue.topic)) else {
+                return Ok(());
+            };
+            from = Offset(last.offset + 1);
+            let count = topic.partitions.len() as u32;
+            let receipts = Vec::from_iter(committed.into_iter().filter_map(|(item, record)| {
+                let record = half::unwrap(record?);
+                let partition = record
+                    .key
+                    .as_ref()
+                    .map_or(item.offset as u32 % count, |key| partition_for_key(key, count).0);
+                let receipt = with_new_record(&record, &[], |it| {
+                    publish(queues, topic, partition, it, Oversize::Compress)
+                });
+                Some((Offset(item.offset), receipt))
+            }));
+            let mut copies = Vec::new();
+            for (offset, receipt) in receipts {
+                copies.push((offset, receipt.outcome().await));
+            }
+            self.settle(of, half::to_settle(&copies)).await?;
+        }
     }
 
     async fn delete_if_abandoned(&self, queue: &ResolvedQueue, passes_on: bool) -> Result<(), Error> {

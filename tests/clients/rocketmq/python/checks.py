@@ -4,9 +4,10 @@ import os
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from clients import message, producer, push_consumer, receive, wait_until
 from rocketmq import FilterExpression, TransactionResolution
 from rocketmq.grpc_protocol import FilterType
+
+from clients import message, producer, push_consumer, receive, wait_until
 
 
 def listed(items):

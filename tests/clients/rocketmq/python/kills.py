@@ -13,8 +13,9 @@ import threading
 import time
 from pathlib import Path
 
-from clients import message, producer, push_consumer, wait_until
 from rocketmq import TransactionResolution
+
+from clients import message, producer, push_consumer, wait_until
 
 stop, acknowledged, committed, decided = threading.Event(), set(), set(), set()
 

@@ -6,8 +6,9 @@ import sys
 import time
 
 import zmq
-from clients import receive
 from kafka import KafkaConsumer
+
+from clients import receive
 
 JOBS, NEWS, MIXED, KAFKA = sys.argv[1:5]
 HIGH_WATER_MARK = 5
