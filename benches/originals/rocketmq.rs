@@ -35,7 +35,7 @@ pub(crate) fn measure(run: &Run, cluster: &mut Cluster, entry: &mut Entry) -> Re
         .spawn()?;
     let lines = RefCell::new(BufReader::new(client.stdout.take().context("it is piped")?).lines());
     let round = |processes: &[u32], address: &str| {
-        let (records, mut medians) = (Records::new(run, 60_000), [0.0; 2]);
+        let (records, mut medians) = (Records::new(run, 20_000), [0.0; 2]);
         let round = Round::of(processes, records, || {
             writeln!(client.stdin.as_ref().context("it is piped")?, "{address} {}", records.count)?;
             let line = lines.borrow_mut().next().context("the client has failed")??;

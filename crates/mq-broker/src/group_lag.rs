@@ -123,7 +123,7 @@ pub(crate) fn topics_of<'a>(image: &'a Image, group: &GroupDescription) -> Vec<&
     let held =
         group.members.iter().flat_map(|it| it.assignment.partitions.iter().chain(&it.assignment.revoking));
     let partitions = group.offsets.iter().map(|it| it.position.partition).chain(held.map(|it| it.partition));
-    let mut ids = Vec::from_iter(partitions.map(|partition| partition.topic()));
+    let mut ids = Vec::from_iter(partitions.map(mq_engine::groups::TopicPartition::topic));
     ids.dedup();
     let topics = ids.iter().filter_map(|id| image.topics.get(id));
     let live = topics.filter(|topic| topic.deleted_at_ms.is_none()).map(|topic| (&topic.name, topic));

@@ -118,7 +118,7 @@ impl Poll<'_> {
                 Err(_) => {
                     queues
                         .give_back(&locked.from, locked.deliveries.iter().map(|it| it.token).collect())
-                        .await
+                        .await;
                 }
             }
         }

@@ -177,7 +177,7 @@ impl Sender<'_> {
                     by_partition.entry(partition).or_default().push(record);
                 }
                 Ok(Some(Traffic::Command(name, data))) if name == "PING" => {
-                    drop(self.pings.send_replace(Some(data.to_vec())))
+                    drop(self.pings.send_replace(Some(data.to_vec())));
                 }
                 Ok(Some(Traffic::Command(..))) => {}
                 Ok(None) => break,

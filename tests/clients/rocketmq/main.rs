@@ -101,7 +101,7 @@ fn main() {
     thread::scope(|scope| {
         languages
             .iter()
-            .for_each(|it| drop(scope.spawn(|| timed(&format!("installing {}", it.name), || it.install()))))
+            .for_each(|it| drop(scope.spawn(|| timed(&format!("installing {}", it.name), || it.install()))));
     });
     fs::write(work_dir().join("descriptors.bin"), mq_rocketmq::DESCRIPTORS)
         .expect("the target directory is writable");
@@ -148,10 +148,10 @@ fn run_programs(languages: &[Language]) {
             run(&format!("queue alter {name}-dead {name}-dead --set attempts.max=2"));
             let printed = || stdout(&program(language, checks).output().expect("there is a shell"));
             scope.spawn(move || {
-                timed(checks, || assert_eq!(printed(), include_str!("expected.txt"), "{name}"))
+                timed(checks, || assert_eq!(printed(), include_str!("expected.txt"), "{name}"));
             });
             others.iter().for_each(|line| {
-                drop(scope.spawn(|| timed(line, || run_to_success(program(language, line)))))
+                drop(scope.spawn(|| timed(line, || run_to_success(program(language, line)))));
             });
         }
     });

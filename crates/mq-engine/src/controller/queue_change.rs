@@ -280,7 +280,7 @@ impl Image {
             Some(QueueAction::Configure(configure)) => self.configure_queue(name, id, configure)?,
             Some(QueueAction::ConfigureGroup(change)) => self.configure_group(name, change),
             Some(QueueAction::AddCompanion(add)) => {
-                self.add_companion(add.topic(), id, &change.placement())?
+                self.add_companion(add.topic(), id, &change.placement())?;
             }
             Some(QueueAction::Delete(id)) => self.delete_queue(name, *id)?,
             Some(QueueAction::Declare(_)) if self.topology.queue(host, name).is_some() => {}

@@ -140,7 +140,7 @@ async fn half_messages_are_hidden_and_go_with_their_topic() {
     prepare(&running, "of another topic").await.unwrap();
     resolve(&running, &handle, Resolution::Commit).await.unwrap_err();
     running.delete("t").await;
-    running.admin().restore_topic(v1::RestoreTopicRequest { topic_id, ..Default::default() }).await.unwrap();
+    running.admin().restore_topic(v1::RestoreTopicRequest { topic_id }).await.unwrap();
     resolve(&running, &handle, Resolution::Commit).await.unwrap();
     assert_eq!(running.pull("t", 1).await[0].record.as_ref().unwrap().value(), b"kept");
     running.stop().await;

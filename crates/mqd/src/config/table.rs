@@ -62,7 +62,7 @@ impl Config {
                     optional.extend(field(&mut config).iter().map(|at| (key.name, *at)));
                 }
                 Field::TopicPorts(field) => {
-                    optional.extend(field(&mut config).iter().map(|port| (key.name, port.address)))
+                    optional.extend(field(&mut config).iter().map(|port| (key.name, port.address)));
                 }
                 _ => unreachable!("{} is declared as an address, or as a list of them", key.name),
             }

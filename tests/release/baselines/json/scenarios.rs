@@ -34,6 +34,7 @@ pub(super) fn run_all(runs: &mut Runs) {
     groups(runs, &runtime, &client);
     queues(runs, &runtime, &client);
     stats(runs);
+    decisions(runs);
     transactions(runs, kafka);
     exchanges(runs, amqp);
     benches(runs);
@@ -96,6 +97,17 @@ fn groups(runs: &mut Runs, runtime: &tokio::runtime::Runtime, client: &Client) {
     runs.ok(&["group list", "group history g", &format!("group remove-member g {id} --dry-run")]);
     runtime.block_on(member.close()).expect("it leaves");
     runs.ok(&["group seek idle -t t --to 1", "group delete idle --dry-run"]);
+}
+
+fn decisions(runs: &mut Runs) {
+    runs.ok(&["topic create later -p 1", "produce later soon --delay 1h", "queue recall later --offset 0"]);
+    for decision in ["commit", "rollback"] {
+        let prepared = runs.until("half prepare later paid -k key -H h=1", &["/handle"]);
+        runs.ok(&[
+            "half list later",
+            &format!("half {decision} later {}", prepared["handle"].as_str().expect("it is text")),
+        ]);
+    }
 }
 
 fn stats(runs: &mut Runs) {
@@ -229,6 +241,9 @@ fn access(runs: &mut Runs) {
         "user create ann --role readers --generate-password",
         "user alter ann --generate-password",
         "user list",
+        "key create ann --id first",
+        "key list",
+        "key delete first --yes",
         "role list",
         "acl allow role:readers read topic:t --host 127.0.0.0/8",
         "acl deny ann write topic:t",

@@ -92,7 +92,7 @@ impl Halves {
             }
             (Call::Resolve(Resolve { offset, is_commit }), Ok(api::Reply::Queue(Reply::Changed(1)))) => {
                 self.note(offset, |half| {
-                    *if is_commit { &mut half.is_committed } else { &mut half.is_rolled_back } = true
+                    *if is_commit { &mut half.is_committed } else { &mut half.is_rolled_back } = true;
                 })?;
             }
             (Call::Peek(Selection::Committed), Ok(api::Reply::Queue(Reply::Peeked(peeked)))) => {

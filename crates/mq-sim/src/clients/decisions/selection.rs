@@ -176,7 +176,7 @@ impl Selection {
         match (call, outcome) {
             (Call::Produce(sent), Ok(api::Reply::Produced(produced))) => {
                 self.note(produced.base_offset.expect("a majority has it").0, turn, |fate| {
-                    fate.sent = Some(sent)
+                    fate.sent = Some(sent);
                 })
             }
             (Call::Recall(offset), Ok(_)) => self.note(offset, turn, |fate| fate.is_recalled = true),
