@@ -97,7 +97,6 @@ pub(crate) const KEY: &str = "\
 Examples:
   mqctl key create billing
   mqctl key create billing --id rocketmq2 --secret-file secret.txt
-  mqctl key list
   mqctl key delete rocketmq2
 
 A key has the rights of its user. Brokers store its secret as it is, so never import a password.";

@@ -32,6 +32,5 @@ Examples:
   mqctl half prepare payments paid --key order-7
   mqctl half list payments
   mqctl half commit payments HANDLE
-  mqctl half rollback payments HANDLE
 
 The first decision holds. Until there is one, the topic's producers are asked for it every 30 s, 15 times.";
