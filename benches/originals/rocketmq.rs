@@ -55,7 +55,7 @@ pub(crate) fn measure(run: &Run, cluster: &mut Cluster, entry: &mut Entry) -> Re
     let [(mq, our_medians), (rocketmq, their_medians)] =
         results.map(|rounds| rounds.into_iter().unzip::<_, _, Vec<_>, Vec<_>>());
     entry.rows.extend(rates(("mq", &mq), ("RocketMQ", &rocketmq), Some(2.0)));
-    entry.rows.extend(cpu_times(("mq", &mq), ("RocketMQ", &rocketmq), Some(1.0 / 3.0)));
+    entry.rows.extend(cpu_times(("mq", &mq), ("RocketMQ", &rocketmq), Some(0.33)));
     for (index, until) in ["receipt", "delivery"].into_iter().enumerate() {
         let row = |name, medians: &[[f64; 2]]| {
             Row::new(
