@@ -15,7 +15,6 @@ mod protobuf;
 pub mod access;
 mod alarms;
 pub mod api;
-pub mod archive;
 mod catch_up;
 pub mod client;
 mod clock;

@@ -29,7 +29,6 @@ macro_rules! from_message {
 }
 
 pub mod access;
-pub mod backup;
 mod cluster;
 pub mod connection;
 pub mod debug;

@@ -255,12 +255,7 @@ impl Leader {
         Ok(())
     }
 
-    pub(super) fn admit_offsets(
-        &self,
-        group: &str,
-        offsets: &[PartitionOffset],
-        is_seek: bool,
-    ) -> Result<(), Error> {
+    fn admit_offsets(&self, group: &str, offsets: &[PartitionOffset], is_seek: bool) -> Result<(), Error> {
         let none = Places::default();
         let places = self.draft.groups.get(group).map_or(&none, |group| &group.places);
         self.admit(group, places.growth_bytes(offsets, is_seek))
