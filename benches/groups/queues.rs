@@ -186,6 +186,7 @@ fn record_info(location: Offset) -> RecordInfo {
 fn options() -> Options {
     let directory = DirectoryId([1; 16]);
     Options {
+        object_bytes: mq_engine::archive::OBJECT_BYTES_DEFAULT,
         broker: BrokerId(1),
         directory,
         shard: ShardId(0),

@@ -5,9 +5,10 @@ use std::{env, error::Error, fs, path::PathBuf};
 use protox::{prost::Message, prost_reflect::DescriptorPool};
 
 /// The files with services that brokers serve, and their imports.
-const FILES: [&str; 13] = [
+const FILES: [&str; 14] = [
     "mq/v1/access_service.proto",
     "mq/v1/admin_service.proto",
+    "mq/v1/backup_service.proto",
     "mq/v1/cluster_service.proto",
     "mq/v1/consumer_service.proto",
     "mq/v1/error.proto",

@@ -43,6 +43,7 @@ pub use broker::{Broker, Settings};
 pub use each_broker::Answers;
 pub use group_lag::{GroupStatus, Lag, PartitionLag};
 pub use history::{Metric, SERIES_PER_CALL_MAX};
+pub use mq_archive::Progress as BackupProgress;
 pub use mq_auth::Session;
 pub use mq_engine::fetch::Isolation;
 pub use mq_engine::partition::RESUMING_PRODUCERS;
@@ -51,7 +52,8 @@ pub use mq_node::health::{Finding, Severity, StartProgress};
 pub use mq_node::{
     Bounds, CompactionOptions, ConfiguredFiles, DataDirError, FatalError, FatalHook, Fetched, FetchedRecords,
     FoundOffset, Limits, Metrics, OffsetSpec, Options, PeerStatus, RecoverError, ResolvedPartition,
-    ScrubOptions, StartError, StopError, SurvivingBroker, TopicPartition, WhenFull, wall_ms,
+    ScrubOptions, StartError, StopError, StoreAccess, StoreLocation, StoreOptions, SurvivingBroker,
+    TopicPartition, WhenFull, wall_ms,
 };
 pub use mq_peer::wire::response::{QueueTotals, TopicTotals};
 pub use mq_peer::{BROKERS_MAX, Objection, RecoveryPlan};
@@ -64,10 +66,11 @@ pub use queueing::{
 };
 pub use quotas::ReadCharge;
 pub use session::{
-    AccessCalls, BrokerSession, ClientConnection, ConfigCalls, ConnectionFilter, DiagnosisCalls, DiskUse,
-    Enlisted, FoundRecord, GroupCalls, GroupLags, HalfCalls, HalfHandle, OperationCalls, PartitionDiskUse,
-    Permissions, PublishCalls, QueueCalls, RecoveredPartition, RecoveryOptions, Samples, SelectedConnections,
-    SeriesName, StatsCalls, TopicDiskUse, TransactionCalls, Watcher,
+    AccessCalls, BackupCalls, BackupsOverview, BrokerSession, ClientConnection, ConfigCalls,
+    ConnectionFilter, DiagnosisCalls, DiskUse, Enlisted, FoundRecord, GroupCalls, GroupLags, HalfCalls,
+    HalfHandle, OperationCalls, PartitionDiskUse, Permissions, PublishCalls, QueueCalls, RecoveredPartition,
+    RecoveryOptions, Samples, SelectedConnections, SeriesName, StatsCalls, TopicDiskUse, TransactionCalls,
+    Watcher,
 };
 pub use shared_limits::{Connections, CountedConnection};
 pub use stop_check::{AffectedQuorum, AffectedQuorums, StopCheck};

@@ -11,6 +11,7 @@
 
 mod access;
 mod amqp_rules;
+mod backups;
 mod configs;
 mod connections;
 mod diagnosis;
@@ -32,6 +33,7 @@ mod transactions;
 
 pub use access::AccessCalls;
 pub(crate) use amqp_rules::judge;
+pub use backups::{BackupCalls, BackupsOverview};
 pub use configs::ConfigCalls;
 pub use connections::{ClientConnection, ConnectionFilter, SelectedConnections};
 pub use diagnosis::DiagnosisCalls;
@@ -314,6 +316,15 @@ impl BrokerSession {
     pub fn known_bounds(&self, partition: &ResolvedPartition) -> Option<Bounds> {
         let may_read = self.permissions().allows(Permission::topic(Read, &partition.topic.name));
         self.node().known_bounds(&self.caller, partition).filter(|_| may_read)
+    }
+
+    /// Completes when a fetch from this offset would not wait for the store. The download goes on if the caller gives up.
+    pub async fn prefetch(&self, partition: &ResolvedPartition, from: Offset) {
+        if TopicConfig::is_tiered(&partition.topic.configs)
+            && self.permissions().allows(Permission::topic(Read, &partition.topic.name))
+        {
+            self.node().prefetch(partition, from).await;
+        }
     }
 
     /// Follows the leader's bounds for the next seconds, so that [`BrokerSession::known_bounds`] has them.

@@ -8,11 +8,11 @@ use std::{
 
 use mq_proto::v1::{
     access_service_client::AccessServiceClient, admin_service_client::AdminServiceClient,
-    cluster_service_client::ClusterServiceClient, consumer_service_client::ConsumerServiceClient,
-    exchange_service_client::ExchangeServiceClient, group_service_client::GroupServiceClient,
-    producer_service_client::ProducerServiceClient, queue_service_client::QueueServiceClient,
-    search_service_client::SearchServiceClient, stats_service_client::StatsServiceClient,
-    transaction_service_client::TransactionServiceClient,
+    backup_service_client::BackupServiceClient, cluster_service_client::ClusterServiceClient,
+    consumer_service_client::ConsumerServiceClient, exchange_service_client::ExchangeServiceClient,
+    group_service_client::GroupServiceClient, producer_service_client::ProducerServiceClient,
+    queue_service_client::QueueServiceClient, search_service_client::SearchServiceClient,
+    stats_service_client::StatsServiceClient, transaction_service_client::TransactionServiceClient,
 };
 use tonic::{
     Request, Status,
@@ -161,6 +161,7 @@ impl Connection {
         cluster: ClusterServiceClient,
         transaction: TransactionServiceClient,
         exchange: ExchangeServiceClient,
+        backup: BackupServiceClient,
         search: SearchServiceClient,
         stats: StatsServiceClient,
         group: GroupServiceClient,

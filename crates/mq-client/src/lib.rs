@@ -79,6 +79,7 @@ mod client;
 
 mod access;
 mod admin;
+mod backups;
 mod brokers;
 mod call;
 mod client_connections;
@@ -101,6 +102,7 @@ mod security;
 mod stats;
 mod transactions;
 
+pub use backups::Verification;
 pub use client::Client;
 pub use consumer::{Consumer, ConsumerEvent, ConsumerOptions};
 pub use decisions::UnresolvedHalves;

@@ -149,6 +149,11 @@ impl ControllerDriver {
                 placement.clone()
             }
             Command::Cluster(crate::controller::ClusterCommand::ChangeQueues(change)) => change.placement(),
+            Command::Cluster(crate::controller::ClusterCommand::ChangeArchive(
+                crate::controller::ArchiveChange {
+                    action: Some(crate::controller::ArchiveAction::AddTopic(topic)),
+                },
+            )) => topic.placement(),
             _ => Vec::new(),
         };
         if placement.is_empty() {

@@ -79,6 +79,9 @@ pub enum Effect {
     /// Read records for a queue, then report [`crate::Input::Scanned`], even if the read fails. A queue asks for one
     /// scan at a time.
     Scan(crate::queues::Scan),
+    /// Copy batches into the store, then report [`crate::Input::Uploaded`]. The next order may follow at once, so a
+    /// failure is reported after a pause.
+    Upload(Box<crate::archive::Upload>),
     /// The queues that this broker leads in a partition stand like this now; none: it leads them no more. The shell
     /// shows them in its metrics, passes on their dead letters, copies records that pin the log, and deletes queues
     /// that are abandoned.

@@ -7,7 +7,6 @@ use crate::catch_up::{CatchUp, CatchUpLimits};
 use crate::clock::{ClockGuard, ClockJump};
 use crate::controller::{BrokerInfo, Image, RecoverError};
 use crate::controller_driver::ControllerDriver;
-use crate::queues::{Scan, Scanned};
 use crate::recovery::recover_machine;
 use crate::replica::Replica;
 use crate::ticks::Schedule;
@@ -68,6 +67,8 @@ pub struct Options {
     pub delivery_bound_ahead_count: u64,
     /// The memory for followers that lag.
     pub catch_up: CatchUpLimits,
+    /// The size at which an object is full, in bytes.
+    pub object_bytes: u64,
 }
 
 /// The engine cannot know whether the data directory has the last copy of a partition.
@@ -306,7 +307,9 @@ impl Engine {
                     replica.compaction_reported(report, turn);
                 }
             }
-            Input::Scanned { scan, outcome } => self.scanned(scan, outcome),
+            Input::Scanned { scan, outcome } => {
+                self.with_partition(scan.quorum, |it| it.queues.scanned(scan, outcome));
+            }
             Input::Damaged { quorum, replica, place } => {
                 if let Some(replica) = self.touch(quorum).filter(|here| here.id() == replica) {
                     replica.damage_found(place);
@@ -334,8 +337,13 @@ impl Engine {
                 self.adopt_image(&image, turn);
             }
             Input::DiskRoom { available } => {
-                self.admission.disk_full = !available;
-                turn.admission = self.admission;
+                self.admit(Admission { disk_full: !available, ..self.admission }, turn);
+            }
+            Input::ArchiveSeen { is_seen } => {
+                self.admit(Admission { sees_archive: is_seen, ..self.admission }, turn);
+            }
+            Input::Uploaded { quorum, name, outcome } => {
+                self.with_partition(quorum, |it| it.uploaded(name, outcome));
             }
             Input::PeerDown { broker } => self.peer_down(broker, turn.now),
             Input::ClockSkew { is_skewed } => self.is_clock_skewed = is_skewed,
@@ -344,10 +352,7 @@ impl Engine {
                 self.touched.extend(&self.schedule.ticked);
                 self.follow_brokers();
             }
-            Input::Stop => {
-                self.admission.stopping = true;
-                turn.admission = self.admission;
-            }
+            Input::Stop => self.admit(Admission { stopping: true, ..self.admission }, turn),
         }
     }
 
@@ -392,9 +397,14 @@ impl Engine {
         }
     }
 
-    fn scanned(&mut self, scan: Scan, outcome: Result<Scanned, String>) {
-        if let Some(partition) = self.touch(scan.quorum).and_then(|it| it.machine_mut().partition_mut()) {
-            partition.queues.scanned(scan, outcome);
+    fn with_partition(&mut self, quorum: QuorumId, act: impl FnOnce(&mut crate::partition::Partition)) {
+        self.touch(quorum).and_then(|it| it.machine_mut().partition_mut()).map(act);
+    }
+
+    fn admit(&mut self, admission: Admission, turn: &mut Turn) {
+        (self.admission, turn.admission) = (admission, admission);
+        if admission.sees_archive {
+            self.schedule.next_retention_ms = 0; // sleeping replicas may have to upload or evict
         }
     }
 
@@ -405,6 +415,9 @@ impl Engine {
         };
         if let api::Request::TransferLeader { to, validate_only, .. } = request {
             return replica.request_transfer(id, to, validate_only, turn);
+        }
+        if let api::Request::Archive { request, .. } = request {
+            return replica.archive_request(id, request, turn);
         }
         let status = replica.status();
         replica.machine_mut().request(id, request, &status, turn);

@@ -61,6 +61,20 @@ pub enum Input {
         /// What it has found, or why it has failed.
         outcome: Result<crate::queues::Scanned, String>,
     },
+    /// The result of a [`crate::Effect::Upload`].
+    Uploaded {
+        /// The partition.
+        quorum: QuorumId,
+        /// The name in the order.
+        name: crate::archive::ObjectName,
+        /// The object that the store has now, or what has failed.
+        outcome: Result<crate::archive::Object, String>,
+    },
+    /// This broker has looked for the archive's identity in its store. It uploads and evicts only while that is there.
+    ArchiveSeen {
+        /// Whether it was found.
+        is_seen: bool,
+    },
     /// The progress of a [`crate::Effect::Compact`].
     Compaction {
         /// The quorum.

@@ -15,6 +15,7 @@ mod protobuf;
 pub mod access;
 mod alarms;
 pub mod api;
+pub mod archive;
 mod catch_up;
 pub mod client;
 mod clock;

@@ -43,6 +43,8 @@ pub struct PartitionView {
     pub log_end: Option<LogEnd>,
     /// Whether the replica knows all producers, outcomes of transactions and queues. Not sent to other brokers.
     pub completeness: Completeness,
+    /// The partition's objects. Not sent to other brokers.
+    pub archive: crate::archive::ArchiveView,
 }
 
 /// Whether corruption or a cut has hidden a part of a partition's state from a replica.

@@ -38,6 +38,7 @@
 //! The replica acts on a new state only once the state is durable. Otherwise a restart would forget a promise made to
 //! peers. `durable.rs` has all transitions that follow a durable write.
 
+mod archiving;
 mod compaction;
 mod durable;
 mod entry_builder;

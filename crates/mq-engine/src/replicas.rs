@@ -126,7 +126,7 @@ impl Engine {
         }
     }
 
-    fn topic_changed(&mut self, topic: &Topic, turn: &mut Turn) {
+    fn topic_state(&self, topic: &Topic) -> TopicState {
         let config = TopicConfig::of(topic);
         let queue = |(name, info): (&String, &QueueInfo)| QueueOfTopic {
             id: info.id,
@@ -140,14 +140,22 @@ impl Engine {
             filter_hash: info.filter_hash(),
             later_quorums_from: QuorumId(info.later_quorums_from),
         };
-        let state = TopicState {
+        TopicState {
             name: topic.name.clone(),
             in_trash: topic.deleted_at_ms.is_some(),
             config,
             queues: topic.queues.iter().map(queue).collect(),
             revision: self.image.revision,
+            is_closed: topic.is_closed(),
+            is_archived: !topic.is_closed() && (config.tiering.is_some() || !self.image.is_exclusive(topic)),
+            stored_below: mq_types::Offset(0),
+            keeps_all_until_ms: topic.keeps_all_until_ms(),
             segment_bytes: config.segment_bytes.unwrap_or(self.options.segment_bytes_default),
-        };
+        }
+    }
+
+    fn topic_changed(&mut self, topic: &Topic, turn: &mut Turn) {
+        let state = self.topic_state(topic);
         for partition in &topic.partitions {
             if !self.is_of_this_shard(partition.quorum) {
                 continue;
@@ -171,10 +179,10 @@ impl Engine {
                     Some(_) if mq_types::planted!("id_used_again_after_a_wipe") => replica.accepted(),
                     Some(_) => replica.mark_lost(LostReason::AcceptedElsewhere),
                 }
-                let serving = replica.status().serving;
+                let (serving, stored_below) = (replica.status().serving, topic.stored_below(partition.id.0));
                 let (machine, writes) = replica.machine_and_writes();
                 if let Some(partition) = machine.partition_mut() {
-                    partition.set_topic(state.clone(), writes);
+                    partition.set_topic(TopicState { stored_below, ..state.clone() }, writes);
                     partition.check_queues(serving, turn);
                 }
             }

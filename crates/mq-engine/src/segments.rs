@@ -5,6 +5,7 @@
 
 use mq_types::persist::{LogStatus, SegmentInfo, TrimPoint};
 use mq_types::{Entry, Index, Offset, SegmentNumber};
+use std::ops::Range;
 
 /// Bytes of a frame's header, which precedes every entry on disk.
 const FRAME_HEADER_BYTES: u64 = 64;
@@ -72,6 +73,18 @@ impl Segments {
         self.size_bytes
     }
 
+    /// About how many bytes the records at these offsets have.
+    pub(crate) fn bytes_within(&self, offsets: &Range<Offset>) -> u64 {
+        let later = self.list.iter().rev().take_while(|segment| segment.end_offset > offsets.start);
+        later.map(|segment| bytes_within(segment, offsets)).sum()
+    }
+
+    /// The end of the first sealed segment that ends above this offset.
+    pub(crate) fn sealed_end_after(&self, offset: Offset) -> Option<Offset> {
+        let (_active, sealed) = self.list.split_last()?;
+        Some(sealed.get(sealed.partition_point(|segment| segment.end_offset <= offset))?.end_offset)
+    }
+
     /// The end offset of the oldest segments that hold no record at or above `log_start` and can be deleted; `None`:
     /// there are none. Only committed segments can be deleted. `commit` is the stored commit index; `is_all_committed`
     /// tells whether the whole log is committed, and with it the active segment.
@@ -120,4 +133,12 @@ impl Segments {
 
 fn size_of_all(segments: &[SegmentInfo]) -> u64 {
     segments.iter().map(|segment| segment.size_bytes).sum()
+}
+
+/// The share of a segment's bytes that these offsets have, if all records are equally large.
+pub(crate) fn bytes_within(segment: &SegmentInfo, offsets: &Range<Offset>) -> u64 {
+    let count =
+        segment.end_offset.min(offsets.end).0.saturating_sub(segment.base_offset.max(offsets.start).0);
+    let all_count = segment.end_offset.0.saturating_sub(segment.base_offset.0).max(1);
+    (u128::from(segment.size_bytes) * u128::from(count) / u128::from(all_count)) as u64
 }

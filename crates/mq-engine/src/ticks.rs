@@ -40,7 +40,7 @@ pub(crate) struct Schedule {
     head_start_ticks: usize,
     /// Whether this broker was fit to lead when `to_wake` was made.
     was_fit: bool,
-    next_retention_ms: u64,
+    pub(crate) next_retention_ms: u64,
     /// Where the present pass of retention goes on.
     retention_from: Option<QuorumId>,
 }
@@ -128,6 +128,7 @@ impl Engine {
         let mut rest = self.replicas.range_mut(from..);
         for (quorum, replica) in rest.by_ref().take(RETENTIONS_PER_TICK_MAX) {
             replica.apply_retention(wall_ms);
+            replica.tend_archive(turn);
             replica.plan_compaction(wall_ms, turn);
             if !replica.is_idle() || replica.alarm().is_due(turn.now) {
                 self.touched.insert(*quorum);

@@ -17,13 +17,15 @@ pub(crate) const NO_LEADER_RETRY_MS: u32 = 100;
 /// How soon a client should try again after a refusal by a stopping broker, in ms: by then another broker leads.
 pub(crate) const STOPPING_RETRY_MS: u32 = 1_000;
 
-/// The conditions under which a broker refuses records for all its partitions.
+/// The conditions of a broker that concern all its partitions.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Admission {
     /// Whether the broker is stopping.
     pub(crate) stopping: bool,
     /// Whether free disk space is below the reserve.
     pub(crate) disk_full: bool,
+    /// Whether this broker's store has the cluster's archive.
+    pub(crate) sees_archive: bool,
 }
 
 /// One turn of the engine.

@@ -47,6 +47,7 @@ struct InFlight {
     number: WriteNumber,
     changes: DurableChanges,
     has_swap: bool,
+    has_eviction: bool,
 }
 
 /// What one or several writes have made durable.
@@ -166,6 +167,12 @@ impl Writes {
             || self.in_flight.iter().any(|flight| flight.has_swap)
     }
 
+    /// Whether a write that evicts segments is due or in flight.
+    pub(crate) fn is_evicting(&self) -> bool {
+        self.next.as_ref().is_some_and(|next| next.evict.is_some())
+            || self.in_flight.iter().any(|flight| flight.has_eviction)
+    }
+
     /// Whether a write that seals the active segment is due or in flight.
     pub(crate) fn is_rolling(&self) -> bool {
         self.next.as_ref().is_some_and(|next| next.roll)
@@ -206,6 +213,7 @@ impl Writes {
         next.install = Some((start, install.membership.clone()));
         next.snapshot = install.image.clone().map(|data| Snapshot { index: start.prev_index, data });
         next.trim = None;
+        next.evict = None;
         next.roll = false;
         self.commit_barriers.clear();
         self.issue_next(Some(persist_number), Some(install), start.prev_index)
@@ -249,7 +257,12 @@ impl Writes {
             snapshot: write.snapshot.clone(),
             installed,
         };
-        self.in_flight.push_back(InFlight { number: self.last, changes, has_swap: write.swap.is_some() });
+        self.in_flight.push_back(InFlight {
+            number: self.last,
+            changes,
+            has_swap: write.swap.is_some(),
+            has_eviction: write.evict.is_some(),
+        });
         Effect::Persist { number: self.last, write }
     }
 

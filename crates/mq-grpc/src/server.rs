@@ -4,6 +4,7 @@ use crate::call::{Call, Shared};
 use crate::gateway::{Gateway, Web};
 use crate::services::access::Access;
 use crate::services::admin::Admin;
+use crate::services::backup::Backups;
 use crate::services::cluster::Cluster;
 use crate::services::consumer::Consumer;
 use crate::services::exchange::Exchange;
@@ -24,6 +25,7 @@ use mq_broker::tls::Port;
 use mq_port::{FrontEnd, HttpClient, HttpGuard, HttpOptions, HttpProtocol, Ports, RequestBudget, serve_http};
 use mq_proto::v1::access_service_server::AccessServiceServer;
 use mq_proto::v1::admin_service_server::AdminServiceServer;
+use mq_proto::v1::backup_service_server::BackupServiceServer;
 use mq_proto::v1::cluster_service_server::ClusterServiceServer;
 use mq_proto::v1::consumer_service_server::ConsumerServiceServer;
 use mq_proto::v1::exchange_service_server::ExchangeServiceServer;
@@ -94,6 +96,7 @@ async fn run(Grpc { public_health_checks, http, web, socket, held }: Grpc, mut p
         .add_service(ClusterServiceServer::new(Cluster))
         .add_service(GroupServiceServer::new(Group))
         .add_service(QueueServiceServer::new(Queue))
+        .add_service(BackupServiceServer::new(Backups))
         .add_service(SearchServiceServer::new(Searches))
         .add_service(StatsServiceServer::new(Stats))
         .add_service(TransactionServiceServer::new(Transactions))
@@ -152,7 +155,7 @@ fn meter(
 const HEALTH_REQUEST_BYTES_MAX: usize = 1_024;
 
 /// The names whose health grpc.health.v1 reports: the whole server, and every service.
-const HEALTH_NAMES: [&str; 12] = [
+const HEALTH_NAMES: [&str; 13] = [
     "",
     AccessServiceServer::<Access>::NAME,
     ProducerServiceServer::<Producer>::NAME,
@@ -162,6 +165,7 @@ const HEALTH_NAMES: [&str; 12] = [
     ExchangeServiceServer::<Exchange>::NAME,
     GroupServiceServer::<Group>::NAME,
     QueueServiceServer::<Queue>::NAME,
+    BackupServiceServer::<Backups>::NAME,
     SearchServiceServer::<Searches>::NAME,
     StatsServiceServer::<Stats>::NAME,
     TransactionServiceServer::<Transactions>::NAME,

@@ -394,8 +394,16 @@ impl<D: Disk> Log<D> {
             }
             Trim::Index(_) => self.start.base_offset,
         };
-        self.start.log_start = self.start.log_start.max(log_start).max(self.start.base_offset);
+        self.start.log_start = self.start.log_start.max(log_start);
         self.term_history.trim(self.start.prev_index);
+        dropped
+    }
+
+    /// Drops segments as a trim to this offset does, and keeps the log start.
+    pub(crate) fn evict(&mut self, below: Offset, plausible_time_ms_max: i64) -> Vec<Arc<Segment<D::File>>> {
+        let log_start = self.start.log_start;
+        let dropped = self.trim(Trim::Offset(below), plausible_time_ms_max);
+        self.start.log_start = log_start;
         dropped
     }
 

@@ -41,6 +41,7 @@ fn merge(earlier: &mut ReplicaWrite, later: ReplicaWrite) {
         earlier.membership = None;
         earlier.snapshot = None;
         earlier.trim = None;
+        earlier.evict = None;
         earlier.roll = false;
     }
     if let Some(first) = later.entries.first() {
@@ -60,6 +61,7 @@ fn merge(earlier: &mut ReplicaWrite, later: ReplicaWrite) {
     earlier.swap = later.swap.or(earlier.swap.take());
     earlier.compaction = later.compaction.or(earlier.compaction);
     earlier.roll |= later.roll;
+    earlier.evict = earlier.evict.max(later.evict);
     earlier.trim = Trim::merge(earlier.trim, later.trim);
     earlier.plausible_time_ms_max = later.plausible_time_ms_max;
     earlier.segment_size_bytes_max = later.segment_size_bytes_max.or(earlier.segment_size_bytes_max);

@@ -50,7 +50,7 @@ fn read_segment<F: crate::DiskFile>(
     walker.set_depth(Depth::Headers, READ_AHEAD_BYTES);
     loop {
         match walker.step()? {
-            Step::Frame(frame) if frame.header.index < first || frame.header.is_emptied() => {}
+            Step::Frame(frame) if frame.header.index < first || frame.hides_producers() => {}
             Step::Frame(frame) if frame.header.index <= last => {
                 replay.entries.push(frame.meta());
                 if let Some(Body::Control(bytes)) = frame.body {

@@ -59,6 +59,9 @@ pub enum ReadError {
         /// The log start: the first offset that can still be read.
         log_start: Offset,
     },
+    /// The records have left this log, and a store has them.
+    #[error("this has been evicted")]
+    Evicted,
     /// Stored bytes fail their checksum: this replica's copy is damaged.
     #[error("{0}; read another replica, or continue after it; `mqctl log verify` says more")]
     Corrupt(CorruptRange),
@@ -280,6 +283,9 @@ impl<D: Disk> Reader<D> {
         if below {
             return Err(ReadError::BelowStart { log_start: durable_log.start.log_start });
         }
+        if matches!(target, Target::Offset(offset) if offset < durable_log.start.base_offset) {
+            return Err(ReadError::Evicted);
+        }
         let is_before = |segment: &Segment<_>| match target {
             Target::Offset(offset) => segment.end.end_offset <= offset,
             Target::Index(index) => segment.end.last_index < index,
@@ -313,6 +319,12 @@ impl<D: Disk> Reader<D> {
         let listed = durable_log.segments.iter().any(|other| other.number == segment.number);
         match (durable_log.is_deleted, listed) {
             (true, _) => ReadError::Deleted,
+            (false, false)
+                if durable_log.start.log_start
+                    < durable_log.start.base_offset.min(segment.end.end_offset) =>
+            {
+                ReadError::Evicted
+            }
             (false, false) => ReadError::BelowStart { log_start: durable_log.start.log_start },
             (false, true) => {
                 ReadError::Io { file: segment.path(&self.dir), source: io::ErrorKind::NotFound.into() }

@@ -281,6 +281,9 @@ impl<D: Disk> ShardStore<D> {
             if let Some(trim) = write.trim {
                 pending.drop_segments(write, &log.trim(trim, write.plausible_time_ms_max));
             }
+            if let Some(below) = write.evict {
+                pending.drop_segments(write, &log.evict(below, write.plausible_time_ms_max));
+            }
             if log.start != next.start {
                 pending.changed.insert(write.quorum);
             }
@@ -424,11 +427,19 @@ fn has_only_entries(write: &ReplicaWrite) -> bool {
         swap,
         compaction,
         trim,
+        evict,
         delete,
     } = write;
     let has_change = create.is_some() || vote.is_some() || install.is_some() || membership.is_some();
     let has_change = has_change || swap.is_some() || compaction.is_some();
-    !(has_change || *accept || health.is_some() || snapshot.is_some() || *roll || trim.is_some() || *delete)
+    !(has_change
+        || *accept
+        || health.is_some()
+        || snapshot.is_some()
+        || *roll
+        || trim.is_some()
+        || evict.is_some()
+        || *delete)
 }
 
 fn check_vote(before: &Vote, after: &Vote) {

@@ -85,7 +85,6 @@ impl ReplicaState {
         begins
             && joins
             && newest.is_some_and(|newest| newest.base_offset.0 <= i64::MAX as u64)
-            && start.base_offset <= start.log_start
             && self.version < u64::MAX
     }
 }

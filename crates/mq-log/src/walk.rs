@@ -60,6 +60,11 @@ impl Frame {
         }
     }
 
+    /// Whether compaction has removed the identities of this frame's producers.
+    pub(crate) fn hides_producers(&self) -> bool {
+        self.header.is_emptied() && !matches!(&self.body, Some(Body::Data(batch)) if batch.is_padding())
+    }
+
     pub(crate) fn without_records(self) -> Frame {
         Frame { body: None, ..self }
     }
@@ -254,7 +259,7 @@ impl<F: DiskFile> Walker<F> {
             return Ok(None);
         }
         let is_data = header.kind == FrameKind::Entry(EntryKind::Data);
-        let whole = self.depth == Depth::Whole || !is_data;
+        let whole = self.depth == Depth::Whole || !is_data || header.is_emptied();
         let payload_bytes = if whole { header.len as usize } else { header.covered_bytes() };
         let Some(bytes) = self.bytes(HEADER_BYTES + payload_bytes)? else { return Ok(None) };
         let header_bytes = bytes[..HEADER_BYTES].try_into().expect("it has the header's size");

@@ -1,6 +1,6 @@
 //! Answers another replica's reader from this broker's log, and asks nobody. `copies` is the side that asks.
 
-use crate::fetch::{LocalReads, filter_read};
+use crate::fetch::LocalReads;
 use crate::partition::{Bounds, FoundOffset, ResolvedPartition};
 use crate::refusals::{NO_LEADER, RETRY_SOON_MS};
 use mq_engine::PartitionView;
@@ -29,11 +29,11 @@ impl LocalReads {
         let (view, shared) = self.readable_copy(partition, bounds)?;
         check_within(shared, from, isolation)?;
         let (until, bytes_max) = (shared.end(isolation), bytes_max.min(self.replicas.limits.fetch_bytes_max));
-        let read = self.read(partition, from, move |reader| reader.read(from, until, bytes_max)).await?;
+        let read = self.read_either_tier(partition, &view, from..until, bytes_max, isolation).await?;
         if read.next_offset <= from {
             return Err(not_available(from));
         }
-        filter_read(&view, isolation, read)
+        Ok(read)
     }
 
     /// Searches this broker's replica, whether it leads or not. `bounds` are the leader's.

@@ -4,15 +4,18 @@
 //! the view, the engine must first confirm the high watermark with a read index: another leader may have been elected,
 //! which this broker does not know yet.
 
+use crate::archive::{Stores, stored_below};
 use crate::logs::Logs;
 use crate::partition::{Bounds, Fetched, FoundOffset, OffsetSpec, ResolvedPartition};
 use crate::replicas::Replicas;
 use crate::{clock, routing};
+use mq_archive::Frame;
 use mq_engine::PartitionView;
 use mq_engine::api::{self, Error, Reply};
 use mq_engine::fetch::{FetchStart, Isolation, confirmed_start, fetch_start, trimmed_error};
 use mq_log::{OsDisk, ReadBatches, ReadError, Reader};
 use mq_types::{Batch, Offset};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,6 +26,7 @@ pub(crate) const POLL_WAIT: Duration = Duration::from_secs(5);
 pub struct LocalReads {
     pub(crate) replicas: Arc<Replicas>,
     pub(crate) logs: Arc<Logs>,
+    pub(crate) stores: Arc<Stores>,
 }
 
 impl LocalReads {
@@ -52,19 +56,67 @@ impl LocalReads {
         let (batches, next_offset) = match from < until {
             false => (Vec::new(), from),
             true => {
-                let read =
-                    self.read(partition, from, move |reader| reader.read(from, until, bytes_max)).await?;
+                let read = self.read_either_tier(partition, view, from..until, bytes_max, isolation).await?;
                 if let Some(appended_at_ms) = read.appended_at_ms.first().copied() {
                     // The age is negative if the clock of the batch's leader is ahead.
                     let age_ms = clock::wall_ms().saturating_sub(appended_at_ms).max(0);
                     self.replicas.metrics.delivery_seconds.observe(age_ms as f64 / 1e3);
                 }
-                (isolation.filter(view, read.batches)?, read.next_offset)
+                (read.batches, read.next_offset)
             }
         };
         assert!(next_offset <= until.max(from), "read up to {next_offset}, beyond {until}");
         self.replicas.metrics.count_fetched(partition.quorum, &batches);
         Ok(Fetched { batches, next_offset, bounds })
+    }
+
+    /// Reads from the log, or from the store what the log has evicted.
+    pub(crate) async fn read_either_tier(
+        &self,
+        partition: &ResolvedPartition,
+        view: &PartitionView,
+        offsets: Range<Offset>,
+        bytes_max: usize,
+        isolation: Isolation,
+    ) -> Result<ReadBatches, Error> {
+        let Range { start, end } = offsets;
+        if start >= stored_below(partition, view)
+            && let Some(read) =
+                self.read(partition, start, move |reader| reader.read(start, end, bytes_max)).await?
+        {
+            return filter_read(view, isolation, read);
+        }
+        let view = self.view_with_objects(partition, start)?;
+        // Boxed, because every fetch carries this future, and few poll it.
+        Box::pin(self.stores.read(partition.quorum, &view, offsets, bytes_max, isolation)).await
+    }
+
+    /// The newest view, which lists an object for all that is evicted. A trim may have taken `from` meanwhile.
+    fn view_with_objects(&self, partition: &ResolvedPartition, from: Offset) -> Result<PartitionView, Error> {
+        let view = self
+            .replicas
+            .views
+            .view(partition.quorum)
+            .ok_or_else(|| self.replicas.unavailable_error(partition))?;
+        if from < view.log_start { Err(trimmed_error(Some(&view), from, view.log_start)) } else { Ok(view) }
+    }
+
+    /// The first evicted batch from this offset on that was appended at or after this time.
+    async fn find_evicted(
+        &self,
+        partition: &ResolvedPartition,
+        from: Offset,
+        time_ms: i64,
+    ) -> Result<Option<Frame>, Error> {
+        let view = self
+            .replicas
+            .views
+            .view(partition.quorum)
+            .ok_or_else(|| self.replicas.unavailable_error(partition))?;
+        match from.max(view.log_start)..stored_below(partition, &view) {
+            offsets if offsets.is_empty() => Ok(None),
+            offsets => Box::pin(self.stores.find_since(partition.quorum, &view, offsets, time_ms)).await,
+        }
     }
 
     /// The bounds of a partition that this broker leads. While they are the `known` ones, waits for `POLL_WAIT`.
@@ -142,7 +194,14 @@ impl LocalReads {
     ) -> Result<FoundOffset, Error> {
         let (now_ms, end) = (clock::wall_ms(), found_at_end(bounds));
         let search = move |reader: &Reader<OsDisk>| reader.offset_for_time(time_ms, now_ms, end.offset);
-        Ok(match self.read(partition, bounds.log_start, search).await? {
+        // The log comes first, so that what is evicted meanwhile is searched in one of them.
+        let local =
+            self.read(partition, bounds.log_start, search).await?.ok_or(crate::refusals::NO_LEADER)?;
+        let evicted = self.find_evicted(partition, bounds.log_start, time_ms).await?;
+        let local = local.map(|(offset, ms, term)| {
+            (offset.max(partition.topic.stored_below(partition.partition)), ms, term)
+        });
+        Ok(match evicted.map(|it| (it.batch.base_offset(), it.appended_at_ms, it.term())).or(local) {
             // A batch may begin below the log start. Its records are read from the log start on.
             Some((offset, ms, term)) => {
                 FoundOffset { offset: offset.max(bounds.log_start), term, appended_at_ms: Some(ms), ..end }
@@ -159,6 +218,9 @@ impl LocalReads {
         bounds: Bounds,
     ) -> Result<FoundOffset, Error> {
         let meta = self.read(partition, offset, move |reader| reader.meta_at(offset)).await?;
+        let Some(meta) = meta.filter(|_| offset >= partition.topic.stored_below(partition.partition)) else {
+            return self.find_evicted_entry(partition, offset, bounds).await;
+        };
         let meta = meta.ok_or(Error::Internal { what: "a committed offset is not in the log" })?;
         Ok(FoundOffset {
             offset,
@@ -166,6 +228,26 @@ impl LocalReads {
             appended_at_ms: Some(meta.appended_at_ms),
             ..found_at_end(bounds)
         })
+    }
+
+    /// The beginning of a partition is asked for often, and must be known while the store is down. The list has its time.
+    async fn find_evicted_entry(
+        &self,
+        partition: &ResolvedPartition,
+        offset: Offset,
+        bounds: Bounds,
+    ) -> Result<FoundOffset, Error> {
+        let view = self.view_with_objects(partition, offset)?;
+        let found =
+            match view.archive.finals_from(offset).first().filter(|object| object.base_offset == offset.0) {
+                Some(object) => Some((object.first_term(), object.first_appended_at_ms)),
+                None => self
+                    .find_evicted(partition, offset, i64::MIN)
+                    .await?
+                    .map(|frame| (frame.term(), frame.appended_at_ms)),
+            };
+        let (term, appended_at_ms) = found.unzip();
+        Ok(FoundOffset { offset, term: term.unwrap_or(bounds.term), appended_at_ms, ..found_at_end(bounds) })
     }
 
     pub(crate) async fn delete_records(
@@ -212,16 +294,18 @@ impl LocalReads {
         Ok(Bounds { log_start, high_watermark, last_stable, term })
     }
 
-    /// Waits for a permit, and then reads the log on the blocking pool.
-    pub(crate) async fn read<T: Send + 'static>(
+    /// Waits for a permit, and then reads the log on the blocking pool; `None`: the records are evicted.
+    async fn read<T: Send + 'static>(
         &self,
         partition: &ResolvedPartition,
         from: Offset,
         read: impl FnOnce(&Reader<OsDisk>) -> Result<T, ReadError> + Send + 'static,
-    ) -> Result<T, Error> {
+    ) -> Result<Option<T>, Error> {
         let done = self.logs.read(partition.quorum, read).await?;
-        done.ok_or_else(|| self.replicas.unavailable_error(partition))?
-            .map_err(|error| self.read_error(partition, from, &error))
+        match done.ok_or_else(|| self.replicas.unavailable_error(partition))? {
+            Err(ReadError::Evicted) => Ok(None),
+            done => done.map(Some).map_err(|error| self.read_error(partition, from, &error)),
+        }
     }
 
     fn read_error(&self, partition: &ResolvedPartition, from: Offset, error: &ReadError) -> Error {
@@ -230,7 +314,7 @@ impl LocalReads {
             ReadError::BelowStart { log_start } => {
                 trimmed_error(self.replicas.views.view(partition.quorum).as_ref(), from, *log_start)
             }
-            ReadError::Deleted => self.replicas.unavailable_error(partition),
+            ReadError::Deleted | ReadError::Evicted => self.replicas.unavailable_error(partition),
             ReadError::Corrupt(range) => Error::CorruptLog { offset: range.offset, what },
             ReadError::Io { .. } => {
                 tracing::error!(topic = partition.topic.name, partition = partition.partition, "{what}");
@@ -250,6 +334,9 @@ pub(crate) fn filter_read(
     isolation: Isolation,
     read: ReadBatches,
 ) -> Result<ReadBatches, Error> {
+    if isolation == Isolation::Uncommitted {
+        return Ok(read);
+    }
     let mut times =
         Vec::from_iter(read.batches.iter().map(Batch::base_offset).zip(read.appended_at_ms)).into_iter();
     let batches = isolation.filter(view, read.batches)?;

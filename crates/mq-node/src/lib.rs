@@ -11,8 +11,10 @@
 //! 4. `peers` and [`forward`] (other brokers), and the calls that choose their way: `produce`, `reads`, `metadata`.
 //! 5. Records: `logs` reads them from this broker's disk, `copies` from other replicas, `scans` and `records` for queues.
 //! 6. The disk: `data_dir`, `space`, `deletion`, `compaction`, `scrub`, `corrupt_ranges`, `healing`; and [`health`].
+//! 7. `archive`: the store, for backups and tiered topics.
 
 mod append;
+mod archive;
 mod clock;
 mod compaction;
 mod copies;
@@ -68,6 +70,7 @@ mod views;
 mod writer;
 
 pub use append::{Append, deadline_after};
+pub use archive::{StoreOptions, Stores, ask_stores, open_archive};
 pub use clock::wall_ms;
 pub use data_dir::{ConfiguredFiles, DataDirError, Meta};
 pub use events::partition_name;
@@ -77,6 +80,7 @@ pub use local::{BrokerReport, Local, REPORT_WAIT, ReportRequest, Services};
 pub use lost_majority::{RecoverError, SurvivingBroker};
 pub use metrics::Metrics;
 pub use mq_log::ScrubOptions;
+pub use mq_store::{Access as StoreAccess, Location as StoreLocation};
 pub use near_limits::NearLimits;
 pub use node::Node;
 pub use options::{CompactionOptions, FatalError, FatalHook, Limits, Options, StartError, StopError};

@@ -1,5 +1,6 @@
 //! Everything that this broker can do without calling another one, and so all that it does for the calls of others.
 
+use crate::archive::Stores;
 use crate::corrupt_ranges::CorruptRanges;
 use crate::fetch::LocalReads;
 use crate::finding::Finding;
@@ -64,6 +65,8 @@ pub struct Local {
     pub groups: GroupRequests,
     /// The way to the queues.
     pub queues: QueueRequests,
+    /// The stores for backups and tiered topics.
+    pub stores: Arc<Stores>,
     pub(crate) replicas: Arc<Replicas>,
     pub(crate) corrupt_ranges: Arc<CorruptRanges>,
     /// Set before any other broker can call. Weak, since the services hold the node.
@@ -71,7 +74,7 @@ pub struct Local {
 }
 
 impl Local {
-    pub(crate) fn new(replicas: Replicas, data_dir: &Path) -> Local {
+    pub(crate) fn new(replicas: Replicas, stores: Arc<Stores>, data_dir: &Path) -> Local {
         let replicas = Arc::new(replicas);
         let corrupt_ranges = Arc::new(CorruptRanges::new(Arc::clone(&replicas), data_dir));
         let logs = Arc::new(Logs {
@@ -81,7 +84,8 @@ impl Local {
         });
         Local {
             tails: Arc::new(Tails { logs: Arc::clone(&logs), append_times: Default::default() }),
-            reads: LocalReads { replicas: Arc::clone(&replicas), logs },
+            reads: LocalReads { replicas: Arc::clone(&replicas), logs, stores: Arc::clone(&stores) },
+            stores,
             groups: GroupRequests::new(Arc::clone(&replicas)),
             queues: QueueRequests::new(Arc::clone(&replicas)),
             replicas,

@@ -62,6 +62,8 @@ pub struct Options {
     pub scrub: mq_log::ScrubOptions,
     /// What compaction may take of this broker.
     pub compaction: CompactionOptions,
+    /// The store for backups and tiered topics.
+    pub store: crate::archive::StoreOptions,
     /// Limits on what clients make this broker hold.
     pub limits: Limits,
     /// How clients log in.
@@ -150,6 +152,7 @@ impl Options {
             direct_write_bytes_min: 64 << 10,
             scrub: mq_log::ScrubOptions::default(),
             compaction: CompactionOptions::default(),
+            store: Default::default(),
             limits: Limits::default(),
             auth: mq_auth::Options::default(),
             tls: None,
@@ -274,6 +277,9 @@ pub enum StartError {
     /// Another broker says that this one must not take part in the cluster.
     #[error("{0}")]
     Refused(String),
+    /// The credentials of a store are missing, or cannot be used.
+    #[error("{0} (store.credentials_file, store.machine_credentials, store.ca_file)")]
+    Store(String),
     /// The file with the keys of tokens cannot be used.
     #[error("could not read the keys of tokens (oidc.keys): {0}; expected a JWK set, {{\"keys\": [...]}}")]
     TokenKeys(String),

@@ -96,6 +96,9 @@ impl ScanReader {
         let logs = self.logs();
         let view = logs.views.view(quorum).ok_or(NO_LEADER)?;
         let (from, bytes_max) = (locations.start, read_bytes(locations.end - locations.start));
+        if from < view.archive.evicted_below {
+            return Err(Error::CorruptLog { offset: from, what: mq_log::ReadError::Evicted.to_string() });
+        }
         let read = logs
             .read_blocking(quorum, |reader| reader.read(from, view.last_stable, bytes_max))
             .ok_or(NO_LEADER)?;
@@ -103,7 +106,7 @@ impl ScanReader {
         self.decode(quorum, from, &filter_read(&view, Isolation::Committed, read)?)
     }
 
-    /// Reads from other replicas what this broker's replica has failed to read with `error`.
+    /// Reads from the store or from other replicas what this broker's replica has failed to read with `error`.
     async fn read_copies(
         self: &Arc<Self>,
         quorum: QuorumId,
@@ -116,8 +119,18 @@ impl ScanReader {
         let partition = ResolvedPartition::of(topic, info.id.0.into())?;
         let caller = Caller { isolation: Isolation::Committed, ..Caller::new(Session::local("queues")) };
         let (from, bytes_max) = (locations.start, read_bytes(locations.end - locations.start));
-        let read =
-            router.batches_from_copies(&caller, &partition, Bounds::of(&view), from, bytes_max).await?;
+        let read = match from < view.archive.evicted_below {
+            true => Some(
+                router
+                    .local
+                    .stores
+                    .read(quorum, &view, from..view.last_stable, bytes_max, caller.isolation)
+                    .await?,
+            ),
+            false => {
+                router.batches_from_copies(&caller, &partition, Bounds::of(&view), from, bytes_max).await?
+            }
+        };
         let (read, reader) = (read.ok_or(error)?, Arc::clone(self));
         self.logs().with_permit(move |_| reader.decode(quorum, from, &read)).await.map_err(|_| NO_LEADER)?
     }

@@ -168,6 +168,10 @@ impl Shard {
                     self.heal(HealingJob::Supply { quorum, replica, entries });
                 }
                 Effect::Scan(scan) => self.scans.scan(scan, self.inbox(), &self.runtime),
+                Effect::Upload(order) => {
+                    let upload = crate::archive::upload(Arc::clone(&self.scans.router.local), order);
+                    self.runtime.spawn(self.replicas.stopping.clone().run_until_cancelled_owned(upload));
+                }
                 Effect::Queues { quorum, summaries } => self.replicas.views.queues.publish(quorum, summaries),
                 Effect::Publish { quorum, view } => self.replicas.views.publish(quorum, view),
                 Effect::Reply { id, outcome } => self.reply(id, outcome),

@@ -1,6 +1,7 @@
 //! Starts a broker: locks the data directory, recovers the logs, finds or founds its cluster, and starts an engine per
 //! shard.
 
+use crate::archive::{self, ArchiveMetrics, Stores};
 use crate::clock::Clock;
 use crate::compaction::Compaction;
 use crate::data_dir::{DataDir, Meta};
@@ -192,6 +193,8 @@ async fn assemble(
     let OpenedStorage { data_dir, disk, shards, space, clock, .. } = opened;
     let limits = options.limits;
     let (views, images) = (Arc::<Views>::default(), Arc::<Images>::default());
+    let stores = Stores::open(&options.store, data_dir.path(), options.seeds.is_empty(), Arc::clone(&images));
+    let stores = Arc::new(stores.map_err(StartError::Store)?);
     let inboxes = Inboxes::new(shards.len(), limits.shard_requests_max);
     let ended = CancellationToken::new().drop_guard();
     // From now on, since a broker may wait for its peers just because a certificate has to be replaced.
@@ -203,6 +206,7 @@ async fn assemble(
     let mut collectors = collectors(&views, &images);
     collectors.push(Box::new(PeerMetrics(Arc::downgrade(&peers))));
     collectors.push(Box::new(SecurityMetrics(Arc::downgrade(&security))));
+    collectors.push(Box::new(ArchiveMetrics(Arc::downgrade(&stores), Arc::downgrade(&views))));
     let metrics = Arc::new(Metrics::new(collectors));
     let meta = peers.find_cluster(&data_dir).await?;
     let replicas = Replicas {
@@ -215,7 +219,7 @@ async fn assemble(
         produce_bytes: semaphore(limits.produce_inflight_bytes_max),
         stopping: CancellationToken::new(),
     };
-    let local = Arc::new(Local::new(replicas, data_dir.path()));
+    let local = Arc::new(Local::new(replicas, stores, data_dir.path()));
     let forwarding = Arc::new(Forwarding::new(&limits));
     let router = Arc::new(Router { local: Arc::clone(&local), forwarding: Arc::clone(&forwarding) });
     let mut node = Node {
@@ -302,6 +306,7 @@ fn start_tasks(options: &Options, node: &Node) {
     let if_hung = (!options.seeds.is_empty()).then(|| Arc::clone(&options.fatal));
     tokio::spawn(ticker::run(node.inboxes.clone(), if_hung, node.ended.clone()));
     tokio::spawn(scrub::run(Arc::clone(&node.local), options.scrub));
+    tokio::spawn(node.stopping.clone().run_until_cancelled_owned(archive::run(node)));
     let report_cuts = cuts::report_cuts(Arc::clone(&node.router), options.data_dir.clone());
     tokio::spawn(node.stopping.clone().run_until_cancelled_owned(report_cuts));
 }
@@ -334,6 +339,7 @@ fn engine_options(options: &Options, node: &Node, clock: ClockNote, shard: Shard
         groups: options.groups,
         partition_inflight_bytes_max: options.limits.partition_inflight_bytes_max,
         delivery_bound_ahead_count: 4_096,
+        object_bytes: options.store.object_bytes,
         catch_up: mq_engine::CatchUpLimits::default(),
     }
 }

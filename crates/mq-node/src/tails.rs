@@ -57,7 +57,13 @@ impl Tails {
     }
 
     fn appended_at_ms(&self, (quorum, offset): Position, may_read: bool) -> Option<i64> {
-        let cached = self.append_times.lock().get(&(quorum, offset)).copied();
+        // No download is worth a lag, so an evicted record counts as old as the first one of its object.
+        let evicted_ms = self.logs.views.with_view(quorum, |view| {
+            let object =
+                view.archive.finals_from(offset).first().filter(|_| offset < view.archive.evicted_below);
+            object.map(|object| object.first_appended_at_ms)
+        })?;
+        let cached = self.append_times.lock().get(&(quorum, offset)).copied().or(evicted_ms);
         if cached.is_some() || !may_read {
             return cached;
         }

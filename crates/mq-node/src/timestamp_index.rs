@@ -59,13 +59,26 @@ impl TimestampIndexes {
         &self,
         quorum: QuorumId,
         view: Option<&PartitionView>,
-        offsets: Range<Offset>,
+        mut offsets: Range<Offset>,
     ) -> Vec<BoundedRange> {
+        let mut ranges = Vec::new();
+        let evicted_end = view.map_or(Offset(0), |view| view.archive.evicted_below).min(offsets.end);
+        for object in view.map_or(&[][..], |view| view.archive.finals_from(offsets.start)) {
+            if !(Offset(object.base_offset)..evicted_end).contains(&offsets.start) {
+                break;
+            }
+            let start = std::mem::replace(&mut offsets.start, Offset(object.end_offset).min(evicted_end));
+            ranges.push(BoundedRange {
+                offsets: start..offsets.start,
+                highest_ms: object.highest_timestamp_ms,
+            });
+        }
         let indexes = self.0.lock();
         let runs =
             view.and_then(|view| indexes.get(&(quorum, view.replica))).map_or(&[][..], |index| &index.runs);
         // The records above the replica's high watermark may be those of a deposed leader.
-        divide(runs, view.map_or(Offset(0), |view| view.high_watermark), offsets)
+        ranges.extend(divide(runs, view.map_or(Offset(0), |view| view.high_watermark), offsets));
+        ranges
     }
 
     /// Notes what a search has read.

@@ -145,6 +145,8 @@ impl RecoveryPlan {
         (plan.image.topics, plan.image.coordinators_topic) = (topics.into_iter().collect(), coordinators);
         plan.give_up_unknown_coordinators(&survivors);
         plan.record_cuts(&survivors);
+        // The store may have objects of topics and backups that this metadata has forgotten.
+        Arc::make_mut(&mut plan.image.catalog).needs_claim = plan.image.catalog.is_open();
         assert_eq!(plan.image.check(), Ok(()), "the planned image is sound");
         Ok(plan)
     }

@@ -21,6 +21,7 @@ fn the_descriptors_have_all_services() {
         [
             "mq.v1.AccessService",
             "mq.v1.AdminService",
+            "mq.v1.BackupService",
             "mq.v1.ClusterService",
             "mq.v1.ConsumerService",
             "mq.v1.ExchangeService",

@@ -182,7 +182,7 @@ fn check_install_snapshot(message: &Message, kind: Kind) -> Result<(), ProtocolV
     let is_possible = start.prev_index.0 > 0
         && start.prev_term.0 > 0
         && start.prev_term <= message.term
-        && start.base_offset <= start.log_start
+        && start.base_offset.0 <= i64::MAX as u64
         && start.log_start.0 <= i64::MAX as u64;
     if !is_possible || (image.is_none() && kind == Kind::Commands) {
         return Err(ProtocolViolation::InvalidInstallSnapshot);

@@ -230,6 +230,7 @@ impl Broker {
         let broker = broker_id(self.index);
         let directory = self.directory;
         mq_engine::Options {
+            object_bytes: mq_engine::archive::OBJECT_BYTES_DEFAULT,
             broker,
             directory,
             shard,

@@ -135,6 +135,7 @@ impl Broker {
                 sometimes!("a fetch met records that had just been trimmed");
                 Err(trimmed_error(process.views.get(&fetch.quorum), fetch.from, log_start))
             }
+            Err(ReadError::Evicted) => unreachable!("a cluster without an archive evicts nothing"),
             Err(ReadError::Deleted) => Err(no_leader),
             Err(ReadError::Corrupt(place)) => {
                 sometimes!("a flipped bit was found by a read");

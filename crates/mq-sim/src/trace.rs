@@ -51,6 +51,7 @@ pub(crate) fn effect_numbers(broker: BrokerIndex, effect: &Effect) -> [u64; 6] {
             [broker, scan.quorum.0, scan.queue, scan.locations.start.0, scan.locations.end.0, 13]
         }
         Effect::Queues { quorum, summaries } => [broker, quorum.0, summaries.len() as u64, 0, 0, 14],
+        Effect::Upload(order) => [broker, order.quorum.0, 0, 0, 0, 30],
         Effect::Event(_) => [broker, 0, 0, 0, 0, 9],
         Effect::NoteClock(note) => [broker, note.expected_ms as u64, note.shown_ms as u64, 0, 0, 11],
     }

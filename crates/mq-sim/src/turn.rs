@@ -162,6 +162,7 @@ impl Broker {
                 context.schedule_after(self.disk.read_us(), event);
             }
             Effect::Scan(scan) => self.schedule_scan(shard, scan, context),
+            Effect::Upload(_) => unreachable!("a cluster without an archive uploads nothing"),
             Effect::Queues { .. } => {}
             Effect::Verify { quorum, replica } => self.begin_scrub((quorum, replica), true, context),
             Effect::Heal(order) => self.begin_healing(order, context),

@@ -18,6 +18,7 @@ pub fn replica_on(broker: u32) -> ReplicaId {
 /// Broker 1's view of an empty partition whose leader is on the broker `leader`.
 pub fn view(leader: Option<u32>, serving: bool) -> PartitionView {
     PartitionView {
+        archive: Default::default(),
         replica: replica_on(1),
         leader: leader.map(replica_on),
         term: Term(1),

@@ -34,6 +34,17 @@ macro_rules! codes {
 }
 
 codes! {
+    /// A copy of the cluster uses the same archive, or the cluster was set back. Nothing is deleted from the store until
+    /// `mqctl store claim`.
+    ArchiveContested = "ARCHIVE_CONTESTED";
+    /// Objects are missing or corrupt in the store. Leaders upload again what they still have; older backups stay damaged.
+    ArchiveDamaged = "ARCHIVE_DAMAGED";
+    /// A backup, a restore or the collector keeps failing, and is tried again. The message has the cause.
+    ArchiveStuck = "ARCHIVE_STUCK";
+    /// The backups are on a broker's own disk. They undo a mistake, but would be lost with that disk.
+    BackupOnOwnDisk = "BACKUP_ON_OWN_DISK";
+    /// No scheduled backup was completed for two intervals and a minute. `mqctl backup status` says why.
+    BackupOverdue = "BACKUP_OVERDUE";
     /// No broker that answers can reach this one. Start it or check the network. If it is gone for good, run
     /// `mqctl cluster remove`.
     BrokerDown = "BROKER_DOWN";
@@ -149,6 +160,9 @@ codes! {
     /// Something that all users share is four fifths full or more: partitions, queues, AMQP's topology, a coordinator's
     /// memory, or connections. The message says who holds most of it, and how to make room.
     SharedLimitNear = "SHARED_LIMIT_NEAR";
+    /// A broker cannot use the store. Writes go on, and what is not uploaded stays on the disk, which may fill up. Evicted
+    /// records may be out of reach.
+    StoreFailing = "STORE_FAILING";
     /// Rules are enforced, but TLS is not required, so passwords can be read on their way. Set `tls.dir`, and not
     /// `tls.allow_plaintext`.
     TlsNotRequired = "TLS_NOT_REQUIRED";

@@ -24,6 +24,7 @@ pub mod persist;
 pub mod planted;
 pub mod printable;
 pub mod queue_header;
+pub mod store;
 pub mod term_history;
 pub mod text;
 pub mod timestamp;

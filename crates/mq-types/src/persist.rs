@@ -51,7 +51,7 @@ pub struct TrimPoint {
     pub prev_appended_at_ms: i64,
     /// The offset of the first record in the log, or the one that it will have.
     pub base_offset: Offset,
-    /// The log start: the first offset that can still be read; at least `base_offset`.
+    /// The log start: the first offset that can still be read. Below `base_offset` only if records were evicted.
     pub log_start: Offset,
 }
 
@@ -210,6 +210,8 @@ pub struct ReplicaWrite {
     pub compaction: Option<CompactionState>,
     /// Trims the log.
     pub trim: Option<Trim>,
+    /// Deletes the sealed, committed segments that end at or below this offset, and leaves the log start as it is.
+    pub evict: Option<Offset>,
     /// The upper limit of plausible append times, in ms since the Unix epoch. `trim` ignores later times, which come
     /// from a clock that was ahead, when it sets [`TrimPoint::prev_appended_at_ms`].
     pub plausible_time_ms_max: i64,
@@ -242,6 +244,7 @@ impl ReplicaWrite {
             swap: None,
             compaction: None,
             trim: None,
+            evict: None,
             plausible_time_ms_max: i64::MAX,
             segment_size_bytes_max: None,
             delete: false,
@@ -279,6 +282,7 @@ impl ReplicaWrite {
         self.health = next.health.or(self.health);
         self.snapshot = next.snapshot.or(self.snapshot.take());
         self.trim = Trim::merge(self.trim, next.trim);
+        self.evict = self.evict.max(next.evict);
         self.plausible_time_ms_max = next.plausible_time_ms_max;
         self.segment_size_bytes_max = next.segment_size_bytes_max.or(self.segment_size_bytes_max);
         Ok(())

@@ -2,6 +2,7 @@
 //! below each help text are in `examples`.
 
 pub mod access;
+pub mod backup;
 pub mod bench;
 pub mod cluster;
 pub mod connection;
@@ -121,6 +122,12 @@ pub enum Command {
     /// Show AMQP's exchanges and their bindings; trace the route of a message
     #[command(subcommand, after_help = examples::exchange::EXCHANGE)]
     Exchange(exchange::Exchange),
+    /// Take, list, verify and restore backups
+    #[command(subcommand, after_help = examples::backup::BACKUP)]
+    Backup(backup::Backup),
+    /// Settle which cluster an archive in the store belongs to
+    #[command(subcommand, after_help = examples::backup::CLAIM)]
+    Store(backup::Store),
     /// List the connections of clients on all ports; close them
     #[command(subcommand, after_help = examples::connection::CONNECTION)]
     Connection(connection::ClientConnection),

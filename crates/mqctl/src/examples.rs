@@ -1,6 +1,7 @@
 //! The examples below the help texts of [`crate::cli`]: three commands each, which a test parses.
 
 pub(crate) mod access;
+pub(crate) mod backup;
 pub(crate) mod connection;
 pub(crate) mod exchange;
 pub(crate) mod queue;

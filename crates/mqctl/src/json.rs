@@ -29,6 +29,7 @@ macro_rules! from_message {
 }
 
 pub mod access;
+pub mod backup;
 mod cluster;
 pub mod connection;
 pub mod debug;

@@ -126,6 +126,9 @@ pub(crate) struct Serve {
     /// The directory with this broker's certificates, from mqctl generate certs [default: none, no TLS].
     #[arg(long, value_name = "DIR")]
     tls_dir: Option<String>,
+    /// The store for backups and tiered topics: a directory, or s3://BUCKET/PREFIX [default: DATA_DIR/archive if alone].
+    #[arg(long, value_name = "URL")]
+    store: Option<String>,
     /// Checks the configuration and exits: with 0 if it is valid, with 1 if not.
     #[arg(long, conflicts_with = "print_config")]
     pub(crate) check_config: bool,
@@ -136,7 +139,7 @@ pub(crate) struct Serve {
 
 impl Serve {
     /// Flags that set a configuration key: the flag, the key, and the value if given.
-    pub(crate) fn settings(&self) -> [(&'static str, &'static str, Option<&str>); 14] {
+    pub(crate) fn settings(&self) -> [(&'static str, &'static str, Option<&str>); 15] {
         [
             ("--data-dir", "broker.data_dir", self.data_dir.as_deref()),
             ("--grpc-listen", "grpc.listen", self.grpc_listen.as_deref()),
@@ -151,6 +154,7 @@ impl Serve {
             ("--seeds", "peer.seeds", self.seeds.as_deref()),
             ("--admin-listen", "admin.listen", self.admin_listen.as_deref()),
             ("--broker-id", "broker.id", self.broker_id.as_deref()),
+            ("--store", "store.url", self.store.as_deref()),
             ("--tls-dir", "tls.dir", self.tls_dir.as_deref()),
         ]
     }

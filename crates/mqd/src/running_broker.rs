@@ -241,10 +241,26 @@ fn broker_options(
             interval_ms: whole_ms(config.scrub.interval),
         },
         limits: broker_limits(config, files),
+        store: store_options(config),
         auth,
         tls,
         admin_password_file: path(&config.security.admin_password_file),
         ..defaults
+    }
+}
+
+fn store_options(Config { store, .. }: &Config) -> mq_broker::StoreOptions {
+    mq_broker::StoreOptions {
+        location: store.url.parse().ok(),
+        restore_location: store.restore_url.parse().ok(),
+        access: mq_broker::StoreAccess {
+            credentials_file: path(&store.credentials_file),
+            uses_machine_credentials: store.machine_credentials,
+            ca_file: path(&store.ca_file),
+        },
+        restore_credentials_file: path(&store.restore_credentials_file),
+        object_bytes: store.object_bytes,
+        collect_interval_ms: whole_ms(store.collect_interval),
     }
 }
 

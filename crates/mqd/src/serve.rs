@@ -44,6 +44,9 @@ fn configured_files(config: &Config, flags: &Serve) -> Result<ConfiguredFiles, D
         ("security.admin_password_file", &config.security.admin_password_file),
         ("oidc.keys", keys_file),
         ("oidc.ca_file", &config.oidc.ca_file),
+        ("store.credentials_file", &config.store.credentials_file),
+        ("store.ca_file", &config.store.ca_file),
+        ("store.restore_credentials_file", &config.store.restore_credentials_file),
     ] {
         files.extend(path(text).map(|file| (key, file)));
     }

@@ -115,6 +115,7 @@ fn open(disk: &MemDisk) -> (ShardStore<MemDisk>, Vec<mq_types::persist::Recovere
 
 fn options() -> Options {
     Options {
+        object_bytes: mq_engine::archive::OBJECT_BYTES_DEFAULT,
         broker: HERE.broker(),
         directory: DIRECTORY,
         shard: ShardId(SHARD as u16),
@@ -150,6 +151,7 @@ fn image() -> Arc<Image> {
         assignment: Assignment { replicas, ..Assignment::default() },
     };
     let topic = Topic {
+        restored: None,
         id: TopicId([1; 16]),
         name: "a".to_owned(),
         configs: BTreeMap::new(),

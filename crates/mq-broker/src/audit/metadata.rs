@@ -2,6 +2,7 @@
 
 use super::arguments::{configs, cut, list, set_and_unset};
 use super::queues::{amqp_queue, queue_change};
+use mq_engine::controller::ArchiveAction;
 use mq_engine::controller::{BrokerConfigs, Image, RecoverPartition, Request};
 use mq_node::partition_name;
 use mq_types::{QuorumId, ReplicaId, TopicId};
@@ -58,6 +59,7 @@ pub(super) fn metadata_change(image: &Image, request: &Request) -> String {
             format!("raise the cluster's level from {} to {to}", image.level)
         }
         Request::ChangeAccess { change, .. } => change.to_string(),
+        Request::ChangeArchive { change, .. } => archive_change(change.action.as_ref()),
         Request::ChangeQueues(change) => queue_change(image, change),
         Request::RecoverPartition { recovery, .. } => partition_recovery(image, recovery),
         Request::RecordCuts(_) => "record the cuts of a repair".to_owned(),
@@ -98,4 +100,25 @@ fn topic_with_id(image: &Image, id: TopicId) -> String {
 /// The name of a topic, or its id if the image does not have it.
 pub(super) fn topic_name(image: &Image, id: TopicId) -> String {
     image.topics.get(&id).map_or_else(|| id.to_string(), |topic| topic.name.clone())
+}
+
+fn archive_change(action: Option<&ArchiveAction>) -> String {
+    match action {
+        Some(ArchiveAction::Want(name)) => format!("create backup {}", cut(name)),
+        Some(ArchiveAction::Delete(name)) => format!("delete backup {}", cut(name)),
+        Some(ArchiveAction::Schedule(it)) => {
+            format!("schedule backups every {} ms, kept for {} ms", it.every_ms, it.keep_ms)
+        }
+        Some(ArchiveAction::BeginRestore(it)) => {
+            let what = if it.is_full() {
+                "the cluster".to_owned()
+            } else {
+                format!("topic {} as {}", it.topic, it.new_name)
+            };
+            format!("restore {what} from backup {} of archive {}", it.backup.number, cut(&it.archive_id))
+        }
+        Some(ArchiveAction::CancelRestore(())) => "cancel the restore".to_owned(),
+        Some(ArchiveAction::Claimed(())) => "claim the archive".to_owned(),
+        _ => "change the archive".to_owned(),
+    }
 }

@@ -33,6 +33,7 @@ fn image() -> Image {
         [(ORDERS, "orders", "packers", packers), (BILLS, "shop.bills-1", "amqp", bills)]
     {
         let topic = Topic {
+            restored: None,
             charged_to: String::new(),
             id,
             name: name.into(),

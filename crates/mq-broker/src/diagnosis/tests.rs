@@ -28,6 +28,7 @@ fn cluster(brokers: u32, partitions: u32) -> Survey {
         replication_factor: 3,
     };
     let topic = Topic {
+        restored: None,
         id: TOPIC,
         name: "t".to_owned(),
         configs: BTreeMap::new(),

@@ -113,6 +113,7 @@ impl<'a> Permissions<'a> {
             DeleteTopic { name, topic_id, .. } => self.authorize_name_or_id(Delete, name, *topic_id),
             ConfigureBroker { .. } => self.authorize(Permission::cluster(AlterConfigs)),
             ChangeQueues(_) => Err(Error::Internal { what: "queues have calls of their own" }),
+            ChangeArchive { .. } => Err(Error::Internal { what: "backups have calls of their own" }),
             ChangeAccess { .. } => self.authority().authorize_administrator(self.session),
             ReassignPartition { .. }
             | RecoverPartition { .. }
@@ -253,7 +254,8 @@ impl<'a> Permissions<'a> {
             Heartbeat(reply) => reply.assignment.iter_mut().for_each(hide_held),
             // The members of a classic group need each other's bytes as they are.
             Done(()) | Joined(_) | Synced(_) | Pending(()) => {}
-            Producer(_) | Enlisted(_) | Endings(_) | Transactions(_) | Ticket(_) => {}
+            Producer(_) | Enlisted(_) | Endings(_) | Transactions(_) | Ticket(_) | Held(_) | Released(_)
+            | Saved(_) => {}
         }
         self.authority().admit(self.session)
     }

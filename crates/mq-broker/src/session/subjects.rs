@@ -12,6 +12,11 @@ impl BrokerSession {
         GroupCalls { client: self }
     }
 
+    /// Backups.
+    pub fn backups(&self) -> super::BackupCalls<'_> {
+        super::BackupCalls { client: self }
+    }
+
     /// Queues.
     pub fn queues(&self) -> QueueCalls<'_> {
         QueueCalls { client: self }

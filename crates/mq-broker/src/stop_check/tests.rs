@@ -32,6 +32,7 @@ fn cluster(brokers: u32, replication_factor: u32) -> Survey {
         replication_factor,
     };
     let topic = Topic {
+        restored: None,
         id: TOPIC,
         name: "t".to_owned(),
         configs: BTreeMap::new(),

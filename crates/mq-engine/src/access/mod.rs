@@ -152,6 +152,21 @@ impl fmt::Display for Quota {
 }
 
 impl Access {
+    /// The access of a backup, together with this one. Of two users with one name, this one's counts.
+    pub(crate) fn with_saved(&self, saved: &Access) -> Access {
+        let mut both = saved.clone();
+        if !self.users.is_empty() && self.mode() == Mode::Enforce {
+            both.mode = self.mode;
+        }
+        both.users.extend(self.users.clone());
+        both.roles.extend(self.roles.iter().cloned());
+        both.roles.sort_unstable();
+        both.roles.dedup();
+        self.rules.iter().for_each(|rule| both.rules.insert(rule.clone()));
+        both.default_quota = self.default_quota.or(saved.default_quota);
+        both
+    }
+
     /// Whether rules are enforced.
     pub fn mode(&self) -> Mode {
         Mode::try_from(self.mode).unwrap_or_default()

@@ -14,7 +14,7 @@ pub fn invalid(field: &'static str, problem: impl Display) -> Error {
 
 impl Error {
     /// The error for a request that the shell has sent to the wrong quorum.
-    pub(crate) const MISROUTED: Error = Error::Internal { what: "a request was routed to the wrong quorum" };
+    pub const MISROUTED: Error = Error::Internal { what: "a request was routed to the wrong quorum" };
     /// The error for a reply that does not belong to its kind of request.
     pub const WRONG_REPLY: Error = Error::Internal { what: "a request was answered by something else" };
 

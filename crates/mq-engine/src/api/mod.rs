@@ -107,6 +107,13 @@ pub enum Request {
         /// One copy of each, in that order, without a producer.
         batch: ValidatedBatch,
     },
+    /// Take a step of a backup or a restore.
+    Archive {
+        /// The partition's quorum.
+        quorum: QuorumId,
+        /// The step.
+        request: crate::archive::Request,
+    },
     /// Change the cluster's metadata (shard 0 only).
     Controller(controller::Request),
     /// Ask a coordinator of consumer groups.
@@ -133,6 +140,7 @@ impl Request {
             | Request::Group { quorum, .. }
             | Request::Queue { quorum, .. }
             | Request::Copy { quorum, .. }
+            | Request::Archive { quorum, .. }
             | Request::TransferLeader { quorum, .. } => *quorum,
             Request::Controller(_) => QuorumId::CONTROLLER,
         }
@@ -189,6 +197,8 @@ pub enum Reply {
     Group(groups::Reply),
     /// The reply to [`Request::Queue`] and [`Request::Copy`].
     Queue(queues::Reply),
+    /// The reply to [`Request::Archive`].
+    Archive(crate::archive::Reply),
 }
 
 /// The result of a produce request.

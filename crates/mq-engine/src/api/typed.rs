@@ -96,6 +96,7 @@ contents!(Reply {
     Controller(controller::Reply),
     Group(groups::Reply),
     Queue(queues::Reply),
+    Archive(crate::archive::Reply),
 });
 
 contents!(controller::Reply {
@@ -117,6 +118,9 @@ contents!(groups::Reply {
     Producer(groups::Producer),
     Enlisted(i32),
     Transactions(groups::TransactionPage),
+    Held(groups::HeldCommits),
+    Released(u64),
+    Saved(groups::SavedGroups),
 });
 
 contents!(queues::Reply {

@@ -56,7 +56,7 @@ impl Image {
                 self.members_removed(*quorum, replicas, *revivals)
             }
             Command::ReplicaDeleted { quorum, replica } => self.replica_deleted(*quorum, *replica),
-            Command::Cluster(command) => self.change_cluster(command),
+            Command::Cluster(command) => self.change_cluster(command, at_ms),
             Command::Charged { user, command } => {
                 self.apply(command, index, at_ms).inspect(|_| self.store_charge(user, command))
             }
@@ -99,6 +99,7 @@ impl Image {
             deleted_at_ms: None,
             charged_to: String::new(),
             queues: Default::default(),
+            restored: None,
         });
         self.names.insert(name.to_owned(), topic_id);
         self.topics.insert(Arc::clone(&topic));
@@ -112,8 +113,11 @@ impl Image {
         unset: &[String],
     ) -> Result<Reply, Rejection> {
         let topic = self.live_topic_mut(topic_id)?;
-        topic.configs.retain(|key, _| !unset.contains(key));
-        topic.configs.extend(set.iter().map(|(key, value)| (key.clone(), value.clone())));
+        let mut configs = topic.configs.clone();
+        configs.retain(|key, _| !unset.contains(key));
+        configs.extend(set.clone());
+        super::TopicConfig::check_tiering("set", &topic.configs, &configs).map_err(Rejection::Archive)?;
+        topic.configs = configs;
         Ok(self.current_topic(topic_id))
     }
 
@@ -157,6 +161,7 @@ impl Image {
     /// Restoring a live topic succeeds without a change, since the reply to a first attempt may have been lost.
     fn restore_topic(&mut self, topic_id: TopicId) -> Result<Reply, Rejection> {
         let topic = self.topics.get(&topic_id).ok_or(Rejection::UnknownTopic { topic_id })?;
+        topic.check_not_closed()?;
         if topic.deleted_at_ms.is_some() {
             let name = topic.name.clone();
             self.check_name_free(&name)?;
@@ -173,11 +178,18 @@ impl Image {
         in_trash_since_ms: Option<i64>,
     ) -> Result<Reply, Rejection> {
         let topic = self.topics.get(&topic_id).ok_or(Rejection::UnknownTopic { topic_id })?;
+        topic.check_not_closed()?;
         if in_trash_since_ms.is_some() && topic.deleted_at_ms != in_trash_since_ms {
             return Err(Rejection::Restored { name: topic.name.clone(), topic_id });
         }
         self.undeclare_queue(topic_id);
-        let topic = self.topics.remove(topic_id).expect("it was found just now");
+        self.remove_topic(topic_id);
+        self.companion(topic_id).map(|it| it.id).map_or(Ok(Reply::Deleted), |id| self.purge_topic(id, None))
+    }
+
+    /// Takes a topic out of the image, and orders its brokers to delete the replicas.
+    pub(super) fn remove_topic(&mut self, topic_id: TopicId) {
+        let topic = self.topics.remove(topic_id).expect("the caller has found the topic");
         if topic.deleted_at_ms.is_none() {
             let named = self.names.remove(&topic.name);
             assert_eq!(named, Some(topic_id), "the live topic {:?} has its name", topic.name);
@@ -186,7 +198,6 @@ impl Image {
             self.replicas_to_delete.entry(partition.quorum).or_default().extend(partition.assignment.ids());
         }
         self.advance_removals();
-        self.companion(topic_id).map(|it| it.id).map_or(Ok(Reply::Deleted), |id| self.purge_topic(id, None))
     }
 
     fn restart_trash_grace(
@@ -375,7 +386,7 @@ impl Image {
     pub(super) fn check_name_free(&self, name: &str) -> Result<(), Rejection> {
         match self.names.get(name) {
             Some(topic_id) => Err(Rejection::NameTaken { name: name.to_owned(), topic_id: *topic_id }),
-            None => Ok(()),
+            None => self.check_not_being_restored(name),
         }
     }
 
@@ -410,7 +421,7 @@ impl Image {
     }
 
     /// Allocates the quorum ids of new partitions and the ids of their replicas.
-    fn allocate_partitions(
+    pub(super) fn allocate_partitions(
         &mut self,
         first_partition: u32,
         replication_factor: u32,

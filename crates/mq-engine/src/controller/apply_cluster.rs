@@ -11,7 +11,11 @@ use mq_types::{BrokerId, DirectoryId, Level, ReplicaId};
 use std::sync::Arc;
 
 impl Image {
-    pub(super) fn change_cluster(&mut self, command: &ClusterCommand) -> Result<Reply, Rejection> {
+    pub(super) fn change_cluster(
+        &mut self,
+        command: &ClusterCommand,
+        at_ms: i64,
+    ) -> Result<Reply, Rejection> {
         match command {
             ClusterCommand::Drain { broker, drain, moves } => {
                 self.drain_broker(*broker, *drain)?;
@@ -33,6 +37,7 @@ impl Image {
             ClusterCommand::Greeting(broker) => Ok(self.add_greeting(*broker)),
             ClusterCommand::AllocateProducerIds { count } => Ok(self.allocate_producer_ids(*count)),
             ClusterCommand::RaiseLevel { level } => self.raise_level(*level),
+            ClusterCommand::ChangeArchive(change) => self.change_archive(change, at_ms),
             ClusterCommand::ChangeQueues(change) => self.change_queues(change),
             ClusterCommand::ConfigureBroker(change) => self.configure_broker(change),
             ClusterCommand::RecoverPartition(command) => self.recover_partition(command),

@@ -13,11 +13,11 @@ messages! {
         moves: Vec<PlannedMoveWire> = 1,
         #[cfg_attr(
             not(mq_next_level),
-            prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14")
+            prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15")
         )]
         #[cfg_attr(
             mq_next_level,
-            prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 100")
+            prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 100")
         )]
         kind: Option<Kind>,
     }
@@ -51,6 +51,8 @@ enum Kind {
     RecordCuts(RecordCuts),
     #[prost(message, tag = "14")]
     RecoverPartition(super::RecoverPartition),
+    #[prost(message, tag = "15")]
+    ChangeArchive(super::ArchiveChange),
     #[cfg(mq_next_level)]
     #[prost(uint32, tag = "100")]
     Greeting(u32),
@@ -109,6 +111,7 @@ impl From<&ClusterCommand> for ClusterCommandWire {
             ClusterCommand::Greeting(broker) => (Kind::Greeting(broker.0), &[]),
             ClusterCommand::AllocateProducerIds { count } => (Kind::AllocateProducerIds(*count), &[]),
             ClusterCommand::RaiseLevel { level } => (Kind::RaiseLevel(level.0), &[]),
+            ClusterCommand::ChangeArchive(change) => (Kind::ChangeArchive(change.clone()), &[]),
             ClusterCommand::ChangeQueues(change) => (Kind::ChangeQueues(change.clone()), &[]),
             ClusterCommand::ConfigureBroker(change) => (Kind::ConfigureBroker(change.clone()), &[]),
             ClusterCommand::RecordCuts(cuts) => (Kind::RecordCuts(RecordCuts { cuts: cuts.clone() }), &[]),
@@ -157,6 +160,10 @@ impl TryFrom<ClusterCommandWire> for ClusterCommand {
                 return Err(DecodeError::Missing { field: "the change of queues" });
             }
             Kind::ChangeQueues(change) => ClusterCommand::ChangeQueues(change),
+            Kind::ChangeArchive(change) if change.action.is_none() => {
+                return Err(DecodeError::Missing { field: "the change of the archive" });
+            }
+            Kind::ChangeArchive(change) => ClusterCommand::ChangeArchive(change),
             Kind::ConfigureBroker(change) => ClusterCommand::ConfigureBroker(change),
             Kind::RecordCuts(wire) => ClusterCommand::RecordCuts(wire.cuts),
             Kind::RecoverPartition(command) => ClusterCommand::RecoverPartition(command),

@@ -232,6 +232,8 @@ pub enum ClusterCommand {
     ChangeAccess(access::Change),
     /// Change the queues of topics, or AMQP's topology.
     ChangeQueues(super::QueueChange),
+    /// Change the catalog, or take a step of a restore.
+    ChangeArchive(super::ArchiveChange),
     /// Change the configs that Kafka's tools have set on a broker.
     ConfigureBroker(super::BrokerConfigs),
     /// See `next_level`.

@@ -221,6 +221,7 @@ impl Controller {
         let due: Vec<(TopicId, Command)> = image
             .topics
             .in_trash()
+            .filter(|topic| !topic.is_closed())
             .filter_map(|topic| {
                 let (topic_id, since_ms) = (topic.id, topic.deleted_at_ms?);
                 let purge = Command::PurgeTopic { topic_id, in_trash_since_ms: Some(since_ms) };

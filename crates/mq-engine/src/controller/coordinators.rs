@@ -54,6 +54,7 @@ impl Image {
             deleted_at_ms: None,
             charged_to: String::new(),
             queues: Default::default(),
+            restored: None,
         }));
         Ok(Reply::Done)
     }

@@ -62,6 +62,8 @@ pub struct Image {
     pub broker_configs: Arc<BTreeMap<Option<BrokerId>, BTreeMap<String, String>>>,
     /// Where operators have cut logs, ordered by quorum and then by offset. Shared in the same way.
     pub cuts: Arc<Vec<super::Cut>>,
+    /// The archive and its backups. Shared in the same way.
+    pub catalog: Arc<super::Catalog>,
 }
 
 /// What a broker has registered with the controller.
@@ -113,6 +115,8 @@ pub struct Topic {
     pub queues: BTreeMap<String, super::QueueInfo>,
     /// The user whose share of the cluster's partitions the topic takes: the last who added any. Empty: none.
     pub charged_to: String,
+    /// `None`: the topic does not come from a backup.
+    pub restored: Option<Arc<super::Restored>>,
 }
 
 /// A partition of a topic.
@@ -169,6 +173,7 @@ impl Default for Image {
             group_configs: OrdMap::new(),
             broker_configs: Arc::default(),
             cuts: Arc::default(),
+            catalog: Arc::default(),
         }
     }
 }

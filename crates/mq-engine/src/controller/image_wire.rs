@@ -12,6 +12,7 @@ use super::{
     Assignment, BrokerConfigs, Cut, GroupConfigs, Image, PartitionInfo, QueueInfo, Recovery, ReplicaInfo,
     Topic,
 };
+use super::{Catalog, Restored};
 use crate::access::{Access, AccessWire};
 use bytes::Bytes;
 use mq_types::{BrokerId, Index, PartitionId, QuorumId, ReplicaId, Term};
@@ -65,6 +66,7 @@ messages! {
         group_configs: BTreeMap<String, GroupConfigs> = 18,
         broker_configs: Vec<BrokerConfigs> = 19,
         cuts: Vec<Cut> = 20,
+        catalog: Option<Catalog> = 21,
         #[cfg(mq_next_level)]
         greetings: Vec<u32> = 100,
     }
@@ -79,6 +81,7 @@ messages! {
         deleted_at_ms: Option<i64> = 6,
         queues: BTreeMap<String, QueueInfo> = 7,
         charged_to: String = 15,
+        restored: Option<Restored> = 16,
     }
 
     struct PartitionWire {
@@ -134,6 +137,7 @@ impl From<&Image> for ImageWire {
             group_configs: image.group_configs.clone().into_iter().collect(),
             broker_configs: broker_configs.collect(),
             cuts: image.cuts.to_vec(),
+            catalog: Some(Catalog::clone(&image.catalog)).filter(|catalog| *catalog != Catalog::default()),
             access: (!image.access.users.is_empty()).then(|| Access::clone(&image.access).into()),
             next_allocation: image.next_allocation.iter().map(|(broker, next)| (broker.0, *next)).collect(),
             controller_assignment: (image.controller_assignment != Assignment::default())
@@ -174,6 +178,7 @@ impl TryFrom<ImageWire> for Image {
             group_configs: wire.group_configs.into_iter().collect(),
             broker_configs: Arc::new(broker_configs.collect()),
             cuts: Arc::new(wire.cuts),
+            catalog: Arc::new(wire.catalog.unwrap_or_default()),
             access: Arc::new(wire.access.unwrap_or_default().into()),
             #[cfg(mq_next_level)]
             greetings: brokers_from_wire(wire.greetings),
@@ -267,6 +272,7 @@ impl From<&Topic> for TopicWire {
             deleted_at_ms: topic.deleted_at_ms,
             queues: topic.queues.clone(),
             charged_to: topic.charged_to.clone(),
+            restored: topic.restored.as_deref().cloned(),
         }
     }
 }
@@ -291,6 +297,7 @@ impl TryFrom<TopicWire> for Topic {
             deleted_at_ms: wire.deleted_at_ms,
             queues: wire.queues,
             charged_to: wire.charged_to,
+            restored: wire.restored.map(Arc::new),
         })
     }
 }

@@ -9,7 +9,6 @@ const LARGEST_INT: i64 = i32::MAX as i64;
 const OWN_LEVELS: &str = "A broker that compresses a batch uses the codec's default level.";
 const ALWAYS_SYNCED: &str = "Every record is synced before it is acknowledged.";
 const OWN_FILES: &str = "Tunes Kafka's files, which mq does not have.";
-const NO_TIERS: &str = "Concerns tiered storage, which mq does not have.";
 
 pub(super) const MIN_INSYNC_REPLICAS: ConfigDef = ConfigDef::integer(
     "min.insync.replicas",
@@ -30,13 +29,9 @@ pub(super) const KEPT: &[ConfigDef] = &[
     ConfigDef::integer("index.interval.bytes", 4_096, 0..=LARGEST_INT, OWN_FILES),
     ConfigDef::integer("internal.segment.bytes", 1 << 30, i32::MIN as i64..=LARGEST_INT, OWN_FILES),
     throttled_replicas("leader.replication.throttled.replicas"),
-    ConfigDef::integer("local.retention.bytes", -2, -2..=i64::MAX, NO_TIERS),
-    ConfigDef::integer("local.retention.ms", -2, -2..=i64::MAX, NO_TIERS),
     MIN_INSYNC_REPLICAS,
     ConfigDef::flag("preallocate", OWN_FILES),
-    ConfigDef::flag("remote.log.copy.disable", NO_TIERS),
-    ConfigDef::flag("remote.log.delete.on.disable", NO_TIERS),
-    ConfigDef::flag("remote.storage.enable", NO_TIERS),
+    ConfigDef::flag("remote.log.delete.on.disable", "A tiered topic stays one."),
     ConfigDef::integer("segment.index.bytes", 10 << 20, 4..=LARGEST_INT, OWN_FILES),
     ConfigDef::integer("segment.jitter.ms", 0, 0..=i64::MAX, OWN_FILES),
     ConfigDef::flag(
@@ -46,10 +41,8 @@ pub(super) const KEPT: &[ConfigDef] = &[
 ];
 
 /// The flags that cannot be `true`, each with the reason.
-pub(super) const NEVER_TRUE: [(&str, &str); 2] = [
-    ("remote.storage.enable", "mq has no tiered storage, so all records would stay on the brokers' disks"),
-    ("unclean.leader.election.enable", "a replica that lacks acknowledged records is never elected"),
-];
+pub(super) const NEVER_TRUE: [(&str, &str); 1] =
+    [("unclean.leader.election.enable", "a replica that lacks acknowledged records is never elected")];
 
 const fn throttled_replicas(name: &'static str) -> ConfigDef {
     let documentation = "Brokers pace all copies of replicas themselves (peer.catch_up_bytes_per_second).";

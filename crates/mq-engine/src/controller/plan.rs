@@ -99,6 +99,9 @@ fn plan_request(
             change.check_level(image)?;
             propose(ClusterCommand::ChangeAccess(change))
         }
+        Request::ChangeArchive { change, .. } => {
+            propose(ClusterCommand::ChangeArchive(change.plan(image, view, options)?))
+        }
         Request::ChangeQueues(change) => {
             propose(ClusterCommand::ChangeQueues(change.plan(image, view, options)?))
         }

@@ -18,6 +18,7 @@ pub(super) fn check_configs(
     partition_count: usize,
 ) -> Result<(), Error> {
     let config = TopicConfig::parse(configs).map_err(|error| invalid(field, error))?;
+    TopicConfig::check_tiering(field, &BTreeMap::new(), configs)?;
     for (key, value) in configs {
         if let Some(feature) = TopicConfig::feature_of(key, Some(value)) {
             image.require(feature)?;

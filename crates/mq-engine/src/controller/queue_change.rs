@@ -370,7 +370,7 @@ impl Image {
         }
     }
 
-    fn change_host(&mut self, name: &str, change: impl FnOnce(&mut Host)) {
+    pub(super) fn change_host(&mut self, name: &str, change: impl FnOnce(&mut Host)) {
         let hosts = &mut Arc::make_mut(&mut self.topology).hosts;
         change(hosts.entry(name.to_owned()).or_default());
         hosts.retain(|_, host| host.size_bytes() > 0);

@@ -15,6 +15,9 @@ pub enum Rejection {
     /// A change of users, roles, rules or quotas is refused.
     #[error(transparent)]
     Access(api::Error),
+    /// A change that concerns the archive is refused.
+    #[error(transparent)]
+    Archive(api::Error),
     /// The partition has other replicas than those that were asked for a recovery, or is deleted.
     #[error("the replicas of quorum {quorum} have changed since they were asked; nothing was given up")]
     ReplicasChanged {
@@ -206,7 +209,7 @@ const REASSIGNMENT_RETRY_MS: u32 = 1_000;
 impl From<Rejection> for api::Error {
     fn from(rejection: Rejection) -> api::Error {
         match rejection {
-            Rejection::Access(error) => error,
+            Rejection::Access(error) | Rejection::Archive(error) => error,
             Rejection::UnknownTopic { topic_id } => api::Error::UnknownTopic { topic: topic_id.to_string() },
             Rejection::InTrash { name, .. } => api::Error::UnknownTopic { topic: name },
             Rejection::NameTaken { name, topic_id } => api::Error::TopicExists { topic: name, topic_id },

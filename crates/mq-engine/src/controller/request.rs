@@ -143,6 +143,13 @@ pub enum Request {
     },
     /// Change the queues of topics, or AMQP's topology.
     ChangeQueues(super::QueueChange),
+    /// Change the catalog, or take a step of a restore.
+    ChangeArchive {
+        /// The change.
+        change: super::ArchiveChange,
+        /// Only check the request.
+        validate_only: bool,
+    },
     /// Change the configs that Kafka's tools have set on a broker.
     ConfigureBroker {
         /// The change.
@@ -176,6 +183,7 @@ impl Request {
             | Request::RemoveBroker { validate_only, .. }
             | Request::Rebalance { validate_only, .. }
             | Request::ChangeAccess { validate_only, .. }
+            | Request::ChangeArchive { validate_only, .. }
             | Request::ConfigureBroker { validate_only, .. }
             | Request::RaiseLevel { validate_only, .. } => *validate_only,
             Request::Placed { request, .. } | Request::Charged { request, .. } => request.is_validate_only(),
@@ -187,9 +195,22 @@ impl Request {
         }
     }
 
+    /// Whether the request makes a topic a tiered one, for which the cluster needs an archive.
+    pub fn enables_tiering(&self) -> bool {
+        match self {
+            Request::CreateTopic { configs, .. } | Request::AlterTopicConfigs { set: configs, .. } => {
+                super::TopicConfig::is_tiered(configs)
+            }
+            Request::Placed { request, .. } | Request::Charged { request, .. } => request.enables_tiering(),
+            _ => false,
+        }
+    }
+
     /// What the cluster must have before this request is sent: an older leader could not decode it.
     pub fn feature(&self) -> Option<Feature> {
         match self {
+            _ if self.enables_tiering() => Some(crate::archive::ARCHIVE),
+            Request::ChangeArchive { .. } => Some(crate::archive::ARCHIVE),
             Request::Placed { .. } => Some(PLACED),
             Request::Charged { .. } => Some(SHARES),
             Request::RecordCuts(_) => Some(super::Cut::FEATURE),

@@ -2,6 +2,7 @@
 //!
 //! Decoding does not check whether a request makes sense; planning it does.
 
+use super::ArchiveChange;
 use super::command_wire::{Brokers, placement_from_wire, placement_to_wire};
 use super::image_wire::TopicWire;
 use super::wire::{AccessChangeWire, DecodeError, brokers_from_wire, brokers_to_wire, topic_id};
@@ -37,6 +38,7 @@ messages! {
         placement: Option<PlacementWire> = 18,
         cuts: Vec<Cut> = 19,
         recovery: Option<RecoverPartition> = 20,
+        archive_change: Option<ArchiveChange> = 21,
         /// If not empty, the request is the [`Request::Charged`] of what the other fields say.
         charged_to: String = 31,
     }
@@ -66,6 +68,7 @@ enum Kind {
     ConfigureBroker = 16,
     RecordCuts = 17,
     RecoverPartition = 18,
+    ChangeArchive = 19,
 }
 
 impl Request {
@@ -123,6 +126,9 @@ impl Request {
             Request::AllocateProducerIds => of(Kind::AllocateProducerIds),
             Request::ChangeAccess { change, .. } => {
                 RequestWire { access_change: Some(change.into()), ..of(Kind::ChangeAccess) }
+            }
+            Request::ChangeArchive { change, .. } => {
+                RequestWire { archive_change: Some(change), ..of(Kind::ChangeArchive) }
             }
             Request::ChangeQueues(change) => {
                 RequestWire { queue_change: Some(change), ..of(Kind::ChangeQueues) }
@@ -199,6 +205,9 @@ impl Request {
                 change: wire.access_change.unwrap_or_default().try_into()?,
                 validate_only,
             },
+            Kind::ChangeArchive => {
+                Request::ChangeArchive { change: wire.archive_change.unwrap_or_default(), validate_only }
+            }
             Kind::ChangeQueues => Request::ChangeQueues(wire.queue_change.unwrap_or_default()),
             Kind::ConfigureBroker => {
                 Request::ConfigureBroker { change: wire.broker_configs.unwrap_or_default(), validate_only }

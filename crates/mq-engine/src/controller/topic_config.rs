@@ -6,6 +6,7 @@ use super::config_def::ValueType::{Choice, Number, Ratio};
 use super::config_def::{ConfigDef, ConfigEntry, ConfigError, UNLIMITED, configs, truncated};
 use super::kept_config::{KEPT, MIN_INSYNC_REPLICAS, NEVER_TRUE};
 use super::{Feature, Topic};
+use crate::api::{Error, invalid};
 use mq_types::Level;
 use mq_types::compression::Compression;
 use std::collections::BTreeMap;
@@ -27,6 +28,11 @@ configs! {
     DURABILITY = "durability": Choice { choices: &["majority_fsync", "quorum_fsync"] },
         "When a record counts as written. majority_fsync: when a majority of the replicas has synced it. quorum_fsync \
          is the former name of the same.";
+    LOCAL_RETENTION_BYTES = "local.retention.bytes": Number { default: -2, smallest: -2, largest: i64::MAX },
+        "How much of a tiered partition stays on the brokers' disks once the store has it, in bytes. -2: 1 GiB. -1: no \
+         limit.";
+    LOCAL_RETENTION_MS = "local.retention.ms": Number { default: -2, smallest: -2, largest: i64::MAX },
+        "How long the records of a tiered topic stay on the brokers' disks, in milliseconds. -2: a day. -1: no limit.";
     MAX_COMPACTION_LAG_MS = "max.compaction.lag.ms":
         Number { default: 604_800_000, smallest: 1, largest: i64::MAX },
         "The age at which records are compacted whatever min.cleanable.dirty.ratio says, in milliseconds.";
@@ -46,6 +52,11 @@ configs! {
          costs more reading and writing.";
     MIN_COMPACTION_LAG_MS = "min.compaction.lag.ms": Number { default: 0, smallest: 0, largest: i64::MAX },
         "How long compaction leaves records alone after they were appended, in milliseconds.";
+    REMOTE_COPY_DISABLE = "remote.log.copy.disable": super::ValueType::FLAG,
+        "Whether a tiered topic keeps its new records on the brokers' disks. Those in the store stay readable.";
+    REMOTE_STORAGE_ENABLE = "remote.storage.enable": super::ValueType::FLAG,
+        "Whether the topic is tiered: old records move to the store, and are read from there. It cannot be switched off, \
+         and excludes compaction.";
     RETENTION_BYTES = "retention.bytes": Number { default: UNLIMITED, smallest: i64::MIN, largest: i64::MAX },
         "How large a partition may grow before its oldest records are deleted, in bytes. It may exceed this by an \
          eighth, or by 64 KiB, while a segment fills. Negative: no limit.";
@@ -86,6 +97,36 @@ pub struct TopicConfig {
     pub compaction: Option<CompactionConfig>,
     /// Whether records are deleted when all queues have settled them.
     pub deletes_acked: bool,
+    /// `None`: the topic is not tiered.
+    pub tiering: Option<Tiering>,
+}
+
+/// The values in force for a tiered topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Tiering {
+    /// Whether new records move to the store.
+    pub evicts: bool,
+    /// How much of a partition stays on each disk; `None`: no limit.
+    pub local_bytes: Option<u64>,
+    /// How long records stay on the disks; `None`: no limit.
+    pub local_ms: Option<i64>,
+}
+
+impl Tiering {
+    const LOCAL_BYTES_DEFAULT: i64 = 1 << 30;
+    const LOCAL_MS_DEFAULT: i64 = 86_400_000;
+
+    fn read(configs: &BTreeMap<String, String>) -> Tiering {
+        let evicts = REMOTE_COPY_DISABLE.choice(configs) == "false";
+        let limit = |key: &ConfigDef, default| match key.number(configs) {
+            _ if !evicts => None,
+            UNLIMITED => None,
+            ..0 => Some(default),
+            limit => Some(limit),
+        };
+        let local_bytes = limit(&LOCAL_RETENTION_BYTES, Tiering::LOCAL_BYTES_DEFAULT).map(i64::unsigned_abs);
+        Tiering { evicts, local_bytes, local_ms: limit(&LOCAL_RETENTION_MS, Tiering::LOCAL_MS_DEFAULT) }
+    }
 }
 
 /// The values in force for a compacted topic.
@@ -168,7 +209,8 @@ impl TopicConfig {
             "max.message.bytes" if is_below(1 << 10) => feature("a max.message.bytes below 1024"),
             "retention.bytes" if is_below(UNLIMITED) => feature("a retention.bytes below -1"),
             "message.timestamp.after.max.ms" | "message.timestamp.before.max.ms" => feature(name),
-            _ if KEPT.iter().any(|key| key.name == name) => feature(name),
+            "remote.storage.enable" if value == Some("true") => Some(crate::archive::ARCHIVE),
+            _ if is_of_tiering(name) || KEPT.iter().any(|key| key.name == name) => feature(name),
             _ => None,
         }
     }
@@ -179,13 +221,45 @@ impl TopicConfig {
             return matches!(value, "1" | "2"); // a majority of any number of replicas, or all of them
         }
         let is_default = TopicConfig::definition(name).is_ok_and(|key| key.default_value() == value);
-        is_default || KEPT.iter().any(|key| key.name == name) && TopicConfig::check(name, value).is_ok()
+        let needs_tiering = is_of_tiering(name) && name != REMOTE_STORAGE_ENABLE.name;
+        is_default
+            || (needs_tiering || KEPT.iter().any(|key| key.name == name))
+                && TopicConfig::check(name, value).is_ok()
     }
 
     /// Parses a topic's configs. Another version may have checked and set them; a value that is not valid in this
     /// version counts as not set.
     pub fn of(topic: &Topic) -> TopicConfig {
         TopicConfig::read(&topic.configs)
+    }
+
+    /// Whether old records leave the brokers' disks for the store.
+    pub fn evicts(&self) -> bool {
+        self.tiering.is_some_and(|tiering| tiering.evicts)
+    }
+
+    /// Whether a topic with these configs is tiered.
+    pub fn is_tiered(configs: &BTreeMap<String, String>) -> bool {
+        REMOTE_STORAGE_ENABLE.choice(configs) == "true"
+    }
+
+    /// Checks that a change of all configs of a topic leaves its evicted records readable, and lets none return.
+    pub(super) fn check_tiering(
+        field: &'static str,
+        old: &BTreeMap<String, String>,
+        new: &BTreeMap<String, String>,
+    ) -> Result<(), Error> {
+        match (TopicConfig::is_tiered(old), TopicConfig::is_tiered(new)) {
+            (true, false) => Err(invalid(
+                field,
+                "remote.storage.enable cannot be switched off, since only the store has the old records; \
+                 remote.log.copy.disable=true keeps new ones on the brokers",
+            )),
+            (_, true) if CLEANUP_POLICY.choice(new).contains("compact") => {
+                Err(invalid(field, "a topic cannot be both compacted and tiered (remote.storage.enable)"))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Whether the topic is compacted, and retention deletes none of its records.
@@ -226,6 +300,7 @@ impl TopicConfig {
             segment_bytes: SEGMENT_BYTES.own_value(configs).and_then(|value| value.parse().ok()),
             segment_ms: SEGMENT_MS.number(configs),
             deletes_acked: policy.contains("acked"),
+            tiering: TopicConfig::is_tiered(configs).then(|| Tiering::read(configs)),
             compaction: policy.contains("compact").then(|| CompactionConfig {
                 delete_retention_ms: DELETE_RETENTION_MS.number(configs),
                 lag_ms_min: MIN_COMPACTION_LAG_MS.number(configs),
@@ -238,4 +313,8 @@ impl TopicConfig {
 
 pub(super) fn config_names() -> String {
     Vec::from_iter(CONFIGS.iter().map(|key| key.name)).join(", ")
+}
+
+fn is_of_tiering(name: &str) -> bool {
+    name.starts_with("local.") || name.starts_with("remote.")
 }

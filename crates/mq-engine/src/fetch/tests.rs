@@ -13,6 +13,7 @@ const REPLICA: ReplicaId = ReplicaId(1 << 32 | 7);
 /// The view of a leader that has records 10 to 19.
 fn view() -> PartitionView {
     PartitionView {
+        archive: Default::default(),
         replica: REPLICA,
         leader: Some(REPLICA),
         term: Term(3),

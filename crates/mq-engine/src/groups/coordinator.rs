@@ -43,7 +43,7 @@ pub(crate) struct Coordinator {
     committed: State,
     /// `None` unless this replica serves.
     leader: Option<Leader>,
-    /// Requests of this turn that are not judged yet.
+    /// Requests that are not judged yet: those of this turn, and commits that a backup holds back.
     requests: Vec<NewRequest>,
     watch: Watch,
     /// When the log may next say that a request was refused, on the monotonic clock.
@@ -143,8 +143,15 @@ impl Coordinator {
     fn decide(&mut self, is_tick_due: bool, turn: &mut Turn) -> Vec<Decisions> {
         let leader = self.leader.as_mut().expect("only a leader decides");
         leader.begin_turn(turn);
+        // A release goes first, or the commits that wait for it would need another turn.
+        self.requests
+            .sort_by_key(|new| !matches!(&new.request, Request::Transaction(asked) if asked.is_release()));
         let pending_bytes: usize = self.pending.iter().map(|pending| pending.size_bytes).sum();
         for NewRequest { id, charged_to, request } in std::mem::take(&mut self.requests) {
+            if leader.holds_back(&request) {
+                self.requests.push(NewRequest { id, charged_to, request });
+                continue;
+            }
             let waiting_bytes = pending_bytes + leader.decided_bytes();
             if waiting_bytes < PENDING_BYTES_MAX {
                 leader.judge(id, charged_to, request);

@@ -4,6 +4,7 @@
 //! the term, so nothing is ever rolled back. Its answers are provisional, and `coordinator` sends them once they are
 //! true.
 
+mod backups;
 mod classic;
 mod cuts;
 mod heartbeats;
@@ -82,6 +83,7 @@ pub(super) struct Leader {
     schedule: Schedule,
     barriers: Barriers,
     payer: Payer,
+    commit_hold: backups::CommitHold,
     /// Why a request was last refused for lack of room, until `coordinator` takes it for the log.
     pub(super) refusal: Option<String>,
     patterns: Patterns,

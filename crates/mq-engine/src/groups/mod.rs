@@ -6,6 +6,7 @@
 //! - `coordinator` runs all that on the Raft log, and holds back each reply until what it rests on is committed.
 
 mod assignor;
+mod backup;
 mod charges;
 mod classic;
 mod classic_consumer;
@@ -25,6 +26,7 @@ mod transaction;
 mod transactions;
 mod validate;
 
+pub use backup::{HeldCommits, HoldCommits, SavedGroup, SavedGroups};
 pub use classic::{
     ClassicHeartbeat, ClassicLeave, Join, Joined, JoinedMember, MemberAssignment, Protocol, SyncAssignment,
     Synced,

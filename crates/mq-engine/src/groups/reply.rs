@@ -56,11 +56,20 @@ pub enum Reply {
     /// Nothing is staged yet: have the transaction confirmed again, and then repeat the request with this ticket.
     #[prost(int64, tag = "20")]
     Ticket(i64),
+    /// Commits wait for a backup.
+    #[prost(message, tag = "21")]
+    Held(super::HeldCommits),
+    /// No commit has passed the hold in this term.
+    #[prost(uint64, tag = "22")]
+    Released(u64),
+    /// Groups for a backup.
+    #[prost(message, tag = "23")]
+    Saved(super::SavedGroups),
 }
 
 #[derive(Message)]
 struct Envelope {
-    #[prost(oneof = "Reply", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 20")]
+    #[prost(oneof = "Reply", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 20, 21, 22, 23")]
     reply: Option<Reply>,
 }
 

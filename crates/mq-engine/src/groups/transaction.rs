@@ -8,11 +8,11 @@ use super::{Commit, TopicPartition};
 messages! {
     /// A request about a transaction.
     pub struct TransactionRequest {
-        /// The transactional id. For `StageOffsets` and `Mark`, the group. For `List` and `Overdue`, the last id of the
-        /// page before.
+        /// The transactional id. For `StageOffsets`, `Mark` and `LoadGroup`, the group. For `List`, `Overdue` and
+        /// `SaveGroups`, the last name of the page before.
         pub name: String = 1,
         /// What is asked for.
-        #[prost(oneof = "Action", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 15")]
+        #[prost(oneof = "Action", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 15, 16, 17, 18, 19")]
         pub action: Option<Action>,
     }
 }
@@ -53,6 +53,18 @@ pub enum Action {
     /// and the marker that would drop them. Never sent to another broker.
     #[prost(message, tag = "15")]
     ListStaged(()),
+    /// For a backup. Replied to with `Reply::Held`.
+    #[prost(message, tag = "16")]
+    Hold(super::HoldCommits),
+    /// Ends the hold of the backup with this number. Replied to with `Reply::Released`, unless a commit has passed it.
+    #[prost(uint64, tag = "17")]
+    Release(u64),
+    /// Replied to with `Reply::Saved`: a page of one coordinator's groups.
+    #[prost(message, tag = "18")]
+    SaveGroups(()),
+    /// For a restore. Replied to with `Reply::Done`.
+    #[prost(message, tag = "19")]
+    LoadGroup(super::SavedGroup),
 }
 
 messages! {
@@ -221,6 +233,7 @@ impl TransactionRequest {
             self.action,
             Some(
                 Action::Describe(())
+                    | Action::SaveGroups(())
                     | Action::List(())
                     | Action::ListStaged(())
                     | Action::Enlist(Enlist { verify_only: true, .. })
@@ -232,11 +245,35 @@ impl TransactionRequest {
     /// `Enlist` or `End` could meet the next transaction.
     pub fn is_repeatable(&self) -> bool {
         self.only_reads()
-            || matches!(self.action, Some(Action::Complete(_) | Action::Mark(_) | Action::Overdue(())))
+            || matches!(
+                self.action,
+                Some(
+                    Action::Complete(_)
+                        | Action::Mark(_)
+                        | Action::Hold(_)
+                        | Action::Release(_)
+                        | Action::LoadGroup(_)
+                        | Action::Overdue(())
+                )
+            )
+    }
+
+    pub(super) fn is_release(&self) -> bool {
+        matches!(self.action, Some(Action::Release(_)))
     }
 
     pub(super) fn is_for_every_coordinator(&self) -> bool {
-        matches!(self.action, Some(Action::List(()) | Action::ListStaged(()) | Action::Overdue(())))
+        matches!(
+            self.action,
+            Some(
+                Action::List(())
+                    | Action::ListStaged(())
+                    | Action::Overdue(())
+                    | Action::Hold(_)
+                    | Action::Release(_)
+                    | Action::SaveGroups(())
+            )
+        )
     }
 }
 

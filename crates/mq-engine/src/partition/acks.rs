@@ -41,6 +41,10 @@ pub(super) enum ProposalKind {
     LogStart,
     /// The marker of a transaction.
     Marker,
+    /// Batches of a restore, which end at this offset.
+    Loaded(Offset),
+    /// The last entry of a restore.
+    Sealed,
     /// So many copies of records.
     Copies(u32),
 }

@@ -4,10 +4,11 @@
 //! The layout is that of a Protobuf message:
 //!
 //! ```text
-//! message Control { oneof kind { SetLogStart set_log_start = 1; QueueCommands queues = 2; } }
+//! message Control { oneof kind { SetLogStart set_log_start = 1; QueueCommands queues = 2; ListChange objects = 3; } }
 //! message SetLogStart { uint64 offset = 1; }
 //! ```
 
+use crate::archive::ListChange;
 use crate::queues::QueueCommands;
 use bytes::Bytes;
 use mq_types::{Body, Offset};
@@ -23,6 +24,8 @@ pub enum Control {
     },
     /// Changes of the partition's queues.
     Queues(QueueCommands),
+    /// A change of the partition's object list. From level 7 on.
+    Objects(ListChange),
 }
 
 /// The bytes of a control entry cannot be decoded by this version.
@@ -38,7 +41,7 @@ pub enum ControlError {
 
 #[derive(Clone, PartialEq, Message)]
 struct ControlWire {
-    #[prost(oneof = "ControlKindWire", tags = "1, 2")]
+    #[prost(oneof = "ControlKindWire", tags = "1, 2, 3")]
     kind: Option<ControlKindWire>,
 }
 
@@ -48,6 +51,8 @@ enum ControlKindWire {
     SetLogStart(SetLogStartWire),
     #[prost(message, tag = "2")]
     Queues(QueueCommands),
+    #[prost(message, tag = "3")]
+    Objects(ListChange),
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -85,6 +90,7 @@ impl Control {
                 ControlKindWire::SetLogStart(SetLogStartWire { offset: offset.0 })
             }
             Control::Queues(orders) => ControlKindWire::Queues(orders),
+            Control::Objects(change) => ControlKindWire::Objects(change),
         };
         ControlWire { kind: Some(kind) }.encode_to_vec().into()
     }
@@ -100,6 +106,7 @@ impl Control {
                 Ok(Control::SetLogStart { offset: Offset(wire.offset) })
             }
             Some(ControlKindWire::Queues(orders)) if orders.are_known() => Ok(Control::Queues(orders)),
+            Some(ControlKindWire::Objects(entry)) if entry.change.is_some() => Ok(Control::Objects(entry)),
             _ => Err(ControlError::UnknownControl),
         }
     }

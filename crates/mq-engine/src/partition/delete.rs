@@ -30,7 +30,10 @@ impl Partition {
             Ok(offset) if validate_only || offset <= self.log_start => {
                 turn.reply(id, Ok(Reply::Deleted { log_start: offset.max(self.log_start) }));
             }
-            Ok(offset) => self.controls.push((Some(id), Control::SetLogStart { offset })),
+            Ok(offset) => {
+                self.shorten_hold(turn);
+                self.controls.push((Some(id), Control::SetLogStart { offset }));
+            }
         }
     }
 
@@ -99,7 +102,7 @@ impl Partition {
         writes: &mut Writes,
     ) {
         let Some(topic) = self.topic.as_ref().filter(|topic| !topic.in_trash) else { return };
-        let config = topic.config;
+        let (config, keeps_all_until_ms) = (topic.config, topic.keeps_all_until_ms);
         // A segment cannot be deleted by a control entry that it holds itself, since recovery needs the entry until the
         // new log start is durable. Such segments are deleted here, later, if none of their records is kept. The trim
         // ends at the end of a segment, not at the log start: after an install snapshot, the log start may lie beyond
@@ -117,9 +120,11 @@ impl Partition {
             return;
         }
         let (start, end) = (self.log_start, self.high_watermark);
-        let new_start = retention::new_log_start(segments, start, end, &config, wall_ms);
+        let (whole, judged_at_ms) =
+            (self.both_tiers(segments), wall_ms.filter(|now| Some(*now) > keeps_all_until_ms));
+        let new_start = retention::new_log_start(&whole, start, end, &config, judged_at_ms);
         let acked = self.topic.as_ref().filter(|_| config.deletes_acked);
-        let unneeded_until = acked.and_then(|topic| self.queues.unneeded_until(topic, segments, end));
+        let unneeded_until = acked.and_then(|topic| self.queues.unneeded_until(topic, &whole, end));
         if let Some(offset) = new_start.max(unneeded_until.filter(|until| *until > start)) {
             self.controls.push((None, Control::SetLogStart { offset }));
         }

@@ -2,6 +2,7 @@
 //! deals with Raft and the disk, and publishes the view that reads are served by.
 
 pub(crate) mod acks;
+mod archive;
 pub mod control;
 mod copies;
 mod delete;
@@ -48,6 +49,14 @@ pub(crate) struct TopicState {
     pub(crate) revision: Index,
     /// The size at which a segment is full, in bytes.
     pub(crate) segment_bytes: u64,
+    /// Whether the topic is being restored. It then counts as in the trash.
+    pub(crate) is_closed: bool,
+    /// Whether the topic's records may be uploaded.
+    pub(crate) is_archived: bool,
+    /// See [`crate::controller::Restored::stored_below`].
+    pub(crate) stored_below: Offset,
+    /// Until when nothing is deleted by age, in ms since the Unix epoch.
+    pub(crate) keeps_all_until_ms: Option<i64>,
 }
 
 /// The state of a partition on one of its replicas.
@@ -72,6 +81,7 @@ pub(crate) struct Partition {
     in_flight: produce::InFlight,
     pub(crate) producers: Producers,
     pub(crate) queues: Queues,
+    archive: archive::Archive,
     /// Whether this leader has appended an entry with the time that the wall clock should show, since the clock was
     /// set back. See [`Partition::note_set_back`].
     has_noted_set_back: bool,
@@ -176,6 +186,10 @@ impl Partition {
         let ready =
             if status.is_read_only() { self.reads.take_all() } else { self.reads.take_ready(status.applied) };
         for id in ready {
+            if let Some(cut) = self.cut(id, status.leadership.term) {
+                turn.reply(id, Ok(api::Reply::Archive(cut)));
+                continue;
+            }
             let (log_start, high_watermark) = (self.log_start, self.high_watermark);
             turn.reply(
                 id,
@@ -234,6 +248,7 @@ impl StateMachine for Partition {
                 self.delete_records(id, before, validate_only, status, turn);
             }
             api::Request::Controller(_)
+            | api::Request::Archive { .. }
             | api::Request::Group { .. }
             | api::Request::TransferLeader { .. } => {
                 turn.reply(id, Err(api::Error::MISROUTED));
@@ -247,6 +262,7 @@ impl StateMachine for Partition {
             && self.copies.is_empty()
             && self.controls.is_empty())
             || self.queues.has_work()
+            || self.archive.has_proposals()
     }
 
     fn build_entries(&mut self, status: &ReplicaStatus, builder: &mut Option<EntryBuilder>, turn: &mut Turn) {
@@ -312,6 +328,7 @@ impl StateMachine for Partition {
         self.give_up_pending(None, turn); // the snapshot does not tell which entries it stands for
         self.producers = Producers::from_snapshot(snapshot.image.as_deref());
         self.restore_queues(snapshot.image.as_deref());
+        self.restore_list(snapshot.image.as_deref());
         let start = snapshot.start;
         if mq_types::planted!("install_snapshot_ignores_log_start") {
             self.high_watermark = self.high_watermark.max(start.base_offset);
@@ -331,6 +348,8 @@ impl StateMachine for Partition {
         self.queues.abandon(status.quorum, turn); // their leader has planned by the old state
         self.queues.restore(complete.queues.state().clone());
         self.producers.adopt(complete.producers);
+        self.archive.list = complete.archive.list;
+        self.archive.list.is_unsaved = true;
         // On a full disk, a snapshot would hold up the trims behind it.
         if !turn.admission.disk_full {
             self.take_snapshot(status, writes);
@@ -376,7 +395,7 @@ impl StateMachine for Partition {
         let produces =
             self.produces.drain(..).map(|(id, _)| id).chain(self.markers.drain(..).map(|(id, ..)| id));
         let controls = self.controls.drain(..).filter_map(|(id, _)| id);
-        for id in produces.chain(controls).chain(self.reads.take_all()) {
+        for id in produces.chain(controls).chain(self.reads.take_all()).chain(self.archive.abandon()) {
             turn.reply(id, Err(refusal.clone()));
         }
         // A replica that is being deleted has no `end_turn`, which would send the ready replies.

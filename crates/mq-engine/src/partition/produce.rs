@@ -99,6 +99,8 @@ impl Partition {
         }
         self.build_markers(status, builder, turn);
         self.build_copies(status, builder, turn);
+        self.build_loads(status, builder, turn);
+        self.build_list_change(status, builder, turn);
         for (id, control) in std::mem::take(&mut self.controls) {
             let Some(builder) = builder else {
                 if let Some(id) = id {
@@ -106,6 +108,12 @@ impl Partition {
                 }
                 continue;
             };
+            if self.is_held(turn)
+                && matches!(control, Control::SetLogStart { offset } if offset > self.log_start)
+            {
+                self.controls.extend(id.map(|_| (id, control))); // retention comes again by itself
+                continue;
+            }
             let index = builder.push(Body::Control(control.encode()));
             self.proposals.push(Proposal { id, index, size_bytes: 0, kind: ProposalKind::LogStart });
         }
@@ -282,6 +290,8 @@ impl Partition {
     pub(super) fn reply(&self, pending: PendingRequest, status: &ReplicaStatus, turn: &mut Turn) {
         let reply = match pending.kind {
             ProposalKind::Marker => Reply::Marked,
+            ProposalKind::Loaded(end) => Reply::Archive(crate::archive::Reply::NextOffset(end.0)),
+            ProposalKind::Sealed => Reply::Archive(crate::archive::Reply::Done(())),
             ProposalKind::Copies(count) => Reply::Queue(crate::queues::Reply::Changed(count.into())),
             ProposalKind::LogStart => Reply::Deleted { log_start: self.log_start },
             ProposalKind::Records { acks, base_offset, record_count, is_duplicate } => {

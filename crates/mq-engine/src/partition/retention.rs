@@ -88,7 +88,8 @@ pub(crate) fn should_roll(segments: &Segments, config: &TopicConfig, wall_ms: i6
 
 /// The longest time that retention lets one segment cover, in ms.
 pub(crate) fn segment_ms_max(config: &TopicConfig) -> i64 {
-    config.retention_ms.map_or(i64::MAX, |keep_ms| (keep_ms / SEGMENTS_PER_RETENTION).max(SEGMENT_AGE_MS_MIN))
+    let kept_ms = config.retention_ms.into_iter().chain(config.tiering.and_then(|it| it.local_ms)).min();
+    kept_ms.map_or(i64::MAX, |keep_ms| (keep_ms / SEGMENTS_PER_RETENTION).max(SEGMENT_AGE_MS_MIN))
 }
 
 /// The size at which a topic's segments are full, in bytes. `segment_bytes`: the configured size.
@@ -96,7 +97,9 @@ pub(crate) fn segment_bytes_max(config: &TopicConfig, segment_bytes: u64) -> u64
     let segment_bytes =
         if config.deletes_acked { segment_bytes.min(ACKED_SEGMENT_BYTES_MAX) } else { segment_bytes };
     let part_bytes = |keep_bytes: u64| (keep_bytes / SEGMENTS_PER_RETENTION as u64).max(SEGMENT_BYTES_MIN);
-    config.retention_bytes.map_or(segment_bytes, |keep| segment_bytes.min(part_bytes(keep)))
+    let kept_bytes =
+        config.retention_bytes.into_iter().chain(config.tiering.and_then(|it| it.local_bytes)).min();
+    kept_bytes.map_or(segment_bytes, |keep| segment_bytes.min(part_bytes(keep)))
 }
 
 #[cfg(test)]

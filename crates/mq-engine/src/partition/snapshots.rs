@@ -1,9 +1,10 @@
-//! The snapshots of a partition: its producer table and its queues, as of the same entry.
+//! The snapshots of a partition: its producer table, its queues and its object list, as of the same entry.
 //!
-//! After a restart both are rebuilt from the snapshot, and from the headers and control entries after it. So entries may
+//! After a restart all are rebuilt from the snapshot, and from the headers and control entries after it. So entries may
 //! leave the log only together with a snapshot that covers them. All other snapshots only shorten recovery.
 
 use super::{Control, Partition, ProducerTable, Producers, ReplicaStatus};
+use crate::archive::ObjectList;
 use crate::queues::QueueState;
 use crate::state_machine::AppliedEntry;
 use crate::writes::Writes;
@@ -31,6 +32,7 @@ impl Partition {
             )),
             _ => None,
         };
+        self.apply_to_list(meta, control.as_ref().map(|(control, _)| control));
         self.queues.apply(meta, control.as_ref().map(|(control, size_bytes)| (control, *size_bytes)));
         control.map(|(control, _)| control)
     }
@@ -40,29 +42,41 @@ impl Partition {
         self.queues.restore(snapshot.and_then(decode_queues).unwrap_or_default());
     }
 
-    /// Rebuilds the queues up to the commit index of a recovered replica.
+    pub(super) fn restore_list(&mut self, snapshot: Option<&[u8]>) {
+        self.archive.list = snapshot.and_then(ObjectList::decode).unwrap_or_default();
+    }
+
+    /// Rebuilds the queues and the object list up to the commit index of a recovered replica.
     pub(super) fn recover_queues(&mut self, found: &RecoveredReplica) {
         self.queues.restore(stored_queues(found).unwrap_or_default());
+        self.restore_list(found.snapshot.as_ref().map(|snapshot| &*snapshot.data));
         let mut controls = found.producer_replay.controls.iter().map(|bytes| Body::Control(bytes.clone()));
         for meta in &found.producer_replay.entries {
             let body = (meta.kind == EntryKind::Control).then(|| controls.next()).flatten();
             self.apply_to_queues(meta, body.as_ref());
         }
         // The last committed entries may be missing too.
+        if self.state_index() < found.commit {
+            self.archive.list.jump(found.high_watermark);
+        }
         self.queues.reach(found.commit, found.term_history.term(found.commit).unwrap_or_default());
     }
 
     /// How many entries a snapshot would spare recovery; `None`: too few.
     pub(crate) fn snapshot_backlog(&self) -> Option<usize> {
         let (unsaved_bytes, size_bytes) = self.queues.unsaved_and_size_bytes();
-        self.producers
-            .snapshot_backlog(unsaved_bytes / ORDER_BYTES_PER_ENTRY, size_bytes / STATE_BYTES_PER_ENTRY)
+        self.producers.snapshot_backlog(
+            unsaved_bytes / ORDER_BYTES_PER_ENTRY,
+            (size_bytes + size_of_val(self.archive.list.finals.as_slice())) / STATE_BYTES_PER_ENTRY,
+        )
     }
 
     /// Adds a snapshot to the next write, unless the log is being replaced or given up.
     pub(crate) fn take_snapshot(&mut self, status: &ReplicaStatus, writes: &mut Writes) {
         if !status.is_installing && !writes.is_marking_lost() {
-            let data = joined(&self.producers.save(), &self.queues.save());
+            let data =
+                [&*self.producers.save(), &self.queues.save(), &self.archive.list.encode()].concat().into();
+            self.archive.list.is_unsaved = false;
             writes.next_write().snapshot = Some(Snapshot { index: status.applied, data });
         }
     }
@@ -73,7 +87,7 @@ impl Partition {
         let lacks_records =
             !self.producers.is_saved_until(end) && !mq_types::planted!("records_removed_without_snapshot");
         let lacks_entries = self.queues.needs_saving() && !mq_types::planted!("trim_above_the_snapshot");
-        if lacks_records || lacks_entries {
+        if lacks_records || lacks_entries || self.archive.list.is_unsaved {
             self.take_snapshot(status, writes);
         }
     }
@@ -88,7 +102,12 @@ impl Partition {
     }
 
     pub(super) fn encode(&self) -> Bytes {
-        joined(&self.producers.table().encode(), &self.queues.encode())
+        let list = if mq_types::planted!("install_snapshot_without_objects") {
+            Vec::new()
+        } else {
+            self.archive.list.encode()
+        };
+        [&*self.producers.table().encode(), &self.queues.encode(), &list].concat().into()
     }
 }
 
@@ -139,6 +158,7 @@ impl Partition {
         let mut partition = Partition::new(Offset(0), Offset(0));
         partition.producers = Producers::from_snapshot(snapshot);
         partition.queues.restore(queues);
+        partition.restore_list(snapshot);
         partition
     }
 }
@@ -152,11 +172,8 @@ fn stored_queues(found: &RecoveredReplica) -> Option<QueueState> {
     stored.map(|state| state.trimmed_to(found.start))
 }
 
-fn joined(table: &[u8], queues: &[u8]) -> Bytes {
-    [table, queues].concat().into()
-}
-
 fn decode_queues(snapshot: &[u8]) -> Option<QueueState> {
+    ObjectList::decode(snapshot)?;
     let table = ProducerTable::decode(snapshot)?;
     QueueState::decode(snapshot, table.index(), table.term())
 }
@@ -167,7 +184,7 @@ pub(super) fn check_payload(message: &Message) -> Result<(), String> {
         return Ok(());
     };
     match ProducerTable::decode(data).filter(|table| table.term() <= message.term) {
-        Some(table) if QueueState::decode(data, table.index(), table.term()).is_some() => Ok(()),
+        Some(_) if decode_queues(data).is_some() => Ok(()),
         Some(_) => Err("the install snapshot has no valid queues".to_owned()),
         None => Err("the install snapshot has no valid producer table".to_owned()),
     }

@@ -63,6 +63,12 @@ impl Queues {
         &self.state
     }
 
+    /// Takes the queues of a backup.
+    pub(crate) fn load(&mut self, saved: &[u8]) {
+        self.state.load(saved);
+        self.unsaved_bytes += saved.len();
+    }
+
     /// The state for an install snapshot.
     pub(crate) fn encode(&self) -> Vec<u8> {
         self.state.encode()
@@ -99,7 +105,7 @@ impl Queues {
         match control {
             Some((Control::SetLogStart { offset }, _)) => self.state.trim(*offset, &mut transitions),
             Some((Control::Queues(own), _)) => commands = own,
-            None => {}
+            Some((Control::Objects(_), _)) | None => {}
         }
         self.state.apply(commands, meta.base_offset, &mut transitions);
         let has_ended_recalls = had_recalls && self.state.recalled.is_empty();
@@ -300,7 +306,8 @@ impl Queues {
         let copy_below = older_half.map_or(Offset(0), |segment| segment.end_offset.min(end));
         let offsets_count = end.0.saturating_sub(segments.start().base_offset.0);
         let needed_count = state.backlogs.values().map(|backlog| backlog.count_below(end)).max();
-        let is_worth_it = needed_count.unwrap_or(0).saturating_mul(PINNING_ONE_IN) <= offsets_count;
+        let is_worth_it = needed_count.unwrap_or(0).saturating_mul(PINNING_ONE_IN) <= offsets_count
+            && !topic.config.evicts();
         let mut needed_from = END;
         for (queue, backlog) in &state.backlogs {
             let oldest = state.oldest_location(backlog);

@@ -85,12 +85,37 @@ impl QueueState {
         self.backlogs.values().map(QueueBacklog::size_bytes).sum()
     }
 
+    /// Whether the state has this entry already.
+    pub(crate) fn covers(&self, meta: &EntryMeta) -> bool {
+        // The terms do not fit if an operator has given up entries that the state covers and the log had not reached.
+        (meta.index < self.index && meta.term <= self.term)
+            || (meta.index, meta.term) == (self.index, self.term)
+    }
+
+    /// Replaces all queues by those of [`QueueState::renumbered`].
+    pub(super) fn load(&mut self, saved: &[u8]) {
+        let QueueState { backlogs, copies, recalled, .. } =
+            QueueState::decode(saved, self.index, self.term).unwrap_or_default();
+        (self.backlogs, self.copies, self.recalled) = (backlogs, copies, recalled);
+    }
+
+    /// The queues of a backup under new ids, without those that get none; `None`: the bytes are no queues. Any record
+    /// below `end` may have been delivered since they were saved.
+    pub fn renumbered(saved: &[u8], new_ids: &BTreeMap<u64, u64>, end: Offset) -> Option<Vec<u8>> {
+        let mut state = QueueState::decode(saved, Index(0), Term(0))?;
+        let renumber = |(id, mut backlog): (u64, QueueBacklog)| {
+            backlog.delivery_bound = backlog.delivery_bound.max(end);
+            backlog.had_subscriber = false; // or the queue would end before its consumers are back
+            Some((*new_ids.get(&id)?, backlog))
+        };
+        state.backlogs = state.backlogs.into_iter().filter_map(renumber).collect();
+        Some(state.encode())
+    }
+
     /// Goes on to an entry. Returns `None` if the state covers it already, and otherwise what the entry has changed so
     /// far. Its commands or its log start are to be applied next.
     pub(super) fn advance(&mut self, meta: &EntryMeta) -> Option<Transitions> {
-        // The terms do not fit if an operator has given up entries that the state covers and the log had not reached.
-        let is_covered = (meta.index < self.index && meta.term <= self.term)
-            || (meta.index, meta.term) == (self.index, self.term);
+        let is_covered = self.covers(meta);
         if is_covered && !mq_types::planted!("queue_state_ahead_applied_twice") {
             return None;
         }

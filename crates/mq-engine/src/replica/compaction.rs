@@ -11,6 +11,7 @@ mod plan;
 
 use super::Replica;
 use crate::Effect;
+use crate::controller::{CompactionConfig, TopicConfig};
 use crate::partition::{Partition, retention};
 use crate::turn::Turn;
 use crate::writes::Writes;
@@ -93,9 +94,11 @@ impl Compaction {
 
     /// Raises the bounds to what is true of all members. Only what they have said in this leader's term counts: that
     /// was true before a later leader could add a member.
-    fn collect_bounds(&mut self, leader: &Member) {
-        let mut bounds =
-            CompactionBounds { replicated: leader.applied_index(), expired_below: self.state.expired_below };
+    fn collect_bounds(&mut self, leader: &Member, expiry_max: Offset) {
+        let mut bounds = CompactionBounds {
+            replicated: leader.applied_index(),
+            expired_below: self.state.expired_below.min(expiry_max),
+        };
         self.followers.retain(|replica, (term, _)| *term == leader.term() && leader.peer(*replica).is_some());
         for peer in leader.peers() {
             if mq_types::planted!("compaction_ignores_silent_members") && !peer.is_active() {
@@ -136,7 +139,8 @@ impl Replica {
         }
         let (Some((config, topic, segment_bytes)), Some(member)) = (compacted, &self.member) else { return };
         if self.knows_all_logs() {
-            self.compaction.collect_bounds(member);
+            self.compaction
+                .collect_bounds(member, self.machine.partition().map_or(Offset(0), |it| it.expiry_max(turn)));
             self.exchange_bounds();
         }
         let (status, compaction) = (self.status(), &mut self.compaction);
@@ -151,6 +155,18 @@ impl Replica {
         if is_busy || turn.now.monotonic_ms < compaction.retry_at_ms {
             return;
         }
+        self.order_pass(config, &topic, segment_bytes, wall_ms, turn);
+    }
+
+    fn order_pass(
+        &mut self,
+        config: CompactionConfig,
+        topic: &TopicConfig,
+        segment_bytes: u64,
+        wall_ms: Option<i64>,
+        turn: &mut Turn,
+    ) {
+        let (status, state, compaction) = (self.status(), self.compaction.state, &mut self.compaction);
         // The last record stays even if it is a tombstone, so a reader that goes by the offsets of records reaches the
         // high watermark.
         let last_offset = Offset(self.machine.high_watermark().0.saturating_sub(1));
@@ -173,7 +189,9 @@ impl Replica {
                 self.writes.next_write().roll = true;
             }
             Plan::Roll | Plan::Wait => {}
+            Plan::Pass { .. } if partition.is_held(turn) => {}
             Plan::Pass { through, end_offset } => {
+                partition.void_hold();
                 // Writes become durable in order, so the producer table is stored before the first swap.
                 partition.ensure_snapshot(end_offset, &status, &mut self.writes);
                 compaction.is_running = true;
@@ -184,9 +202,9 @@ impl Replica {
                     through,
                     tombstones_below,
                     outcomes: partition.outcomes().clone(),
-                    merged_bytes_max: retention::segment_bytes_max(&topic, segment_bytes)
+                    merged_bytes_max: retention::segment_bytes_max(topic, segment_bytes)
                         .min(MERGED_BYTES_MAX),
-                    merged_ms_max: retention::segment_ms_max(&topic),
+                    merged_ms_max: retention::segment_ms_max(topic),
                 }));
             }
         }

@@ -10,6 +10,7 @@ pub(crate) struct EntryBuilder {
     last_index: Index,
     next_offset: Offset,
     appended_at_ms: i64,
+    last_appended_at_ms: i64,
     has_majority_with_room: bool,
     entries: Vec<Entry>,
 }
@@ -28,6 +29,7 @@ impl EntryBuilder {
             next_offset: leader.next_offset(),
             appended_at_ms: if is_a_little_before { last_ms } else { wall_ms },
             has_majority_with_room: !leader.lacks_majority_with_room(),
+            last_appended_at_ms: last_ms,
             entries: Vec::new(),
         }
     }
@@ -52,6 +54,11 @@ impl EntryBuilder {
         self.appended_at_ms
     }
 
+    /// The append time of the last entry, in ms since the Unix epoch.
+    pub(crate) fn last_appended_at_ms(&self) -> i64 {
+        self.last_appended_at_ms
+    }
+
     /// Adds an entry with this body. Returns the entry's index.
     pub(crate) fn push(&mut self, body: Body) -> Index {
         self.push_at(self.appended_at_ms, body)
@@ -72,6 +79,7 @@ impl EntryBuilder {
         };
         self.next_offset = entry.meta().end_offset();
         self.entries.push(entry);
+        self.last_appended_at_ms = appended_at_ms;
         self.last_index
     }
 

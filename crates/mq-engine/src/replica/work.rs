@@ -100,6 +100,7 @@ impl Replica {
         }
         self.needs_publish = false;
         if !matches!(self.lifecycle, Lifecycle::Creating(_) | Lifecycle::Deleting | Lifecycle::Deleted) {
+            self.tend_archive(turn);
             let status = self.status();
             self.publish(&status, turn);
             if !self.is_stateless() {
@@ -146,6 +147,7 @@ impl Replica {
             members: self.lag.members(),
             log_end: self.log_end_without_leader(),
             completeness: self.completeness(),
+            archive: partition.map(|partition| partition.archive_view(&self.segments)).unwrap_or_default(),
         };
         if old == Some(&view) {
             return;

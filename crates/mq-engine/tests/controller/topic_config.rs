@@ -7,6 +7,7 @@ use mq_types::compression::Compression;
 
 fn topic(pairs: &[(&str, &str)]) -> Topic {
     Topic {
+        restored: None,
         id: TopicId([1; 16]),
         name: "t".to_owned(),
         configs: configs(pairs),
@@ -25,6 +26,7 @@ fn parse(key: &str, value: &str) -> Result<TopicConfig, ConfigError> {
 #[test]
 fn the_defaults_are_those_of_kafka() {
     let defaults = TopicConfig {
+        tiering: Default::default(),
         max_message_bytes: 1_048_588,
         compression: None,
         log_append_time: false,
@@ -87,6 +89,7 @@ fn every_config_sets_its_field() {
         ("min.cleanable.dirty.ratio", "0.25"),
     ]));
     let expected = TopicConfig {
+        tiering: Default::default(),
         max_message_bytes: 2_048,
         compression: Some(Compression::Zstd),
         log_append_time: true,

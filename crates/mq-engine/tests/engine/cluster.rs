@@ -45,6 +45,7 @@ impl Cluster {
         let partition =
             PartitionInfo { id: PartitionId(0), quorum: QUORUM, replication_factor: 3, assignment };
         let topic = Topic {
+            restored: None,
             id: TopicId([1; 16]),
             name: "a".to_owned(),
             configs: BTreeMap::new(),

@@ -89,6 +89,7 @@ pub(crate) struct Broker {
 
 pub(crate) fn options(broker: u32, shards: u16) -> Options {
     Options {
+        object_bytes: mq_engine::archive::OBJECT_BYTES_DEFAULT,
         broker: BrokerId(broker),
         directory: DIRECTORY,
         shard: ShardId(0),
@@ -197,6 +198,7 @@ impl Broker {
             assert!(!(has_replied && tells), "a reply precedes an effect that it may depend on: {effect:?}");
             has_replied |= matches!(effect, Effect::Reply { .. });
             match effect {
+                Effect::Upload(_) => unreachable!("a cluster without an archive uploads nothing"),
                 Effect::Persist { number, write } => self.shards[shard].writes.push_back((number, *write)),
                 Effect::Send { to, message } => {
                     if to == Recipient::ControllerLeader && self.leads_controller {

@@ -60,6 +60,7 @@ async fn list_topics(call: &Call, request: v1::ListTopicsRequest) -> Answer<v1::
         .topics
         .values()
         .filter(|topic| topic.deleted_at_ms.is_some() == request.deleted && !image.is_unlisted(topic))
+        .filter(|topic| !topic.is_closed())
         .filter(|topic| pattern.as_ref().is_none_or(|pattern| pattern.is_match(topic.name.as_bytes())))
         .filter(|topic| page_key(topic) > request.page_token)
         .collect();

@@ -30,6 +30,7 @@ macro_rules! service {
 
 pub(crate) mod access;
 pub(crate) mod admin;
+pub(crate) mod backup;
 pub(crate) mod cluster;
 mod connections;
 mod consume;

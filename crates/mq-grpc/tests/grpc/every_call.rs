@@ -12,7 +12,7 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
 /// The calls that are served. Each is tested in the file of its service. All others are not built yet.
-const SERVED: [&str; 87] = [
+const SERVED: [&str; 96] = [
     "AccessService/AddRules",
     "AccessService/AlterUser",
     "AccessService/CreateAccessKey",
@@ -38,6 +38,15 @@ const SERVED: [&str; 87] = [
     "AdminService/DescribeTopic",
     "AdminService/ListTopics",
     "AdminService/RestoreTopic",
+    "BackupService/CancelRestore",
+    "BackupService/ClaimStore",
+    "BackupService/CreateBackup",
+    "BackupService/DeleteBackup",
+    "BackupService/DescribeBackups",
+    "BackupService/ListBackups",
+    "BackupService/RestoreBackup",
+    "BackupService/ScheduleBackups",
+    "BackupService/VerifyBackup",
     "ClusterService/CheckHealth",
     "ClusterService/CheckStop",
     "ClusterService/CloseConnections",

@@ -8,6 +8,7 @@ use super::fetch_session::{Cursor, FetchSession};
 use crate::call::{Call, isolation, partition_of, throttle_time_ms};
 use crate::refusal::Refusal;
 use bytes::Bytes;
+use futures::FutureExt;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use mq_broker::api::Error;
@@ -186,13 +187,19 @@ impl<'call> Fetch<'call> {
             self.is_full = true;
             return Ok(());
         }
+        if broker.prefetch(&read.partition, Offset(read.next_offset as u64)).now_or_never().is_none() {
+            return Ok(()); // the other partitions must not wait for the store
+        }
         let (fetched, charge) = loop {
             let mut fetched = broker.fetch(&read.partition, read.next_offset, limit_bytes.max(1)).await?;
             let charge = ReadCharge::of(&fetched);
             if !fetched.batches.is_empty() || fetched.next_offset.0 as i64 <= read.next_offset {
                 break (fetched, charge);
             }
-            if broker.isolation() == Isolation::Committed {
+            // A restored partition may end with a gap.
+            if broker.isolation() == Isolation::Committed
+                || fetched.next_offset >= fetched.bounds.high_watermark
+            {
                 fetched.batches.push(stand_in(&fetched));
                 break (fetched, charge);
             }
@@ -225,10 +232,11 @@ impl<'call> Fetch<'call> {
         for (position, read) in self.reads.iter().enumerate() {
             let Ok(Read { partition, next_offset, .. }) = read else { continue };
             waits.push(async move {
+                broker.prefetch(partition, Offset(*next_offset as u64)).await;
                 (position, broker.readable_after(partition, Offset(*next_offset as u64), wait).await)
             });
         }
-        let first = waits.next().await;
+        let first = tokio::time::timeout_at(deadline, waits.next()).await.ok().flatten();
         drop(waits);
         if let Some((position, Err(error))) = first {
             self.reads[position] = Err(code_for_consumers(error));

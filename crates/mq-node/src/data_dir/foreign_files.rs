@@ -111,6 +111,7 @@ fn foreign_files(
         let relative = directory.join(&name);
         let is_accepted = is_own(relative.as_os_str())
             || name == LOST_AND_FOUND
+            || relative == Path::new(crate::archive::StoreOptions::DEFAULT_DIRECTORY)
             || name.as_encoded_bytes().starts_with(b".")
             || configured.iter().any(|file| is_same_or_rotated(&relative, file));
         if is_accepted {

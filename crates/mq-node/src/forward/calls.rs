@@ -1,8 +1,10 @@
 //! The requests that one broker may have to send to another: a file for each, and a row in the table below.
 
 mod append;
+mod archive;
 mod await_revision;
 mod change_metadata;
+mod check_store;
 mod connections;
 mod delete_records;
 mod direct_reply;
@@ -21,8 +23,10 @@ mod tails;
 mod totals;
 mod transfer_leader;
 
+pub use archive::Archive;
 pub(crate) use await_revision::AwaitRevision;
 pub use change_metadata::ChangeMetadata;
+pub(crate) use check_store::CheckStore;
 pub(crate) use delete_records::DeleteRecords;
 pub(crate) use fetch::Fetch;
 pub(crate) use find_leader::FindLeader;
@@ -74,8 +78,10 @@ macro_rules! calls {
 
 calls! {
     Append: Produce => Produced,
+    Archive: Archive => Archive,
     AwaitRevision: AwaitRevision => Revision,
     ChangeMetadata: ChangeMetadata => Changed,
+    CheckStore: CheckStore => StoreReport,
     Connections: Connections => Connections,
     DeleteRecords: DeleteRecords => DeletedBefore,
     DirectReply: DirectReply => HasAddress,

@@ -24,6 +24,7 @@ fn engine() -> Engine {
     let directory = DirectoryId([1; 16]);
     let [grpc_endpoint, peer_endpoint, rack, version] = [const { String::new() }; 4];
     let options = mq_engine::Options {
+        object_bytes: mq_engine::archive::OBJECT_BYTES_DEFAULT,
         broker: BrokerId(1),
         directory,
         shard: ShardId(0),
@@ -79,7 +80,9 @@ fn shard() -> (TempDir, Shard) {
         produce_bytes: crate::refusals::semaphore(1),
         stopping: Default::default(),
     };
-    let local = Arc::new(crate::local::Local::new(replicas, directory.path()));
+    let stores = crate::Stores::open(&Default::default(), directory.path(), false, Arc::clone(&images))
+        .expect("no store is named");
+    let local = Arc::new(crate::local::Local::new(replicas, Arc::new(stores), directory.path()));
     let router = Arc::new(crate::forward::Router {
         local: Arc::clone(&local),
         forwarding: Arc::new(crate::forward::Forwarding::new(&limits)),

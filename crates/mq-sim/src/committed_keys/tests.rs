@@ -25,6 +25,7 @@ fn start_and_write(keys: &mut CommittedKeys, values: &[&str]) -> Vec<KeyedRecord
 
 fn view(high_watermark: Offset) -> PartitionView {
     PartitionView {
+        archive: Default::default(),
         replica: REPLICA,
         leader: Some(REPLICA),
         term: TERM,

@@ -286,6 +286,17 @@ impl Batch {
         self.change_rest(|rest| ProducerIdentity::put(producer, &mut &mut rest[43 - PREFIX_BYTES..]));
     }
 
+    /// Makes this an ordinary batch, without a producer or a transaction.
+    pub fn forget_producer(&mut self) {
+        if self.producer_id() >= 0 {
+            let attributes = self.attributes().without_transactional();
+            self.change_rest(|rest| {
+                rest[..2].copy_from_slice(&attributes.0.to_be_bytes());
+                ProducerIdentity::put(None, &mut &mut rest[43 - PREFIX_BYTES..]);
+            });
+        }
+    }
+
     fn change_rest(&mut self, change: impl FnOnce(&mut [u8])) {
         let rest = std::mem::take(&mut self.rest);
         let mut rest = rest.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..]));

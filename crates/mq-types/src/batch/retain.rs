@@ -5,13 +5,32 @@ use super::{Batch, BatchError, HEADER_BYTES, LENGTH_END, MAGIC, PREFIX_BYTES, Re
 use crate::{Offset, Term, crc32c::crc32c};
 use bytes::BufMut;
 
+/// The base timestamp that tells padding from an emptied batch, which has -1.
+const PADDING_TIMESTAMP: i64 = -2;
+
 impl Batch {
     /// A batch without records and without a producer, which takes `span` offsets.
     pub fn emptied(base_offset: Offset, span: u32, leader_epoch: Term) -> Batch {
+        Batch::without_records(base_offset, span, leader_epoch, -1)
+    }
+
+    /// Takes the offsets for which a restored log has no records. Unlike an emptied batch it hides no producer, so recovery
+    /// needs no snapshot that covers it.
+    pub fn padding(base_offset: Offset, span: u32) -> Batch {
+        Batch::without_records(base_offset, span, Term(0), PADDING_TIMESTAMP)
+    }
+
+    /// Whether [`Batch::padding`] has made this.
+    pub fn is_padding(&self) -> bool {
+        self.record_count() == 0 && self.base_timestamp_ms() == PADDING_TIMESTAMP
+    }
+
+    fn without_records(base_offset: Offset, span: u32, leader_epoch: Term, base_timestamp: i64) -> Batch {
         let mut rest = Vec::with_capacity(HEADER_BYTES - PREFIX_BYTES);
         rest.put_u16(0); // attributes
         rest.put_u32(span - 1);
-        rest.put_bytes(0xff, 8 + 8 + 8 + 2 + 4); // both timestamps, producer id, epoch and sequence: -1
+        rest.put_i64(base_timestamp);
+        rest.put_bytes(0xff, 8 + 8 + 2 + 4); // greatest timestamp, producer id, epoch and sequence: -1
         rest.put_u32(0); // record count
         let mut batch = Batch::with_rest([0; PREFIX_BYTES], rest);
         batch.stamp(base_offset, leader_epoch);

@@ -61,7 +61,7 @@ pub(super) async fn follow(
 }
 
 /// Returns the result of the change. Until then, `left` holds what is left to do.
-async fn wait(
+pub(super) async fn wait(
     session: &Session,
     progress: impl AsyncFn() -> Result<Progress, ClientError>,
     left: &mut String,

@@ -2,6 +2,8 @@
 
 mod acl;
 mod auth;
+mod backup;
+mod backup_read;
 pub mod bench;
 mod bundle;
 mod can_stop;
@@ -74,6 +76,8 @@ pub async fn run(cli: Cli, output: Output) -> anyhow::Result<Exit> {
         Command::Stats(command) => stats::run(&open().await?, command).await?,
         Command::Group(command) => group(&open().await?, command).await?,
         Command::Queue(command) => queue(&open().await?, command).await?,
+        Command::Backup(command) => return backup::run(&globals, output, command).await,
+        Command::Store(command) => backup::store(&open().await?, command).await?,
         Command::Half(command) => half::run(&open().await?, command).await?,
         Command::Key(command) => key::run(&open().await?, command).await?,
         Command::Transaction(command) => transaction::run(&open().await?, command).await?,

@@ -97,6 +97,12 @@ impl LoadedConfig {
             (audience, issuer),
             (issuer, audience),
         ];
+        for (key, url) in [("store.url", &config.store.url), ("store.restore_url", &config.store.restore_url)]
+        {
+            if let (Err(why), false) = (url.parse::<mq_broker::StoreLocation>(), url.is_empty()) {
+                problems.push(format!("{}: {key}: {why}", self.source(key)));
+            }
+        }
         for ((key, value), (needed, its_value)) in needs {
             if !value.is_empty() && its_value.is_empty() {
                 problems.push(format!("{}: {key} needs {needed}, which is not set", self.source(key)));

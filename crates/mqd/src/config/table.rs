@@ -26,6 +26,7 @@ mod retention;
 mod rocketmq;
 mod scrub;
 mod security;
+mod store;
 mod telemetry;
 mod tls;
 mod topic_defaults;
@@ -48,7 +49,7 @@ macro_rules! sections {
 
 sections! {
     broker grpc kafka amqp rocketmq zeromq peer admin http limits topic_defaults cluster groups
-    retention log compaction scrub telemetry security tls oidc audit
+    retention log compaction scrub store telemetry security tls oidc audit
 }
 
 impl Config {

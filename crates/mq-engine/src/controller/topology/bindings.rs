@@ -43,7 +43,7 @@ impl Bindings {
     }
 
     /// All bindings, in order.
-    pub(super) fn iter(&self) -> impl Iterator<Item = &Arc<Binding>> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Arc<Binding>> {
         self.by_source.values().flat_map(BindingMap::values).flatten()
     }
 
@@ -51,7 +51,7 @@ impl Bindings {
         self.to_exchanges.get(name).cloned().unwrap_or_default()
     }
 
-    pub(super) fn to_queue(&self, name: &str) -> BindingSet {
+    pub(crate) fn to_queue(&self, name: &str) -> BindingSet {
         self.to_queues.get(name).cloned().unwrap_or_default()
     }
 

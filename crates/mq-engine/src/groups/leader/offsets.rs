@@ -255,7 +255,12 @@ impl Leader {
         Ok(())
     }
 
-    fn admit_offsets(&self, group: &str, offsets: &[PartitionOffset], is_seek: bool) -> Result<(), Error> {
+    pub(super) fn admit_offsets(
+        &self,
+        group: &str,
+        offsets: &[PartitionOffset],
+        is_seek: bool,
+    ) -> Result<(), Error> {
         let none = Places::default();
         let places = self.draft.groups.get(group).map_or(&none, |group| &group.places);
         self.admit(group, places.growth_bytes(offsets, is_seek))

@@ -64,6 +64,10 @@ impl Leader {
                 Ok(Reply::Transactions(TransactionPage { transactions: listed.collect() }))
             }
             Action::ListStaged(()) => Ok(Reply::Endings(self.list_staged())),
+            Action::Hold(hold) => Ok(Reply::Held(self.hold_commits(hold))),
+            Action::Release(backup) => self.release_commits(backup).map(Reply::Released),
+            Action::SaveGroups(()) => Ok(Reply::Saved(self.save_groups(&name))),
+            Action::LoadGroup(saved) => self.load_group(&name, saved).map(Reply::Done),
             Action::StageOffsets(stage) => self.stage(stage),
             Action::Mark(marker) => {
                 self.end_staged(&name, marker);
@@ -245,7 +249,7 @@ impl Leader {
         self.ending(id).map_or(reply, |ending| Reply::Endings(Endings { endings: vec![ending], ended: None }))
     }
 
-    fn ending(&self, id: &str) -> Option<Ending> {
+    pub(super) fn ending(&self, id: &str) -> Option<Ending> {
         let transaction = self.draft.transactions.by_id.get(id).filter(|it| is_ending(&it.info))?;
         let quorums = transaction.partitions.iter().filter_map(|key| {
             Some(self.image.topics.get(&key.topic())?.partitions.get(key.partition().0 as usize)?.quorum.0)

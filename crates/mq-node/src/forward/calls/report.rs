@@ -127,6 +127,7 @@ fn decode_view(view: &response::View) -> Option<PartitionView> {
         last_stable,
         outcomes: Default::default(),
         completeness: Default::default(),
+        archive: Default::default(),
         size_bytes: view.size_bytes,
         caught_up: view.caught_up,
         leader_changed_at_ms: view.leader_changed_at_ms,

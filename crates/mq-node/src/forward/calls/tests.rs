@@ -13,6 +13,7 @@ const FOUND: response::Found = response::Found { offset: 4, appended_at_ms: Some
 
 fn partition() -> ResolvedPartition {
     let topic = Topic {
+        restored: None,
         id: TopicId([1; 16]),
         name: "a".to_owned(),
         configs: [].into(),

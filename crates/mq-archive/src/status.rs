@@ -1,0 +1,76 @@
+//! What the controller's leader tells operators about its work. Kept in memory; the types are their own wire format.
+
+use mq_engine::controller::Catalog;
+use prost::Message;
+
+/// How backups, restores and the collector stand.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Status {
+    /// The backup that is being taken.
+    #[prost(message, required, tag = "1")]
+    pub backup: Progress,
+    /// The restore that is under way.
+    #[prost(message, required, tag = "2")]
+    pub restore: Progress,
+    /// Only the problem counts.
+    #[prost(message, required, tag = "3")]
+    pub collector: Progress,
+    /// Whether another cluster seems to use the archive, so that nothing is deleted.
+    #[prost(bool, tag = "4")]
+    pub is_contested: bool,
+    /// What the collector has last found missing or corrupt; empty: nothing.
+    #[prost(string, tag = "5")]
+    pub damage: String,
+    /// For how long the last backup has held back the commits of transactions.
+    #[prost(uint64, tag = "6")]
+    pub hold_ms: u64,
+}
+
+/// How far some work has come.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Progress {
+    /// How much is done.
+    #[prost(uint64, tag = "1")]
+    pub done_bytes: u64,
+    /// About how much there is in all.
+    #[prost(uint64, tag = "2")]
+    pub total_bytes: u64,
+    /// Why the last attempt has failed; empty: it has not.
+    #[prost(string, tag = "3")]
+    pub problem: String,
+    /// How many attempts in a row have failed.
+    #[prost(uint32, tag = "4")]
+    pub failures_count: u32,
+    /// Which work has failed: the name of a backup, or the token of a restore.
+    #[prost(string, tag = "5")]
+    pub failed_job: String,
+}
+
+impl Progress {
+    /// Whether more attempts have failed than a change of leaders explains.
+    pub fn is_stuck(&self) -> bool {
+        self.failures_count >= 6
+    }
+}
+
+impl Status {
+    /// What [`Status::is_contested`] means for an operator.
+    pub const CONTESTED: &str = "a copy of this cluster uses the archive, or this one was set back, so nothing is deleted; stop \
+        the other for good, then run `mqctl store claim`";
+
+    /// Without the failures of earlier jobs: the keeper notices a new one only when it next looks at the catalog.
+    pub fn as_of(mut self, catalog: &Catalog) -> Status {
+        for (progress, job) in
+            [(&mut self.backup, &catalog.wanted_name), (&mut self.restore, &restore_job(catalog))]
+        {
+            if progress.failures_count > 0 && progress.failed_job != *job {
+                *progress = Progress::default();
+            }
+        }
+        self
+    }
+}
+
+pub(crate) fn restore_job(catalog: &Catalog) -> String {
+    catalog.restore.as_ref().map(|restore| restore.token.to_string()).unwrap_or_default()
+}

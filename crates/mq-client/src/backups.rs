@@ -1,0 +1,79 @@
+//! The calls that take and restore backups.
+
+use crate::connection::Connection;
+use crate::{Client, ClientError, v1};
+use tonic::Streaming;
+
+/// A check of a backup, which runs until it is done or dropped.
+pub struct Verification {
+    broker: Connection,
+    responses: Streaming<v1::VerifyBackupResponse>,
+}
+
+impl Client {
+    /// Returns the schedule, the last backup, and the work that is under way.
+    pub async fn describe_backups(&self) -> Result<v1::DescribeBackupsResponse, ClientError> {
+        self.query(v1::DescribeBackupsRequest {}, rpc!(backup.describe_backups)).await
+    }
+
+    /// Asks for a backup. It is complete when [`Client::describe_backups`] has its name.
+    pub async fn create_backup(&self, request: v1::CreateBackupRequest) -> Result<(), ClientError> {
+        self.call(request, rpc!(backup.create_backup)).await.map(drop)
+    }
+
+    /// Sets how often backups are taken, and for how long they are kept.
+    pub async fn schedule_backups(
+        &self,
+        request: v1::ScheduleBackupsRequest,
+    ) -> Result<v1::ScheduleBackupsResponse, ClientError> {
+        self.query(request, rpc!(backup.schedule_backups)).await
+    }
+
+    /// Lists the backups in the brokers' stores.
+    pub async fn list_backups(&self) -> Result<Vec<v1::Backup>, ClientError> {
+        Ok(self.query(v1::ListBackupsRequest {}, rpc!(backup.list_backups)).await?.backups)
+    }
+
+    /// Has a broker check the objects of a backup.
+    pub async fn verify_backup(&self, request: v1::VerifyBackupRequest) -> Result<Verification, ClientError> {
+        // Without the metadata of the request, whose deadline would end the stream.
+        let opened = self.query(request, |broker, request| async move {
+            let response = broker.backup().verify_backup(request.into_inner()).await?;
+            Ok(response.map(|responses| Verification { broker, responses }))
+        });
+        opened.await
+    }
+
+    /// Deletes a backup that has a name.
+    pub async fn delete_backup(&self, request: v1::DeleteBackupRequest) -> Result<(), ClientError> {
+        self.call(request, rpc!(backup.delete_backup)).await.map(drop)
+    }
+
+    /// Begins a restore. It is complete when [`Client::describe_backups`] has its id as that of the finished one.
+    pub async fn restore_backup(
+        &self,
+        request: v1::RestoreBackupRequest,
+    ) -> Result<v1::RestoreBackupResponse, ClientError> {
+        self.call(request, rpc!(backup.restore_backup)).await
+    }
+
+    /// Gives up the restore that is under way.
+    pub async fn cancel_restore(&self, request: v1::CancelRestoreRequest) -> Result<(), ClientError> {
+        self.call(request, rpc!(backup.cancel_restore)).await.map(drop)
+    }
+
+    /// Says that no other cluster uses this one's archive any more.
+    pub async fn claim_store(
+        &self,
+        request: v1::ClaimStoreRequest,
+    ) -> Result<v1::ClaimStoreResponse, ClientError> {
+        self.call(request, rpc!(backup.claim_store)).await
+    }
+}
+
+impl Verification {
+    /// The backup, and then the result for each object; `None` at the end.
+    pub async fn next(&mut self) -> Result<Option<v1::VerifyBackupResponse>, ClientError> {
+        self.responses.message().await.map_err(|status| self.broker.error(&status))
+    }
+}

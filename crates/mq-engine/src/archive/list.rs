@@ -1,0 +1,168 @@
+//! The *object list* of a partition: replicated state that control entries change, and that is a part of its snapshots.
+
+use super::{Object, Objects, Seal};
+use mq_types::{Offset, Term, planted};
+use prost::{Message, Oneof};
+use std::sync::Arc;
+
+messages! {
+    /// The content of a control entry that changes the object list.
+    pub struct ListChange {
+        #[prost(oneof = "Change", tags = "1, 2, 3")]
+        pub(crate) change: Option<Change>,
+    }
+
+    pub(crate) struct Listed {
+        pub(crate) object: Object = 1,
+        /// The leader's log start, which may have passed the object during its upload.
+        pub(crate) log_start: u64 = 2,
+    }
+
+    /// The tags follow those of the producer table and the queues, whose bytes precede these.
+    struct ListWire {
+        finals: Vec<Object> = 30,
+        partials: Vec<Object> = 31,
+        evicted_below: u64 = 32,
+        dropped_at_ms: i64 = 33,
+        is_sealed: bool = 34,
+        was_replaced: bool = 35,
+    }
+}
+
+#[derive(Clone, PartialEq, Eq, Oneof)]
+pub(crate) enum Change {
+    /// An object is in the store. It replaces one with the same offsets.
+    #[prost(message, tag = "1")]
+    Add(Listed),
+    /// The list is these final objects.
+    #[prost(message, tag = "2")]
+    Replace(Objects),
+    /// A restore has loaded the partition. Only the first such entry counts.
+    #[prost(message, tag = "3")]
+    Seal(Seal),
+}
+
+/// Both kinds of objects ascend. They leave a hole only after the list was lost.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ObjectList {
+    pub(crate) finals: Arc<Vec<Object>>,
+    /// All end above the final objects, and the first may begin inside them.
+    pub(crate) partials: Vec<Object>,
+    /// The aborted transactions below this offset may be forgotten, so only final objects can tell them. Differs between
+    /// replicas, and goes wherever the producer table goes.
+    pub(crate) evicted_below: Offset,
+    /// The latest append time in the last final object that was trimmed.
+    pub(crate) dropped_at_ms: i64,
+    pub(crate) is_sealed: bool,
+    /// Whether the list was replaced since the replica has last missed entries, and so is whole again.
+    pub(crate) was_replaced: bool,
+    /// Whether the list has changed since the last snapshot.
+    pub(crate) is_unsaved: bool,
+}
+
+impl ObjectList {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.finals.is_empty() && self.partials.is_empty()
+    }
+
+    pub(crate) fn final_end(&self) -> Offset {
+        Offset(self.finals.last().map_or(0, |last| last.end_offset))
+    }
+
+    pub(crate) fn end(&self) -> Offset {
+        self.partials.last().map_or(self.final_end(), |last| Offset(last.end_offset))
+    }
+
+    pub(crate) fn objects(&self) -> impl Iterator<Item = &Object> {
+        self.finals.iter().chain(&self.partials)
+    }
+
+    /// How far final objects cover all offsets from this one on.
+    pub(crate) fn covered_from(&self, offset: Offset) -> Offset {
+        let later = &self.finals[self.finals.partition_point(|object| object.end_offset <= offset.0)..];
+        let extend = |end, next: &Object| if next.base_offset <= end { next.end_offset } else { end };
+        Offset(later.iter().fold(offset.0, extend))
+    }
+
+    /// Applies an entry of this term.
+    pub(crate) fn apply(&mut self, change: &Change, term: Term) {
+        self.is_unsaved = true;
+        match change {
+            // The collector relies on this: no object of an earlier term is ever added.
+            Change::Add(Listed { object, .. }) if object.name.term != term.0 => {}
+            Change::Add(Listed { object, log_start }) => {
+                self.add(*object);
+                self.trim(Offset(*log_start));
+            }
+            Change::Replace(Objects { objects }) => self.replace(objects),
+            Change::Seal(_) if self.is_sealed => {}
+            Change::Seal(seal) => {
+                self.replace(&seal.finals);
+                self.is_sealed = true;
+            }
+        }
+    }
+
+    fn add(&mut self, object: Object) {
+        let list = if object.is_final { Arc::make_mut(&mut self.finals) } else { &mut self.partials };
+        if list.last().is_none_or(|last| last.end_offset <= object.base_offset) {
+            list.push(object);
+        } else if let Some(same) = list.iter_mut().find(|old| old.offsets() == object.offsets()) {
+            *same = object;
+        }
+        let final_end = self.final_end();
+        self.partials.retain(|partial| partial.end_offset > final_end.0);
+    }
+
+    fn replace(&mut self, finals: &[Object]) {
+        self.finals = Arc::new(finals.to_vec());
+        self.partials.clear();
+        self.was_replaced = true;
+    }
+
+    /// Drops the objects that have no offset from the log start on.
+    pub(crate) fn trim(&mut self, log_start: Offset) {
+        let is_gone = |object: &Object| object.end_offset <= log_start.0;
+        let (finals_count, partials_count) =
+            (self.finals.partition_point(is_gone), self.partials.partition_point(is_gone));
+        if finals_count > 0 {
+            self.dropped_at_ms = self.finals[finals_count - 1].latest_appended_at_ms;
+            Arc::make_mut(&mut self.finals).drain(..finals_count);
+        }
+        self.partials.drain(..partials_count);
+        self.is_unsaved |= finals_count + partials_count > 0;
+    }
+
+    /// The log goes on at this offset, after entries that corruption has hidden or that an operator has cut off.
+    pub(crate) fn jump(&mut self, next_offset: Offset) {
+        self.is_unsaved |= self.was_replaced || !self.is_empty();
+        self.was_replaced = false;
+        self.evicted_below = self.evicted_below.min(next_offset);
+        Object::truncate(Arc::make_mut(&mut self.finals), next_offset);
+        Object::truncate(&mut self.partials, next_offset);
+    }
+
+    /// The bytes to append to a snapshot. A partition that has never had objects adds none.
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let ObjectList { dropped_at_ms, is_sealed, was_replaced, .. } = *self;
+        let finals = if planted!("snapshot_without_objects") { Vec::new() } else { self.finals.to_vec() };
+        let (partials, evicted_below) = (self.partials.clone(), self.evicted_below.0);
+        ListWire { finals, partials, evicted_below, dropped_at_ms, is_sealed, was_replaced }.encode_to_vec()
+    }
+
+    /// The list in a snapshot; `None` if this version cannot have written it.
+    pub(crate) fn decode(snapshot: &[u8]) -> Option<ObjectList> {
+        let ListWire { finals, partials, evicted_below, dropped_at_ms, is_sealed, was_replaced } =
+            ListWire::decode(snapshot).ok()?;
+        let (finals, evicted_below) = (Arc::new(finals), Offset(evicted_below));
+        Some(ObjectList {
+            finals,
+            partials,
+            evicted_below,
+            dropped_at_ms,
+            is_sealed,
+            was_replaced,
+            is_unsaved: false,
+        })
+    }
+}

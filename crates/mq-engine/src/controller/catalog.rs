@@ -1,0 +1,336 @@
+//! The *catalog*: what the cluster knows of its archive, and the commands that change it.
+//!
+//! Only the newest attempt at a backup can be committed. So the lists of each backup were taken after those of the one
+//! before, which the collector relies on.
+
+use super::restore::{ClosedQueue, ClosedTopic, FinishRestore, Restore};
+use super::{Image, LeaderView, Options, Rejection, Reply};
+use crate::api::{Error, invalid};
+use crate::fetch::RETRY_SOON_MS;
+use mq_types::name::check_topic_name;
+use prost::Oneof;
+use std::sync::Arc;
+
+/// How many backups a schedule may keep, and how many may have names.
+const SCHEDULED_COUNT_MAX: u64 = 20_000;
+const NAMED_COUNT_MAX: usize = 4_096;
+
+/// The shortest time between two scheduled backups, in ms.
+const EVERY_MS_MIN: u64 = 1_000;
+
+/// How many of its newest claims a cluster remembers although it has not seen them in the store. A write may end late.
+const UNSEEN_CLAIMS_COUNT_MAX: usize = 64;
+
+messages! {
+    /// What the cluster knows of its archive.
+    pub struct Catalog {
+        /// The name of the archive's directory in the store; empty: the cluster has none.
+        pub archive_id: String = 1,
+        /// When backups are taken.
+        pub schedule: Schedule = 2,
+        /// The backups and saved lists that are kept, by ascending number.
+        pub backups: Vec<Backup> = 3,
+        /// The newest attempt, whether it is under way, committed or void.
+        pub attempt: Backup = 4,
+        /// The name of the backup that an operator waits for; empty: none.
+        pub wanted_name: String = 5,
+        /// Whether a partition waits for the next attempt to rebuild its list.
+        pub wants_lists: bool = 6,
+        /// The tokens that this cluster may have in `claims/`, the newest last.
+        pub claims: Vec<u64> = 7,
+        /// Whether the metadata may have been rolled back, so that nothing is deleted until an operator says so.
+        pub needs_claim: bool = 8,
+        /// The restore that is under way.
+        pub restore: Option<Restore> = 9,
+        /// The token of the last restore that was finished.
+        pub finished_restore: u64 = 10,
+        /// When an operator has last claimed the archive, in ms since the Unix epoch.
+        pub claimed_at_ms: i64 = 11,
+    }
+
+    /// When backups are taken, and for how long they are kept.
+    #[derive(Copy)]
+    pub struct Schedule {
+        /// The time from one to the next; 0: none are taken.
+        pub every_ms: u64 = 1,
+        /// How far back they reach.
+        pub keep_ms: u64 = 2,
+        /// When the schedule was set, in ms since the Unix epoch.
+        pub since_ms: i64 = 3,
+    }
+
+    /// A backup, or an attempt at one.
+    pub struct Backup {
+        /// Counts the attempts of the cluster.
+        pub number: u64 = 1,
+        /// Random, since the clones of a cluster go through the same numbers.
+        #[prost(fixed64, tag = "2")]
+        pub token: u64,
+        /// Empty: the backup expires. Otherwise it is kept until it is deleted.
+        pub name: String = 3,
+        /// It has all that was acknowledged before this time, in ms since the Unix epoch.
+        pub taken_at_ms: i64 = 4,
+        /// Whether only the lists of objects are saved, for the collector.
+        pub has_only_lists: bool = 5,
+    }
+
+    /// See [`ArchiveAction::Claim`].
+    pub struct NewClaim {
+        /// The token that is about to be written.
+        pub token: u64 = 1,
+        /// The tokens that the store has.
+        pub stored: Vec<u64> = 2,
+    }
+
+    /// A change of the catalog.
+    pub struct ArchiveChange {
+        /// What to do; `None`: something that this version does not know.
+        #[prost(oneof = "ArchiveAction", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16")]
+        pub action: Option<ArchiveAction>,
+    }
+}
+
+/// The kinds of changes.
+#[derive(Clone, PartialEq, Eq, Oneof)]
+pub enum ArchiveAction {
+    /// The store has the archive's identity, under the cluster's id.
+    #[prost(message, tag = "1")]
+    Open(()),
+    /// Sets the schedule.
+    #[prost(message, tag = "2")]
+    Schedule(Schedule),
+    /// Asks for a backup with this name.
+    #[prost(string, tag = "3")]
+    Want(String),
+    /// Asks for an attempt of any kind.
+    #[prost(message, tag = "4")]
+    WantLists(()),
+    /// Begins the attempt with this token, and voids all earlier ones.
+    #[prost(fixed64, tag = "5")]
+    Begin(u64),
+    /// Changes nothing. The image after it has all that was committed before.
+    #[prost(message, tag = "6")]
+    Confirm(()),
+    /// The store has the manifest of this attempt.
+    #[prost(message, tag = "7")]
+    Commit(Backup),
+    /// Drops the backups below this number that have no name and are not being restored.
+    #[prost(uint64, tag = "8")]
+    Expire(u64),
+    /// Drops the backup with this name, or the wish for it.
+    #[prost(string, tag = "9")]
+    Delete(String),
+    /// Notes a claim before it is written.
+    #[prost(message, tag = "10")]
+    Claim(NewClaim),
+    /// An operator says that the archive is this cluster's.
+    #[prost(message, tag = "11")]
+    Claimed(()),
+    /// Begins a restore.
+    #[prost(message, tag = "12")]
+    BeginRestore(Restore),
+    /// Creates a closed topic, unless it exists.
+    #[prost(message, tag = "13")]
+    AddTopic(ClosedTopic),
+    /// Gives a closed topic a queue, unless it has it.
+    #[prost(message, boxed, tag = "14")]
+    AddQueue(Box<ClosedQueue>),
+    /// Opens all closed topics.
+    #[prost(message, tag = "15")]
+    FinishRestore(FinishRestore),
+    /// Purges all closed topics.
+    #[prost(message, tag = "16")]
+    CancelRestore(()),
+}
+
+impl From<ArchiveAction> for ArchiveChange {
+    fn from(action: ArchiveAction) -> ArchiveChange {
+        ArchiveChange { action: Some(action) }
+    }
+}
+
+impl From<ArchiveAction> for super::Request {
+    fn from(action: ArchiveAction) -> super::Request {
+        super::Request::ChangeArchive { change: action.into(), validate_only: false }
+    }
+}
+
+impl ArchiveChange {
+    /// Checks what a client may get wrong, and places a new topic.
+    pub(super) fn plan(
+        mut self,
+        image: &Image,
+        view: &LeaderView,
+        options: &Options,
+    ) -> Result<ArchiveChange, Error> {
+        match &mut self.action {
+            None => return Err(Error::Unimplemented { what: "this change of the archive".to_owned() }),
+            Some(ArchiveAction::Schedule(schedule)) => schedule.check()?,
+            Some(ArchiveAction::Want(name)) => {
+                if check_topic_name(name).is_err() || name.parse::<u64>().is_ok() {
+                    return Err(invalid(
+                        "name",
+                        "use up to 249 letters, digits, '.', '_' and '-', and not only digits",
+                    ));
+                }
+                if image.catalog.backups.iter().filter(|it| !it.name.is_empty()).count() >= NAMED_COUNT_MAX {
+                    return Err(invalid(
+                        "name",
+                        format_args!("{NAMED_COUNT_MAX} backups have names; delete some"),
+                    ));
+                }
+            }
+            Some(ArchiveAction::AddTopic(topic)) => topic.plan(image, view, options)?,
+            Some(_) => {}
+        }
+        Ok(self)
+    }
+}
+
+impl Schedule {
+    fn check(self) -> Result<(), Error> {
+        if (1..EVERY_MS_MIN).contains(&self.every_ms) {
+            return Err(invalid("every", "backups are at least a second apart"));
+        }
+        match self.keep_ms.checked_div(self.every_ms).filter(|count| *count > SCHEDULED_COUNT_MAX) {
+            Some(count) => Err(invalid(
+                "keep",
+                format_args!("that would keep {count} backups; the limit is {SCHEDULED_COUNT_MAX}"),
+            )),
+            None => Ok(()),
+        }
+    }
+}
+
+impl Catalog {
+    /// Whether the cluster has an archive. Without one, nothing touches a store.
+    pub fn is_open(&self) -> bool {
+        !self.archive_id.is_empty()
+    }
+
+    /// Whether backups are taken without a request.
+    pub fn is_scheduled(&self) -> bool {
+        self.schedule.every_ms > 0
+    }
+
+    /// The newest backup that can be restored.
+    pub fn last_backup(&self) -> Option<&Backup> {
+        self.backups.iter().rfind(|backup| !backup.has_only_lists)
+    }
+
+    /// The *horizon*: the newest backup that is older than the schedule's reach and than `grace_ms`. Times count in the
+    /// order of the backups, so that a clock that was behind cannot make a young one the horizon.
+    pub fn horizon(&self, now_ms: i64, grace_ms: u64) -> Option<&Backup> {
+        let old_ms = now_ms.saturating_sub_unsigned(self.schedule.keep_ms.max(grace_ms));
+        let plausible = self
+            .backups
+            .iter()
+            .filter(|it| it.taken_at_ms <= now_ms.saturating_add(mq_types::append_times::CLOCK_SKEW_MS_MAX));
+        let old = plausible.take_while(|backup| backup.taken_at_ms <= old_ms);
+        // While scheduled backups fail, the last one must not expire.
+        old.filter(|backup| !(backup.has_only_lists && self.is_scheduled())).last()
+    }
+
+    fn is_being_restored(&self, backup: &Backup) -> bool {
+        self.restore.as_ref().is_some_and(|restore| restore.backup == *backup)
+    }
+
+    fn want(&mut self, name: &str) -> Result<(), Error> {
+        if self.backups.iter().any(|backup| backup.name == name) {
+            return Err(invalid(
+                "name",
+                format_args!("backup {name:?} exists; delete it, or choose another name"),
+            ));
+        }
+        if !self.wanted_name.is_empty() && self.wanted_name != name {
+            let problem = format!("backup {:?} is being taken; wait for it, or delete it", self.wanted_name);
+            return Err(invalid("name", problem));
+        }
+        self.void_attempt_at(name); // it may lack what was acknowledged before this request
+        name.clone_into(&mut self.wanted_name);
+        Ok(())
+    }
+
+    fn void_attempt_at(&mut self, name: &str) {
+        if self.attempt.name == name {
+            self.attempt = Backup { number: self.attempt.number + 1, ..Backup::default() };
+        }
+    }
+
+    fn commit(&mut self, backup: &Backup) -> Result<(), Error> {
+        if (backup.number, backup.token) != (self.attempt.number, self.attempt.token) {
+            let problem = "a later attempt has replaced this one".to_owned();
+            return Err(Error::Overloaded { problem, retry_after_ms: RETRY_SOON_MS });
+        }
+        if self.backups.last().is_none_or(|last| last.number < backup.number) {
+            self.backups.push(backup.clone());
+            self.wants_lists = false;
+            if self.wanted_name == backup.name {
+                self.wanted_name.clear();
+            }
+        }
+        Ok(())
+    }
+
+    fn delete(&mut self, name: &str) -> Result<(), Error> {
+        match self.backups.iter().position(|backup| backup.name == name) {
+            _ if name.is_empty() => return Err(invalid("name", "is missing")),
+            Some(at) if self.is_being_restored(&self.backups[at]) => {
+                return Err(invalid("name", format_args!("backup {name:?} is being restored")));
+            }
+            Some(at) => drop(self.backups.remove(at)),
+            None if self.wanted_name == name => self.wanted_name.clear(),
+            None => return Err(invalid("name", format_args!("this cluster has no backup named {name:?}"))),
+        }
+        self.void_attempt_at(name);
+        Ok(())
+    }
+}
+
+impl Image {
+    pub(super) fn change_archive(&mut self, change: &ArchiveChange, at_ms: i64) -> Result<Reply, Rejection> {
+        let Some(action) = &change.action else { return Ok(Reply::Done) };
+        match action {
+            ArchiveAction::Confirm(()) => {}
+            ArchiveAction::BeginRestore(restore) => self.begin_restore(restore)?,
+            ArchiveAction::AddTopic(topic) => self.add_closed_topic(topic, at_ms)?,
+            ArchiveAction::AddQueue(queue) => self.add_closed_queue(queue)?,
+            ArchiveAction::FinishRestore(finish) => self.finish_restore(finish, at_ms)?,
+            ArchiveAction::CancelRestore(()) => self.cancel_restore()?,
+            _ => self.change_catalog(action, at_ms).map_err(Rejection::Archive)?,
+        }
+        Ok(Reply::Done)
+    }
+
+    fn change_catalog(&mut self, action: &ArchiveAction, at_ms: i64) -> Result<(), Error> {
+        let catalog = Arc::make_mut(&mut self.catalog);
+        match action {
+            ArchiveAction::Open(()) if !catalog.is_open() => catalog.archive_id.clone_from(&self.cluster_id),
+            ArchiveAction::Schedule(schedule) => catalog.schedule = Schedule { since_ms: at_ms, ..*schedule },
+            ArchiveAction::Want(name) => catalog.want(name)?,
+            ArchiveAction::WantLists(()) => catalog.wants_lists = true,
+            ArchiveAction::Begin(token) => {
+                let (number, name) = (catalog.attempt.number + 1, catalog.wanted_name.clone());
+                let has_only_lists = name.is_empty() && !catalog.is_scheduled();
+                catalog.attempt = Backup { number, token: *token, name, taken_at_ms: at_ms, has_only_lists };
+            }
+            ArchiveAction::Commit(backup) => catalog.commit(backup)?,
+            ArchiveAction::Expire(below) => {
+                let is_kept = |it: &&Backup| {
+                    it.number >= *below || !it.name.is_empty() || catalog.is_being_restored(it)
+                };
+                catalog.backups = catalog.backups.iter().filter(is_kept).cloned().collect();
+            }
+            ArchiveAction::Delete(name) => catalog.delete(name)?,
+            ArchiveAction::Claim(NewClaim { token, stored }) => {
+                let newest =
+                    catalog.claims.split_off(catalog.claims.len().saturating_sub(UNSEEN_CLAIMS_COUNT_MAX));
+                catalog.claims.retain(|old| stored.contains(old));
+                catalog.claims.extend(newest.into_iter().chain([*token]));
+            }
+            ArchiveAction::Claimed(()) => (catalog.needs_claim, catalog.claimed_at_ms) = (false, at_ms),
+            _ => {}
+        }
+        Ok(())
+    }
+}

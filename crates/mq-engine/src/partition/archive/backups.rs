@@ -1,0 +1,188 @@
+//! A partition's steps in a backup: its leader notes the queues, confirms the cut, and uploads through the cut.
+//!
+//! All records that the partition had at the note must be in the backup, or work that was open then would be skipped. So
+//! the leader *holds* back trims and compaction. If one goes ahead all the same, the backup is void.
+
+use super::uploads::Uploader;
+use crate::RequestId;
+use crate::api::Error;
+use crate::archive::{CutAt, LeftOut, Reply, Request, SavedPartition};
+use crate::fetch::RETRY_SOON_MS;
+use crate::partition::Partition;
+use crate::segments::Segments;
+use crate::turn::Turn;
+use mq_types::{Offset, Term, planted};
+
+/// For how long a backup holds back retention and compaction, and a client's request to delete records, in ms.
+const HOLD_MS_MAX: u64 = 120_000;
+const DELETION_WAIT_MS_MAX: u64 = 3_000;
+
+/// A backup that is being taken.
+pub(super) struct Hold {
+    backup: u64,
+    /// On the monotonic clock.
+    until_ms: u64,
+    /// The request that waits for a read index.
+    cut_request: Option<RequestId>,
+    is_saving: bool,
+    saved: SavedPartition,
+}
+
+fn failed(problem: impl Into<String>) -> Error {
+    Error::Overloaded { problem: problem.into(), retry_after_ms: RETRY_SOON_MS }
+}
+
+impl Partition {
+    /// The reply to a request; `None`: it comes with a read index.
+    pub(super) fn backup_step(
+        &mut self,
+        id: RequestId,
+        request: Request,
+        segments: &Segments,
+        turn: &mut Turn,
+    ) -> Result<Option<Reply>, Error> {
+        match request {
+            Request::CatchUp(()) | Request::List(()) if self.is_list_lost() => {
+                return Ok(Some(Reply::ListLost(())));
+            }
+            Request::List(()) => return Ok(Some(self.with_list(SavedPartition::default()))),
+            Request::CatchUp(()) => {
+                self.uploader().want(turn);
+                // A partition that is written to all the time never has nothing to upload.
+                let waiting_bytes = self.waiting_bytes(self.last_stable(), segments);
+                if waiting_bytes >= 2 * turn.options.object_bytes || self.uploader().is_repairing() {
+                    return self.waiting(waiting_bytes, turn).map(Some);
+                }
+            }
+            Request::Note(backup) if self.archive.hold.as_ref().is_some_and(|hold| hold.backup >= backup) => {
+            }
+            Request::Note(backup) => {
+                let (until_ms, saved) = (turn.now.monotonic_ms + HOLD_MS_MAX, self.note());
+                self.archive.hold =
+                    Some(Box::new(Hold { backup, until_ms, cut_request: None, is_saving: false, saved }));
+            }
+            Request::Cut(backup) => {
+                self.hold_of(backup)?.cut_request = Some(id);
+                self.read_index(id, turn);
+                return Ok(None);
+            }
+            Request::Save(backup) => return self.save(backup, segments, turn).map(Some),
+            Request::Release(backup) => drop(self.archive.hold.take_if(|hold| hold.backup <= backup)),
+            Request::Relist(mut found) if self.is_list_lost() => {
+                // What the log still has is uploaded again.
+                found.objects.retain(|it| {
+                    it.end_offset > self.log_start.0 && it.base_offset < self.evicted_below(segments).0
+                });
+                crate::archive::Object::truncate(&mut found.objects, self.evicted_below(segments));
+                self.uploader().replace_list(found.objects);
+            }
+            Request::Relist(_) => {}
+            Request::Distrust(name) => {
+                let listed = self.archive.list.objects().find(|object| object.name == name).copied();
+                listed.into_iter().for_each(|object| self.uploader().distrust(object));
+            }
+            Request::Load(_) | Request::Seal(_) => return Err(Error::MISROUTED),
+        }
+        Ok(Some(Reply::Done(())))
+    }
+
+    fn note(&self) -> SavedPartition {
+        let (log_start, noted_end) = (self.log_start.0, self.high_watermark.0);
+        SavedPartition {
+            log_start,
+            noted_end,
+            queues: self.queues.encode().into(),
+            ..SavedPartition::default()
+        }
+    }
+
+    /// The reply to a request whose read index is confirmed and applied; `None`: it has not asked for a cut.
+    pub(in crate::partition) fn cut(&mut self, id: RequestId, term: Term) -> Option<Reply> {
+        let mut hold = self.archive.hold.take_if(|hold| hold.cut_request == Some(id))?;
+        if hold.saved.cut.is_none() {
+            if planted!("queues_noted_at_the_cut") {
+                hold.saved = self.note();
+            }
+            let end_offset = self.high_watermark.0;
+            let open = self.producers.transactions().open().iter();
+            let open = open.map(|(&producer_id, begin)| LeftOut {
+                producer_id,
+                first_offset: begin.offset.0,
+                end_offset,
+            });
+            let unflagged =
+                self.outcomes().aborted.iter().filter(|it| it.end_offset > self.archive.list.final_end());
+            let aborted = unflagged.map(|it| LeftOut {
+                producer_id: it.producer_id,
+                first_offset: it.first_offset.0,
+                end_offset: it.end_offset.0,
+            });
+            hold.saved.left_out = open.chain(aborted).collect();
+            hold.saved.cut = Some(CutAt { term: term.0, end_offset, last_stable: self.last_stable().0 });
+        }
+        self.archive.hold.insert(hold).saved.cut.map(Reply::Cut)
+    }
+
+    fn save(&mut self, backup: u64, segments: &Segments, turn: &Turn) -> Result<Reply, Error> {
+        self.hold_of(backup)?.is_saving = true;
+        self.uploader().want(turn);
+        let end = self
+            .cut_to_upload()
+            .filter(|_| !self.is_list_lost())
+            .ok_or_else(|| failed("the cut is forgotten"))?;
+        if self.archive.list.end().max(self.log_start).max(self.evicted_below(segments)) < end {
+            return self.waiting(self.waiting_bytes(end, segments), turn);
+        }
+        let hold = self.archive.hold.take().expect("it was found just now");
+        Ok(self.with_list(hold.saved))
+    }
+
+    fn waiting(&mut self, waiting_bytes: u64, turn: &Turn) -> Result<Reply, Error> {
+        match &self.uploader().problem {
+            _ if !turn.admission.sees_archive => Err(failed(format!(
+                "broker {} cannot see the archive; `mqctl cluster health` says why",
+                turn.options.broker
+            ))),
+            Some(problem) => Err(failed(&**problem)),
+            None => Ok(Reply::Waiting(waiting_bytes)),
+        }
+    }
+
+    fn with_list(&mut self, saved: SavedPartition) -> Reply {
+        let (objects, log_start) = (self.archive.list.objects().copied().collect(), self.log_start.0);
+        Reply::Saved(Box::new(SavedPartition { objects, log_start, floor: self.uploader().floor(), ..saved }))
+    }
+
+    fn uploader(&mut self) -> &mut Uploader {
+        self.archive.uploader.as_mut().expect("only a leader that serves takes these requests")
+    }
+
+    fn hold_of(&mut self, backup: u64) -> Result<&mut Hold, Error> {
+        let is_intact = |hold: &&mut Hold| hold.backup == backup && hold.saved.log_start == self.log_start.0;
+        let hold = self.archive.hold.as_deref_mut().filter(is_intact);
+        hold.ok_or_else(|| failed("the leader has changed during the backup, or has had to delete records"))
+    }
+
+    /// The offset up to which a backup waits for objects. Uploads begin only when commits of transactions go on again.
+    pub(super) fn cut_to_upload(&self) -> Option<Offset> {
+        Some(Offset(self.archive.hold.as_ref().filter(|hold| hold.is_saving)?.saved.cut?.end_offset))
+    }
+
+    /// Whether trims and compaction must wait for a backup.
+    pub(crate) fn is_held(&self, turn: &Turn) -> bool {
+        !turn.admission.disk_full
+            && self.archive.hold.as_ref().is_some_and(|hold| turn.now.monotonic_ms < hold.until_ms)
+    }
+
+    /// A client waits to delete records.
+    pub(in crate::partition) fn shorten_hold(&mut self, turn: &Turn) {
+        if let Some(hold) = &mut self.archive.hold {
+            hold.until_ms = hold.until_ms.min(turn.now.monotonic_ms + DELETION_WAIT_MS_MAX);
+        }
+    }
+
+    /// Compaction begins, and may replace records below the cut by later ones.
+    pub(crate) fn void_hold(&mut self) {
+        self.archive.hold = None;
+    }
+}

@@ -1,0 +1,110 @@
+//! A partition's part in the archive: `uploads` by its leader, `eviction` by each replica, the steps of `backups`, and the
+//! `loading` of a partition that is restored.
+
+mod backups;
+mod eviction;
+mod loading;
+mod uploads;
+
+use super::{Control, Partition};
+use crate::RequestId;
+use crate::archive::{ArchiveView, Change, ObjectList, Request};
+use crate::replica::ReplicaStatus;
+use crate::segments::Segments;
+use crate::turn::Turn;
+use mq_types::{EntryMeta, Offset};
+use std::sync::Arc;
+
+/// What one replica keeps for the archive.
+#[derive(Default)]
+pub(crate) struct Archive {
+    pub(super) list: ObjectList,
+    /// `None` unless this replica serves, and the cluster has an archive.
+    uploader: Option<Box<uploads::Uploader>>,
+    hold: Option<Box<backups::Hold>>,
+    /// The requests of a restore to propose in this turn.
+    loads: Vec<(RequestId, Request)>,
+}
+
+impl Archive {
+    pub(super) fn has_proposals(&self) -> bool {
+        !self.loads.is_empty() || self.uploader.as_ref().is_some_and(|uploader| uploader.has_proposal())
+    }
+
+    /// Takes out the requests that wait.
+    pub(super) fn abandon(&mut self) -> impl Iterator<Item = RequestId> {
+        (self.uploader, self.hold) = (None, None);
+        self.loads.drain(..).map(|(id, _)| id)
+    }
+}
+
+impl Partition {
+    /// Takes a request of a backup or a restore.
+    pub(crate) fn archive_request(
+        &mut self,
+        id: RequestId,
+        request: Request,
+        status: &ReplicaStatus,
+        segments: &Segments,
+        turn: &mut Turn,
+    ) {
+        if matches!(request, Request::Load(_) | Request::Seal(_)) {
+            return self.archive.loads.push((id, request));
+        }
+        self.follow_leadership(status, turn);
+        let outcome = self.check_health(status).and_then(|()| match self.archive.uploader {
+            Some(_) => self.backup_step(id, request, segments, turn),
+            None => Err(turn.not_leader(status.leadership)),
+        });
+        if let Some(outcome) = outcome.transpose() {
+            turn.reply(id, outcome.map(crate::api::Reply::Archive));
+        }
+    }
+
+    /// Applies a committed entry to the list. The queues must not have it yet: their state tells which entries both cover.
+    pub(super) fn apply_to_list(&mut self, meta: &EntryMeta, control: Option<&Control>) {
+        let (state, list) = (self.queues.state(), &mut self.archive.list);
+        if state.covers(meta) {
+            return;
+        }
+        if meta.index != state.index().next() {
+            list.jump(meta.base_offset);
+        }
+        match control {
+            Some(Control::SetLogStart { offset }) => list.trim(*offset),
+            Some(Control::Objects(entry)) => {
+                let change = entry.change.as_ref().expect("unknown changes do not decode");
+                if let (Change::Seal(seal), false) = (change, list.is_sealed) {
+                    self.queues.load(&seal.queues);
+                }
+                list.apply(change, meta.term);
+            }
+            Some(Control::Queues(_)) | None => {}
+        }
+    }
+
+    /// Whether the list may lack objects. It must then not be saved, or the collector would delete them.
+    fn is_list_lost(&self) -> bool {
+        !self.queues.state().is_complete()
+            && !self.archive.list.was_replaced
+            && !mq_types::planted!("incomplete_list_saved")
+    }
+
+    /// Below this offset, the log of this replica does not have the partition's records.
+    fn evicted_below(&self, segments: &Segments) -> Offset {
+        let restored = self.topic.as_ref().map_or(Offset(0), |topic| topic.stored_below);
+        segments.start().base_offset.max(self.archive.list.evicted_below).max(restored)
+    }
+
+    pub(crate) fn archive_view(&self, segments: &Segments) -> ArchiveView {
+        let uploader = self.archive.uploader.as_deref();
+        ArchiveView {
+            finals: Arc::clone(&self.archive.list.finals),
+            evicted_below: Some(self.evicted_below(segments))
+                .filter(|end| *end > self.log_start)
+                .unwrap_or_default(),
+            waiting_bytes: uploader.map_or(0, |uploader| uploader.waiting_bytes),
+            problem: uploader.and_then(|uploader| uploader.problem.clone()),
+        }
+    }
+}

@@ -1,0 +1,32 @@
+//! Gives a partition what it needs of its replica for uploads, evictions and backups.
+
+use super::Replica;
+use crate::turn::Turn;
+use crate::{RequestId, api, archive};
+use mq_types::Offset;
+
+impl Replica {
+    pub(crate) fn archive_request(&mut self, id: RequestId, request: archive::Request, turn: &mut Turn) {
+        let status = self.status();
+        self.needs_publish = true;
+        match self.machine.partition_mut() {
+            Some(partition) => partition.archive_request(id, request, &status, &self.segments, turn),
+            None => turn.reply(id, Err(api::Error::MISROUTED)),
+        }
+    }
+
+    /// Orders the upload and the eviction that are due.
+    pub(crate) fn tend_archive(&mut self, turn: &mut Turn) {
+        if !turn.image.catalog.is_open() {
+            return;
+        }
+        let (status, state) = (self.status(), self.compaction.state);
+        let Some(partition) = self.machine.partition_mut() else { return };
+        let has_expired = state.clean.first_tombstone.is_some_and(|first| first < state.expired_below);
+        let expired_below = if has_expired { state.expired_below } else { Offset(0) };
+        partition.plan_upload(expired_below, &status, &self.segments, turn);
+        if self.member.is_some() {
+            partition.evict(&status, &self.segments, &mut self.writes, turn);
+        }
+    }
+}

@@ -1,0 +1,153 @@
+//! Watches the store, and runs the keeper while this broker leads the controller. Both wait until the cluster uses a store.
+
+use crate::clock::{self, Clock};
+use crate::forward::{Caller, Router, calls};
+use crate::node::Node;
+use crate::peers::Peers;
+use futures::future::BoxFuture;
+use mq_archive::{Cluster, Keeper, Status};
+use mq_auth::Session;
+use mq_engine::Now;
+use mq_engine::api::{self, Error, Reply, Request};
+use mq_engine::controller::Image;
+use mq_types::QuorumId;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// How often a broker looks for the archive, while it is there and while it is not.
+const LOOK_INTERVAL: Duration = Duration::from_secs(10);
+const LOOK_AGAIN_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How often a broker checks whether it leads, besides when it is told. Its replica of the controller may be replaced.
+const LEADERSHIP_INTERVAL: Duration = Duration::from_secs(1);
+
+struct Shell {
+    router: Arc<Router>,
+    peers: Arc<Peers>,
+    clock: Arc<Clock>,
+    started_at: Instant,
+}
+
+/// Never ends.
+pub(crate) fn run(node: &Node) -> impl Future<Output = ()> + use<> {
+    let (router, peers, clock) = (Arc::clone(&node.router), Arc::clone(&node.peers), Arc::clone(&node.clock));
+    let shell = Arc::new(Shell { router, peers, clock, started_at: Instant::now() });
+    async move {
+        tokio::join!(shell.watch_store(), shell.keep());
+    }
+}
+
+impl Shell {
+    async fn until(&self, holds: impl Fn(&Image) -> bool) {
+        let mut image = self.image();
+        while !holds(&image) {
+            image = self.router.local.replicas.images.after(image.revision).await;
+        }
+    }
+
+    async fn watch_store(&self) {
+        self.until(|image| image.catalog.is_open()).await;
+        let (local, mut swept_at) = (&self.router.local, Instant::now());
+        loop {
+            let is_seen = local.stores.look(&local.replicas.inboxes).await.is_ok();
+            tokio::time::sleep(if is_seen { LOOK_INTERVAL } else { LOOK_AGAIN_INTERVAL }).await;
+            if swept_at.elapsed() >= LOOK_INTERVAL {
+                swept_at = Instant::now();
+                local.stores.history.sweep();
+            }
+        }
+    }
+
+    async fn keep(self: &Arc<Self>) {
+        let stores = &self.router.local.stores;
+        let keeper = Keeper {
+            cluster: Arc::clone(self) as _,
+            store: stores.own.clone(),
+            restore_store: stores.foreign.clone().or_else(|| stores.own.clone()),
+            collect_interval_ms: stores.collect_interval_ms,
+        };
+        let is_needed = |image: &Image| image.catalog.is_open() || image.catalog.restore.is_some();
+        loop {
+            self.until(is_needed).await;
+            self.until_leading(true).await;
+            tokio::select! {
+                () = Box::pin(keeper.run()) => {}
+                () = self.until_leading(false) => {}
+                () = self.until(|image| !is_needed(image)) => {}
+            }
+            *stores.status.lock() = Status::default();
+        }
+    }
+
+    async fn until_leading(&self, is_wanted: bool) {
+        let views = &self.router.local.replicas.views;
+        loop {
+            let changed = views.leader_changed(QuorumId::CONTROLLER);
+            if views.with_view(QuorumId::CONTROLLER, |view| view.serving).unwrap_or(false) == is_wanted {
+                return;
+            }
+            let _ = tokio::time::timeout(LEADERSHIP_INTERVAL, changed).await;
+        }
+    }
+}
+
+impl Cluster for Shell {
+    fn call(&self, request: Request) -> BoxFuture<'_, api::Outcome> {
+        Box::pin(async move {
+            let (router, caller) = (&self.router, &Caller::new(Session::local("archive")));
+            match request {
+                Request::Controller(_) => {
+                    router.local.replicas.submit_and_wait(QuorumId::CONTROLLER, request).await
+                }
+                Request::Archive { quorum, request } => {
+                    router.call_leader(caller, calls::Archive { quorum, request }).await.map(Reply::Archive)
+                }
+                Request::Mark { quorum, marker } => {
+                    router.call_leader(caller, calls::Mark { quorum, marker }).await.map(|()| Reply::Marked)
+                }
+                Request::Group { quorum, charged_to, request } => router
+                    .call_leader(caller, calls::Group { quorum, charged_to, request })
+                    .await
+                    .map(Reply::Group),
+                _ => Err(Error::MISROUTED),
+            }
+        })
+    }
+
+    fn image(&self) -> Arc<Image> {
+        self.router.local.replicas.images.current()
+    }
+
+    fn now(&self) -> Now {
+        Now { monotonic_ms: self.started_at.elapsed().as_millis() as u64, wall_ms: clock::wall_ms() }
+    }
+
+    fn is_clock_believed(&self) -> bool {
+        self.clock.note().is_believed() && self.peers.clock_skew_ms().is_none()
+    }
+
+    fn sleep(&self, ms: u64) -> BoxFuture<'_, ()> {
+        Box::pin(tokio::time::sleep(Duration::from_millis(ms)))
+    }
+
+    fn random(&self) -> u64 {
+        rand::random()
+    }
+
+    fn report(&self, change: &mut dyn FnMut(&mut Status)) {
+        let mut status = self.router.local.stores.status.lock();
+        let were_stuck =
+            [&status.backup, &status.restore, &status.collector].map(mq_archive::Progress::is_stuck);
+        change(&mut status);
+        let works = [
+            ("a backup", &status.backup),
+            ("a restore", &status.restore),
+            ("the collector", &status.collector),
+        ];
+        for ((work, progress), _) in
+            works.into_iter().zip(were_stuck).filter(|((_, now), was)| now.is_stuck() && !was)
+        {
+            tracing::warn!(problem = progress.problem, "{work} keeps failing, and is tried again");
+        }
+    }
+}

@@ -1,0 +1,15 @@
+//! The node's part in the archive. The procedures are in `mq-archive`, and the stores in `mq-store`.
+
+mod health;
+mod keeper;
+mod opening;
+mod reads;
+mod stores;
+mod uploads;
+
+pub(crate) use health::{ArchiveMetrics, findings};
+pub(crate) use keeper::run;
+pub use opening::{ask_stores, open_archive};
+pub(crate) use reads::stored_below;
+pub use stores::{StoreOptions, Stores};
+pub(crate) use uploads::upload;

@@ -1,0 +1,160 @@
+//! The stores of this broker, and what it knows of their state.
+
+use crate::inbox::Inboxes;
+use crate::routing::Images;
+use crate::views::Views;
+use mq_archive::{Archive, ArchiveError, History, Status};
+use mq_engine::Input;
+use mq_store::{Access, Location};
+use mq_types::store::Store;
+use parking_lot::Mutex;
+use prometheus_client::metrics::counter::Counter;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use tokio::sync::Semaphore;
+
+/// The memory for objects that are being uploaded, in MiB.
+pub(super) const UPLOADS_MIB_MAX: u32 = 192;
+
+/// The options of backups and tiered topics.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoreOptions {
+    /// The store. Default: none, but for a single broker [`StoreOptions::DEFAULT_DIRECTORY`].
+    pub location: Option<Location>,
+    /// The store with the backups of other clusters. Default: the same.
+    pub restore_location: Option<Location>,
+    /// How both are reached.
+    pub access: Access,
+    /// Other credentials for the second one.
+    pub restore_credentials_file: Option<PathBuf>,
+    /// The size at which an object is full. Default 64 MiB.
+    pub object_bytes: u64,
+    /// How often the collector runs, and for how long garbage stays at least. Default an hour.
+    pub collect_interval_ms: u64,
+}
+
+impl StoreOptions {
+    /// The store of a single broker, in its data directory.
+    pub const DEFAULT_DIRECTORY: &str = "archive";
+}
+
+impl Default for StoreOptions {
+    fn default() -> StoreOptions {
+        StoreOptions {
+            location: None,
+            restore_location: None,
+            access: Access::default(),
+            restore_credentials_file: None,
+            object_bytes: mq_engine::archive::OBJECT_BYTES_DEFAULT,
+            collect_interval_ms: 3_600_000,
+        }
+    }
+}
+
+/// The stores of this broker.
+pub struct Stores {
+    /// Where the store is.
+    pub location: Option<Location>,
+    /// Whether the store is on the file system of the data directory.
+    pub is_on_own_disk: bool,
+    /// The store.
+    pub own: Option<Arc<dyn Store>>,
+    /// The store with the backups of other clusters, if that is another one.
+    pub foreign: Option<Arc<dyn Store>>,
+    pub(super) collect_interval_ms: u64,
+    pub(super) images: Arc<Images>,
+    pub(super) history: History,
+    pub(super) upload_room: Semaphore,
+    pub(super) uploaded_bytes: Counter,
+    pub(super) failed_uploads: Counter,
+    /// Whether the last look has found the archive; `None`: there was none yet.
+    seen: Mutex<Option<Result<(), String>>>,
+    /// Empty unless this broker leads the controller.
+    pub(crate) status: Mutex<Status>,
+}
+
+impl Stores {
+    /// Reads the credentials, and calls no store. `is_alone`: the broker has no seeds.
+    pub(crate) fn open(
+        options: &StoreOptions,
+        data_dir: &Path,
+        is_alone: bool,
+        images: Arc<Images>,
+    ) -> Result<Stores, String> {
+        // A broker that was alone keeps its directory when others join, or its evicted records would be out of reach.
+        let default =
+            Some(data_dir.join(StoreOptions::DEFAULT_DIRECTORY)).filter(|path| is_alone || path.is_dir());
+        let location = options.location.clone().or(default.map(Location::Directory));
+        let credentials_file =
+            options.restore_credentials_file.clone().or_else(|| options.access.credentials_file.clone());
+        let foreign_access = Access { credentials_file, ..options.access.clone() };
+        let device = |path: &Path| {
+            Some(std::path::absolute(path).ok()?.ancestors().find_map(|it| it.metadata().ok())?.dev())
+        };
+        Ok(Stores {
+            is_on_own_disk: matches!(&location, Some(Location::Directory(path)) if device(path) == device(data_dir)),
+            own: location.as_ref().map(|it| mq_store::open(it, &options.access)).transpose()?,
+            foreign: options
+                .restore_location
+                .as_ref()
+                .map(|it| mq_store::open(it, &foreign_access))
+                .transpose()?,
+            location,
+            collect_interval_ms: options.collect_interval_ms,
+            images,
+            history: History::default(),
+            upload_room: Semaphore::new(UPLOADS_MIB_MAX as usize),
+            uploaded_bytes: Counter::default(),
+            failed_uploads: Counter::default(),
+            seen: Mutex::default(),
+            status: Mutex::default(),
+        })
+    }
+
+    /// The cluster's archive, which need not exist yet.
+    ///
+    /// # Errors
+    /// This broker has no store.
+    pub fn archive(&self) -> Result<Archive, ArchiveError> {
+        let image = self.images.current();
+        let id = if image.catalog.is_open() { &image.catalog.archive_id } else { &image.cluster_id };
+        let none = "there is no store; start all brokers with the same --store (store.url), a bucket or a shared directory";
+        Ok(Archive {
+            store: self.own.clone().ok_or_else(|| ArchiveError::Unavailable(none.to_owned()))?,
+            id: id.clone(),
+        })
+    }
+
+    /// Looks for the archive, and tells the engines of a change.
+    pub(crate) async fn look(&self, inboxes: &Inboxes) -> Result<(), String> {
+        let found = async { self.archive()?.check_identity().await }.await.map_err(|error| error.to_string());
+        let mut seen = self.seen.lock();
+        if seen.replace(found.clone()).map(|before| before.is_ok()) != Some(found.is_ok()) {
+            inboxes.iter().for_each(|inbox| inbox.push([Input::ArchiveSeen { is_seen: found.is_ok() }]));
+            match &found {
+                Ok(()) => tracing::info!("the store has this cluster's archive"),
+                Err(problem) => {
+                    tracing::warn!(problem, "nothing is uploaded or evicted until the store works");
+                }
+            }
+        }
+        found
+    }
+
+    /// Why the store or an upload fails, and about how many bytes this broker has yet to upload.
+    pub(crate) fn problem_and_waiting_bytes(&self, views: &Views) -> (Option<String>, u64) {
+        let image = self.images.current();
+        if !image.catalog.is_open() {
+            return (None, 0);
+        }
+        let uploading =
+            views.select(|_, view| view.archive.waiting_bytes > 0 || view.archive.problem.is_some());
+        let of_upload = uploading.iter().find_map(|(quorum, view)| {
+            let problem = view.archive.problem.as_ref()?;
+            Some(format!("{}: {problem}", crate::events::partition_name(&image, *quorum)?))
+        });
+        let problem = self.seen.lock().clone().and_then(Result::err).or(of_upload);
+        (problem, uploading.iter().map(|(_, view)| view.archive.waiting_bytes).sum())
+    }
+}

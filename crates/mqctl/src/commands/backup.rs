@@ -1,0 +1,250 @@
+//! The commands of `mqctl backup` that a cluster carries out, and `mqctl store`.
+
+use super::backup_read::{self, describe};
+use super::change::{Progress, size, wait};
+use crate::cli::Globals;
+use crate::cli::backup::{Backup, Restore, Store};
+use crate::exit::Exit;
+use crate::json::backup as json;
+use crate::output::{Output, counted};
+use crate::session::Session;
+use anyhow::bail;
+use mq_client::{ClientError, v1};
+use mq_types::printable::printable;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+pub(super) async fn run(globals: &Globals, output: Output, command: Backup) -> anyhow::Result<Exit> {
+    let open = || Session::open(globals, output);
+    match command {
+        Backup::Create { name, no_wait, change } => {
+            create(&open().await?, name, no_wait, change.dry_run).await?;
+        }
+        Backup::Enable { every, keep, change } => {
+            schedule(&open().await?, every, keep, change.dry_run).await?;
+        }
+        Backup::Disable(change) => schedule(&open().await?, 0, None, change.dry_run).await?,
+        Backup::Status(_) => status(&open().await?).await?,
+        Backup::List { store, .. } => backup_read::list(globals, output, store).await?,
+        Backup::Verify { which, deep, store, .. } => {
+            return backup_read::verify(globals, output, which, deep, store).await;
+        }
+        Backup::Restore(args) if args.cancel => cancel(&open().await?, args.change.dry_run).await?,
+        Backup::Restore(args) => restore(&open().await?, args).await?,
+        Backup::Delete { name, yes, change } => delete(&open().await?, &name, yes, change.dry_run).await?,
+    }
+    Ok(Exit::Ok)
+}
+
+async fn create(session: &Session, name: Option<String>, no_wait: bool, dry_run: bool) -> anyhow::Result<()> {
+    let name = name
+        .unwrap_or_else(|| humantime::format_rfc3339_millis(SystemTime::now()).to_string().replace(':', ""));
+    session
+        .call(
+            session
+                .client
+                .create_backup(v1::CreateBackupRequest { name: name.clone(), validate_only: dry_run }),
+        )
+        .await?;
+    let progress = async || {
+        let status = session.client.describe_backups().await?;
+        Ok(match status.backup.filter(|work| work.name == name) {
+            _ if status.names.contains(&name) => Progress::Done(format!("took backup {name}")),
+            Some(work) => progress_of(&work, "uploaded", &format!("mqctl backup delete {name}")),
+            None => Progress::Failed(format!("backup {name} was deleted")),
+        })
+    };
+    let complete = !dry_run && !no_wait;
+    match complete {
+        true => follow(session, progress).await?,
+        false => session.say(&format!("{} take backup {name}", if dry_run { "would" } else { "began to" })),
+    }
+    let on_broker_disk = say_where(session).await?;
+    session.output.print_json(&json::Created { name, dry_run, complete, on_broker_disk })
+}
+
+/// Returns whether the store is on the broker's disk.
+async fn say_where(session: &Session) -> anyhow::Result<bool> {
+    let status = session.call(session.client.describe_backups()).await?;
+    session.say(&format!("the store is {}", store_text(&status)));
+    Ok(status.on_broker_disk)
+}
+
+fn store_text(status: &v1::DescribeBackupsResponse) -> String {
+    match (status.store.as_str(), status.on_broker_disk) {
+        ("", _) => "none; start the brokers with --store".to_owned(),
+        (store, true) => {
+            format!("{store}, on the broker's own disk: copy it elsewhere to survive the loss of that disk")
+        }
+        (store, false) => store.to_owned(),
+    }
+}
+
+async fn schedule(
+    session: &Session,
+    every_ms: i64,
+    keep_ms: Option<i64>,
+    dry_run: bool,
+) -> anyhow::Result<()> {
+    let request = v1::ScheduleBackupsRequest { every_ms, keep_ms, validate_only: dry_run };
+    let keep_ms = session.call(session.client.schedule_backups(request)).await?.keep_ms;
+    session.say(&format!(
+        "the schedule {} {}",
+        if dry_run { "would be" } else { "is" },
+        schedule_text(every_ms, keep_ms)
+    ));
+    if every_ms > 0 {
+        say_where(session).await?;
+    }
+    session.output.print_json(&json::Scheduled { every_ms, keep_ms, dry_run })
+}
+
+fn schedule_text(every_ms: i64, keep_ms: i64) -> String {
+    let [every, keep] =
+        [every_ms, keep_ms].map(|ms| humantime::format_duration(Duration::from_millis(ms.unsigned_abs())));
+    match (every_ms, keep_ms) {
+        (0, 0) => "off".to_owned(),
+        (0, _) => format!("off; its backups expire after {keep}"),
+        _ => format!("every {every}, kept for {keep}"),
+    }
+}
+
+async fn status(session: &Session) -> anyhow::Result<()> {
+    let status = session.call(session.client.describe_backups()).await?;
+    let ago = |ms: i64| {
+        let age = (UNIX_EPOCH + Duration::from_millis(ms.unsigned_abs())).elapsed().unwrap_or_default();
+        format!("{} ago", humantime::format_duration(Duration::from_secs(age.as_secs())))
+    };
+    let mut lines = vec![
+        ("store", store_text(&status)),
+        ("schedule", schedule_text(status.every_ms, status.keep_ms)),
+        ("last backup", status.last_backup_at_ms.map_or("none".to_owned(), ago)),
+        ("to upload", size(status.waiting_bytes).to_string()),
+    ];
+    lines.extend(status.backup.iter().map(|work| ("backup", work_text(work, "uploaded"))));
+    lines.extend(status.restore.iter().map(|work| ("restore", work_text(work, "restored"))));
+    lines.extend(status.problems.iter().map(|problem| ("problem", problem.clone())));
+    let lines = Vec::from_iter(lines.iter().map(|(name, text)| format!("{name:<13}{}", printable(text))));
+    session.output.print(&json::Status::from(status), |_| lines.join("\n"))
+}
+
+async fn restore(session: &Session, args: Restore) -> anyhow::Result<()> {
+    let (dry_run, is_full) = (args.change.dry_run, args.topic.is_none());
+    let (topic, new_name) = (args.topic.unwrap_or_default(), args.new_name.unwrap_or_default());
+    let request = v1::RestoreBackupRequest {
+        selector: Some(args.which.into()),
+        topic,
+        new_name,
+        validate_only: dry_run,
+    };
+    let v1::RestoreBackupResponse { restore_id, backup, user_count } =
+        session.call(session.client.restore_backup(request)).await?;
+    let backup = backup.unwrap_or_default();
+    let counts = [(backup.topic_count, "topic"), (backup.group_count, "group"), (user_count, "user")]
+        .map(|(n, word)| counted(n, word));
+    let verb = if dry_run { "would restore" } else { "restoring" };
+    session.say(&format!("{verb} {}: {}, {}", describe(&backup), counts.join(", "), size(backup.size_bytes)));
+    let done = if is_full {
+        "restored; restart the clients, and schedule backups with mqctl backup enable"
+    } else {
+        "restored"
+    };
+    let progress = async || {
+        let status = match session.client.describe_backups().await {
+            // Users and their rules come with the last step.
+            Err(error) if user_count > 0 && error.reason() == v1::ErrorReason::Unauthenticated => {
+                return Ok(Progress::Done(format!("{done}; the cluster asks for a login now")));
+            }
+            status => status?,
+        };
+        Ok(match status.restore.filter(|work| work.name == restore_id) {
+            _ if status.finished_restore_id == restore_id => Progress::Done(done.to_owned()),
+            Some(work) => progress_of(&work, "restored", "mqctl backup restore --cancel"),
+            None => Progress::Failed("the restore was cancelled".to_owned()),
+        })
+    };
+    let complete = !dry_run && !args.no_wait;
+    if complete {
+        follow(session, progress).await?;
+    }
+    session.output.print_json(&json::Restored { backup: backup.into(), user_count, dry_run, complete })
+}
+
+async fn cancel(session: &Session, dry_run: bool) -> anyhow::Result<()> {
+    session.call(session.client.cancel_restore(v1::CancelRestoreRequest { validate_only: dry_run })).await?;
+    session.say(if dry_run { "would cancel the restore" } else { "cancelled the restore" });
+    session.output.print_json(&json::Changed { dry_run })
+}
+
+async fn delete(session: &Session, name: &str, yes: bool, dry_run: bool) -> anyhow::Result<()> {
+    let delete = |validate_only| {
+        session.call(
+            session.client.delete_backup(v1::DeleteBackupRequest { name: name.to_owned(), validate_only }),
+        )
+    };
+    delete(true).await?;
+    if !dry_run {
+        session.confirm(&format!("Delete backup {name} for good?"), yes, "nothing was deleted")?;
+        delete(false).await?;
+    }
+    session.say(&format!("{} backup {name}", if dry_run { "would delete" } else { "deleted" }));
+    session.output.print_json(&json::Changed { dry_run })
+}
+
+pub(super) async fn store(session: &Session, Store::Claim { yes, change }: Store) -> anyhow::Result<()> {
+    let dry_run = change.dry_run;
+    if !dry_run {
+        session.confirm(
+            "Delete the objects and backups that only another copy of this cluster needs?",
+            yes,
+            "nothing was changed",
+        )?;
+    }
+    let count = session
+        .call(session.client.claim_store(v1::ClaimStoreRequest { validate_only: dry_run }))
+        .await?
+        .foreign_claim_count;
+    session.say(&format!(
+        "{} the archive, against {}",
+        if dry_run { "would claim" } else { "claimed" },
+        counted(count, "other claim")
+    ));
+    session.output.print_json(&json::Changed { dry_run })
+}
+
+fn work_text(work: &v1::BackupWork, verb: &str) -> String {
+    match (work.problem.as_str(), work.total_bytes) {
+        ("", 0) => "beginning".to_owned(),
+        ("", total_bytes) => format!("{verb} {} of {}", size(work.done_bytes), size(total_bytes)),
+        (problem, _) => format!("trying again after: {problem}"),
+    }
+}
+
+/// `way_out`: the command that gives the work up.
+fn progress_of(work: &v1::BackupWork, verb: &str, way_out: &str) -> Progress {
+    match work.stuck {
+        true => Progress::Failed(format!(
+            "{}; the cluster keeps trying (mqctl backup status), unless you run {way_out}",
+            work.problem
+        )),
+        false => Progress::Left(work_text(work, verb)),
+    }
+}
+
+async fn follow(
+    session: &Session,
+    progress: impl AsyncFn() -> Result<Progress, ClientError>,
+) -> anyhow::Result<()> {
+    const GOES_ON: &str = "the cluster goes on by itself: see mqctl backup status";
+    let (mut left, answered_at) = ("beginning".to_owned(), std::cell::Cell::new(std::time::Instant::now()));
+    let patient = async || match progress().await {
+        Err(error) if answered_at.get().elapsed() > Duration::from_secs(60) => {
+            Ok(Progress::Failed(format!("{error}; {GOES_ON}")))
+        }
+        answer => answer.inspect(|_| answered_at.set(std::time::Instant::now())),
+    };
+    tokio::select! {
+        result = wait(session, patient, &mut left) => session.say(&result?),
+        _ = tokio::signal::ctrl_c() => bail!("stopped waiting; {GOES_ON}"),
+    }
+    Ok(())
+}
