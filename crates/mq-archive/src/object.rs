@@ -166,8 +166,9 @@ impl Index {
     /// The same as [`Index::open`], and refuses the index of another object than the listed one.
     pub(crate) fn of(listed: &Object, bytes: &[u8], key: &str) -> Result<Index, ArchiveError> {
         let index = Index::open(bytes, key)?;
-        let Object { name, size_bytes, index_bytes, end_offset, .. } = *listed;
-        let is_listed = Object { name, size_bytes, index_bytes, end_offset, ..index.object } == *listed
+        let Object { name, size_bytes, index_bytes, end_offset, reached_ms, .. } = *listed;
+        let is_listed = Object { name, size_bytes, index_bytes, end_offset, reached_ms, ..index.object }
+            == *listed
             && end_offset <= index.object.end_offset;
         is_listed.then_some(index).ok_or_else(|| ArchiveError::corrupt(key))
     }

@@ -74,3 +74,18 @@ impl Status {
 pub(crate) fn restore_job(catalog: &Catalog) -> String {
     catalog.restore.as_ref().map(|restore| restore.token.to_string()).unwrap_or_default()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_backup_does_not_inherit_the_failures_of_the_one_before() {
+        let backup = Progress { failures_count: 9, failed_job: "old".to_owned(), ..Progress::default() };
+        let status = Status { backup, ..Status::default() };
+        for (name, is_stuck) in [("old", true), ("new", false)] {
+            let catalog = Catalog { wanted_name: name.to_owned(), ..Catalog::default() };
+            assert_eq!(status.clone().as_of(&catalog).backup.is_stuck(), is_stuck);
+        }
+    }
+}

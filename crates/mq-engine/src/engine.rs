@@ -7,6 +7,7 @@ use crate::catch_up::{CatchUp, CatchUpLimits};
 use crate::clock::{ClockGuard, ClockJump};
 use crate::controller::{BrokerInfo, Image, RecoverError};
 use crate::controller_driver::ControllerDriver;
+use crate::queues::{Scan, Scanned};
 use crate::recovery::recover_machine;
 use crate::replica::Replica;
 use crate::ticks::Schedule;
@@ -307,9 +308,7 @@ impl Engine {
                     replica.compaction_reported(report, turn);
                 }
             }
-            Input::Scanned { scan, outcome } => {
-                self.with_partition(scan.quorum, |it| it.queues.scanned(scan, outcome));
-            }
+            Input::Scanned { scan, outcome } => self.scanned(scan, outcome),
             Input::Damaged { quorum, replica, place } => {
                 if let Some(replica) = self.touch(quorum).filter(|here| here.id() == replica) {
                     replica.damage_found(place);
@@ -343,7 +342,9 @@ impl Engine {
                 self.admit(Admission { sees_archive: is_seen, ..self.admission }, turn);
             }
             Input::Uploaded { quorum, name, outcome } => {
-                self.with_partition(quorum, |it| it.uploaded(name, outcome));
+                if let Some(replica) = self.touch(quorum) {
+                    replica.uploaded(name, outcome, turn);
+                }
             }
             Input::PeerDown { broker } => self.peer_down(broker, turn.now),
             Input::ClockSkew { is_skewed } => self.is_clock_skewed = is_skewed,
@@ -397,8 +398,10 @@ impl Engine {
         }
     }
 
-    fn with_partition(&mut self, quorum: QuorumId, act: impl FnOnce(&mut crate::partition::Partition)) {
-        self.touch(quorum).and_then(|it| it.machine_mut().partition_mut()).map(act);
+    fn scanned(&mut self, scan: Scan, outcome: Result<Scanned, String>) {
+        if let Some(partition) = self.touch(scan.quorum).and_then(|it| it.machine_mut().partition_mut()) {
+            partition.queues.scanned(scan, outcome);
+        }
     }
 
     fn admit(&mut self, admission: Admission, turn: &mut Turn) {

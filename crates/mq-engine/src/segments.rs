@@ -79,6 +79,19 @@ impl Segments {
         later.map(|segment| bytes_within(segment, offsets)).sum()
     }
 
+    /// The latest time up to `latest_ms` that is known of any entry up to the last record below `end`; 0: none.
+    pub(crate) fn reached_ms(&self, end: Offset, latest_ms: i64) -> i64 {
+        let begun = self.list.iter().take_while(|segment| segment.base_offset < end);
+        let times = begun
+            .flat_map(|it| [it.first_appended_at_ms, it.last_appended_at_ms.filter(|_| it.end_offset < end)]);
+        times
+            .flatten()
+            .chain([self.start.prev_appended_at_ms])
+            .filter(|ms| *ms <= latest_ms)
+            .max()
+            .unwrap_or(0)
+    }
+
     /// The end of the first sealed segment that ends above this offset.
     pub(crate) fn sealed_end_after(&self, offset: Offset) -> Option<Offset> {
         let (_active, sealed) = self.list.split_last()?;

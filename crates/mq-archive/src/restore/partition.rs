@@ -11,7 +11,7 @@ use mq_types::{Offset, QuorumId};
 use std::collections::BTreeMap;
 
 /// The most offsets that a batch can take.
-const SPAN_MAX: u64 = i32::MAX as u64;
+const SPAN_COUNT_MAX: u64 = i32::MAX as u64;
 
 /// The objects that stay in the store. Above the last stable offset, their flags may tell of transactions that ended after the cut.
 pub(super) fn copied_objects(topic: &Topic, saved: &SavedPartition) -> Vec<Object> {
@@ -136,8 +136,8 @@ fn interrupted() -> ArchiveError {
 }
 
 fn fill(batches: &mut Vec<TimedBatch>, offsets: std::ops::Range<Offset>, appended_at_ms: i64) {
-    for base in (offsets.start.0..offsets.end.0).step_by(SPAN_MAX as usize) {
-        let batch = Batch::padding(Offset(base), SPAN_MAX.min(offsets.end.0 - base) as u32);
+    for base in (offsets.start.0..offsets.end.0).step_by(SPAN_COUNT_MAX as usize) {
+        let batch = Batch::padding(Offset(base), SPAN_COUNT_MAX.min(offsets.end.0 - base) as u32);
         batches.push(TimedBatch { batch: batch.to_bytes(), appended_at_ms });
     }
 }

@@ -43,6 +43,9 @@ messages! {
         pub is_final: bool = 9,
         /// The leader epoch of the first batch.
         pub first_epoch: u32 = 10,
+        /// The latest plausible time that the log had reached at the last batch; 0: unknown. Only the list has it. The entries
+        /// which show that a clock was wrong are in no object, and retention would take new records for old ones.
+        pub reached_ms: i64 = 11,
     }
 
     /// Objects in the order of their offsets.

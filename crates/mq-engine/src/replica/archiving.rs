@@ -1,6 +1,7 @@
 //! Gives a partition what it needs of its replica for uploads, evictions and backups.
 
 use super::Replica;
+use crate::clock::APPEND_TIME_AHEAD_MS_MAX;
 use crate::turn::Turn;
 use crate::{RequestId, api, archive};
 use mq_types::Offset;
@@ -12,6 +13,23 @@ impl Replica {
         match self.machine.partition_mut() {
             Some(partition) => partition.archive_request(id, request, &status, &self.segments, turn),
             None => turn.reply(id, Err(api::Error::MISROUTED)),
+        }
+    }
+
+    pub(crate) fn uploaded(
+        &mut self,
+        name: archive::ObjectName,
+        mut outcome: Result<archive::Object, String>,
+        turn: &Turn,
+    ) {
+        if let Ok(object) = &mut outcome {
+            // Not beyond the present, or a leader whose clock is behind would ignore it.
+            let present_ms = turn.plausible_time_ms_max - APPEND_TIME_AHEAD_MS_MAX;
+            object.reached_ms =
+                self.segments.reached_ms(object.offsets().end, turn.plausible_time_ms_max).min(present_ms);
+        }
+        if let Some(partition) = self.machine.partition_mut() {
+            partition.uploaded(name, outcome);
         }
     }
 

@@ -139,9 +139,11 @@ fn the_error_for_an_unknown_config_lists_all_configs() {
     assert_eq!(
         message,
         "there is no topic config \"retention.sm\"; there are cleanup.policy, compression.type, delete.retention.ms, \
-         durability, max.compaction.lag.ms, max.message.bytes, message.timestamp.after.max.ms, \
+         durability, local.retention.bytes, local.retention.ms, max.compaction.lag.ms, max.message.bytes, \
+         message.timestamp.after.max.ms, \
          message.timestamp.before.max.ms, message.timestamp.type, min.cleanable.dirty.ratio, \
-         min.compaction.lag.ms, retention.bytes, retention.ms, segment.bytes, segment.ms"
+         min.compaction.lag.ms, remote.log.copy.disable, remote.storage.enable, \
+         retention.bytes, retention.ms, segment.bytes, segment.ms"
     );
     assert!(TopicConfig::check_key("retention.sm").is_err());
     assert!(TopicConfig::check_key("retention.ms").is_ok());
@@ -153,7 +155,6 @@ fn configs_that_would_weaken_a_guarantee_are_refused() {
         parse("unclean.leader.election.enable", "true").unwrap_err().to_string(),
         "unclean.leader.election.enable cannot be true: a replica that lacks acknowledged records is never elected"
     );
-    assert!(matches!(parse("remote.storage.enable", "true"), Err(ConfigError::Unsupported { .. })));
 }
 
 #[test]
@@ -195,7 +196,7 @@ fn the_description_shows_the_value_in_force_and_its_source() {
     let described = TopicConfig::describe(&topic(&[("retention.ms", "1000")]), 1 << 29);
     let keys: Vec<&str> = described.iter().map(|described| described.key).collect();
     assert!(keys.is_sorted(), "{keys:?}");
-    assert_eq!(keys.len(), 15);
+    assert_eq!(keys.len(), 19);
     for config in &described {
         let own = config.key == "retention.ms";
         assert_eq!(config.source_is_topic, own, "{}", config.key);

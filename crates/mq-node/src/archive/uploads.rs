@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::SemaphorePermit;
 
-/// What the smallest object takes of the memory for uploads, in MiB. So this also bounds their number.
-const OBJECT_MIB_MIN: u32 = 4;
+/// What the smallest object takes of the memory for uploads. So this also bounds their number.
+const OBJECT_BYTES_MIN: u64 = 4 << 20;
 
 /// The pause after a failure. The upload keeps its memory meanwhile, so a store that refuses is not swamped.
 const FAILURE_PAUSE: Duration = Duration::from_secs(1);
@@ -52,5 +52,5 @@ async fn copy(local: &Local, order: Upload, room: &mut SemaphorePermit<'_>) -> R
 }
 
 fn room_mib(size_bytes: u64) -> u32 {
-    (size_bytes >> 20).clamp(OBJECT_MIB_MIN.into(), UPLOADS_MIB_MAX.into()) as u32
+    (size_bytes.max(OBJECT_BYTES_MIN) >> 20).min(UPLOADS_MIB_MAX.into()) as u32
 }

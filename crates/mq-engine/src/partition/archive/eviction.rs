@@ -86,7 +86,8 @@ impl Partition {
                 base_offset: Offset(object.base_offset),
                 end_offset: Offset(object.end_offset),
                 size_bytes: object.size_bytes,
-                first_appended_at_ms: None,
+                first_appended_at_ms: Some(object.reached_ms)
+                    .filter(|_| !planted!("objects_hide_a_wrong_clock")),
                 // The time of an object that reaches into the log would make the times there look set back.
                 last_appended_at_ms: (object.end_offset <= boundary.0)
                     .then_some(object.latest_appended_at_ms),
@@ -101,6 +102,19 @@ impl Partition {
             last.last_appended_at_ms =
                 last.last_appended_at_ms.or(Some(segments.start().prev_appended_at_ms).filter(|ms| *ms > 0));
         }
+        // What the evicted entries have shown of the time counts for the segments too.
+        let (first_appended_at_ms, end_offset) = (
+            Some(segments.start().prev_appended_at_ms).filter(|_| !planted!("objects_hide_a_wrong_clock")),
+            boundary,
+        );
+        all.push(SegmentInfo {
+            base_offset: boundary,
+            end_offset,
+            size_bytes: 0,
+            first_appended_at_ms,
+            last_appended_at_ms: None,
+            ..*first
+        });
         all.extend(segments.list().iter().filter(|segment| segment.end_offset >= boundary));
         Cow::Owned(Segments::new(
             TrimPoint { prev_appended_at_ms: list.dropped_at_ms, ..*segments.start() },

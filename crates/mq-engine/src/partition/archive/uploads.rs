@@ -28,7 +28,7 @@ const RELIST_INTERVAL_MS: u64 = 10_000;
 pub(super) struct Uploader {
     /// The name of the object that is on its way into the list, or else of the next one.
     name: ObjectName,
-    stage: Stage,
+    phase: Phase,
     /// On the monotonic clock.
     wanted_until_ms: u64,
     next_relist_ms: u64,
@@ -39,7 +39,7 @@ pub(super) struct Uploader {
 }
 
 #[derive(Default, PartialEq)]
-enum Stage {
+enum Phase {
     #[default]
     Idle,
     Uploading,
@@ -49,7 +49,7 @@ enum Stage {
 
 impl Uploader {
     pub(super) fn has_proposal(&self) -> bool {
-        matches!(self.stage, Stage::Proposing(_))
+        matches!(self.phase, Phase::Proposing(_))
     }
 
     /// Whether the list may be about to lose objects.
@@ -59,7 +59,7 @@ impl Uploader {
 
     /// See [`crate::archive::SavedPartition::floor`].
     pub(super) fn floor(&self) -> ObjectName {
-        let is_skipped = planted!("floor_ignores_upload_in_flight") && self.stage != Stage::Idle;
+        let is_skipped = planted!("floor_ignores_upload_in_flight") && self.phase != Phase::Idle;
         ObjectName { number: self.name.number + u64::from(is_skipped), salt: 0, ..self.name }
     }
 
@@ -75,15 +75,15 @@ impl Uploader {
 
     /// Proposes another list, unless a change is under way.
     pub(super) fn replace_list(&mut self, objects: Vec<Object>) {
-        if self.stage == Stage::Idle {
-            self.stage = Stage::Proposing(Change::Replace(Objects { objects }));
+        if self.phase == Phase::Idle {
+            self.phase = Phase::Proposing(Change::Replace(Objects { objects }));
             self.problem = None;
         }
     }
 
     fn end_upload(&mut self) {
         self.name.number += 1;
-        self.stage = Stage::Idle;
+        self.phase = Phase::Idle;
     }
 }
 
@@ -119,7 +119,7 @@ impl Partition {
     ) {
         self.follow_leadership(status, turn);
         let Some(mut uploader) = self.archive.uploader.take() else { return };
-        if matches!(uploader.stage, Stage::Committing(index) if index <= status.applied) {
+        if matches!(uploader.phase, Phase::Committing(index) if index <= status.applied) {
             uploader.end_upload();
         }
         if let Some(topic) = self.topic.as_ref().filter(|topic| topic.is_archived) {
@@ -133,7 +133,7 @@ impl Partition {
                 .distrusted
                 .retain(|bad| is_local(bad) && self.archive.list.objects().any(|listed| listed == bad));
             let is_wanted = is_steady || turn.now.monotonic_ms < uploader.wanted_until_ms;
-            if uploader.stage == Stage::Idle {
+            if uploader.phase == Phase::Idle {
                 let plan = match uploader.distrusted.first() {
                     _ if self.is_list_lost() && topic.config.tiering.is_some() => {
                         ask_for_list(&mut uploader, turn)
@@ -143,7 +143,7 @@ impl Partition {
                     Some(_) => Plan::Clear,
                     None => self.plan_next(topic, is_wanted, expired_below, segments, turn),
                 };
-                self.carry_out(plan, &mut uploader, status, turn);
+                self.carry_out(&plan, &mut uploader, status, turn);
             }
         }
         self.archive.uploader = Some(uploader);
@@ -196,13 +196,13 @@ impl Partition {
         }
     }
 
-    fn carry_out(&self, plan: Plan, uploader: &mut Uploader, status: &ReplicaStatus, turn: &mut Turn) {
+    fn carry_out(&self, plan: &Plan, uploader: &mut Uploader, status: &ReplicaStatus, turn: &mut Turn) {
         let (offsets, is_final, size_bytes_max) = match plan {
             Plan::Rest => return uploader.problem = None,
-            Plan::Stuck(problem) => return uploader.problem = Some(problem.into()),
+            Plan::Stuck(problem) => return uploader.problem = Some((*problem).into()),
             Plan::Clear => return uploader.replace_list(Vec::new()),
-            Plan::Final(offsets) => (offsets, true, turn.options.object_bytes),
-            Plan::Partial(offsets) => (offsets, false, turn.options.object_bytes),
+            Plan::Final(offsets) => (offsets.clone(), true, turn.options.object_bytes),
+            Plan::Partial(offsets) => (offsets.clone(), false, turn.options.object_bytes),
             Plan::Again(object) => (object.offsets(), object.is_final, u64::MAX),
         };
         if turn.admission.sees_archive && !turn.admission.stopping {
@@ -210,7 +210,7 @@ impl Partition {
             let upload =
                 Upload { quorum, replica, name: uploader.name, offsets, size_bytes_max, is_final, outcomes };
             turn.push(Effect::Upload(Box::new(upload)));
-            uploader.stage = Stage::Uploading;
+            uploader.phase = Phase::Uploading;
         }
     }
 
@@ -219,10 +219,10 @@ impl Partition {
         let Some(uploader) = self.archive.uploader.as_mut().filter(|uploader| uploader.name == name) else {
             return;
         };
-        assert!(uploader.stage == Stage::Uploading, "each upload has one result");
+        assert!(uploader.phase == Phase::Uploading, "each upload has one result");
         uploader.problem = outcome.as_ref().err().map(|problem| problem.as_str().into());
         match outcome {
-            Ok(object) => uploader.stage = Stage::Proposing(Change::Add(Listed { object, log_start: 0 })),
+            Ok(object) => uploader.phase = Phase::Proposing(Change::Add(Listed { object, log_start: 0 })),
             Err(_) => uploader.end_upload(), // the object may still appear, so its name is spent
         }
     }
@@ -236,14 +236,14 @@ impl Partition {
     ) {
         self.follow_leadership(status, turn);
         let (Some(uploader), Some(builder)) = (&mut self.archive.uploader, builder) else { return };
-        let Stage::Proposing(change) = &mut uploader.stage else { return };
+        let Phase::Proposing(change) = &mut uploader.phase else { return };
         if let Change::Add(listed) = change {
             listed.log_start = self.log_start.0;
         }
         let entry = Control::Objects(ListChange { change: Some(change.clone()) });
         // With the present time, the entry would make the records before it look younger to retention.
         let index = builder.push_at(builder.last_appended_at_ms(), Body::Control(entry.encode()));
-        uploader.stage = Stage::Committing(index);
+        uploader.phase = Phase::Committing(index);
     }
 
     /// The first offset that can be uploaded from this replica.
@@ -259,7 +259,7 @@ impl Partition {
     /// The offset up to which this leader may let tombstones expire. An object may have a value, so its tombstone must get
     /// into a later one. Tombstones that had expired before the first upload do no harm: their values were gone by then.
     pub(crate) fn expiry_max(&self, turn: &Turn) -> Offset {
-        let is_idle = self.archive.uploader.as_ref().is_some_and(|uploader| uploader.stage == Stage::Idle);
+        let is_idle = self.archive.uploader.as_ref().is_some_and(|uploader| uploader.phase == Phase::Idle);
         let has_none = self.archive.list.is_empty() && (is_idle || !turn.image.catalog.is_open());
         match has_none || planted!("tombstone_expires_before_upload") {
             true => Offset(u64::MAX),
@@ -269,7 +269,7 @@ impl Partition {
     }
 
     pub(super) fn is_uploading(&self) -> bool {
-        self.archive.uploader.as_ref().is_some_and(|uploader| uploader.stage != Stage::Idle)
+        self.archive.uploader.as_ref().is_some_and(|uploader| uploader.phase != Phase::Idle)
     }
 }
 
