@@ -78,6 +78,7 @@ pub(crate) struct Process {
     pub(crate) scrubber: Option<Scrubber>,
     pub(crate) compaction: Option<crate::compaction::Compaction>,
     pub(crate) healing: Healing,
+    pub(crate) archive: Option<crate::archive::Shell>,
     /// `None`: the process was not asked to stop.
     pub(crate) stop: Option<StopPhase>,
     pub(crate) is_clock_skewed: bool,
@@ -149,6 +150,7 @@ impl Broker {
             scrubber: self.config.scrub.and_then(|options| Scrubber::new(options, 0)),
             compaction: self.config.compaction.map(|options| options.start(seed)),
             healing: Healing::new(seed),
+            archive: context.archive.as_ref().map(|world| crate::archive::Shell::new(seed, world)),
             stop: None,
             is_clock_skewed: false,
             last_request: 0,
@@ -230,7 +232,6 @@ impl Broker {
         let broker = broker_id(self.index);
         let directory = self.directory;
         mq_engine::Options {
-            object_bytes: mq_engine::archive::OBJECT_BYTES_DEFAULT,
             broker,
             directory,
             shard,
@@ -262,6 +263,10 @@ impl Broker {
             partition_inflight_bytes_max: self.config.inflight_bytes_max,
             delivery_bound_ahead_count: self.config.jobs.map_or(1, |options| options.bound_ahead_count),
             catch_up: self.config.catch_up,
+            object_bytes: self
+                .config
+                .archive
+                .map_or(mq_engine::archive::OBJECT_BYTES_DEFAULT, |it| it.object_bytes),
         }
     }
 
@@ -354,6 +359,7 @@ impl Broker {
             self.schedule_turn(shard, context);
         }
         self.scrub(context)?;
+        self.run_tasks(context)?;
         context.schedule_after(
             self.clock.tick_us(),
             Event::Tick { broker: self.index, incarnation: self.incarnation },

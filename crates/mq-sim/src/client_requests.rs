@@ -120,6 +120,14 @@ impl Broker {
             ReplyTo::Client => context
                 .outgoing
                 .push(Outgoing::ClientResponse(call, Box::new(ClientResponse::Engine(outcome)))),
+            ReplyTo::Task(broker, incarnation) => {
+                let wake = Box::new(crate::archive::Wake::Call(call, outcome));
+                context.schedule_after(
+                    self.config.network.delay_us_max,
+                    crate::event_queue::Event::Wake { broker, incarnation, wake },
+                );
+            }
+            ReplyTo::Nobody => {}
             ReplyTo::Fetch(fetch) => self.fetch_confirmed(call, fetch, outcome, context),
         }
     }

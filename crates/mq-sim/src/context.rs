@@ -1,5 +1,6 @@
 //! The state that all parts of a run share: the event queue, the recorded history, and messages on their way out.
 
+use crate::archive::ArchiveWorld;
 use crate::client_api::ClientResponse;
 use crate::disk_loss::DiskLossPolicy;
 use crate::event_queue::{CallId, Event, EventQueue};
@@ -25,6 +26,7 @@ pub(crate) struct SimContext {
     pub(crate) transcript: Transcript,
     pub(crate) history: History,
     pub(crate) queue_judge: Option<QueueJudge>,
+    pub(crate) archive: Option<ArchiveWorld>,
     pub(crate) disk_loss: DiskLossPolicy,
     pub(crate) stats: RunStats,
     /// Messages that the current event has produced.
@@ -32,6 +34,10 @@ pub(crate) struct SimContext {
 }
 
 impl SimContext {
+    pub(crate) fn archive(&mut self) -> &mut ArchiveWorld {
+        self.archive.as_mut().expect("this run has an archive")
+    }
+
     /// The virtual time, in microseconds.
     pub(crate) fn now_us(&self) -> u64 {
         self.queue.now_us()

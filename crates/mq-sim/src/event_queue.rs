@@ -69,6 +69,14 @@ pub(crate) enum Event {
     PublishersTurn,
     /// The users of filters, recalls and half messages act.
     DecisionsTurn,
+    /// The operator of the archive acts.
+    ArchiveTurn,
+    /// An operation of this process arrives at the store.
+    StoreCall { broker: BrokerIndex, incarnation: Incarnation, call: Box<crate::archive::StoreCall> },
+    /// A request of this process's keeper arrives at a leader, if there is one.
+    LeaderCall { broker: BrokerIndex, incarnation: Incarnation, call: Box<crate::archive::LeaderCall> },
+    /// A task of a process gets what it waits for.
+    Wake { broker: BrokerIndex, incarnation: Incarnation, wake: Box<crate::archive::Wake> },
     /// The administrator refreshes the clients' metadata and may change topics.
     AdminTurn,
     /// A fault of this kind begins.

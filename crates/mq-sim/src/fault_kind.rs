@@ -105,7 +105,11 @@ impl FaultKind {
     /// Whether a scenario uses this kind.
     pub(crate) fn is_of(self, scenario: Scenario) -> bool {
         match scenario {
-            Scenario::Swarm | Scenario::Queues | Scenario::Corruption | Scenario::Decisions => true,
+            Scenario::Swarm
+            | Scenario::Queues
+            | Scenario::Corruption
+            | Scenario::Decisions
+            | Scenario::Archive => true,
             Scenario::Calm => false,
             Scenario::Process => self <= FaultKind::Pause,
             Scenario::Disk => (FaultKind::DiskError..=FaultKind::DiskLost).contains(&self),

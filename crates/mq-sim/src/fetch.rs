@@ -5,7 +5,7 @@
 use crate::broker::{Broker, ExitReason};
 use crate::client_api::{ClientResponse, FetchError, Fetched};
 use crate::context::{Outgoing, SimContext};
-use crate::event_queue::{CallId, Event};
+use crate::event_queue::{BrokerIndex, CallId, Event, Incarnation};
 use crate::random::Random;
 use crate::sometimes;
 use mq_engine::PartitionView;
@@ -13,7 +13,7 @@ use mq_engine::api::{Error, Outcome, Reply, Request};
 use mq_engine::fetch::{
     FetchStart, RETRY_SOON_MS, confirmed_start, fetch_start, follower_can_read, serving_view, trimmed_error,
 };
-use mq_log::ReadError;
+use mq_log::{ReadBatches, ReadError};
 use mq_types::{Batch, Offset, QuorumId, Term};
 
 /// One fetch in `WAIT_EVERY` waits for a free thread, for up to `WAIT_US_MAX` microseconds. The log may be trimmed or
@@ -46,15 +46,26 @@ pub(crate) enum ReplyTo {
     ClientWithTerm(QuorumId),
     /// To a fetch that waits for the leader to confirm the end of the partition.
     Fetch(Fetch),
+    /// To a task of this process.
+    Task(BrokerIndex, Incarnation),
+    Nobody,
 }
 
 /// A fetch that waits for the disk.
 #[derive(Debug)]
 pub(crate) struct PendingRead {
     call: CallId,
-    fetch: Fetch,
+    pub(crate) fetch: Fetch,
     /// The view when the fetch began.
-    view: PartitionView,
+    pub(crate) view: PartitionView,
+}
+
+impl PendingRead {
+    pub(crate) fn finish(&self, read: Result<ReadBatches, Error>, context: &mut SimContext) {
+        let PendingRead { call, fetch, view } = self;
+        let found = read.map(|read| fetched(fetch, view, read.batches, read.next_offset));
+        respond(*call, found.map_err(|error| FetchError { error, term: fetch.term_of(view) }), context);
+    }
 }
 
 impl Broker {
@@ -122,20 +133,28 @@ impl Broker {
         pending: PendingRead,
         context: &mut SimContext,
     ) -> Result<(), ExitReason> {
-        let PendingRead { call, fetch, view } = pending;
+        let PendingRead { call, fetch, ref view } = pending;
         let Some(process) = &self.process else { return Ok(()) };
         let no_leader = Error::NoLeader { retry_after_ms: RETRY_SOON_MS };
         let Some(reader) = process.readers.get(&fetch.quorum) else {
             refuse(call, no_leader, Term(0), context);
             return Ok(());
         };
-        let found = match reader.read(fetch.from, view.high_watermark, fetch.bytes_max) {
-            Ok(read) => Ok(fetched(&fetch, &view, read.batches, read.next_offset)),
+        let read = match fetch.from < view.archive.evicted_below {
+            true => Err(ReadError::Evicted),
+            false => reader.read(fetch.from, view.high_watermark, fetch.bytes_max),
+        };
+        let found = match read {
+            Ok(read) => Ok(read),
             Err(ReadError::BelowStart { log_start }) => {
                 sometimes!("a fetch met records that had just been trimmed");
                 Err(trimmed_error(process.views.get(&fetch.quorum), fetch.from, log_start))
             }
-            Err(ReadError::Evicted) => unreachable!("a cluster without an archive evicts nothing"),
+            Err(ReadError::Evicted) => {
+                let newest = process.views.get(&fetch.quorum).unwrap_or(view).archive.clone();
+                self.shell().read(pending, newest);
+                return self.run_tasks(context);
+            }
             Err(ReadError::Deleted) => Err(no_leader),
             Err(ReadError::Corrupt(place)) => {
                 sometimes!("a flipped bit was found by a read");
@@ -145,8 +164,7 @@ impl Broker {
             }
             Err(ReadError::Io { .. }) => Err(Error::Internal { what: "the disk refused a read" }),
         };
-        let term = fetch.term_of(&view);
-        respond(call, found.map_err(|error| FetchError { error, term }), context);
+        pending.finish(found, context);
         Ok(())
     }
 

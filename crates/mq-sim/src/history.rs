@@ -2,7 +2,7 @@
 //!
 //! Nothing is judged here.
 
-use crate::committed_keys::CommittedKeys;
+use crate::committed_batches::CommittedBatches;
 use mq_checker::history::{
     CompactionFact, EntryFact, Event, Fact, PlacedRecord, RunningHash, StartedReplica,
 };
@@ -23,8 +23,9 @@ pub(crate) struct History {
     committed: BTreeMap<(QuorumId, ReplicaId), Commit>,
     /// The membership that each replica has on disk.
     memberships: BTreeMap<(QuorumId, ReplicaId), Membership>,
-    /// `None`: the topics of this run are not compacted.
-    keys: Option<CommittedKeys>,
+    /// `None`: the run has neither compaction nor an archive.
+    batches: Option<CommittedBatches>,
+    is_compacted: bool,
     /// The partitions with transactions or queues, whose keys their own judges look at in the place of the checker.
     pub(crate) hidden: BTreeSet<QuorumId>,
     /// Whether to print every fact.
@@ -40,14 +41,15 @@ struct Commit {
 
 impl History {
     /// An empty history.
-    pub(crate) fn new(is_printed: bool, is_compacted: bool) -> History {
+    pub(crate) fn new(is_printed: bool, is_compacted: bool, has_archive: bool) -> History {
         let checker = Checker::new(Deadlines::default());
         History {
             checker,
             violations: Vec::new(),
             committed: BTreeMap::new(),
             memberships: BTreeMap::new(),
-            keys: is_compacted.then(CommittedKeys::default),
+            is_compacted,
+            batches: (is_compacted || has_archive).then(CommittedBatches::default),
             hidden: BTreeSet::new(),
             is_printed,
         }
@@ -56,6 +58,10 @@ impl History {
     /// The first violation, if any.
     pub(crate) fn violation(&self) -> Option<String> {
         self.violations.first().map(ToString::to_string)
+    }
+
+    pub(crate) fn batches(&self) -> &CommittedBatches {
+        self.batches.as_ref().expect("this run remembers its batches")
     }
 
     /// The number of facts.
@@ -70,8 +76,8 @@ impl History {
 
     /// Adds a fact.
     pub(crate) fn fact(&mut self, at_us: u64, fact: Fact) {
-        if let (Some(keys), Fact::Started(started)) = (&mut self.keys, &fact) {
-            keys.started(started.quorum, started.replica, started.term_history.clone());
+        if let (Some(batches), Fact::Started(started)) = (&mut self.batches, &fact) {
+            batches.started(started.quorum, started.replica, started.term_history.clone());
         }
         let event = Event { at_us, fact };
         if self.is_printed {
@@ -131,10 +137,10 @@ impl History {
         let install = write.install.as_ref().map(|(start, _)| *start);
         if install.is_some() || !write.entries.is_empty() {
             let mut entries: Vec<_> = write.entries.iter().map(entry_fact).collect();
-            if let Some(keys) = &mut self.keys {
-                keys.written(write);
+            if let Some(batches) = &mut self.batches {
+                batches.written(write);
                 for (fact, entry) in entries.iter_mut().zip(&write.entries) {
-                    fact.hash = keys.original_checksum(quorum, entry).unwrap_or(fact.hash);
+                    fact.hash = batches.original_checksum(quorum, entry).unwrap_or(fact.hash);
                 }
             }
             self.fact(at_us, Fact::Written { quorum, replica, install, entries });
@@ -198,8 +204,10 @@ impl History {
             at_us,
             Fact::Published { quorum, replica, term, leader, serving, log_start, high_watermark },
         );
-        let committed = self.keys.as_mut().map(|keys| keys.published(quorum, view)).unwrap_or_default();
-        if !committed.is_empty() && !self.hidden.contains(&quorum) {
+        let committed =
+            self.batches.as_mut().map(|batches| batches.published(quorum, view)).unwrap_or_default();
+        if self.is_compacted && !committed.is_empty() && !self.hidden.contains(&quorum) {
+            let committed = committed.iter().flat_map(|it| crate::payload::keys(&it.batch)).collect();
             self.fact(at_us, Fact::Compaction(quorum, CompactionFact::Committed(committed)));
         }
     }

@@ -64,7 +64,12 @@ impl World {
         let from = Offset(view.last_stable.0.saturating_sub(count)).max(view.log_start);
         let (mut range, mut offsets) = (from..from, BTreeSet::new());
         while range.end < view.last_stable
-            && let Ok(read) = reader.read(range.end, view.last_stable, READ_BYTES)
+            && let Ok(read) = process.read_either_tier(
+                quorum,
+                range.end..view.last_stable,
+                READ_BYTES,
+                Isolation::Committed,
+            )
             && read.next_offset > range.end
         {
             let Ok(batches) = Isolation::Committed.filter(view, read.batches) else {

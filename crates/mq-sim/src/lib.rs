@@ -7,14 +7,16 @@
 //! Reading order: `run_config` (what a run is like), `run` and `world` (how it proceeds), `broker` and `shard` (the
 //! counterpart of `mq-node`), `faults`, `network`, `disk`, `flip_policy` and `time` (what goes wrong), `clients` (the
 //! users of the cluster), `queue_judge` and `healing_checks` (what queues and healing promise), `liveness` (what must
-//! hold in the end), `runner` (many seeds), `mutants` (the hunt for planted bugs).
+//! hold in the end), `runner` (many seeds), `mutants` (the hunt for planted bugs). `archive` has all
+//! that concerns backups and tiered topics.
 
+mod archive;
 mod bit_flips;
 mod broker;
 mod client_api;
 mod client_requests;
 mod clients;
-mod committed_keys;
+mod committed_batches;
 mod compaction;
 mod context;
 mod deletion;

@@ -12,6 +12,7 @@ use crate::world::World;
 use mq_checker::history::{Fact, FinalContent, FinalLog, GroupFact, PlacedRecord, RunningHash};
 use mq_engine::PartitionView;
 use mq_engine::controller::{Assignment, Drain};
+use mq_engine::fetch::Isolation;
 use mq_log::ReadError;
 use mq_types::persist::ReplicaHealth;
 use mq_types::{BrokerId, Index, Offset, QuorumId};
@@ -44,7 +45,9 @@ pub(crate) fn check(world: &mut World) -> Result<(), String> {
     let until_us = healed_at_us + ACKNOWLEDGED_US_MAX;
     wait(world, until_us, "some partitions do not acknowledge", all_acknowledge)?;
     world.clients.is_draining = true;
-    wait(world, healed_at_us + READ_US_MAX, "some consumers do not reach the end", all_is_read)?;
+    // A fetch from the store returns one of the tiny blocks.
+    let read_us_max = if world.config.archive.is_some() { 10 * READ_US_MAX } else { READ_US_MAX };
+    wait(world, healed_at_us + read_us_max, "some consumers do not reach the end", all_is_read)?;
     if world.config.groups.members > 0 {
         settle_groups(world, "main")?;
         // No member comes or goes any more, so only the new topic itself can make patterns match it.
@@ -297,13 +300,18 @@ fn read_all(
     let PartitionView { replica, log_start, high_watermark, .. } = *view;
     let broker = &world.brokers[broker];
     let process = broker.process.as_ref().expect("only a running process has views");
-    let reader = process.readers.get(&quorum).expect("each replica with a view has a reader");
+
     let range = |from| ReadableRange { from, records: Vec::new(), to: from };
     let mut ranges = vec![range(log_start)];
     let mut next = log_start;
     while next < high_watermark {
         let failed = |what: &str| format!("replica {replica} of quorum {quorum} at offset {next}: {what}");
-        let read = match reader.read(next, high_watermark, READ_BYTES) {
+        let read = match process.read_either_tier(
+            quorum,
+            next..high_watermark,
+            READ_BYTES,
+            Isolation::Uncommitted,
+        ) {
             Ok(read) => read,
             Err(ReadError::Corrupt(place))
                 if broker.disk.bit_flips.explains(&place) && place.end_offset > next =>

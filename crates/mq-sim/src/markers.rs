@@ -4,8 +4,8 @@
 
 use std::cell::RefCell;
 
-/// All markers. A long run should hit each of them.
-pub const ALL: [&str; 102] = [
+/// All markers. A long run should hit each of them; those of the archive need its scenario.
+pub const ALL: [&str; 110] = [
     "a bit of a state file flipped",
     "a broker crashed while a round was on its disk",
     "a broker crashed while it healed a segment",
@@ -98,6 +98,14 @@ pub const ALL: [&str; 102] = [
     "an open transaction held readers back",
     "an operator chose a leader",
     "an outbox was full",
+    "archive: a backup was judged",
+    "archive: a download was corrupt",
+    "archive: a fetch read from the store",
+    "archive: a restored topic was judged",
+    "archive: all replicas lost their list",
+    "archive: an operation took effect after it had failed",
+    "archive: the collector deleted an object",
+    "archive: the store kept a part of an object",
     "bits flipped in all replicas of a quorum",
     "late offsets met a coordinator that had forgotten their marker",
     "the ballast was released on a full disk",

@@ -230,7 +230,9 @@ fn hunt_one(
 fn scenario_for(bug: &str, planted_in: &[String]) -> Option<Scenario> {
     let is_in = |part: &str| planted_in.iter().any(|file| file.contains(part));
     let needs_corruption = ["healing", "damage", "incomplete_state", "corrupt", "lost_state"];
-    if needs_corruption.iter().any(|word| bug.contains(word)) {
+    if is_in("archive/") || is_in("/backups") || bug.ends_with("objects") {
+        Some(Scenario::Archive)
+    } else if needs_corruption.iter().any(|word| bug.contains(word)) {
         Some(Scenario::Corruption)
     } else if is_of_decisions(bug) {
         Some(Scenario::Decisions)

@@ -50,12 +50,21 @@ impl Broker {
         scan: Scan,
         context: &mut SimContext,
     ) -> Result<(), ExitReason> {
-        let Some(Process { views, readers, .. }) = &self.process else { return Ok(()) };
+        let Some(process @ Process { views, readers, .. }) = &self.process else { return Ok(()) };
         let from = scan.locations.start;
         let replica = views.get(&scan.quorum).zip(readers.get(&scan.quorum));
-        let outcome = match replica
-            .map(|(view, reader)| (view, reader, reader.read(from, view.last_stable, SCAN_BYTES)))
-        {
+        let outcome = match replica.map(|(view, reader)| {
+            (
+                view,
+                reader,
+                process.read_either_tier(
+                    scan.quorum,
+                    from..view.last_stable,
+                    SCAN_BYTES,
+                    Isolation::Committed,
+                ),
+            )
+        }) {
             None => Err("the replica is gone".to_owned()),
             Some((view, _, Ok(read))) => {
                 let mut records = Vec::new();

@@ -102,7 +102,11 @@ impl Summary {
             records_read: stats.records_read,
             facts_checked: stats.facts,
             events: stats.events,
-            markers: markers::ALL.into_iter().zip(report.markers.iter().copied()).collect(),
+            markers: markers::ALL
+                .into_iter()
+                .zip(report.markers.iter().copied())
+                .filter(|(name, _)| plan.scenario == crate::Scenario::Archive || !name.starts_with("archive"))
+                .collect(),
             is_busy: per_s(stats.acknowledged) >= ACKNOWLEDGED_BATCHES_PER_S_MIN
                 && per_s(stats.faults_count()) >= FAULTS_PER_S_MIN,
             hash: format!("{:016x}", report.hash),

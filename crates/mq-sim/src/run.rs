@@ -53,5 +53,6 @@ fn live(world: &mut World) -> Result<(), String> {
     world.heal();
     sleep::check_healed(world)?;
     liveness::check(world)?;
-    sleep::check_failover(world)
+    // The keeper asks partitions for their lists too often for them to fall asleep.
+    if world.config.archive.is_some() { crate::archive::check(world) } else { sleep::check_failover(world) }
 }

@@ -3,6 +3,7 @@
 //! A fixed mix of faults finds rare bugs about ten times more slowly than a new mix for each seed ("Swarm Testing",
 //! Groce et al., 2012).
 
+use crate::archive::ArchiveOptions;
 use crate::clients::{GroupOptions, Route};
 use crate::compaction::CompactionOptions;
 use crate::fault_kind::FaultKind;
@@ -36,6 +37,8 @@ pub enum Scenario {
     Corruption,
     /// As `swarm` without flipped bits, and with filters, recalls, half messages and access keys.
     Decisions,
+    /// As `swarm`, and with a store, tiered topics, backups and restores.
+    Archive,
 }
 
 /// The options of the network. Rates are in millionths of all messages.
@@ -146,6 +149,8 @@ pub struct RunConfig {
     pub(crate) publishers: Option<Route>,
     /// See [`Scenario::Decisions`].
     pub(crate) has_decisions: bool,
+    /// See [`Scenario::Archive`].
+    pub(crate) archive: Option<ArchiveOptions>,
     /// The mean time between two faults of each kind, in microseconds.
     pub(crate) faults: BTreeMap<FaultKind, u64>,
 }
@@ -212,6 +217,7 @@ impl RunConfig {
             jobs,
             publishers,
             has_decisions: scenario == Scenario::Decisions,
+            archive: None,
             faults: draw_faults(random, scenario, is_common)
                 .into_iter()
                 .chain(rot)
@@ -219,6 +225,25 @@ impl RunConfig {
                 .collect(),
         }
         .without_long_waits()
+        .with_archive(scenario)
+    }
+
+    /// A backup needs a leader in every quorum, so half of these runs have fewer faults. Most have transactions.
+    fn with_archive(mut self, scenario: Scenario) -> RunConfig {
+        if scenario == Scenario::Archive {
+            let random = &mut Random::new(self.seed, "archive");
+            let calm_factor = *random.pick(&[1, 8]);
+            self.faults.values_mut().for_each(|mean_us| *mean_us *= calm_factor);
+            while !self.groups.has_transactions && !random.one_in(8) {
+                self.groups = GroupOptions::draw(random);
+            }
+            // Contests take the offsets of a restored topic for their own.
+            (self.archive, self.contest, self.publishers) = (Some(ArchiveOptions::draw(random)), None, None);
+            self.safety_us /= 2;
+            self.safety_us += 10_000_000;
+            self.load.pause_us_max *= 3;
+        }
+        self
     }
 
     /// With `min.compaction.lag.ms`, records from a clock that was ahead are not compacted for up to a day. Healing may
@@ -263,7 +288,8 @@ fn draw_rot(random: &mut Random, scenario: Scenario) -> BTreeMap<FaultKind, u64>
 
 fn draw_level(random: &mut Random, scenario: Scenario) -> mq_types::Level {
     let levels = mq_types::Levels::SUPPORTED;
-    if random.one_in(4) && !matches!(scenario, Scenario::Corruption | Scenario::Decisions) {
+    if random.one_in(4) && !matches!(scenario, Scenario::Corruption | Scenario::Decisions | Scenario::Archive)
+    {
         levels.oldest
     } else {
         levels.newest
@@ -289,8 +315,10 @@ fn draw_route(random: &mut Random) -> Option<Route> {
 
 fn draw_network(random: &mut Random, members: &mut Random, scenario: Scenario) -> NetworkOptions {
     let delay_us_min = random.scaled(20..=1_000);
-    let is_faulty =
-        matches!(scenario, Scenario::Swarm | Scenario::Queues | Scenario::Corruption | Scenario::Network);
+    let is_faulty = matches!(
+        scenario,
+        Scenario::Swarm | Scenario::Queues | Scenario::Corruption | Scenario::Network | Scenario::Archive
+    );
     let mut rate = |most: u64| {
         let rate = random.scaled(1..=most) as u32;
         if is_faulty && random.one_in(2) { rate } else { 0 }

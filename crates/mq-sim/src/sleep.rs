@@ -39,6 +39,11 @@ impl Lulls {
         Lulls(lulls)
     }
 
+    /// Begins a lull that does not end.
+    pub(crate) fn begin_last(&mut self) {
+        self.0.push(0..u64::MAX);
+    }
+
     /// Until when an event has to wait; `None`: it happens now.
     pub(crate) fn postpones(&self, event: &Event, now_us: u64) -> Option<u64> {
         let uses_partitions = matches!(
@@ -80,7 +85,7 @@ pub(crate) fn check_failover(world: &mut World) -> Result<(), String> {
     else {
         return Ok(());
     };
-    world.lulls.0.push(0..u64::MAX);
+    world.lulls.begin_last();
     let leader = wait_for_sleep(world, quorum, None)?;
     // A leader that only hears nothing knows of no election, and one that is only not heard knows of no silence.
     let (is_deaf, is_mute) = *world.random.pick(&[(true, true), (true, false), (false, true)]);

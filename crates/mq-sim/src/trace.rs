@@ -127,6 +127,7 @@ pub(crate) fn write_text(write: &ReplicaWrite) -> String {
     add("swap", write.swap.as_ref().map(|swap| format!("{:?}", swap.replaced)));
     add("compaction", write.compaction.map(|state| format!("{:?}", state.clean)));
     add("trim", write.trim.map(|trim| format!("{trim:?}")));
+    add("evict", write.evict.map(|end| end.to_string()));
     add("delete", write.delete.then(String::new));
     text
 }
@@ -157,6 +158,10 @@ pub(crate) fn event_numbers(event: &Event) -> [u64; 4] {
         Event::DecisionsTurn => [50, 0, 0, 0],
         Event::Scan { broker, scan, .. } => [43, *broker as u64, scan.queue, scan.locations.start.0],
         Event::HealingStep { broker, .. } => [44, *broker as u64, 0, 0],
+        Event::ArchiveTurn => [51, 0, 0, 0],
+        Event::StoreCall { broker, .. } => [52, *broker as u64, 0, 0],
+        Event::LeaderCall { broker, .. } => [53, *broker as u64, 0, 0],
+        Event::Wake { broker, .. } => [54, *broker as u64, 0, 0],
         Event::AdminTurn => [15, 0, 0, 0],
         Event::Unreachable { broker, to, .. } => [20, *broker as u64, *to as u64, 0],
         Event::PeerDown { broker, peer } => [30, *broker as u64, *peer as u64, 0],

@@ -162,7 +162,10 @@ impl Broker {
                 context.schedule_after(self.disk.read_us(), event);
             }
             Effect::Scan(scan) => self.schedule_scan(shard, scan, context),
-            Effect::Upload(_) => unreachable!("a cluster without an archive uploads nothing"),
+            Effect::Upload(order) => {
+                self.shell().upload(order);
+                self.run_tasks(context)?;
+            }
             Effect::Queues { .. } => {}
             Effect::Verify { quorum, replica } => self.begin_scrub((quorum, replica), true, context),
             Effect::Heal(order) => self.begin_healing(order, context),
@@ -174,6 +177,9 @@ impl Broker {
             }
             Effect::Publish { quorum, view } => {
                 context.history.published(context.queue.now_us(), quorum, &view);
+                if let Some(archive) = &mut context.archive {
+                    archive.judge.published(quorum, &view).map_err(ExitReason::Violation)?;
+                }
                 if process.views.get(&quorum).is_some_and(|old| old.log_start < view.log_start) {
                     sometimes!("the log start moved");
                 }
@@ -181,18 +187,7 @@ impl Broker {
             }
             Effect::Reply { id, outcome } => self.reply(shard, id, outcome, context),
             Effect::Image(image) => {
-                context.disk_loss.observe_image(&image);
-                let hidden = HIDDEN_TOPICS.iter().filter_map(|name| image.topic(name));
-                context.history.hidden.extend(hidden.flat_map(|topic| &topic.partitions).map(|it| it.quorum));
-                if let Some(quorum) =
-                    context.queue_judge.as_mut().and_then(|judge| judge.observe_image(&image))
-                {
-                    context.history.fact(context.queue.now_us(), Fact::Policy { quorum, retention: true });
-                }
-                if let Some(companion) = image.topic(crate::clients::COMPANION) {
-                    let quorum = companion.partitions[0].quorum;
-                    context.history.fact(context.queue.now_us(), Fact::Policy { quorum, retention: true });
-                }
+                show_to_judges(&image, context);
                 self.creates_cluster &= image.cluster_id.is_empty();
                 process.image = Arc::clone(&image);
                 for other in 1..process.shards.len() {
@@ -235,5 +230,27 @@ impl Broker {
             process.healing.clean_ends.insert(write.quorum, state.clean.end_offset);
         }
         process.shards[shard].writer.push(number, write);
+    }
+}
+
+fn show_to_judges(image: &Arc<mq_engine::controller::Image>, context: &mut SimContext) {
+    context.disk_loss.observe_image(image);
+    let hidden = HIDDEN_TOPICS.iter().filter_map(|name| image.topic(name));
+    context.history.hidden.extend(hidden.flat_map(|topic| &topic.partitions).map(|it| it.quorum));
+    if let Some(quorum) = context.queue_judge.as_mut().and_then(|judge| judge.observe_image(image)) {
+        context.history.fact(context.queue.now_us(), Fact::Policy { quorum, retention: true });
+    }
+    if let Some(companion) = image.topic(crate::clients::COMPANION) {
+        let quorum = companion.partitions[0].quorum;
+        context.history.fact(context.queue.now_us(), Fact::Policy { quorum, retention: true });
+    }
+    if let Some(archive) = &mut context.archive {
+        archive.judge.observe_image(image, context.history.batches());
+    }
+    for (_, partition) in image.partitions().filter(|(topic, _)| topic.restored.is_some()) {
+        context.history.hidden.insert(partition.quorum);
+        context
+            .history
+            .fact(context.queue.now_us(), Fact::Policy { quorum: partition.quorum, retention: true });
     }
 }

@@ -44,7 +44,8 @@ impl World {
         let context = SimContext {
             queue: EventQueue::default(),
             transcript: Transcript::new(detail),
-            history: History::new(is_printed, config.compaction.is_some()),
+            history: History::new(is_printed, config.compaction.is_some(), config.archive.is_some()),
+            archive: config.archive.map(|options| crate::archive::ArchiveWorld::new(config.seed, options)),
             queue_judge: config.jobs.map(|options| QueueJudge::new(&config, options)),
             disk_loss: DiskLossPolicy::new(config.moves),
             stats: RunStats { seeds: 1, ..RunStats::default() },
@@ -93,6 +94,7 @@ impl World {
     /// Ends all faults.
     pub(crate) fn heal(&mut self) {
         self.context.step(&[100], || "the faults are over".to_owned());
+        self.context.archive.iter_mut().for_each(|archive| archive.store.heal());
         self.faults.heal(&mut self.brokers, &mut self.network, &mut self.context);
     }
 
@@ -123,14 +125,10 @@ impl World {
                 let quorums = self.clients.run_decisions(&self.brokers, io)?;
                 return quorums.into_iter().try_for_each(|quorum| self.compare_queue_states(quorum));
             }
-            Event::AdminTurn => {
-                let broker = self.random.below(self.brokers.len() as u64) as BrokerIndex;
-                if let Some(process) = &self.brokers[broker].process {
-                    self.clients.observe_image(&process.image, &mut self.context);
-                }
-                self.with_clients(Clients::administer);
-                self.replace_removed_broker(broker);
-            }
+            Event::AdminTurn => self.administer(),
+            Event::ArchiveTurn => return self.run_archive(),
+            Event::StoreCall { broker, incarnation, call } => self.call_store(broker, incarnation, *call),
+            Event::LeaderCall { broker, incarnation, call } => self.call_leader(broker, incarnation, call),
             Event::ClientResponse { call, response } => {
                 self.with_clients(|clients, io| clients.handle_response(call, *response, io));
             }
@@ -167,6 +165,15 @@ impl World {
         Ok(())
     }
 
+    fn administer(&mut self) {
+        let broker = self.random.below(self.brokers.len() as u64) as BrokerIndex;
+        if let Some(process) = &self.brokers[broker].process {
+            self.clients.observe_image(&process.image, &mut self.context);
+        }
+        self.with_clients(Clients::administer);
+        self.replace_removed_broker(broker);
+    }
+
     pub(crate) fn with_clients<T>(&mut self, act: impl FnOnce(&mut Clients, &mut ClientIo<'_>) -> T) -> T {
         act(&mut self.clients, &mut ClientIo { network: &mut self.network, context: &mut self.context })
     }
@@ -182,6 +189,7 @@ impl World {
             | Event::PeerLogRead { broker, incarnation, .. }
             | Event::Scan { broker, incarnation, .. }
             | Event::DeleteFiles { broker, incarnation }
+            | Event::Wake { broker, incarnation, .. }
             | Event::HealingStep { broker, incarnation }
             | Event::ClientLogRead { broker, incarnation, .. } => (*broker, *incarnation),
             other => panic!("not an event of a process: {other:?}"),
@@ -201,6 +209,11 @@ impl World {
                 broker.end_round(shard, context).and_then(|()| broker.compact(context))
             }
             Event::HealingStep { .. } => broker.step_healing(context),
+            Event::Wake { wake, .. } => {
+                wake.decisions().for_each(|marker| self.clients.transactions.books.decided(marker));
+                broker.shell().wake(*wake);
+                broker.run_tasks(context)
+            }
             Event::DeleteFiles { .. } => broker.delete_files(),
             Event::PeerLogRead { shard, log_read, .. } => broker.read_for_peer(shard, &log_read, context),
             Event::Scan { shard, scan, .. } => broker.scan(shard, *scan, context),

@@ -66,6 +66,15 @@ fn replicas_heal_while_bits_keep_flipping() {
 }
 
 #[test]
+fn backups_are_taken_and_restored_while_the_store_fails() {
+    let report = run_plan(&Plan { twice: true, ..plan(0..4, Scenario::Archive) });
+    check(&report, 4);
+    for marker in ["archive: a restored topic was judged", "archive: a fetch read from the store"] {
+        assert!(report.markers[markers::index_of(marker)] > 0, "never: {marker}");
+    }
+}
+
+#[test]
 fn each_scenario_has_only_its_own_kinds_of_faults() {
     for (scenario, kinds) in [
         (Scenario::Network, FaultKind::CutPair..=FaultKind::Lossy),
@@ -89,6 +98,17 @@ fn scenarios_keep_their_names_on_the_command_line() {
     let names: Vec<String> = values.map(|value| value.get_name().to_owned()).collect();
     assert_eq!(
         names,
-        ["swarm", "calm", "network", "disk", "process", "time", "queues", "corruption", "decisions"]
+        [
+            "swarm",
+            "calm",
+            "network",
+            "disk",
+            "process",
+            "time",
+            "queues",
+            "corruption",
+            "decisions",
+            "archive"
+        ]
     );
 }

@@ -39,11 +39,6 @@ const TABLE: &[(u8, &str, Imports)] = &[
     (5, "mq-broker", Lower),
     (4, "mq-node", Lower),
     (4, "mq-sim", Lower),
-    (3, "mq-archive", Only(&["mq-engine", "mq-log", "mq-proto", "mq-types"])),
-    (3, "mq-auth", Only(&["mq-engine", "mq-tls", "mq-types"])),
-    (3, "mq-peer", Only(&["mq-engine", "mq-types"])),
-    (3, "mq-writer", Lower),
-    (2, "mq-engine", Only(&["mq-condition", "mq-kafka-wire", "mq-raft", "mq-types"])),
     (
         4,
         "mqctl",
@@ -60,6 +55,11 @@ const TABLE: &[(u8, &str, Imports)] = &[
             "mq-proto",
         ]),
     ),
+    (3, "mq-archive", Only(&["mq-engine", "mq-log", "mq-proto", "mq-types"])),
+    (3, "mq-auth", Only(&["mq-engine", "mq-tls", "mq-types"])),
+    (3, "mq-peer", Only(&["mq-engine", "mq-types"])),
+    (3, "mq-writer", Lower),
+    (2, "mq-engine", Only(&["mq-condition", "mq-kafka-wire", "mq-raft", "mq-types"])),
     (1, "mq-raft", Lower),
     (1, "mq-store", Lower),
     (1, "mq-log", Lower),
@@ -79,7 +79,9 @@ const TABLE: &[(u8, &str, Imports)] = &[
 
 /// Whether a crate is part of the shell that is shipped, from `mq-auth` up to `mqd`.
 pub(crate) fn is_shell(name: &str) -> bool {
-    name == "mq-auth" || (name != "mq-sim" && entry(name).is_some_and(|(layer, _)| (4..=9).contains(&layer)))
+    name == "mq-auth"
+        || (!["mq-sim", "mqctl"].contains(&name)
+            && entry(name).is_some_and(|(layer, _)| (4..=9).contains(&layer)))
 }
 
 /// One of our crates and its imports among the others.

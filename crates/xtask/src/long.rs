@@ -75,6 +75,8 @@ enum Step {
     Hunt,
     /// More seeds with filters, recalls and half messages.
     Decisions,
+    /// More seeds with backups and tiered topics.
+    Archive,
     /// New seeds, for the rest of the time.
     Simulate,
 }
@@ -112,6 +114,9 @@ pub fn run(metadata: &Metadata, long: &Long) -> Result<bool> {
             Step::Hunt => Search::Simulator(&["--mutants", "--seeds", "0..300"]).run(metadata),
             Step::Decisions => {
                 Search::Simulator(&["--scenario", "decisions", "--seeds", "30..300"]).run(metadata)
+            }
+            Step::Archive => {
+                Search::Simulator(&["--scenario", "archive", "--seeds", "100..1000"]).run(metadata)
             }
             // The time that is left is taken after the build.
             Step::Simulate => simulate(&mut long.simulator(metadata)?, minutes_left()),

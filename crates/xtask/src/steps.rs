@@ -112,7 +112,7 @@ const FMT: Step = step("fmt", Work::Cargo(&["fmt", "--all", "--check"]));
 const TIDY: Step = step("tidy", Work::Tidy);
 
 /// All steps in the order in which they report, cheap ones first.
-const STEPS: [Step; 22] = [
+const STEPS: [Step; 23] = [
     FMT,
     TIDY,
     step("lint", Work::Lint),
@@ -144,6 +144,7 @@ const STEPS: [Step; 22] = [
     // Runs each seed twice and compares: a failing seed can be replayed only if the same seed gives the same run.
     step("twice", Work::Search(Search::Simulator(&["--seeds", "0..20", "--twice"]))),
     step("decisions", Work::Search(Search::Simulator(&["--scenario", "decisions", "--seeds", "0..30"]))),
+    step("archive", Work::Search(Search::Simulator(&["--scenario", "archive", "--seeds", "0..100"]))),
     // Counts simulated hours under load; idle hours do not count. The seeds begin at 0, so a green run stays green.
     step("simulate", Work::Search(Search::Simulator(&["--hours", "10"]))),
 ];

@@ -18,7 +18,7 @@ const REPLICAS: u32 = 3;
 /// The most partitions of the main topic.
 const PARTITIONS_MAX: u32 = 6;
 /// The topic that exists throughout the run.
-pub(super) const MAIN: &str = "main";
+pub(crate) const MAIN: &str = "main";
 
 /// The kind of a metadata change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -135,7 +135,7 @@ impl Clients {
         self.reassign(known.name.clone(), known.id, io);
     }
 
-    pub(super) fn reassign(&mut self, topic: String, partition: u32, io: &mut ClientIo<'_>) {
+    pub(crate) fn reassign(&mut self, topic: String, partition: u32, io: &mut ClientIo<'_>) {
         let mut brokers: Vec<BrokerId> = Vec::new();
         let count = self.random.between(self.config.copies_min..=self.config.brokers.min(4) as u64) as usize;
         while brokers.len() < count {

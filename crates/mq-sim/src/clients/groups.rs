@@ -256,6 +256,9 @@ impl Clients {
                 if let Some(slot) = member.and_then(|member| self.groups.slot(member)) {
                     self.groups.members[slot].start_at(&offsets);
                 }
+                if let Some(archive) = &context.archive {
+                    offsets.retain(|partition, _| !archive.judge.is_restored(partition.0));
+                }
                 record(group, GroupFact::OffsetsAnswered { call, offsets }, context);
             }
             (CallKind::Offsets { .. } | CallKind::Stream(_) | CallKind::Ignored, _) => {}

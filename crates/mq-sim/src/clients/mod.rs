@@ -20,6 +20,7 @@ use crate::event_queue::{BrokerIndex, CallId, Event};
 use crate::network::Network;
 use crate::random::Random;
 use crate::run_config::{Contest, RunConfig};
+pub(crate) use admin::MAIN;
 use admin::{Admin, AdminAction};
 use consumer::{Consumer, PendingFetch};
 pub(crate) use decisions::COMPANION;
@@ -37,14 +38,22 @@ use publishers::PublisherCall;
 pub(crate) use publishers::{Publishers, Route};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use transactions::{LEDGER, TransactionCall, Transactions};
+pub(crate) use transactions::{Books, LEDGER};
+use transactions::{TransactionCall, Transactions};
 
 /// A coordinator holds a join for half a second, and answers at its next tick.
 const JOIN_TIMEOUT_US_MIN: u64 = 650_000;
 
 /// The topics that have clients and judges of their own. All other clients leave them alone.
-pub(crate) const HIDDEN_TOPICS: [&str; 6] =
-    [LEDGER, crate::job::JOBS, publishers::TOPICS[0], publishers::TOPICS[1], decisions::TOPIC, COMPANION];
+pub(crate) const HIDDEN_TOPICS: [&str; 7] = [
+    LEDGER,
+    crate::job::JOBS,
+    publishers::TOPICS[0],
+    publishers::TOPICS[1],
+    decisions::TOPIC,
+    COMPANION,
+    crate::archive::RESTORED,
+];
 
 /// A request without a response yet.
 #[derive(Debug)]
@@ -155,6 +164,9 @@ impl Clients {
         }
         if self.publishers.is_some() {
             context.schedule_after(0, Event::PublishersTurn);
+        }
+        if self.config.archive.is_some() {
+            context.schedule_after(0, Event::ArchiveTurn);
         }
         if self.config.has_decisions {
             context.schedule_after(0, Event::DecisionsTurn);

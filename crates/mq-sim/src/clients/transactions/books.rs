@@ -1,7 +1,7 @@
 //! Judges transactions: all or nothing, in every partition and group, and as their producers were told.
 
 use crate::sometimes;
-use mq_engine::groups::{Marker, Offsets};
+use mq_engine::groups::{Marker, Offsets, SavedGroup};
 use mq_types::{Offset, QuorumId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -22,8 +22,8 @@ pub(crate) struct Books {
     /// Whether each transaction is committed, as its coordinator has said.
     decisions: BTreeMap<TransactionKey, bool>,
     acknowledged: BTreeMap<(QuorumId, Offset), Written>,
-    /// The transaction that has staged each offset. No offset is staged twice, and later ones are higher.
-    staged: BTreeMap<u64, TransactionKey>,
+    /// The group and the transaction of each staged offset. No offset is staged twice, and later ones are higher.
+    staged: BTreeMap<u64, (String, TransactionKey)>,
     last_offset: u64,
     /// For each group, the last offset whose commit a producer has seen.
     floors: BTreeMap<usize, u64>,
@@ -47,15 +47,15 @@ impl Books {
         self.last_offset
     }
 
-    pub(super) fn staging(&mut self, offset: u64, transaction: TransactionKey) {
-        self.staged.insert(offset, transaction);
+    pub(super) fn staging(&mut self, offset: u64, group: String, transaction: TransactionKey) {
+        self.staged.insert(offset, (group, transaction));
     }
 
     pub(super) fn commit_asked(&mut self, transactions: Vec<TransactionKey>) {
         self.commits_asked.extend(transactions);
     }
 
-    pub(super) fn decided(&mut self, Marker { producer, number, is_commit }: Marker) {
+    pub(crate) fn decided(&mut self, Marker { producer, number, is_commit }: Marker) {
         let key = (producer.id, number);
         if self.decisions.insert(key, is_commit) == Some(!is_commit) {
             self.violate(&format!("transaction {key:?} was both committed and aborted"));
@@ -92,7 +92,9 @@ impl Books {
                 "group {group} is at {offset:?}, although a transaction has committed {floor}"
             ));
         }
-        if offset.is_some_and(|offset| !self.staged.get(&offset).is_some_and(|key| self.is_committed(*key))) {
+        if offset
+            .is_some_and(|offset| !self.staged.get(&offset).is_some_and(|(_, key)| self.is_committed(*key)))
+        {
             self.violate(&format!("group {group} is at {offset:?}, which no transaction has committed"));
         }
         match found.unstable.is_empty() {
@@ -126,6 +128,35 @@ impl Books {
             }
         }
         violation.into_iter().for_each(|text| self.violate(&format!("quorum {quorum}: {text}")));
+    }
+
+    /// Checks that a backup with these records and groups has all of each transaction, or nothing.
+    pub(crate) fn check_backup(
+        &self,
+        records: &BTreeSet<(QuorumId, Offset)>,
+        groups: &[SavedGroup],
+    ) -> Result<(), String> {
+        let mut is_in = BTreeMap::new();
+        for (place, Written { transaction, .. }) in &self.acknowledged {
+            let has_record = records.contains(place);
+            if is_in.insert(transaction, has_record) == Some(!has_record) {
+                return Err(format!("transaction {transaction:?} is torn at {place:?}"));
+            }
+        }
+        for (staged, (group, transaction)) in &self.staged {
+            let saved = groups
+                .iter()
+                .find(|it| it.name == *group)
+                .and_then(|it| it.offsets.first())
+                .map_or(0, |it| it.offset);
+            let has_records = is_in.get(transaction) == Some(&true);
+            if (has_records && saved < *staged) || (!has_records && saved == *staged) {
+                return Err(format!(
+                    "{group} is at {saved}, and {transaction:?} has staged {staged}; its records are in: {has_records}"
+                ));
+            }
+        }
+        Ok(())
     }
 
     fn is_committed(&self, transaction: TransactionKey) -> bool {

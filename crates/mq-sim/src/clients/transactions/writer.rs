@@ -196,7 +196,7 @@ impl Clients {
             (Step::Enlist(target), Ok(api::Reply::Group(Reply::Enlisted(number)))) => {
                 if let Target::Offset(offset) = target {
                     let key = (writer.producer.unwrap_or_default().id, number);
-                    self.transactions.books.staging(offset, key);
+                    self.transactions.books.staging(offset, name(writer.group), key);
                 }
                 Step::Write(target, number)
             }

@@ -1,6 +1,6 @@
 //! Tests of which keys count as committed.
 
-use super::CommittedKeys;
+use super::CommittedBatches;
 use crate::payload;
 use mq_checker::history::KeyedRecord;
 use mq_engine::PartitionView;
@@ -12,7 +12,7 @@ const REPLICA: ReplicaId = ReplicaId(1);
 const TERM: Term = Term(2);
 
 /// The replica starts with an empty log, and writes one batch with these values. Returns the batch's keys.
-fn start_and_write(keys: &mut CommittedKeys, values: &[&str]) -> Vec<KeyedRecord> {
+fn start_and_write(keys: &mut CommittedBatches, values: &[&str]) -> Vec<KeyedRecord> {
     keys.started(QUORUM, REPLICA, TermHistory::starting_at(Index(1), Term(1), Offset(0)));
     let values: Vec<Vec<u8>> = values.iter().map(|value| value.as_bytes().to_vec()).collect();
     let batch = payload::batch(&values, 0, None).batch().clone();
@@ -47,10 +47,11 @@ fn view(high_watermark: Offset) -> PartitionView {
 #[test]
 fn a_sole_voter_that_leads_the_same_term_again_commits_its_new_batches() {
     for lost_values in [&["a"][..], &["a", "b"], &["a", "b", "c"]] {
-        let mut keys = CommittedKeys::default();
+        let mut keys = CommittedBatches::default();
         let lost = start_and_write(&mut keys, lost_values);
         let kept = start_and_write(&mut keys, &["x", "y"]);
         assert_ne!(lost, kept);
-        assert_eq!(keys.published(QUORUM, &view(Offset(2))), kept);
+        let committed = keys.published(QUORUM, &view(Offset(2)));
+        assert_eq!(Vec::from_iter(committed.iter().flat_map(|it| payload::keys(&it.batch))), kept);
     }
 }

@@ -1,0 +1,33 @@
+//! The options of a run with an archive. Objects are tiny and intervals short, so that a run sees many of each.
+
+use crate::random::Random;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ArchiveOptions {
+    pub(crate) object_bytes: u64,
+    pub(super) local_bytes: u64,
+    pub(super) collect_interval_ms: u64,
+    /// One in so many operations of the store goes wrong.
+    pub(super) store_fails_one_in: u64,
+    pub(super) store_us_max: u64,
+    /// The longest delay of a call from the keeper to a leader.
+    pub(super) call_us_max: u64,
+    pub(super) has_outages: bool,
+    /// Whether a clone of the cluster puts its claim into the store.
+    pub(super) has_clone: bool,
+}
+
+impl ArchiveOptions {
+    pub(crate) fn draw(random: &mut Random) -> ArchiveOptions {
+        ArchiveOptions {
+            object_bytes: random.scaled(2_000..=64_000),
+            local_bytes: random.scaled(100..=50_000),
+            collect_interval_ms: random.scaled(1_000..=6_000),
+            store_fails_one_in: random.scaled(30..=2_000),
+            store_us_max: random.scaled(2_000..=300_000),
+            call_us_max: random.scaled(20_000..=800_000),
+            has_outages: random.one_in(3),
+            has_clone: random.one_in(6),
+        }
+    }
+}
