@@ -139,6 +139,45 @@ groups:
           summary: "Queue {{ $labels.group }} on {{ $labels.topic }} discards dead letters: {{ $labels.cause }}."
           description: Its dead-letter topic or exchange has no place for them. mqctl explain queue says why.
 
+      - alert: MqBackupOverdue
+        expr: max(mq_backup_overdue) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "No scheduled backup was completed for two intervals."
+          description: mqctl backup status says why.
+
+      - alert: MqStoreFailing
+        expr: mq_store_failing == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot use the store."
+          description: Evicted records may be out of reach, and the disk fills. mqctl cluster health names the cause.
+
+      - alert: MqUploadsFallBehind
+        expr: mq_upload_waiting_bytes > 1e10 and deriv(mq_upload_waiting_bytes[30m]) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "Over 10 GB wait for upload on {{ $labels.instance }}, and they grow."
+          description: The store may be slower than the producers. mqctl backup status shows its problems.
+
+      - alert: MqArchiveDamaged
+        expr: max(mq_archive_damaged) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "Objects in the store are missing or corrupt."
+          description: mqctl backup verify --deep names them.
+
+      - alert: MqArchiveContested
+        expr: max(mq_archive_contested) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Another cluster seems to use the archive, so nothing is deleted from it."
+          description: Stop the other one for good, then run mqctl store claim.
+
       - alert: MqCertificateExpires
         expr: mq_certificate_expiry_timestamp_seconds - time() < 14 * 24 * 3600
         labels: {severity: warning}

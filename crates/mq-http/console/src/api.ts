@@ -5,6 +5,7 @@ import { createGrpcWebTransport } from "@connectrpc/connect-web";
 import { signal } from "@preact/signals";
 import { AccessService } from "./gen/mq/v1/access_service_pb";
 import { AdminService } from "./gen/mq/v1/admin_service_pb";
+import { BackupService } from "./gen/mq/v1/backup_service_pb";
 import { ClusterService } from "./gen/mq/v1/cluster_service_pb";
 import { ConsumerService } from "./gen/mq/v1/consumer_service_pb";
 import type { ItemError } from "./gen/mq/v1/error_pb";
@@ -44,6 +45,7 @@ const transport = createGrpcWebTransport({ baseUrl: ".", interceptors: [identify
 export const api = {
   access: createClient(AccessService, transport),
   admin: createClient(AdminService, transport),
+  backup: createClient(BackupService, transport),
   cluster: createClient(ClusterService, transport),
   consumer: createClient(ConsumerService, transport),
   exchange: createClient(ExchangeService, transport),

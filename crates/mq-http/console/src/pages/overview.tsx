@@ -3,12 +3,12 @@
 import { Code } from "@connectrpc/connect";
 import type { VNode } from "preact";
 import { api } from "../api";
-import { bytes, count } from "../format";
+import { bytes, count, duration } from "../format";
 import { BrokerState } from "../gen/mq/v1/cluster_service_pb";
 import { usePoll } from "../poll";
 import { href } from "../router";
 import { Findings } from "../ui/findings";
-import { Card, Page, Tiles } from "../ui/layout";
+import { Badge, Card, Page, Tiles } from "../ui/layout";
 import { Plots, SpanChoice } from "../ui/plots";
 import { Loaded, Notice } from "../ui/states";
 import { type Column, Table } from "../ui/table";
@@ -21,6 +21,24 @@ function top(sortBy: string): { page: { sortBy: string; descending: boolean; pag
 
 function only<Row>(columns: Column<Row>[], ...fields: string[]): Column<Row>[] {
   return columns.filter(({ sortBy = "" }) => fields.includes(sortBy));
+}
+
+/** Nothing for a cluster that has never used its store. The findings name the cause of a problem. */
+function Backups(): VNode | null {
+  const status = usePoll((options) => api.backup.describeBackups({}, options), []).data;
+  if (!status?.archiveId) return null;
+  const { lastBackupAtMs, everyMs, waitingBytes, problems, onBrokerDisk } = status;
+  const sound = onBrokerDisk ? <Badge tone="warn">on the broker’s disk</Badge> : <Badge tone="good">works</Badge>;
+  return (
+    <Tiles
+      tiles={{
+        "Last backup": lastBackupAtMs ? `${duration(Math.max(0, Date.now() - Number(lastBackupAtMs)))} ago` : "none",
+        Schedule: everyMs ? `every ${duration(everyMs)}` : "off",
+        "Waiting for upload": bytes(waitingBytes),
+        Store: problems.length > 0 ? <Badge tone="bad">has problems</Badge> : sound,
+      }}
+    />
+  );
 }
 
 export function Overview(): VNode {
@@ -56,6 +74,7 @@ export function Overview(): VNode {
           "Dead letters": queues && link("queues", count(queues.total?.deadCount), "-dead_count"),
         }}
       />
+      {health.data && <Backups />}
       <Plots titles={["Throughput", "Records written", "Commit latency", "Lag", "Queued records", "Free disk space"]} />
       <div class="pair">
         <Card title="Busiest topics" actions={link("topics", "All topics")}>
