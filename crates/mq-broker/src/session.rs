@@ -327,6 +327,16 @@ impl BrokerSession {
         }
     }
 
+    /// The offset below which this broker's replica has evicted its records, or 0; and the end of a tiered partition's objects.
+    pub fn tier_ends(&self, partition: &ResolvedPartition) -> Result<(Offset, Option<Offset>), Error> {
+        if !TopicConfig::is_tiered(&partition.topic.configs) {
+            return Ok((Offset(0), None));
+        }
+        self.permissions().authorize(Permission::topic(Describe, &partition.topic.name))?;
+        let archive = self.node().views.view(partition.quorum).ok_or(mq_node::NO_LEADER)?.archive;
+        Ok((archive.evicted_below, archive.finals.last().map(|last| last.offsets().end)))
+    }
+
     /// Follows the leader's bounds for the next seconds, so that [`BrokerSession::known_bounds`] has them.
     pub fn watch_bounds(&self, partition: &ResolvedPartition) {
         self.node().watch_bounds(&self.caller, partition);

@@ -51,7 +51,7 @@ const OWN_CLEANER: &str =
 const OWN_COORDINATORS: &str = "Tunes Kafka's coordinators.";
 const OWN_PACE: &str = "Brokers pace all copies of replicas themselves (peer.catch_up_bytes_per_second).";
 const ONE_DIRECTORY: &str = "A broker has one data directory.";
-const NO_TIERS: &str = "Concerns tiered storage, which mq does not have.";
+const NO_TIERS: &str = "Concerns Kafka's tiered storage. mq's has the keys under [store].";
 
 /// The other configs that are stored and shown, and have no effect. The documentation of each says why.
 pub const KEPT: &[ConfigDef] = &[
@@ -200,7 +200,9 @@ pub const SHOWN: &[Shown] = &[
     show("offsets.topic.replication.factor", SHORT, COORDINATOR_REPLICAS, |of| {
         of.replica_count(COORDINATOR_REPLICAS_COUNT).to_string()
     }),
-    show("remote.log.storage.system.enable", BOOLEAN, "always false", |_| false.to_string()),
+    show("remote.log.storage.system.enable", BOOLEAN, "whether the cluster has used its store", |of| {
+        of.image.catalog.is_open().to_string()
+    }),
     show("socket.request.max.bytes", INT, "limits.request_bytes_max", |of| {
         of.settings.controller.request_bytes_max.to_string()
     }),

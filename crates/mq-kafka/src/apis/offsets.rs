@@ -9,7 +9,7 @@ use mq_kafka_wire::ErrorCode;
 use mq_kafka_wire::delete_records::{self as delete, DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
 use mq_kafka_wire::list_offsets::{self, ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use mq_kafka_wire::offset_for_leader_epoch::{self as epochs, EpochEndOffset, OffsetForLeaderTopicResult};
-use mq_types::Term;
+use mq_types::{Offset, Term};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -19,11 +19,13 @@ const LEADERS_WAIT: Duration = Duration::from_secs(2);
 /// After this time, ListOffsets answers with what it has found. Its client asks again for the rest.
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(10);
 
-// What a negative timestamp asks for. The others concern tiered storage, and find nothing.
+// What a negative timestamp asks for. Any other finds nothing.
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 const HIGHEST_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
+const LATEST_TIERED: i64 = -5;
+const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
 /// A leader epoch is a term, of which batches store the lower 32 bits too.
 pub(super) fn leader_epoch(term: Term) -> i32 {
@@ -62,7 +64,18 @@ async fn find(
 ) -> Result<Option<FoundRecord>> {
     let spec = match timestamp {
         LATEST => OffsetSpec::Latest,
-        EARLIEST | EARLIEST_LOCAL => OffsetSpec::Earliest,
+        EARLIEST => OffsetSpec::Earliest,
+        EARLIEST_LOCAL => match broker.tier_ends(&partition.clone()?)? {
+            (Offset(0), _) => OffsetSpec::Earliest,
+            (evicted_below, _) => OffsetSpec::Offset(evicted_below.as_i64()),
+        },
+        LATEST_TIERED | EARLIEST_PENDING_UPLOAD => {
+            let offset = broker
+                .tier_ends(&partition?)?
+                .1
+                .map(|end| Offset(end.0 - u64::from(timestamp == LATEST_TIERED)));
+            return Ok(offset.map(|offset| FoundRecord { offset, timestamp_ms: -1, leader_epoch: -1 }));
+        }
         HIGHEST_TIMESTAMP => return Ok(broker.find_highest_timestamp(&partition?).await?),
         0.. => return Ok(broker.find_timestamp(&partition?, timestamp).await?),
         _ => return partition.map(|_| None),
@@ -100,8 +113,11 @@ async fn end_of_epoch(broker: &BrokerSession, partition: FoundPartition, epoch: 
     if leader_epoch(end.term) <= epoch {
         return Ok(if leader_epoch(end.term) == epoch { high } else { -1 });
     }
+    // From the end, in growing steps: a consumer of the newest records must not depend on the store.
+    let mut step = 1_i64;
     while low < high {
-        let middle = low.midpoint(high);
+        let middle = low.midpoint(high).max(high - step);
+        step = step.saturating_mul(2);
         match broker.find_offset(&partition, OffsetSpec::Offset(middle)).await {
             Ok(found) if leader_epoch(found.term) > epoch => high = middle,
             Err(error) if error.reason() != mq_types::ErrorReason::OffsetOutOfRange => {

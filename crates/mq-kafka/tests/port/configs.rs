@@ -140,7 +140,7 @@ async fn invalid_values_and_promises_that_would_be_broken_are_refused() {
         &[(SET, "leader.replication.throttled.replicas", "*,0:1")],
         &[(SET, "min.compaction.lag.ms", "6"), (SET, "max.compaction.lag.ms", "5")],
         &[(SET, "min.insync.replicas", "3")],
-        &[(SET, "remote.storage.enable", "True")],
+        &[(SET, "remote.storage.enable", "True"), (SET, "cleanup.policy", "compact")],
         &[(SET, "unclean.leader.election.enable", "true")],
     ] {
         assert_eq!(alter(&mut client, ORDERS, changes).await, ErrorCode::INVALID_CONFIG, "{changes:?}");
