@@ -49,7 +49,7 @@ async fn create(session: &Session, name: Option<String>, no_wait: bool, dry_run:
         let status = session.client.describe_backups().await?;
         Ok(match status.backup.filter(|work| work.name == name) {
             _ if status.names.contains(&name) => Progress::Done(format!("took backup {name}")),
-            Some(work) => progress_of(&work, "uploaded", &format!("mqctl backup delete {name}")),
+            Some(work) => progress_of(&work, "uploading", &format!("mqctl backup delete {name}")),
             None => Progress::Failed(format!("backup {name} was deleted")),
         })
     };
@@ -120,8 +120,8 @@ async fn status(session: &Session) -> anyhow::Result<()> {
         ("last backup", status.last_backup_at_ms.map_or("none".to_owned(), ago)),
         ("to upload", size(status.waiting_bytes).to_string()),
     ];
-    lines.extend(status.backup.iter().map(|work| ("backup", work_text(work, "uploaded"))));
-    lines.extend(status.restore.iter().map(|work| ("restore", work_text(work, "restored"))));
+    lines.extend(status.backup.iter().map(|work| ("backup", work_text(work, "uploading"))));
+    lines.extend(status.restore.iter().map(|work| ("restore", work_text(work, "restoring"))));
     lines.extend(status.problems.iter().map(|problem| ("problem", problem.clone())));
     let lines = Vec::from_iter(lines.iter().map(|(name, text)| format!("{name:<13}{}", printable(text))));
     session.output.print(&json::Status::from(status), |_| lines.join("\n"))
@@ -158,7 +158,7 @@ async fn restore(session: &Session, args: Restore) -> anyhow::Result<()> {
         };
         Ok(match status.restore.filter(|work| work.name == restore_id) {
             _ if status.finished_restore_id == restore_id => Progress::Done(done.to_owned()),
-            Some(work) => progress_of(&work, "restored", "mqctl backup restore --cancel"),
+            Some(work) => progress_of(&work, "restoring", "mqctl backup restore --cancel"),
             None => Progress::Failed("the restore was cancelled".to_owned()),
         })
     };
@@ -213,8 +213,8 @@ pub(super) async fn store(session: &Session, Store::Claim { yes, change }: Store
 
 fn work_text(work: &v1::BackupWork, verb: &str) -> String {
     match (work.problem.as_str(), work.total_bytes) {
-        ("", 0) => "beginning".to_owned(),
-        ("", total_bytes) => format!("{verb} {} of {}", size(work.done_bytes), size(total_bytes)),
+        ("", 0) => verb.to_owned(),
+        ("", total_bytes) => format!("{verb}: {} of {}", size(work.done_bytes), size(total_bytes)),
         (problem, _) => format!("trying again after: {problem}"),
     }
 }
@@ -235,7 +235,7 @@ async fn follow(
     progress: impl AsyncFn() -> Result<Progress, ClientError>,
 ) -> anyhow::Result<()> {
     const GOES_ON: &str = "the cluster goes on by itself: see mqctl backup status";
-    let (mut left, answered_at) = ("beginning".to_owned(), std::cell::Cell::new(std::time::Instant::now()));
+    let (mut left, answered_at) = (String::new(), std::cell::Cell::new(std::time::Instant::now()));
     let patient = async || match progress().await {
         Err(error) if answered_at.get().elapsed() > Duration::from_secs(60) => {
             Ok(Progress::Failed(format!("{error}; {GOES_ON}")))

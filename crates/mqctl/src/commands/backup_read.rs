@@ -78,6 +78,30 @@ pub(super) async fn list(globals: &Globals, output: Output, store: DirectStore) 
     })
 }
 
+/// The backup, and the result for each of its objects.
+async fn begin_check(
+    globals: &Globals,
+    output: Output,
+    selector: v1::BackupSelector,
+    deep: bool,
+    store: DirectStore,
+) -> anyhow::Result<(v1::Backup, LocalBoxStream<'static, anyhow::Result<v1::VerifyBackupResponse>>)> {
+    if let Some(all) = read_store(store).await? {
+        let found = Selection::from(selector).choose(all, "")?;
+        let manifest = found.archive.manifest(&found.summary.backup).await?;
+        let results = mq_archive::verify(found.archive.clone(), manifest, deep);
+        return Ok(((&found).into(), results.map_ok(Into::into).err_into().boxed_local()));
+    }
+    let session = Session::open(globals, output).await?;
+    let request = v1::VerifyBackupRequest { selector: Some(selector), deep };
+    let mut check = session.call(session.client.verify_backup(request)).await?;
+    let backup =
+        check.next().await?.and_then(|first| first.backup).context("the broker has named no backup")?;
+    let results =
+        stream::try_unfold(check, async |mut check| Ok(check.next().await?.map(|next| (next, check))));
+    Ok((backup, results.boxed_local()))
+}
+
 pub(super) async fn verify(
     globals: &Globals,
     output: Output,
@@ -85,43 +109,7 @@ pub(super) async fn verify(
     deep: bool,
     store: DirectStore,
 ) -> anyhow::Result<Exit> {
-    let selector = v1::BackupSelector::from(which);
-    let (backup, mut results): (_, LocalBoxStream<anyhow::Result<v1::VerifyBackupResponse>>) =
-        match read_store(store).await? {
-            Some(all) => {
-                let found = Selection::from(selector).choose(all, "")?;
-                let manifest = found.archive.manifest(&found.summary.backup).await?;
-                (
-                    (&found).into(),
-                    mq_archive::verify(found.archive, manifest, deep)
-                        .map_ok(Into::into)
-                        .err_into()
-                        .boxed_local(),
-                )
-            }
-            None => {
-                let session = Session::open(globals, output).await?;
-                let mut check = session
-                    .call(
-                        session
-                            .client
-                            .verify_backup(v1::VerifyBackupRequest { selector: Some(selector), deep }),
-                    )
-                    .await?;
-                let backup = check
-                    .next()
-                    .await?
-                    .and_then(|first| first.backup)
-                    .context("the broker has named no backup")?;
-                (
-                    backup,
-                    stream::try_unfold(check, async |mut check| {
-                        Ok(check.next().await?.map(|next| (next, check)))
-                    })
-                    .boxed_local(),
-                )
-            }
-        };
+    let (backup, mut results) = begin_check(globals, output, which.into(), deep, store).await?;
     let (spinner, mut said_at) = (Spinner::on_terminal().filter(|_| !globals.quiet), Instant::now());
     let (mut checked_bytes, mut object_count, mut problems) = (0, 0_u64, Vec::new());
     while let Some(result) = results.try_next().await? {

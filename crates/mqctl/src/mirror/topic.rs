@@ -130,7 +130,10 @@ async fn create(
     let mut taken = BTreeMap::<String, String>::new();
     for config @ Config { key, value, is_own } in configs {
         let is_retention = RETENTION_CONFIGS.contains(&key.as_str());
-        if spoils_the_copy(config) {
+        // Tiering cannot be switched off again, so it is left to the operator.
+        if spoils_the_copy(config)
+            || (key == "remote.storage.enable" && value.trim().eq_ignore_ascii_case("true"))
+        {
             left_out.push(format!("{key}={value}"));
         } else if *is_own || is_retention || key == MAX_MESSAGE_BYTES {
             // The broker knows which keys and values it takes, whether it is newer or older than this program.
