@@ -1,5 +1,6 @@
 //! What makes every commit a release: stored data opens, programs keep working, and the manual is true.
 
+mod archive;
 mod baselines;
 mod fixtures;
 mod format_1;

@@ -7,6 +7,7 @@ pub mod cluster;
 pub mod file_system;
 pub mod fixture;
 pub mod ledger;
+pub mod minio;
 pub mod network;
 pub mod originals;
 pub mod process;

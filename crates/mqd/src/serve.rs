@@ -38,6 +38,11 @@ pub(crate) async fn run(flags: &Serve) -> anyhow::Result<()> {
 /// Finds the files that the configuration puts into the data directory.
 fn configured_files(config: &Config, flags: &Serve) -> Result<ConfiguredFiles, DataDirError> {
     let mut files = Vec::from_iter(flags.config.clone().map(|file| ("--config", file)));
+    for (key, url) in [("store.url", &config.store.url), ("store.restore_url", &config.store.restore_url)] {
+        if let Ok(mq_broker::StoreLocation::Directory(directory)) = url.parse() {
+            files.push((key, directory));
+        }
+    }
     let keys_file = if config.oidc.keys.contains("://") { "" } else { &config.oidc.keys };
     for (key, text) in [
         ("audit.file", config.audit.file.as_str()),

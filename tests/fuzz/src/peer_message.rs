@@ -180,6 +180,8 @@ impl Run {
                     found.clear();
                     continue;
                 }
+                // An install snapshot has said that the store has these records, and there is none here.
+                Err(ReadError::Evicted) => return,
                 read => read.expect("what readers may see can be read"),
             };
             assert!(read.next_offset > next, "nothing can be read at {next}");

@@ -35,7 +35,7 @@ fn a_record_whose_fields_contradict_each_other_is_not_decoded() {
     assert!(decodes(|_| ()));
     assert!(!decodes(|record| record.segments.clear()));
     assert!(!decodes(|record| record.start.prev_index = 3));
-    assert!(!decodes(|record| record.start.log_start = 9));
+    assert!(decodes(|record| record.start.log_start = 9), "a log that has evicted records");
     assert!(!decodes(|record| record.version = u64::MAX));
     assert!(!decodes(|record| record.segments[0].end = None));
     assert!(!decodes(|record| record.segments[1].number = 1));

@@ -11,7 +11,7 @@ use mq_types::{Index, Message, Term};
 #[test]
 fn an_impossible_install_snapshot_is_refused() {
     type Breaks = fn(&mut InstallSnapshot);
-    let breaks: [(&str, Breaks, ProtocolViolation); 9] = [
+    let breaks: [(&str, Breaks, ProtocolViolation); 8] = [
         (
             "at the beginning of time",
             |it| it.start.prev_index = Index(0),
@@ -21,11 +21,6 @@ fn an_impossible_install_snapshot_is_refused() {
         (
             "of a term yet to come",
             |it| it.start.prev_term = Term(99),
-            ProtocolViolation::InvalidInstallSnapshot,
-        ),
-        (
-            "kept before it begins",
-            |it| it.start.base_offset.0 += 1,
             ProtocolViolation::InvalidInstallSnapshot,
         ),
         (

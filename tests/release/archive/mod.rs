@@ -1,0 +1,55 @@
+//! Backups and tiered topics, with real brokers and real stores. They use the clients of the fixtures.
+
+mod faults;
+mod small_disks;
+mod stores;
+mod under_load;
+
+use crate::fixtures::brokers::{Brokers, wait_until};
+use std::path::{Path, PathBuf};
+
+/// Brokers with an administrator, small objects, an eager collector, and the store `dir/store`. None runs yet.
+fn brokers(dir: &Path, count: usize) -> Brokers {
+    let mut brokers = Brokers::new(dir, count);
+    brokers.add_administrator(dir);
+    brokers.set("MQ__STORE__URL", &dir.join("store").display());
+    brokers.set("MQ__STORE__OBJECT_BYTES", "1MiB");
+    brokers.set("MQ__STORE__COLLECT_INTERVAL", "1s");
+    brokers.set("MQ__RETENTION__INTERVAL", "1s");
+    brokers.set("MQ__LIMITS__DISK_BALLAST_BYTES", "1MiB");
+    brokers
+}
+
+/// Kills all brokers, and starts them with empty disks.
+fn replace_disks(brokers: &mut Brokers) {
+    (0..brokers.count()).for_each(|broker| brokers.kill(broker));
+    brokers.data_dirs().for_each(|dir| std::fs::remove_dir_all(dir).expect("the directory is ours"));
+    brokers.start(brokers.count());
+}
+
+fn restart(brokers: &mut Brokers) {
+    (0..brokers.count()).for_each(|broker| brokers.kill(broker));
+    brokers.start(brokers.count());
+}
+
+/// The files below `dir` whose paths have this text.
+pub(crate) fn files(dir: &Path, part: &str) -> Vec<PathBuf> {
+    let entries = dir.read_dir().into_iter().flatten().flatten().map(|entry| entry.path());
+    let mut all =
+        Vec::from_iter(entries.flat_map(|path| if path.is_dir() { files(&path, part) } else { vec![path] }));
+    all.retain(|path| path.to_string_lossy().contains(part));
+    all.sort();
+    all
+}
+
+#[track_caller]
+fn wait_for_finding(brokers: &Brokers, code: &str, is_wanted: bool) -> String {
+    let health = || String::from_utf8_lossy(&brokers.mqctl("cluster health").stdout).into_owned();
+    wait_until(health, |said| !said.is_empty() && said.contains(code) == is_wanted)
+}
+
+pub(crate) fn change(path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
+    let mut bytes = std::fs::read(path).expect("the file exists");
+    change(&mut bytes);
+    std::fs::write(path, bytes).expect("the file is writable");
+}

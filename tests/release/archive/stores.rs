@@ -1,0 +1,92 @@
+//! A directory and a bucket behave alike, and a bucket that refuses says why.
+
+use futures::{StreamExt, TryStreamExt, stream};
+use mq_store::Access;
+use mq_tests::minio::{KEY_ID, Minio, SECRET};
+use mq_tests::process::scratch;
+use mq_types::store::{StoreError, Stored};
+
+#[tokio::main]
+async fn check_contract(url: &str, access: &Access, many_count: usize) {
+    let store = mq_store::open(&url.parse().expect("it is valid"), access).expect("it has keys");
+    assert_eq!(store.list_top().await, Ok(Vec::new()));
+    for key in ["a/1/x", "a/10/x"] {
+        assert_eq!(store.put(key, vec!["one".into(), "two".into()]).await, Ok(()));
+    }
+    for (range, expected) in [(None, "onetwo"), (Some(2..4), "et"), (Some(4..99), "wo"), (Some(6..9), "")] {
+        assert_eq!(store.get("a/1/x", range).await, Ok(expected.into()));
+    }
+    assert_eq!(store.list("a/1").await, Ok(vec![Stored { key: "a/1/x".to_owned(), size_bytes: 6 }]));
+    assert_eq!(store.list_top().await, Ok(vec!["a".to_owned()]));
+    for _ in 0..2 {
+        assert_eq!(store.delete("a/1/x").await, Ok(()));
+        assert_eq!(store.get("a/1/x", None).await, Err(StoreError::Missing("a/1/x".to_owned())));
+    }
+    let puts =
+        stream::iter(0..many_count).map(|number| store.put(&format!("many/{number}"), vec!["x".into()]));
+    assert_eq!(puts.buffered(16).try_collect().await, Ok(()));
+    assert_eq!(store.list("many").await.map(|all| all.len()), Ok(many_count));
+}
+
+#[test]
+fn a_directory_keeps_the_contract() {
+    let dir = scratch();
+    check_contract(&format!("{}/store", dir.path().display()), &Access::default(), 20);
+}
+
+#[test]
+fn a_bucket_keeps_the_contract_beyond_one_page_of_a_list() {
+    let dir = scratch();
+    let Some(minio) = Minio::start(dir.path()) else { return };
+    check_contract(
+        &minio.url,
+        &Access { credentials_file: Some(minio.credentials_file.clone()), ..Access::default() },
+        1_010,
+    );
+}
+
+#[test]
+fn wrong_keys_and_a_wrong_bucket_are_refused_with_the_cause_and_without_secrets() {
+    let dir = scratch();
+    let Some(minio) = Minio::start(dir.path()) else { return };
+    let mut brokers = super::brokers(dir.path(), 1);
+    brokers.set("MQ__TELEMETRY__LEVEL", "debug");
+    for (bucket, id, secret, cause) in [
+        ("bucket", KEY_ID, &*format!("{SECRET}2"), "SignatureDoesNotMatch"),
+        ("bucket", "nobody", SECRET, "InvalidAccessKeyId"),
+        ("other", KEY_ID, SECRET, "NoSuchBucket"),
+    ] {
+        brokers.set("MQ__STORE__URL", &minio.url.replace("bucket", bucket));
+        brokers.set("AWS_ACCESS_KEY_ID", id);
+        brokers.set("AWS_SECRET_ACCESS_KEY", secret);
+        brokers.start(1);
+        let lines = ["backup create", "backup restore", "topic create t -c remote.storage.enable=true"];
+        let said = lines.map(|line| brokers.refused(line, cause)).concat() + &brokers.ok("backup status");
+        brokers.stop();
+        assert!(!(said + &brokers.log(0)).contains(SECRET));
+    }
+}
+
+#[test]
+fn a_bucket_needs_keys_and_its_url_may_have_none() {
+    let dir = scratch();
+    let access = Access { credentials_file: Some(dir.path().join("keys")), ..Access::default() };
+    let open = |keys: &str| {
+        std::fs::write(dir.path().join("keys"), keys).unwrap();
+        mq_store::open(&"s3://bucket?endpoint=http://127.0.0.1:1".parse().unwrap(), &access).err()
+    };
+    assert!(open("").unwrap().contains("there are no credentials"));
+    assert!(open(SECRET).unwrap().ends_with("line 1 is not NAME=VALUE"));
+    assert_eq!(
+        open("\u{feff}[default]\r\naws_access_key_id = a\r\nexport AWS_SECRET_ACCESS_KEY='b'\r\n"),
+        None
+    );
+    for url in [
+        "s3://id:{}@bucket",
+        "s3://bucket?secret_access_key={}",
+        "s3://bucket?endpoint=http://id:{}@host",
+        "s3:/{}",
+    ] {
+        assert!(!url.replace("{}", SECRET).parse::<mq_store::Location>().unwrap_err().contains(SECRET));
+    }
+}
