@@ -42,6 +42,7 @@ pub(super) fn run_all(runs: &mut Runs) {
 
     runs.target = format!("--local {}", data_dir.display());
     runs.ok(&["topic create last -p 1", &format!("produce last {LAST_VALUE}")]);
+    backups(runs, &data_dir);
     access(runs);
     drop(runtime);
     assert!(mqd.terminate().success(), "{}", mqd.log());
@@ -232,6 +233,28 @@ fn cluster(runs: &mut Runs, dir: &Path, kafka: &str) {
     runs.until("cluster health", &["/findings/0/since_ms"]);
     runs.until("explain partition t/0", &["/findings/0/since_ms"]);
     runs.until("cluster remove 3 --dry-run", &["/moves/0"]);
+}
+
+/// Objects that are corrupt keep a restore under way, and then a store that takes no manifest keeps a backup so.
+fn backups(runs: &mut Runs, data_dir: &Path) {
+    runs.ok(&[
+        "backup create --name one",
+        "backup enable",
+        "backup disable",
+        "backup list",
+        "store claim --yes",
+    ]);
+    let status = runs.until("backup status", &["/last_backup_at_ms"]);
+    let archive = data_dir.join("archive").join(status["archive_id"].as_str().expect("it is text"));
+    for path in crate::archive::files(&archive, "/logs/") {
+        crate::archive::change(&path, |bytes| bytes[0] ^= 1);
+    }
+    runs.exits(1, "backup verify --deep");
+    runs.ok(&["backup restore --topic t --as copy --no-wait", "backup status", "backup restore --cancel"]);
+    std::fs::remove_dir_all(archive.join("backups"))
+        .and_then(|()| std::fs::write(archive.join("backups"), ""))
+        .expect("the directory is writable");
+    runs.ok(&["backup create --name two --no-wait", "backup status", "backup delete two --yes"]);
 }
 
 fn access(runs: &mut Runs) {
