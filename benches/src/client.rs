@@ -58,8 +58,8 @@ async fn perform(task: Task) -> Result<Sample> {
         }
         Task::Produce { server, load } => produce::run(&[server], &load).await,
         Task::ProduceToCluster { servers, load } => produce::run(&servers, &load).await,
-        Task::OpenLoop { server, topic, per_second, requests } => {
-            open_loop::run(server, &topic, per_second, requests).await
+        Task::OpenLoop { server, topic, per_second, requests, records } => {
+            open_loop::run(server, &topic, per_second, requests, records).await
         }
         Task::Fetch { server, topic, form, connections, records, batches, passes } => {
             let plan = fetch::Plan { topic, form, records, batches, passes };

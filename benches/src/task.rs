@@ -93,16 +93,18 @@ pub enum Task {
         /// The load.
         load: Load,
     },
-    /// Produces single records to partition 0 at a fixed rate, even if the server stalls.
+    /// Produces to partition 0 at a fixed rate, even if the server stalls.
     OpenLoop {
         /// The broker, or the server that stores nothing.
         server: SocketAddr,
         /// The topic.
         topic: String,
-        /// Records per second.
+        /// Requests per second.
         per_second: u32,
-        /// The number of records.
+        /// The number of requests.
         requests: u32,
+        /// The number of records in each.
+        records: u32,
     },
     /// Reads whole partitions, one with each connection.
     Fetch {

@@ -257,7 +257,7 @@ impl Testbed {
             Work::OpenLoop { per_second } => {
                 let requests = (u64::from(per_second) * u64::from(open_loop_ms)).div_ceil(1_000);
                 let requests = u32::try_from(requests).expect("a round takes seconds");
-                Task::OpenLoop { server, topic, per_second, requests }
+                Task::OpenLoop { server, topic, per_second, requests, records: 1 }
             }
         }
     }

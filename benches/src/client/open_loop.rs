@@ -1,4 +1,4 @@
-//! Sends single records at a fixed rate, even if the server stalls. The latency of a record counts from the time at
+//! Sends batches at a fixed rate, even if the server stalls. The latency of a record counts from the time at
 //! which it was due.
 
 use super::connect;
@@ -20,8 +20,14 @@ const WAITING_MAX_COUNT: usize = 1024;
 /// How late the kernel may wake the pacer to save power. The default is 50 µs.
 const TIMER_SLACK_NS: NonZeroU64 = NonZeroU64::MIN;
 
-pub(super) async fn run(server: SocketAddr, topic: &str, per_second: u32, requests: u32) -> Result<Sample> {
-    let request = payload::request(topic, 0, Form::Batch, 1)?;
+pub(super) async fn run(
+    server: SocketAddr,
+    topic: &str,
+    per_second: u32,
+    requests: u32,
+    records: u32,
+) -> Result<Sample> {
+    let request = payload::request(topic, 0, Form::Batch, records)?;
     let (sender, receiver) = mpsc::channel(WAITING_MAX_COUNT);
     let mut client = ProducerServiceClient::new(connect(server).await?);
     let mut answers = client.produce_stream(ReceiverStream::new(receiver)).await?.into_inner();
@@ -37,14 +43,14 @@ pub(super) async fn run(server: SocketAddr, topic: &str, per_second: u32, reques
         let partitions = answer.response.as_ref().map_or(&[][..], |response| &response.partitions);
         let good = matches!(partitions, [done] if done.error.is_none()
             && done.durability() == v1::Durability::MajorityFsync
-            && done.base_offset == i64::from(number));
-        ensure!(good && answer.error.is_none(), "record {number} was answered with {answer:?}");
+            && done.base_offset == i64::from(number * records));
+        ensure!(good && answer.error.is_none(), "request {number} was answered with {answer:?}");
     }
     let seconds = began.elapsed().as_secs_f64();
     pacer.join().expect("the pacer does not panic");
-    let records = u64::from(requests);
+    let records = u64::from(requests * records);
     let bytes = records * RECORD_BYTES as u64;
-    Ok(Sample { seconds, records, bytes, messages: records, latency: latencies.summary() })
+    Ok(Sample { seconds, records, bytes, messages: requests.into(), latency: latencies.summary() })
 }
 
 /// Sends each request when it is due. This needs its own thread, because the timers of tokio have a resolution of 1 ms.
