@@ -32,6 +32,8 @@ pages! {
     rocketmq: "docs/use/rocketmq.md" needs NOTHING,
     zeromq: "docs/use/zeromq.md" needs NOTHING,
     halves: "docs/use/halves.md" needs A_BROKER,
+    tiering: "docs/use/tiering.md" needs A_BROKER,
+    backups: "docs/operate/backups.md" needs NOTHING,
     install: "docs/operate/install.md" needs NOTHING,
     configure: "docs/operate/configure.md" needs NOTHING,
     cluster: "docs/operate/cluster.md" needs NOTHING,
