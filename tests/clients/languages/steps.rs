@@ -198,6 +198,7 @@ fn reflect(driver: &mut Driver) {
     let expected = [
         "Access",
         "Admin",
+        "Backup",
         "Cluster",
         "Consumer",
         "Exchange",

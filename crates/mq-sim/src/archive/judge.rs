@@ -43,9 +43,12 @@ pub(crate) struct ArchiveJudge {
     began: BTreeMap<u64, u64>,
     /// The keys and sizes of the objects that each kept backup lists.
     kept: BTreeMap<u64, Vec<(String, u64)>>,
-    /// The offsets and batches of the partitions of each topic whose restore was asked for.
-    restored: BTreeMap<TopicId, Vec<(Range<Offset>, Vec<Batch>)>>,
+    /// The partitions of each topic whose restore was asked for.
+    restored: BTreeMap<TopicId, Vec<Contents>>,
 }
+
+/// The offsets and batches of a partition.
+type Contents = (Range<Offset>, Vec<Batch>);
 
 impl ArchiveJudge {
     pub(super) fn new(objects: Objects) -> ArchiveJudge {

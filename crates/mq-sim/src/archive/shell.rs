@@ -113,7 +113,11 @@ impl Shell {
     pub(crate) fn wake(&mut self, wake: Wake) {
         match wake {
             Wake::Timer(reply) => _ = reply.send(()),
-            Wake::Call(call, outcome) => drop(self.calls.remove(&call).map(|reply| reply.send(outcome))),
+            Wake::Call(call, outcome) => {
+                if let Some(reply) = self.calls.remove(&call) {
+                    _ = reply.send(outcome);
+                }
+            }
             Wake::Store(reply, outcome) => {
                 let shows_clone = outcome.iter().flat_map(|it| &it.listed).any(|it| it.key == FOREIGN_CLAIM);
                 self.has_seen_clone |= reply.send(outcome).is_ok() && shows_clone;

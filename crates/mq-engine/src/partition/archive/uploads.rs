@@ -220,11 +220,11 @@ impl Partition {
             return;
         };
         assert!(uploader.phase == Phase::Uploading, "each upload has one result");
-        uploader.problem = outcome.as_ref().err().map(|problem| problem.as_str().into());
         match outcome {
             Ok(object) => uploader.phase = Phase::Proposing(Change::Add(Listed { object, log_start: 0 })),
             Err(_) => uploader.end_upload(), // the object may still appear, so its name is spent
         }
+        uploader.problem = outcome.err().map(Into::into);
     }
 
     /// Adds the change of the list to the entries of this turn.
