@@ -84,6 +84,20 @@ impl ObjectList {
         Offset(later.iter().fold(offset.0, extend))
     }
 
+    /// The final objects of a list that has lost some, given those that were `found` in the store.
+    ///
+    /// For what the log still has, the store may have objects from before an operator's cut. So there the objects count that
+    /// the log has added. They must stay, since another replica may have evicted more than this one.
+    pub(crate) fn completed_by(&self, mut found: Vec<Object>, evicted_below: Offset) -> Vec<Object> {
+        let local =
+            &self.finals[self.finals.partition_point(|object| object.end_offset <= evicted_below.0)..];
+        let known = local.chunk_by(|object, next| object.end_offset == next.base_offset).next_back();
+        let known = known.unwrap_or_default();
+        Object::truncate(&mut found, known.first().map_or(evicted_below, |first| Offset(first.base_offset)));
+        found.extend(known);
+        found
+    }
+
     /// Applies an entry of this term.
     pub(crate) fn apply(&mut self, change: &Change, term: Term) {
         self.is_unsaved = true;
@@ -164,5 +178,29 @@ impl ObjectList {
             was_replaced,
             is_unsaved: false,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn objects(ranges: &[(u64, u64)]) -> Vec<Object> {
+        let object = |&(base_offset, end_offset)| Object { base_offset, end_offset, ..Object::default() };
+        ranges.iter().map(object).collect()
+    }
+
+    #[test]
+    fn a_rebuilt_list_keeps_what_only_other_replicas_have_evicted() {
+        let found = objects(&[(0, 10), (10, 20), (20, 30), (30, 40), (40, 50)]);
+        for (known, expected) in [
+            (&[][..], &[(0, 10), (10, 15)][..]),
+            (&[(0, 10)], &[(0, 10), (10, 15)]),
+            (&[(10, 20), (20, 25)], &[(0, 10), (10, 20), (20, 25)]),
+            (&[(10, 20), (30, 40)], &[(0, 10), (10, 20), (20, 30), (30, 40)]),
+        ] {
+            let list = ObjectList { finals: objects(known).into(), ..ObjectList::default() };
+            assert_eq!(list.completed_by(found.clone(), Offset(15)), objects(expected), "{known:?}");
+        }
     }
 }

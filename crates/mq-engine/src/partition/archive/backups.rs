@@ -68,13 +68,10 @@ impl Partition {
             }
             Request::Save(backup) => return self.save(backup, segments, turn).map(Some),
             Request::Release(backup) => drop(self.archive.hold.take_if(|hold| hold.backup <= backup)),
-            Request::Relist(mut found) if self.is_list_lost() => {
-                // What the log still has is uploaded again.
-                found.objects.retain(|it| {
-                    it.end_offset > self.log_start.0 && it.base_offset < self.evicted_below(segments).0
-                });
-                crate::archive::Object::truncate(&mut found.objects, self.evicted_below(segments));
-                self.uploader().replace_list(found.objects);
+            Request::Relist(found) if self.is_list_lost() => {
+                let mut finals = self.archive.list.completed_by(found.objects, self.evicted_below(segments));
+                finals.retain(|object| object.end_offset > self.log_start.0);
+                self.uploader().replace_list(finals);
             }
             Request::Relist(_) => {}
             Request::Distrust(name) => {
