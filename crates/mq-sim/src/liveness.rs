@@ -83,7 +83,8 @@ pub(crate) fn check(world: &mut World) -> Result<(), String> {
         })?;
     }
     // While a leader appends, its followers are an entry behind, and only chance would show them equal.
-    let until_us = world.context.now_us() + REST_US_MAX;
+    // With an archive, tombstones wait for an upload, and the smaller log may be uploaded again. Each takes a pass.
+    let until_us = world.context.now_us() + REST_US_MAX * if world.context.archive.is_some() { 3 } else { 1 };
     wait(world, until_us, "idle partitions keep writing", partitions_are_at_rest)?;
     let until_us = world.context.now_us() + EQUAL_US_MAX;
     wait(world, until_us, "replicas do not converge", |world| {

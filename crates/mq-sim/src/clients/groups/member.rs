@@ -33,6 +33,9 @@ pub(super) struct Member {
     pub(super) session: MemberId,
     /// Joins that may still arrive. They would fence a later session with the same id.
     joins_in_flight: u32,
+    /// The latest epoch that a copy of the join was given. The member may have expired between two copies, and then an
+    /// earlier epoch is refused at once.
+    joined_epoch: i32,
     /// The member's id and profile, and the subscription that its client has chosen last.
     join: Heartbeat,
     membership: Membership,
@@ -186,6 +189,7 @@ impl Clients {
             group,
             session: MemberId(session),
             joins_in_flight: 0,
+            joined_epoch: 0,
             membership: Membership::new(join.clone()),
             join,
             awaited: None,
@@ -308,6 +312,9 @@ impl Clients {
             Ok(Reply::Heartbeat(reply)) => {
                 let (epoch, assignment) = (reply.epoch, reply.assignment.as_ref().map(to_history));
                 record(member.group, GroupFact::HeartbeatAnswered { call, epoch, assignment }, context);
+                if sent.is_join {
+                    member.joined_epoch = member.joined_epoch.max(epoch);
+                }
                 if member.awaited.take_if(|awaited| awaited.made_us == sent.made_us).is_none() {
                     return;
                 }
@@ -329,7 +336,8 @@ impl Clients {
                 // A broker's clock may be a tenth too fast. A rival may replace a static member when its lease has
                 // ended.
                 let percent = if member.membership.is_static() { 66 } else { 90 };
-                let timeout_us = member.timeout_us() * percent / 100;
+                let may_have_expired = member.membership.epoch() < member.joined_epoch;
+                let timeout_us = if may_have_expired { 0 } else { member.timeout_us() * percent / 100 };
                 record(
                     member.group,
                     GroupFact::Expelled { member: member.session, coordinator, timeout_us },
