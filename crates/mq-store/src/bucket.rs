@@ -80,7 +80,7 @@ impl Bucket {
             size_bytes.map_or(Duration::MAX, |bytes| TIMEOUT + TIMEOUT_PER_MIB * (bytes >> 20) as u32);
         let work = work(objects, Path::from(key.as_str()));
         threads::run(async move {
-            let failed = |why: &str| StoreError::Failed(format!("store {url}: {why}"));
+            let failed = |why: &str| StoreError::Failed(format!("{url}: {why}"));
             let done = tokio::time::timeout(timeout, work)
                 .await
                 .map_err(|_| failed("there was no answer in time"))?;

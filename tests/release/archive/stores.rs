@@ -5,6 +5,8 @@ use mq_store::Access;
 use mq_tests::minio::{KEY_ID, Minio, SECRET};
 use mq_tests::process::scratch;
 use mq_types::store::{StoreError, Stored};
+use std::io::{BufRead, BufReader, Write};
+use std::net::{SocketAddr, TcpListener};
 
 #[tokio::main]
 async fn check_contract(url: &str, access: &Access, many_count: usize) {
@@ -89,4 +91,31 @@ fn a_bucket_needs_keys_and_its_url_may_have_none() {
     ] {
         assert!(!url.replace("{}", SECRET).parse::<mq_store::Location>().unwrap_err().contains(SECRET));
     }
+}
+
+/// A server that answers so many requests as S3 does when it throttles, and the next one with an object.
+fn throttling_server(refusals_count: usize) -> SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
+    let address = listener.local_addr().expect("it is bound");
+    let refusal = ("503 Slow Down", "<Error><Code>SlowDown</Code><Message>Wait.</Message></Error>");
+    let answers = std::iter::repeat_n(refusal, refusals_count).chain([("200 OK", "object")]);
+    std::thread::spawn(move || {
+        for ((status, body), mut stream) in answers.zip(listener.incoming().map_while(Result::ok)) {
+            BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
+            let headers = format!("Connection: close\r\nETag: \"1\"\r\nContent-Length: {}", body.len());
+            write!(stream, "HTTP/1.1 {status}\r\n{headers}\r\n\r\n{body}").expect("the client waits");
+        }
+    });
+    address
+}
+
+#[tokio::test]
+async fn throttled_requests_are_repeated_and_then_fail_with_the_cause() {
+    let (dir, url) = (scratch(), format!("s3://bucket/mq?endpoint=http://{}", throttling_server(6)));
+    let keys = dir.path().join("keys");
+    std::fs::write(&keys, format!("AWS_ACCESS_KEY_ID={KEY_ID}\nAWS_SECRET_ACCESS_KEY={SECRET}")).unwrap();
+    let access = Access { credentials_file: Some(keys), ..Access::default() };
+    let store = mq_store::open(&url.parse().unwrap(), &access).unwrap();
+    assert_eq!(store.get("a", None).await, Err(StoreError::Failed(format!("{url}: SlowDown: Wait."))));
+    assert_eq!(store.get("a", None).await, Ok("object".into()));
 }
