@@ -183,7 +183,7 @@ impl<F: DiskFile> SegmentCopy<F> {
         // Replicas may differ in times: the entries of a gap all have that of its last one. Times must not fall within
         // a segment, so they are moved between those of the neighbours; the output sees to the lower bound.
         header.appended_at_ms = header.appended_at_ms.min(end.appended_at_ms_max);
-        if header.is_emptied() {
+        if matches!(&entry.body, Body::Data(batch) if batch.is_emptied()) {
             self.output.push_gap(&header, Gap::of_entry(header.span));
         } else {
             self.output.push_entry(&header, entry.body);

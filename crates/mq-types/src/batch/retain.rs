@@ -25,6 +25,11 @@ impl Batch {
         self.record_count() == 0 && self.base_timestamp_ms() == PADDING_TIMESTAMP
     }
 
+    /// Whether this stands for a batch whose records and producer are gone.
+    pub fn is_emptied(&self) -> bool {
+        self.record_count() == 0 && !self.is_padding()
+    }
+
     fn without_records(base_offset: Offset, span: u32, leader_epoch: Term, base_timestamp: i64) -> Batch {
         let mut rest = Vec::with_capacity(HEADER_BYTES - PREFIX_BYTES);
         rest.put_u16(0); // attributes

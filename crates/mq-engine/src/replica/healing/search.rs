@@ -139,8 +139,7 @@ impl Replica {
         if !fits(&entries, hole, member.term_history()) {
             return Err(EntryRefusal::Unreadable);
         }
-        let is_emptied =
-            |entry: &Entry| matches!(&entry.body, Body::Data(batch) if batch.record_count() == 0);
+        let is_emptied = |entry: &Entry| matches!(&entry.body, Body::Data(batch) if batch.is_emptied());
         let has_emptied = entries.iter().any(is_emptied);
         if clean_end < self.clean_end_min(hole) || (has_emptied && self.lacks_state()) {
             return Err(EntryRefusal::NotYet);

@@ -147,7 +147,7 @@ impl Rebuild {
             State::Partition(partition) => {
                 // Compaction and healing leave stand-ins for entries whose records are gone. A real no-op begins a term.
                 let is_stand_in = match &entry.body {
-                    Body::Data(batch) => batch.record_count() == 0 && !batch.is_padding(),
+                    Body::Data(batch) => batch.is_emptied(),
                     Body::NoOp => entry.term == partition.state_term(),
                     _ => false,
                 };
