@@ -5,7 +5,7 @@
 
 use crate::Effect;
 use crate::archive::{Change, ListChange, Listed, OBJECTS_COUNT_MAX, Object, ObjectName, Objects, Upload};
-use crate::controller::{ArchiveAction, ClusterCommand, Command};
+use crate::controller::{ArchiveAction, ClusterCommand, Command, ReportedHealth};
 use crate::partition::{Control, Partition, TopicState};
 use crate::replica::{EntryBuilder, ReplicaStatus};
 use crate::segments::Segments;
@@ -23,6 +23,9 @@ const WANTED_MS: u64 = 30_000;
 /// How often a leader without its list asks the controller for it, in ms.
 const RELIST_INTERVAL_MS: u64 = 10_000;
 
+/// The first pause between two early uploads for a damaged replica, in ms.
+const EARLY_PAUSE_MS_MIN: u64 = 1_000;
+
 /// The uploads of one leader in one term.
 #[derive(Default)]
 pub(super) struct Uploader {
@@ -34,6 +37,7 @@ pub(super) struct Uploader {
     next_relist_ms: u64,
     /// Listed objects that are missing or corrupt.
     distrusted: Vec<Object>,
+    early: EarlyUploads,
     pub(super) waiting_bytes: u64,
     pub(super) problem: Option<Arc<str>>,
 }
@@ -87,6 +91,29 @@ impl Uploader {
     }
 }
 
+/// A damaged replica whose peers have evicted the entries that it lacks must evict its whole segment, so the leader uploads
+/// before its own segment is full. The pauses double, so that lasting damage makes few small objects.
+#[derive(Default)]
+struct EarlyUploads {
+    /// Final objects are due up to this offset.
+    end: Offset,
+    /// On the monotonic clock.
+    next_ms: u64,
+    pause_ms: u64,
+}
+
+impl EarlyUploads {
+    fn update(&mut self, last_stable: Offset, status: &ReplicaStatus, turn: &Turn) {
+        let mut replicas = turn.image.assignment(status.quorum).into_iter().flat_map(|it| &it.replicas);
+        if !replicas.any(|info| info.health == ReportedHealth::Damaged) {
+            *self = EarlyUploads::default();
+        } else if last_stable > self.end && turn.now.monotonic_ms >= self.next_ms {
+            let pause_ms = EARLY_PAUSE_MS_MIN.max(2 * self.pause_ms);
+            *self = EarlyUploads { end: last_stable, next_ms: turn.now.monotonic_ms + pause_ms, pause_ms };
+        }
+    }
+}
+
 /// What a leader does next.
 enum Plan {
     Rest,
@@ -133,6 +160,9 @@ impl Partition {
                 .distrusted
                 .retain(|bad| is_local(bad) && self.archive.list.objects().any(|listed| listed == bad));
             let is_wanted = is_steady || turn.now.monotonic_ms < uploader.wanted_until_ms;
+            if topic.config.evicts() {
+                uploader.early.update(self.last_stable(), status, turn);
+            }
             if uploader.phase == Phase::Idle {
                 let plan = match uploader.distrusted.first() {
                     _ if self.is_list_lost() && topic.config.tiering.is_some() => {
@@ -141,7 +171,9 @@ impl Partition {
                     _ if self.is_list_lost() => Plan::Clear,
                     Some(object) if topic.config.tiering.is_some() => Plan::Again(*object),
                     Some(_) => Plan::Clear,
-                    None => self.plan_next(topic, is_wanted, expired_below, segments, turn),
+                    None => {
+                        self.plan_next(topic, is_wanted, uploader.early.end, expired_below, segments, turn)
+                    }
                 };
                 self.carry_out(&plan, &mut uploader, status, turn);
             }
@@ -153,6 +185,7 @@ impl Partition {
         &self,
         topic: &TopicState,
         is_wanted: bool,
+        early_end: Offset,
         expired_below: Offset,
         segments: &Segments,
         turn: &Turn,
@@ -182,6 +215,7 @@ impl Partition {
             || segments.sealed_end_after(unlisted.start).is_some_and(|end| end <= unlisted.end);
         let is_due = segments.bytes_within(&unlisted) >= object_bytes
             || holds_tombstones
+            || unlisted.start < early_end
             || list.partials.len() >= PARTIALS_COUNT_MAX
             || (topic.config.evicts() && (turn.admission.disk_full || covers_segment()));
         let uncovered = list.end().max(unlisted.start)..self.cut_to_upload().unwrap_or_default();
