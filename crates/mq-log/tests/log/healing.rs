@@ -196,6 +196,18 @@ fn emptied_entries_of_a_compacted_peer_become_a_gap_which_the_next_pass_copies()
 }
 
 #[test]
+fn the_padding_of_a_restored_log_does_not_become_a_gap() {
+    let mut log = SizedLog::mixed();
+    log.damage_frame(8);
+    let entry = &mut log.model.entries[6];
+    let mut padding = Batch::padding(entry.base_offset, entry.body.span());
+    padding.stamp(entry.base_offset, entry.term);
+    entry.body = Body::Data(padding);
+    assert_eq!(log.heal(SECOND).supplied, [8]);
+    assert_eq!(log.entries_between(8, 9).expect("it can be read"), log.model.entries[6..7]);
+}
+
+#[test]
 fn entries_that_do_not_fit_or_none_at_all_end_the_pass_and_change_nothing() {
     let log = SizedLog::mixed();
     log.damage_frame(8);
