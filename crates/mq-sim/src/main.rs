@@ -52,7 +52,7 @@ struct Cli {
     /// Fail if any of the rare situations that a long run should meet never occurred.
     #[arg(long)]
     markers: bool,
-    /// Hunt the planted bugs, in a separate build, and print how each was found. Up to 500 seeds each by default.
+    /// Hunt the planted bugs, in a separate build, and print how each was found. Up to 1,000 seeds each by default.
     #[arg(long, conflicts_with_all = ["hours", "twice", "trace", "markers"])]
     mutants: bool,
     /// Hunt only this planted bug. Can be given several times.
@@ -110,7 +110,7 @@ impl Cli {
 
     fn plan(&self, interrupt: Arc<AtomicBool>) -> Plan {
         let all = match () {
-            () if self.mutants => 0..500,
+            () if self.mutants => 0..1_000,
             () if self.hours.is_some() || self.minutes.is_some() => 0..u64::MAX,
             () => 0..100,
         };

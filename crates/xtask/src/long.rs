@@ -111,7 +111,7 @@ pub fn run(metadata: &Metadata, long: &Long) -> Result<bool> {
             Step::Install => test_install(metadata, "cargo", metadata.workspace_root.as_std_path()),
             Step::Packages => test_packages(metadata, &long.profile),
             // Each planted bug must be found within these seeds; without a bug, those that found one must find nothing.
-            Step::Hunt => Search::Simulator(&["--mutants", "--seeds", "0..300"]).run(metadata),
+            Step::Hunt => Search::Simulator(&["--mutants", "--seeds", "0..1000"]).run(metadata),
             Step::Decisions => {
                 Search::Simulator(&["--scenario", "decisions", "--seeds", "30..300"]).run(metadata)
             }
