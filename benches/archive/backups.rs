@@ -1,4 +1,4 @@
-//! What backups cost: bytes that are uploaded twice, and the time for which transactions cannot commit.
+//! The cost of backups: bytes that are uploaded twice, and the time for which transactions cannot commit.
 
 use crate::rig::{MB, Rig};
 use anyhow::{Context, Result};

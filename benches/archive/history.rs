@@ -10,7 +10,7 @@ use mq_types::store::Stored;
 use std::time::Instant;
 
 const CREATE: &str = "topic create long -p 1 -r 1 -c remote.storage.enable=true";
-/// What stays on the disk: between one and two of these, as the segments have this size too.
+/// The disk keeps between one and two times this size, as the segments have this size too.
 const TAIL_BYTES: u64 = 64 << 20;
 const RATE_RATIO_MIN: f64 = 0.7;
 const BYTES_RATIO_MAX: f64 = 1.1;

@@ -1,4 +1,4 @@
-//! What uploads, and a store that hangs, cost a producer at a quarter of the disk's limit.
+//! A producer at a quarter of the disk's limit, beside uploads and beside a store that hangs.
 
 use crate::rig::{BATCH_RECORDS, MB, Rig, mb_per_second};
 use anyhow::Result;

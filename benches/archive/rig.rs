@@ -1,10 +1,10 @@
 //! Brokers with a store, and a client process.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use mq_benches::bench::{CLIENT, Run};
-use mq_benches::cluster::{Cluster, retry};
+use mq_benches::cluster::Cluster;
 use mq_benches::helper::Helper;
-use mq_benches::task::{Call, Form, Load, Sample, Task};
+use mq_benches::task::{Load, Sample, Task};
 use mq_store::Access;
 use mq_tests::minio::Minio;
 use mq_types::store::Store;
@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 /// With their 1 KiB, these records make a batch of a quarter MiB.
 pub(crate) const BATCH_RECORDS: u32 = 256;
+const WINDOW_REQUESTS: u32 = 16;
 pub(crate) const MB: f64 = 1e6;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -74,14 +75,7 @@ impl Rig {
             .brokers
             .iter_mut()
             .try_for_each(|broker| broker.kill().and_then(|()| broker.start_again()))?;
-        retry(|| {
-            self.cluster
-                .brokers
-                .iter()
-                .all(mq_benches::mqd::Mqd::is_ready)
-                .then_some(())
-                .context("a broker is not ready")
-        })
+        self.cluster.wait_until_ready()
     }
 
     /// Runs `mqctl`, and returns its JSON.
@@ -99,19 +93,7 @@ impl Rig {
 
     /// Produces this many batches to partition 0, as fast as possible.
     pub(crate) fn fill(&mut self, topic: &str, requests: u32) -> Result<Sample> {
-        let load = Load {
-            topic: topic.to_owned(),
-            partitions: 1,
-            round_robin: true,
-            idempotent: false,
-            form: Form::Batch,
-            call: Call::Stream,
-            clients: 1,
-            connections: 1,
-            requests,
-            records: BATCH_RECORDS,
-            window_requests: 16,
-        };
+        let load = Load::one_stream(topic, 1, requests, BATCH_RECORDS, WINDOW_REQUESTS);
         self.client.call(&Task::Produce { server: self.cluster.brokers[0].grpc, load })
     }
 

@@ -12,7 +12,7 @@ use mq_benches::meter::{self, Meter, Usage};
 use mq_benches::mqd::Mqd;
 use mq_benches::payload;
 use mq_benches::report::{Entry, Row, Target};
-use mq_benches::task::{Call, Form, Load, Sample, Task};
+use mq_benches::task::{Load, Sample, Task};
 use mq_benches::testbed::WINDOW_BYTES;
 use std::time::Duration;
 use tempfile::TempDir;
@@ -159,19 +159,9 @@ impl Setup {
         requests: u32,
     ) -> Result<(f64, Usage)> {
         bench::quiesce(self.dir.path())?;
-        let load = Load {
-            topic: topic.to_owned(),
-            partitions,
-            round_robin: true,
-            idempotent: false,
-            form: Form::Batch,
-            call: Call::Stream,
-            clients: 1,
-            connections: 1,
-            requests,
-            records: payload::records_in(batch_bytes),
-            window_requests: (WINDOW_BYTES / batch_bytes) as u32,
-        };
+        let window_requests = (WINDOW_BYTES / batch_bytes) as u32;
+        let load =
+            Load::one_stream(topic, partitions, requests, payload::records_in(batch_bytes), window_requests);
         let meter = Meter::start(&[self.client.id(), self.mqd.id()])?;
         let sample: Sample = self.client.call(&Task::Produce { server: self.mqd.grpc, load })?;
         Ok((sample.bytes as f64 / 1e6 / sample.seconds, meter.stop()?))

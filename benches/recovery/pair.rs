@@ -8,7 +8,7 @@ use mq_benches::helper::Helper;
 use mq_benches::meter::{self, Meter, Usage};
 use mq_benches::mqd::Mqd;
 use mq_benches::payload::{self, RECORD_BYTES};
-use mq_benches::task::{Call, Form, Load, Sample, Task};
+use mq_benches::task::{Form, Load, Sample, Task};
 use mq_benches::testbed::WINDOW_BYTES;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -176,19 +176,8 @@ fn requests(mb: u64) -> u32 {
 }
 
 fn produce(server: std::net::SocketAddr, mb: u64) -> Task {
-    let load = Load {
-        topic: TOPIC.to_owned(),
-        partitions: 1,
-        round_robin: true, // the log may hold something already
-        idempotent: false,
-        form: Form::Batch,
-        call: Call::Stream,
-        clients: 1,
-        connections: 1,
-        requests: requests(mb),
-        records: payload::records_in(BATCH_BYTES),
-        window_requests: (WINDOW_BYTES / BATCH_BYTES) as u32,
-    };
+    let window_requests = (WINDOW_BYTES / BATCH_BYTES) as u32;
+    let load = Load::one_stream(TOPIC, 1, requests(mb), payload::records_in(BATCH_BYTES), window_requests);
     Task::Produce { server, load }
 }
 

@@ -103,7 +103,8 @@ impl Cluster {
         })
     }
 
-    fn wait_until_ready(&self) -> Result<()> {
+    /// Waits until all brokers serve.
+    pub fn wait_until_ready(&self) -> Result<()> {
         retry(|| self.brokers.iter().all(Mqd::is_ready).then_some(()).context("a broker is not ready"))
     }
 

@@ -51,6 +51,31 @@ pub struct Load {
     pub window_requests: u32,
 }
 
+impl Load {
+    /// One client streams batches to all partitions in turn. Their logs may hold something already.
+    pub fn one_stream(
+        topic: &str,
+        partitions: u32,
+        requests: u32,
+        records: u32,
+        window_requests: u32,
+    ) -> Load {
+        Load {
+            topic: topic.to_owned(),
+            partitions,
+            round_robin: true,
+            idempotent: false,
+            form: Form::Batch,
+            call: Call::Stream,
+            clients: 1,
+            connections: 1,
+            requests,
+            records,
+            window_requests,
+        }
+    }
+}
+
 /// How plain files are prepared before the measured writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Space {
