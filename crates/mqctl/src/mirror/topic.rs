@@ -103,11 +103,13 @@ fn tombstone_retention_ms(configs: &[Config], copy: &v1::Topic) -> Option<i64> {
     value(CLEANUP_POLICY)?.contains("compact").then_some(retention_ms.unwrap_or(DELETE_RETENTION_MS_DEFAULT))
 }
 
-/// Whether a config would change, refuse or delete records while they are copied.
+/// Whether a config would change, refuse or delete records while they are copied, or could not be undone.
 fn spoils_the_copy(Config { key, value, is_own }: &Config) -> bool {
     match key.as_str() {
         TIMESTAMP_TYPE => value.trim() == LOG_APPEND_TIME,
         RETENTION_BYTES => value.trim() != "-1",
+        // Tiering cannot be switched off again, so it is left to the operator.
+        "remote.storage.enable" => value.trim().eq_ignore_ascii_case("true"),
         key => *is_own && TIMESTAMP_BOUNDS.contains(&key),
     }
 }
@@ -130,10 +132,7 @@ async fn create(
     let mut taken = BTreeMap::<String, String>::new();
     for config @ Config { key, value, is_own } in configs {
         let is_retention = RETENTION_CONFIGS.contains(&key.as_str());
-        // Tiering cannot be switched off again, so it is left to the operator.
-        if spoils_the_copy(config)
-            || (key == "remote.storage.enable" && value.trim().eq_ignore_ascii_case("true"))
-        {
+        if spoils_the_copy(config) {
             left_out.push(format!("{key}={value}"));
         } else if *is_own || is_retention || key == MAX_MESSAGE_BYTES {
             // The broker knows which keys and values it takes, whether it is newer or older than this program.
