@@ -20,10 +20,11 @@ pub mod search;
 pub mod stats;
 pub mod transaction;
 
-use std::path::PathBuf;
+use std::{path::PathBuf, sync::LazyLock};
 
 use clap::{Args, Parser, Subcommand, ValueEnum, ValueHint};
 use clap_complete::Shell;
+use mq_types::Levels;
 
 pub use self::produce::{Acks, Codec, Produce};
 use crate::{
@@ -34,9 +35,14 @@ use crate::{
     units::config_value,
 };
 
+/// The version, and the newest level whose files `mqctl log` reads.
+pub(crate) static VERSION: LazyLock<String> =
+    LazyLock::new(|| format!("{} (level {})", env!("CARGO_PKG_VERSION"), Levels::SUPPORTED.newest));
+
 /// Command line client of mq: topics, records, the cluster, and logs on disk.
 #[derive(Debug, Parser)]
-#[command(name = "mqctl", version, propagate_version = false, max_term_width = 110, after_help = examples::ROOT)]
+#[command(name = "mqctl", version = VERSION.as_str(), propagate_version = false)]
+#[command(max_term_width = 110, after_help = examples::ROOT)]
 pub struct Cli {
     /// Options of every command.
     #[command(flatten)]

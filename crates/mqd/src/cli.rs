@@ -1,7 +1,13 @@
 //! The command line. Doc comments are the help texts. The values of flags are parsed in `config`.
 
 use clap::{Args, Parser, Subcommand};
+use mq_types::Levels;
 use std::path::PathBuf;
+use std::sync::LazyLock;
+
+/// The version, and the newest level that it supports.
+static VERSION: LazyLock<String> =
+    LazyLock::new(|| format!("{} (level {})", env!("CARGO_PKG_VERSION"), Levels::SUPPORTED.newest));
 
 const EXAMPLES: &str = "\
 Examples:
@@ -41,7 +47,7 @@ Examples:
 
 /// mq: a durable, replicated log with a gRPC API. Without a command, mqd serves one broker.
 #[derive(Debug, Parser)]
-#[command(name = "mqd", version, after_help = EXAMPLES, args_conflicts_with_subcommands = true)]
+#[command(name = "mqd", version = VERSION.as_str(), after_help = EXAMPLES, args_conflicts_with_subcommands = true)]
 pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) command: Option<Command>,
