@@ -23,6 +23,10 @@ const CHANNELS_MAX: u16 = 2_047;
 const FRAME_BYTES_MAX: u32 = 128 << 10;
 const HEARTBEAT_SECONDS: u16 = 60;
 
+/// The RabbitMQ that mq is compared with. Clients compare the property `version` with RabbitMQ's versions whatever the
+/// `product` is: NServiceBus refuses a server below 3.10. It has no suffix, which some parsers would refuse.
+const RABBITMQ_VERSION: &str = "4.2.0";
+
 /// RabbitMQ's extensions. Clients refuse to use those that a server does not name.
 const CAPABILITIES: [&str; 9] = [
     "publisher_confirms",
@@ -116,7 +120,8 @@ fn start(has_certificate: bool) -> Method {
             Value::Table(CAPABILITIES.into_iter().map(|name| (name, Value::Bool(true))).collect()),
         ),
         ("product", "mq".into()),
-        ("version", env!("CARGO_PKG_VERSION").into()),
+        ("version", RABBITMQ_VERSION.into()),
+        ("mq_version", env!("CARGO_PKG_VERSION").into()),
         ("platform", "Rust".into()),
     ]);
     // Passwords are taken without TLS too, as on the gRPC port: AMQP's clients know no SCRAM that they could be made to

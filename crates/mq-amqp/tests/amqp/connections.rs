@@ -36,6 +36,21 @@ async fn another_protocol_is_told_the_version_that_this_port_speaks() {
 }
 
 #[tokio::test]
+async fn a_client_that_compares_versions_sees_a_current_rabbitmq() {
+    let running = start().await;
+    let mut socket = TcpStream::connect(running.address).await.unwrap();
+    socket.write_all(&PROTOCOL_HEADER).await.unwrap();
+    let Method::ConnectionStart { properties, .. } = Client::on(socket).method().await else {
+        panic!("expected 'connection.start'");
+    };
+
+    let text = |key: &str| properties.get(key)?.as_str();
+    assert_eq!(text("product"), Some("mq"));
+    assert_eq!(text("version"), Some("4.2.0"));
+    assert_eq!(text("mq_version"), Some(env!("CARGO_PKG_VERSION")));
+}
+
+#[tokio::test]
 async fn a_breach_of_the_protocol_closes_the_connection_with_its_code() {
     let running = start().await;
     running.connect().await.ok(&declare("q", false, &[])).await;
