@@ -1,5 +1,8 @@
 //! Generates the Rust code of the public API from `proto/`. No installed protobuf compiler is needed.
 
+#[path = "build/defaults.rs"]
+mod defaults;
+
 use std::{env, error::Error, fs, path::PathBuf};
 
 use protox::{prost::Message, prost_reflect::DescriptorPool};
@@ -40,7 +43,8 @@ fn main() -> Result<(), Box<dyn Error>> {
 
     let generated = out.join("mq.v1.rs");
     let pool = DescriptorPool::from_file_descriptor_set(descriptors)?;
-    fs::write(&generated, with_aliases(fs::read_to_string(&generated)?, &pool))?;
+    let code = defaults::with_defaults(&fs::read_to_string(&generated)?);
+    fs::write(&generated, with_aliases(code, &pool))?;
     Ok(())
 }
 

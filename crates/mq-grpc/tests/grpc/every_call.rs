@@ -1,4 +1,4 @@
-//! Checks for every call: it is served or says that it is not built, and reflection describes it.
+//! Checks for every call: it is served, and reflection describes it.
 
 use crate::running::{call, connect, reason, start, start_with, within};
 use mq_proto::FILE_DESCRIPTOR_SET;
@@ -11,106 +11,6 @@ use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
-/// The calls that are served. Each is tested in the file of its service. All others are not built yet.
-const SERVED: [&str; 96] = [
-    "AccessService/AddRules",
-    "AccessService/AlterUser",
-    "AccessService/CreateAccessKey",
-    "AccessService/CreateRole",
-    "AccessService/CreateTicket",
-    "AccessService/CreateUser",
-    "AccessService/DeleteAccessKey",
-    "AccessService/DeleteRole",
-    "AccessService/DeleteUser",
-    "AccessService/DescribeAccess",
-    "AccessService/DescribeSession",
-    "AccessService/ExplainAccess",
-    "AccessService/ListAccessKeys",
-    "AccessService/RemoveRules",
-    "AccessService/SetMode",
-    "AccessService/SetQuota",
-    "AdminService/AddPartitions",
-    "AdminService/AlterConfigs",
-    "AdminService/CreateTopic",
-    "AdminService/DeleteRecords",
-    "AdminService/DeleteTopic",
-    "AdminService/DescribeConfigs",
-    "AdminService/DescribeTopic",
-    "AdminService/ListTopics",
-    "AdminService/RestoreTopic",
-    "BackupService/CancelRestore",
-    "BackupService/ClaimStore",
-    "BackupService/CreateBackup",
-    "BackupService/DeleteBackup",
-    "BackupService/DescribeBackups",
-    "BackupService/ListBackups",
-    "BackupService/RestoreBackup",
-    "BackupService/ScheduleBackups",
-    "BackupService/VerifyBackup",
-    "ClusterService/CheckHealth",
-    "ClusterService/CheckStop",
-    "ClusterService/CloseConnections",
-    "ClusterService/DescribeCluster",
-    "ClusterService/DescribeDisks",
-    "ClusterService/DrainBroker",
-    "ClusterService/Explain",
-    "ClusterService/ListConnections",
-    "ClusterService/ListPartitions",
-    "ClusterService/MovePartition",
-    "ClusterService/RaiseLevel",
-    "ClusterService/Rebalance",
-    "ClusterService/RecoverPartition",
-    "ClusterService/RemoveBroker",
-    "ClusterService/TransferLeader",
-    "ClusterService/UndrainBroker",
-    "ConsumerService/Fetch",
-    "ConsumerService/FetchStream",
-    "ConsumerService/ListOffsets",
-    "ConsumerService/Read",
-    "ExchangeService/DescribeExchange",
-    "ExchangeService/ListExchanges",
-    "ExchangeService/TraceRoute",
-    "GroupService/CommitOffsets",
-    "GroupService/Consume",
-    "GroupService/DeleteGroup",
-    "GroupService/DescribeGroup",
-    "GroupService/FetchOffsets",
-    "GroupService/GroupHeartbeat",
-    "GroupService/ListGroupHistory",
-    "GroupService/ListGroups",
-    "GroupService/RemoveMember",
-    "GroupService/SeekGroup",
-    "GroupService/UndoSeek",
-    "ProducerService/InitProducer",
-    "ProducerService/Prepare",
-    "ProducerService/Produce",
-    "ProducerService/ProduceStream",
-    "ProducerService/Recall",
-    "ProducerService/Resolve",
-    "ProducerService/WatchUnresolved",
-    "QueueService/Acknowledge",
-    "QueueService/Cancel",
-    "QueueService/ConfigureQueue",
-    "QueueService/DeleteQueue",
-    "QueueService/DescribeQueue",
-    "QueueService/ExplainQueue",
-    "QueueService/ListQueues",
-    "QueueService/Peek",
-    "QueueService/Pull",
-    "QueueService/Purge",
-    "QueueService/Redrive",
-    "QueueService/StreamingPull",
-    "SearchService/Search",
-    "StatsService/ListGroupStats",
-    "StatsService/ListQueueStats",
-    "StatsService/ListTopicStats",
-    "StatsService/ReadHistory",
-    "TransactionService/AbortTransaction",
-    "TransactionService/DescribeTransaction",
-    "TransactionService/ExplainHeldBack",
-    "TransactionService/ListTransactions",
-];
-
 fn services() -> Vec<(String, Vec<String>)> {
     let set = FileDescriptorSet::decode(FILE_DESCRIPTOR_SET).expect("our own descriptors");
     let services = set.file.iter().flat_map(|file| {
@@ -122,28 +22,22 @@ fn services() -> Vec<(String, Vec<String>)> {
     services.collect()
 }
 
+/// Each method of a server trait has a default body, so the compiler does not notice one that a service has forgotten.
 #[tokio::test]
-async fn every_call_is_served_or_says_that_it_is_not() {
+async fn every_call_is_served() {
     let running = start().await;
-    let mut unknown: BTreeSet<&str> = SERVED.into();
     for (service, methods) in services() {
         for method in methods {
-            let outcome = call(running.channel(), format!("/{service}/{method}"), ()).await;
-            let name = format!("{}/{method}", service.trim_start_matches("mq.v1."));
-            let is_served = unknown.remove(name.as_str());
-            match outcome {
-                Ok(()) => assert!(is_served, "{name} succeeds, although it is not built"),
-                Err(status) => {
-                    let said = (status.code() == Code::Unimplemented, reason(&status) == "UNIMPLEMENTED");
-                    assert_eq!(said, (!is_served, !is_served), "{name}: {status:?}");
-                    for trailer in ["mq-retriable", "mq-retry-after-ms"] {
-                        assert!(status.metadata().contains_key(trailer), "{name} has no {trailer}");
-                    }
-                }
+            let path = format!("/{service}/{method}");
+            let Err(status) = call(running.channel(), path.clone(), ()).await else { continue };
+
+            assert_ne!(status.code(), Code::Unimplemented, "{path} is missing in its `service!`: {status:?}");
+            assert_ne!(reason(&status), "UNIMPLEMENTED", "{path}: {status:?}");
+            for trailer in ["mq-retriable", "mq-retry-after-ms"] {
+                assert!(status.metadata().contains_key(trailer), "{path} has no {trailer}");
             }
         }
     }
-    assert_eq!(unknown, BTreeSet::new(), "calls that there are not");
     running.stop().await;
 }
 
