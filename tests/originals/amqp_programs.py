@@ -3,11 +3,14 @@
 import collections
 import contextlib
 import copy
+import time
 
 import amqp_session
 import amqp_steps
 
 JOBS = 4
+# An answer that has not changed for so long counts as final.
+SETTLE_S = 2
 
 
 def version(address):
@@ -33,6 +36,21 @@ class Session(amqp_session.Session):
 
     def is_awaited(self, step, expected, answer):
         return answer == expected or intended(self.earlier, step, expected, answer) is not None
+
+
+class SettlingSession(Session):
+    """A session that takes a differing answer only once it is final. A rule may match one that lacks a late delivery."""
+
+    def perform(self, step, expected):
+        self.last_answer = None
+        return super().perform(step, expected)
+
+    def is_awaited(self, step, expected, answer):
+        if answer != self.last_answer:
+            self.last_answer = copy.deepcopy(answer)
+            self.changed_at = time.monotonic()
+        is_final = answer == expected or time.monotonic() - self.changed_at >= SETTLE_S
+        return is_final and super().is_awaited(step, expected, answer)
 
 
 def intended(earlier, step, original, mq):

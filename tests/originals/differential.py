@@ -3,9 +3,12 @@
     differential.py amqp|kafka compare --mq HOST:PORT[,...] --original HOST:PORT --seeds A..B
     differential.py amqp|kafka record --original HOST:PORT --seeds A..B
     differential.py amqp|kafka replay --mq HOST:PORT[,...] [--seeds A..B]
+    differential.py amqp|kafka differences --mq HOST:PORT[,...]
 
 `A..B` leaves out B. A program first runs on the original, which gives a transcript of steps and answers. mq then gets
 the same steps. `record` writes the transcripts to recorded/PROTOCOL.jsonl, so that `replay` needs no original.
+`differences` replays all programs, and if they pass, writes mq's answers that differ on purpose to
+recorded/PROTOCOL.differences.jsonl. The replay in tests/cluster/replay reads them, and so needs no rules of its own.
 The exit code is 1 if there is a difference that docs/use/differences.md does not list.
 
 PROTOCOL_programs.py knows the protocol. Steps and answers are JSON values, and answers are compared by `==`. It has:
@@ -21,6 +24,8 @@ Session(addresses, wait_s)
     One run of one program. It gives what it creates names that no other run has, and keeps them out of the answers.
     `perform(step, expected)` returns the answer. `expected` is None on the original. On mq it is the original's answer,
     for which the session may wait up to `wait_s` seconds. `close()` deletes what the program has created.
+SettlingSession
+    The `Session` of `differences`. An answer that differs on purpose must be mq's final one, since it is written down.
 intended(earlier, step, original, mq) -> str | None
     The name under which the docs list this difference of two answers. `earlier` holds the (step, answer) pairs before.
 DIVERGING
@@ -87,7 +92,8 @@ class Runner:
         self.recording = HERE / "recorded" / f"{options.protocol}.jsonl"
 
     def session(self, addresses):
-        return contextlib.closing(self.programs.Session(addresses.split(","), self.options.wait))
+        kind = self.programs.SettlingSession if self.options.mode == "differences" else self.programs.Session
+        return contextlib.closing(kind(addresses.split(","), self.options.wait))
 
     def run_on_original(self, seed):
         transcript, answer = [], None
@@ -127,8 +133,11 @@ class Runner:
                     remark = f"{DIFFERENCES.name} does not list `{name}`" if name else first_difference(expected, answer)
                     outcome.failure = describe(transcript, index, f"{text(answer)}\n  {remark}")
                     break
-                outcome.intended.append(name)
-                if name in self.programs.DIVERGING:
+                ends_program = name in self.programs.DIVERGING
+                outcome.intended.append(
+                    {"step": index, "name": name, "ends_program": ends_program, "original": expected, "mq": answer}
+                )
+                if ends_program:
                     break
         return outcome
 
@@ -162,6 +171,23 @@ class Runner:
                 transcript.append(line)
         return head["original"], transcripts
 
+    def write_differences(self):
+        """Writes nothing, and returns false, if a difference is not intended."""
+        original, transcripts = self.read_recording()
+        outcomes = {}
+
+        def run(seed):
+            outcomes[seed] = self.run_on_mq(transcripts[seed])
+            return outcomes[seed]
+
+        if not self.judge(f"recorded {original}", list(transcripts), run):
+            return False
+        lines = [{"seed": seed} | difference for seed in transcripts for difference in outcomes[seed].intended]
+        path = self.recording.with_suffix(".differences.jsonl")
+        path.write_text("".join(text(line) + "\n" for line in lines), encoding="utf-8")
+        print(f"wrote {len(lines)} differences to {path}")
+        return True
+
     def pool(self):
         return concurrent.futures.ThreadPoolExecutor(self.options.jobs or self.programs.JOBS)
 
@@ -188,7 +214,7 @@ class Runner:
                     print(f"seed {seed} differs:\n{outcome.failure}\n  again: {self.command(seed)}\n", flush=True)
                 if len(failed) >= self.options.failures_max:
                     has_failed_enough.set()
-        intended = collections.Counter(name for outcome in outcomes for name in outcome.intended)
+        intended = collections.Counter(it["name"] for outcome in outcomes for it in outcome.intended)
         print(
             f"{len(outcomes)} programs with {sum(outcome.steps_count for outcome in outcomes)} steps against {original}: "
             f"{len(failed)} differ {failed}; intended differences: {dict(sorted(intended.items()))}"
@@ -197,7 +223,8 @@ class Runner:
 
     def command(self, seed):
         options = self.options
-        words = [sys.executable, str(HERE / "differential.py"), options.protocol, options.mode, "--mq", options.mq]
+        mode = "compare" if options.mode == "compare" else "replay"
+        words = [sys.executable, str(HERE / "differential.py"), options.protocol, mode, "--mq", options.mq]
         if options.mode == "compare":
             words += ["--original", options.original]
         return shlex.join([*words, "--seeds", f"{seed}..{seed + 1}"])
@@ -229,7 +256,7 @@ def seed_range(argument):
 def parse_options():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("protocol", choices=HEADINGS)
-    parser.add_argument("mode", choices=["compare", "record", "replay"])
+    parser.add_argument("mode", choices=["compare", "record", "replay", "differences"])
     parser.add_argument("--mq", metavar="HOST:PORT[,...]")
     parser.add_argument("--original", metavar="HOST:PORT")
     parser.add_argument("--seeds", type=seed_range, metavar="A..B")
@@ -237,8 +264,8 @@ def parse_options():
     parser.add_argument("--wait", type=float, default=60, metavar="SECONDS", help="for an answer that is due (60)")
     parser.add_argument("--failures-max", type=int, default=5, help="start no program after so many have failed (5)")
     options = parser.parse_args()
-    needed = {"compare": ["mq", "original", "seeds"], "record": ["original", "seeds"], "replay": ["mq"]}
-    for name in needed[options.mode]:
+    needed = {"compare": ["mq", "original", "seeds"], "record": ["original", "seeds"]}
+    for name in needed.get(options.mode, ["mq"]):
         if not getattr(options, name):
             parser.error(f"{options.mode} needs --{name}")
     return options
@@ -252,6 +279,8 @@ def main():
         return True
     if options.mode == "compare":
         return runner.judge(runner.programs.version(options.original), options.seeds, runner.compare)
+    if options.mode == "differences":
+        return runner.write_differences()
     original, transcripts = runner.read_recording()
     seeds = options.seeds or list(transcripts)
     return runner.judge(f"recorded {original}", seeds, lambda seed: runner.run_on_mq(transcripts[seed]))

@@ -8,7 +8,10 @@ from kafka_connection import Cluster
 from kafka_differences import DIVERGING, intended
 from kafka_session import Session
 
-__all__ = ["DIVERGING", "JOBS", "Session", "intended", "program", "version"]
+__all__ = ["DIVERGING", "JOBS", "Session", "SettlingSession", "intended", "program", "version"]
+
+# A response of Kafka's protocol is final, so there is nothing to wait for.
+SettlingSession = Session
 
 JOBS = 4
 STEPS_COUNT = 40

@@ -32,9 +32,21 @@ struct Ports {
     kafka: Vec<String>,
 }
 
-const CHECKS: [Check; 8] = [
+const CHECKS: [Check; 10] = [
     Check { kind: "replay", name: "amqp", probes: &[PYTHON], run: |mq| replay("amqp", &mq.amqp) },
     Check { kind: "replay", name: "kafka", probes: &[PYTHON], run: |mq| replay("kafka", &mq.kafka) },
+    Check {
+        kind: "differences",
+        name: "amqp",
+        probes: &[PYTHON],
+        run: |mq| write_differences("amqp", &mq.amqp),
+    },
+    Check {
+        kind: "differences",
+        name: "kafka",
+        probes: &[PYTHON],
+        run: |mq| write_differences("kafka", &mq.kafka),
+    },
     Check {
         kind: "compare",
         name: "amqp",
@@ -86,7 +98,7 @@ fn main() -> ExitCode {
         table += &format!("{:<20}{outcome}\n", format!("{}:{}", check.kind, check.name));
     }
     if table.is_empty() {
-        eprintln!("name replay, compare or frameworks, or one check, such as compare:amqp");
+        eprintln!("name replay, differences, compare or frameworks, or one check, such as compare:amqp");
     }
     println!("\n{table}");
     if table.contains("FAILED") { ExitCode::FAILURE } else { ExitCode::SUCCESS }
@@ -119,11 +131,16 @@ fn replay(protocol: &str, mq: &[String]) -> bool {
     tools::differential(&[protocol, "replay", "--mq", &mq.join(",")])
 }
 
-/// With `MQ_RECORD=A..B`, records the original's answers to these seeds first.
+fn write_differences(protocol: &str, mq: &[String]) -> bool {
+    tools::differential(&[protocol, "differences", "--mq", &mq.join(",")])
+}
+
+/// With `MQ_RECORD=A..B`, first records the original's answers to these seeds, and where mq differs from them.
 fn compare(protocol: &str, mq: &[String], original: &Server) -> bool {
     let original = original.address.to_string();
     let record = |seeds: String| {
         tools::differential(&[protocol, "record", "--original", &original, "--seeds", &seeds])
+            && write_differences(protocol, mq)
     };
     let seeds = std::env::var("MQ_SEEDS").unwrap_or_else(|_| COMPARED_SEEDS.to_owned());
     std::env::var("MQ_RECORD").map_or(true, record)
