@@ -15,4 +15,5 @@ mod health;
 mod hostile;
 mod kill_loop;
 mod lost_partition;
+mod replay;
 mod security;
