@@ -75,14 +75,6 @@ fn backups_are_taken_and_restored_while_the_store_fails() {
 }
 
 #[test]
-fn tiered_and_restored_partitions_get_over_corruption() {
-    // A follower has evicted more than the leader that rebuilds the list; peers have evicted a corrupt entry; padding is corrupt.
-    for seed in [10_188, 12_818, 13_455] {
-        check(&run_plan(&plan(seed..seed + 1, Scenario::Archive)), 1);
-    }
-}
-
-#[test]
 fn each_scenario_has_only_its_own_kinds_of_faults() {
     for (scenario, kinds) in [
         (Scenario::Network, FaultKind::CutPair..=FaultKind::Lossy),

@@ -1,5 +1,7 @@
 //! Healing, on real logs in which bits are flipped.
 
+mod archive;
+
 use crate::brokers::{Cluster, new_topic};
 use crate::passes::scrub;
 use crate::shell::topic_of;

@@ -3,6 +3,7 @@
 use crate::disk::Disk;
 use crate::passes::Passes;
 use mq_engine::api::{self, Acks, Outcome, Produce, Request};
+use mq_engine::archive::{Object, Upload};
 use mq_engine::controller::{self, BrokerInfo, Command, Image, Topic};
 use mq_engine::fetch::Isolation;
 use mq_engine::queues::{RecordInfo, Scan, Scanned};
@@ -198,7 +199,7 @@ impl Broker {
             assert!(!(has_replied && tells), "a reply precedes an effect that it may depend on: {effect:?}");
             has_replied |= matches!(effect, Effect::Reply { .. });
             match effect {
-                Effect::Upload(_) => unreachable!("a cluster without an archive uploads nothing"),
+                Effect::Upload(order) => self.shards[shard].inputs.push(uploaded(&order, self.now)),
                 Effect::Persist { number, write } => self.shards[shard].writes.push_back((number, *write)),
                 Effect::Send { to, message } => {
                     if to == Recipient::ControllerLeader && self.leads_controller {
@@ -430,6 +431,21 @@ pub(crate) fn batch(records: u32) -> ValidatedBatch {
     }
     let limits = ValidateOptions { size_bytes_max: 1 << 20, decompressed_bytes_max: 1 << 20 };
     validate(&builder.finish(Compression::None), &limits).expect("it is well-formed")
+}
+
+/// The result of an upload that succeeds. Engines never read an object, so none is stored.
+fn uploaded(order: &Upload, now: Now) -> Input {
+    let object = Object {
+        name: order.name,
+        base_offset: order.offsets.start.0,
+        end_offset: order.offsets.end.0,
+        size_bytes: 1_000,
+        first_appended_at_ms: now.wall_ms,
+        latest_appended_at_ms: now.wall_ms,
+        is_final: order.is_final,
+        ..Object::default()
+    };
+    Input::Uploaded { quorum: order.quorum, name: order.name, outcome: Ok(object) }
 }
 
 /// The shell's part of a scan.

@@ -1,0 +1,152 @@
+//! Corruption in tiered and restored partitions.
+
+use super::Scene;
+use crate::refill::restart_without_snapshot;
+use mq_engine::api::Request;
+use mq_engine::archive::{self, ArchiveView, Load, Objects, TimedBatch};
+use mq_engine::controller::{self, ArchiveAction, Restore};
+use mq_engine::{Event, Input};
+use mq_types::{Batch, BrokerId, Levels, Offset};
+
+impl Scene {
+    /// A tiered partition with ten records, whose replicas keep this many bytes of what is uploaded.
+    fn tiered(local_bytes: u64) -> Scene {
+        let mut scene = Scene::with(Levels::SUPPORTED.newest, &[]);
+        scene.change_archive(ArchiveAction::Open(()));
+        (0..3).for_each(|at| scene.report(at, Input::ArchiveSeen { is_seen: true }));
+
+        let set = [
+            ("remote.storage.enable".to_owned(), "true".to_owned()),
+            ("local.retention.bytes".to_owned(), local_bytes.to_string()),
+        ];
+        let request = controller::Request::AlterTopicConfigs {
+            name: "a".to_owned(),
+            set: set.into(),
+            unset: Vec::new(),
+            validate_only: false,
+        };
+        scene.cluster.control(&request).expect("the cluster has an archive");
+        scene.cluster.pass(1_000);
+        scene
+    }
+
+    /// A partition into which a restore has loaded these batches.
+    fn restored(batches: &[Batch]) -> Scene {
+        let mut scene = Scene::with(Levels::SUPPORTED.newest, &[]);
+        let saved = scene.cluster.image();
+        let topic = saved.topic("a").expect("the scene has it");
+        let restore = Restore {
+            token: 1,
+            archive_id: "other".to_owned(),
+            topic: "a".to_owned(),
+            new_name: "b".to_owned(),
+            ..Restore::default()
+        };
+        scene.change_archive(ArchiveAction::BeginRestore(restore.clone()));
+        scene.change_archive(ArchiveAction::AddTopic(restore.closed_topic(topic, vec![0])));
+        scene.cluster.pass(3_000);
+        scene.quorum = scene.cluster.image().topics[&restore.new_id(topic.id)].partitions[0].quorum;
+
+        for batch in batches {
+            let batches = vec![TimedBatch { batch: batch.to_bytes(), appended_at_ms: 1_000_000 }];
+            scene.ask_archive(archive::Request::Load(Load { batches }));
+        }
+        scene.change_archive(ArchiveAction::FinishRestore(restore.finish(&saved)));
+        scene.cluster.pass(1_000);
+        scene
+    }
+
+    fn change_archive(&mut self, action: ArchiveAction) {
+        self.cluster.control(&action.into()).expect("the controller takes the change");
+    }
+
+    fn ask_archive(&mut self, request: archive::Request) {
+        self.ask_leader(Request::Archive { quorum: self.quorum, request });
+    }
+
+    fn archive(&self, at: usize) -> &ArchiveView {
+        &self.cluster.brokers[at].views[&self.quorum].archive
+    }
+
+    /// The leader's broker, and then those of the followers.
+    fn roles(&self) -> [usize; 3] {
+        let leader = self.cluster.leader(self.quorum);
+        [leader, (leader + 1) % 3, (leader + 2) % 3]
+    }
+
+    /// Damages these replicas at an offset and lets them heal, which seals their segments.
+    fn seal_segments(&mut self, brokers: &[usize], offset: u64) {
+        brokers.iter().for_each(|at| self.flip(*at, offset));
+        self.scrub_and_pass(10_000);
+        self.assert_whole();
+    }
+
+    /// Fills a broker's disk for a while, so that it evicts all that is uploaded.
+    fn evict(&mut self, at: usize) {
+        self.report(at, Input::DiskRoom { available: false });
+        self.cluster.pass(4_000);
+        self.report(at, Input::DiskRoom { available: true });
+        self.cluster.pass(1_000);
+    }
+}
+
+#[test]
+fn an_idle_leader_uploads_early_for_a_replica_whose_corrupt_entry_the_others_have_evicted() {
+    let mut scene = Scene::tiered(1);
+    let [leader, follower, damaged] = scene.roles();
+    scene.seal_segments(&[leader, follower], 1);
+    scene.produce(10..15);
+    scene.cluster.pass(3_000);
+    assert_eq!([leader, follower, damaged].map(|at| scene.archive(at).evicted_below.0), [10, 10, 0]);
+
+    scene.flip(damaged, 4);
+    scene.scrub_and_pass(10_000);
+
+    scene.assert_whole();
+    assert_eq!(scene.archive(damaged).evicted_below, Offset(15));
+}
+
+#[test]
+fn a_rebuilt_list_covers_what_only_a_follower_has_evicted() {
+    let mut scene = Scene::tiered(1 << 30);
+    let [leader, follower, _] = scene.roles();
+    scene.seal_segments(&[leader], 1);
+    (0..3).for_each(|at| scene.evict(at));
+    scene.produce(10..15);
+    scene.seal_segments(&[scene.roles()[0]], 11);
+    scene.evict(follower);
+    assert_eq!([leader, follower].map(|at| scene.archive(at).evicted_below.0), [10, 15]);
+    let objects = scene.archive(leader).finals.to_vec();
+
+    restart_without_snapshot(&mut scene.cluster, &[0, 1, 2], scene.quorum);
+    scene.cluster.pass(40_000);
+    let to = Some(BrokerId(leader as u32 + 1));
+    scene.ask_leader(Request::TransferLeader { quorum: scene.quorum, to, validate_only: false });
+    scene.ask_archive(archive::Request::Relist(Objects { objects }));
+    scene.cluster.pass(2_000);
+
+    let listed =
+        Vec::from_iter(scene.archive(follower).finals.iter().map(|it| it.base_offset..it.end_offset));
+    assert_eq!(listed, [0..10, 10..15]);
+}
+
+#[test]
+fn replicas_without_their_state_heal_corrupt_padding_and_rebuild_the_state() {
+    let paddings = [Batch::padding(Offset(0), 3), Batch::padding(Offset(3), 7)];
+    let mut scene = Scene::restored(&paddings);
+    scene.produce(10..15);
+
+    for at in 0..3 {
+        // The leader stamps the beginning of a batch, and stores its last 40 bytes as they are.
+        let padding = paddings[at % 2].to_bytes();
+        scene.flip_in(at, ".seg", &padding[padding.len() - 40..]);
+        scene.cluster.restart(at, |_| ());
+    }
+    scene.cluster.pass(30_000);
+
+    scene.assert_whole();
+    for at in 0..3 {
+        assert_eq!(scene.count_events(at, |event| matches!(event, Event::StateRefilled { .. })), 1);
+        assert_eq!(scene.count_events(at, |event| matches!(event, Event::StateGivenUp { .. })), 0);
+    }
+}
