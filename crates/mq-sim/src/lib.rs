@@ -27,6 +27,7 @@ mod event_queue;
 mod failover;
 mod fault_kind;
 mod faults;
+mod feature;
 mod fetch;
 mod flip_policy;
 mod healing;
@@ -61,6 +62,7 @@ mod turn;
 mod world;
 
 pub use fault_kind::FaultKind;
+pub use feature::Feature;
 pub use run::{Outcome, run};
 pub use run_config::{RunConfig, Scenario};
 pub use run_stats::RunStats;

@@ -2,10 +2,11 @@
 //!
 //! Counting does not influence a run. Each thread has its own counters, because a run stays on one thread.
 
+use crate::run_config::Scenario;
 use std::cell::RefCell;
 
-/// All markers. A long run should hit each of them; those of the archive need its scenario.
-pub const ALL: [&str; 110] = [
+/// All markers. A long run should hit each of them, as far as its scenario has the features.
+pub const ALL: [&str; 116] = [
     "a bit of a state file flipped",
     "a broker crashed while a round was on its disk",
     "a broker crashed while it healed a segment",
@@ -98,6 +99,8 @@ pub const ALL: [&str; 110] = [
     "an open transaction held readers back",
     "an operator chose a leader",
     "an outbox was full",
+    "archive and decisions: a backup with half messages was judged",
+    "archive and decisions: a filter scanned records in the store",
     "archive: a backup was judged",
     "archive: a download was corrupt",
     "archive: a fetch read from the store",
@@ -107,6 +110,10 @@ pub const ALL: [&str; 110] = [
     "archive: the collector deleted an object",
     "archive: the store kept a part of an object",
     "bits flipped in all replicas of a quorum",
+    "decisions: a filter settled a record",
+    "decisions: a half message was copied",
+    "decisions: a half message was rolled back",
+    "decisions: a record was recalled",
     "late offsets met a coordinator that had forgotten their marker",
     "the ballast was released on a full disk",
     "the cluster was rebalanced",
@@ -120,6 +127,16 @@ pub const ALL: [&str; 110] = [
 
 thread_local! {
     static HITS: RefCell<[u64; ALL.len()]> = const { RefCell::new([0; ALL.len()]) };
+}
+
+/// Whether a scenario has the features that a marker names before its colon.
+pub(crate) fn is_of(name: &str, scenario: Scenario) -> bool {
+    match name.split_once(':') {
+        None => true,
+        Some(("archive", _)) => matches!(scenario, Scenario::Swarm | Scenario::Archive),
+        Some(("decisions", _)) => matches!(scenario, Scenario::Swarm | Scenario::Decisions),
+        Some(_) => scenario == Scenario::Swarm,
+    }
 }
 
 /// The index of a marker in [`ALL`]. An unknown name does not compile.

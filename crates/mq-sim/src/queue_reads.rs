@@ -67,6 +67,9 @@ impl Broker {
         }) {
             None => Err("the replica is gone".to_owned()),
             Some((view, _, Ok(read))) => {
+                if scan.filter.is_some() && from < view.archive.evicted_below {
+                    sometimes!("archive and decisions: a filter scanned records in the store");
+                }
                 let mut records = Vec::new();
                 let mut batches = read.batches.into_iter().zip(read.appended_at_ms);
                 let filtered: Result<(), Error> = batches.try_for_each(|(batch, appended_at_ms)| {

@@ -105,7 +105,7 @@ impl Summary {
             markers: markers::ALL
                 .into_iter()
                 .zip(report.markers.iter().copied())
-                .filter(|(name, _)| plan.scenario == crate::Scenario::Archive || !name.starts_with("archive"))
+                .filter(|(name, _)| markers::is_of(name, plan.scenario))
                 .collect(),
             is_busy: per_s(stats.acknowledged) >= ACKNOWLEDGED_BATCHES_PER_S_MIN
                 && per_s(stats.faults_count()) >= FAULTS_PER_S_MIN,

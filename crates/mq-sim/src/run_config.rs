@@ -15,10 +15,10 @@ use std::collections::BTreeMap;
 /// The mean time between two flips in [`Scenario::Corruption`], in microseconds.
 const FREQUENT_FLIPS_MEAN_US: u64 = 1_500_000;
 
-/// The faults that a run may have.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
+/// The faults and features that a run may have.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 pub enum Scenario {
-    /// A random subset of all kinds.
+    /// A random subset of all kinds of faults, and of all features.
     #[default]
     Swarm,
     /// No faults.
@@ -31,13 +31,13 @@ pub enum Scenario {
     Process,
     /// Faults of clocks.
     Time,
-    /// As `swarm`, and every run has queues.
+    /// Any faults, and every run has queues.
     Queues,
-    /// As `swarm`, and in every run bits flip often and replicas heal.
+    /// Any faults, and in every run bits flip often and replicas heal.
     Corruption,
-    /// As `swarm` without flipped bits, and with filters, recalls, half messages and access keys.
+    /// No flipped bits, and every run has filters, recalls, half messages and access keys.
     Decisions,
-    /// As `swarm`, and with a store, tiered topics, backups and restores.
+    /// Any faults, and every run has a store, tiered topics, backups and restores.
     Archive,
 }
 
@@ -113,7 +113,7 @@ pub struct RunConfig {
     pub(crate) copies_min: u64,
     pub(crate) partitions: u32,
     /// How long faults occur, in microseconds.
-    pub(crate) safety_us: u64,
+    pub safety_us: u64,
     /// The number of shards of each broker at its first start.
     pub(crate) shards: Vec<u16>,
     /// Whether a restart may change a broker's number of shards.
@@ -145,11 +145,11 @@ pub struct RunConfig {
     pub(crate) contest: Option<Contest>,
     /// `None`: the run has no queues. A sixth of the runs have some, and take a quarter longer.
     pub(crate) jobs: Option<JobOptions>,
-    /// `None`: brokers publish nothing themselves. They do in a quarter of the runs without queues and compaction.
+    /// `None`: brokers publish nothing themselves. They do in about a sixth of the runs.
     pub(crate) publishers: Option<Route>,
-    /// See [`Scenario::Decisions`].
+    /// Whether the run has filters, recalls, half messages and access keys. An eighth of the runs of `swarm` do.
     pub(crate) has_decisions: bool,
-    /// See [`Scenario::Archive`].
+    /// `None`: the run has no store. An eighth of the runs of `swarm` have one.
     pub(crate) archive: Option<ArchiveOptions>,
     /// The mean time between two faults of each kind, in microseconds.
     pub(crate) faults: BTreeMap<FaultKind, u64>,
@@ -177,8 +177,8 @@ impl RunConfig {
         let level = draw_level(&mut Random::new(seed, "level"), scenario);
         let jobs = draw_jobs(&mut Random::new(seed, "queues"), scenario);
         let compaction = CompactionOptions::draw(&mut Random::new(seed, "compaction"), scenario);
-        let publishers =
-            draw_route(&mut Random::new(seed, "route")).filter(|_| jobs.is_none() && compaction.is_none());
+        let publishers = draw_route(&mut Random::new(seed, "route"), jobs.is_some() || compaction.is_some());
+        let extras = Extras::draw(&mut Random::new(seed, "extras"), scenario, level);
         RunConfig {
             seed,
             brokers,
@@ -216,7 +216,7 @@ impl RunConfig {
                 .filter(|_| level >= mq_types::Level::SECOND),
             jobs,
             publishers,
-            has_decisions: scenario == Scenario::Decisions,
+            has_decisions: extras.has_decisions,
             archive: None,
             faults: draw_faults(random, scenario, is_common)
                 .into_iter()
@@ -225,20 +225,19 @@ impl RunConfig {
                 .collect(),
         }
         .without_long_waits()
-        .with_archive(scenario)
+        .with_archive(extras.has_archive)
     }
 
     /// A backup needs a leader in every quorum, so half of these runs have fewer faults. Most have transactions.
-    fn with_archive(mut self, scenario: Scenario) -> RunConfig {
-        if scenario == Scenario::Archive {
+    fn with_archive(mut self, has_archive: bool) -> RunConfig {
+        if has_archive {
             let random = &mut Random::new(self.seed, "archive");
             let calm_factor = *random.pick(&[1, 8]);
             self.faults.values_mut().for_each(|mean_us| *mean_us *= calm_factor);
             while !self.groups.has_transactions && !random.one_in(8) {
                 self.groups = GroupOptions::draw(random);
             }
-            // Contests take the offsets of a restored topic for their own.
-            (self.archive, self.contest, self.publishers) = (Some(ArchiveOptions::draw(random)), None, None);
+            self.archive = Some(ArchiveOptions::draw(random));
             self.safety_us /= 2;
             self.safety_us += 10_000_000;
             self.load.pause_us_max *= 3;
@@ -271,6 +270,27 @@ impl RunConfig {
     /// Whether every engine believes its wall clock at all times. No drift adds up to enough in a run.
     pub(crate) fn are_clocks_believed(&self) -> bool {
         !self.faults.contains_key(&FaultKind::ClockJump)
+    }
+}
+
+/// The features that need the newest level, and have a scenario of their own.
+struct Extras {
+    has_archive: bool,
+    has_decisions: bool,
+}
+
+impl Extras {
+    /// In `swarm`, half of the runs with one of the two features have both. Independent draws would seldom combine them.
+    fn draw(random: &mut Random, scenario: Scenario, level: mq_types::Level) -> Extras {
+        if scenario != Scenario::Swarm || level < mq_types::Levels::SUPPORTED.newest {
+            return Extras {
+                has_archive: scenario == Scenario::Archive,
+                has_decisions: scenario == Scenario::Decisions,
+            };
+        }
+
+        let choice = random.below(12);
+        Extras { has_archive: matches!(choice, 0 | 1), has_decisions: matches!(choice, 1 | 2) }
     }
 }
 
@@ -309,8 +329,10 @@ fn draw_jobs(random: &mut Random, scenario: Scenario) -> Option<JobOptions> {
     (random.one_in(6) || scenario == Scenario::Queues).then(|| JobOptions::draw(random))
 }
 
-fn draw_route(random: &mut Random) -> Option<Route> {
-    random.one_in(4).then(|| *random.pick(&[Route::Topic, Route::Fanout, Route::AtLeastOnce]))
+/// `is_slow`: the run has queues or compaction, and so takes long even without publishers.
+fn draw_route(random: &mut Random, is_slow: bool) -> Option<Route> {
+    let has_publishers = random.one_in(if is_slow { 16 } else { 4 });
+    has_publishers.then(|| *random.pick(&[Route::Topic, Route::Fanout, Route::AtLeastOnce]))
 }
 
 fn draw_network(random: &mut Random, members: &mut Random, scenario: Scenario) -> NetworkOptions {

@@ -15,7 +15,7 @@
 use super::records;
 use super::store::{LOGS, Objects, at_once};
 use crate::broker::Process;
-use crate::clients::{Books, LEDGER};
+use crate::clients::{Books, COMPANION, LEDGER};
 use crate::committed_batches::CommittedBatches;
 use crate::sometimes;
 use futures::TryStreamExt;
@@ -188,6 +188,9 @@ impl ArchiveJudge {
             );
             records::compare(&expected, &found, offsets.start, TopicConfig::of(topic).compaction.is_some())
                 .map_err(failed)?;
+            if topic.name == COMPANION && !found.is_empty() {
+                sometimes!("archive and decisions: a backup with half messages was judged");
+            }
             if topic.name == LEDGER {
                 of_ledger.extend(expected.iter().map(|batch| (quorum, batch.base_offset())));
             }

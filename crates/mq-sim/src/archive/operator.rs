@@ -2,8 +2,9 @@
 
 use super::judge::READER;
 use super::store::{FOREIGN_CLAIM, Operation};
-use crate::clients::{HIDDEN_TOPICS, LEDGER, MAIN};
+use crate::clients::{HIDDEN_TOPICS, LEDGER, MAIN, ORDERS};
 use crate::event_queue::Event;
+use crate::feature::Feature;
 use crate::job::JOBS;
 use crate::sometimes;
 use crate::world::World;
@@ -70,7 +71,7 @@ impl World {
         let (now_us, world) = (self.context.now_us(), self.context.archive());
         let name = format!("named-{}", world.random.below(3));
         match world.random.below(400) {
-            0..40 if self.config.compaction.is_none() => self.tier_topic(image),
+            0..40 if self.config.has(Feature::Tiers) => self.tier_topic(image),
             40..48 => {
                 let every_ms = if self.random.one_in(4) { 0 } else { self.random.scaled(1_000..=6_000) };
                 let keep_ms = self.random.scaled(500..=15_000);
@@ -99,14 +100,13 @@ impl World {
     }
 
     fn tier_topic(&mut self, image: &Image) {
-        let may_tier = |name: &str| [LEDGER, JOBS].contains(&name) || !HIDDEN_TOPICS.contains(&name);
+        let may_tier = |name: &str| [LEDGER, JOBS, ORDERS].contains(&name) || !HIDDEN_TOPICS.contains(&name);
         let plain = image
             .topics
             .values()
             .filter(|it| it.deleted_at_ms.is_none() && !TopicConfig::is_tiered(&it.configs));
         let names = Vec::from_iter(plain.map(|topic| &topic.name).filter(|name| may_tier(name)));
-        // A fifth of the runs have only backups.
-        if !names.is_empty() && !self.config.seed.is_multiple_of(5) {
+        if !names.is_empty() {
             let local_bytes = self.context.archive().options.local_bytes.to_string();
             let set = [("remote.storage.enable", "true"), ("local.retention.bytes", &local_bytes)];
             let (name, set) = (

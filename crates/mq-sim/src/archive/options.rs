@@ -14,7 +14,7 @@ pub(crate) struct ArchiveOptions {
     pub(super) call_us_max: u64,
     pub(super) has_outages: bool,
     /// Whether a clone of the cluster puts its claim into the store.
-    pub(super) has_clone: bool,
+    pub(crate) has_clone: bool,
 }
 
 impl ArchiveOptions {

@@ -27,7 +27,7 @@ use selection::Selection;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-pub(super) const TOPIC: &str = "orders";
+pub(crate) const TOPIC: &str = "orders";
 pub(crate) const COMPANION: &str = "orders~half";
 const TOPIC_ID: TopicId = TopicId([23; 16]);
 const TURN_US: u64 = 80_000;

@@ -23,7 +23,7 @@ use crate::run_config::{Contest, RunConfig};
 pub(crate) use admin::MAIN;
 use admin::{Admin, AdminAction};
 use consumer::{Consumer, PendingFetch};
-pub(crate) use decisions::COMPANION;
+pub(crate) use decisions::{COMPANION, TOPIC as ORDERS};
 use decisions::{DecisionCall, Decisions};
 pub(crate) use groups::GroupOptions;
 use groups::{ClassicGroup, GroupCall, Groups, MemberFetch, Streams};
@@ -50,7 +50,7 @@ pub(crate) const HIDDEN_TOPICS: [&str; 7] = [
     crate::job::JOBS,
     publishers::TOPICS[0],
     publishers::TOPICS[1],
-    decisions::TOPIC,
+    ORDERS,
     COMPANION,
     crate::archive::RESTORED,
 ];

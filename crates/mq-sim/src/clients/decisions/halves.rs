@@ -7,6 +7,7 @@
 
 use super::{COMPANION, DecisionCall, TOPIC, Turn, record};
 use crate::client_api::ClientRequest;
+use crate::sometimes;
 use mq_engine::api::{self, Outcome};
 use mq_engine::client::credit::Credit;
 use mq_engine::client::half;
@@ -91,6 +92,9 @@ impl Halves {
                 self.0.extend(produced.base_offset.map(|offset| (offset.0, Half::default())));
             }
             (Call::Resolve(Resolve { offset, is_commit }), Ok(api::Reply::Queue(Reply::Changed(1)))) => {
+                if !is_commit {
+                    sometimes!("decisions: a half message was rolled back");
+                }
                 self.note(offset, |half| {
                     *if is_commit { &mut half.is_committed } else { &mut half.is_rolled_back } = true;
                 })?;
@@ -109,6 +113,9 @@ impl Halves {
                 turn.outbox.push((quorum, DecisionCall::Ignored, ClientRequest::Copy { quorum, records }));
             }
             (Call::Copy(offset), outcome) => {
+                if outcome.is_ok() {
+                    sometimes!("decisions: a half message was copied");
+                }
                 self.note(offset.0, |half| half.is_copied |= outcome.is_ok())?;
                 ask(
                     turn,

@@ -7,6 +7,7 @@
 //! - D7: no filter settles a record of which an attempt has failed.
 
 use super::{DecisionCall, NO_REPLY, TOPIC, TOPIC_ID, Turn, record};
+use crate::sometimes;
 use bytes::Bytes;
 use mq_engine::api::{self, Error, Outcome};
 use mq_engine::client::credit::Credit;
@@ -179,7 +180,10 @@ impl Selection {
                     fate.sent = Some(sent);
                 })
             }
-            (Call::Recall(offset), Ok(_)) => self.note(offset, turn, |fate| fate.is_recalled = true),
+            (Call::Recall(offset), Ok(_)) => {
+                sometimes!("decisions: a record was recalled");
+                self.note(offset, turn, |fate| fate.is_recalled = true)
+            }
             (Call::Recall(offset), Err(Error::InvalidRequest { .. })) => {
                 self.note(offset, turn, |fate| fate.recalls_count -= 1)
             }
@@ -255,6 +259,7 @@ impl Selection {
             if fate.has_failed_in_filtered {
                 return Err(format!("D7: a filter has settled record {offset} after an attempt: {fate:?}"));
             }
+            sometimes!("decisions: a filter settled a record");
         }
         Ok(())
     }

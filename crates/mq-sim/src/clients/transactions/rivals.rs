@@ -13,6 +13,7 @@ use mq_engine::groups::{
     Action, Commit, DeleteOffsets, FetchOffsets, Marker, Offsets, PartitionOffset, Producer, Reply, Request,
     Seek, StageOffsets,
 };
+use mq_types::TopicId;
 
 const RIVALS_COUNT: usize = 3;
 const PARTITIONS_COUNT: usize = 2;
@@ -25,7 +26,7 @@ pub(super) enum Step {
     Commit { partition: usize, offset: u64 },
     Seek { partition: usize, offset: u64 },
     Delete { partition: usize },
-    Read,
+    Read { topic: TopicId },
 }
 
 /// What a change has set a partition's offset to. Later changes compare as greater, and none as the least.
@@ -71,7 +72,7 @@ impl Rivals {
         let partition = self.random.below(PARTITIONS_COUNT as u64) as usize;
         let offset = self.random.below(OFFSET_MAX);
         let step = match self.random.below(20) {
-            _ if self.must_read => Step::Read,
+            _ if self.must_read => Step::Read { topic: ledger.id },
             0 => Step::Commit { partition, offset },
             1 => Step::Seek { partition, offset },
             2 if self.model.committed[partition].offset.is_some() => Step::Delete { partition },
@@ -84,11 +85,11 @@ impl Rivals {
     pub(super) fn answered(&mut self, step: Step, outcome: &Outcome) -> Result<(), String> {
         self.is_waiting = false;
         match (step, outcome) {
-            (Step::Read, Ok(api::Reply::Group(Reply::Offsets(found)))) => {
+            (Step::Read { topic }, Ok(api::Reply::Group(Reply::Offsets(found)))) => {
                 self.must_read = false;
-                return self.model.check(found);
+                return self.model.check(topic, found);
             }
-            (Step::Read, _) | (_, Err(Error::NotLeader { .. } | Error::NoLeader { .. })) => {}
+            (Step::Read { .. }, _) | (_, Err(Error::NotLeader { .. } | Error::NoLeader { .. })) => {}
             (_, Ok(_)) => {
                 self.must_read = true;
                 self.model.apply(step);
@@ -124,7 +125,7 @@ impl Model {
             Step::Delete { partition } => {
                 Request::DeleteOffsets(DeleteOffsets { group, partitions: vec![key_of(ledger, partition)] })
             }
-            Step::Read => Request::FetchOffsets(FetchOffsets { group, ..FetchOffsets::default() }),
+            Step::Read { .. } => Request::FetchOffsets(FetchOffsets { group, ..FetchOffsets::default() }),
         }
     }
 
@@ -149,13 +150,15 @@ impl Model {
                 self.committed[partition] = Write { order, offset: Some(offset) };
             }
             Step::Delete { partition } => self.committed[partition] = Write { order, offset: None },
-            Step::Read => {}
+            Step::Read { .. } => {}
         }
     }
 
-    fn check(&self, found: &Offsets) -> Result<(), String> {
+    /// A restore gives the group offsets in a second topic, which the rivals do not set.
+    fn check(&self, topic: TopicId, found: &Offsets) -> Result<(), String> {
         for (partition, committed) in self.committed.iter().enumerate() {
-            let mut positions = found.offsets.iter().map(|it| &it.position);
+            let mut positions =
+                found.offsets.iter().map(|it| &it.position).filter(|it| it.partition.topic() == topic);
             let offset =
                 positions.find(|it| it.partition.partition().0 as usize == partition).map(|it| it.offset);
             let is_unstable = found.unstable.iter().any(|it| it.partition().0 as usize == partition);

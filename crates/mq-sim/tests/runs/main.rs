@@ -1,6 +1,8 @@
 //! The simulator itself: equal seeds give equal runs, a cluster without faults works, and a few seeds with all kinds of
 //! faults find no violation.
 
+mod features;
+
 use clap::ValueEnum;
 use mq_sim::runner::{Plan, Report, run as run_plan};
 use mq_sim::{FaultKind, RunConfig, Scenario, TranscriptDetail, markers, run};
