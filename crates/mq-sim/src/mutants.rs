@@ -3,11 +3,17 @@
 //! The planted bugs exist only in a separate build (`--cfg mq_planted`). Asserts are disabled there, so that a bug
 //! must be found by its effects. The sources below `crates` are searched for planted bugs, so no list can omit one.
 //! One thread hunts one bug, seed by seed, which makes the table reproducible.
+//!
+//! A run may fail for another reason than the planted bug. So a failure counts as a find only if its *control* passes:
+//! the same scenario and seed without the bug. A control that fails is a violation, and fails the hunt.
 
-use crate::run_config::{RunConfig, Scenario};
-use crate::runner::{self, Plan};
+mod order;
+
+use crate::run_config::Scenario;
+use crate::runner::{self, Failure, Plan};
+use parking_lot::Mutex;
 use serde::Serialize;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fmt::Write;
 use std::os::unix::fs::PermissionsExt;
@@ -15,7 +21,7 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 use std::{env, fs, io};
 
@@ -27,25 +33,25 @@ const PLANTED: &str = "planted!(\"";
 /// How much of a failure's description the table shows, in characters.
 const ACCOUNT_CHARS_MAX: usize = 140;
 
-/// The result for one planted bug, or for the build without an active bug.
+/// The result for one planted bug.
 #[derive(Debug, Serialize)]
 pub struct Row {
-    /// The name of the bug. `None`: no bug was active, and nothing must be found.
-    pub bug: Option<String>,
+    /// The name of the bug.
+    pub bug: String,
     /// The files that contain the bug.
     pub planted_in: Vec<String>,
     /// How the hunt ended.
     pub hunt: Hunt,
     /// How many seeds were run, including the one that found the bug.
     pub seeds: u64,
-    /// The seed that found the bug.
+    /// The seed that found the bug, or that fails without it.
     pub seed: Option<u64>,
     /// What found the bug: the number of a checker's rule; "panic"; "broker" if a process failed on a sound disk;
     /// "replica" if a log could not be read back.
     pub found_by: Option<String>,
     /// The first line of the failure's description.
     pub account: Option<String>,
-    /// The arguments that repeat the failing run, in the build with the planted bugs.
+    /// The arguments that repeat the failing run.
     pub replay: Option<String>,
 }
 
@@ -53,8 +59,10 @@ pub struct Row {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Hunt {
-    /// A seed failed.
+    /// A seed failed with the bug, and passed without it.
     Found,
+    /// A seed failed without the bug too. The row describes that failure.
+    Violation,
     /// All seeds passed.
     NothingFound,
     /// All seeds so far had passed when the hunt was stopped.
@@ -66,12 +74,16 @@ pub enum Hunt {
 /// The results for all planted bugs.
 #[derive(Debug, Serialize)]
 pub struct Table {
-    /// One row per bug, by file and name. The last row is the run without an active bug.
+    /// One row per bug, by file and name.
     pub rows: Vec<Row>,
     /// The number of planted bugs.
     pub bugs: usize,
     /// The number of bugs that were found.
     pub found: usize,
+    /// The number of runs without a bug. Bugs that fail the same run share one.
+    pub controls: usize,
+    /// The number of those runs that failed.
+    pub violations: usize,
     /// The number of hunts that were stopped too early.
     pub left: usize,
     /// The median number of seeds that it took to find a bug.
@@ -139,121 +151,117 @@ pub fn check(only: &[String]) -> Result<(), String> {
     }
 }
 
-/// Runs the plan's seeds against each planted bug until one fails, and then the seeds that have failed without an
-/// active bug. If `only` has names, runs against these bugs alone.
+/// Runs one seed of a plan, with this bug or with none. Returns the failure, if the run has one.
+pub type RunSeed<'a> = &'a (dyn Fn(&Plan, u64, Option<&'static str>) -> Option<Failure> + Sync);
+
+/// Runs the plan's seeds against each planted bug until one fails, and then that seed without the bug. If `only` has
+/// names, runs against these bugs alone.
 #[must_use]
 pub fn hunt(plan: &Plan, only: &[String]) -> Table {
-    let began = Instant::now();
-    let mut targets: Vec<(Option<&'static str>, Vec<String>)> = planted()
-        .into_iter()
-        .filter(|(name, _)| only.is_empty() || only.contains(name))
-        .map(|(name, files)| (Some(&*name.leak()), files))
-        .collect();
-    targets.sort_by(|(a, in_a), (b, in_b)| (in_a, a).cmp(&(in_b, b)));
-    let bugs = targets.len();
-    let next = AtomicUsize::new(0);
-    let rows = Mutex::new(BTreeMap::new());
-    runner::with_panics_noted(|| {
-        std::thread::scope(|scope| {
-            for _ in 0..plan.jobs {
-                scope.spawn(|| {
-                    while let Some(at) = targets.len().checked_sub(1 + next.fetch_add(1, Ordering::Relaxed)) {
-                        let row = hunt_one(plan, plan.seeds.clone(), began, targets[at].0, &targets[at].1);
-                        eprintln!("{}", row.text(0));
-                        rows.lock().unwrap_or_else(PoisonError::into_inner).insert(at, row);
-                    }
-                });
-            }
-        });
-    });
-    let mut rows: Vec<Row> =
-        rows.into_inner().unwrap_or_else(PoisonError::into_inner).into_values().collect();
-    if only.is_empty() {
-        let failed: BTreeSet<u64> = rows.iter().filter_map(|row| row.seed).collect();
-        runner::with_panics_noted(|| rows.push(hunt_one(plan, failed, began, None, &[])));
-    }
-    let bugs_that = |is: fn(&Row) -> bool| rows.iter().filter(move |row| row.bug.is_some() && is(row));
-    let mut seeds: Vec<u64> = bugs_that(|row| row.hunt == Hunt::Found).map(|row| row.seeds).collect();
-    seeds.sort_unstable();
-    let seeds_median = seeds.get(seeds.len() / 2).copied().unwrap_or_default();
-    let left = bugs_that(|row| matches!(row.hunt, Hunt::CutShort | Hunt::NotHunted)).count();
-    Table { bugs, found: seeds.len(), left, seeds_median, rows, wall_s: began.elapsed().as_secs_f64() }
-}
-
-fn hunt_one(
-    plan: &Plan,
-    seeds: impl IntoIterator<Item = u64>,
-    began: Instant,
-    bug: Option<&'static str>,
-    planted_in: &[String],
-) -> Row {
-    let scenario =
-        bug.filter(|_| plan.scenario == Scenario::Swarm).and_then(|bug| scenario_for(bug, planted_in));
-    let plan = &Plan { scenario: scenario.unwrap_or(plan.scenario), ..plan.clone() };
-    switch_on(bug);
-    let mut row = Row {
-        bug: bug.map(str::to_owned),
-        planted_in: planted_in.to_vec(),
-        hunt: Hunt::NothingFound,
-        seeds: 0,
-        seed: None,
-        found_by: None,
-        account: None,
-        replay: None,
+    let run_seed = |plan: &Plan, seed, bug| {
+        switch_on(bug);
+        let (_, failure) = runner::run_seed(plan, seed);
+        failure
     };
-    for seed in seeds {
-        if plan.is_cut_short(began).is_some() {
-            row.hunt = if row.seeds == 0 { Hunt::NotHunted } else { Hunt::CutShort };
-            break;
+    runner::with_panics_noted(|| hunt_with(plan, only, &run_seed))
+}
+
+/// As [`hunt`], with the caller's way to run a seed.
+#[must_use]
+pub fn hunt_with(plan: &Plan, only: &[String], run_seed: RunSeed<'_>) -> Table {
+    let hunter = Hunter { plan, run_seed, began: Instant::now(), controls: Mutex::default() };
+    let wanted = planted().into_iter().filter(|(name, _)| only.is_empty() || only.contains(name));
+    let bugs = Vec::from_iter(wanted.map(|(name, files)| (&*name.leak(), files)));
+
+    let next = AtomicUsize::new(0);
+    let rows = Mutex::new(Vec::new());
+    std::thread::scope(|scope| {
+        for _ in 0..plan.jobs {
+            scope.spawn(|| {
+                while let Some((bug, planted_in)) = bugs.get(next.fetch_add(1, Ordering::Relaxed)) {
+                    let row = hunter.hunt_one(bug, planted_in);
+                    eprintln!("{}", row.text(0));
+                    rows.lock().push(row);
+                }
+            });
         }
-        let config = RunConfig::draw(seed, plan.scenario);
-        if bug.is_some_and(|bug| !planted_in.iter().any(|file| may_run(&config, bug, file))) {
-            continue;
+    });
+
+    hunter.into_table(rows.into_inner())
+}
+
+/// The failure of a run without a bug, once that run has ended. A second thread that needs it waits for the first.
+type Control = Arc<OnceLock<Option<Failure>>>;
+
+/// What the threads of a hunt share.
+struct Hunter<'a> {
+    plan: &'a Plan,
+    run_seed: RunSeed<'a>,
+    began: Instant,
+    /// By scenario and seed, which together decide all options of a run.
+    controls: Mutex<BTreeMap<(Scenario, u64), Control>>,
+}
+
+impl Hunter<'_> {
+    fn hunt_one(&self, bug: &'static str, planted_in: &[String]) -> Row {
+        let mut plan = self.plan.clone();
+        if plan.scenario == Scenario::Swarm {
+            plan.scenario = order::scenario_for(bug, planted_in);
         }
-        row.seeds += 1;
-        if let (_, Some(failure)) = runner::run_seed(plan, seed) {
-            row.hunt = Hunt::Found;
-            row.seed = Some(seed);
-            row.found_by = failure.what.split([' ', ':']).next().map(str::to_owned);
-            row.account = failure.what.lines().next().map(str::to_owned);
-            let bug = bug.map_or(String::new(), |bug| format!(" --mutant {bug}"));
-            row.replay = Some(format!("--mutants{bug} --seeds {seed}..{}", seed + 1));
-            break;
+
+        let mut row = Row {
+            bug: bug.to_owned(),
+            planted_in: planted_in.to_vec(),
+            hunt: Hunt::NothingFound,
+            seeds: 0,
+            seed: None,
+            found_by: None,
+            account: None,
+            replay: None,
+        };
+        for seed in order::seeds_for(bug, planted_in, plan.scenario, plan.seeds.clone()) {
+            if plan.is_cut_short(self.began).is_some() {
+                row.hunt = if row.seeds == 0 { Hunt::NotHunted } else { Hunt::CutShort };
+                break;
+            }
+
+            row.seeds += 1;
+            let Some(failure) = (self.run_seed)(&plan, seed, Some(bug)) else { continue };
+            if let Some(violation) = self.control(&plan, seed) {
+                return row.ended_by(Hunt::Violation, violation);
+            }
+
+            let replay = format!("--mutants --mutant {bug} {}", plan.arguments_for(seed));
+            return row.ended_by(Hunt::Found, Failure { replay, ..failure });
+        }
+        row
+    }
+
+    /// The failure of a seed without any bug.
+    fn control(&self, plan: &Plan, seed: u64) -> Option<Failure> {
+        let control = Arc::clone(self.controls.lock().entry((plan.scenario, seed)).or_default());
+        control.get_or_init(|| (self.run_seed)(plan, seed, None)).clone()
+    }
+
+    fn into_table(self, mut rows: Vec<Row>) -> Table {
+        rows.sort_by(|a, b| (&a.planted_in, &a.bug).cmp(&(&b.planted_in, &b.bug)));
+
+        let mut seeds =
+            Vec::from_iter(rows.iter().filter(|row| row.hunt == Hunt::Found).map(|row| row.seeds));
+        seeds.sort_unstable();
+
+        let controls = self.controls.into_inner();
+        Table {
+            bugs: rows.len(),
+            found: seeds.len(),
+            controls: controls.len(),
+            violations: controls.values().filter(|control| control.wait().is_some()).count(),
+            left: rows.iter().filter(|row| matches!(row.hunt, Hunt::CutShort | Hunt::NotHunted)).count(),
+            seeds_median: seeds.get(seeds.len() / 2).copied().unwrap_or_default(),
+            wall_s: self.began.elapsed().as_secs_f64(),
+            rows,
         }
     }
-    switch_on(None);
-    row
-}
-
-/// The scenario for a bug that the usual runs meet too seldom: few have queues with key order, or restart a replica
-/// before it has healed.
-fn scenario_for(bug: &str, planted_in: &[String]) -> Option<Scenario> {
-    let is_in = |part: &str| planted_in.iter().any(|file| file.contains(part));
-    let needs_corruption = ["healing", "damage", "incomplete_state", "corrupt", "lost_state"];
-    if is_in("archive/") || is_in("/backups") || bug.ends_with("objects") {
-        Some(Scenario::Archive)
-    } else if needs_corruption.iter().any(|word| bug.contains(word)) {
-        Some(Scenario::Corruption)
-    } else if is_of_decisions(bug) {
-        Some(Scenario::Decisions)
-    } else {
-        (is_in("/queues/") || is_in("/client/consumer")).then_some(Scenario::Queues)
-    }
-}
-
-fn is_of_decisions(bug: &str) -> bool {
-    bug.split('_').any(|word| ["filter", "recall", "recalls", "half", "access"].contains(&word))
-}
-
-/// Whether a run can reach this bug in this file. Most runs have no groups, no queues and no compaction.
-fn may_run(config: &RunConfig, bug: &str, file: &str) -> bool {
-    (config.groups.members > 0 || !(file.contains("/groups/") || file.contains("/client/membership")))
-        && (config.groups.has_transactions || !file.contains("/client/finisher"))
-        && (config.groups.classic_members > 0 || !file.contains("/classic"))
-        && (config.groups.migrating_members > 0 || !(file.contains("/migration") || file.contains("/mixed")))
-        && (config.publishers.is_some() || !(file.contains("/publisher") || file.contains("/dead_letters")))
-        && (config.jobs.is_some() || config.has_decisions || !file.contains("/queues/"))
-        && (config.compaction.is_some() || !(file.contains("/compaction") || bug.contains("less_compacted")))
 }
 
 #[cfg(mq_planted)]
@@ -304,22 +312,29 @@ fn workspace() -> PathBuf {
 }
 
 impl Row {
-    /// Whether the bug was found, or, without an active bug, nothing was.
-    fn is_good(&self) -> bool {
-        self.hunt == if self.bug.is_some() { Hunt::Found } else { Hunt::NothingFound }
+    fn ended_by(self, hunt: Hunt, failure: Failure) -> Row {
+        Row {
+            hunt,
+            seed: Some(failure.seed),
+            found_by: failure.what.split([' ', ':']).next().map(str::to_owned),
+            account: failure.what.lines().next().map(str::to_owned),
+            replay: Some(failure.replay),
+            ..self
+        }
     }
 
     fn text(&self, name_width: usize) -> String {
-        let name = self.bug.as_deref().unwrap_or("(no bug)");
-        let (seeds, by) = (self.seeds, self.found_by.as_deref().unwrap_or_default());
-        let outcome = match (self.hunt, &self.bug) {
-            (Hunt::Found, Some(_)) => format!("found after {seeds:>4} by {by:<5}"),
-            (Hunt::Found, None) => format!("WRONGLY found after {seeds} by {by}"),
-            (Hunt::NothingFound, Some(_)) => format!("NOT FOUND in {seeds} seeds"),
-            (Hunt::NothingFound, None) => format!("nothing found in {seeds} seeds, as expected"),
-            (Hunt::CutShort, _) => format!("CUT SHORT: nothing found in {seeds} seeds"),
-            (Hunt::NotHunted, _) => "NOT HUNTED".to_owned(),
+        let Row { bug: name, seeds, .. } = self;
+        let by = self.found_by.as_deref().unwrap_or_default();
+        let replay = self.replay.as_deref().unwrap_or_default();
+        let outcome = match self.hunt {
+            Hunt::Found => format!("found after {seeds:>4} by {by:<5}"),
+            Hunt::Violation => format!("VIOLATION without the bug (replay: {replay})"),
+            Hunt::NothingFound => format!("NOT FOUND in {seeds} seeds"),
+            Hunt::CutShort => format!("CUT SHORT: nothing found in {seeds} seeds"),
+            Hunt::NotHunted => "NOT HUNTED".to_owned(),
         };
+
         let mut text = format!("{name:<name_width$}  {outcome}  {}", self.planted_in.join(", "));
         if let Some(account) = &self.account {
             let cut: String = account.chars().take(ACCOUNT_CHARS_MAX).collect();
@@ -330,22 +345,24 @@ impl Row {
 }
 
 impl Table {
-    /// Whether all bugs were found, and nothing without an active bug.
+    /// Whether each bug was found by a run that passes without it. A hunt that found no sources to search has failed.
     #[must_use]
     pub fn is_good(&self) -> bool {
-        self.rows.iter().all(Row::is_good)
+        self.bugs > 0 && self.found == self.bugs
     }
 
     /// The table as text.
     #[must_use]
     pub fn text(&self) -> String {
-        let names = self.rows.iter().filter_map(|row| row.bug.as_ref().map(String::len));
+        let names = self.rows.iter().map(|row| row.bug.len());
         let width = names.max().unwrap_or(0);
         let mut text = String::new();
         for row in &self.rows {
             let _ = writeln!(text, "{}", row.text(width));
         }
-        let Table { bugs, found, left, seeds_median, wall_s, .. } = self;
+        let Table { bugs, found, controls, violations, left, seeds_median, wall_s, .. } = self;
+        let _ =
+            writeln!(text, "{controls} runs were repeated without their bugs; {violations} of them failed");
         let left = match left {
             0 => String::new(),
             left => format!("; stopped early, with {left} bugs not hunted with all seeds"),

@@ -61,6 +61,12 @@ impl Plan {
         }
     }
 
+    /// The arguments that run one seed of this plan.
+    pub(crate) fn arguments_for(&self, seed: u64) -> String {
+        let scenario = self.scenario.to_possible_value().expect("every scenario can be chosen");
+        format!("--seeds {seed}..{} --scenario {}", seed + 1, scenario.get_name())
+    }
+
     /// Why the plan should stop before all its seeds are run, if it should.
     pub(crate) fn is_cut_short(&self, began: Instant) -> Option<StopReason> {
         if self.interrupt.load(Ordering::Relaxed) {
@@ -228,8 +234,7 @@ pub(crate) fn run_seed(plan: &Plan, seed: u64) -> (Option<Outcome>, Option<Failu
         (false, false) => TranscriptDetail::HashOnly,
     };
     let failure = |what| {
-        let scenario = plan.scenario.to_possible_value().expect("every scenario can be chosen");
-        let replay = format!("--seeds {seed}..{} --scenario {} --trace", seed + 1, scenario.get_name());
+        let replay = format!("{} --trace", plan.arguments_for(seed));
         Failure { seed, options: format!("{config:?}"), what, replay }
     };
     let outcome = match caught(&config, detail.clone()) {

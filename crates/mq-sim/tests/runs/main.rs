@@ -2,6 +2,7 @@
 //! faults find no violation.
 
 mod features;
+mod hunt;
 
 use clap::ValueEnum;
 use mq_sim::runner::{Plan, Report, run as run_plan};

@@ -1,0 +1,138 @@
+//! Chooses the runs that hunt a planted bug, and their order.
+//!
+//! Most runs lack the feature or the fault that a given bug needs. A seed's configuration shows that without running
+//! it, so the promising seeds go first. No seed is left out: a wrong or missing hint only makes the hunt slower.
+
+use crate::clients::Route;
+use crate::fault_kind::FaultKind;
+use crate::feature::Feature;
+use crate::job::{Habit, JobOptions};
+use crate::run_config::{Contest, RunConfig, Scenario};
+use mq_types::Levels;
+use std::ops::Range;
+
+/// How many seeds are sorted at a time. A range of seeds may have no end.
+const SORTED_SEEDS_COUNT: u64 = 1_000;
+
+/// Something in a run's configuration that helps to find a bug.
+#[derive(Clone, Copy)]
+enum Hint {
+    Feature(Feature),
+    Fault(FaultKind),
+    Jobs(fn(&JobOptions) -> bool),
+    Run(fn(&RunConfig) -> bool),
+}
+
+/// Each hint is for the bugs whose name or file contains one of its texts.
+const HINTS: &[(Hint, &[&str])] = &[
+    (Hint::Feature(Feature::Groups), &["/groups/", "/client/membership"]),
+    (Hint::Feature(Feature::ClassicGroup), &["/classic"]),
+    (Hint::Feature(Feature::MigratingGroup), &["/migration", "/mixed"]),
+    (
+        Hint::Feature(Feature::Transactions),
+        &["transactions", "marker", "abort", "/staging", "/cut.rs", "last_stable", "lapsed_hold"],
+    ),
+    (Hint::Feature(Feature::Queues), &["/client/holder", "queues_noted", "trim_above"]),
+    (Hint::Feature(Feature::Publishers), &["/publisher", "/dead_letters"]),
+    (Hint::Feature(Feature::Compaction), &["compact", "tombstone", "records_removed"]),
+    (Hint::Feature(Feature::Tiers), &["/eviction", "without_objects", "incomplete_list"]),
+    (
+        Hint::Feature(Feature::Moves),
+        &["voter", "_members", "members_change", "membership_applied", "broker_removed"],
+    ),
+    (Hint::Fault(FaultKind::ClockJump), &["clock", "plausible"]),
+    (Hint::Fault(FaultKind::DiskLost), &["after_a_wipe", "votes_before_accepted"]),
+    (Hint::Fault(FaultKind::DiskFull), &["full_disk"]),
+    (Hint::Fault(FaultKind::DiskError), &["after_an_error"]),
+    (Hint::Fault(FaultKind::PowerCut), &["sync"]),
+    (Hint::Fault(FaultKind::StopAtRecord), &["state_record", "stored_too_early"]),
+    (Hint::Fault(FaultKind::PauseAtEffect), &["reply_before_publish"]),
+    (Hint::Fault(FaultKind::FreezeOfAll), &["pause_counts"]),
+    (Hint::Fault(FaultKind::DeposeCoordinator), &["/groups/coordinator"]),
+    (
+        Hint::Jobs(|jobs| jobs.habit == Some(Habit::GiveBack)),
+        &["own_return", "returned_record", "secret_not", "without_a_delivery"],
+    ),
+    (Hint::Jobs(|jobs| jobs.habit == Some(Habit::PutOff)), &["/queues/scan.rs", "before_its_copy"]),
+    (Hint::Jobs(|jobs| jobs.habit == Some(Habit::RejectBackwards)), &["/death_times"]),
+    (Hint::Jobs(|jobs| jobs.habit == Some(Habit::Finish)), &["/leader/consumers", "reported_discards"]),
+    (Hint::Jobs(|jobs| jobs.has_purges), &["purge_takes_later"]),
+    (Hint::Jobs(|jobs| jobs.has_ranked_workers), &["priority_only"]),
+    (Hint::Jobs(|jobs| jobs.has_greedy_workers), &["credit_makes", "credit_forgotten", "priority_only"]),
+    (Hint::Jobs(|jobs| jobs.queues[1].refuses_overflow), &["/leader/limits", "leader_refuses"]),
+    (Hint::Jobs(|jobs| jobs.queues[1].ready_bytes_max.is_some()), &["room_in_bytes"]),
+    (Hint::Jobs(|jobs| !jobs.queues[1].keeps_dead_letters), &["/queues/discards"]),
+    (
+        Hint::Run(|run| run.contest == Some(Contest::Rivals)),
+        &["last_commit_wins", "ranks_lost", "outlives_a_seek"],
+    ),
+    (Hint::Run(|run| run.contest == Some(Contest::Crowd)), &["ticket_not"]),
+    (Hint::Run(|run| run.contest == Some(Contest::Streams)), &["abandoned_stream"]),
+    (Hint::Run(|run| run.publishers == Some(Route::AtLeastOnce)), &["partly_passed"]),
+    (Hint::Run(|run| run.publishers == Some(Route::Fanout)), &["in_doubt_discarded"]),
+    (Hint::Run(|run| run.archive.is_some_and(|archive| archive.has_clone)), &["foreign_claim"]),
+    (Hint::Run(|run| run.network.large_loss_ppm > 0), &["lost_install_snapshot"]),
+    (Hint::Run(|run| run.trims), &["install_snapshot", "replicas_trim"]),
+    (Hint::Run(|run| run.damages_all_replicas), &["incomplete_state"]),
+    (Hint::Run(|run| run.level == Levels::SUPPORTED.newest), &["sleep", "resume", "discards"]),
+    (Hint::Run(|run| !run.has_wrong_clocks()), &["recall", "delay_ignored", "/queues/scan.rs"]),
+    (Hint::Run(RunConfig::are_clocks_believed), &["/collector", "floor_ignores", "tombstone"]),
+];
+
+impl Hint {
+    fn fits(self, config: &RunConfig) -> bool {
+        match self {
+            Hint::Feature(feature) => config.has(feature),
+            Hint::Fault(kind) => config.faults.contains_key(&kind),
+            Hint::Jobs(fits) => config.jobs.as_ref().is_some_and(fits),
+            Hint::Run(fits) => fits(config),
+        }
+    }
+}
+
+/// The scenario that meets a bug most often. In `swarm`, few runs have queues with key order, or restart a replica
+/// before it has healed.
+pub(super) fn scenario_for(bug: &str, planted_in: &[String]) -> Scenario {
+    let is_in = |part: &str| planted_in.iter().any(|file| file.contains(part));
+    let of_corruption = ["healing", "damage", "incomplete_state", "corrupt", "lost_state"];
+    let of_decisions = ["filter", "recall", "recalls", "half", "access"];
+
+    if is_in("archive/") || is_in("/backups") || bug.ends_with("objects") {
+        Scenario::Archive
+    } else if of_corruption.iter().any(|word| bug.contains(word)) {
+        Scenario::Corruption
+    } else if bug.split('_').any(|word| of_decisions.contains(&word)) {
+        Scenario::Decisions
+    } else if is_in("/queues/") || is_in("/client/consumer") {
+        Scenario::Queues
+    } else {
+        Scenario::Swarm
+    }
+}
+
+/// All seeds of a range, those first that fit most of the bug's hints.
+pub(super) fn seeds_for(
+    bug: &str,
+    planted_in: &[String],
+    scenario: Scenario,
+    seeds: Range<u64>,
+) -> impl Iterator<Item = u64> {
+    let name_and_files = format!("{bug} {}", planted_in.join(" "));
+    let of_bug = HINTS.iter().filter(|(_, texts)| texts.iter().any(|text| name_and_files.contains(text)));
+    let hints = Vec::from_iter(of_bug.map(|(hint, _)| *hint));
+
+    let rank = move |seed: &u64| {
+        let config = RunConfig::draw(*seed, scenario);
+        let missed_count = hints.iter().filter(|hint| !hint.fits(&config)).count();
+        // The bugs of these two features have their own scenarios. For other bugs, they only make a run longer.
+        let is_long = config.has(Feature::Backups) || config.has(Feature::Decisions);
+        (missed_count, is_long)
+    };
+
+    let end = seeds.end;
+    seeds.step_by(SORTED_SEEDS_COUNT as usize).flat_map(move |first| {
+        let mut sorted = Vec::from_iter(first..end.min(first.saturating_add(SORTED_SEEDS_COUNT)));
+        sorted.sort_by_cached_key(&rank);
+        sorted
+    })
+}
