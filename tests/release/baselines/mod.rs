@@ -6,7 +6,9 @@ mod baseline;
 mod configs;
 mod exit_codes;
 mod first_client;
+mod first_servers;
 mod flags;
+mod frozen_program;
 mod http_routes;
 mod json;
 mod metrics;
@@ -16,6 +18,7 @@ mod promtool;
 mod protos;
 mod reference;
 mod rust_api;
+mod versions;
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};

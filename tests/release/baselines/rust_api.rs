@@ -1,9 +1,10 @@
 //! The public items of `mq-client` and `mq-proto`, with the types of `mq-types` that they expose.
 //!
 //! The sources are parsed, because rustdoc's JSON needs a nightly compiler. What only a compiler knows, such as whether a
-//! type is `Send`, is checked by `first_client`.
+//! future is `Send`, is checked by `frozen_program` and `first_client`.
 
 mod items;
+mod program;
 mod sources;
 mod spelling;
 
@@ -17,10 +18,14 @@ const PUBLIC_DEPENDENCIES: [&str; 5] = ["bytes", "futures", "prost", "prost-type
 #[test]
 fn the_public_rust_items_keep_their_baselines() {
     let sources = Sources::read(&in_repository("crates"), mq_proto::GENERATED_CODE);
-    let mut client = items::public_facts(&sources, "mq_client");
-    client.extend(dependency_facts());
-    Baseline::named("mq-client").check(&client);
-    Baseline::named("mq-proto").check(&items::public_facts(&sources, "mq_proto"));
+    let mut client = items::public_items(&sources, "mq_client");
+    let proto = items::public_items(&sources, "mq_proto");
+    client.facts.extend(dependency_facts());
+    Baseline::named("mq-client").check(&client.facts);
+    Baseline::named("mq-proto").check(&proto.facts);
+
+    // An older line of the program still holds, because it was compiled together with this test.
+    Baseline::named("program").check_or(&(&client.program | &proto.program), |_| true);
 }
 
 fn dependency_facts() -> Facts {

@@ -10,14 +10,18 @@ use syn::{
 };
 
 use super::super::baseline::Facts;
+use super::program;
 use super::sources::{AbsolutePath, Sources, is_public, name_of};
 use super::spelling::Speller;
 
-/// prost derives these for a message or a oneof only as long as all its fields allow it, so a new field may end them.
-const NOT_PROMISED_OF_MESSAGES: [&str; 3] = ["Copy", "Eq", "Hash"];
+/// Everything that a program can reach through a crate.
+pub(super) struct PublicItems {
+    pub(super) facts: Facts,
+    /// Lines of Rust that use each exported item.
+    pub(super) program: Facts,
+}
 
-/// The facts about everything that a program can reach through a crate.
-pub(super) fn public_facts(sources: &Sources, name: &str) -> Facts {
+pub(super) fn public_items(sources: &Sources, name: &str) -> PublicItems {
     let exposed = RefCell::new(Vec::new());
     let mut walk = Walk {
         sources,
@@ -25,6 +29,7 @@ pub(super) fn public_facts(sources: &Sources, name: &str) -> Facts {
         exposed: &exposed,
         seen: BTreeSet::new(),
         facts: Facts::new(),
+        program: Facts::new(),
     };
     walk.add_module(name, &[name.to_owned()]);
     for path in std::iter::from_fn(|| exposed.borrow_mut().pop()) {
@@ -32,15 +37,14 @@ pub(super) fn public_facts(sources: &Sources, name: &str) -> Facts {
             walk.add_item(&format!("mq_types::{}", path[path.len() - 1]), &path, Reach::ByValue);
         }
     }
-    walk.facts
+    PublicItems { facts: walk.facts, program: walk.program }
 }
 
 /// How a program gets at a type.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Reach {
     ByName,
-    /// The type is in a public signature, but not exported. A program can use the fields, methods and traits of a value,
-    /// but can neither build one nor match on it.
+    /// The type is in a public signature, but not exported. A program names it through `mq-types`.
     ByValue,
 }
 
@@ -69,6 +73,7 @@ struct Walk<'a> {
     exposed: &'a RefCell<Vec<AbsolutePath>>,
     seen: BTreeSet<AbsolutePath>,
     facts: Facts,
+    program: Facts,
 }
 
 impl Walk<'_> {
@@ -94,25 +99,27 @@ impl Walk<'_> {
             return assert!(reach == Reach::ByValue, "{name} is made by a macro, and cannot be compared");
         };
         let speller = Speller { sources: self.sources, module, own_type: path, exposed: self.exposed };
-        let (is_generated, mut traits) =
-            (path.starts_with(&["mq_proto".to_owned(), "v1".to_owned()]), derived(item));
-        if is_generated && !traits.contains("Enumeration") {
-            traits.retain(|name| !NOT_PROMISED_OF_MESSAGES.contains(&name.as_str()));
-        }
+        let mut traits = derived(item);
         for (module, block) in self.impls.get(path).into_iter().flatten() {
-            self.facts.extend(impl_facts(Speller { module, ..speller }, name, block, &mut traits));
+            let speller = Speller { module, ..speller };
+            self.facts.extend(impl_facts(speller, name, block, &mut traits));
+            if reach == Reach::ByName {
+                self.program.extend(program::impl_lines(speller, name, block));
+            }
         }
-        let may_grow = is_generated || reach == Reach::ByValue;
+        if reach == Reach::ByName {
+            self.program.extend(program::item_lines(speller, name, item));
+        }
+
         let facts = match item {
             Item::Mod(_) => return self.add_module(name, path),
             Item::Const(item) => vec![format!("{name}: const {}", speller.code(&item.ty))],
             Item::Static(item) => vec![format!("{name}: static {}", speller.code(&item.ty))],
             Item::Type(item) => vec![format!("{name}: the same as {}", speller.code(&item.ty))],
             Item::Fn(item) => vec![format!("{name}: {}", speller.signature(&item.sig))],
-            Item::Trait(item) => trait_facts(speller, name, item, may_grow),
-            Item::Struct(item) => struct_facts(speller, name, item, may_grow || traits.contains("Default")),
-            Item::Enum(_) if reach == Reach::ByValue => vec![format!("{name}: enum")],
-            Item::Enum(item) => enum_facts(speller, name, item, may_grow),
+            Item::Trait(item) => trait_facts(speller, name, item),
+            Item::Struct(item) => struct_facts(speller, name, item),
+            Item::Enum(item) => enum_facts(speller, name, item),
             _ => unreachable!("other items have no name"),
         };
         self.facts.extend(facts);
@@ -157,22 +164,20 @@ fn impl_facts(
     facts.collect()
 }
 
-fn struct_facts(speller: Speller<'_>, name: &str, item: &ItemStruct, may_grow: bool) -> Vec<String> {
+fn struct_facts(speller: Speller<'_>, name: &str, item: &ItemStruct) -> Vec<String> {
     let public = named(&item.fields).filter(|(_, field)| is_public(&field.vis));
     let mut facts =
         Vec::from_iter(public.map(|(own, field)| format!("{name}.{own}: {}", speller.code(&field.ty))));
     if facts.len() == item.fields.len() && !is_non_exhaustive(&item.attrs) {
-        facts.push(match may_grow {
-            true => format!("{name}: has only public fields"),
-            false => closed(name, named(&item.fields).map(|(own, _)| own)),
-        });
+        facts.push(format!("{name}: has only public fields"));
+        facts.push(closed(name, named(&item.fields).map(|(own, _)| own)));
     }
     facts.push(format!("{name}: struct{}", speller.parameters(&item.generics)));
     facts
 }
 
 /// A variant without fields is spelled as a constant, because a constant can take its place as an alias.
-fn enum_facts(speller: Speller<'_>, name: &str, item: &ItemEnum, may_grow: bool) -> Vec<String> {
+fn enum_facts(speller: Speller<'_>, name: &str, item: &ItemEnum) -> Vec<String> {
     let mut facts = vec![format!("{name}: enum{}", speller.parameters(&item.generics))];
     for variant in &item.variants {
         let fields = named(&variant.fields).map(|(own, field)| format!("{own}: {}", speller.code(&field.ty)));
@@ -182,13 +187,13 @@ fn enum_facts(speller: Speller<'_>, name: &str, item: &ItemEnum, may_grow: bool)
         };
         facts.push(format!("{name}::{}: {kind}", variant.ident));
     }
-    if !may_grow && !is_non_exhaustive(&item.attrs) {
+    if !is_non_exhaustive(&item.attrs) {
         facts.push(closed(name, item.variants.iter().map(|variant| variant.ident.to_string())));
     }
     facts
 }
 
-fn trait_facts(speller: Speller<'_>, name: &str, item: &ItemTrait, may_grow: bool) -> Vec<String> {
+fn trait_facts(speller: Speller<'_>, name: &str, item: &ItemTrait) -> Vec<String> {
     let (mut facts, mut required) =
         (vec![format!("{name}: trait: {}", speller.code(&item.supertraits))], Vec::new());
     for member in &item.items {
@@ -203,12 +208,12 @@ fn trait_facts(speller: Speller<'_>, name: &str, item: &ItemTrait, may_grow: boo
         facts.push(format!("{name}::{member}: {kind}"));
         required.extend((!has_default).then(|| member.to_string()));
     }
-    facts.extend((!may_grow).then(|| closed(name, required.into_iter())));
+    facts.push(closed(name, required.into_iter()) + " without a default");
     facts
 }
 
 /// The fields, each with its name or number.
-fn named(fields: &Fields) -> impl Iterator<Item = (String, &Field)> {
+pub(super) fn named(fields: &Fields) -> impl Iterator<Item = (String, &Field)> {
     let numbered = fields.iter().enumerate();
     numbered
         .map(|(number, field)| (field.ident.as_ref().map_or(number.to_string(), ToString::to_string), field))
@@ -216,9 +221,10 @@ fn named(fields: &Fields) -> impl Iterator<Item = (String, &Field)> {
 
 /// The fact that a program can list all members, in a literal, a `match` or an `impl`. One more member ends it.
 fn closed(name: &str, members: impl Iterator<Item = String>) -> String {
-    format!("{name}: has exactly {}", Vec::from_iter(BTreeSet::from_iter(members)).join(", "))
+    let members = Vec::from_iter(BTreeSet::from_iter(members)).join(", ");
+    format!("{name}: has exactly {}", if members.is_empty() { "no members" } else { &members })
 }
 
-fn is_non_exhaustive(attributes: &[Attribute]) -> bool {
+pub(super) fn is_non_exhaustive(attributes: &[Attribute]) -> bool {
     attributes.iter().any(|attribute| attribute.path().is_ident("non_exhaustive"))
 }
