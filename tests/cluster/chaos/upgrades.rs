@@ -1,4 +1,4 @@
-//! Upgrades and levels, with the released build of `mqd` and with one that supports one more level than the present one.
+//! Upgrades and levels, with a released build of `mqd` and with one that supports one more level than the present one.
 
 use super::processes::{restart_all, stop};
 use super::run::{Run, require};
@@ -10,9 +10,9 @@ use mq_tests::process::{Mqd, command_of, free_address, other_mqd, program, scrat
 use mq_types::Levels;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::process::Command;
 
-/// The newest level that the released build supports, and those of the other two.
-const RELEASED: i32 = 3;
+/// The newest levels that the present build and the next one support.
 const PRESENT: i32 = Levels::SUPPORTED.newest.0 as i32;
 const NEXT: i32 = PRESENT + 1;
 /// What the build with the next level logs when it has used its new message, command and format.
@@ -26,9 +26,11 @@ fn the_released_build_is_upgraded_rolled_back_and_upgraded_for_good() {
     let (dir, present) = (scratch(), program("mqd"));
     let mut run =
         Run::start("restarts between the released and the present build", cluster_of(dir.path(), &released));
-    for (mqd, newest) in [(&present, PRESENT), (&released, RELEASED), (&present, PRESENT)] {
+    let released_level = run.runtime.block_on(level_of(&run.client));
+    for (mqd, newest) in [(&present, PRESENT), (&released, released_level), (&present, PRESENT)] {
         change_to(&mut run, mqd);
-        wait_for_levels(&mut run, RELEASED, newest);
+        wait_for_levels(&mut run, released_level, newest);
+        wait_for_version_of(&mut run, mqd);
     }
     assert_eq!(raise(&run, 0).expect("all brokers answer"), PRESENT);
     wait_for_levels(&mut run, PRESENT, PRESENT);
@@ -173,4 +175,19 @@ fn wait_for_levels(run: &mut Run, level: i32, newest: i32) {
             require(cluster.level == level && supported == [newest; BROKERS], || format!("{cluster:?}"))
         });
     }
+}
+
+/// Waits until all brokers report the version of this build. Two releases may have the same level.
+fn wait_for_version_of(run: &mut Run, mqd: &Path) {
+    let printed = Command::new(mqd).arg("--version").output().expect("mqd starts").stdout;
+    let printed = String::from_utf8_lossy(&printed);
+    let version = printed.split_whitespace().nth(1).expect("the version follows the name");
+
+    let runtime = run.runtime.clone();
+    let client = run.client.clone();
+    run.wait_for(|_| {
+        let cluster = runtime.block_on(client.describe_cluster(&[])).map_err(|error| error.to_string())?;
+        let versions = Vec::from_iter(cluster.brokers.iter().map(|broker| broker.version.as_str()));
+        require(versions == [version; BROKERS], || format!("the versions are {versions:?}, not {version}"))
+    });
 }
