@@ -48,6 +48,8 @@ const HINTS: &[(Hint, &[&str])] = &[
     (Hint::Fault(FaultKind::StopAtRecord), &["state_record", "stored_too_early"]),
     (Hint::Fault(FaultKind::PauseAtEffect), &["reply_before_publish"]),
     (Hint::Fault(FaultKind::FreezeOfAll), &["pause_counts"]),
+    (Hint::Fault(FaultKind::Isolate), &["by_lease"]),
+    (Hint::Fault(FaultKind::FalseAlarm), &["by_lease"]),
     (Hint::Fault(FaultKind::DeposeCoordinator), &["/groups/coordinator"]),
     (
         Hint::Jobs(|jobs| jobs.habit == Some(Habit::GiveBack)),
