@@ -2,6 +2,8 @@
 
 #[path = "build/defaults.rs"]
 mod defaults;
+#[path = "build/unary.rs"]
+mod unary;
 
 use std::{env, error::Error, fs, path::PathBuf};
 
@@ -44,8 +46,14 @@ fn main() -> Result<(), Box<dyn Error>> {
     let generated = out.join("mq.v1.rs");
     let pool = DescriptorPool::from_file_descriptor_set(descriptors)?;
     let code = defaults::with_defaults(&fs::read_to_string(&generated)?);
+    let code = unary::with_shared_path(&code, unary_count(&pool));
     fs::write(&generated, with_aliases(code, &pool))?;
     Ok(())
+}
+
+fn unary_count(pool: &DescriptorPool) -> usize {
+    let methods = pool.services().flat_map(|service| Vec::from_iter(service.methods()));
+    methods.filter(|method| !method.is_client_streaming() && !method.is_server_streaming()).count()
 }
 
 /// Lets `from_str_name` take the former names of enum values. Of several names for one number, prost knows the first.

@@ -11,7 +11,9 @@ use mq_broker::access::{Operation, ResourceType};
 use mq_broker::api::{Error, GroupCall};
 use mq_broker::controller::Topic;
 use mq_broker::{BrokerSession, Isolation, ResolvedPartition, TopicPartition, groups};
-use mq_kafka_wire::{DecodeError, ErrorCode, Request, RequestHeader, Uuid, read_request, write_response};
+use mq_kafka_wire::{
+    DecodeError, ErrorCode, Frame, Request, RequestHeader, Uuid, read_request, write_response,
+};
 use mq_port::{CallBudget, Connection, Limits, ResponsePermit};
 use mq_types::TopicId;
 use mq_types::name::check_topic_name;
@@ -116,6 +118,11 @@ impl Call {
     pub(crate) async fn encode<R: Request>(&self, response: R::Response) -> Result<Reply, Fault> {
         let frame = write_response::<R>(self.header.version, self.header.correlation_id, &response);
         drop(response);
+        self.reserve_for(frame).await
+    }
+
+    /// Apart from [`Call::encode`], so that it is compiled once and not for each type of request.
+    async fn reserve_for(&self, frame: Frame) -> Result<Reply, Fault> {
         *self.gathered.lock() = Gathered::default();
         let mut permits = self.budget.take_handed_over();
         if permits.is_empty() && frame.remaining() > SMALL_RESPONSE_BYTES {

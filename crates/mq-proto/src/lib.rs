@@ -5,6 +5,7 @@
 
 mod aliases;
 pub mod codec;
+mod unary;
 
 /// Package `mq.v1`. `bytes` fields are [`bytes::Bytes`](prost::bytes::Bytes), maps are ordered.
 #[allow(

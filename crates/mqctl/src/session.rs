@@ -7,6 +7,7 @@ use std::{
 };
 
 use anyhow::Context;
+use futures::FutureExt;
 use mq_client::{
     Client, ClientError, Options,
     v1::{ConfigScope, DescribeConfigsRequest, ErrorReason, ListTopicsRequest, Topic},
@@ -99,7 +100,7 @@ impl Session {
         tokio::select! {
             biased;
             answer = answer => answer,
-            never = self.report_waiting() => match never {},
+            never = self.report_waiting().boxed() => match never {},
         }
     }
 
@@ -136,22 +137,25 @@ impl Session {
 
     /// Like [`Session::wait_for`], with a hint if a topic, a broker or a leader is missing.
     pub async fn call<T>(&self, answer: impl Future<Output = Result<T, ClientError>>) -> anyhow::Result<T> {
-        let error = match self.wait_for(answer).await {
-            Ok(answer) => return Ok(answer),
-            Err(error) => error,
-        };
+        match self.wait_for(answer).await {
+            Ok(answer) => Ok(answer),
+            Err(error) => Err(self.with_hint(error).boxed().await),
+        }
+    }
+
+    async fn with_hint(&self, error: ClientError) -> anyhow::Error {
         if error.reason() == ErrorReason::UnknownBroker
             && let Ok(cluster) = self.client.describe_cluster(&[]).await
         {
             let ids = joined(cluster.brokers.iter().map(|broker| broker.broker_id));
-            return Err(ErrorWithHint { error, hint: format!("the cluster has {ids}") }.into());
+            return ErrorWithHint { error, hint: format!("the cluster has {ids}") }.into();
         }
         if error.reason() == ErrorReason::NoLeader {
-            return Err(ErrorWithHint { error, hint: "mqctl cluster health says why".to_owned() }.into());
+            return ErrorWithHint { error, hint: "mqctl cluster health says why".to_owned() }.into();
         }
-        let ClientError::Refused(failure) = &error else { return Err(error.into()) };
+        let ClientError::Refused(failure) = &error else { return error.into() };
         let topic = failure.metadata.get("topic").cloned().unwrap_or_default();
-        Err(self.explain(error, &topic).await)
+        self.explain(error, &topic).await
     }
 
     /// Adds a hint to the error if the topic does not exist: the most similar name, or how to find or create one.

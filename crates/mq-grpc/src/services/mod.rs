@@ -19,10 +19,20 @@ macro_rules! service {
                 &self,
                 request: tonic::Request<$request>,
             ) -> Result<tonic::Response<$response>, tonic::Status> {
-                let call = $crate::call::Call::of(request.extensions());
-                $(let $header = $header(request.metadata().as_ref());)*
-                let answer = $name(&call, request.into_inner() $(, $header)*).await;
-                answer.map(tonic::Response::new).map_err(|failure| failure.into_status(&call.broker))
+                // The compiler must prove that the future is `Send`. Under the lifetime bounds that `async_trait` adds, it
+                // would prove that for the whole broker anew in each call, which takes minutes in all.
+                fn answer(
+                    request: tonic::Request<$request>,
+                ) -> tonic::codegen::BoxFuture<tonic::Response<$response>, tonic::Status> {
+                    let call = $crate::call::Call::of(request.extensions());
+                    $(let $header = $header(request.metadata().as_ref());)*
+                    let request = request.into_inner();
+                    Box::pin(async move {
+                        let answer = $name(&call, request $(, $header)*).await;
+                        answer.map(tonic::Response::new).map_err(|failure| failure.into_status(&call.broker))
+                    })
+                }
+                answer(request).await
             })+
         }
     };

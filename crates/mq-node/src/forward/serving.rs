@@ -3,7 +3,7 @@
 //! A stopping broker says so, and keeps the connection open until the caller says that it has all responses. Simply
 //! closing it would leave the outcome of calls on the way unknown, and could destroy the last responses.
 
-use super::call::{Attached, Codec, Receiver, WireRequest};
+use super::call::{Attached, Codec, Receiver, WireReply, WireRequest};
 use super::calls::dispatch;
 use super::codec::{decode_call, encode_response, unknown_call};
 use super::windows::{CALLS_MAX_COUNT, Windows};
@@ -11,6 +11,7 @@ use super::{Call, FRAMES_PER_WRITE_MAX_COUNT, Router};
 use crate::append::Append;
 use crate::local::Local;
 use crate::peers::{Connection, FrameReader, FrameWriter, PeerError};
+use futures::future::BoxFuture;
 use mq_auth::Session;
 use mq_engine::api::Error;
 use mq_peer::{FRAME_BYTES_MAX, Frame, wire};
@@ -39,6 +40,13 @@ impl Received {
     }
 }
 
+/// A reply in its wire form, and the room that it has taken.
+struct EncodedReply {
+    reply: WireReply,
+    attached: Attached,
+    permit: Option<OwnedSemaphorePermit>,
+}
+
 /// What is needed to respond to one call.
 struct Responder {
     call: Received,
@@ -53,16 +61,28 @@ impl Responder {
         tasks: &mut JoinSet<()>,
         outcome: impl Future<Output = Result<C::Reply, Error>> + Send + 'static,
     ) {
+        let windows = Arc::clone(&self.call.windows);
+        let is_repeatable = self.is_repeatable;
+        let encoded = async move {
+            let reply = outcome.await?;
+            let admitted = C::reply_bytes(&reply).map(|bytes| windows.admit_reply(bytes, is_repeatable));
+            let permit = admitted.transpose()?;
+            let mut attached = Attached::default();
+            let reply = C::encode_reply(reply, &mut attached);
+            Ok(EncodedReply { reply, attached, permit })
+        };
+        self.spawn_boxed(tasks, Box::pin(encoded));
+    }
+
+    /// Not generic, so that tokio's code for a task is compiled once and not for each kind of call.
+    fn spawn_boxed(self, tasks: &mut JoinSet<()>, outcome: BoxFuture<'static, Result<EncodedReply, Error>>) {
         while tasks.try_join_next().is_some() {}
         tasks.spawn(async move {
-            let Received { id, session, windows, responses } = self.call;
+            let Received { id, session, responses, .. } = self.call;
             let mut permits = [Some(self.permit), None];
-            let outcome = outcome.await.and_then(|reply| {
-                if let Some(bytes) = C::reply_bytes(&reply) {
-                    permits[1] = Some(windows.admit_reply(bytes, self.is_repeatable)?);
-                }
-                let mut attached = Attached::default();
-                Ok((C::encode_reply(reply, &mut attached), attached))
+            let outcome = outcome.await.map(|EncodedReply { reply, attached, permit }| {
+                permits[1] = permit;
+                (reply, attached)
             });
             // Errors are counted only by the broker that tells the client.
             let outcome = outcome.inspect_err(|error| {
