@@ -1,19 +1,23 @@
 //! Downloads the documents of an OpenID Connect provider. Whoever can change them on their way can log in as anybody,
 //! so every URL is checked, also those to which a redirect leads.
 
-use rustls::pki_types::CertificateDer;
+use http::Uri;
+use http::header::LOCATION;
+use reqwest::{Client, NoProxy, Proxy, Response, redirect};
+use rustls::{ClientConfig, RootCertStore};
+use std::error::Error;
 use std::net::IpAddr;
 use std::path::Path;
 use std::time::{Duration, Instant};
-use ureq::http::header::LOCATION;
-use ureq::http::{Response, Uri};
-use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
 /// The largest document, in bytes.
 pub(crate) const DOCUMENT_BYTES_MAX: u64 = 1 << 20;
 /// How long one document may take, with its redirects.
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(5);
 const REDIRECTS_MAX_COUNT: usize = 5;
+/// The first of these variables that names an HTTP proxy counts, whatever the scheme of the URL.
+const PROXY_VARIABLES: [&str; 6] =
+    ["ALL_PROXY", "all_proxy", "HTTPS_PROXY", "https_proxy", "HTTP_PROXY", "http_proxy"];
 
 /// Checks that a URL has TLS, or stays on this machine.
 pub(crate) fn check_url(url: &str) -> Result<Uri, String> {
@@ -30,18 +34,27 @@ pub(crate) fn check_url(url: &str) -> Result<Uri, String> {
 
 /// The document at a URL. Trusts the authorities in `ca_file`, or else those of the system. Blocks.
 pub(crate) fn download(url: &str, ca_file: Option<&Path>) -> Result<Vec<u8>, String> {
-    let mut url = check_url(url)?;
+    let url = check_url(url)?;
     let tls = tls_config(ca_file)?;
+
+    // The broker's runtime may stop during a download, and a timer of a stopped runtime panics.
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| error.to_string())?;
+    let document = runtime.block_on(follow_redirects(url, tls));
+    runtime.shutdown_background(); // a lookup of the host name may still hang
+    document
+}
+
+async fn follow_redirects(mut url: Uri, tls: ClientConfig) -> Result<Vec<u8>, String> {
     let deadline = Instant::now() + DOWNLOAD_TIMEOUT;
     // The caller names the first URL, and a problem further on must name its own.
     let mut context = String::new();
     for _ in 0..=REDIRECTS_MAX_COUNT {
-        let failed = |error: ureq::Error| format!("{context}{}", explain(&error));
-        let response = get(&url, tls.clone(), deadline).map_err(failed)?;
+        let response = get(&url, tls.clone(), deadline).await;
+        let response = response.map_err(|error| format!("{context}{}", explain(error)))?;
         let status = response.status();
         if !status.is_redirection() {
-            let body = response.into_body().into_with_config().limit(DOCUMENT_BYTES_MAX);
-            return body.read_to_vec().map_err(failed);
+            return read_document(response).await.map_err(|problem| format!("{context}{problem}"));
         }
         let Some(location) = response.headers().get(LOCATION).and_then(|value| value.to_str().ok()) else {
             return Err(format!("{context}the answer is {status}, and names no location"));
@@ -54,28 +67,62 @@ pub(crate) fn download(url: &str, ca_file: Option<&Path>) -> Result<Vec<u8>, Str
     Err(format!("{context}there are more than {REDIRECTS_MAX_COUNT} redirects"))
 }
 
-fn tls_config(ca_file: Option<&Path>) -> Result<TlsConfig, String> {
-    let roots: Vec<CertificateDer<'_>> = match ca_file {
+fn tls_config(ca_file: Option<&Path>) -> Result<ClientConfig, String> {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(match ca_file {
         None => rustls_native_certs::load_native_certs().certs,
         Some(path) => mq_tls::read_authorities(path).map_err(|error| format!("oidc.ca_file: {error}"))?,
-    };
-    let roots = RootCerts::from(roots.iter().map(|root| Certificate::from_der(root).to_owned()));
-    let builder = TlsConfig::builder().root_certs(roots);
-    Ok(builder.unversioned_rustls_crypto_provider(mq_tls::provider_for_foreign_servers()).build())
+    });
+    let builder = ClientConfig::builder_with_provider(mq_tls::provider_for_foreign_servers())
+        .with_safe_default_protocol_versions()
+        .expect("ring supports the default versions");
+    Ok(builder.with_root_certificates(roots).with_no_client_auth())
 }
 
-fn get(url: &Uri, tls: TlsConfig, deadline: Instant) -> Result<Response<ureq::Body>, ureq::Error> {
-    let time_left = deadline.saturating_duration_since(Instant::now());
-    let mut config = ureq::config::Config::builder().tls_config(tls).max_redirects(0);
+async fn get(url: &Uri, tls: ClientConfig, deadline: Instant) -> reqwest::Result<Response> {
+    let mut client = Client::builder()
+        .tls_backend_preconfigured(tls)
+        .redirect(redirect::Policy::none())
+        .user_agent("mq")
+        .timeout(deadline.saturating_duration_since(Instant::now()))
+        .no_proxy();
     // Through a proxy, a request for loopback would leave this machine, perhaps without TLS.
-    if is_loopback(url) {
-        config = config.proxy(None);
+    if !is_loopback(url)
+        && let Some(proxy) = proxy_of_environment()
+    {
+        client = client.proxy(proxy);
     }
-    config.timeout_global(Some(time_left)).build().new_agent().get(url.clone()).call()
+    client.build()?.get(url.to_string()).send().await
 }
 
-fn explain(error: &ureq::Error) -> String {
-    let text = mq_tls::explain(error);
+fn proxy_of_environment() -> Option<Proxy> {
+    let urls = PROXY_VARIABLES.iter().filter_map(|name| std::env::var(name).ok());
+    let proxy = urls.filter(|url| !url.starts_with("socks")).find_map(|url| Proxy::all(url).ok())?;
+    Some(proxy.no_proxy(NoProxy::from_env()))
+}
+
+async fn read_document(mut response: Response) -> Result<Vec<u8>, String> {
+    if !response.status().is_success() {
+        return Err(format!("http status: {}", response.status().as_u16()));
+    }
+    let mut document = Vec::new();
+    while let Some(chunk) = response.chunk().await.map_err(explain)? {
+        if (document.len() + chunk.len()) as u64 > DOCUMENT_BYTES_MAX {
+            return Err(format!("the document is larger than {DOCUMENT_BYTES_MAX} bytes"));
+        }
+        document.extend_from_slice(&chunk);
+    }
+    Ok(document)
+}
+
+/// The root cause of an error, without the URL, whose query may hold a signature.
+fn explain(error: reqwest::Error) -> String {
+    let error = error.without_url();
+    let mut cause: &dyn Error = &error;
+    while let Some(source) = cause.source() {
+        cause = source;
+    }
+    let text = mq_tls::explain(&cause);
     if text.contains("UnknownIssuer") { text + "; name the provider's CA in oidc.ca_file" } else { text }
 }
 

@@ -73,10 +73,12 @@ fn answer(socket: TcpStream, config: &Arc<ServerConfig>, keys: &str) -> io::Resu
     let mut stream = StreamOwned::new(ServerConnection::new(Arc::clone(config)).unwrap(), socket);
     let lines = BufReader::new(&mut stream).lines().map_while(Result::ok);
     let head = Vec::from_iter(lines.take_while(|line| !line.is_empty()));
+    let huge = " ".repeat((1 << 20) + 1);
     let redirect = |location: &str| (format!("302 Found\r\nlocation: {location}"), "");
     let (status, body) = match head.first().and_then(|line| line.split(' ').nth(1)).unwrap_or_default() {
         "/keys" => ("200 OK".to_owned(), keys),
         "/page" => ("200 OK".to_owned(), "<html>Please sign in</html>"),
+        "/huge" => ("200 OK".to_owned(), huge.as_str()),
         "/old" => redirect("/keys"),
         "/older" => redirect(&format!("https://{own}/old")),
         "/circle" => redirect("circle"),
@@ -132,6 +134,7 @@ async fn redirects_are_followed_as_long_as_they_keep_tls() {
         ("/circle", "more than 5 redirects"),
         ("/nowhere", "302 Found, and names no location"),
         ("/moved", "/missing: http status: 404"),
+        ("/huge", "larger than 1048576 bytes"),
         ("/page", "it is not a JWK set in JSON"),
     ] {
         assert_refused(provider.log_in(path, &ca).await, cause);
