@@ -1,10 +1,11 @@
-//! `mqd demo`: runs brokers in this process, produces the lines of a file, reads them back and compares them. In a
-//! cluster that can spare a broker, a leader is killed after half of the lines. With `--serve`, the brokers run a `shop`
-//! instead.
+//! `mqd demo`: runs brokers in this process, produces the lines of a file, reads them back by offset and through a `group`,
+//! and compares them. In a cluster that can spare a broker, a leader is killed after half of the lines. With `--serve`, the
+//! brokers run a `shop` instead.
 //!
 //! Records take the same path as those of any client: gRPC over loopback, acknowledged after they are synced to disk.
 
 mod cluster;
+mod group;
 mod shop;
 
 use self::cluster::Cluster;
@@ -61,6 +62,11 @@ pub(crate) async fn run(demo: &Demo) -> anyhow::Result<()> {
         "{} {brokers} in this process, gRPC on {endpoints}, on a temporary directory\n",
         strong("mq demo:")
     ));
+    if cfg!(debug_assertions) {
+        say(
+            "This build is not optimised, so its times say nothing about mq's speed; --release builds one that is.\n",
+        );
+    }
     let work = async {
         if demo.serve { serve(&cluster).await } else { round_trip(&mut cluster, &name, &lines).await }
     };
@@ -159,6 +165,11 @@ async fn round_trip(cluster: &mut Cluster, name: &str, lines: &[&[u8]]) -> anyho
     }
     let took = in_ms(begun.elapsed());
     say_step("read", &format!("{records} by offset, {} by partition, in {took}", counts.join(" + ")));
+
+    let resumed =
+        tokio::time::timeout(READ_WAIT * PARTITION_COUNT as u32, group::commit_and_resume(&client, lines))
+            .await;
+    resumed.context("the group has not read all lines in time")??;
     say_step(
         "compared",
         &format!("{}, byte for byte, in order: {}", counted(lines.len(), "line"), good("all equal")),

@@ -66,6 +66,8 @@ fn a_cluster_loses_no_line_and_its_leader_is_killed_if_a_majority_remains() {
         {
             assert_eq!(said.contains(step), kills, "{said}");
         }
+        assert!(said.contains("read 50 records, committed") && said.contains("got the other 51,"), "{said}");
+        assert_eq!(said.contains("This build is not optimised"), cfg!(debug_assertions), "{said}");
         assert!(said.contains("101 lines, byte for byte, in order: all equal"), "{said}");
         assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 1, "only the input is left");
     }
