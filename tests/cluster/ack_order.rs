@@ -37,6 +37,7 @@ type Location = (String, i32, i64);
 type Locations = BTreeMap<Location, String>;
 
 #[test]
+#[ignore = "needs strace: cargo xtask ci"]
 fn no_acknowledgement_leaves_before_the_sync_that_covers_it() {
     if let Err(why) = find_strace() {
         mq_tests::print_always(&format!("skipped: the order of syncs and acknowledgements: {why}"));
@@ -80,24 +81,12 @@ fn no_acknowledgement_leaves_before_the_sync_that_covers_it() {
     }
 }
 
-/// Checks that strace can run here, and installs it where that is possible.
+/// Checks that strace can run here.
 fn find_strace() -> Result<(), String> {
-    let run = |program: &str, arguments: &[&str]| {
-        let output = Command::new(program).args(arguments).stdin(Stdio::null()).output();
-        match output {
-            Ok(output) if output.status.success() => Ok(()),
-            Ok(output) => Err(format!("{program}: {}", String::from_utf8_lossy(&output.stderr).trim())),
-            Err(error) => Err(format!("{program}: {error}")),
-        }
-    };
-    if run("strace", &["-V"]).is_err() && rustix::process::geteuid().is_root() {
-        run("apt-get", &["update", "-q"])
-            .and_then(|()| run("apt-get", &["install", "-q", "-y", "strace"]))
-            .map_err(|why| format!("strace is missing and cannot be installed: {why}"))?;
-    }
     let dir = scratch();
-    let output = dir.path().join("trace").display().to_string();
-    run("strace", &[&strace::ARGUMENTS[..], &["-o", &output, "true"]].concat())
+    let mut probe = Command::new("strace");
+    probe.args(strace::ARGUMENTS).arg("-o").arg(dir.path().join("trace")).arg("true");
+    process::run(&mut probe)
 }
 
 fn start_traced(data: &Path, trace: &Path) -> Mqd {

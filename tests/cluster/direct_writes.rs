@@ -14,6 +14,7 @@ type Mount = fn(&Path, &Path, u64) -> Result<FileSystem, String>;
 const BLOCK_BYTES: usize = DIRECT_BLOCK_BYTES as usize;
 
 #[test]
+#[ignore = "needs root: cargo xtask ci"]
 fn ext4_and_xfs_take_direct_writes_beside_a_reader_and_other_file_systems_get_none() {
     let kinds: [(&str, Mount, bool); 4] = [
         ("ext4", FileSystem::ext4, true),

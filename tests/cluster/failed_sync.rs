@@ -40,6 +40,7 @@ fn assert_ended_by_itself(status: ExitStatus, log: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root: cargo xtask ci"]
 async fn a_failing_disk_ends_the_broker_and_nothing_acknowledged_is_lost() {
     let dir = scratch();
     let (image, data) = (dir.path().join("disk/image"), dir.path().join("data"));
@@ -67,6 +68,7 @@ async fn a_failing_disk_ends_the_broker_and_nothing_acknowledged_is_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs strace: cargo xtask ci"]
 async fn one_failed_sync_ends_the_broker_and_nothing_acknowledged_is_lost() {
     let dir = scratch();
     let data = dir.path().join("data");

@@ -54,11 +54,13 @@ macro_rules! tests_on {
             use super::{Kind, filled_by_others, filled_by_the_broker, run_on};
 
             #[tokio::test(flavor = "multi_thread")]
+            #[ignore = "needs root: cargo xtask ci"]
             async fn on_a_disk_filled_by_others_the_broker_works_and_restarts_with_its_ballast() {
                 run_on($kind, filled_by_others).await;
             }
 
             #[tokio::test(flavor = "multi_thread")]
+            #[ignore = "needs root: cargo xtask ci"]
             async fn a_broker_that_filled_the_disk_accepts_records_again_after_a_trim_and_a_deletion() {
                 run_on($kind, filled_by_the_broker).await;
             }
@@ -250,6 +252,7 @@ async fn wait_for_disk_findings(channel: &Channel, wanted: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root: cargo xtask ci"]
 async fn health_warns_of_a_nearly_full_disk_while_records_are_still_accepted() {
     run_on(Kind::Ext4, async |disk: &FileSystem| {
         let mqd = Mqd::start(disk.path());

@@ -10,7 +10,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use cargo_metadata::Metadata;
+use cargo_metadata::{Artifact, Message, Metadata};
 
 /// The cargo that runs this program, else the one on the path.
 pub(crate) fn cargo_program() -> OsString {
@@ -19,7 +19,12 @@ pub(crate) fn cargo_program() -> OsString {
 
 /// A cargo in the repository, whose tests start the programs of the debug build.
 pub(crate) fn cargo_command(metadata: &Metadata) -> Command {
-    let mut command = command(metadata, cargo_program());
+    test_command(metadata, cargo_program())
+}
+
+/// A program whose tests start the programs of the debug build.
+pub(crate) fn test_command(metadata: &Metadata, program: impl Into<OsString>) -> Command {
+    let mut command = command(metadata, program);
     command.env("MQ_BIN_DIR", metadata.target_directory.join("debug"));
     command
 }
@@ -40,9 +45,24 @@ pub(crate) fn command(metadata: &Metadata, program: impl Into<OsString>) -> Comm
 /// Builds the programs that tests start: `mqd`, `mqctl` and the examples. The step `test` has built the first two already.
 pub(crate) fn build_programs(metadata: &Metadata) -> Result<()> {
     let mut build = cargo_command(metadata);
-    build.args(["build", "--workspace", "--exclude=mq-sim", "--exclude=mq-fuzz", "--bins"]);
+    build.args(["build", "--workspace", "--bins"]);
     // Naming a test gives the dependencies the features that they have in tests.
     execute(build.arg("--test=cluster"))
+}
+
+/// Runs a build with its progress passed through, and returns all that it has built or found up to date.
+pub(crate) fn artifacts(build: &mut Command) -> Result<Vec<Artifact>> {
+    build.arg("--message-format=json-render-diagnostics").stderr(Stdio::inherit());
+    let output = build.output().context("cannot start cargo")?;
+    ensure!(output.status.success(), "the build has failed");
+
+    let mut artifacts = Vec::new();
+    for message in Message::parse_stream(&output.stdout[..]) {
+        if let Message::CompilerArtifact(artifact) = message? {
+            artifacts.push(artifact);
+        }
+    }
+    Ok(artifacts)
 }
 
 /// Whether `cargo NAME` is installed.

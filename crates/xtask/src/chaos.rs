@@ -11,70 +11,96 @@ use anyhow::{Context, Result, ensure};
 use cargo_metadata::Metadata;
 
 use crate::{
-    cargo::{build_programs, cargo_command, command, execute},
+    cargo::{build_programs, cargo_command, command, execute, output_of},
     variant::Variant,
 };
 
-/// The last release, from which clusters must be able to upgrade one broker at a time.
-const RELEASED_COMMIT: &str = "d76e1a206729a7881e4815a8b862a1c3cb043011";
-/// Names a directory with that release's `mqd`, which then need not be built.
+/// The releases from which clusters are upgraded one broker at a time. They have the levels 1, 3 and 7.
+const RELEASED_COMMITS: [&str; 3] = [
+    "26c40ea7c74fa8f93af5321b3faaf189426e4df1",
+    "d76e1a206729a7881e4815a8b862a1c3cb043011",
+    "bbc55048da54dcb8874442b1bcd97ed6c4e51ee7",
+];
+/// Part of the name of each test that starts a released build.
+const RELEASED_TESTS: &str = "the_released_build";
+/// Names a directory with the `mqd` of any release. If it is set, that one is tried instead of the three.
 const RELEASED_DIR_VARIABLE: &str = "MQ_OLD_BIN_DIR";
 
-/// Runs all scenarios with this share of their full number of faults. Returns whether they passed, and adds the last
-/// line of each to `results`.
-pub(crate) fn faults(metadata: &Metadata, percent: u32, results: &mut String) -> Result<bool> {
-    let scenarios = ["--", "chaos::", "--include-ignored", "--skip", "upgrades::"];
-    run(test_command(metadata)?.args(scenarios).env("MQ_CHAOS_PERCENT", percent.to_string()), results)
+/// The start of a scenario's last line.
+const SURVIVED: &str = "survived ";
+/// The start of the line that names the build of the following scenarios.
+const HEADING: &str = "the upgrade ";
+
+/// The part of a line of output that a summary repeats. The name of a test may stand before it.
+pub(crate) fn result_in(line: &str) -> Option<&str> {
+    let text = line.rsplit_once(" ... ").map_or(line, |(_, text)| text);
+    (text.starts_with(SURVIVED) || text.starts_with(HEADING)).then_some(text)
 }
 
-/// Runs the tests of upgrades: from the released build to the present one, and from that to one that supports one more
-/// level. Returns whether they passed, and adds their last lines to `results`.
+/// Runs all scenarios with this share of their full number of faults. Returns whether they passed.
+pub(crate) fn faults(metadata: &Metadata, percent: u32) -> Result<bool> {
+    let scenarios = ["--", "chaos::", "--include-ignored", "--skip", "upgrades::"];
+    run(test_command(metadata)?.args(scenarios).env("MQ_CHAOS_PERCENT", percent.to_string()))
+}
+
+/// Runs the tests of upgrades: from each released build to the present one, and from that to one that supports one more
+/// level. Returns whether they passed.
 ///
 /// # Errors
-/// Cargo cannot be started, or a build fails.
-pub fn upgrade(metadata: &Metadata, results: &mut String) -> Result<bool> {
-    let mut test = test_command(metadata)?;
-    match released_build(metadata)? {
-        Some(dir) => _ = test.env(RELEASED_DIR_VARIABLE, dir),
-        None => {
-            let line =
-                format!("skipped: the upgrade from {RELEASED_COMMIT}, which is not in git's history here\n");
-            eprint!("{line}");
-            results.push_str(&line);
-        }
+/// Cargo cannot be started, a build fails, or git lacks a released commit.
+pub fn upgrade(metadata: &Metadata) -> Result<bool> {
+    let mut passed = true;
+    for dir in released_builds(metadata)? {
+        eprintln!("{HEADING}from {}:", dir.join("mqd").display());
+        let mut test = upgrade_tests(metadata)?;
+        passed &= run(test.arg(RELEASED_TESTS).env(RELEASED_DIR_VARIABLE, dir))?;
     }
+
     eprintln!("building mqd with the next level");
     let next = Variant::prepare(metadata, "next-level", "mq_next_level")?.build("mqd")?;
-    test.env("MQ_NEXT_BIN_DIR", next);
-    run(test.args(["--test", "release", "--no-fail-fast", "--", "--ignored", "upgrade"]), results)
+    eprintln!("{HEADING}to the next level:");
+    let mut test = upgrade_tests(metadata)?;
+    passed &= run(test.args(["upgrade", "--skip", RELEASED_TESTS]).env("MQ_NEXT_BIN_DIR", next))?;
+    Ok(passed)
 }
 
-/// The directory with the `mqd` of [`RELEASED_COMMIT`], which is built once and kept. `None`: git lacks that commit.
-fn released_build(metadata: &Metadata) -> Result<Option<PathBuf>> {
+/// The command for the tests that need another build. The caller adds a filter.
+fn upgrade_tests(metadata: &Metadata) -> Result<Command> {
+    let mut test = test_command(metadata)?;
+    test.args(["--test", "release", "--no-fail-fast", "--", "--ignored"]);
+    Ok(test)
+}
+
+/// The directories with the `mqd` of each release.
+fn released_builds(metadata: &Metadata) -> Result<Vec<PathBuf>> {
     if let Some(dir) = env::var_os(RELEASED_DIR_VARIABLE) {
         let dir = path::absolute(dir).with_context(|| format!("{RELEASED_DIR_VARIABLE} is no path"))?;
         ensure!(dir.join("mqd").exists(), "{RELEASED_DIR_VARIABLE}: there is no mqd in {}", dir.display());
-        return Ok(Some(dir));
+        return Ok(vec![dir]);
     }
-    let dir = metadata.target_directory.join("released").join(RELEASED_COMMIT).into_std_path_buf();
+    RELEASED_COMMITS.iter().map(|commit| released_build(metadata, commit)).collect()
+}
+
+/// The directory with the `mqd` of a commit, which is built once and kept.
+fn released_build(metadata: &Metadata, commit: &str) -> Result<PathBuf> {
+    let dir = metadata.target_directory.join("released").join(commit).into_std_path_buf();
     if dir.join("mqd").exists() {
-        return Ok(Some(dir));
+        return Ok(dir);
     }
     let git = || command(metadata, "git");
-    let found = git().args(["cat-file", "-e", RELEASED_COMMIT]).output();
-    if !found.is_ok_and(|found| found.status.success()) {
-        return Ok(None);
-    }
-    eprintln!("building mqd of {RELEASED_COMMIT}");
+    output_of(git().args(["cat-file", "-e", commit]))
+        .with_context(|| format!("this clone lacks commit {commit}; run `git fetch --unshallow`"))?;
+
+    eprintln!("building mqd of {commit}");
     let source = dir.join("source");
     fs::create_dir_all(&source).with_context(|| format!("cannot make {}", source.display()))?;
-    execute(git().args(["archive", RELEASED_COMMIT, "--output"]).arg(source.join("source.tar")))?;
+    execute(git().args(["archive", commit, "--output"]).arg(source.join("source.tar")))?;
     execute(Command::new("tar").args(["--extract", "--file", "source.tar"]).current_dir(&source))?;
     let build = ["build", "--locked", "--bin", "mqd", "--target-dir", "target"];
     execute(cargo_command(metadata).args(build).current_dir(&source))?;
     fs::rename(source.join("target/debug/mqd"), dir.join("mqd")).context("cargo has left no mqd")?;
     fs::remove_dir_all(&source).with_context(|| format!("cannot remove {}", source.display()))?;
-    Ok(Some(dir))
+    Ok(dir)
 }
 
 /// Builds the programs, and returns the command that tests them.
@@ -85,13 +111,13 @@ fn test_command(metadata: &Metadata) -> Result<Command> {
     Ok(test)
 }
 
-fn run(test: &mut Command, results: &mut String) -> Result<bool> {
+/// Cargo also succeeds if a filter matches no test, so at least one scenario must say that it has survived.
+fn run(test: &mut Command) -> Result<bool> {
     let mut child = test.stderr(Stdio::piped()).spawn().context("cannot start cargo")?;
+    let mut has_survived = false;
     for line in BufReader::new(child.stderr.take().expect("it is a pipe")).lines().map_while(Result::ok) {
         eprintln!("{line}");
-        if line.starts_with("survived ") || line.starts_with("skipped: ") {
-            results.extend([&line, "\n"]);
-        }
+        has_survived |= line.starts_with(SURVIVED);
     }
-    Ok(child.wait().context("cannot wait for cargo")?.success())
+    Ok(child.wait().context("cannot wait for cargo")?.success() && has_survived)
 }

@@ -1,4 +1,4 @@
-//! `cargo xtask test --only lint`: the usual linter for each file that is not Rust, and the usual type checker for those
+//! `cargo xtask ci --only lint`: the usual linter for each file that is not Rust, and the usual type checker for those
 //! that are not tests. Files that are older than these checks are listed in `lint-exempt.txt`, which may only shrink.
 
 use std::{

@@ -1,6 +1,6 @@
 //! `cargo xtask long`: what takes too long for each commit. With `--minutes`, real clusters suffer many faults and are
-//! upgraded, mq is installed in each way, all languages run, mq is compared with the originals, the simulator hunts the
-//! planted bugs, and the rest of the time is simulated. Otherwise there is only the simulation.
+//! upgraded, mq is installed in each way and run by Docker Compose, all languages run, mq is compared with the originals,
+//! the simulator hunts the planted bugs, and the rest of the time is simulated. Otherwise there is only the simulation.
 //! Each run simulates seeds that no earlier run has.
 
 use std::{
@@ -16,9 +16,11 @@ use clap::{Args, ValueEnum};
 
 use crate::{
     cargo::{command, execute, succeeds},
-    chaos, console, dist,
+    chaos, compose, console, dist,
+    outcome::{self, Outcome, SKIP_MARKER},
     search::{self, Search},
-    steps::{self, Outcome},
+    steps,
+    watch::{self, Priority},
 };
 
 /// A run of this length has the full number of faults; others have more or fewer.
@@ -41,13 +43,16 @@ pub struct Long {
     /// Run this step alone.
     #[arg(long, value_name = "STEP", conflicts_with_all = ["hours", "output"])]
     only: Option<Step>,
+    /// Do the work of `--only` in this process, for the xtask that reads its output.
+    #[arg(long, hide = true, requires = "only")]
+    watched: bool,
     /// Only simulate, this many hours; two processors simulate about a hundred of them in half an hour.
     #[arg(long, value_name = "H", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     hours: u32,
     /// The first seed [default: a new one, from the clock].
     #[arg(long, value_name = "SEED")]
     first: Option<u64>,
-    /// The cargo profile of the packages.
+    /// The cargo profile of the packages and of the image.
     #[arg(long, default_value = "dist")]
     profile: String,
     /// The format of the summary.
@@ -71,6 +76,8 @@ enum Step {
     Install,
     /// The tarball and the Debian package.
     Packages,
+    /// Both Compose files, where Docker runs.
+    Compose,
     /// The simulator must find every planted bug.
     Hunt,
     /// More seeds with filters, recalls and half messages.
@@ -92,24 +99,77 @@ pub fn run(metadata: &Metadata, long: &Long) -> Result<bool> {
         // The simulator replaces this process, so that it can print its summary after ctrl-C.
         return Err(simulator.exec()).context("cannot start the simulator");
     }
-    let minutes = long.minutes.unwrap_or(FULL_MINUTES);
-    let (begun, mut results, mut outcomes) = (Instant::now(), String::new(), Vec::new());
-    let minutes_left = || f64::from(minutes) - begun.elapsed().as_secs_f64() / 60.0;
-    for step in Step::value_variants().iter().filter(|step| long.only.is_none_or(|only| only == **step)) {
+
+    let begun = Instant::now();
+    if long.watched {
+        return long.work(metadata, long.only.expect("clap requires it"), begun);
+    }
+
+    let mut results = String::new();
+    let mut outcomes = Vec::new();
+    for &step in Step::value_variants().iter().filter(|step| long.only.is_none_or(|only| only == **step)) {
         let name = format!("{step:?}").to_lowercase();
-        println!("\n==> {name}: {:.0} of {minutes} minutes are left", minutes_left().max(0.0));
-        if let Some(why) = console::missing_for_test().filter(|_| *step == Step::Browser) {
-            outcomes.push((name, Outcome::Skipped(why.to_owned())));
-            continue;
+        println!("\n==> {name}: {:.0} of {} minutes are left", long.minutes_left(begun), long.minutes());
+        let outcome = match step {
+            // The simulator skips nothing, and needs the terminal to print its summary after ctrl-C.
+            Step::Simulate => Outcome::of(|| long.work(metadata, step, begun)),
+            _ => long.watch(metadata, &name, &mut results),
+        };
+        outcomes.push((name, outcome));
+    }
+    print!("\n{results}{}", outcome::summary(&outcomes));
+    Ok(outcome::all_pass(&outcomes))
+}
+
+impl Step {
+    /// Why the step cannot run on this machine.
+    fn missing(self) -> Option<&'static str> {
+        match self {
+            Step::Browser => console::missing_for_test(),
+            Step::Compose => compose::missing(),
+            _ => None,
         }
-        let outcome = Outcome::of(|| match step {
-            Step::Chaos => chaos::faults(metadata, 100 * minutes / FULL_MINUTES, &mut results),
-            Step::Upgrade => chaos::upgrade(metadata, &mut results),
+    }
+}
+
+impl Long {
+    fn minutes(&self) -> u32 {
+        self.minutes.unwrap_or(FULL_MINUTES)
+    }
+
+    fn minutes_left(&self, begun: Instant) -> f64 {
+        (f64::from(self.minutes()) - begun.elapsed().as_secs_f64() / 60.0).max(0.0)
+    }
+
+    /// Runs a step as a process of its own, so that each skip is seen. Adds what its clusters have survived to `results`.
+    fn watch(&self, metadata: &Metadata, step: &str, results: &mut String) -> Outcome {
+        let mut xtask = watch::xtask(metadata, Priority::Normal);
+        xtask.args(["long", "--watched", "--only", step, "--profile", &self.profile]);
+        xtask.args(["--minutes", &self.minutes().to_string()]);
+
+        watch::run(xtask, |line| {
+            println!("{line}");
+            if let Some(result) = chaos::result_in(line) {
+                results.extend([result, "\n"]);
+            }
+        })
+    }
+
+    /// Returns whether the step has found nothing wrong.
+    fn work(&self, metadata: &Metadata, step: Step, begun: Instant) -> Result<bool> {
+        if let Some(why) = step.missing() {
+            println!("{SKIP_MARKER}{why}");
+            return Ok(true);
+        }
+        match step {
+            Step::Chaos => chaos::faults(metadata, 100 * self.minutes() / FULL_MINUTES),
+            Step::Upgrade => chaos::upgrade(metadata),
             Step::Languages => steps::run_clients(metadata, "languages", &["all"]),
             Step::Browser => console::test(metadata, "long"),
             Step::Originals => steps::run_clients(metadata, "originals", &["compare", "frameworks"]),
             Step::Install => test_install(metadata, "cargo", metadata.workspace_root.as_std_path()),
-            Step::Packages => test_packages(metadata, &long.profile),
+            Step::Packages => test_packages(metadata, &self.profile),
+            Step::Compose => compose::run(metadata, &self.profile),
             // Each planted bug must be found within these seeds; without a bug, those that found one must find nothing.
             Step::Hunt => Search::Simulator(&["--mutants", "--seeds", "0..1000"]).run(metadata),
             Step::Decisions => {
@@ -119,22 +179,17 @@ pub fn run(metadata: &Metadata, long: &Long) -> Result<bool> {
                 Search::Simulator(&["--scenario", "archive", "--seeds", "100..1000"]).run(metadata)
             }
             // The time that is left is taken after the build.
-            Step::Simulate => simulate(&mut long.simulator(metadata)?, minutes_left()),
-        });
-        outcomes.push((name, outcome));
+            Step::Simulate => simulate(&mut self.simulator(metadata)?, self.minutes_left(begun)),
+        }
     }
-    print!("\n{results}{}", steps::summary(&outcomes));
-    Ok(outcomes.iter().all(|(_, outcome)| !outcome.is_failure()))
-}
 
-impl Long {
     /// Builds the simulator, and returns the command that runs it from the first seed on.
     fn simulator(&self, metadata: &Metadata) -> Result<Command> {
-        execute(&mut search::build(metadata, "0"))?;
+        execute(&mut search::build(metadata))?;
         let now = SystemTime::UNIX_EPOCH.elapsed().context("the clock shows a time before 1970")?;
         let first = self.first.unwrap_or(now.as_secs() * SEEDS_PER_SECOND);
         eprintln!("the first seed is {first}");
-        Ok(search::simulator(metadata, "0", &["--seeds", &format!("{first}..")]))
+        Ok(search::simulator(metadata, &["--seeds", &format!("{first}..")]))
     }
 }
 

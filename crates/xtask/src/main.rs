@@ -7,8 +7,12 @@ use std::{
 
 use anyhow::{Context, Result};
 use cargo_metadata::MetadataCommand;
-use clap::Parser;
-use xtask::{chaos, console, dist, fuzz, layers, long, mutate, search::Background, steps, tidy};
+use clap::{Parser, builder::PossibleValuesParser};
+use xtask::{
+    chaos, console, dist, fuzz, gate, layers, long, mutate, steps,
+    test_runner::{self, listing::Suite},
+    tidy,
+};
 
 /// Checks and chores of the repository.
 #[derive(Parser)]
@@ -18,15 +22,30 @@ enum Command {
     Tidy,
     /// Print the layer table and what each crate imports.
     Layers,
-    /// Run every check and every test, as continuous integration does.
+    /// Run the tests that need only Rust and a C compiler.
     Test {
-        /// Run this step alone.
-        #[arg(long, value_name = "STEP", value_parser = clap::builder::PossibleValuesParser::new(steps::names()))]
+        /// Run only the tests whose names, PACKAGE/PROGRAM/FUNCTION, contain one of these.
+        #[arg(conflicts_with_all = ["only", "quick"])]
+        filters: Vec<String>,
+        /// Run this lane or step of the gate instead.
+        #[arg(long, value_name = "NAME", value_parser = PossibleValuesParser::new(steps::names()))]
         only: Option<String>,
         /// Run the daily loop only: format, rules, and the short tests of changed crates and their dependents.
         #[arg(long, conflicts_with = "only")]
         quick: bool,
     },
+    /// Run the rest of the gate. It needs root and the tools that .ci/run installs; a skip fails it.
+    Ci {
+        /// Run only those tests of the step `system` whose names contain one of these.
+        #[arg(conflicts_with = "only")]
+        filters: Vec<String>,
+        /// Run this lane or step alone.
+        #[arg(long, value_name = "NAME", value_parser = PossibleValuesParser::new(steps::names()))]
+        only: Option<String>,
+    },
+    /// Run one step for a parent that reads its output.
+    #[command(hide = true)]
+    Step { name: String },
     /// Build the bundle of the console, after a change of its sources or of a .proto file. Needs Node.
     Console,
     /// Make a tarball and a Debian package with the static programs, in target/packages.
@@ -66,27 +85,22 @@ fn main() -> Result<ExitCode> {
         Command::Console => console::build(&metadata)?,
         Command::Fuzz { minutes, target } => fuzz::run(&metadata, minutes, target.as_deref())?,
         Command::Long(long) => long::run(&metadata, &long)?,
-        Command::Upgrade => chaos::upgrade(&metadata, &mut String::new())?,
+        Command::Upgrade => chaos::upgrade(&metadata)?,
         Command::Mutate(mutate) => mutate::run(&metadata, &mutate)?,
         Command::Dist { profile } => {
             dist::run(&metadata, &profile)?.files().iter().for_each(|file| println!("{}", file.display()));
             true
         }
-        Command::Test { only, quick } => {
-            let selection = match &only {
-                Some(name) => steps::Selection::Only(name),
-                None if quick => steps::Selection::Quick,
-                None => steps::Selection::All,
-            };
-            let is_all = matches!(selection, steps::Selection::All);
-            let background = is_all.then(|| Background::start(&metadata));
-            let outcomes = steps::run(selection, |step| match (step.work, &background) {
-                (steps::Work::Search(_), Some(background)) => background.show_next(),
-                _ => step.execute(&metadata),
-            });
-            print!("{}", steps::summary(&outcomes));
-            outcomes.iter().all(|(_, outcome)| !outcome.is_failure())
+        Command::Test { only: Some(name), .. } | Command::Ci { only: Some(name), .. } => {
+            gate::run(&metadata, &steps::named(&name))
         }
+        Command::Test { quick: true, .. } => gate::run(&metadata, &steps::QUICK),
+        Command::Test { filters, .. } => test_runner::run(&metadata, Suite::Portable, &filters)?,
+        Command::Ci { filters, .. } if !filters.is_empty() => {
+            test_runner::run(&metadata, Suite::System, &filters)?
+        }
+        Command::Ci { .. } => gate::run(&metadata, &Vec::from_iter(steps::of_lanes())),
+        Command::Step { name } => steps::find(&name).context("there is no such step")?.execute(&metadata)?,
     };
     Ok(if clean { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

@@ -1,4 +1,4 @@
-//! `cargo xtask test --only mutants`: plants known bugs, one at a time, and checks that the tests written for them
+//! `cargo xtask ci --only mutants`: plants known bugs, one at a time, and checks that the tests written for them
 //! fail.
 //!
 //! Every debug build has these bugs. The environment variable `PLANTED_BUG` switches one on, also in the brokers that a
@@ -136,6 +136,14 @@ pub fn run(metadata: &Metadata) -> Result<bool> {
 fn run_test(metadata: &Metadata, bug: &str, detector: &Detector) -> Result<Output> {
     let mut test = cargo_command(metadata);
     test.env_remove("MQ_SEED").env_remove("MQ_CUTS").env("RUST_BACKTRACE", "0").env("PLANTED_BUG", bug);
-    test.args(["test", "--workspace", "--test", detector.program, detector.filter]);
+    test.args([
+        "test",
+        "--workspace",
+        "--test",
+        detector.program,
+        detector.filter,
+        "--",
+        "--include-ignored",
+    ]);
     test.output().context("cannot start cargo")
 }

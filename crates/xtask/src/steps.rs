@@ -1,25 +1,29 @@
-//! The steps of `cargo xtask test`, which is what continuous integration runs.
-//!
-//! A failed step does not stop the others, so that one run shows everything that is wrong.
+//! The steps of the gate: the tests that anybody can run, and the lanes of `cargo xtask ci`.
 
-use std::{
-    env,
-    fmt::{self, Write},
-    path::PathBuf,
-    time::{Duration, Instant},
-};
+use std::{env, fmt, path::PathBuf};
 
 use anyhow::Result;
 use cargo_metadata::Metadata;
 
 use crate::{
     cargo::{build_programs, cargo_command, has_cargo_command, succeeds},
-    console, lint, mutants,
+    console, demo, lint, mutants,
+    outcome::SKIP_MARKER,
     search::Search,
-    test_runner, tidy,
+    test_runner::{self, listing::Suite},
+    tidy,
 };
 
-/// One step of `cargo xtask test`.
+/// Steps of one kind.
+#[derive(Debug)]
+pub struct Lane {
+    /// The name, as `--only` takes it.
+    pub name: &'static str,
+    /// The steps, cheap ones first.
+    pub steps: &'static [Step],
+}
+
+/// One step of the gate.
 #[derive(Debug)]
 pub struct Step {
     /// The name, as `--only` takes it.
@@ -40,15 +44,17 @@ pub enum Work {
     Console,
     /// The short tests of the console in a browser.
     Browser,
-    /// The tests of the debug build.
-    Tests,
+    /// The README's first command.
+    Demo,
+    /// Tests of the debug build.
+    Tests(Suite),
     /// The short tests of the crates that have changed, and of those that depend on them.
     ChangedTests,
     /// The planted bugs, which the tests must detect.
     Mutants,
     /// A test program that runs foreign clients against the debug build, with its arguments.
     Clients(&'static str, &'static [&'static str]),
-    /// A search in the optimised build. When all steps run, searches run in the background.
+    /// A search in the optimised build.
     Search(Search),
     /// Any other cargo command.
     Cargo(&'static [&'static str]),
@@ -65,45 +71,6 @@ enum Needs {
     Programs(fn() -> Option<&'static str>),
 }
 
-/// How a step ended.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Outcome {
-    /// The step found nothing wrong, and took this long.
-    Passed(Duration),
-    /// The step found something wrong and has printed it.
-    Failed(Duration),
-    /// The step did not run, for this reason.
-    Skipped(String),
-}
-
-impl Outcome {
-    /// Runs `work`, which returns whether it found nothing wrong. An error is printed, and counts as a failure.
-    pub fn of(work: impl FnOnce() -> Result<bool>) -> Outcome {
-        let begun = Instant::now();
-        let passed = work().unwrap_or_else(|error| {
-            println!("{error:#}");
-            false
-        });
-        if passed { Outcome::Passed(begun.elapsed()) } else { Outcome::Failed(begun.elapsed()) }
-    }
-
-    /// Whether this outcome fails the whole run.
-    #[must_use]
-    pub fn is_failure(&self) -> bool {
-        matches!(self, Outcome::Failed(_))
-    }
-}
-
-impl fmt::Display for Outcome {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Outcome::Passed(took) => write!(f, "ok       {:>7.1} s", took.as_secs_f64()),
-            Outcome::Failed(took) => write!(f, "FAILED   {:>7.1} s", took.as_secs_f64()),
-            Outcome::Skipped(why) => write!(f, "skipped: {why}"),
-        }
-    }
-}
-
 const fn step(name: &'static str, work: Work) -> Step {
     Step { name, work, needs: Needs::Nothing }
 }
@@ -111,8 +78,22 @@ const fn step(name: &'static str, work: Work) -> Step {
 const FMT: Step = step("fmt", Work::Cargo(&["fmt", "--all", "--check"]));
 const TIDY: Step = step("tidy", Work::Tidy);
 
-/// All steps in the order in which they report, cheap ones first.
-const STEPS: [Step; 23] = [
+/// `cargo xtask test`.
+const TEST: Step = step("test", Work::Tests(Suite::Portable));
+const CHANGED: Step = step("changed", Work::ChangedTests);
+
+/// The steps of the daily loop.
+pub const QUICK: [&Step; 3] = [&FMT, &TIDY, &CHANGED];
+
+/// The lanes of `cargo xtask ci`, in the order in which they report.
+pub static LANES: [Lane; 4] = [
+    Lane { name: "source", steps: SOURCE },
+    Lane { name: "machine", steps: MACHINE },
+    Lane { name: "clients", steps: CLIENTS },
+    Lane { name: "search", steps: SEARCH },
+];
+
+const SOURCE: &[Step] = &[
     FMT,
     TIDY,
     step("lint", Work::Lint),
@@ -128,16 +109,23 @@ const STEPS: [Step; 23] = [
         needs: Needs::Advisories,
     },
     step("clippy", Work::Cargo(&["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"])),
-    step("test", Work::Tests),
-    step("doctests", Work::Cargo(&["test", "--workspace", "--exclude=mq-sim", "--doc"])),
+    step("doc", Work::Cargo(&["doc", "--workspace", "--no-deps"])),
+    step("doctests", Work::Cargo(&["test", "--workspace", "--doc"])),
+];
+
+const MACHINE: &[Step] =
+    &[step("demo", Work::Demo), step("system", Work::Tests(Suite::System)), step("mutants", Work::Mutants)];
+
+const CLIENTS: &[Step] = &[
     // The stubs of Go and Java take minutes to compile, so `cargo xtask long` has these.
     step("languages", Work::Clients("languages", &["python", "node", "rust"])),
     step("kafka", Work::Clients("kafka", &["all"])),
     step("rocketmq", Work::Clients("rocketmq", &["all"])),
     step("replay", Work::Clients("originals", &["replay"])),
     Step { name: "browser", work: Work::Browser, needs: Needs::Programs(console::missing_for_test) },
-    step("mutants", Work::Mutants),
-    step("doc", Work::Cargo(&["doc", "--workspace", "--no-deps"])),
+];
+
+const SEARCH: &[Step] = &[
     step("scenarios", Work::Search(Search::Tests("runs"))),
     step("crashes", Work::Search(Search::Tests("crash"))),
     step("power-cuts", Work::Search(Search::Tests("power_cuts"))),
@@ -149,83 +137,70 @@ const STEPS: [Step; 23] = [
     step("simulate", Work::Search(Search::Simulator(&["--hours", "10"]))),
 ];
 
-/// The steps of the daily loop.
-const QUICK: [Step; 3] = [FMT, TIDY, step("test", Work::ChangedTests)];
-
-/// Which steps to run.
-#[derive(Debug, Clone, Copy)]
-pub enum Selection<'a> {
-    /// All steps, as in continuous integration.
-    All,
-    /// The step of this name.
-    Only(&'a str),
-    /// The steps of the daily loop.
-    Quick,
+/// The steps of `cargo xtask ci`.
+pub fn of_lanes() -> impl Iterator<Item = &'static Step> {
+    LANES.iter().flat_map(|lane| lane.steps)
 }
 
-impl Selection<'_> {
-    fn steps(self) -> Vec<&'static Step> {
-        match self {
-            Selection::All => STEPS.iter().collect(),
-            Selection::Only(name) => STEPS.iter().filter(|step| step.name == name).collect(),
-            Selection::Quick => QUICK.iter().collect(),
-        }
-    }
+fn all() -> impl Iterator<Item = &'static Step> {
+    [&TEST, &CHANGED].into_iter().chain(of_lanes())
 }
 
-/// The names of all steps, in the order in which they run.
+/// The names of all lanes and steps.
 #[must_use]
 pub fn names() -> Vec<&'static str> {
-    STEPS.iter().map(|step| step.name).collect()
+    LANES.iter().map(|lane| lane.name).chain(all().map(|step| step.name)).collect()
+}
+
+/// The step of this name.
+#[must_use]
+pub fn find(name: &str) -> Option<&'static Step> {
+    all().find(|step| step.name == name)
+}
+
+/// The steps of the lane with this name, or else the step with this name.
+#[must_use]
+pub fn named(name: &str) -> Vec<&'static Step> {
+    match LANES.iter().find(|lane| lane.name == name) {
+        Some(lane) => Vec::from_iter(lane.steps),
+        None => Vec::from_iter(find(name)),
+    }
 }
 
 /// The searches, in the order of their steps.
 pub(crate) fn searches() -> impl Iterator<Item = Search> {
-    STEPS.iter().filter_map(|step| match step.work {
+    of_lanes().filter_map(|step| match step.work {
         Work::Search(search) => Some(search),
         _ => None,
     })
 }
 
-/// Runs the selected steps with `execute`, unless they lack what they need, and returns the outcome of each.
-pub fn run(
-    selection: Selection<'_>,
-    mut execute: impl FnMut(&Step) -> Outcome,
-) -> Vec<(&'static str, Outcome)> {
-    let run_step = |step: &'static Step| {
-        println!("\n==> {step}");
-        let outcome =
-            step.needs.missing().map_or_else(|| execute(step), |why| Outcome::Skipped(why.to_owned()));
-        println!("<== {}: {outcome}", step.name);
-        (step.name, outcome)
-    };
-    selection.steps().into_iter().map(run_step).collect()
-}
-
-/// One line for each step, and one with the totals.
-#[must_use]
-pub fn summary(outcomes: &[(impl fmt::Display, Outcome)]) -> String {
-    let mut text = String::from("\n");
-    for (name, outcome) in outcomes {
-        writeln!(text, "{name:<12}{outcome}").expect("a String takes any text");
-    }
-    let failed = outcomes.iter().filter(|(_, outcome)| outcome.is_failure()).count();
-    let skipped = outcomes.iter().filter(|(_, outcome)| matches!(outcome, Outcome::Skipped(_))).count();
-    writeln!(text, "{} steps, {failed} failed, {skipped} skipped", outcomes.len())
-        .expect("a String takes any text");
-    text
+/// Whether a step runs this test program as a whole.
+pub(crate) fn has_own_step(program: &str) -> bool {
+    of_lanes().any(|step| match step.work {
+        Work::Clients(name, _) | Work::Search(Search::Tests(name)) => name == program,
+        _ => false,
+    })
 }
 
 impl Step {
-    /// Runs the step in the foreground, with its output passed through.
-    #[must_use]
-    pub fn execute(&self, metadata: &Metadata) -> Outcome {
-        Outcome::of(|| match self.work {
+    /// Runs the step in this process, and returns whether it found nothing wrong. Skips are only printed;
+    /// [`watch`](crate::watch) judges them.
+    ///
+    /// # Errors
+    /// A program that the step needs does not compile or start.
+    pub fn execute(&self, metadata: &Metadata) -> Result<bool> {
+        if let Some(why) = self.needs.missing() {
+            println!("{SKIP_MARKER}{why}");
+            return Ok(true);
+        }
+        match self.work {
             Work::Tidy => tidy::report(metadata),
             Work::Lint => lint::run(metadata),
             Work::Console => console::check(metadata),
             Work::Browser => console::test(metadata, "short"),
-            Work::Tests => test_runner::run_all(metadata),
+            Work::Demo => demo::run(metadata),
+            Work::Tests(suite) => test_runner::run(metadata, suite, &[]),
             Work::ChangedTests => test_runner::run_changed(metadata),
             Work::Mutants => mutants::run(metadata),
             Work::Clients(program, arguments) => run_clients(metadata, program, arguments),
@@ -233,7 +208,7 @@ impl Step {
             Work::Cargo(arguments) => {
                 succeeds(cargo_command(metadata).args(arguments).env("RUSTDOCFLAGS", "-D warnings"))
             }
-        })
+        }
     }
 }
 
@@ -264,7 +239,9 @@ impl fmt::Display for Step {
             Work::Lint => f.write_str("the linters and type checkers of other languages"),
             Work::Console => f.write_str("its linter and types, and its bundle against its sources"),
             Work::Browser => f.write_str("the console in Chromium, against real brokers"),
-            Work::Tests => f.write_str("all tests of the debug build"),
+            Work::Demo => f.write_str("the README's first command, in the build of the tests"),
+            Work::Tests(Suite::Portable) => f.write_str("the tests that need only Rust"),
+            Work::Tests(_) => f.write_str("the tests that need root or a foreign tool"),
             Work::ChangedTests => f.write_str("the crates that have changed, and those that depend on them"),
             Work::Mutants => f.write_str("planted bugs against the tests that must find them"),
             Work::Clients(program, arguments) => {

@@ -1,79 +1,81 @@
-//! Runs the tests of the debug build with cargo-nextest, so that tests that wait run beside those that compute.
-//! `.config/nextest.toml` says which tests that are. Without cargo-nextest, `cargo test` runs one program after another.
+//! Runs the tests of the debug build, each in a process of its own, so that tests that wait run beside those that compute.
+//! `cargo test` runs one test program after another, and cargo-nextest is not part of Rust's toolchain.
+//!
+//! A test that needs more than Rust and a C compiler names the command that runs it:
+//! `#[ignore = "needs root: cargo xtask ci"]`.
 
-use std::fs;
+pub mod listing;
+pub mod pool;
 
-use anyhow::Result;
-use cargo_metadata::Metadata;
+use anyhow::{Result, ensure};
+use cargo_metadata::{Artifact, Metadata};
 
+use self::listing::{Suite, Test};
 use crate::{
-    cargo::{build_programs, cargo_command, has_cargo_command, succeeds},
-    changes,
+    cargo::{artifacts, cargo_command},
+    changes, steps,
 };
 
-/// The simulator's tests take minutes without optimisation; they are a [search](crate::search).
-const WORKSPACE: [&str; 2] = ["--workspace", "--exclude=mq-sim"];
-/// What `cargo test` leaves to the searches, in place of nextest's filter.
-const SEARCHES: [&str; 3] =
-    ["--skip=every_state_that_a_crash", "--skip=power_cuts_anywhere", "--skip=truncated_at_any_byte"];
-const NO_NEXTEST: &str =
-    "cargo-nextest is not installed, so this takes longer: cargo install --locked cargo-nextest";
+/// The packages whose tests are too long for `--quick`.
+const LONG_PACKAGES: [&str; 2] = ["mq-tests", "mq-sim"];
+/// The test program that only says that plain `cargo test` is not the whole suite.
+const NOTICE_PROGRAM: &str = "whole_suite";
 
-/// Runs all tests. Returns whether they have passed.
-pub(crate) fn run_all(metadata: &Metadata) -> Result<bool> {
-    if has_cargo_command("nextest") {
-        return nextest(metadata, "default", &[]);
+/// Runs the tests of a suite whose full names contain one of `filters`, or all if there is no filter. Returns whether they
+/// have passed.
+///
+/// # Errors
+/// The tests do not compile or start, or none matches.
+pub fn run(metadata: &Metadata, suite: Suite, filters: &[String]) -> Result<bool> {
+    let mut tests = list(metadata, suite)?;
+    if !filters.is_empty() {
+        tests.retain(|test| filters.iter().any(|filter| test.to_string().contains(filter)));
     }
-    println!("{NO_NEXTEST}");
-    cargo_test(metadata, &WORKSPACE.map(str::to_owned))
+    ensure!(!tests.is_empty(), "no test has any of {filters:?} in its name");
+    run_and_count(metadata, &tests)
 }
 
 /// Runs the short tests of the crates that have changed, and of those that depend on them.
 pub(crate) fn run_changed(metadata: &Metadata) -> Result<bool> {
     let mut crates = changes::affected_crates(metadata, &changes::changed_files(metadata));
-    crates.retain(|name| !["mq-tests", "mq-sim"].contains(&name.as_str()));
+    crates.retain(|name| !LONG_PACKAGES.contains(&name.as_str()));
     if crates.is_empty() {
-        println!("skipped: no crate with short tests has changed");
+        println!("no crate with short tests has changed");
         return Ok(true);
     }
     println!("testing {}", Vec::from_iter(crates.iter().map(String::as_str)).join(", "));
-    if has_cargo_command("nextest") {
-        let filter = Vec::from_iter(crates.iter().map(|name| format!("package(={name})"))).join(" | ");
-        return nextest(metadata, "quick", &["--no-tests=warn", "--filterset", &filter]);
+
+    let mut tests = list(metadata, Suite::Portable)?;
+    tests.retain(|test| crates.contains(&test.program.package) && test.program.name != "demo");
+    run_and_count(metadata, &tests)
+}
+
+/// Builds all test programs, and the programs that they start.
+pub(crate) fn build(metadata: &Metadata) -> Result<Vec<Artifact>> {
+    artifacts(cargo_command(metadata).args(["build", "--workspace", "--tests"]))
+}
+
+fn list(metadata: &Metadata, suite: Suite) -> Result<Vec<Test>> {
+    let mut tests = Vec::new();
+    for artifact in build(metadata)? {
+        let Some(program) = listing::Program::of(metadata, &artifact) else { continue };
+        if program.name != NOTICE_PROGRAM && !steps::has_own_step(&program.name) {
+            tests.extend(program.tests()?);
+        }
     }
-    println!("{NO_NEXTEST}");
-    cargo_test(metadata, &Vec::from_iter(crates.iter().map(|name| format!("--package={name}"))))
+    tests.retain(|test| test.suite == suite);
+    Ok(tests)
 }
 
-fn nextest(metadata: &Metadata, profile: &str, arguments: &[&str]) -> Result<bool> {
-    let report = metadata.workspace_root.join("target/nextest").join(profile).join("junit.xml");
-    let _ = fs::remove_file(&report);
-    let mut command = cargo_command(metadata);
-    let passed =
-        succeeds(command.args(["nextest", "run", "--profile", profile]).args(WORKSPACE).args(arguments))?;
-    // There is no report if the tests do not compile.
-    for line in skipped_tests(&fs::read_to_string(&report).unwrap_or_default()) {
-        println!("{line}");
+fn run_and_count(metadata: &Metadata, tests: &[Test]) -> Result<bool> {
+    let failures = pool::run(metadata, tests, pool::TEST_TIMEOUT)?;
+    for failure in &failures {
+        println!("\n--- {}: {}\n{}", failure.test, failure.problem, failure.output.trim_end());
     }
-    Ok(passed)
-}
-
-fn cargo_test(metadata: &Metadata, packages: &[String]) -> Result<bool> {
-    build_programs(metadata)?;
-    let mut command = cargo_command(metadata);
-    command.arg("test").args(packages).args(["--tests", "--no-fail-fast", "--", "--test-threads=4"]);
-    succeeds(command.args(SEARCHES))
-}
-
-/// A line for each test in a JUnit report that has printed "skipped: why". Such a test passes, and nextest hides what
-/// passing tests print.
-#[must_use]
-pub fn skipped_tests(report: &str) -> Vec<String> {
-    let skipped = report.split("<testcase name=\"").skip(1).filter_map(|case| {
-        let mut lines = case.split(['\n', '<', '>']);
-        let why = lines.find(|line| line.starts_with("skipped: "))?;
-        let why = why.replace("&apos;", "'").replace("&quot;", "\"");
-        Some(format!("{}: {why}", case.split('"').next()?))
-    });
-    skipped.collect()
+    println!();
+    for failure in &failures {
+        println!("FAILED {}", failure.test);
+    }
+    println!("{} passed, {} failed", tests.len() - failures.len(), failures.len());
+    Ok(failures.is_empty())
 }

@@ -27,6 +27,7 @@ fn assert_findings(files: &[(&str, &str)], expected: &[&str]) {
 }
 
 #[test]
+#[ignore = "needs the linters: cargo xtask ci"]
 fn python_is_linted_everywhere_and_needs_types_outside_tests() {
     let untyped = "def twice(number):\n    return 2 * number\n";
     let files = [
@@ -39,6 +40,7 @@ fn python_is_linted_everywhere_and_needs_types_outside_tests() {
 }
 
 #[test]
+#[ignore = "needs the linters: cargo xtask ci"]
 fn shell_scripts_are_known_by_their_name_or_their_first_line() {
     let unquoted = "#!/bin/sh\nrm $1\n";
     let files = [(".ci/run", unquoted), ("bad.sh", unquoted), ("good.sh", "#!/bin/sh\nrm \"$1\"\n")];
@@ -46,6 +48,7 @@ fn shell_scripts_are_known_by_their_name_or_their_first_line() {
 }
 
 #[test]
+#[ignore = "needs the linters: cargo xtask ci"]
 fn go_is_formatted_and_vetted() {
     let files = [
         ("good/main.go", "package main\n\nfunc main() {}\n"),
@@ -56,6 +59,7 @@ fn go_is_formatted_and_vetted() {
 }
 
 #[test]
+#[ignore = "needs the linters: cargo xtask ci"]
 fn java_is_linted_everywhere_and_compiled_outside_tests() {
     let files = [
         ("Good.java", "class Good {}\n"),
@@ -66,6 +70,7 @@ fn java_is_linted_everywhere_and_compiled_outside_tests() {
 }
 
 #[test]
+#[ignore = "needs the linters: cargo xtask ci"]
 fn javascript_and_typescript_are_linted_everywhere_and_need_types_outside_tests() {
     let untyped = "export const twice = (number) => 2 * number;\n";
     let files = [

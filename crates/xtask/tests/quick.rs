@@ -1,7 +1,7 @@
-//! Which crates of this repository `--quick` tests after a change, and how tests that skip themselves are reported.
+//! Which crates of this repository `--quick` tests after a change.
 
 use cargo_metadata::MetadataCommand;
-use xtask::{changes::affected_crates, test_runner::skipped_tests};
+use xtask::changes::affected_crates;
 
 fn affected(file: &str) -> Vec<String> {
     let metadata = MetadataCommand::new().no_deps().exec().expect("this is a workspace");
@@ -24,11 +24,4 @@ fn a_file_belongs_to_the_innermost_crate_or_to_the_one_built_from_it() {
     assert!(affected("proto/mq/v1/error.proto").contains(&"mq-client".to_owned()));
     assert!(affected("Cargo.lock").contains(&"mq-types".to_owned()));
     assert_eq!(affected("CONTRIBUTING.md"), [""; 0]);
-}
-
-#[test]
-fn a_test_that_has_skipped_itself_is_named_with_its_reason() {
-    let report = "<testsuite><testcase name=\"a::passes\" time=\"1\"><system-out>0 skipped: none</system-out></testcase>\n\
-                  <testcase name=\"a::needs_root\"><system-err>skipped: it isn&apos;t root\n</system-err></testcase>";
-    assert_eq!(skipped_tests(report), ["a::needs_root: skipped: it isn't root"]);
 }

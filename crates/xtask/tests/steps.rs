@@ -1,60 +1,71 @@
-//! How the steps of `cargo xtask test` are selected and reported. The steps themselves are replaced by a fixed result.
+//! How the steps of the gate are selected, judged and reported.
 
-use xtask::steps::{Outcome, Selection, names, run, summary};
+use std::process::Command;
 
-/// Runs all steps; those in `failing` fail. Returns the executed steps, and the outcome of each step.
-fn run_failing(failing: &[&str]) -> (Vec<&'static str>, Vec<(&'static str, Outcome)>) {
-    let mut executed = Vec::new();
-    let outcomes = run(Selection::All, |step| {
-        executed.push(step.name);
-        Outcome::of(|| Ok(!failing.contains(&step.name)))
-    });
-    (executed, outcomes)
-}
+use xtask::outcome::{Outcome, all_pass, summary};
+use xtask::{gate, steps, watch};
 
-fn failures(outcomes: &[(&'static str, Outcome)]) -> Vec<&'static str> {
-    outcomes.iter().filter(|(_, outcome)| outcome.is_failure()).map(|(name, _)| *name).collect()
+fn watched(script: &str) -> Outcome {
+    let mut shell = Command::new("sh");
+    shell.args(["-c", script]);
+    watch::run(shell, |_| ())
 }
 
 #[test]
-fn every_step_has_an_outcome_and_a_line_in_the_summary() {
-    let (_, outcomes) = run_failing(&[]);
-    assert_eq!(outcomes.iter().map(|(name, _)| *name).collect::<Vec<_>>(), names());
+fn a_failure_does_not_keep_the_other_steps_from_running_and_each_has_a_line() {
+    let steps = Vec::from_iter(steps::of_lanes());
+    let outcomes = gate::run_with(&steps, |step| Outcome::of(|| Ok(!["fmt", "clippy"].contains(&step.name))));
+    assert!(!all_pass(&outcomes));
+
     let text = summary(&outcomes);
-    for name in names() {
-        assert!(
-            text.lines().any(|line| line.split_whitespace().next() == Some(name)),
-            "{name} is not in\n{text}"
+    for step in &steps {
+        assert!(text.contains(&format!("\n{} ", step.name)), "{} is not in\n{text}", step.name);
+    }
+    assert!(text.ends_with(&format!("{} passed, 2 failed, 0 skipped\n", steps.len() - 2)), "{text}");
+}
+
+#[test]
+fn a_step_fails_if_it_cannot_start_or_ends_badly() {
+    assert!(watch::run(Command::new("/no/such/program"), |_| ()).fails("fmt"));
+    assert!(watched("exit 1").fails("fmt"));
+    assert!(!watched("echo fine").fails("fmt"));
+}
+
+#[test]
+fn a_skip_anywhere_in_the_output_fails_the_run() {
+    for script in ["echo 'skipped: no ruff'", "echo 'a.py: skipped: no ruff' >&2; echo done"] {
+        let outcomes = [("lint", watched(script))];
+        assert!(!all_pass(&outcomes));
+        assert_eq!(
+            summary(&outcomes),
+            "\nlint        FAILED, skipped: no ruff\nsteps: 0 passed, 1 failed, 0 skipped\n"
         );
     }
-    assert!(text.contains(" 0 failed"), "{text}");
 }
 
 #[test]
-fn a_failure_does_not_keep_the_other_steps_from_running() {
-    let (executed, outcomes) = run_failing(&["fmt", "clippy"]);
-    assert_eq!(failures(&outcomes), ["fmt", "clippy"]);
-    assert!(executed.contains(&"test") && executed.contains(&"doc"), "{executed:?}");
-    assert!(summary(&outcomes).contains(" 2 failed"));
+fn a_skip_is_allowed_only_by_its_step_and_its_reason() {
+    let allowed = "echo 'skipped: no advisory database on this machine'";
+    assert!(summary(&[("advisories", watched(allowed))]).ends_with("0 passed, 0 failed, 1 skipped\n"));
+    assert!(watched(allowed).fails("deny"));
+    assert!(watched("echo 'skipped: cargo-deny is not installed'").fails("advisories"));
+    assert!(watched(&format!("{allowed}; echo 'skipped: more'")).fails("advisories"));
+    assert!(watched(&format!("{allowed}; exit 1")).fails("advisories"));
 }
 
 #[test]
-fn a_step_that_cannot_be_carried_out_has_failed() {
-    let outcomes =
-        run(Selection::Only("fmt"), |_| Outcome::of(|| Err(std::io::Error::other("no such program").into())));
-    assert_eq!(failures(&outcomes), ["fmt"]);
-}
-
-#[test]
-fn one_step_can_be_run_alone() {
-    for name in names() {
-        let outcomes = run(Selection::Only(name), |_| Outcome::of(|| Ok(true)));
-        assert_eq!(outcomes.iter().map(|(name, _)| *name).collect::<Vec<_>>(), [name]);
+fn each_step_and_each_lane_can_be_run_alone() {
+    let named = |name| Vec::from_iter(steps::named(name).iter().map(|step| step.name));
+    let names = "fmt tidy lint console deny advisories clippy test doctests languages kafka rocketmq replay browser \
+                 mutants doc scenarios crashes power-cuts twice decisions archive simulate";
+    for name in names.split(' ') {
+        assert!(steps::names().contains(&name));
+        assert_eq!(named(name), [name]);
     }
+    assert_eq!(named("machine"), ["demo", "system", "mutants"]);
 }
 
 #[test]
 fn the_quick_steps_leave_out_what_takes_long() {
-    let outcomes = run(Selection::Quick, |_| Outcome::of(|| Ok(true)));
-    assert_eq!(outcomes.iter().map(|(name, _)| *name).collect::<Vec<_>>(), ["fmt", "tidy", "test"]);
+    assert_eq!(steps::QUICK.map(|step| step.name), ["fmt", "tidy", "changed"]);
 }

@@ -45,6 +45,7 @@ fn remount(disks: Vec<FileSystem>) -> Result<Vec<FileSystem>, String> {
 }
 
 #[test]
+#[ignore = "needs root: cargo xtask ci"]
 fn power_cuts_of_all_brokers_lose_nothing_acknowledged() {
     let dir = scratch();
     let mut cluster = Cluster::new(dir.path());
@@ -115,6 +116,7 @@ fn replicas(data_dir: &Path) -> BTreeSet<OsString> {
 }
 
 #[test]
+#[ignore = "needs root: cargo xtask ci"]
 fn full_disks_of_a_majority_make_the_leader_say_so_until_there_is_room() {
     let dir = scratch();
     let cluster = Cluster::new(dir.path());
@@ -142,6 +144,7 @@ fn full_disks_of_a_majority_make_the_leader_say_so_until_there_is_room() {
 }
 
 #[test]
+#[ignore = "needs strace: cargo xtask ci"]
 fn slow_syncs_of_a_leader_or_of_all_brokers_stop_no_partition() {
     let dir = scratch();
     let mut run = Run::start("times of slow syncs", Cluster::new(dir.path()));

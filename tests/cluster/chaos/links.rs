@@ -12,6 +12,7 @@ use mq_tests::process::scratch;
 const RECORDS_BYTES_MIN: usize = 2_000;
 
 #[test]
+#[ignore = "needs root: cargo xtask ci"]
 fn one_way_cuts_stop_no_partition_and_lose_nothing() {
     let network = match Network::enter(BROKERS) {
         Ok(network) => network,

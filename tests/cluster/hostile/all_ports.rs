@@ -144,10 +144,9 @@ impl Target<'_> {
 /// resident or not.
 fn cap_memory(broker: &Broker, bytes: u64) {
     let pid = Pid::from_raw(broker.mqd.id().cast_signed()).expect("a process id is not 0");
-    match prlimit(Some(pid), Resource::Data, Rlimit { current: Some(bytes), maximum: Some(bytes) }) {
-        Ok(_) => print_always(&format!("the broker's memory is capped at {} MiB", bytes / MIB)),
-        Err(error) => print_always(&format!("skipped: the cap on memory, since prlimit fails here: {error}")),
-    }
+    prlimit(Some(pid), Resource::Data, Rlimit { current: Some(bytes), maximum: Some(bytes) })
+        .expect("a process may lower the limits of its child");
+    print_always(&format!("the broker's memory is capped at {} MiB", bytes / MIB));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,6 +4,8 @@ use super::broker::{KIB, MIB};
 
 const SIZING: &str = include_str!("../../../docs/operate/sizing.md");
 const TABLE_HEAD: &str = "| what | how much | with the defaults |";
+/// The history fills over days, so its row would only give the brokers of a test more room.
+const PLOTS_ROW: &str = "| the history for plots";
 /// What the text below the table gives a coordinator that clients have filled.
 pub(crate) const COORDINATOR_BYTES: u64 = 4 * 32 * MIB;
 
@@ -18,7 +20,7 @@ pub(crate) fn bound_bytes(limits: &[(&str, u64)]) -> u64 {
         let bytes = evaluate(if formula == "fixed" { with_defaults } else { formula }, limits);
         if what.ends_with("for each processor") { processors * bytes } else { bytes }
     };
-    rows.map(row_bytes).sum()
+    rows.filter(|row| !row.starts_with(PLOTS_ROW)).map(row_bytes).sum()
 }
 
 /// The value of a formula of numbers, units, limits, `+`, `×` and parentheses.

@@ -46,6 +46,7 @@ fn read_with(brokers: &mut Brokers, program: &str, arguments: &str) {
 }
 
 #[test]
+#[ignore = "needs root and kcat: cargo xtask ci"]
 fn a_topic_of_ten_disks_is_read_while_leaders_are_killed_and_leaves_no_objects() {
     let dir = scratch();
     let mount = |id| {

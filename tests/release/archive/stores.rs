@@ -37,6 +37,7 @@ fn a_directory_keeps_the_contract() {
 }
 
 #[test]
+#[ignore = "needs MinIO: cargo xtask ci"]
 fn a_bucket_keeps_the_contract_beyond_one_page_of_a_list() {
     let dir = scratch();
     let Some(minio) = Minio::start(dir.path()) else { return };
@@ -48,6 +49,7 @@ fn a_bucket_keeps_the_contract_beyond_one_page_of_a_list() {
 }
 
 #[test]
+#[ignore = "needs MinIO: cargo xtask ci"]
 fn wrong_keys_and_a_wrong_bucket_are_refused_with_the_cause_and_without_secrets() {
     let dir = scratch();
     let Some(minio) = Minio::start(dir.path()) else { return };

@@ -125,6 +125,7 @@ fn back_up_under_load(brokers: &Brokers) -> [[i64; 6]; 2] {
 }
 
 #[test]
+#[ignore = "needs MinIO: cargo xtask ci"]
 fn a_new_cluster_has_all_that_was_acknowledged_with_whole_transactions_and_skips_no_work() {
     let dir = scratch();
     let Some(minio) = Minio::start(dir.path()) else { return };

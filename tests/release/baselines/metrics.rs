@@ -21,7 +21,7 @@ struct Metric {
 
 #[test]
 fn the_metrics_keep_their_baseline_and_are_on_their_page() {
-    let metrics = scrape_all();
+    let metrics = scrape_all(|_| ());
     let mut page = Page::new("metrics", "Metrics", "a scrape of running brokers");
     page.text(
         "`GET /metrics` on a broker's admin port returns these in the OpenMetrics format. Each broker reports its own \
@@ -41,9 +41,15 @@ fn the_metrics_keep_their_baseline_and_are_on_their_page() {
     page.check();
 }
 
+#[test]
+#[ignore = "needs promtool: cargo xtask ci"]
+fn prometheus_accepts_the_page_of_each_broker() {
+    scrape_all(promtool::check_page);
+}
+
 /// Scrapes brokers until every metric has a series, which shows its labels. The brokers have certificates, because one
-/// metric exists only then.
-fn scrape_all() -> BTreeMap<String, Metric> {
+/// metric exists only then. `check_page` gets the last page of each broker.
+fn scrape_all(check_page: fn(&str)) -> BTreeMap<String, Metric> {
     let dir = scratch();
     let certs = mq_tests::secured::generate_certs(dir.path(), "certs", "--brokers mq1,mq2,mq3");
     let mut cluster = Cluster::new(dir.path());
@@ -74,7 +80,7 @@ fn scrape_all() -> BTreeMap<String, Metric> {
         idle.is_empty().then_some(()).ok_or(format!("this test must give series to {idle:?}"))
     });
     for broker in 0..BROKERS {
-        promtool::check_page(&cluster.process(broker).admin_get("/metrics").1);
+        check_page(&cluster.process(broker).admin_get("/metrics").1);
     }
     metrics
 }

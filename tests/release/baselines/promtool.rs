@@ -50,6 +50,7 @@ fn in_older_format(page: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs promtool: cargo xtask ci"]
 fn prometheus_accepts_its_configuration_and_the_alerts() {
     for (kind, file) in [("config", "prometheus.yaml"), ("rules", "alerts.yaml")] {
         let Some(mut check) = promtool(&["check", kind]) else { return };

@@ -91,6 +91,7 @@ fn kills_during_the_conversion_lose_nothing() {
 }
 
 #[test]
+#[ignore = "needs root: cargo xtask ci"]
 fn a_full_disk_stops_the_conversion_before_it_begins_and_the_next_start_does_it() {
     let dir = scratch();
     let disk = match FileSystem::ext4(&dir.path().join("image"), &dir.path().join("disk"), 32 << 20) {

@@ -11,6 +11,7 @@ macro_rules! pages {
     ($($name:ident: $path:literal needs $set_up:ident,)*) => {
         const TESTED: &[&str] = &[$($path),*];
         $(#[test]
+        #[ignore = "needs namespaces and curl: cargo xtask ci"]
         fn $name() {
             run($path, $set_up);
         })*

@@ -93,6 +93,7 @@ fn ends_of_logs(home: &Path) -> String {
 }
 
 #[test]
+#[ignore = "needs namespaces: cargo xtask ci"]
 fn a_page_that_is_wrong_fails() {
     if let Some(why) = why_skipped(&[]) {
         return mq_tests::print_always(&format!("skipped: {why}"));

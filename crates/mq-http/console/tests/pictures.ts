@@ -86,7 +86,7 @@ test("a new cluster with rules, and then with a broker that is down", async ({ p
 });
 
 test("an open transaction", async ({ page, cluster }) => {
-  test.skip(!findProgram("kcat"), "kcat is not installed");
+  expect(findProgram("kcat"), "kcat is installed").toBeTruthy();
   await cluster.start();
   cluster.mqctl("topic create invoices");
   const args = ["-P", "-b", cluster.brokers[0].listen.kafka, "-t", "invoices", "-X", "transactional.id=billing-1"];

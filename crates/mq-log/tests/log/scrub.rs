@@ -268,6 +268,7 @@ fn a_rate_of_zero_turns_the_scrub_off_and_a_pass_without_logs_ends_at_once() {
 }
 
 #[test]
+#[ignore = "needs a file system that tells what is cached: cargo xtask ci"]
 fn a_scan_reads_the_file_and_leaves_nothing_new_in_the_page_cache() {
     let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a temporary directory");
     let disk = OsDisk::new(directory.path());

@@ -10,6 +10,7 @@ use std::{
 };
 
 use mq_client::v1;
+use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::AsyncReadExt;
 use tonic::Status;
 
@@ -363,8 +364,7 @@ async fn consume_without_end() -> (Child, ChildStdout) {
 }
 
 fn interrupt(child: &Child) {
-    let interrupted = Command::new("kill").args(["-INT", &child.id().to_string()]).status();
-    assert!(interrupted.expect("kill is there").success());
+    kill_process(Pid::from_child(child), Signal::INT).expect("it is running");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -397,8 +397,7 @@ async fn ctrl_c_says_what_was_acknowledged_although_stdin_is_still_open() {
         let mut messages = BufReader::new(child.stderr.take().expect("it is piped")).lines();
         let acknowledged = messages.by_ref().any(|line| line.expect("it is text").starts_with("t/0 @ 0"));
         assert!(acknowledged, "the program ended without an ack");
-        let interrupted = Command::new("kill").args(["-INT", &child.id().to_string()]).status();
-        assert!(interrupted.expect("kill is there").success());
+        interrupt(&child);
         let rest: Vec<String> = messages.map(|line| line.expect("it is text")).collect();
         let status = child.wait().expect("it ends by itself");
         drop(stdin);

@@ -89,7 +89,7 @@ async fn ctrl_c_ends_a_bench_early_and_the_summary_is_printed() {
     let interrupt = async |bench: &str| {
         let mut bench = mqctl.start(&format!("bench {bench} --for 1h -o json"));
         while bench.said_until("/s").await.contains(": 0 records") {}
-        bench.interrupt().await;
+        bench.interrupt();
         let ran = bench.finish().await;
         assert_fields(&json_of(&ran), &json!({ "interrupted": true, "errors": [] }));
         assert_ne!(json_of(&ran)["records"], 0);

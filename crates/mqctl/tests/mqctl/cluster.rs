@@ -247,7 +247,7 @@ async fn a_watch_prints_changes_only_and_outlives_the_broker() {
         rows(&printed),
         ["healthy", "not healthy", "SEVERITY SUBJECT CODE FOR MESSAGE", "error cluster NO_ANSWER"]
     );
-    watch.interrupt().await;
+    watch.interrupt();
     assert_eq!(watch.finish().await.status.code(), Some(10));
 }
 

@@ -74,7 +74,7 @@ async fn ctrl_c_is_a_failure_only_if_an_end_was_asked_for() {
     {
         let mut consume = mqctl.start(line);
         assert_eq!(consume.printed_until("\n").await, "a\n");
-        consume.interrupt().await;
+        consume.interrupt();
         assert_eq!(outcome(&consume.finish().await), (code, "", said), "{line}");
     }
 }
@@ -118,7 +118,7 @@ async fn a_member_commits_exactly_what_it_has_printed() {
 
     let mut interrupted = mqctl.start("consume --pattern t.* -g g");
     assert_eq!(interrupted.printed_until("d\n").await, "c\nd\n");
-    interrupted.interrupt().await;
+    interrupted.interrupt();
     assert!(interrupted.finish().await.status.success());
     mqctl.ok("produce t e f").await;
     assert_eq!(mqctl.ok("consume t -g g -n 1 -o end").await, "e\n");

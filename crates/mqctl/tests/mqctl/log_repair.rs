@@ -75,6 +75,7 @@ fn all_below(path: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
+#[ignore = "needs root: cargo xtask ci"]
 fn files_created_by_a_repair_belong_to_the_owner_of_the_directory() {
     const OWNER: (u32, u32) = (12_345, 23_456);
     let (dir, segment) = directory();

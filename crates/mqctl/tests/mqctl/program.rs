@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWriteExt},
@@ -126,9 +127,10 @@ impl Running {
     }
 
     /// Presses ctrl-C.
-    pub(crate) async fn interrupt(&self) {
-        let id = self.child.id().expect("it is running").to_string();
-        assert!(Command::new("kill").args(["-INT", &id]).status().await.expect("kill is there").success());
+    pub(crate) fn interrupt(&self) {
+        let id = self.child.id().expect("it is running");
+        let pid = Pid::from_raw(id.cast_signed()).expect("a process id is not 0");
+        kill_process(pid, Signal::INT).expect("it is running");
     }
 
     /// Closes stdin and waits for the end. The output is what was not read before, without the messages about

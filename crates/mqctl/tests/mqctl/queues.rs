@@ -28,7 +28,7 @@ async fn consume_settles_what_it_has_printed_and_nothing_else() {
 
     let mut following = mqctl.start("consume t --queue g");
     following.printed_until("e\n").await;
-    following.interrupt().await;
+    following.interrupt();
     assert_eq!(outcome(&following.finish().await), (0, "", ""));
     assert_eq!(rows(&mqctl.ok("queue list").await)[1], "t g 0 0 0 0 - 0");
     assert!(mqctl.fails(2, "queue describe t").await.ends_with("name the group too: g, other"));

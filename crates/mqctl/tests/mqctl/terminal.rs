@@ -22,6 +22,7 @@ fn on_terminal(mqctl: &Mqctl, line: &str) -> Running {
 }
 
 #[tokio::test]
+#[ignore = "needs script: cargo xtask ci"]
 async fn a_topic_is_deleted_only_if_the_answer_is_yes() {
     let (mqctl, _data) = broker_after(&["topic create t"]).await;
     for (answer, code, said) in
@@ -36,6 +37,7 @@ async fn a_topic_is_deleted_only_if_the_answer_is_yes() {
 }
 
 #[tokio::test]
+#[ignore = "needs script: cargo xtask ci"]
 async fn states_and_severities_are_coloured_unless_no_color_is_set() {
     let mqctl = Cluster::finding(&[Some(Severity::Error), Some(Severity::Warning)]).start().await;
     let (red, green, yellow) = ("\x1b[38;5;9m", "\x1b[38;5;10m", "\x1b[38;5;11m");
@@ -50,6 +52,7 @@ async fn states_and_severities_are_coloured_unless_no_color_is_set() {
 }
 
 #[tokio::test]
+#[ignore = "needs script: cargo xtask ci"]
 async fn a_produce_explains_how_to_end_what_is_typed() {
     let mut produce = on_terminal(&Mqctl::against(Peer::new()).await, r#""$MQCTL" produce t"#);
     produce.printed_until("one record per line; ctrl-D ends").await;
@@ -58,6 +61,7 @@ async fn a_produce_explains_how_to_end_what_is_typed() {
 }
 
 #[tokio::test]
+#[ignore = "needs script: cargo xtask ci"]
 async fn a_file_is_produced_with_a_progress_bar_unless_quiet() {
     let (mqctl, _data) = broker_after(&["topic create t"]).await;
     for (options, has_bar) in [("--file Cargo.toml", true), ("--file Cargo.toml -q", false)] {
@@ -67,6 +71,7 @@ async fn a_file_is_produced_with_a_progress_bar_unless_quiet() {
 }
 
 #[tokio::test]
+#[ignore = "needs script: cargo xtask ci"]
 async fn a_record_is_escaped_on_a_terminal_and_stays_bytes_in_a_pipe() {
     let (mqctl, _data) = broker_after(&["topic create t", "produce t a\x1b[2J\u{202e}b"]).await;
     assert_eq!(mqctl.ok("consume t -n 1").await, "a\x1b[2J\u{202e}b\n");

@@ -149,7 +149,7 @@ test("a traced key lights up its path in a graph of at most 100 nodes; a connect
 });
 
 test("an open transaction is found from its topic, and aborted", async ({ page, cluster }) => {
-  test.skip(!findProgram("kcat"), "kcat is not installed");
+  expect(findProgram("kcat"), "kcat is installed").toBeTruthy();
   await cluster.start();
   cluster.mqctl("topic create t");
   cluster

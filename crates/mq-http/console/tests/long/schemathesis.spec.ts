@@ -7,7 +7,7 @@ const CHECKS =
   "not_a_server_error,status_code_conformance,content_type_conformance,response_headers_conformance,response_schema_conformance,unsupported_method";
 
 test("Schemathesis finds no 5xx, and no answer that breaks the OpenAPI file", async ({ cluster }) => {
-  test.skip(!findProgram("python3"), "Python is not installed");
+  expect(findProgram("python3"), "Python is installed").toBeTruthy();
   const environment = `${TARGET}/tmp/schemathesis`;
   execFileSync("python3", ["-m", "venv", environment]);
   execFileSync(`${environment}/bin/pip`, ["install", "--quiet", "schemathesis==4.32.5"]);

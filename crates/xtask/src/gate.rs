@@ -1,0 +1,109 @@
+//! Runs [steps](crate::steps) and reports them. A failed step does not stop the others, so that one run shows everything
+//! that is wrong.
+//!
+//! The lane `search` runs at the lowest priority beside the other lanes, which often wait for timeouts, disks and
+//! downloads. A search needs only processors, and its result does not depend on how fast it runs.
+
+use std::{
+    sync::mpsc::{Receiver, sync_channel},
+    thread,
+    time::Duration,
+};
+
+use cargo_metadata::Metadata;
+
+use crate::{
+    outcome::{self, Outcome},
+    steps::{LANES, Step, Work},
+    watch::{self, Priority},
+};
+
+/// A search that has printed more waits until its output is shown.
+const KEPT_LINES_MAX: usize = 10_000;
+
+/// Runs the steps, prints a summary, and returns whether they have passed.
+#[must_use]
+pub fn run(metadata: &Metadata, steps: &[&'static Step]) -> bool {
+    let is_search = |step: &Step| matches!(step.work, Work::Search(_));
+    let searches = Vec::from_iter(steps.iter().copied().filter(|step| is_search(step)));
+    let background = Background::start(metadata, searches);
+
+    let outcomes = run_with(steps, |step| {
+        if is_search(step) {
+            return background.show_next();
+        }
+        watch_step(metadata, step, Priority::Normal, |line| println!("{line}"))
+    });
+
+    print_lane_times(&outcomes);
+    print!("{}", outcome::summary(&outcomes));
+    outcome::all_pass(&outcomes)
+}
+
+/// Runs each step with `execute`, between two lines that name it.
+pub fn run_with(
+    steps: &[&'static Step],
+    mut execute: impl FnMut(&Step) -> Outcome,
+) -> Vec<(&'static str, Outcome)> {
+    let mut outcomes = Vec::new();
+    for step in steps {
+        println!("\n==> {step}");
+        let outcome = execute(step);
+        println!("<== {}: {outcome}", step.name);
+        outcomes.push((step.name, outcome));
+    }
+    outcomes
+}
+
+fn watch_step(metadata: &Metadata, step: &Step, priority: Priority, show: impl FnMut(&str)) -> Outcome {
+    let mut xtask = watch::xtask(metadata, priority);
+    xtask.args(["step", step.name]);
+    watch::run(xtask, show)
+}
+
+/// Prints the time of each lane whose steps have all run.
+fn print_lane_times(outcomes: &[(&str, Outcome)]) {
+    let time_of = |step: &Step| match outcomes.iter().find(|(name, _)| *name == step.name)?.1 {
+        Outcome::Passed(took) | Outcome::Failed(took) => Some(took),
+        Outcome::Skipped(_) => Some(Duration::ZERO),
+    };
+    println!();
+    for lane in &LANES {
+        if let Some(took) = lane.steps.iter().map(time_of).sum::<Option<Duration>>() {
+            println!("lane {:<16}{:>7.1} s", lane.name, took.as_secs_f64());
+        }
+    }
+}
+
+/// Steps that run one after the other beside this thread. Their output is kept until it is asked for.
+struct Background(Receiver<Event>);
+
+enum Event {
+    Line(String),
+    End(Outcome),
+}
+
+impl Background {
+    fn start(metadata: &Metadata, steps: Vec<&'static Step>) -> Background {
+        let (events, received) = sync_channel(KEPT_LINES_MAX);
+        let metadata = metadata.clone();
+        thread::spawn(move || {
+            let send = |event| events.send(event).expect("every step is shown before the receiver goes");
+            for step in steps {
+                let keep = |line: &str| send(Event::Line(line.to_owned()));
+                send(Event::End(watch_step(&metadata, step, Priority::Lowest, keep)));
+            }
+        });
+        Background(received)
+    }
+
+    /// Prints the output of the next step until it ends. The outcome has the time that it took in the background.
+    fn show_next(&self) -> Outcome {
+        loop {
+            match self.0.recv().expect("each step ends with an outcome") {
+                Event::Line(line) => println!("{line}"),
+                Event::End(outcome) => return outcome,
+            }
+        }
+    }
+}
