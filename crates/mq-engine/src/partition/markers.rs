@@ -47,7 +47,7 @@ impl Partition {
         let Some(number) = batch.transaction() else { return Ok(()) };
         let (producer_id, transactions) = (batch.batch().producer_id(), self.producers.transactions());
         let has_ended = transactions.has_ended(producer_id, number)
-            || self.producers.in_flight.has_marker(producer_id, number);
+            || self.producers.in_flight.marker_at(producer_id, number).is_some();
         if has_ended && !mq_types::planted!("late_batch_taken") {
             return Err(Error::TransactionNotOpen { producer_id, problem: "it has ended" });
         }
@@ -87,6 +87,18 @@ impl Partition {
             if seen.is_some_and(|seen| !self.is_unchanged(seen)) {
                 let problem = "its producer has gone on";
                 turn.reply(id, Err(Error::TransactionNotOpen { producer_id: marker.producer.id, problem }));
+                continue;
+            }
+            // A coordinator repeats a marker whose reply is late. Both requests wait for the same entry.
+            if marker.number > Marker::OF_OPERATOR
+                && let Some(index) = self.producers.in_flight.marker_at(marker.producer.id, marker.number)
+            {
+                self.proposals.push(Proposal {
+                    id: Some(id),
+                    index,
+                    size_bytes: 0,
+                    kind: ProposalKind::Marker,
+                });
                 continue;
             }
             match self.admit_marker(marker, builder, turn) {

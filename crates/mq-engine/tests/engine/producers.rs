@@ -3,6 +3,7 @@
 use crate::brokers::{Cluster, broker_options};
 use crate::shell::{Broker, batch, produced};
 use mq_engine::api::{Acks, Durability, Error, Outcome, Produce, Reply, Request};
+use mq_engine::groups::{Marker, Producer};
 use mq_engine::{Event, Input, controller};
 use mq_log::{Disk, DiskFile, MemDisk};
 use mq_types::batch::{
@@ -238,4 +239,22 @@ fn many_headers_wait_for_the_second_level() {
         let expected = if level == Level::FIRST { Err(true) } else { Ok((0, false)) };
         assert_eq!(outcome.map_err(|error| error.to_string().contains("needs level 2")), expected);
     }
+}
+
+#[test]
+fn a_marker_that_is_repeated_before_its_commit_waits_for_the_first() {
+    let mut broker = Broker::founded(1);
+    assert_eq!(broker.create_topic("a", 1, &[]), [QUORUM]);
+    let marker = Marker { producer: Producer { id: 1, epoch: 0 }, number: 1, is_commit: false };
+
+    let requests = [(); 2].map(|()| {
+        let id = broker.ask(Request::Mark { quorum: QUORUM, marker });
+        broker.turn();
+        id
+    });
+    assert!(requests.iter().all(|id| !broker.replies.contains_key(id)), "nothing is synced yet");
+
+    broker.settle();
+    assert!(requests.iter().all(|id| matches!(broker.replies[id], Ok(Reply::Marked))));
+    assert_eq!(broker.views[&QUORUM].high_watermark, Offset(1));
 }

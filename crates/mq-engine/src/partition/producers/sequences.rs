@@ -64,9 +64,10 @@ impl SequencesInFlight {
         self.markers.push_back((index, of));
     }
 
-    /// Whether a marker ends the producer's transaction of this number.
-    pub(crate) fn has_marker(&self, producer_id: i64, number: i32) -> bool {
-        self.markers.iter().any(|(_, of)| of.id == producer_id && of.base_sequence >= number)
+    /// The index of a marker that ends the producer's transaction of this number.
+    pub(crate) fn marker_at(&self, producer_id: i64, number: i32) -> Option<Index> {
+        let marker = self.markers.iter().find(|(_, of)| of.id == producer_id && of.base_sequence >= number);
+        marker.map(|(index, _)| *index)
     }
 
     /// Whether a batch or a marker of the producer is in flight.
