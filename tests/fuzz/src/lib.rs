@@ -81,3 +81,6 @@ pub fn replay(name: &str) -> std::io::Result<()> {
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,6 +1,8 @@
 //! Checks every file of every corpus, and the first inputs of every target, so that a fixed bug stays fixed.
+//!
+//! These are unit tests, because for a test in `tests/` cargo would link the program of every target.
 
-use mq_fuzz::{TARGETS, Target};
+use crate::{TARGETS, Target};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 /// The limits of a corpus in the repository, in bytes and in files.

@@ -2,6 +2,7 @@
 
 use std::{
     fs::File,
+    hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
     io::{Read, Seek},
     process::{Child, ExitStatus},
     thread,
@@ -24,8 +25,15 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 const SLOW_TIME: Duration = Duration::from_secs(15);
 
 /// Long tests begin first, so that none runs alone at the end.
-const LONG: [&str; 5] =
-    ["/kill_loop::", "/chaos::", "/fixtures::the_director", "/archive::small_disks::", "/smoke/"];
+const LONG: [&str; 7] = [
+    "::people_are_shown_ten_failures",
+    "/security::migration::",
+    "/kill_loop::",
+    "/chaos::",
+    "/fixtures::the_director",
+    "/archive::small_disks::",
+    "/smoke/",
+];
 /// Tests with several processes under load take two slots: starved brokers would elect leaders in the middle of a check.
 const HEAVY: [&str; 4] = ["/chaos::", "/hostile::", "/archive::small_disks::", "/archive::under_load::"];
 /// These tests show what they have survived, even when they pass.
@@ -49,10 +57,12 @@ pub struct Failure {
 #[expect(clippy::disallowed_methods, reason = "std cannot wait for the first of several children")]
 pub fn run(metadata: &Metadata, tests: &[Test], timeout: Duration) -> Result<Vec<Failure>> {
     let mut waiting = Vec::from_iter(tests);
-    waiting.sort_by_cached_key(|test| (!is_among(test, &LONG), test.to_string()));
+    // The tests of one program tend to all wait or all compute. The hash mixes them, in the same way in every run.
+    let hasher = BuildHasherDefault::<DefaultHasher>::default();
+    waiting.sort_by_cached_key(|test| (!is_among(test, &LONG), hasher.hash_one(test.to_string())));
     let mut waiting = waiting.into_iter().peekable();
     let mut running: Vec<Running<'_>> = Vec::new();
-    let mut failures = Vec::new();
+    let mut failures: Vec<Failure> = Vec::new();
 
     println!("running {} tests", tests.len());
     let begun = Instant::now();
@@ -80,6 +90,7 @@ pub fn run(metadata: &Metadata, tests: &[Test], timeout: Duration) -> Result<Vec
             );
         }
     }
+    failures.sort_by(|left, right| left.test.cmp(&right.test));
     Ok(failures)
 }
 
