@@ -16,12 +16,15 @@ const COMMANDS: [(&str, Suite); 4] = [
     ("tests/fixtures/make.sh", Suite::OnRequest),
 ];
 
+/// The hostile loads take all that a small machine has, so they run with the tests that need a machine to themselves.
+const HOSTILE_LOADS: (&str, &str) = ("cluster", "hostile::");
+
 /// The tests that one command runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Suite {
     /// `cargo xtask test`: the tests that need only Rust and a C compiler.
     Portable,
-    /// `cargo xtask ci`: the tests that need root or a foreign tool.
+    /// `cargo xtask ci`: the tests that need root or a foreign tool, and the hostile loads.
     System,
     /// The long tier, and the tests that make fixtures.
     OnRequest,
@@ -87,7 +90,9 @@ impl Program {
     pub fn tests(&self) -> Result<Vec<Test>> {
         let ignored = self.ignored_suites()?;
         let test = |name: String| {
-            let suite = ignored.get(&name).copied().unwrap_or(Suite::Portable);
+            let is_hostile = self.name == HOSTILE_LOADS.0 && name.starts_with(HOSTILE_LOADS.1);
+            let usual = if is_hostile { Suite::System } else { Suite::Portable };
+            let suite = ignored.get(&name).copied().unwrap_or(usual);
             Test { program: self.clone(), name, suite }
         };
         Ok(self.names(&[])?.into_iter().map(test).collect())

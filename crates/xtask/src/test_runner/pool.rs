@@ -19,7 +19,7 @@ use crate::{cargo::test_command, outcome::skip_reason};
 pub(super) const TEST_TIMEOUT: Duration = Duration::from_secs(900);
 /// Tests of brokers mostly wait, so more of them run at a time than there are processors.
 const SLOTS_COUNT: usize = 6;
-const POLL_INTERVAL: Duration = Duration::from_millis(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(8);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 /// A test that takes longer gets a line with its time.
 const SLOW_TIME: Duration = Duration::from_secs(15);
