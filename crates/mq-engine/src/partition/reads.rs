@@ -20,8 +20,10 @@ pub(super) const WAITING_REQUESTS_MAX: usize = 10_000;
 pub(crate) struct ReadIndexes {
     /// Requests for which Raft has not been asked yet.
     new: Vec<RequestId>,
-    /// Requests that wait for Raft, by the context of their read index.
+    /// Requests that wait for Raft, by the context with which it was first asked.
     waiting: BTreeMap<u64, PendingRead>,
+    /// For each later context, the first one. Any confirmation counts, since each was asked for after the requests came.
+    retries: BTreeMap<u64, u64>,
     waiting_count: usize,
     /// The context of the latest read index that Raft was asked for. Each gets a number of its own.
     last_context: u64,
@@ -67,23 +69,21 @@ impl ReadIndexes {
         let is_late = |waiting: &PendingRead| {
             waiting.confirmed.is_none() && now_ms.saturating_sub(waiting.asked_ms) >= RETRY_MS
         };
-        let late: Vec<u64> =
-            self.waiting.iter().filter(|(_, w)| is_late(w)).map(|(context, _)| *context).collect();
         let mut again = Vec::new();
-        for context in late {
-            let Some(waiting) = self.waiting.remove(&context) else { continue };
+        for (first, waiting) in self.waiting.iter_mut().filter(|(_, waiting)| is_late(waiting)) {
+            waiting.asked_ms = now_ms;
             self.last_context += 1;
-            self.waiting.insert(self.last_context, PendingRead { asked_ms: now_ms, ..waiting });
+            self.retries.insert(self.last_context, *first);
             again.push(self.last_context);
         }
         again
     }
 
-    /// Raft has confirmed the read index with this context. An unknown context is ignored: its requests were asked for
-    /// again with another one.
+    /// Raft has confirmed the read index with this context. An unknown context is ignored: its requests have their reply.
     pub(super) fn confirm(&mut self, context: u64, index: Index) {
+        let context = self.retries.get(&context).copied().unwrap_or(context);
         if let Some(waiting) = self.waiting.get_mut(&context) {
-            waiting.confirmed = Some(index);
+            waiting.confirmed.get_or_insert(index);
         }
     }
 
@@ -119,6 +119,7 @@ impl ReadIndexes {
             }
             !takes
         });
+        self.retries.retain(|_, first| self.waiting.contains_key(first));
         self.waiting_count -= ids.len();
         ids
     }

@@ -47,3 +47,13 @@ fn ten_thousand_requests_may_wait_and_each_that_leaves_makes_room() {
     assert_eq!(reads.take_expired(5_000), [RequestId(1)]);
     assert_eq!([10_001, 10_002].map(|id| reads.add(RequestId(id))), [true, false]);
 }
+
+#[test]
+fn a_confirmation_counts_although_the_read_index_was_asked_for_again_meanwhile() {
+    for context in [1, 3] {
+        let mut reads = two_waiting();
+        assert_eq!([500, 1_000].map(|ms| reads.ask_again(ms).len()), [1, 2]);
+        reads.confirm(context, Index(7));
+        assert_eq!(reads.take_ready(Index(7)), [RequestId(1)]);
+    }
+}
