@@ -106,7 +106,8 @@ async fn read_batches(
 }
 
 /// Reads decoded records. The first fetch may return only the few records that the last response had no room for,
-/// so this continues until the response is half full.
+/// so this continues until the response is half full, or has all that was there at first. Later records are not chased:
+/// at a follower each fetch takes a round trip, in which a busy partition grows again.
 async fn read_records(
     cursor: &Cursor,
     broker: &BrokerSession,
@@ -115,6 +116,7 @@ async fn read_records(
 ) -> Result<ReadResult, Error> {
     let mut decoded = Decoded::default();
     let mut charge = ReadCharge::default();
+    let mut first_end = None;
     fetched.next_offset = cursor.next;
     loop {
         let left_bytes = bytes_max.saturating_sub(decoded.size_bytes);
@@ -131,7 +133,8 @@ async fn read_records(
             Err(_) => break, // the next read begins here, and reports the error
         };
         charge += charged;
-        let is_at_end = fetched.next_offset == before || has_reached_end(broker, &fetched);
+        let end = *first_end.get_or_insert(readable_end(broker, &fetched));
+        let is_at_end = fetched.next_offset == before || fetched.next_offset >= end;
         // An aborted transaction may have gigabytes, so the client is told how far the read has come.
         if is_full || is_at_end || decoded.records.is_empty() || decoded.size_bytes >= bytes_max / 2 {
             break;
@@ -175,7 +178,11 @@ pub(crate) fn payload_bytes(fetched: &v1::FetchedPartition) -> usize {
 
 /// Whether a read has taken all that its reader may read.
 pub(crate) fn has_reached_end(broker: &BrokerSession, fetched: &v1::FetchedPartition) -> bool {
-    fetched.next_offset >= broker.isolation().end(fetched.last_stable_offset, fetched.high_watermark)
+    fetched.next_offset >= readable_end(broker, fetched)
+}
+
+fn readable_end(broker: &BrokerSession, fetched: &v1::FetchedPartition) -> i64 {
+    broker.isolation().end(fetched.last_stable_offset, fetched.high_watermark)
 }
 
 fn with_bounds(fetched: v1::FetchedPartition, bounds: Bounds) -> v1::FetchedPartition {
