@@ -14,8 +14,9 @@ use std::sync::Arc;
 
 /// The type that `statfs` returns for ext4 (and ext2 and ext3).
 pub(super) const EXT4_MAGIC: rustix::fs::FsWord = 0xEF53;
-/// The first Linux version whose `syncfs` reports failed writes.
-const SYNCFS_REPORTS_ERRORS_SINCE: (u32, u32) = (5, 8);
+/// The first Linux version whose `syncfs` reports all failed writes. From 5.8 on it reports those of data, but drops the
+/// error of the file system's own `sync_fs`, which commits the journal and flushes the disk.
+const SYNCFS_REPORTS_ERRORS_SINCE: (u32, u32) = (5, 17);
 
 /// A directory of the file system, used as a disk.
 #[derive(Clone, Debug)]
@@ -197,7 +198,7 @@ fn syncfs_flushes_disk_cache(root: &File) -> bool {
     rustix::fs::fstatfs(root).is_ok_and(|stats| stats.f_type == EXT4_MAGIC)
 }
 
-/// Whether `syncfs` reports failed writes on this kernel: since Linux 5.8.
+/// Whether `syncfs` reports failed writes on this kernel.
 fn syncfs_reports_write_errors() -> bool {
     let Ok(release) = fs::read_to_string("/proc/sys/kernel/osrelease") else { return false };
     let mut numbers = release.split(|c: char| !c.is_ascii_digit()).map(|number| number.parse().unwrap_or(0));
