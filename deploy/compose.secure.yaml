@@ -33,6 +33,7 @@ x-broker: &broker
   secrets: [admin_password]
   restart: unless-stopped
   stop_grace_period: 30s # longer than broker.stop_timeout
+  logging: {driver: json-file, options: {max-size: 20m, max-file: "5"}} # by default Docker's logs fill the disk
   read_only: true
   cap_drop: [ALL]
 

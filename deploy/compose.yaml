@@ -21,6 +21,7 @@ x-broker: &broker
     MQ__LOG__SYNCFS: "false"
   restart: unless-stopped
   stop_grace_period: 30s # longer than broker.stop_timeout
+  logging: {driver: json-file, options: {max-size: 20m, max-file: "5"}} # by default Docker's logs fill the disk
   read_only: true
   cap_drop: [ALL]
 

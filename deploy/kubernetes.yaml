@@ -82,6 +82,12 @@ spec:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
                 matchLabels: {app.kubernetes.io/name: mq}
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway # DoNotSchedule would start no pod on nodes without this label
+          labelSelector:
+            matchLabels: {app.kubernetes.io/name: mq}
       containers:
         - name: mqd
           image: registry.example.com/mq:0.7.0
