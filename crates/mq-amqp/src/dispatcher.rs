@@ -87,8 +87,8 @@ impl Dispatcher {
             }
             self.acks.send();
             self.throttle().await?;
-            // Counted from here, because the client is not to blame for the time in which nobody listened.
-            let silent_since = Instant::now();
+            // Counted from here, and in ticks: the client is not to blame for the time in which nobody listened.
+            let mut silence = Duration::ZERO;
             loop {
                 tokio::select! {
                     filled = input.fill() => break filled?,
@@ -98,7 +98,8 @@ impl Dispatcher {
                     Some(()) = OptionFuture::from(self.prefetch_due_at.map(sleep_until)) => self.apply_due_prefetches(),
                     _ = ticks.tick() => {
                         input.shrink();
-                        Box::pin(self.check_deadlines(silent_since)).await?;
+                        silence += TICK;
+                        Box::pin(self.check_deadlines(silence)).await?;
                     }
                 }
             }
@@ -346,9 +347,9 @@ impl Dispatcher {
         self.until_answers_are_read().await
     }
 
-    async fn check_deadlines(&mut self, silent_since: Instant) -> Result<(), Ending> {
+    async fn check_deadlines(&mut self, silence: Duration) -> Result<(), Ending> {
         let heartbeat = self.client.negotiated.heartbeat;
-        if let Some(missed) = heartbeat.filter(|interval| silent_since.elapsed() > 2 * *interval) {
+        if let Some(missed) = heartbeat.filter(|interval| silence > 2 * *interval) {
             return Err(Ending::Dropped(format!("it has missed two heartbeats of {} s", missed.as_secs())));
         }
         self.assembler.tick(TICK)?;
