@@ -134,6 +134,11 @@ impl Assignment {
         intact.difference(silent).count() * 2 > all.len()
     }
 
+    /// Whether a majority of the assigned replicas is on such brokers.
+    pub fn is_mostly_on(&self, counts: impl Fn(BrokerId) -> bool) -> bool {
+        2 * self.replicas.iter().filter(|info| counts(info.replica.broker())).count() > self.replicas.len()
+    }
+
     /// The health of the best replica that may hold records; `None`: no replica is accepted yet.
     fn best_health(&self) -> Option<ReportedHealth> {
         let listed = self.replicas.iter().chain(&self.removing);

@@ -4,7 +4,7 @@
 //! a partition moves once, however many steps have changed it.
 
 use super::placement::{LeaderView, Load, Loads};
-use super::{Image, PartitionInfo, PlannedMove, Topic};
+use super::{Image, PartitionInfo, PlannedMove, Racks, Topic};
 use mq_types::BrokerId;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -104,7 +104,7 @@ impl<'a> Layout<'a> {
 
     /// Spreads replicas over racks and healthy brokers, and then the preferred leaders.
     pub(super) fn rebalance(&mut self) {
-        self.spread_over_racks();
+        self.spread_over_racks(|_| true);
         self.even_out(
             |load| load.replicas,
             |loads, draft, from, to| {
@@ -122,8 +122,14 @@ impl<'a> Layout<'a> {
         self.spread_leaders();
     }
 
-    fn spread_over_racks(&mut self) {
-        for draft in &mut self.drafts {
+    /// Spreads the partitions that would not survive the loss of a rack, and could.
+    pub(super) fn thin_out_crowded_racks(&mut self) {
+        let racks = Racks::of(self.image);
+        self.spread_over_racks(|draft| racks.crowded(&draft.brokers).is_some());
+    }
+
+    fn spread_over_racks(&mut self, is_due: impl Fn(&Draft<'_>) -> bool) {
+        for draft in self.drafts.iter_mut().filter(|draft| is_due(draft)) {
             let mut fullest_first = draft.brokers.clone();
             fullest_first.sort_by_key(|broker| Reverse(self.loads.get(*broker).replicas));
             for old in fullest_first {

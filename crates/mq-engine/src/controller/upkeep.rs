@@ -1,11 +1,12 @@
 //! The changes that the controller's leader makes without a request: it completes partitions that lack replicas, empties
-//! drained brokers, gives new brokers their share, and keeps the votes of quorum 0 on brokers that work.
+//! drained brokers, gives new brokers their share, spreads quorums over racks, and keeps the votes of quorum 0 on brokers
+//! that work.
 //!
 //! All of that follows from the image, so a new leader continues where the old one stopped.
 
 use super::layout::Layout;
 use super::placement::LeaderView;
-use super::{ClusterCommand, Image, Options, ReportedHealth, plan_cluster};
+use super::{ClusterCommand, Image, Options, Racks, ReportedHealth, plan_cluster};
 use mq_types::BrokerId;
 use std::collections::BTreeSet;
 
@@ -27,6 +28,7 @@ fn moves(image: &Image, view: &LeaderView, options: &Options) -> Option<ClusterC
     let mut layout = Layout::of_working(image, view);
     layout.empty_drained_brokers();
     layout.add_missing_replicas();
+    layout.thin_out_crowded_racks();
     // Otherwise the first broker of a cluster would go on leading everything that it had when it was alone.
     layout.keep_changed_only();
     layout.spread_leaders();
@@ -35,13 +37,21 @@ fn moves(image: &Image, view: &LeaderView, options: &Options) -> Option<ClusterC
 }
 
 fn swap_voter(image: &Image, view: &LeaderView, absent: &BTreeSet<BrokerId>) -> Option<ClusterCommand> {
-    let voters = image.controller_voters();
+    let racks = Racks::of(image);
+    let voters = Vec::from_iter(image.controller_voters().iter().map(|replica| replica.broker()));
     let is_unfit = |broker: &BrokerId| absent.contains(broker) || image.drained.contains_key(broker);
-    let voter = voters.iter().map(|replica| replica.broker()).find(is_unfit)?;
-    let replicas = image.controller_assignment.replicas.iter();
-    let learners =
-        replicas.filter(|info| info.health == ReportedHealth::Sound && !voters.contains(&info.replica));
-    let learner =
-        learners.map(|info| info.replica.broker()).find(|broker| view.obstacle(image, *broker).is_none())?;
-    Some(ClusterCommand::SwapVoter { voter, learner })
+    let crowded = racks.crowded(&voters);
+    let in_crowded_rack = voters.iter().copied().rfind(|voter| Some(racks.rack_of(*voter)) == crowded);
+    let voter = voters.iter().copied().find(is_unfit).or(in_crowded_rack)?;
+
+    let kept = Vec::from_iter(voters.iter().copied().filter(|other| *other != voter));
+    let sound =
+        image.controller_assignment.replicas.iter().filter(|info| info.health == ReportedHealth::Sound);
+    let learner = sound
+        .map(|info| info.replica.broker())
+        .filter(|broker| !voters.contains(broker) && view.obstacle(image, *broker).is_none())
+        .min_by_key(|broker| racks.count_beside(*broker, &kept))?;
+
+    let helps = is_unfit(&voter) || racks.count_beside(learner, &kept) < racks.count_beside(voter, &kept);
+    helps.then_some(ClusterCommand::SwapVoter { voter, learner })
 }

@@ -358,3 +358,37 @@ fn a_feature_that_waits_for_its_level_says_what_is_left_to_do() {
     assert_eq!(operator.image().require(feature), Ok(()));
     assert_eq!(operator.image().require(Feature { level: Level::FIRST, ..feature }), Ok(()));
 }
+
+#[test]
+fn no_rack_keeps_a_majority_of_a_quorum_where_the_racks_allow_otherwise() {
+    // The racks of the brokers, of the controller's voters, and of the partition. A dash is a broker without a rack.
+    for (racks, of_voters, of_partition) in [
+        ("aaabbcc", "aabbc", "abc"),
+        ("aaaaabbcc", "aabbc", "abc"),
+        ("aabc", "abc", "abc"),
+        ("aaaabc", "aaaab", "abc"),
+        ("aaabbb", "aaabb", "aaa"),
+        ("aaabbc-", "aaabb", "aaa"),
+    ] {
+        let mut operator = Operator::of(3, &[&[1, 2, 3]]);
+        for (broker, rack) in (1..).zip(racks.chars()) {
+            let rack = rack.to_string().replace('-', "");
+            operator.apply(&join(broker, BrokerInfo { rack, ..info(broker as u8) }));
+        }
+        for _ in 0..5 {
+            for command in operator.due() {
+                operator.apply(&command);
+            }
+            operator.finish_moves();
+        }
+
+        let racks_of = |brokers: &[u32]| {
+            String::from_iter(
+                (1..).zip(racks.chars()).filter(|(id, _)| brokers.contains(id)).map(|(_, rack)| rack),
+            )
+        };
+        assert_eq!(racks_of(&voters(&operator)), of_voters, "{racks}");
+        assert_eq!(racks_of(&operator.placement()[0]), of_partition, "{racks}");
+        assert_eq!(operator.due(), [], "{racks}");
+    }
+}
