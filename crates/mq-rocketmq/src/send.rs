@@ -41,7 +41,7 @@ pub(crate) async fn send(
         .broker
         .topic(&names::topic(&first.topic)?)
         .map_err(|error| Refusal::counting(&call.broker, error))?;
-    let keyless_partition = rand::random_range(0..topic.partitions.len() as u32);
+    let keyless_partition = call.broker.publishing().keyless_partition(&topic, rand::random());
     let all = request
         .messages
         .into_iter()

@@ -57,6 +57,22 @@ impl PublishCalls<'_> {
         self.client.topic(name)
     }
 
+    /// The partition for the `turn`-th request whose records may go to any. Partitions that cannot have a leader, because
+    /// most of their brokers are down, are left out while there are others.
+    pub fn keyless_partition(self, topic: &Topic, turn: u32) -> u32 {
+        let is_up =
+            |broker| broker == self.client.broker_id() || self.client.node().forwarding.is_connected(broker);
+        let works = |number: &u32| topic.partitions[*number as usize].assignment.is_mostly_on(is_up);
+        let count = topic.partitions.len() as u32;
+        let in_turn = turn % count;
+        if works(&in_turn) {
+            return in_turn;
+        }
+        let working = Vec::from_iter((0..count).filter(works));
+        let round = (turn / count) as usize;
+        round.checked_rem(working.len()).map_or(in_turn, |at| working[at])
+    }
+
     /// Queues a record behind all earlier ones of its partition. The front end must not let a client choose headers
     /// that begin with `mq-amqp`: nothing checks their `user_id`.
     ///

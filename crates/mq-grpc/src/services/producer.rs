@@ -166,7 +166,11 @@ fn batches_of_records(
     let first = resolve(0)?;
     let partition_count = first.topic.partitions.len() as u32;
     let has_keyless = request.records.iter().any(|record| record.key.is_none());
-    let keyless = if has_keyless { count_keyless(call, first.topic.id) % partition_count } else { 0 };
+    let keyless = if has_keyless {
+        call.broker.publishing().keyless_partition(&first.topic, count_keyless(call, first.topic.id))
+    } else {
+        0
+    };
     let mut indexes: BTreeMap<u32, Vec<i32>> = BTreeMap::new();
     for (i, record) in request.records.iter().enumerate() {
         let partition =
