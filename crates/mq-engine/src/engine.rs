@@ -10,6 +10,7 @@ use crate::controller_driver::ControllerDriver;
 use crate::queues::{Scan, Scanned};
 use crate::recovery::recover_machine;
 use crate::replica::Replica;
+use crate::running_clock::RunningClock;
 use crate::ticks::Schedule;
 use crate::turn::{Admission, NO_LEADER_RETRY_MS, Turn};
 use crate::{ClockNote, Effect, Event, Input, Now, PeerMessage, RequestId, api, controller, groups};
@@ -120,7 +121,9 @@ pub struct Engine {
     admission: Admission,
     catch_up: CatchUp,
     clock: ClockGuard,
+    pub(crate) running_clock: RunningClock,
     is_clock_skewed: bool,
+    has_fault: bool,
     is_handing_over: bool,
     is_started: bool,
     tick_count: u64,
@@ -170,7 +173,9 @@ impl Engine {
             is_image_known: false,
             admission: Admission::default(),
             clock,
+            running_clock: RunningClock::default(),
             is_clock_skewed: false,
+            has_fault: false,
             is_handing_over: false,
             is_started: false,
             tick_count: 0,
@@ -187,6 +192,8 @@ impl Engine {
         let options = Arc::clone(&self.options);
         let jump = self.clock.observe(now);
         let mut turn = Turn::new(now, options, Arc::clone(&self.image), self.admission);
+        self.running_clock.begin_turn(now);
+        turn.running = self.running_clock.read(now);
         turn.expected_wall_ms = self.clock.expected_wall_ms();
         turn.believed_wall_ms = self.clock.believed_ms().filter(|_| !self.is_clock_skewed);
         turn.plausible_time_ms_max = self.clock.plausible_time_ms_max(now);
@@ -240,6 +247,7 @@ impl Engine {
         } else if self.admission.disk_full {
             Priority::DiskFull
         } else if self.is_clock_skewed
+            || self.has_fault
             || !self.is_image_known
             || self.image.drained.contains_key(&self.options.broker)
         {
@@ -346,8 +354,9 @@ impl Engine {
                     replica.uploaded(name, outcome, turn);
                 }
             }
-            Input::PeerDown { broker } => self.peer_down(broker, turn.now),
+            Input::PeerDown { broker } => self.peer_down(broker, turn.running),
             Input::ClockSkew { is_skewed } => self.is_clock_skewed = is_skewed,
+            Input::Fitness { is_fit } => self.has_fault = !is_fit,
             Input::HandOver => {
                 self.is_handing_over = true;
                 self.touched.extend(&self.schedule.ticked);

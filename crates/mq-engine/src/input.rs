@@ -139,6 +139,11 @@ pub enum Input {
         /// Whether it differs. If so, the broker deletes nothing by age, and leads only where no other can.
         is_skewed: bool,
     },
+    /// This broker's disk or network has become worse than those of the other brokers, or has recovered.
+    Fitness {
+        /// If not, the broker leads only where no other can.
+        is_fit: bool,
+    },
     /// The broker will stop soon. It goes on serving, gives away its leadership and takes no more.
     /// [`crate::Engine::has_handed_over`] tells when that is done.
     HandOver,

@@ -38,6 +38,7 @@ pub mod queues;
 mod recovery;
 mod replica;
 mod replicas;
+mod running_clock;
 mod segments;
 pub mod shares;
 mod state_machine;

@@ -66,6 +66,7 @@ impl Engine {
 
     /// Searches for a replica that needs a tick and will get none. After a turn with a tick there must be none.
     pub fn overslept(&self, now: Now) -> Option<QuorumId> {
+        let now = self.running_clock.read(now);
         let is_ticked = |quorum| self.schedule.ticked.contains(&quorum) || self.touched.contains(&quorum);
         let mut unticked = self.replicas.values().filter(|replica| !is_ticked(replica.quorum()));
         unticked.find(|replica| replica.alarm().is_due(now)).map(|replica| replica.quorum())
@@ -92,14 +93,14 @@ impl Engine {
         self.schedule.head_start_ticks = self.schedule.head_start_ticks.saturating_sub(1);
         self.follow_brokers();
         let Schedule { ticked, pulses, alarms, .. } = &mut self.schedule;
-        ticked.extend(std::iter::from_fn(|| alarms.pop_due(turn.now)));
+        ticked.extend(std::iter::from_fn(|| alarms.pop_due(turn.running)));
         ticked.extend(&self.touched);
         let mut returns_left = self.replicas.len().div_ceil(RETURN_TICKS_MAX);
         ticked.retain(|quorum| {
             let replica = self.replicas.get_mut(quorum).expect("a deleted replica gets no ticks");
             replica.review_sleep(pulses, is_fit, turn);
             let alarm = replica.alarm();
-            if !alarm.is_due(turn.now) {
+            if !alarm.is_due(turn.running) {
                 alarms.set(*quorum, alarm);
                 return false;
             }
@@ -130,7 +131,7 @@ impl Engine {
             replica.apply_retention(wall_ms);
             replica.tend_archive(turn);
             replica.plan_compaction(wall_ms, turn);
-            if !replica.is_idle() || replica.alarm().is_due(turn.now) {
+            if !replica.is_idle() || replica.alarm().is_due(turn.running) {
                 self.touched.insert(*quorum);
             }
         }

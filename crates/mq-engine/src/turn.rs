@@ -32,6 +32,8 @@ pub(crate) struct Admission {
 pub(crate) struct Turn {
     /// The time.
     pub(crate) now: Now,
+    /// The same without this shard's pauses, for the timers of queues and their alarms.
+    pub(crate) running: Now,
     /// If the wall clock was set back by more than a day: what it would show now if it had not been
     /// ([`crate::ClockNote::expected_ms`]).
     pub(crate) expected_wall_ms: Option<i64>,
@@ -62,6 +64,7 @@ impl Turn {
         let (expected_wall_ms, plausible_time_ms_max) = (None, i64::MAX);
         Turn {
             now,
+            running: now,
             expected_wall_ms,
             believed_wall_ms: None,
             plausible_time_ms_max,

@@ -196,7 +196,7 @@ impl Partition {
         if turn.admission.disk_full || !builder.has_majority_with_room() {
             return Err(Error::DiskFull);
         }
-        self.queues.check_room(batch.record_count(), builder.next_offset(), now_ms)?;
+        self.queues.check_room(batch.record_count(), builder.next_offset(), turn.running.monotonic_ms)?;
         check_in_flight(in_flight_bytes, size_bytes, turn)?;
         check_condition(produce, builder)?;
         Ok(Verdict::Append)

@@ -69,7 +69,7 @@ impl<'a> TurnContext<'a> {
     }
 
     fn now_ms(&self) -> u64 {
-        self.turn.now.monotonic_ms
+        self.turn.running.monotonic_ms
     }
 
     fn reply(&mut self, id: RequestId, reply: Reply) {

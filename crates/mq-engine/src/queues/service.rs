@@ -193,7 +193,7 @@ impl Queues {
             return;
         };
         self.needs_run |= match &self.leader {
-            Some(leader) => leader.alarm(topic).is_due(turn.now),
+            Some(leader) => leader.alarm(topic).is_due(turn.running),
             None => !topic.queues.is_empty() || !self.state.backlogs.is_empty(),
         };
     }

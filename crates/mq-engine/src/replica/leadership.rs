@@ -1,7 +1,7 @@
 //! Decides which replica of a quorum should lead, and moves leadership there.
 //!
 //! - A leader gives way at once to a voter of higher [`Priority`]: its own broker is about to stop, is drained, has a
-//!   full disk or a wrong clock, or its log is damaged.
+//!   full disk, a wrong clock or a fault of its disk or network, or its log is damaged.
 //! - A leader gives way to the *preferred leader*, the first replica in the metadata, once that has been up for a
 //!   while. The engine spreads these transfers over time.
 //! - An operator may name the leader. That leader is *pinned*: it does not give way to the preferred leader until its
@@ -304,7 +304,9 @@ impl Replica {
             Some(_) if turn.image.drained.contains_key(&broker) => {
                 invalid(format!("broker {broker} is drained; undrain it first, or choose another broker"))
             }
-            Some(_) => try_again(format!("broker {broker} is starting or stopping, or its clock is wrong")),
+            Some(_) => try_again(format!(
+                "broker {broker} is starting or stopping, or has a fault that health names"
+            )),
         })
     }
 

@@ -130,7 +130,7 @@ fn a_transfer_that_cannot_work_is_refused_with_the_reason() {
     cluster.pass(2_000);
     let refusals = [
         "broker 2 does not answer the partition's leader; try again in 500 ms",
-        "broker 3 is starting or stopping, or its clock is wrong; try again in 500 ms",
+        "broker 3 is starting or stopping, or has a fault that health names; try again in 500 ms",
         "to_broker_id: broker 4 has no replica of the partition; move one there first",
         "there is no broker 5",
     ];
@@ -190,4 +190,14 @@ fn transfers_that_fail_are_tried_ever_more_rarely() {
         cluster.settle();
     }
     assert_eq!(tried_at_ms, [0, 5_000, 15_000, 35_000, 75_000, 135_000]);
+}
+
+#[test]
+fn a_broker_with_a_fault_leads_again_only_when_that_is_over() {
+    let mut cluster = elected();
+    for (is_fit, expected) in [(false, (1, Term(3))), (true, (0, Term(4)))] {
+        cluster.tell(0, Input::Fitness { is_fit });
+        cluster.pass(10_000);
+        assert_eq!(cluster.leader_and_term(), expected);
+    }
 }

@@ -49,3 +49,18 @@ fn a_waiting_consumer_lets_the_partition_sleep_and_gets_the_next_record() {
     queue.send(&[PLAIN]);
     assert_eq!(queue.got(&mut holder, id), Some(vec![0]));
 }
+
+#[test]
+fn a_pause_of_the_broker_does_not_count_against_a_lock() {
+    let mut queue = Queue::with(&[("lock.ms", "5000")]);
+    queue.send(&[PLAIN]);
+    assert_eq!(queue.pull_all(), [0]);
+
+    queue.broker.now.monotonic_ms += 60_000;
+    queue.broker.now.wall_ms += 60_000;
+    queue.broker.pass(3_000);
+    assert_eq!(queue.counts(), [0, 1, 0, 0]);
+
+    queue.broker.pass(6_000);
+    assert_eq!(queue.pull_all(), [0]);
+}
