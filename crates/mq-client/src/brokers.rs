@@ -84,6 +84,11 @@ impl Entry {
         self.described.as_ref().map(|described| described.broker_id)
     }
 
+    /// Whether the broker has said that it is catching up, stopping, or sends its clients away.
+    fn is_unready(&self) -> bool {
+        self.health == Health::Up && self.described.as_ref().is_some_and(|described| !described.ready)
+    }
+
     /// Whether this entry has that endpoint or that broker. A broker is often given under one name and advertised under
     /// another, and is of no more use under the second when it has failed under the first.
     fn leads_to(&self, connection: &Connection, broker_id: Option<i32>) -> bool {
@@ -129,7 +134,10 @@ impl Brokers {
     pub(crate) async fn start(given: &[Connection], options: Options) -> Arc<Brokers> {
         let brokers = Arc::new(Brokers { options, table: watch::Sender::default() });
         brokers.change(|table| given.iter().for_each(|given| brokers.add(table, given.clone(), true)));
-        let _ = timeout(HEAD_START, brokers.settled()).await;
+        let has_ready =
+            |table: &Table| table.entries[0].health == Health::Up && !table.entries[0].is_unready();
+        let mut table = brokers.table.subscribe();
+        let _ = timeout(HEAD_START, table.wait_for(|table| has_ready(table) || table.is_probed())).await;
         brokers.change(|table| table.head_start_is_over = true);
         brokers.settled().await;
         brokers
@@ -240,7 +248,7 @@ impl Brokers {
             if first.health == Health::Unknown && first.is_given && !table.head_start_is_over {
                 return;
             }
-            table.entries.sort_by_key(|entry| entry.rank(table.cluster_id.as_deref()));
+            table.entries.sort_by_key(|entry| (entry.rank(table.cluster_id.as_deref()), entry.is_unready()));
             // The client of a socket has its rights only there.
             if let Entry { health: Health::Up, described: Some(described), connection, .. } =
                 &table.entries[0]
