@@ -11,6 +11,7 @@ mod direct_writes;
 mod failed_sync;
 mod full_disk;
 mod grpc_web;
+mod half_alive;
 mod health;
 mod hostile;
 mod kill_loop;

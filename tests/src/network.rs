@@ -76,6 +76,19 @@ impl Network {
         self.change_rule("delete", from, to);
     }
 
+    /// Drops the large packets that a host sends, and does not tell it: its MTU is larger than the router's.
+    pub fn drop_large_packets(&self, host: usize) {
+        // The others would learn the MTU from the router's errors, and tell it in their next handshake.
+        for other in &self.hosts {
+            other
+                .shell("echo 2 > /proc/sys/net/ipv4/ip_no_pmtu_disc")
+                .expect("each namespace has this setting");
+        }
+        // Segments that are handed over together would pass a virtual link of any MTU.
+        self.hosts[host].shell("ip link set eth0 gso_max_segs 1").expect("the link exists");
+        self.router.shell(&format!("ip link set host{host} mtu 1300")).expect("the link exists");
+    }
+
     fn change_rule(&self, action: &str, from: usize, to: usize) {
         let command = format!("ip rule {action} from {} to {} blackhole", Network::ip(from), Network::ip(to));
         self.router.shell(&command).expect("the router takes rules");

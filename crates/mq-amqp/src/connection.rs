@@ -77,12 +77,11 @@ pub(crate) async fn serve(server: Arc<Server>, slot: ConnectionSlot, socket: std
     }
 }
 
-/// The end of a connection that the broker closes. Only an operator's reason is sent: otherwise the slot or the memory
-/// of the connection is needed at once.
+/// The end of a connection that the broker closes. Without a reason, nothing is sent: the slot or the memory of the
+/// connection is needed at once.
 fn closed(connection: &Connection) -> Ending {
     match connection.close_reason() {
-        Some("") => CONNECTION_FORCED.ends("closed by an operator"),
-        Some(reason) => CONNECTION_FORCED.ends(format_args!("closed by an operator: {reason}")),
+        Some(reason) => CONNECTION_FORCED.ends(reason),
         None => Ending::Lost,
     }
 }
@@ -122,7 +121,9 @@ async fn serve_frames(server: &Server, client: Arc<Client>, socket: &mut Socket)
         socket.writer.abort_all();
         socket.outbox.discard();
     }
-    let _ = timeout(DRAIN_TIME_MAX, Box::pin(dispatcher.close())).await;
+    // A broker that has withdrawn would keep the client waiting for confirms that cannot come.
+    let drain_time = if server.pool.broker.withdrawal().is_some() { Duration::ZERO } else { DRAIN_TIME_MAX };
+    let _ = timeout(drain_time, Box::pin(dispatcher.close())).await;
     ending
 }
 

@@ -21,7 +21,9 @@ use mq_engine::{controller, groups};
 use mq_node::health::Finding;
 use mq_node::{Metrics, Node, PeerStatus, Services};
 use mq_peer::wire::{call, response};
+use mq_peer::{Condition, Fault};
 use std::sync::Arc;
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 /// The [`Options`](crate::Options) that clients may be told.
@@ -80,13 +82,23 @@ impl Broker {
         self.parts.node.security.tls.as_ref()
     }
 
-    /// Whether this broker is ready: from when its replicas have caught up after the start until it stops. It
-    /// answers calls from the end of [`Broker::start`] on.
+    /// Whether this broker is ready: from when its replicas have caught up after the start until it stops, unless it
+    /// [has withdrawn](Broker::withdrawal). It answers calls from the end of [`Broker::start`] on.
     ///
-    /// Everything that reports readiness follows this rule. Problems do not count, or one broken partition would keep
-    /// clients from all others; [`Broker::health`] lists them.
+    /// Everything that reports readiness follows this rule. Other problems do not count, or one broken partition would
+    /// keep clients from all others; [`Broker::health`] lists them.
     pub fn is_ready(&self) -> bool {
         self.parts.node.is_ready()
+    }
+
+    /// The fault for which this broker sends its clients to the others.
+    pub fn withdrawal(&self) -> Option<Fault> {
+        self.parts.node.condition().withdrawal()
+    }
+
+    /// A channel that changes when [`Broker::withdrawal`] may have.
+    pub fn watch_condition(&self) -> watch::Receiver<Condition> {
+        self.parts.node.watch_condition()
     }
 
     /// Completes when this broker's replicas have caught up after the start.
@@ -110,7 +122,7 @@ impl Broker {
         self.parts.node.peers.statuses()
     }
 
-    /// Completes when this broker is no longer ready.
+    /// Completes when this broker begins to stop.
     pub fn stopping(&self) -> BoxFuture<'static, ()> {
         Box::pin(self.parts.node.stopping.clone().cancelled_owned())
     }

@@ -7,7 +7,7 @@ mod group;
 mod quorum;
 
 use crate::survey::Survey;
-use mq_engine::controller::{Drain, PartitionInfo, Topic};
+use mq_engine::controller::{Drain, PartitionInfo, Racks, Topic};
 use mq_node::REPORT_WAIT;
 use mq_node::health::{CONTROLLER, Finding, Severity, broker_subject, partition_subject};
 use mq_types::{BrokerId, FindingCode};
@@ -33,6 +33,7 @@ impl Survey {
         findings.extend(merge(
             partitions.flat_map(|(topic, partition)| self.partition_findings(topic, partition)),
         ));
+        findings.extend(self.rack_findings());
         findings.extend(self.level_finding());
         let mut findings =
             shorten(findings, "cluster", "`mqctl explain partition` shows all that concern one partition");
@@ -107,6 +108,26 @@ impl Survey {
         };
         let message = format!("{state}; `mqctl cluster undrain {broker}` ends that");
         Some(Finding::new(Severity::Info, FindingCode::BrokerDrained, broker_subject(broker), message))
+    }
+
+    /// The quorums that one rack would take with it. A partition is listed as moving once the controller has found a place.
+    fn rack_findings(&self) -> Vec<Finding> {
+        let racks = Racks::of(&self.image);
+        let finding = |rack: &str, subject: String| {
+            let message = format!(
+                "no majority is left if rack {rack:?} fails; the controller mends that when a broker of another rack \
+                 can take a replica"
+            );
+            Finding::new(Severity::Warning, FindingCode::RackCrowded, subject, message)
+        };
+        let voters = Vec::from_iter(self.image.controller_voters().iter().map(|voter| voter.broker()));
+        let controller = racks.crowded(&voters).map(|rack| finding(rack, CONTROLLER.to_owned()));
+        let live = self.image.partitions().filter(|(topic, _)| topic.deleted_at_ms.is_none());
+        let partitions = live.filter_map(|(topic, partition)| {
+            let rack = racks.crowded(&partition.assignment.brokers())?;
+            Some(finding(rack, partition_subject(topic, partition)))
+        });
+        controller.into_iter().chain(merge(partitions)).collect()
     }
 
     fn level_finding(&self) -> Option<Finding> {

@@ -57,6 +57,7 @@ pub use mq_node::{
 };
 pub use mq_peer::wire::response::{QueueTotals, TopicTotals};
 pub use mq_peer::{BROKERS_MAX, Objection, RecoveryPlan};
+pub use mq_peer::{Condition, Fault};
 pub use mq_tls as tls;
 pub use open_connections::{ConnectionId, ListedConnection, PROTOCOLS};
 pub use produce::{Produce, QueuedBatch};

@@ -1,6 +1,7 @@
 //! The open connections of this broker's clients, for operators to list and close. The ports keep the list.
 
 use mq_auth::Session;
+use mq_peer::Condition;
 use mq_peer::wire::{call, response};
 use mq_types::BrokerId;
 use parking_lot::Mutex;
@@ -8,6 +9,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 /// The protocols of the ports for clients.
@@ -99,6 +101,19 @@ impl OpenConnections {
         ListedConnection { list: self.clone(), id: ConnectionId { broker, number }, entry }
     }
 
+    /// Closes the connections of all ports whenever the broker withdraws. A close is the one signal that makes every client
+    /// look for another broker, also one that only waits.
+    pub(crate) async fn close_at_withdrawal(self, mut condition: watch::Receiver<Condition>) {
+        while condition.changed().await.is_ok() {
+            let Some(fault) = condition.borrow_and_update().withdrawal() else { continue };
+            for entry in self.0.lock().by_number.values().filter(|entry| !entry.session.is_local()) {
+                entry.close_because(format!(
+                    "this broker cannot serve, because {fault}; connect to another one"
+                ));
+            }
+        }
+    }
+
     /// Describes the connections that `call` selects, and closes them if it says so. Leaves out the number `spared`, and
     /// connections that are closing.
     pub(crate) fn select(&self, call: &call::Connections, spared: Option<u64>) -> response::Connections {
@@ -112,10 +127,9 @@ impl OpenConnections {
             .map(|(number, entry)| (*number, Arc::clone(entry)))
             .collect();
         if let Some(reason) = &call.close_reason {
+            let colon = if reason.is_empty() { "" } else { ": " };
             for (_, entry) in &selected {
-                // Before the port wakes up, which tells its client the reason.
-                entry.close_reason.get_or_init(|| reason.clone());
-                entry.close.cancel();
+                entry.close_because(format!("closed by an operator{colon}{reason}"));
             }
             if !selected.is_empty() {
                 tracing::info!(
@@ -134,6 +148,12 @@ impl OpenConnections {
 }
 
 impl Entry {
+    fn close_because(&self, reason: String) {
+        // Before the port wakes up, which tells its client the reason.
+        self.close_reason.get_or_init(|| reason);
+        self.close.cancel();
+    }
+
     fn protocol(&self) -> &str {
         if self.session.is_local() { "grpc" } else { &self.session.listener }
     }
@@ -182,7 +202,7 @@ impl ListedConnection {
         }
     }
 
-    /// The reason, which may be empty, if an operator has closed the connection.
+    /// What to tell the client, if an operator or a withdrawal has closed the connection.
     pub fn close_reason(&self) -> Option<&str> {
         self.entry.close_reason.get().map(String::as_str)
     }
@@ -219,7 +239,7 @@ mod tests {
         assert_eq!(opened.each_ref().map(|(_, close)| close.is_cancelled()), [true, false, true, false]);
         assert_eq!(
             opened.each_ref().map(|(it, _)| it.close_reason()),
-            [Some("why"), None, Some("why"), None]
+            [Some("closed by an operator: why"), None, Some("closed by an operator: why"), None]
         );
         assert_eq!(list.select(&all(), None).selected_count, 2);
         drop(opened);

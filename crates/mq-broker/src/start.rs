@@ -112,6 +112,8 @@ fn start_tasks(options: &Options, parts: &Parts) {
     let interval = Duration::from_millis(options.group_metrics_interval_ms);
     let measuring = parts.measured.groups.clone().measure(Arc::clone(&parts.surveyor), interval);
     let (stopping, transactions) = (|| parts.node.stopping.clone(), || Arc::clone(&parts.transactions));
+    let closing = parts.open_connections.clone().close_at_withdrawal(parts.node.watch_condition());
+    tokio::spawn(stopping().run_until_cancelled_owned(closing));
     tokio::spawn(stopping().run_until_cancelled_owned(measuring));
     tokio::spawn(stopping().run_until_cancelled_owned(Arc::clone(&parts.history).run()));
     tokio::spawn(stopping().run_until_cancelled_owned(transactions().end_overdue_transactions()));

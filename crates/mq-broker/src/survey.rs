@@ -13,6 +13,7 @@ use mq_node::{BrokerReport, Node, REPORT_WAIT, ReportRequest};
 use mq_types::persist::ReplicaHealth;
 use mq_types::{BrokerId, DirectoryId, QuorumId, ReplicaId, Term};
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
@@ -36,6 +37,8 @@ pub struct Survey {
 pub struct BrokerState {
     /// Whether this broker can reach it.
     pub is_up: bool,
+    /// Whether it is another broker that sends its clients away.
+    pub is_withdrawn: bool,
     /// Whether it votes in quorum 0.
     pub is_controller_voter: bool,
     /// The broker's replicas of partitions, including those in the trash and those that are being removed.
@@ -119,6 +122,28 @@ impl Surveyor {
         Survey { image, reports, directories }
     }
 
+    /// Asks all brokers, and gives the rest only a moment once all leaders have answered. A new client describes its
+    /// topic first, and must not wait for a follower that hangs.
+    pub(crate) async fn survey_promptly(
+        &self,
+        session: &Session,
+        image: Arc<Image>,
+        quorums: Vec<QuorumId>,
+    ) -> Survey {
+        let _permit = self.permits.acquire().await;
+        let (request, forwarding) = (ReportRequest { quorums, findings: false }, &self.node.forwarding);
+        let mut reports = BTreeMap::from([(self.node.meta.broker_id, self.node.local.report(&request))]);
+        let mut replies = pin!(forwarding.ask(forwarding.connected(), session, &request, REPORT_WAIT));
+        loop {
+            let is_led =
+                |quorum| reports.values().any(|it| it.views.get(quorum).is_some_and(|view| view.serving));
+            let wait = if request.quorums.iter().all(is_led) { LEADERS_WAIT } else { REPORT_WAIT };
+            let Ok(Some((broker, report))) = tokio::time::timeout(wait, replies.next()).await else { break };
+            reports.insert(broker, report);
+        }
+        Survey { image, reports, directories: BTreeMap::new() }
+    }
+
     /// Asks other brokers only about the quorums whose leader is not known here.
     pub(crate) async fn survey_leaders(&self, session: &Session, quorums: Vec<QuorumId>) -> Survey {
         let is_unknown =
@@ -147,9 +172,11 @@ impl Surveyor {
     pub(crate) fn broker_states(&self, image: &Image) -> BTreeMap<BrokerId, BrokerState> {
         let mut states: BTreeMap<_, _> =
             image.brokers.keys().map(|id| (*id, BrokerState::default())).collect();
-        let connected = self.node.peers.statuses().into_iter().filter(|peer| peer.is_connected);
-        for broker in connected.map(|peer| peer.broker).chain([self.node.meta.broker_id]) {
-            states.entry(broker).and_modify(|state| state.is_up = true);
+        states.entry(self.node.meta.broker_id).and_modify(|state| state.is_up = true);
+        for peer in self.node.peers.statuses() {
+            let Some(state) = states.get_mut(&peer.broker) else { continue };
+            state.is_up = peer.is_connected;
+            state.is_withdrawn = peer.is_withdrawn;
         }
         for member in self.node.views.view(QuorumId::CONTROLLER).iter().flat_map(|view| view.members.iter()) {
             states

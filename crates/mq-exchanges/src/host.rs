@@ -335,7 +335,7 @@ impl VirtualHost {
     }
 
     fn is_orphan(&self, found: &Found) -> bool {
-        found.declared.owner.is_some_and(|owner| self.exchanges.owners.has_ended(owner))
+        found.declared.owner.is_some_and(|owner| self.exchanges.owners.is_given_up(owner))
     }
 
     /// The queue with this name, unless it belongs to another connection.

@@ -1,5 +1,7 @@
-//! The connections that own exclusive queues. Such a queue counts as gone as soon as its connection or its broker is, and
-//! is deleted soon after.
+//! The connections that own exclusive queues.
+//!
+//! Only a connection's own broker knows that it has ended. That another broker is absent is a suspicion, on which its
+//! queues may be deleted, but never passed over: its consumers learn of a deletion, and would not learn of a gap.
 
 use mq_broker::amqp::TrustedBroker;
 use mq_broker::controller::{DeclaredQueue, QueueAction};
@@ -8,28 +10,26 @@ use mq_broker::{ResolvedQueue, Session};
 use mq_types::BrokerId;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// How often a broker looks for queues whose connections have ended.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
-/// After this long without a connection to a broker, its exclusive queues get no more messages, and others may declare
-/// them. Less would take a reconnect for the end.
-const ABSENCE_MIN: Duration = Duration::from_secs(2);
-/// After this long without a connection to a broker, the controller's leader deletes that broker's exclusive queues.
-const ABSENCE_MAX: Duration = Duration::from_secs(30);
+/// A broker's exclusive queues are deleted when so many sweeps in a row have found it absent. Their publishers wait until
+/// then, and fewer would take a reconnect for the end. Sweeps are counted, so that a pause of this broker is not.
+const ABSENT_SWEEPS_MAX: u32 = 3;
 
 /// Who can still own a queue.
 pub(crate) struct Owners {
     broker: TrustedBroker,
     /// The open AMQP connections of this broker.
     open: Mutex<BTreeSet<ConsumerId>>,
-    /// Since when each sweep has found no connection to these brokers.
-    absent_since: Mutex<BTreeMap<BrokerId, Instant>>,
+    /// For how many sweeps in a row these brokers have been absent.
+    absent_sweeps: Mutex<BTreeMap<BrokerId, u32>>,
 }
 
 impl Owners {
     pub(crate) fn new(broker: TrustedBroker) -> Owners {
-        Owners { broker, open: Mutex::default(), absent_since: Mutex::default() }
+        Owners { broker, open: Mutex::default(), absent_sweeps: Mutex::default() }
     }
 
     pub(crate) fn add(&self, owner: ConsumerId) {
@@ -40,36 +40,40 @@ impl Owners {
         self.open.lock().remove(&owner);
     }
 
-    /// Whether a connection has ended, as far as this broker can tell.
+    /// Whether a connection has certainly ended, so that its queues need no more messages.
     pub(crate) fn has_ended(&self, owner: ConsumerId) -> bool {
-        self.has_ended_after(owner, ABSENCE_MIN)
+        BrokerId(owner.broker) == self.broker.id() && !self.open.lock().contains(&owner)
     }
 
-    /// The connection of another broker counts as ended when that broker has been away for this long.
-    fn has_ended_after(&self, owner: ConsumerId, absence: Duration) -> bool {
+    /// Whether a connection has ended or its broker is absent, so that its queues may be deleted.
+    pub(crate) fn is_given_up(&self, owner: ConsumerId) -> bool {
         let broker = BrokerId(owner.broker);
-        if broker == self.broker.id() {
-            return !self.open.lock().contains(&owner);
-        }
-        let since = self.absent_since.lock().get(&broker).copied();
-        since.is_some_and(|since| since.elapsed() >= absence) && !self.broker.is_connected(broker)
+        let was_absent =
+            self.absent_sweeps.lock().get(&broker).is_some_and(|count| *count >= ABSENT_SWEEPS_MAX);
+        self.has_ended(owner) || (was_absent && self.broker.absent_brokers().contains(&broker))
     }
 
-    /// Deletes the exclusive queues of ended connections, for ever.
+    /// Deletes the exclusive queues of ended connections, for ever. The controller's leader does so for absent brokers.
     pub(crate) async fn sweep(&self) {
         loop {
             tokio::time::sleep(SWEEP_INTERVAL).await;
-            let image = self.broker.image();
-            let earlier = self.absent_since.lock().clone();
-            let absent = image.brokers.keys().filter(|broker| !self.broker.is_connected(**broker));
-            *self.absent_since.lock() =
-                absent.map(|it| (*it, earlier.get(it).copied().unwrap_or_else(Instant::now))).collect();
-            let leads = self.broker.leads_controller();
-            let absence = if leads { ABSENCE_MAX } else { Duration::MAX };
-            let is_removed =
-                |owner: ConsumerId| leads && !image.brokers.contains_key(&BrokerId(owner.broker));
-            self.delete_exclusive_queues(|owner| self.has_ended_after(owner, absence) || is_removed(owner))
-                .await;
+            self.count_absences();
+            if self.broker.leads_controller() {
+                let is_removed =
+                    |owner: ConsumerId| !self.broker.image().brokers.contains_key(&BrokerId(owner.broker));
+                self.delete_exclusive_queues(|owner| self.is_given_up(owner) || is_removed(owner)).await;
+            } else {
+                self.delete_exclusive_queues(|owner| self.has_ended(owner)).await;
+            }
+        }
+    }
+
+    fn count_absences(&self) {
+        let absent = self.broker.absent_brokers();
+        let mut counts = self.absent_sweeps.lock();
+        counts.retain(|broker, _| absent.contains(broker));
+        for broker in absent {
+            *counts.entry(broker).or_default() += 1;
         }
     }
 
@@ -79,10 +83,14 @@ impl Owners {
         let queues = image.topology.hosts.values().flat_map(|host| host.queues.values());
         let due = queues.filter(|queue| queue.owner.is_some_and(&is_due));
         let due = due.filter_map(|queue| {
-            ResolvedQueue::of(image.topics.get(&queue.topic())?, DeclaredQueue::GROUP).ok()
+            let resolved = ResolvedQueue::of(image.topics.get(&queue.topic())?, DeclaredQueue::GROUP).ok()?;
+            Some((queue.owner?, resolved))
         });
-        for queue in Vec::from_iter(due) {
-            self.broker.wait_for_dead_letters(&session, &queue).await;
+        for (owner, queue) in Vec::from_iter(due) {
+            // An absent broker passes nothing on.
+            if BrokerId(owner.broker) == self.broker.id() {
+                self.broker.wait_for_dead_letters(&session, &queue).await;
+            }
             if self.broker.change(&session, "", &queue.group, QueueAction::Delete(queue.id)).await.is_err() {
                 return;
             }

@@ -21,6 +21,7 @@ use crate::transport::logins::{self, HEALTH_CHECK};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use http::{HeaderName, Method};
+use mq_broker::Broker;
 use mq_broker::tls::Port;
 use mq_port::{FrontEnd, HttpClient, HttpGuard, HttpOptions, HttpProtocol, Ports, RequestBudget, serve_http};
 use mq_proto::v1::access_service_server::AccessServiceServer;
@@ -82,9 +83,8 @@ async fn run(Grpc { public_health_checks, http, web, socket, held }: Grpc, mut p
     let end_streams = shared.stopping.clone().drop_guard();
     let decode_bytes_max = pool.request_budget.message_bytes_max();
     let (reporter, health_service) = tonic_health::server::health_reporter();
-    report(&reporter, if broker.is_ready() { ServingStatus::Serving } else { ServingStatus::NotServing })
-        .await;
-    let caught_up = (!broker.is_ready()).then(|| broker.caught_up());
+    let first_status = status_of(broker);
+    report(&reporter, first_status).await;
     let routes = Routes::new(health_service.max_decoding_message_size(HEALTH_REQUEST_BYTES_MAX))
         .add_service(reflection().build_v1().expect("our own descriptors are well formed"))
         .add_service(reflection().build_v1alpha().expect("our own descriptors are well formed"))
@@ -121,11 +121,7 @@ async fn run(Grpc { public_health_checks, http, web, socket, held }: Grpc, mut p
             None => grpc.clone().oneshot(request).right_future(),
         });
     let report_health = async move {
-        if let Some(caught_up) = caught_up
-            && stopped.run_until_cancelled(caught_up).await.is_some()
-        {
-            report(&reporter, ServingStatus::Serving).await;
-        }
+        stopped.run_until_cancelled(follow_readiness(broker, &reporter, first_status)).await;
         stopped.cancelled().await;
         stop_serving(reporter).await;
         drop(end_streams);
@@ -170,6 +166,23 @@ const HEALTH_NAMES: [&str; 13] = [
     StatsServiceServer::<Stats>::NAME,
     TransactionServiceServer::<Transactions>::NAME,
 ];
+
+fn status_of(broker: &Broker) -> ServingStatus {
+    if broker.is_ready() { ServingStatus::Serving } else { ServingStatus::NotServing }
+}
+
+/// Reports each change of the broker's readiness.
+async fn follow_readiness(broker: &Broker, reporter: &HealthReporter, mut reported: ServingStatus) {
+    broker.caught_up().await;
+    let mut condition = broker.watch_condition();
+    condition.mark_changed();
+    while condition.changed().await.is_ok() {
+        let status = status_of(broker);
+        if std::mem::replace(&mut reported, status) != status {
+            report(reporter, status).await;
+        }
+    }
+}
 
 async fn report(reporter: &HealthReporter, status: ServingStatus) {
     for name in HEALTH_NAMES {

@@ -20,8 +20,8 @@ impl Brokers {
     pub(crate) fn of(call: &Call, image: &Image) -> Brokers {
         let own_id = call.broker.broker_id();
         let states = call.broker.diagnosis().broker_states(image).into_iter();
-        let up =
-            BTreeSet::from_iter(states.filter(|(_, state)| state.is_up).map(|(id, _)| id).chain([own_id]));
+        let serving = states.filter(|(_, state)| state.is_up && !state.is_withdrawn);
+        let up = BTreeSet::from_iter(serving.map(|(id, _)| id).chain([own_id]));
         // A broker that is cut off must name the others, or its clients would know no broker to go on with.
         let is_cut_off = 2 * up.len() <= image.brokers.len();
         let listed = BTreeSet::from_iter(up.iter().chain(image.brokers.keys().filter(|_| is_cut_off)));

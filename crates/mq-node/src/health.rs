@@ -64,7 +64,9 @@ pub fn of_broker(node: &Node) -> Vec<Finding> {
     let peers = node.peers.statuses().into_iter().filter(|peer| image.brokers.contains_key(&peer.broker));
     let controller =
         check_replica(node, QuorumId::CONTROLLER, &image.controller_assignment, || CONTROLLER.to_owned());
-    let own = [full, check_open_files(node), jump, skew, controller].into_iter().flatten();
+    let own = [crate::condition::finding(node), full, check_open_files(node), jump, skew, controller]
+        .into_iter()
+        .flatten();
     own.chain(node.security.findings(broker))
         .chain(crate::archive::findings(node))
         .chain(peers.filter_map(|peer| check_peer(broker, peer)))

@@ -142,6 +142,11 @@ impl Inbox {
     /// Tells the engine that time has passed. Returns for how many ticks the shard has not taken its inputs.
     pub(crate) fn tick(&self) -> u32 {
         self.update(|state| state.ticks = state.ticks.saturating_add(1));
+        self.waiting_ticks()
+    }
+
+    /// For how many ticks the shard has not taken its inputs.
+    pub(crate) fn waiting_ticks(&self) -> u32 {
         self.lock().ticks
     }
 

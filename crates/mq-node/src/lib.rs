@@ -17,6 +17,7 @@ mod append;
 mod archive;
 mod clock;
 mod compaction;
+mod condition;
 mod copies;
 mod copy_reads;
 mod corrupt_ranges;

@@ -13,7 +13,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a change waits until the other brokers show it. One that hangs or catches up delays each change by this.
+/// How long a change waits until the other brokers show it. One that is slow or catches up delays each change by this.
 const OTHERS_WAIT: Duration = Duration::from_secs(2);
 /// How many new partitions are asked for their leader at the same time.
 const PARTITIONS_CONCURRENT_MAX_COUNT: usize = 16;

@@ -10,10 +10,11 @@ use crate::scans::ScanReader;
 use crate::security::Security;
 use crate::unsent_records::UnsentRecords;
 use mq_log::PersistError;
+use mq_peer::Condition;
 use std::ops::Deref;
 use std::sync::Arc;
 use std::thread::JoinHandle;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch};
 use tokio_util::sync::CancellationToken;
 
 /// One broker's part of the cluster: its [`Replicas`], which it dereferences to, and the ways to those of the others. No
@@ -35,6 +36,7 @@ pub struct Node {
     pub unsent_records: UnsentRecords,
     /// Cancelled when the replicas have caught up after the start.
     pub caught_up: CancellationToken,
+    pub(crate) condition: watch::Sender<Condition>,
     pub(crate) scans: Arc<ScanReader>,
     pub(crate) clock: Arc<Clock>,
     /// Cancelled when all shards have ended: background tasks end.
@@ -55,8 +57,18 @@ impl Deref for Node {
 }
 
 impl Node {
-    /// Whether the replicas have caught up after the start, and the node is not stopping.
+    /// Whether the replicas have caught up after the start, and the node is neither withdrawn nor stopping.
     pub fn is_ready(&self) -> bool {
-        self.caught_up.is_cancelled() && !self.stopping.is_cancelled()
+        self.caught_up.is_cancelled() && !self.stopping.is_cancelled() && !self.condition().is_withdrawn
+    }
+
+    /// Whether this broker is fit to lead and to serve.
+    pub fn condition(&self) -> Condition {
+        *self.condition.borrow()
+    }
+
+    /// A channel with the newest [`Node::condition`].
+    pub fn watch_condition(&self) -> watch::Receiver<Condition> {
+        self.condition.subscribe()
     }
 }

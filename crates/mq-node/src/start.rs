@@ -27,7 +27,7 @@ use crate::space::Space;
 use crate::unsent_records::UnsentRecords;
 use crate::views::Views;
 use crate::writer::{Writer, WriterContext};
-use crate::{cuts, deletion, health, readiness, scrub, ticker};
+use crate::{condition, cuts, deletion, health, readiness, scrub, ticker};
 use mq_engine::controller::{BrokerInfo, Image};
 use mq_engine::{ClockNote, Engine};
 use mq_log::{OpenedShard, OsDisk, PersistError};
@@ -100,6 +100,7 @@ impl Starting {
         let topics = image.topics.values().filter(|topic| topic.deleted_at_ms.is_none());
         node.wait_for_leaders(&topics.cloned().collect::<Vec<_>>()).await;
         readiness::watch(node);
+        tokio::spawn(condition::run(Arc::downgrade(node)));
         if let Some(finding) = health::check_open_files(node) {
             tracing::warn!("{}", finding.message);
         }
@@ -230,6 +231,7 @@ async fn assemble(
         forwarding,
         unsent_records: UnsentRecords::new(limits.decompressed_bytes_max),
         caught_up: CancellationToken::new(),
+        condition: Default::default(),
         scans: Arc::new(ScanReader { router: Arc::clone(&router), cache: Default::default() }),
         router,
         clock: Arc::new(clock),
@@ -304,7 +306,7 @@ fn start_threads(
 fn start_tasks(options: &Options, node: &Node) {
     // Nobody could take over from a single broker, so it waits for a hung disk.
     let if_hung = (!options.seeds.is_empty()).then(|| Arc::clone(&options.fatal));
-    tokio::spawn(ticker::run(node.inboxes.clone(), if_hung, node.ended.clone()));
+    tokio::spawn(ticker::run(node.inboxes.clone(), if_hung, node.watch_condition(), node.ended.clone()));
     tokio::spawn(scrub::run(Arc::clone(&node.local), options.scrub));
     tokio::spawn(node.stopping.clone().run_until_cancelled_owned(archive::run(node)));
     let report_cuts = cuts::report_cuts(Arc::clone(&node.router), options.data_dir.clone());

@@ -3,10 +3,12 @@
 //!
 //! Reading order: `proto/mq/peer/v1`, [`Frame`] (bytes and checksums), [`Packet`] (the engines' messages), [`Outbox`]
 //! (what waits for a peer), [`Hello`] and [`Admission`] (who may connect), [`Roster`] (what a broker remembers of its
-//! peers), [`Founding`] (how a cluster begins), [`Inquiry`] and [`RecoveryPlan`] (how it goes on without its majority).
+//! peers), [`Founding`] (how a cluster begins), [`Inquiry`] and [`RecoveryPlan`] (how it goes on without its majority),
+//! [`Monitor`] (when a broker leaves its work to the others).
 
 mod admission;
 mod clock_skew;
+mod condition;
 mod founding;
 mod frame;
 mod hello;
@@ -24,6 +26,7 @@ pub mod wire {
 
 pub use admission::{Admission, Expulsion, Refusal};
 pub use clock_skew::clock_skew_ms;
+pub use condition::{Condition, Contact, Contacts, Fault, LOOK_INTERVAL_MS, Monitor, Remaining};
 pub use founding::{Callers, Founding};
 pub use frame::{DecodeError, FRAME_BYTES_MAX, Frame, HANDSHAKE_BYTES_MAX, HEADER_BYTES, Header};
 pub use hello::{BROKERS_MAX, Hello};

@@ -113,6 +113,12 @@ impl Pool {
         }
         connection.listed =
             Some(self.broker.list_connection(connection.session.clone(), connection.close.clone()));
+        // Asked after the listing, so that a withdrawal either is seen here or closes the connection. The gRPC port stays
+        // open for health and the console.
+        let is_for_operators = connection.session.is_local() || &*connection.session.listener == "grpc";
+        if self.broker.withdrawal().is_some() && !is_for_operators {
+            return None;
+        }
         let connection = Arc::new(connection);
         self.response_budget.add(&connection);
         let mut newcomers = self.newcomers.lock();

@@ -45,11 +45,16 @@ codes! {
     BackupOnOwnDisk = "BACKUP_ON_OWN_DISK";
     /// No scheduled backup was completed for two intervals and a minute. `mqctl backup status` says why.
     BackupOverdue = "BACKUP_OVERDUE";
+    /// The broker cannot reach most of the others, which may go on without it. Its other findings may be wrong, so ask
+    /// another broker, and check the network.
+    BrokerCutOff = "BROKER_CUT_OFF";
     /// No broker that answers can reach this one. Start it or check the network. If it is gone for good, run
     /// `mqctl cluster remove`.
     BrokerDown = "BROKER_DOWN";
     /// The broker is drained of leadership or of replicas, or is being removed. `mqctl cluster undrain` ends that.
     BrokerDrained = "BROKER_DRAINED";
+    /// The broker was cut off or hung several times in a row. It avoids leadership for 15 s to 5 min after each time.
+    BrokerFlapping = "BROKER_FLAPPING";
     /// The broker is connected, but has not answered in time: it is starting, paused or overloaded. See its log.
     BrokerSilent = "BROKER_SILENT";
     /// The broker runs, but serves no clients yet. The message says what it waits for, usually a majority of the brokers.
@@ -82,9 +87,13 @@ codes! {
     /// The broker's disk is full, and records are refused. Free space, lower retention or purge topics; writing resumes by
     /// itself.
     DiskFull = "DISK_FULL";
+    /// A write of the broker has taken over 4 s, while most brokers are fast. It sends its clients away until the disk works.
+    DiskHung = "DISK_HUNG";
     /// The broker's disk has less free space than four times its reserve, and records will be refused at the reserve. Free
     /// space, lower retention or enlarge the disk.
     DiskNearlyFull = "DISK_NEARLY_FULL";
+    /// Requests wait far longer for this broker than for most, usually because of its disk. It gives leadership away.
+    DiskSlow = "DISK_SLOW";
     /// Some members of the group have no partition. Check what they subscribe to, or add partitions.
     IdleMembers = "IDLE_MEMBERS";
     /// Corruption or a cut has hidden some of a partition's producers, outcomes of transactions or queues from its leader.
@@ -150,6 +159,9 @@ codes! {
     /// Half messages are committed, and their topic has not taken them yet. If that lasts, the topic has no leader, a full
     /// queue, or a config that refuses them. They are tried every second.
     CommittedNotAppended = "COMMITTED_NOT_APPENDED";
+    /// One rack has so many voters of a quorum that the others are no majority. The controller moves one as soon as a
+    /// broker of another rack is up, has room and is not drained.
+    RackCrowded = "RACK_CROWDED";
     /// A member holds up a rebalance: it does not release a partition, join or sync. That ends after the rebalance timeout,
     /// or with `mqctl group remove-member`.
     RebalanceStuck = "REBALANCE_STUCK";

@@ -306,6 +306,9 @@ async fn ready(State(admin): State<Arc<Admin>>, session: Option<Extension<Sessio
     if broker.is_stopping() {
         return unready("the broker is stopping\n");
     }
+    if let Some(fault) = broker.withdrawal() {
+        return unready(&format!("the broker sends its clients away: {fault}\n"));
+    }
     if !broker.is_ready() {
         return unready("the broker's replicas are catching up\n");
     }

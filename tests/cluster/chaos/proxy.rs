@@ -75,7 +75,15 @@ impl Damage {
     ) -> io::Result<()> {
         let mut chunk = vec![0; CHUNK_BYTES_MAX];
         while let size @ 1.. = from.read(&mut chunk).await? {
-            if self.chunk_bytes_min.lock().expect("nobody panicked").take_if(|min| size >= *min).is_some() {
+            // The zeros that pad a ping must not pass for records.
+            let filled_bytes = chunk[..size].iter().filter(|byte| **byte != 0).count();
+            if self
+                .chunk_bytes_min
+                .lock()
+                .expect("nobody panicked")
+                .take_if(|min| filled_bytes >= *min)
+                .is_some()
+            {
                 chunk[rand::random_range(0..size)] ^= 1 << rand::random_range(0..8);
                 *is_damaged = true;
             }

@@ -57,9 +57,12 @@ impl TrustedBroker {
         self.queues.node.router.confirmed_image(&Caller::new(client.clone())).await.map(drop)
     }
 
-    /// Whether another broker can be called now.
-    pub fn is_connected(&self, broker: BrokerId) -> bool {
-        self.queues.node.forwarding.is_connected(broker)
+    /// The other brokers that serve no clients, as far as this broker and those that answer it can tell.
+    pub fn absent_brokers(&self) -> Vec<BrokerId> {
+        let contacts = self.queues.node.peers.contacts();
+        let is_present =
+            |broker| contacts[&broker].is_serving() || contacts.values().any(|it| it.vouches_for(broker));
+        contacts.keys().copied().filter(|broker| !is_present(*broker)).collect()
     }
 
     /// Whether this broker leads the controller.

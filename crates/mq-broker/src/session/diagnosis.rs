@@ -33,6 +33,16 @@ impl DiagnosisCalls<'_> {
         states
     }
 
+    /// The fault for which this client should turn to another broker. The client of the local socket has no other.
+    pub fn withdrawal(self) -> Option<crate::Fault> {
+        self.client.node().condition().withdrawal().filter(|_| !self.client.session().is_local())
+    }
+
+    /// Like [`DiagnosisCalls::survey`], but hardly waits for brokers that lead none of these quorums.
+    pub async fn survey_promptly(self, quorums: Vec<QuorumId>) -> Survey {
+        self.client.parts.surveyor.survey_promptly(self.client.session(), self.client.image(), quorums).await
+    }
+
     /// Asks all brokers about these quorums. A broker that hangs delays this by a second and a half.
     pub async fn survey(self, quorums: Vec<QuorumId>) -> Survey {
         self.survey_in(self.client.image(), ReportRequest { quorums, findings: false }).await

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 /// A topic with its partitions as their leaders see them now.
 pub(super) async fn surveyed_topic(broker: &BrokerSession, described: &Topic) -> v1::Topic {
-    topic(&broker.diagnosis().survey(quorums(described).collect()).await, described)
+    topic(&broker.diagnosis().survey_promptly(quorums(described).collect()).await, described)
 }
 
 pub(super) fn unanswered(reasons: BTreeMap<BrokerId, String>) -> Vec<v1::UnansweredBroker> {

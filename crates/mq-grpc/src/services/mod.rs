@@ -28,6 +28,7 @@ macro_rules! service {
                     $(let $header = $header(request.metadata().as_ref());)*
                     let request = request.into_inner();
                     Box::pin(async move {
+                        $crate::services::withdrawal::check(&call, stringify!($service))?;
                         let answer = $name(&call, request $(, $header)*).await;
                         answer.map(tonic::Response::new).map_err(|failure| failure.into_status(&call.broker))
                     })
@@ -65,3 +66,4 @@ mod response_stream;
 pub(crate) mod search;
 pub(crate) mod stats;
 pub(crate) mod transaction;
+mod withdrawal;

@@ -30,6 +30,8 @@ pub(crate) enum PeerError {
     Closed,
     #[error("no answer for {} s", SILENCE_MAX.as_secs())]
     Silent,
+    #[error("it answers small packets and no large ones, as with a wrong MTU")]
+    LargePacketsLost,
     #[error("what arrived is damaged or not from a broker: {0}")]
     Decode(#[from] DecodeError),
     #[error("the other side speaks gRPC or HTTP; clients use grpc.listen, and brokers peer.listen")]

@@ -103,7 +103,14 @@ impl Peers {
     /// The next ping for the broker of `link`.
     pub(super) fn ping(&self, link: &Link) -> wire::Ping {
         let dial_problem = link.lasting_problem().unwrap_or_default();
-        wire::Ping { age: self.identity.age(), wall_ms: wall_ms(), dial_problem }
+        wire::Ping {
+            age: self.identity.age(),
+            wall_ms: wall_ms(),
+            dial_problem,
+            is_one_way: !link.is_connected(),
+            vitals: self.vitals.lock().clone(),
+            padding: Vec::new(),
+        }
     }
 
     /// Takes note of a ping. The peer is checked again, since it may have been removed after its handshake.

@@ -8,10 +8,11 @@ use super::sender::Sender;
 use crate::clock::wall_ms;
 use crate::forward;
 use mq_peer::wire::{self, Purpose};
-use mq_peer::{HANDSHAKE_BYTES_MAX, Hello, Lane};
+use mq_peer::{Contact, HANDSHAKE_BYTES_MAX, Hello, Lane, Packet};
 use mq_types::{BrokerId, DirectoryId};
 use parking_lot::Mutex;
 use std::convert::Infallible;
+use std::io::ErrorKind;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -24,6 +25,11 @@ const REDIAL_MAX: Duration = Duration::from_millis(500);
 /// How long results of forwarded calls are still read when another connection of the link has ended. A peer that stops
 /// sends its last results and closes all three at nearly the same moment.
 const LAST_RESULTS_WAIT: Duration = Duration::from_millis(50);
+/// One of so many pings is padded. Otherwise a link that drops large packets would pass heartbeats and no records, and
+/// its leaders would stay.
+const PINGS_PER_LARGE_PING: u64 = 8;
+/// Fills a jumbo frame.
+const PADDING_BYTES: usize = 9_000;
 
 /// The state of this broker's connections to another one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -34,6 +40,8 @@ pub struct PeerStatus {
     pub endpoint: String,
     /// Whether this broker can send to it.
     pub is_connected: bool,
+    /// Whether it is connected, and says that it sends its clients away.
+    pub is_withdrawn: bool,
     /// When `is_connected` last changed, in ms since the Unix epoch.
     pub since_ms: i64,
     /// Why it is not connected; `None` also before the first attempt has ended.
@@ -60,6 +68,7 @@ pub(super) struct Link {
     pub(super) redial: Notify,
     /// The status without the numbers of the outbox.
     status: Mutex<PeerStatus>,
+    contact: Mutex<Contact>,
     /// The connections that the peer has opened to this broker.
     pub(super) inbound: Mutex<Option<Arc<Inbound>>>,
 }
@@ -77,6 +86,7 @@ impl Link {
             sender: Sender::default(),
             redial: Notify::new(),
             status: Mutex::new(status),
+            contact: Mutex::new(Contact::OutOfReach),
             inbound: Mutex::default(),
         }
     }
@@ -88,7 +98,17 @@ impl Link {
     pub(super) fn status(&self) -> PeerStatus {
         let status = self.status.lock().clone();
         let ([queued_control_bytes, queued_bulk_bytes], dropped_count) = self.sender.counts();
-        PeerStatus { queued_control_bytes, queued_bulk_bytes, dropped_count, ..status }
+        let is_withdrawn =
+            matches!(&*self.contact.lock(), Contact::Answering(Some(vitals)) if vitals.is_withdrawn);
+        PeerStatus { is_withdrawn, queued_control_bytes, queued_bulk_bytes, dropped_count, ..status }
+    }
+
+    pub(super) fn is_connected(&self) -> bool {
+        self.status.lock().is_connected
+    }
+
+    pub(super) fn contact(&self) -> Contact {
+        self.contact.lock().clone()
     }
 
     /// The process that is connected to this broker under the peer's id.
@@ -106,15 +126,22 @@ impl Link {
     pub(super) async fn run(self: Arc<Link>, peers: Arc<Peers>) {
         peers.broker.wait().await;
         let mut pause = REDIAL_MIN;
+        let mut has_fallen_silent = false;
         while peers.link(self.broker).is_some_and(|link| Arc::ptr_eq(&link, &self)) {
             let (broker, endpoint) = (self.broker, self.status().endpoint);
             let Err(error) = self.connect_and_send(&peers, &endpoint).await;
             if self.set_problem(Some(error.to_string())) {
                 tracing::warn!("lost the connection to broker {broker} at {endpoint}: {error}");
                 pause = REDIAL_MIN;
+                has_fallen_silent = matches!(error, PeerError::Silent);
             } else {
                 peers.complain(&format!("cannot reach broker {broker} at {endpoint}: {error}"));
             }
+            // A firewall may refuse connections too, but the open ones time out first.
+            let is_refused =
+                matches!(&error, PeerError::Io(error) if error.kind() == ErrorKind::ConnectionRefused);
+            *self.contact.lock() =
+                if is_refused && !has_fallen_silent { Contact::Ended } else { Contact::OutOfReach };
             let quorums = self.sender.connection_lost();
             peers.report_unreachable(broker, quorums);
             sleep(REDIAL_MIN).await;
@@ -143,26 +170,54 @@ impl Link {
 
     async fn connect_and_send(&self, peers: &Peers, endpoint: &str) -> Result<Infallible, PeerError> {
         let (peer, mut control) = self.dial(peers, endpoint, Purpose::Control).await?;
-        let (_, mut bulk) = self.dial(peers, endpoint, Purpose::Bulk).await?;
-        let (_, forward) = self.dial(peers, endpoint, Purpose::Forward).await?;
+        // Together, since the peer ends a control connection that waits too long for its first ping.
+        let ((_, mut bulk), (_, forward)) = tokio::try_join!(
+            self.dial(peers, endpoint, Purpose::Bulk),
+            self.dial(peers, endpoint, Purpose::Forward)
+        )?;
         // The first ping makes all earlier copies of this directory old, before a vote or an acknowledgement follows it.
         let age_at_start = peers.identity.hello().age_at_start;
         if peers.identity.age() == age_at_start {
             peers.store_roster(age_at_start + 1).await;
         }
+        self.try_large_packets(peers, &peer, &mut control).await?;
         self.note_directory(&peer);
         self.set_problem(None);
         tracing::info!("connected to broker {} at {endpoint}", self.broker);
         let mut calls = pin!(forward::call(peers.broker.wait().await.clone(), self.broker, forward));
+        let mut ping_count = 0_u64;
+        let next_ping = || {
+            ping_count += 1;
+            let ping = peers.ping(self);
+            Some(if ping_count.is_multiple_of(PINGS_PER_LARGE_PING) { padded(ping) } else { ping })
+        };
         let Err(error) = tokio::select! {
             error = &mut calls => return Err(error),
-            failed = self.sender.run(Lane::Control, &mut control.writer, || Some(peers.ping(self))) => failed,
+            failed = self.sender.run(Lane::Control, &mut control.writer, next_ping) => failed,
             failed = self.sender.run(Lane::Bulk, &mut bulk.writer, || None) => failed,
             failed = self.receive_pings(peers, &peer, &mut control.reader) => failed,
             error = bulk.reader.closed() => Err(error),
         };
         let _ = timeout(LAST_RESULTS_WAIT, calls).await;
         Err(error)
+    }
+
+    async fn try_large_packets(
+        &self,
+        peers: &Peers,
+        peer: &Hello,
+        control: &mut Connection,
+    ) -> Result<(), PeerError> {
+        let packet = Packet { messages: Vec::new(), ping: Some(padded(peers.ping(self))) };
+        in_time(control.writer.write(&packet.into_frame().encode())).await?;
+        let sent_at = Instant::now();
+        match self.receive_ping(peers, peer, &mut control.reader).await {
+            // The peer, which has heard nothing either, may give up a moment before this broker does.
+            Err(PeerError::Silent | PeerError::Closed) if sent_at.elapsed() > SILENCE_MAX / 2 => {
+                Err(PeerError::LargePacketsLost)
+            }
+            outcome => outcome,
+        }
     }
 
     async fn dial(
@@ -185,17 +240,33 @@ impl Link {
         reader: &mut FrameReader,
     ) -> Result<Infallible, PeerError> {
         loop {
-            let ping: wire::Ping = in_time(reader.read(HANDSHAKE_BYTES_MAX)).await?.head;
-            peers.heard(peer, &ping)?;
-            self.status.lock().clock_behind_ms = Some(wall_ms().saturating_sub(ping.wall_ms));
-            if !ping.dial_problem.is_empty() {
-                let (endpoint, problem) = (peers.identity.hello().endpoint, ping.dial_problem.escape_debug());
-                peers.complain(&format!(
-                    "broker {} cannot reach this broker at {endpoint}: {problem}; set peer.advertise to an address \
-                     that the other brokers reach",
-                    self.broker
-                ));
-            }
+            self.receive_ping(peers, peer, reader).await?;
         }
     }
+
+    async fn receive_ping(
+        &self,
+        peers: &Peers,
+        peer: &Hello,
+        reader: &mut FrameReader,
+    ) -> Result<(), PeerError> {
+        let ping: wire::Ping = in_time(reader.read(HANDSHAKE_BYTES_MAX)).await?.head;
+        peers.heard(peer, &ping)?;
+        self.status.lock().clock_behind_ms = Some(wall_ms().saturating_sub(ping.wall_ms));
+        *self.contact.lock() =
+            if ping.is_one_way { Contact::OutOfReach } else { Contact::Answering(ping.vitals) };
+        if !ping.dial_problem.is_empty() {
+            let (endpoint, problem) = (peers.identity.hello().endpoint, ping.dial_problem.escape_debug());
+            peers.complain(&format!(
+                "broker {} cannot reach this broker at {endpoint}: {problem}; set peer.advertise to an address \
+                 that the other brokers reach",
+                self.broker
+            ));
+        }
+        Ok(())
+    }
+}
+
+fn padded(ping: wire::Ping) -> wire::Ping {
+    wire::Ping { padding: vec![0; PADDING_BYTES], ..ping }
 }

@@ -29,7 +29,7 @@ use crate::security::Security;
 use complaints::Complaints;
 use link::Link;
 use mq_engine::{Input, PeerMessage, Recipient};
-use mq_peer::{BROKERS_MAX, Callers};
+use mq_peer::{BROKERS_MAX, Callers, Contact, Contacts, wire};
 use mq_types::{BrokerId, QuorumId};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -62,6 +62,8 @@ pub struct Peers {
     given_up: SetOnce<String>,
     /// Whether a peer has answered that it has had a majority.
     has_met_working_peer: AtomicBool,
+    /// What this broker says of itself in its pings; `None` while it starts.
+    vitals: Mutex<Option<wire::Vitals>>,
     callers: Mutex<Callers>,
     /// The zero point of the times in `callers`.
     created_at: Instant,
@@ -91,6 +93,7 @@ impl Peers {
             expelled: SetOnce::new(),
             given_up: SetOnce::new(),
             has_met_working_peer: AtomicBool::new(false),
+            vitals: Mutex::default(),
             callers: Mutex::default(),
             created_at: Instant::now(),
             complaints: Mutex::default(),
@@ -149,6 +152,18 @@ impl Peers {
     /// The state of the connections to each known broker, by ascending id.
     pub fn statuses(&self) -> Vec<PeerStatus> {
         self.links().iter().map(|link| link.status()).collect()
+    }
+
+    /// What this broker knows of each other one that the metadata lists.
+    pub fn contacts(&self) -> Contacts {
+        let image = self.images.current();
+        let contact = |broker| self.link(broker).map_or(Contact::OutOfReach, |link| link.contact());
+        let others = image.brokers.keys().filter(|broker| **broker != self.id);
+        others.map(|broker| (*broker, contact(*broker))).collect()
+    }
+
+    pub(crate) fn set_vitals(&self, vitals: wire::Vitals) {
+        *self.vitals.lock() = Some(vitals);
     }
 
     /// How far this broker's wall clock is ahead of the majority's, in ms, if they differ by over a minute.

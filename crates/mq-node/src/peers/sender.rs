@@ -76,7 +76,7 @@ impl Sender {
         &self,
         lane: Lane,
         writer: &mut FrameWriter,
-        ping: impl Fn() -> Option<wire::Ping>,
+        mut ping: impl FnMut() -> Option<wire::Ping>,
     ) -> Result<Infallible, PeerError> {
         let mut ping_at = Instant::now();
         loop {

@@ -3,7 +3,10 @@
 use crate::forward::call::{Attached, Codec, Request};
 use crate::local::Local;
 use mq_engine::api::Error;
-use mq_types::{Index, Term};
+use mq_types::{Index, QuorumId, Term};
+
+/// A shard that has taken no inputs for so many ticks is not waited for. It would delay every change in the cluster.
+const HUNG_TICKS_MIN: u32 = 40;
 
 /// Waits until a broker's metadata is this new. The reply is the revision that it has.
 #[derive(Clone, Debug)]
@@ -17,7 +20,9 @@ impl Request for AwaitRevision {
     }
 
     async fn serve(self, local: &Local, _: Term) -> Result<Self::Reply, Error> {
-        local.replicas.wait_for_image(|image| image.revision >= self.0).await;
+        if local.replicas.inboxes.of(QuorumId::CONTROLLER).waiting_ticks() < HUNG_TICKS_MIN {
+            local.replicas.wait_for_image(|image| image.revision >= self.0).await;
+        }
         Ok(local.replicas.images.current().revision)
     }
 }
