@@ -28,7 +28,8 @@ async fn a_connection_is_listed_with_its_name_as_text_and_closed_by_its_id() {
     assert_eq!(mqctl.says(&format!("connection close {id} --dry-run")).await, "would close 1 connection");
     assert!(!close.is_cancelled());
     assert_eq!(mqctl.says(&format!("connection close {id} --reason stuck")).await, "closed 1 connection");
-    assert_eq!((close.is_cancelled(), listed.close_reason()), (true, Some("stuck")));
+    assert!(close.is_cancelled());
+    assert_eq!(listed.close_reason(), Some("closed by an operator: stuck"));
     assert!(mqctl.fails(1, &format!("connection close {id}")).await.contains("no open connection"));
     assert_eq!(mqctl.says("connection close --of-user nobody").await, "closed 0 connections");
     mqctl.fails(2, "connection close --protocol kafka").await;
