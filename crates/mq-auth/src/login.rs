@@ -9,6 +9,7 @@ use crate::session::{Login, Principal, Proof, Rejection, Session};
 use crate::signature::Signature;
 use crate::ticket;
 use base64::prelude::{BASE64_STANDARD, Engine};
+use futures::future::BoxFuture;
 use mq_engine::access::{PasswordKeys, ScramKeys};
 use mq_tls::Certificate;
 use std::fmt;
@@ -137,22 +138,26 @@ impl Rejected {
 
 impl Authority {
     /// The session of a client after it has shown credentials. If they are not accepted, [`Authority::admit`] says why.
-    pub async fn log_in(&self, client: &Session, credentials: Credentials) -> Session {
-        let policy = self.policy.load_full();
-        let login = match credentials.0 {
-            Shown::Password { user, password } => self.check_password(&policy, client, user, password).await,
-            Shown::Token(token) if token.starts_with(ticket::PREFIX) => {
-                ticket::verify(&policy, &token).map_err(Rejected::because)
-            }
-            Shown::Token(token) => self.check_token(&token).await,
-            Shown::PasswordOrToken { user, secret } => {
-                self.check_password_or_token(&policy, client, user, &secret).await
-            }
-            Shown::Certificate(certificate) => self.check_certificate(&policy, &certificate),
-            Shown::Signature(signature) => signature.verify(self, &policy, client),
-            Shown::Unusable(why) => Err(Rejected::because(why)),
-        };
-        self.session_after(&policy, client, login)
+    pub fn log_in<'a>(&'a self, client: &'a Session, credentials: Credentials) -> BoxFuture<'a, Session> {
+        Box::pin(async move {
+            let policy = self.policy.load_full();
+            let login = match credentials.0 {
+                Shown::Password { user, password } => {
+                    self.check_password(&policy, client, user, password).await
+                }
+                Shown::Token(token) if token.starts_with(ticket::PREFIX) => {
+                    ticket::verify(&policy, &token).map_err(Rejected::because)
+                }
+                Shown::Token(token) => self.check_token(&token).await,
+                Shown::PasswordOrToken { user, secret } => {
+                    self.check_password_or_token(&policy, client, user, &secret).await
+                }
+                Shown::Certificate(certificate) => self.check_certificate(&policy, &certificate),
+                Shown::Signature(signature) => signature.verify(self, &policy, client),
+                Shown::Unusable(why) => Err(Rejected::because(why)),
+            };
+            self.session_after(&policy, client, login)
+        })
     }
 
     /// Lets a session that rests on a token go on with a new one of the same user. To any other session, a new secret
@@ -160,19 +165,21 @@ impl Authority {
     ///
     /// # Errors
     /// Why the token is not accepted, while rules are enforced. The session keeps its old one.
-    pub async fn renew(&self, session: &Session, secret: &str) -> Result<(), String> {
-        let Some(Login { user, proof: Proof::Token(token) }) = session.login() else { return Ok(()) };
-        let why = match self.check_token(secret.trim()).await {
-            Ok(Login { user: new_user, proof: Proof::Token(new) }) if new_user == *user => {
-                token.store(new.into_inner());
-                return Ok(());
-            }
-            Ok(_) => "the token is for another user".to_owned(),
-            Err(rejected) => rejected.why,
-        };
-        let Some(outcome) = Outcome::in_mode(self.mode()) else { return Ok(()) };
-        self.audit.refusal(session, "renew its token", outcome, &why);
-        if outcome == Outcome::Refused { Err(why) } else { Ok(()) }
+    pub fn renew<'a>(&'a self, session: &'a Session, secret: &'a str) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            let Some(Login { user, proof: Proof::Token(token) }) = session.login() else { return Ok(()) };
+            let why = match self.check_token(secret.trim()).await {
+                Ok(Login { user: new_user, proof: Proof::Token(new) }) if new_user == *user => {
+                    token.store(new.into_inner());
+                    return Ok(());
+                }
+                Ok(_) => "the token is for another user".to_owned(),
+                Err(rejected) => rejected.why,
+            };
+            let Some(outcome) = Outcome::in_mode(self.mode()) else { return Ok(()) };
+            self.audit.refusal(session, "renew its token", outcome, &why);
+            if outcome == Outcome::Refused { Err(why) } else { Ok(()) }
+        })
     }
 
     /// The keys to store for a new password.

@@ -81,7 +81,7 @@ impl Coordinators {
             let mut topics =
                 committed.chain(found.unstable.iter().copied()).map(groups::TopicPartition::topic);
             if topics.any(|topic| !image.topics.contains_key(&topic)) {
-                Box::pin(self.node.router.confirmed_image(caller)).await?;
+                self.node.router.confirmed_image(caller).await?;
             }
         }
         Ok(reply)

@@ -9,7 +9,7 @@ use mq_node::forward::Caller;
 pub(crate) async fn change_metadata(node: &Node, caller: &Caller, request: Request) -> Result<Reply, Error> {
     crate::amqp::check_added_partitions(&node.images.current(), &request)?;
     if request.enables_tiering() {
-        Box::pin(mq_node::open_archive(&node.router, caller, request.is_validate_only())).await?;
+        mq_node::open_archive(&node.router, caller, request.is_validate_only()).await?;
     }
     node.router.change_metadata(caller, charged_user(node, caller), request).await
 }

@@ -8,6 +8,7 @@ use crate::copy_reads::{CopySearch, check_within};
 use crate::forward::{Call, Caller, Leader, Router, calls};
 use crate::partition::{Bounds, Fetched, FoundOffset, OffsetSpec, ResolvedPartition};
 use crate::routing;
+use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt};
 use mq_engine::api::Error;
 use mq_engine::controller::Feature;
@@ -33,20 +34,22 @@ pub(crate) fn is_unreadable(error: &Error) -> bool {
 
 impl Router {
     /// Repeats a fetch that has failed at the leader with `error`, which is returned if no replica has the records.
-    pub(crate) async fn fetch_from_copies(
-        &self,
-        caller: &Caller,
-        partition: &ResolvedPartition,
+    pub(crate) fn fetch_from_copies<'a>(
+        &'a self,
+        caller: &'a Caller,
+        partition: &'a ResolvedPartition,
         from: i64,
         bytes_max: usize,
         error: Error,
-    ) -> Result<Fetched, Error> {
-        let Ok(from) = u64::try_from(from).map(Offset) else { return Err(error) };
-        let bounds = self.bounds(caller, partition).await?;
-        let read = self.batches_from_copies(caller, partition, bounds, from, bytes_max).await?;
-        let ReadBatches { batches, next_offset, .. } = read.ok_or(error)?;
-        self.local.replicas.metrics.count_fetched(partition.quorum, &batches);
-        Ok(Fetched { batches, next_offset, bounds })
+    ) -> BoxFuture<'a, Result<Fetched, Error>> {
+        Box::pin(async move {
+            let Ok(from) = u64::try_from(from).map(Offset) else { return Err(error) };
+            let bounds = self.bounds(caller, partition).await?;
+            let read = self.batches_from_copies(caller, partition, bounds, from, bytes_max).await?;
+            let ReadBatches { batches, next_offset, .. } = read.ok_or(error)?;
+            self.local.replicas.metrics.count_fetched(partition.quorum, &batches);
+            Ok(Fetched { batches, next_offset, bounds })
+        })
     }
 
     /// Reads batches within the leader's `bounds`; `None`: no replica that answers can.

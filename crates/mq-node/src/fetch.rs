@@ -88,7 +88,7 @@ impl LocalReads {
         }
         let view = self.view_with_objects(partition, start)?;
         // Boxed, because every fetch carries this future, and few poll it.
-        Box::pin(self.stores.read(partition.quorum, &view, offsets, bytes_max, isolation)).await
+        self.stores.read(partition.quorum, &view, offsets, bytes_max, isolation).await
     }
 
     /// The newest view, which lists an object for all that is evicted. A trim may have taken `from` meanwhile.
@@ -115,7 +115,7 @@ impl LocalReads {
             .ok_or_else(|| self.replicas.unavailable_error(partition))?;
         match from.max(view.log_start)..stored_below(partition, &view) {
             offsets if offsets.is_empty() => Ok(None),
-            offsets => Box::pin(self.stores.find_since(partition.quorum, &view, offsets, time_ms)).await,
+            offsets => self.stores.find_since(partition.quorum, &view, offsets, time_ms).await,
         }
     }
 

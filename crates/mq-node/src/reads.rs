@@ -10,6 +10,7 @@ use crate::node::Node;
 use crate::partition::{Bounds, Fetched, FoundOffset, OffsetSpec, ResolvedPartition};
 use crate::routing;
 use crate::unsent_records::FetchedRecords;
+use futures::future::BoxFuture;
 use mq_engine::PartitionView;
 use mq_engine::api::Error;
 use mq_engine::fetch::follower_can_read;
@@ -32,19 +33,16 @@ impl Node {
         bytes_max: usize,
     ) -> Result<Fetched, Error> {
         let bytes_max = bytes_max.min(self.limits.fetch_bytes_max);
-        // Boxed, so that the future of a fetch at the leader is small.
         if let Some((view, from)) = self.follower_view(caller, partition, from)
-            && let Some(fetched) =
-                Box::pin(self.fetch_as_follower(caller, partition, view, from, bytes_max)).await
+            && let Some(fetched) = self.fetch_as_follower(caller, partition, view, from, bytes_max).await
         {
             return Ok(fetched);
         }
         let request =
             calls::Fetch { partition: partition.clone(), from, bytes_max, isolation: caller.isolation };
         match self.router.call_leader(caller, request).await {
-            // Boxed, because every fetch carries this future, and few poll it.
             Err(error) if is_unreadable(&error) => {
-                Box::pin(self.router.fetch_from_copies(caller, partition, from, bytes_max, error)).await
+                self.router.fetch_from_copies(caller, partition, from, bytes_max, error).await
             }
             outcome => outcome,
         }
@@ -62,39 +60,49 @@ impl Node {
     }
 
     /// Finds an offset at the leader, or else in another replica.
-    pub async fn look_up_offset(
-        &self,
-        caller: &Caller,
-        partition: &ResolvedPartition,
+    pub fn look_up_offset<'a>(
+        &'a self,
+        caller: &'a Caller,
+        partition: &'a ResolvedPartition,
         spec: OffsetSpec,
-    ) -> Result<FoundOffset, Error> {
-        match self.router.call_leader(caller, calls::FindOffset { partition: partition.clone(), spec }).await
-        {
-            Err(error) if is_unreadable(&error) => {
-                Box::pin(self.router.find_in_copies(caller, partition, spec, error)).await
+    ) -> BoxFuture<'a, Result<FoundOffset, Error>> {
+        Box::pin(async move {
+            match self
+                .router
+                .call_leader(caller, calls::FindOffset { partition: partition.clone(), spec })
+                .await
+            {
+                Err(error) if is_unreadable(&error) => {
+                    Box::pin(self.router.find_in_copies(caller, partition, spec, error)).await
+                }
+                outcome => outcome,
             }
-            outcome => outcome,
-        }
+        })
     }
 
     /// Has the leader delete records. If the leader cannot search its log for a time, another replica does.
-    pub async fn trim(
-        &self,
-        caller: &Caller,
-        partition: &ResolvedPartition,
+    pub fn trim<'a>(
+        &'a self,
+        caller: &'a Caller,
+        partition: &'a ResolvedPartition,
         before: OffsetSpec,
         validate_only: bool,
-    ) -> Result<Offset, Error> {
-        let request = |before| calls::DeleteRecords { partition: partition.clone(), before, validate_only };
-        match self.router.call_leader(caller, request(before)).await {
-            Err(error)
-                if error.reason() == ErrorReason::CorruptLog && matches!(before, OffsetSpec::TimeMs(_)) =>
-            {
-                let found = Box::pin(self.router.find_in_copies(caller, partition, before, error)).await?;
-                self.router.call_leader(caller, request(OffsetSpec::Offset(found.offset.as_i64()))).await
+    ) -> BoxFuture<'a, Result<Offset, Error>> {
+        Box::pin(async move {
+            let request =
+                |before| calls::DeleteRecords { partition: partition.clone(), before, validate_only };
+            match self.router.call_leader(caller, request(before)).await {
+                Err(error)
+                    if error.reason() == ErrorReason::CorruptLog
+                        && matches!(before, OffsetSpec::TimeMs(_)) =>
+                {
+                    let found =
+                        Box::pin(self.router.find_in_copies(caller, partition, before, error)).await?;
+                    self.router.call_leader(caller, request(OffsetSpec::Offset(found.offset.as_i64()))).await
+                }
+                outcome => outcome,
             }
-            outcome => outcome,
-        }
+        })
     }
 
     /// The view of this broker's replica, if that follows and has the caller's next records; and `from` as an offset.
@@ -111,27 +119,33 @@ impl Node {
     }
 
     /// `None` leaves the fetch to the leader, also after an error: the leader's copy may be good.
-    async fn fetch_as_follower(
-        &self,
-        caller: &Caller,
-        partition: &ResolvedPartition,
+    fn fetch_as_follower<'a>(
+        &'a self,
+        caller: &'a Caller,
+        partition: &'a ResolvedPartition,
         view: PartitionView,
         from: Offset,
         bytes_max: usize,
-    ) -> Option<Fetched> {
-        let bounds = match self.router.bounds(&caller.without_waiting(), partition).await {
-            Ok(bounds) => bounds,
-            // Committed records stay readable while there is no leader.
-            Err(error) if is_not_leading(&error) => Bounds::of(&view),
-            Err(_) => return None,
-        };
-        if from < bounds.log_start {
-            return None;
-        }
-        let mut fetched =
-            self.local.reads.read_batches(partition, &view, from, bytes_max, caller.isolation).await.ok()?;
-        fetched.bounds.raise_to(bounds);
-        Some(fetched)
+    ) -> BoxFuture<'a, Option<Fetched>> {
+        Box::pin(async move {
+            let bounds = match self.router.bounds(&caller.without_waiting(), partition).await {
+                Ok(bounds) => bounds,
+                // Committed records stay readable while there is no leader.
+                Err(error) if is_not_leading(&error) => Bounds::of(&view),
+                Err(_) => return None,
+            };
+            if from < bounds.log_start {
+                return None;
+            }
+            let mut fetched = self
+                .local
+                .reads
+                .read_batches(partition, &view, from, bytes_max, caller.isolation)
+                .await
+                .ok()?;
+            fetched.bounds.raise_to(bounds);
+            Some(fetched)
+        })
     }
 
     /// The same as [`Node::fetch`], for readers of single records. Continues with those kept in `unsent_records`.

@@ -50,7 +50,7 @@ impl PublishCalls<'_> {
         match Box::pin(self.client.change_metadata(request)).await {
             // Another client has created it, and this broker may not know yet.
             Err(error) if error.reason() == ErrorReason::TopicExists => {
-                drop(Box::pin(self.client.node().router.confirmed_image(&self.client.caller)).await?);
+                drop(self.client.node().router.confirmed_image(&self.client.caller).await?);
             }
             created => drop(created?),
         }

@@ -3,6 +3,7 @@
 use crate::forward::{Caller, Router, calls};
 use crate::local::REPORT_WAIT;
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use mq_engine::api::{Error, invalid};
 use mq_engine::archive::ARCHIVE;
 use mq_engine::controller::ArchiveAction;
@@ -18,33 +19,42 @@ const STORE_WAIT: Duration = Duration::from_secs(5);
 ///
 /// # Errors
 /// The level is too low, or a store is missing, fails or is not the same. Clients should not simply try again.
-pub async fn open_archive(router: &Router, caller: &Caller, validate_only: bool) -> Result<(), Error> {
-    let image = router.local.replicas.images.current();
-    image.require(ARCHIVE)?;
-    let (archive, is_open) =
-        (router.local.stores.archive().map_err(|error| invalid("store", error))?, image.catalog.is_open());
-    let tried = async {
-        match (is_open, validate_only) {
-            (true, _) => archive.check_identity().await,
-            (false, true) => Ok(archive.store.list_top().await.map(drop)?),
-            (false, false) => archive.create().await,
+pub fn open_archive<'a>(
+    router: &'a Router,
+    caller: &'a Caller,
+    validate_only: bool,
+) -> BoxFuture<'a, Result<(), Error>> {
+    Box::pin(async move {
+        let image = router.local.replicas.images.current();
+        image.require(ARCHIVE)?;
+        let (archive, is_open) = (
+            router.local.stores.archive().map_err(|error| invalid("store", error))?,
+            image.catalog.is_open(),
+        );
+        let tried = async {
+            match (is_open, validate_only) {
+                (true, _) => archive.check_identity().await,
+                (false, true) => Ok(archive.store.list_top().await.map(drop)?),
+                (false, false) => archive.create().await,
+            }
+        };
+        let tried = tokio::time::timeout(STORE_WAIT, tried)
+            .await
+            .map_err(|_| invalid("store", "it does not answer"))?;
+        tried.map_err(|error| invalid("store", error))?;
+        if validate_only && !is_open {
+            return Ok(());
         }
-    };
-    let tried =
-        tokio::time::timeout(STORE_WAIT, tried).await.map_err(|_| invalid("store", "it does not answer"))?;
-    tried.map_err(|error| invalid("store", error))?;
-    if validate_only && !is_open {
-        return Ok(());
-    }
-    if let Some((broker, report)) =
-        ask_stores(router, caller, true).await.into_iter().find(|(_, it)| !it.problem.is_empty())
-    {
-        return Err(invalid("store", format_args!("on broker {broker}, {}", report.problem)));
-    }
-    if !is_open {
-        router.change_metadata(caller, None, ArchiveAction::Open(()).into()).await?;
-    }
-    Ok(())
+        if let Some((broker, report)) =
+            ask_stores(router, caller, true).await.into_iter().find(|(_, it)| !it.problem.is_empty())
+        {
+            return Err(invalid("store", format_args!("on broker {broker}, {}", report.problem)));
+        }
+        if !is_open {
+            router.change_metadata(caller, None, ArchiveAction::Open(()).into()).await?;
+        }
+        Ok(())
+    })
 }
 
 /// The reports of the brokers that answer. With `looks`, each tries its store now, and reports only that problem.

@@ -2,6 +2,7 @@
 
 use super::stores::Stores;
 use crate::partition::ResolvedPartition;
+use futures::future::BoxFuture;
 use mq_archive::{Archive, ArchiveError, Frame, Source};
 use mq_engine::PartitionView;
 use mq_engine::api::Error;
@@ -16,33 +17,41 @@ pub(crate) fn stored_below(partition: &ResolvedPartition, view: &PartitionView) 
 }
 
 impl Stores {
-    pub(crate) async fn read(
-        &self,
+    pub(crate) fn read<'a>(
+        &'a self,
         quorum: QuorumId,
-        view: &PartitionView,
+        view: &'a PartitionView,
         offsets: Range<Offset>,
         bytes_max: usize,
         isolation: Isolation,
-    ) -> Result<ReadBatches, Error> {
-        let (from, archive) = (offsets.start, &self.archive().map_err(|error| error.of_read(offsets.start))?);
-        let read = self
-            .history
-            .read(Source { archive, quorum, view: &view.archive }, offsets, bytes_max, isolation)
-            .await;
-        blame(archive, from, read).await
+    ) -> BoxFuture<'a, Result<ReadBatches, Error>> {
+        Box::pin(async move {
+            let (from, archive) =
+                (offsets.start, &self.archive().map_err(|error| error.of_read(offsets.start))?);
+            let read = self
+                .history
+                .read(Source { archive, quorum, view: &view.archive }, offsets, bytes_max, isolation)
+                .await;
+            blame(archive, from, read).await
+        })
     }
 
-    pub(crate) async fn find_since(
-        &self,
+    pub(crate) fn find_since<'a>(
+        &'a self,
         quorum: QuorumId,
-        view: &PartitionView,
+        view: &'a PartitionView,
         offsets: Range<Offset>,
         time_ms: i64,
-    ) -> Result<Option<Frame>, Error> {
-        let (from, archive) = (offsets.start, &self.archive().map_err(|error| error.of_read(offsets.start))?);
-        let found =
-            self.history.find_since(Source { archive, quorum, view: &view.archive }, offsets, time_ms).await;
-        blame(archive, from, found).await
+    ) -> BoxFuture<'a, Result<Option<Frame>, Error>> {
+        Box::pin(async move {
+            let (from, archive) =
+                (offsets.start, &self.archive().map_err(|error| error.of_read(offsets.start))?);
+            let found = self
+                .history
+                .find_since(Source { archive, quorum, view: &view.archive }, offsets, time_ms)
+                .await;
+            blame(archive, from, found).await
+        })
     }
 
     pub(crate) async fn prefetch(&self, quorum: QuorumId, view: &PartitionView, from: Offset) {

@@ -9,6 +9,7 @@ use crate::partition::{Bounds, ResolvedPartition};
 use crate::refusals::NO_LEADER;
 use crate::routing;
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use mq_engine::PartitionView;
 use mq_engine::api::Error;
 use mq_engine::controller::{Assignment, ReportedHealth};
@@ -189,7 +190,7 @@ impl Router {
             Some(view) => Leader::of(&view).map(|leader| self.forwarding.leaders.learn(quorum, leader)),
             None => {
                 let brokers = assignment.ids().map(ReplicaId::broker).collect();
-                Box::pin(self.find_leader(caller, quorum, brokers)).await
+                self.find_leader(caller, quorum, brokers).await
             }
         };
         match leader.ok_or_else(|| why_no_leader(assignment))? {
@@ -203,29 +204,36 @@ impl Router {
 
     /// Asks the brokers that have replicas, unless they were asked a moment ago. A caller that expects another leader
     /// may know better, and must not be sent back to the old one.
-    async fn find_leader(&self, caller: &Caller, quorum: QuorumId, brokers: Vec<BrokerId>) -> Option<Leader> {
-        let leaders = &self.forwarding.leaders;
-        let usable = || {
-            let known = leaders.0.lock().get(&quorum).copied();
-            known.filter(|known| !known.has_refused && self.forwarding.is_connected(known.leader.broker))
-        };
-        if let Some(known) = usable().filter(|known| known.heard_at.elapsed() < FRESH_FOR)
-            && caller.only_leader.is_none_or(|only| only == known.leader.broker)
-        {
-            return Some(known.leader);
-        }
-        // A single replica may be behind. In a majority, one has seen the latest election.
-        let mut missing_count = brokers.len() / 2 + 1;
-        let request = FindLeader(quorum);
-        let mut replies = pin!(self.forwarding.ask(brokers, &caller.session, &request, FIND_WAIT));
-        while let Some((_, leader)) = replies.next().await {
-            leaders.learn(quorum, leader);
-            missing_count -= 1;
-            if missing_count == 0 {
-                break;
+    fn find_leader<'a>(
+        &'a self,
+        caller: &'a Caller,
+        quorum: QuorumId,
+        brokers: Vec<BrokerId>,
+    ) -> BoxFuture<'a, Option<Leader>> {
+        Box::pin(async move {
+            let leaders = &self.forwarding.leaders;
+            let usable = || {
+                let known = leaders.0.lock().get(&quorum).copied();
+                known.filter(|known| !known.has_refused && self.forwarding.is_connected(known.leader.broker))
+            };
+            if let Some(known) = usable().filter(|known| known.heard_at.elapsed() < FRESH_FOR)
+                && caller.only_leader.is_none_or(|only| only == known.leader.broker)
+            {
+                return Some(known.leader);
             }
-        }
-        usable().map(|known| known.leader)
+            // A single replica may be behind. In a majority, one has seen the latest election.
+            let mut missing_count = brokers.len() / 2 + 1;
+            let request = FindLeader(quorum);
+            let mut replies = pin!(self.forwarding.ask(brokers, &caller.session, &request, FIND_WAIT));
+            while let Some((_, leader)) = replies.next().await {
+                leaders.learn(quorum, leader);
+                missing_count -= 1;
+                if missing_count == 0 {
+                    break;
+                }
+            }
+            usable().map(|known| known.leader)
+        })
     }
 }
 
