@@ -47,7 +47,9 @@ pub use mq_archive::Progress as BackupProgress;
 pub use mq_auth::Session;
 pub use mq_engine::fetch::Isolation;
 pub use mq_engine::partition::RESUMING_PRODUCERS;
-pub use mq_engine::{PartitionView, access, api, client, controller, groups, queues, shares};
+pub use mq_engine::{
+    ELECTION_TIMEOUT_MS, PartitionView, access, api, client, controller, groups, queues, shares,
+};
 pub use mq_node::health::{Finding, Severity, StartProgress};
 pub use mq_node::{
     Bounds, CompactionOptions, ConfiguredFiles, DataDirError, FatalError, FatalHook, Fetched, FetchedRecords,

@@ -24,6 +24,8 @@ use std::sync::Arc;
 const COMMAND_REPEAT_MS: u64 = 1_000;
 /// The time between two ticks of a shard that is not busy, in ms.
 const TICK_MS: u64 = 100;
+/// The default of [`Options::election_timeout_ms`], and its lowest value.
+pub const ELECTION_TIMEOUT_MS: u64 = mq_raft::ELECTION_TICKS as u64 * TICK_MS;
 /// For how many ticks after its start a broker repeats its request to join at each tick. The first requests are often
 /// lost: the connections, or the cluster itself, are only just being made.
 const EAGER_JOIN_TICKS: u64 = 20;
@@ -42,6 +44,8 @@ pub struct Options {
     /// A new random number at each start of the broker. Spreads election timeouts, and tells replies to this run from
     /// late replies to the run before.
     pub seed: u64,
+    /// How long a leader must be silent before a follower campaigns, in ms. Each follower adds up to as much again.
+    pub election_timeout_ms: u64,
     /// The address and other details that this broker registers with the controller.
     pub info: BrokerInfo,
     /// The id of the cluster that this broker is to create; `None` if the cluster existed when the broker started, or
@@ -71,6 +75,12 @@ pub struct Options {
     pub catch_up: CatchUpLimits,
     /// The size at which an object is full, in bytes.
     pub object_bytes: u64,
+}
+
+impl Options {
+    pub(crate) fn election_ticks(&self) -> usize {
+        self.election_timeout_ms.div_ceil(TICK_MS) as usize
+    }
 }
 
 /// The engine cannot know whether the data directory has the last copy of a partition.
@@ -155,7 +165,7 @@ impl Engine {
                 continue;
             }
             let machine = recover_machine(&options, &found)?;
-            let replica = Replica::recovered(&found, options.seed, machine);
+            let replica = Replica::recovered(&found, &options, machine);
             assert!(
                 replicas.insert(quorum, Box::new(replica)).is_none(),
                 "quorum {quorum} was recovered twice"

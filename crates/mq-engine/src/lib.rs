@@ -49,7 +49,7 @@ mod writes;
 pub use catch_up::CatchUpLimits;
 pub use clock::ClockNote;
 pub use effect::{Effect, LogReadId, WriteNumber};
-pub use engine::{Engine, OpenError, Options};
+pub use engine::{ELECTION_TIMEOUT_MS, Engine, OpenError, Options};
 pub use event::Event;
 pub use input::{Input, Now, RequestId};
 pub use partition_view::{Completeness, LogEnd, MemberView, PartitionView};

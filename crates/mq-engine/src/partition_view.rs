@@ -80,7 +80,7 @@ pub struct MemberView {
     pub replica: ReplicaId,
     /// Whether it votes. Otherwise it is a learner.
     pub voter: bool,
-    /// Whether it has answered within three seconds, and has what was committed ten seconds ago.
+    /// Whether it has answered within two election timeouts, and has what was committed ten seconds ago.
     pub in_sync: bool,
     /// How many committed entries it has not acknowledged to this leader.
     pub lag_entries: u64,

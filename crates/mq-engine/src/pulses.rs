@@ -12,9 +12,9 @@ use std::collections::BTreeMap;
 pub(crate) const SLEEP: Feature = Feature { name: "sleeping partitions", level: Level::FOURTH };
 /// The least time between two pulses of a shard, in ms. Pulses leave at ticks, so every third tick has one.
 const INTERVAL_MS: u64 = 250;
-/// A shard is silent after so many ticks without a pulse: about an election timeout. Time is counted in ticks, so that a
-/// shard that was held up does not blame the others.
-const SILENT_TICKS_MIN: usize = 20;
+/// A shard is silent when it has sent no pulse for an election timeout and so many ticks more. Time is counted in ticks,
+/// so that a shard that was held up does not blame the others.
+const EXTRA_SILENT_TICKS: usize = 5;
 
 /// A broker's process, all of whose shards send pulses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,9 +52,10 @@ impl Pulses {
 
     /// Advances time by one tick, and sends this shard's pulse if that is due.
     pub(crate) fn tick(&mut self, is_fit: bool, turn: &mut Turn) {
+        let silent_ticks_min = turn.options.election_ticks() + EXTRA_SILENT_TICKS;
         self.heard.retain(|_, shards| {
             shards.values_mut().for_each(|(_, ticks)| *ticks += 1);
-            shards.retain(|_, (_, ticks)| *ticks < SILENT_TICKS_MIN);
+            shards.retain(|_, (_, ticks)| *ticks < silent_ticks_min);
             !shards.is_empty()
         });
         if !turn.image.has(SLEEP) || turn.now.monotonic_ms < self.next_ms {

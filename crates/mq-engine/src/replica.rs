@@ -63,7 +63,7 @@ use crate::segments::Segments;
 use crate::state_machine::{Context, Machine};
 use crate::turn::Turn;
 use crate::writes::Writes;
-use crate::{Event, LogReadId, PartitionView, controller};
+use crate::{Event, LogReadId, Options, PartitionView, controller};
 use membership::{DesiredMembers, LeaderHandoff, LeadershipCheck, is_sole_voter};
 use mq_raft::{Member, MembershipChange, StepError};
 use mq_types::persist::{LostReason, NewReplica, RecoveredReplica, ReplicaHealth, TrimPoint};
@@ -94,6 +94,7 @@ pub(crate) struct Replica {
     quorum: QuorumId,
     replica: ReplicaId,
     seed: u64,
+    election_ticks: usize,
     lifecycle: Lifecycle,
     health: ReplicaHealth,
     /// False for a replica that the metadata lists but whose directory is missing.
@@ -141,12 +142,12 @@ impl Replica {
     pub(crate) fn create(
         quorum: QuorumId,
         replica: ReplicaId,
-        seed: u64,
+        options: &Options,
         create: NewReplica,
         machine: Machine,
     ) -> Replica {
         let segments = Segments::new(create.start, Vec::new());
-        let mut made = Replica::bare(quorum, replica, seed, segments, create.start.prev_index, machine);
+        let mut made = Replica::bare(quorum, replica, options, segments, create.start.prev_index, machine);
         made.is_sole_voter = is_sole_voter(&create.membership, replica);
         made.writes.next_write().create = Some(create.clone());
         made.lifecycle = Lifecycle::Creating(Box::new(create));
@@ -154,10 +155,10 @@ impl Replica {
     }
 
     /// Takes over a replica that recovery found on disk.
-    pub(crate) fn recovered(found: &RecoveredReplica, seed: u64, machine: Machine) -> Replica {
+    pub(crate) fn recovered(found: &RecoveredReplica, options: &Options, machine: Machine) -> Replica {
         let segments = Segments::new(found.start, found.segments.clone());
         let commit = found.commit.max(found.start.prev_index);
-        let mut replica = Replica::bare(found.quorum, found.replica, seed, segments, commit, machine);
+        let mut replica = Replica::bare(found.quorum, found.replica, options, segments, commit, machine);
         replica.health = found.health;
         replica.compaction.state = found.compaction;
         replica.recovered_end = (found.vote.term, found.last_index);
@@ -182,9 +183,15 @@ impl Replica {
 
     /// A replica that the controller has accepted, and whose directory is missing: the disk was wiped. The replica is
     /// lost, since its votes and acknowledgements are forgotten.
-    pub(crate) fn missing(quorum: QuorumId, replica: ReplicaId, machine: Machine) -> Replica {
+    pub(crate) fn missing(
+        quorum: QuorumId,
+        replica: ReplicaId,
+        options: &Options,
+        machine: Machine,
+    ) -> Replica {
         let segments = Segments::new(TrimPoint::INITIAL, Vec::new());
-        let mut missing = Replica::bare(quorum, replica, 0, segments, TrimPoint::INITIAL.prev_index, machine);
+        let mut missing =
+            Replica::bare(quorum, replica, options, segments, TrimPoint::INITIAL.prev_index, machine);
         missing.health = ReplicaHealth::Lost(LostReason::AcceptedElsewhere);
         missing.lifecycle = Lifecycle::Lost;
         missing.is_on_disk = false;
@@ -194,7 +201,7 @@ impl Replica {
     fn bare(
         quorum: QuorumId,
         replica: ReplicaId,
-        seed: u64,
+        options: &Options,
         segments: Segments,
         commit: Index,
         machine: Machine,
@@ -202,7 +209,8 @@ impl Replica {
         Replica {
             quorum,
             replica,
-            seed,
+            seed: options.seed,
+            election_ticks: options.election_ticks(),
             lifecycle: Lifecycle::Created,
             health: ReplicaHealth::Sound,
             is_on_disk: true,
@@ -234,8 +242,8 @@ impl Replica {
 
     fn recover_member(&self, found: &RecoveredReplica) -> Member {
         let (kind, limits, check_payload) = self.machine.raft_options();
-        let (quorum, replica, seed) = (self.quorum, self.replica, self.seed);
-        let options = mq_raft::Options { quorum, replica, kind, seed, limits, check_payload };
+        let Replica { quorum, replica, seed, election_ticks, .. } = *self;
+        let options = mq_raft::Options { quorum, replica, kind, seed, election_ticks, limits, check_payload };
         match lacks_machine(found) {
             // Without a snapshot, Raft delivers only the entries after the commit index.
             true => Member::recover(options, &RecoveredReplica { snapshot: None, ..found.clone() }),

@@ -212,7 +212,8 @@ impl Engine {
                 Some(_) => {
                     let (replica, reason) = (own.replica, LostReason::AcceptedElsewhere);
                     turn.event(Event::Lost { quorum, replica, reason });
-                    self.replicas.insert(quorum, Box::new(Replica::missing(quorum, replica, machine)));
+                    let missing = Replica::missing(quorum, replica, &self.options, machine);
+                    self.replicas.insert(quorum, Box::new(missing));
                     self.touched.insert(quorum);
                 }
             }
@@ -228,7 +229,7 @@ impl Engine {
     }
 
     fn create_replica(&mut self, quorum: QuorumId, replica: ReplicaId, create: NewReplica, machine: Machine) {
-        let made = Replica::create(quorum, replica, self.options.seed, create, machine);
+        let made = Replica::create(quorum, replica, &self.options, create, machine);
         assert!(
             self.replicas.insert(quorum, Box::new(made)).is_none(),
             "quorum {quorum} has a replica here already"

@@ -33,6 +33,8 @@ pub struct Options {
     /// How fast followers catch up while producers write, in bytes per second on top of what these write. Default
     /// 32 MiB.
     pub catch_up_bytes_per_second: u64,
+    /// How long a leader must be silent before a follower campaigns, in ms. Default, and the least: 1.5 s.
+    pub election_timeout_ms: u64,
     /// The broker's rack, or empty.
     pub rack: String,
     /// The version of the program.
@@ -138,6 +140,7 @@ impl Options {
             peer_endpoint: String::new(),
             seeds: Vec::new(),
             catch_up_bytes_per_second: 32 << 20,
+            election_timeout_ms: mq_engine::ELECTION_TIMEOUT_MS,
             rack: String::new(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             controller: controller::Options::default(),

@@ -200,15 +200,17 @@ async fn assemble(
     let ended = CancellationToken::new().drop_guard();
     // From now on, since a broker may wait for its peers just because a certificate has to be replaced.
     tokio::spawn(ended.token().clone().run_until_cancelled_owned(Arc::clone(&security).run()));
-    let peers =
-        Peers::new(identity, Arc::clone(&security), inboxes.clone(), Arc::clone(&images), ended.token());
+    let peers = Peers::new(
+        identity,
+        options.election_timeout_ms,
+        Arc::clone(&security),
+        inboxes.clone(),
+        Arc::clone(&images),
+        ended.token(),
+    );
     peer_port.into_iter().for_each(|port| peers.listen(port));
     progress.set_recovered(&peers, &images, &views);
-    let mut collectors = collectors(&views, &images);
-    collectors.push(Box::new(PeerMetrics(Arc::downgrade(&peers))));
-    collectors.push(Box::new(SecurityMetrics(Arc::downgrade(&security))));
-    collectors.push(Box::new(ArchiveMetrics(Arc::downgrade(&stores), Arc::downgrade(&views))));
-    let metrics = Arc::new(Metrics::new(collectors));
+    let metrics = metrics(collectors(&views, &images), &peers, &security, &stores, &views);
     let meta = peers.find_cluster(&data_dir).await?;
     let replicas = Replicas {
         broker: meta.broker_id,
@@ -245,10 +247,22 @@ async fn assemble(
         files_to_delete: Arc::default(),
     };
     node.threads = Mutex::new(start_threads(options, &node, &data_dir, &writers, shards)?);
-    tokio::spawn(node.ended.clone().run_until_cancelled_owned(crate::unused_files::run(disk.clone())));
-    tokio::spawn(deletion::run(disk, writers.files_to_delete, node.ended.clone()));
-    start_tasks(options, &node);
+    start_tasks(options, &node, disk, writers);
     Ok(Arc::new(node))
+}
+
+/// The node's own metrics, with those of these collectors.
+fn metrics(
+    mut collectors: Vec<Box<dyn Collector>>,
+    peers: &Arc<Peers>,
+    security: &Arc<Security>,
+    stores: &Arc<Stores>,
+    views: &Arc<Views>,
+) -> Arc<Metrics> {
+    collectors.push(Box::new(PeerMetrics(Arc::downgrade(peers))));
+    collectors.push(Box::new(SecurityMetrics(Arc::downgrade(security))));
+    collectors.push(Box::new(ArchiveMetrics(Arc::downgrade(stores), Arc::downgrade(views))));
+    Arc::new(Metrics::new(collectors))
 }
 
 /// Starts healing, compaction, and an engine for each shard. If a thread fails to start, dropping `node` ends the others.
@@ -303,7 +317,9 @@ fn start_threads(
     Ok(threads)
 }
 
-fn start_tasks(options: &Options, node: &Node) {
+fn start_tasks(options: &Options, node: &Node, disk: OsDisk, writers: WriterContext) {
+    tokio::spawn(node.ended.clone().run_until_cancelled_owned(crate::unused_files::run(disk.clone())));
+    tokio::spawn(deletion::run(disk, writers.files_to_delete, node.ended.clone()));
     // Nobody could take over from a single broker, so it waits for a hung disk.
     let if_hung = (!options.seeds.is_empty()).then(|| Arc::clone(&options.fatal));
     tokio::spawn(ticker::run(node.inboxes.clone(), if_hung, node.watch_condition(), node.ended.clone()));
@@ -321,6 +337,7 @@ fn engine_options(options: &Options, node: &Node, clock: ClockNote, shard: Shard
         shard,
         shards: options.shards,
         seed: rand::random(),
+        election_timeout_ms: options.election_timeout_ms,
         info: BrokerInfo {
             directory: meta.directory_id,
             grpc_endpoint: options.grpc_endpoint.clone(),

@@ -32,6 +32,11 @@ const PROBATION_MS_MAX: u32 = 300_000;
 /// Outages are forgotten after this time without one, in ms.
 const OUTAGES_KEPT_MS: u32 = 600_000;
 
+/// How long a peer may take for a handshake or be silent before it is out of reach, in ms.
+pub const fn silence_ms_max(election_timeout_ms: u64) -> u64 {
+    election_timeout_ms * 4 / 3
+}
+
 /// Why a broker should leave leadership to others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {

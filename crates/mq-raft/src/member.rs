@@ -143,7 +143,7 @@ impl Member {
             peer_activity: PeerActivity::default(),
             withheld: BTreeMap::new(),
             reported_leadership: Leadership { role: Role::Follower, leader: None, term: vote.term },
-            election_timeout: (Term(0), ELECTION_TICKS),
+            election_timeout: (Term(0), options.election_ticks),
             early_campaign: None,
             transfer: Transfer::default(),
             divergence: Divergence::default(),
@@ -441,9 +441,10 @@ fn recovered_vote(recovered: &RecoveredReplica) -> Vote {
 }
 
 fn raft_config(options: &Options, applied: Index, damaged: bool) -> raft::Config {
+    assert!(options.election_ticks >= ELECTION_TICKS, "an election timeout must outlast several heartbeats");
     raft::Config {
         id: options.replica.0,
-        election_tick: ELECTION_TICKS,
+        election_tick: options.election_ticks,
         heartbeat_tick: HEARTBEAT_TICKS,
         applied: applied.0,
         max_size_per_msg: options.limits.append_bytes_max,

@@ -6,14 +6,10 @@ use mq_types::{Message, QuorumId, ReplicaId, Term};
 
 /// Ticks between two heartbeats of a leader.
 pub const HEARTBEAT_TICKS: usize = 3;
-/// The shortest election timeout, in ticks. Each replica adds up to as many ticks again, different in every term.
+/// The default of [`Options::election_ticks`], and its lowest value.
 pub const ELECTION_TICKS: usize = 15;
-/// For how many ticks an early campaign is repeated. After that, election timeouts take over.
-pub(crate) const EARLY_CAMPAIGN_TICKS_MAX: usize = ELECTION_TICKS;
 /// How many ticks of head start each member has over the next in an early campaign.
 pub(crate) const TICKS_BETWEEN_CANDIDATES: usize = 2;
-/// For how many ticks a transfer of leadership may hold up proposals.
-pub(crate) const TRANSFER_TICKS_MAX: usize = 5;
 /// Committed entries that the `raft` crate reports at once, in encoded bytes without payloads. A rough limit.
 pub(crate) const COMMITTED_BYTES_PER_WORK_MAX: u64 = 256 * 1024;
 /// Committed entries that one work delivers, in entries. Many can wait behind a membership change.
@@ -77,6 +73,8 @@ pub struct Options {
     /// A random number, new at every start of the broker. It varies the election timeouts, and tells this run's read
     /// indexes from those of an earlier run, whose answers may still arrive.
     pub seed: u64,
+    /// The shortest election timeout, in ticks. Each replica adds up to as many ticks again, different in every term.
+    pub election_ticks: usize,
     /// How much the member sends and keeps in memory.
     pub limits: Limits,
     /// Checks the payload of every message from a peer.
@@ -88,7 +86,12 @@ impl Options {
     /// be repeated. Two replicas that campaigned at the same time get different timeouts in the next term.
     pub(crate) fn election_timeout_ticks(&self, term: Term) -> usize {
         let mixed = mix(self.seed ^ mix(self.replica.0 ^ mix(term.0)));
-        ELECTION_TICKS + (mixed % ELECTION_TICKS as u64) as usize
+        self.election_ticks + (mixed % self.election_ticks as u64) as usize
+    }
+
+    /// For how many ticks a transfer of leadership may hold up proposals.
+    pub(crate) fn transfer_ticks_max(&self) -> usize {
+        self.election_ticks / 3
     }
 }
 

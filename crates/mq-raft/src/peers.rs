@@ -4,7 +4,6 @@
 //! waits for ever for the answer to a lost install snapshot.
 
 use crate::Priority;
-use crate::options::ELECTION_TICKS;
 use mq_types::{Index, ReplicaId};
 use std::collections::BTreeMap;
 
@@ -23,6 +22,8 @@ pub struct Peer {
     pub committed: Index,
     /// Ticks since the last message from the peer.
     pub silent_ticks: usize,
+    /// The leader's shortest election timeout, against which the peer's silence is measured.
+    pub election_ticks: usize,
     /// The priority in the last message from the peer.
     pub priority: Priority,
 }
@@ -30,7 +31,7 @@ pub struct Peer {
 impl Peer {
     /// Whether the peer has sent a message within the last election timeout.
     pub fn is_active(&self) -> bool {
-        self.silent_ticks < ELECTION_TICKS
+        self.silent_ticks < self.election_ticks
     }
 
     /// Whether the peer's last message said that it has no room for records.
@@ -80,6 +81,7 @@ impl PeerActivity {
         &mut self,
         peers: impl Iterator<Item = (ReplicaId, bool)>,
         snapshot_bytes: usize,
+        election_ticks: usize,
     ) -> Vec<ReplicaId> {
         let mut lost = Vec::new();
         for (peer, owes_answer) in peers {
@@ -87,7 +89,7 @@ impl PeerActivity {
             let activity = self.0.entry(peer).or_insert(never);
             activity.ticks = activity.ticks.saturating_add(1);
             activity.snapshot_ticks = if owes_answer { activity.snapshot_ticks + 1 } else { 0 };
-            if activity.snapshot_ticks >= ELECTION_TICKS + snapshot_bytes / SNAPSHOT_BYTES_PER_TICK {
+            if activity.snapshot_ticks >= election_ticks + snapshot_bytes / SNAPSHOT_BYTES_PER_TICK {
                 activity.snapshot_ticks = 0;
                 lost.push(peer);
             }

@@ -237,6 +237,7 @@ impl Broker {
             shard,
             shards: self.shards,
             seed,
+            election_timeout_ms: mq_engine::ELECTION_TIMEOUT_MS,
             info: BrokerInfo {
                 directory,
                 grpc_endpoint: format!("b{broker}:9650"),

@@ -132,6 +132,7 @@ fn options() -> Options {
         groups: mq_engine::groups::Options::default(),
         partition_inflight_bytes_max: 4_096,
         delivery_bound_ahead_count: 4_096,
+        election_timeout_ms: mq_engine::ELECTION_TIMEOUT_MS,
         catch_up: mq_engine::CatchUpLimits::default(),
     }
 }

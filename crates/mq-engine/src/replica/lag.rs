@@ -5,15 +5,18 @@
 
 use super::membership::all_members;
 use crate::MemberView;
-use mq_raft::{ELECTION_TICKS, Member, Peer};
+use mq_raft::{Member, Peer};
 use mq_types::message::MessageKind;
 use mq_types::{Index, Message, ReplicaId, Term};
 use std::sync::Arc;
 
 /// A replica keeps up if it has what was committed this long ago, in ticks.
 const LAG_TICKS_MAX: u64 = 100;
-/// A member that has not answered for longer than this is not in sync, in ticks. One slow sync must not suffice.
-pub(super) const SILENT_TICKS_MAX: usize = 2 * ELECTION_TICKS;
+
+/// Whether a member has not answered for so long that it is not in sync. One slow sync must not suffice.
+pub(super) fn has_long_been_silent(peer: &Peer) -> bool {
+    peer.silent_ticks > 2 * peer.election_ticks
+}
 
 /// The leader's commit index at some tick.
 #[derive(Clone, Copy, Debug)]
@@ -37,8 +40,7 @@ impl Follower {
         if let Some(reached) = [now, self.next].iter().find(|checkpoint| peer.matched >= checkpoint.commit) {
             (self.reached_tick, self.next) = (Some(reached.tick), now);
         }
-        peer.silent_ticks <= SILENT_TICKS_MAX
-            && self.reached_tick.is_some_and(|tick| now.tick - tick <= LAG_TICKS_MAX)
+        !has_long_been_silent(peer) && self.reached_tick.is_some_and(|tick| now.tick - tick <= LAG_TICKS_MAX)
     }
 }
 

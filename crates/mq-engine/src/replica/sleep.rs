@@ -11,7 +11,7 @@
 //!
 //! The members need not agree on sleep. A follower that stays awake asks for pre-votes, and the leader wakes up.
 
-use super::lag::SILENT_TICKS_MAX;
+use super::lag::has_long_been_silent;
 use super::{Lifecycle, Replica};
 use crate::alarms::Alarm;
 use crate::controller::ReportedHealth;
@@ -135,7 +135,7 @@ impl Replica {
     fn are_followers_settled(&self, leader: &Member, pulses: &Pulses) -> bool {
         let is_settled = |peer: &Peer| {
             let Some(live) = pulses.of(peer.replica.broker()) else {
-                return peer.silent_ticks > SILENT_TICKS_MAX; // the view shows by now that it is not in sync
+                return has_long_been_silent(peer); // the view shows by now that it is not in sync
             };
             let has_all = peer.matched == self.applied && peer.committed == self.applied;
             let takes_over =

@@ -71,6 +71,7 @@ mod tests {
             matched: Index(matched),
             committed: Index(0),
             silent_ticks: 0,
+            election_ticks: mq_raft::ELECTION_TICKS,
             priority: mq_raft::Priority::Normal,
         }
     }

@@ -35,6 +35,10 @@ struct Cluster {
 
 impl Cluster {
     fn start() -> Cluster {
+        Cluster::with_election_timeout(mq_engine::ELECTION_TIMEOUT_MS)
+    }
+
+    fn with_election_timeout(election_timeout_ms: u64) -> Cluster {
         let replica = |broker| ReplicaInfo {
             replica: ReplicaId::new(BrokerId(broker), 2),
             accepted_directory: None,
@@ -72,6 +76,7 @@ impl Cluster {
         let broker = |broker| {
             let mut options = options(broker, 2);
             options.new_cluster_id = None;
+            options.election_timeout_ms = election_timeout_ms;
             let mut broker = Broker::start(options, vec![Disk::default(); 2]);
             broker.leads_controller = false;
             broker

@@ -116,6 +116,7 @@ pub(crate) fn options(broker: u32, shards: u16) -> Options {
         groups: mq_engine::groups::Options::default(),
         partition_inflight_bytes_max: 4_096,
         delivery_bound_ahead_count: 4_096,
+        election_timeout_ms: mq_engine::ELECTION_TIMEOUT_MS,
         catch_up: mq_engine::CatchUpLimits { cached_bytes_max: 8_192, window_bytes_max: 4_096 },
     }
 }

@@ -11,8 +11,6 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, ReadHal
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio_util::either::Either;
 
-/// How long a peer may take for a handshake or be silent on a control connection.
-pub(super) const SILENCE_MAX: Duration = Duration::from_secs(2);
 /// The kernel ends a connection whose data is not acknowledged for this long. Pings do not notice when only a bulk or a
 /// forward connection is cut, as by a firewall that has forgotten it.
 const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(20);
@@ -28,8 +26,8 @@ pub(crate) enum PeerError {
     Io(#[from] io::Error),
     #[error("the connection was closed")]
     Closed,
-    #[error("no answer for {} s", SILENCE_MAX.as_secs())]
-    Silent,
+    #[error("no answer for {} s", .0.as_secs())]
+    Silent(Duration),
     #[error("it answers small packets and no large ones, as with a wrong MTU")]
     LargePacketsLost,
     #[error("what arrived is damaged or not from a broker: {0}")]
@@ -170,8 +168,11 @@ fn read_error(error: io::Error) -> PeerError {
 }
 
 /// Fails if `work` takes longer than a peer may be silent.
-pub(super) async fn in_time<T>(work: impl Future<Output = Result<T, PeerError>>) -> Result<T, PeerError> {
-    tokio::time::timeout(SILENCE_MAX, work).await.unwrap_or(Err(PeerError::Silent))
+pub(super) async fn in_time<T>(
+    silence_max: Duration,
+    work: impl Future<Output = Result<T, PeerError>>,
+) -> Result<T, PeerError> {
+    tokio::time::timeout(silence_max, work).await.unwrap_or(Err(PeerError::Silent(silence_max)))
 }
 
 /// Whether a client or a server of HTTP would begin like this. Ports are easily mixed up.

@@ -81,7 +81,7 @@ impl Peers {
             let probes = endpoints.iter().map(|at| async move { (at.clone(), self.probe(at).await) });
             let answers: Answers<PeerError> = join_all(probes).await.into_iter().collect();
             // A peer that is slow to answer may be the one that shows that the cluster works.
-            let is_any_silent = answers.values().any(|answer| matches!(answer, Err(PeerError::Silent)));
+            let is_any_silent = answers.values().any(|answer| matches!(answer, Err(PeerError::Silent(_))));
             if is_any_silent && !is_last && self.given_up.get().is_some() {
                 continue;
             }

@@ -23,7 +23,7 @@ impl Peers {
             purpose: purpose.into(),
             to: to.map_or(0, |to| to.0),
         };
-        let (answer, connection, certified): (wire::Answer, _, _) = in_time(async {
+        let (answer, connection, certified): (wire::Answer, _, _) = in_time(self.silence_max, async {
             let (mut connection, certified) = self.connect(endpoint).await?;
             connection.writer.write(&Frame::new(greeting).encode()).await?;
             Ok((connection.reader.read(HANDSHAKE_BYTES_MAX).await?.head, connection, certified))
@@ -78,7 +78,7 @@ impl Peers {
         refusal: Option<&Refusal>,
     ) -> Result<(), PeerError> {
         let answer = wire::Answer { hello: Some(self.introduction()), refusal: refusal.map(Refusal::encode) };
-        in_time(connection.writer.write(&Frame::new(answer).encode())).await
+        in_time(self.silence_max, connection.writer.write(&Frame::new(answer).encode())).await
     }
 
     /// Decides whether this broker talks to `peer`.
@@ -102,7 +102,7 @@ impl Peers {
 
     /// The next ping for the broker of `link`.
     pub(super) fn ping(&self, link: &Link) -> wire::Ping {
-        let dial_problem = link.lasting_problem().unwrap_or_default();
+        let dial_problem = link.lasting_problem(self.silence_max).unwrap_or_default();
         wire::Ping {
             age: self.identity.age(),
             wall_ms: wall_ms(),

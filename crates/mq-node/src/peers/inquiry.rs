@@ -7,7 +7,11 @@ use mq_peer::{Frame, HANDSHAKE_BYTES_MAX, Heard, Hello, Inquiry, Objection};
 use mq_tls::{Stream, Tls};
 use mq_types::{BrokerId, Levels};
 use std::io;
+use std::time::Duration;
 use tokio::net::TcpStream;
+
+/// How long an endpoint has to accept the connection, and then again to say who it is.
+const ANSWER_WAIT: Duration = Duration::from_secs(2);
 
 /// Calls all endpoints of the inquiry at once, in the name of the stopped broker `own`.
 pub(crate) async fn inquire(inquiry: &Inquiry, own: BrokerId, tls: Option<&Tls>) -> Vec<Objection> {
@@ -18,10 +22,10 @@ pub(crate) async fn inquire(inquiry: &Inquiry, own: BrokerId, tls: Option<&Tls>)
 }
 
 async fn call(endpoint: &str, own: BrokerId, tls: Option<&Tls>) -> Heard {
-    let Ok(socket) = in_time(async { Ok(TcpStream::connect(endpoint).await?) }).await else {
+    let Ok(socket) = in_time(ANSWER_WAIT, async { Ok(TcpStream::connect(endpoint).await?) }).await else {
         return Heard::Nobody;
     };
-    match in_time(greet(socket, own, tls)).await {
+    match in_time(ANSWER_WAIT, greet(socket, own, tls)).await {
         Ok(hello) => Heard::Broker(Box::new(hello)),
         Err(PeerError::Http | PeerError::Decode(_)) => Heard::Nobody,
         Err(error) => Heard::Unclear(error.to_string()),

@@ -2,7 +2,7 @@
 //! are opened anew.
 
 use super::Peers;
-use super::connection::{Connection, FrameReader, PeerError, SILENCE_MAX, in_time};
+use super::connection::{Connection, FrameReader, PeerError, in_time};
 use super::listener::Inbound;
 use super::sender::Sender;
 use crate::clock::wall_ms;
@@ -117,9 +117,9 @@ impl Link {
     }
 
     /// Why this broker cannot connect, although the peer has been connected to it for a while.
-    pub(super) fn lasting_problem(&self) -> Option<String> {
+    pub(super) fn lasting_problem(&self, silence_max: Duration) -> Option<String> {
         let opened_at: Instant = self.inbound.lock().as_ref()?.opened_at;
-        self.status.lock().problem.clone().filter(|_| opened_at.elapsed() > SILENCE_MAX + REDIAL_MAX)
+        self.status.lock().problem.clone().filter(|_| opened_at.elapsed() > silence_max + REDIAL_MAX)
     }
 
     /// Keeps the peer connected until it is forgotten.
@@ -133,7 +133,7 @@ impl Link {
             if self.set_problem(Some(error.to_string())) {
                 tracing::warn!("lost the connection to broker {broker} at {endpoint}: {error}");
                 pause = REDIAL_MIN;
-                has_fallen_silent = matches!(error, PeerError::Silent);
+                has_fallen_silent = matches!(error, PeerError::Silent(_));
             } else {
                 peers.complain(&format!("cannot reach broker {broker} at {endpoint}: {error}"));
             }
@@ -209,11 +209,11 @@ impl Link {
         control: &mut Connection,
     ) -> Result<(), PeerError> {
         let packet = Packet { messages: Vec::new(), ping: Some(padded(peers.ping(self))) };
-        in_time(control.writer.write(&packet.into_frame().encode())).await?;
+        in_time(peers.silence_max, control.writer.write(&packet.into_frame().encode())).await?;
         let sent_at = Instant::now();
         match self.receive_ping(peers, peer, &mut control.reader).await {
             // The peer, which has heard nothing either, may give up a moment before this broker does.
-            Err(PeerError::Silent | PeerError::Closed) if sent_at.elapsed() > SILENCE_MAX / 2 => {
+            Err(PeerError::Silent(_) | PeerError::Closed) if sent_at.elapsed() > peers.silence_max / 2 => {
                 Err(PeerError::LargePacketsLost)
             }
             outcome => outcome,
@@ -250,7 +250,7 @@ impl Link {
         peer: &Hello,
         reader: &mut FrameReader,
     ) -> Result<(), PeerError> {
-        let ping: wire::Ping = in_time(reader.read(HANDSHAKE_BYTES_MAX)).await?.head;
+        let ping: wire::Ping = in_time(peers.silence_max, reader.read(HANDSHAKE_BYTES_MAX)).await?.head;
         peers.heard(peer, &ping)?;
         self.status.lock().clock_behind_ms = Some(wall_ms().saturating_sub(ping.wall_ms));
         *self.contact.lock() =

@@ -81,9 +81,10 @@ pub(super) async fn run(peers: Arc<Peers>, listener: TcpListener) {
 }
 
 async fn serve(peers: &Arc<Peers>, stream: TcpStream, handshake: CancellationToken) -> Result<(), PeerError> {
-    let greeted = handshake.run_until_cancelled(in_time(read_greeting(peers, stream))).await;
+    let greeted =
+        handshake.run_until_cancelled(in_time(peers.silence_max, read_greeting(peers, stream))).await;
     handshake.cancel();
-    let (mut connection, peer, purpose) = greeted.ok_or(PeerError::Silent)??;
+    let (mut connection, peer, purpose) = greeted.ok_or(PeerError::Silent(peers.silence_max))??;
     if purpose == Purpose::Inquiry {
         return peers.answer(&mut connection, None).await;
     }
@@ -171,13 +172,13 @@ async fn receive(
 ) -> Result<Infallible, PeerError> {
     loop {
         let frame = match lane {
-            Lane::Control => in_time(reader.read(FRAME_BYTES_MAX)).await?,
+            Lane::Control => in_time(peers.silence_max, reader.read(FRAME_BYTES_MAX)).await?,
             Lane::Bulk => reader.read(FRAME_BYTES_MAX).await?,
         };
         let packet = Packet::from_frame(frame, (peer.broker, peer.directory), peers.id)?;
         if let Some(ping) = &packet.ping {
             peers.heard(peer, ping)?;
-            in_time(writer.write(&Frame::new(peers.ping(link)).encode())).await?;
+            in_time(peers.silence_max, writer.write(&Frame::new(peers.ping(link)).encode())).await?;
         }
         deliver(peers, lane, packet.messages).await;
     }

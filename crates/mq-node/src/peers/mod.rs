@@ -35,7 +35,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tasks::Tasks;
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, SetOnce};
@@ -52,6 +52,8 @@ pub struct Peers {
     links: Mutex<BTreeMap<BrokerId, Arc<Link>>>,
     inboxes: Inboxes,
     images: Arc<Images>,
+    /// How long a peer may take for a handshake or be silent on a control connection.
+    silence_max: Duration,
     /// For each lane, a permit for each byte of [`RECEIVED_BYTES_MAX`].
     received_bytes: [Arc<Semaphore>; 2],
     /// Set when the engines run. Until then only probes are answered.
@@ -76,6 +78,7 @@ impl Peers {
     /// No connection is made or accepted yet. All of them end when `ended` is cancelled.
     pub(crate) fn new(
         identity: Identity,
+        election_timeout_ms: u64,
         security: Arc<Security>,
         inboxes: Inboxes,
         images: Arc<Images>,
@@ -88,6 +91,7 @@ impl Peers {
             links: Mutex::default(),
             inboxes,
             images,
+            silence_max: Duration::from_millis(mq_peer::silence_ms_max(election_timeout_ms)),
             received_bytes: std::array::from_fn(|_| Arc::new(Semaphore::new(RECEIVED_BYTES_MAX))),
             broker: SetOnce::new(),
             expelled: SetOnce::new(),

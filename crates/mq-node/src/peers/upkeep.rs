@@ -58,7 +58,7 @@ pub(super) async fn call_seed(peers: Arc<Peers>, seed: String) {
         is_member = answer.as_ref().is_ok_and(mq_peer::Hello::has_cluster);
         pause = match answer {
             Ok(_) if is_member => INTERVAL,
-            Ok(_) | Err(PeerError::Io(_) | PeerError::Silent) => Founding::CALL_INTERVAL,
+            Ok(_) | Err(PeerError::Io(_) | PeerError::Silent(_)) => Founding::CALL_INTERVAL,
             Err(error @ (PeerError::Refused(_) | PeerError::Http)) => {
                 peers.complain(&format!("refused by the seed {seed}: {error}"));
                 INTERVAL

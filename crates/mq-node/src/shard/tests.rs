@@ -49,6 +49,7 @@ fn engine() -> Engine {
         groups: mq_engine::groups::Options::default(),
         partition_inflight_bytes_max: 1 << 20,
         delivery_bound_ahead_count: 4_096,
+        election_timeout_ms: mq_engine::ELECTION_TIMEOUT_MS,
         catch_up: mq_engine::CatchUpLimits::default(),
     };
     Engine::new(options, Vec::new()).expect("there is no state to refuse")
@@ -90,7 +91,14 @@ fn shard() -> (TempDir, Shard) {
     let mut shard = Shard {
         shard: ShardId(0),
         engine: engine(),
-        peers: Peers::new(Default::default(), Arc::clone(&security), inboxes, images, &Default::default()),
+        peers: Peers::new(
+            Default::default(),
+            mq_engine::ELECTION_TIMEOUT_MS,
+            Arc::clone(&security),
+            inboxes,
+            images,
+            &Default::default(),
+        ),
         security,
         compaction_orders: std::sync::mpsc::sync_channel(1).0,
         healing_jobs: crate::healing::job_queue().0,

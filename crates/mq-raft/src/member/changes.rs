@@ -114,6 +114,7 @@ impl Member {
             matched: Index(progress.matched),
             committed: Index(progress.committed_index),
             silent_ticks: self.peer_activity.silent_ticks(replica),
+            election_ticks: self.options.election_ticks,
             priority: self.peer_activity.priority(replica),
         })
     }
@@ -166,7 +167,8 @@ impl Member {
         let own = self.options.replica.0;
         let peers = self.node.raft.prs().iter().filter(|(id, _)| **id != own);
         let peers = peers.map(|(&id, peer)| (ReplicaId(id), peer.state == ProgressState::Snapshot));
-        for peer in self.peer_activity.tick(peers, self.node.store().image_bytes()) {
+        let image_bytes = self.node.store().image_bytes();
+        for peer in self.peer_activity.tick(peers, image_bytes, self.options.election_ticks) {
             if mq_types::planted!("lost_install_snapshot_never_reported") {
                 continue;
             }

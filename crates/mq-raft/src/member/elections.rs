@@ -5,7 +5,7 @@
 //! an answer. Pre-votes raise no term, so a member that is mistaken deposes nobody.
 
 use super::Member;
-use crate::options::{EARLY_CAMPAIGN_TICKS_MAX, HEARTBEAT_TICKS, TICKS_BETWEEN_CANDIDATES};
+use crate::options::{HEARTBEAT_TICKS, TICKS_BETWEEN_CANDIDATES};
 use mq_types::message::MessageKind;
 use mq_types::{Message, ReplicaId, Term};
 use raft::{INVALID_ID, StateRole};
@@ -62,7 +62,7 @@ impl Member {
         self.node.ping();
     }
 
-    /// Campaigns until a leader is known, for a short time. `rank`: how many other members should try first.
+    /// Campaigns until a leader is known, for one election timeout. `rank`: how many other members should try first.
     pub fn campaign_early(&mut self, rank: usize) {
         self.begin_early_campaign(rank, None, None);
     }
@@ -91,7 +91,7 @@ impl Member {
 
     fn continue_early_campaign(&mut self) {
         let has_leader = self.leader().is_some();
-        self.early_campaign.take_if(|early| has_leader || early.ticks >= EARLY_CAMPAIGN_TICKS_MAX);
+        self.early_campaign.take_if(|early| has_leader || early.ticks >= self.options.election_ticks);
         if self
             .early_campaign
             .is_some_and(|early| early.ticks >= early.delay_ticks && !self.is_vote_open(early))

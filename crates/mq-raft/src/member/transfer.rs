@@ -2,7 +2,6 @@
 //! campaign (TimeoutNow).
 
 use super::{Member, Priority};
-use crate::options::TRANSFER_TICKS_MAX;
 use bytes::Bytes;
 use mq_types::message::MessageKind;
 use mq_types::{Message, ReplicaId, Term};
@@ -35,7 +34,8 @@ impl Member {
 
     fn begin_transfer(&mut self, to: ReplicaId, pins: bool) {
         if self.is_leader() && self.can_lead(to) && !self.is_transferring() {
-            (self.transfer.ticks_left, self.transfer.pins) = (TRANSFER_TICKS_MAX, pins);
+            self.transfer.ticks_left = self.options.transfer_ticks_max();
+            self.transfer.pins = pins;
             self.node.transfer_leader(to.0);
             self.pin_election_timeout();
         }

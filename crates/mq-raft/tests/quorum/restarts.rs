@@ -195,6 +195,7 @@ fn entries_after_a_snapshot_are_delivered_again() {
         replica: id(1),
         kind: mq_raft::Kind::Commands,
         seed: 1,
+        election_ticks: ELECTION_TICKS,
         limits: mq_raft::Limits::PARTITION,
         check_payload: crate::world::check_payload,
     };

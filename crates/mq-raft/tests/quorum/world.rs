@@ -164,7 +164,8 @@ impl World {
         let state = self.replica(replica);
         state.runs += 1;
         let seed = replica.0 << 32 | state.runs;
-        let options = Options { quorum: QUORUM, replica, kind, seed, limits, check_payload };
+        let election_ticks = mq_raft::ELECTION_TICKS;
+        let options = Options { quorum: QUORUM, replica, kind, seed, election_ticks, limits, check_payload };
         let member = Member::recover(options, &state.disk.recover(replica, kind));
         state.leadership = Leadership { role: Role::Follower, leader: None, term: member.term() };
         state.member = Some(member);

@@ -88,7 +88,7 @@ pub(super) const fn seconds(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
-pub(super) fn millis(ms: u64) -> Duration {
+pub(super) const fn millis(ms: u64) -> Duration {
     Duration::from_millis(ms)
 }
 

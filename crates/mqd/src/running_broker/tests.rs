@@ -21,6 +21,7 @@ const PASSED_ON: &[(&str, &str)] = &[
     ("peer.advertise", "mq.example.org:9651"),
     ("peer.seeds", "a:1,b:1"),
     ("peer.catch_up_bytes_per_second", "1MiB"),
+    ("peer.election_timeout", "5s"),
     ("http.allowed_origins", "https://app.example.org"),
     ("http.hosts", "mq.example.org"),
     ("limits.request_bytes_max", "1MiB"),
@@ -121,6 +122,7 @@ async fn handed_over(config: &Config) -> String {
         peer_endpoint,
         seeds,
         catch_up_bytes_per_second,
+        election_timeout_ms,
         rack,
         version,
         controller,
@@ -152,7 +154,7 @@ async fn handed_over(config: &Config) -> String {
     let names =
         (data_dir, broker_id, shards, grpc_endpoint, kafka_endpoints, peer_endpoint, seeds, rack, version);
     let sizes = (catch_up_bytes_per_second, segment_size_bytes_max, preallocate_step_bytes, cached_bytes_max);
-    let times = (retention_interval_ms, clock_pause_ms);
+    let times = (retention_interval_ms, clock_pause_ms, election_timeout_ms);
     let access = (auth, admin_password_file);
     let mut without_ports = config.clone();
     without_ports.kafka.listen.clear();

@@ -38,6 +38,7 @@ fn peer(replica: ReplicaId, matched: u64) -> Peer {
         matched: Index(matched),
         committed: Index(matched),
         silent_ticks: 0,
+        election_ticks: ELECTION_TICKS,
         priority: mq_raft::Priority::Normal,
     }
 }

@@ -193,3 +193,20 @@ fn a_deposed_leader_does_not_acknowledge_records_for_being_synced() {
     let reply = &cluster.brokers[0].replies[&id];
     assert!(matches!(reply, Err(Error::NotLeader { leader: BrokerId(2), .. })), "{reply:?}");
 }
+
+#[test]
+fn a_longer_election_timeout_outlasts_a_silence_that_deposes_a_leader_by_default() {
+    for (election_timeout_ms, is_deposed) in [(mq_engine::ELECTION_TIMEOUT_MS, true), (6_000, false)] {
+        let mut cluster = Cluster::with_election_timeout(election_timeout_ms);
+        cluster.settle();
+        let term_of_follower = |cluster: &Cluster| cluster.brokers[1].views[&QUORUM].term;
+        let first_term = term_of_follower(&cluster);
+
+        cluster.isolated = [0].into();
+        cluster.pass(5_000);
+        assert_eq!(term_of_follower(&cluster) > first_term, is_deposed, "{election_timeout_ms} ms");
+
+        cluster.pass(20_000);
+        assert!(term_of_follower(&cluster) > first_term);
+    }
+}

@@ -1,6 +1,7 @@
 //! The keys under `[peer]`: the connections between brokers.
 
-use crate::config::declare::{BROKER, GIB, MIB, loopback, section};
+use crate::config::declare::{BROKER, GIB, MIB, loopback, millis, seconds, section};
+use mq_broker::ELECTION_TIMEOUT_MS;
 
 section! {
     [peer]
@@ -15,4 +16,8 @@ section! {
     /// How fast this broker sends old records to replicas that are new or behind, on top of what
     /// producers write meanwhile. There is no limit while nobody produces.
     catch_up_bytes_per_second: Size(MIB..=64 * GIB) = BROKER.catch_up_bytes_per_second;
+    /// How long a leader must be silent before it is replaced; each follower adds up to as much again.
+    /// Handshakes and pings between brokers may take a third longer. Raise it on all brokers if their
+    /// round trip exceeds a fifth of it, as between distant regions. Clients then wait longer at a fault.
+    election_timeout: Duration(millis(ELECTION_TIMEOUT_MS)..=seconds(10)) = millis(BROKER.election_timeout_ms);
 }
