@@ -10,6 +10,7 @@ use mq_node::REPORT_WAIT;
 use mq_node::forward::{Call, Leader};
 use mq_types::{BrokerId, Term};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 use tokio::time::timeout;
 
 /// What the brokers have answered.
@@ -47,13 +48,12 @@ impl Surveyor {
         own_reply: impl Future<Output = Result<C::Reply, Error>>,
     ) -> Answers<(BrokerId, C::Reply)> {
         let own_id = self.node.meta.broker_id;
-        let own = OptionFuture::from(
-            requests
-                .remove(&own_id)
-                .map(|_| async { (own_id, in_time(own_reply.map_err(|error| error.to_string())).await) }),
-        );
+        let own = OptionFuture::from(requests.remove(&own_id).map(|_| async {
+            (own_id, in_time(REPORT_WAIT, own_reply.map_err(|error| error.to_string())).await)
+        }));
         let others = requests.into_iter().map(|(broker, request)| async move {
-            (broker, in_time(self.ask_other(session, feature, broker, request)).await)
+            let wait = REPORT_WAIT + self.node.forwarding.round_trip(broker);
+            (broker, in_time(wait, self.ask_other(session, feature, broker, request)).await)
         });
         let (own, others) = tokio::join!(own, join_all(others));
         let mut answers = Answers { items: Vec::new(), unanswered: BTreeMap::new() };
@@ -90,7 +90,7 @@ impl Surveyor {
     }
 }
 
-async fn in_time<T>(reply: impl Future<Output = Result<T, String>>) -> Result<T, String> {
-    let late = |_| Err(format!("it has not answered within {} ms", REPORT_WAIT.as_millis()));
-    timeout(REPORT_WAIT, reply).await.unwrap_or_else(late)
+async fn in_time<T>(wait: Duration, reply: impl Future<Output = Result<T, String>>) -> Result<T, String> {
+    let late = |_| Err(format!("it has not answered within {} ms", wait.as_millis()));
+    timeout(wait, reply).await.unwrap_or_else(late)
 }

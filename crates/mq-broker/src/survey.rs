@@ -137,7 +137,7 @@ impl Surveyor {
         loop {
             let is_led =
                 |quorum| reports.values().any(|it| it.views.get(quorum).is_some_and(|view| view.serving));
-            let wait = if request.quorums.iter().all(is_led) { LEADERS_WAIT } else { REPORT_WAIT };
+            let wait = if request.quorums.iter().all(is_led) { LEADERS_WAIT } else { Duration::MAX };
             let Ok(Some((broker, report))) = tokio::time::timeout(wait, replies.next()).await else { break };
             reports.insert(broker, report);
         }

@@ -21,13 +21,15 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 /// The way to one connection.
 pub(super) struct Line {
     windows: Windows,
     calls: mpsc::Sender<(Frame<wire::Call>, Waiter)>,
+    /// How long the answer to the last ping has taken.
+    round_trip: Mutex<Duration>,
 }
 
 /// Who waits for the outcome of a call. Dropping it says that the outcome is unknown.
@@ -60,6 +62,18 @@ impl Forwarding {
     /// Whether this broker can be called now.
     pub fn is_connected(&self, broker: BrokerId) -> bool {
         self.line(broker).is_some()
+    }
+
+    /// How long a message to this broker and its answer are on their way. A short wait for an answer must add that, or
+    /// no answer of a distant broker would ever count.
+    pub fn round_trip(&self, broker: BrokerId) -> Duration {
+        self.line(broker).map_or(Duration::ZERO, |line| *line.round_trip.lock())
+    }
+
+    pub(crate) fn set_round_trip(&self, broker: BrokerId, round_trip: Duration) {
+        if let Some(line) = self.line(broker) {
+            *line.round_trip.lock() = round_trip;
+        }
     }
 
     /// The other brokers that can be called now.
@@ -107,7 +121,7 @@ impl Forwarding {
     }
 
     /// Sends a request that needs no leader to those of `brokers` that are connected. Yields the replies that come
-    /// within `wait`, and leaves out errors.
+    /// within `wait` and their round trip, and leaves out errors.
     pub fn ask<C: Call>(
         &self,
         brokers: Vec<BrokerId>,
@@ -116,11 +130,13 @@ impl Forwarding {
         wait: Duration,
     ) -> impl Stream<Item = (BrokerId, C::Reply)> + Send {
         let ask_one = |broker| async move {
-            let sent = self.send(Leader { broker, term: Term(0) }, session, request.clone()).await;
-            Some((broker, sent.ok()?.await.ok()?))
+            let to = Leader { broker, term: Term(0) };
+            let answered = async { self.send(to, session, request.clone()).await?.await };
+            let outcome = timeout(wait + self.round_trip(broker), answered).await.ok()?;
+            Some((broker, outcome.ok()?))
         };
         let replies: FuturesUnordered<_> = brokers.into_iter().map(ask_one).collect();
-        replies.filter_map(std::future::ready).take_until(sleep(wait))
+        replies.filter_map(std::future::ready)
     }
 }
 
@@ -138,7 +154,7 @@ async fn run(
     let unfinished = forwarding.unfinished.subscribe();
     let (calls, queue) = mpsc::channel(CALLS_MAX_COUNT);
     let (unsent, sent) = (Unsent(queue), Sent::default());
-    let line = Arc::new(Line { windows: Windows::new(), calls });
+    let line = Arc::new(Line { windows: Windows::new(), calls, round_trip: Mutex::default() });
     forwarding.lines.lock().insert(peer, Arc::clone(&line));
     let sending = async {
         send_calls(&mut writer, unsent, &sent, &either_stops).await?;

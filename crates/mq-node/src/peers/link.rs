@@ -11,6 +11,7 @@ use mq_peer::wire::{self, Purpose};
 use mq_peer::{Contact, HANDSHAKE_BYTES_MAX, Hello, Lane, Packet};
 use mq_types::{BrokerId, DirectoryId};
 use parking_lot::Mutex;
+use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::io::ErrorKind;
 use std::pin::pin;
@@ -186,8 +187,10 @@ impl Link {
         tracing::info!("connected to broker {} at {endpoint}", self.broker);
         let mut calls = pin!(forward::call(peers.broker.wait().await.clone(), self.broker, forward));
         let mut ping_count = 0_u64;
+        let pinged_at = Mutex::new(VecDeque::new());
         let next_ping = || {
             ping_count += 1;
+            pinged_at.lock().push_back(Instant::now());
             let ping = peers.ping(self);
             Some(if ping_count.is_multiple_of(PINGS_PER_LARGE_PING) { padded(ping) } else { ping })
         };
@@ -195,7 +198,7 @@ impl Link {
             error = &mut calls => return Err(error),
             failed = self.sender.run(Lane::Control, &mut control.writer, next_ping) => failed,
             failed = self.sender.run(Lane::Bulk, &mut bulk.writer, || None) => failed,
-            failed = self.receive_pings(peers, &peer, &mut control.reader) => failed,
+            failed = self.receive_pings(peers, &peer, &mut control.reader, &pinged_at) => failed,
             error = bulk.reader.closed() => Err(error),
         };
         let _ = timeout(LAST_RESULTS_WAIT, calls).await;
@@ -233,14 +236,20 @@ impl Link {
         }
     }
 
+    /// The peer answers each ping, in order. `pinged_at` has the times of those without an answer yet.
     async fn receive_pings(
         &self,
         peers: &Peers,
         peer: &Hello,
         reader: &mut FrameReader,
+        pinged_at: &Mutex<VecDeque<Instant>>,
     ) -> Result<Infallible, PeerError> {
+        let forwarding = &peers.broker.wait().await.forwarding;
         loop {
             self.receive_ping(peers, peer, reader).await?;
+            if let Some(sent_at) = pinged_at.lock().pop_front() {
+                forwarding.set_round_trip(self.broker, sent_at.elapsed());
+            }
         }
     }
 

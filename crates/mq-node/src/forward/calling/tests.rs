@@ -89,3 +89,20 @@ async fn a_peer_that_hangs_is_left_out_and_a_full_window_holds_up_no_other_kind_
     drop(forwarding.send(PEER, &session, CHANGE).await.unwrap());
     assert!(matches!(next_call(&mut peer).await.request, Some(wire::call::Request::ChangeMetadata(_))));
 }
+
+#[tokio::test]
+async fn the_wait_for_an_answer_begins_after_the_round_trip() {
+    let (forwarding, mut peer, _task) = connect(CancellationToken::new()).await;
+    forwarding.set_round_trip(PEER.broker, Duration::from_secs(60));
+    let answer_late = async {
+        let id = next_call(&mut peer).await.id;
+        tokio::time::sleep(Duration::from_millis(50)).await;
+        let mut attached = Default::default();
+        let reply = FindLeader::encode_reply(PEER, &mut attached);
+        peer.writer.write(&encode_response(id, Ok((reply, attached))).encode()).await.unwrap();
+    };
+
+    let session = session();
+    let asked = forwarding.ask(vec![PEER.broker], &session, &READ, Duration::from_millis(1));
+    assert_eq!(tokio::join!(asked.collect::<Vec<_>>(), answer_late).0, [(PEER.broker, PEER)]);
+}
