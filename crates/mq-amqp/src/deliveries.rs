@@ -4,6 +4,7 @@ use crate::acks::Acks;
 use crate::client::Client;
 use crate::memory::DELIVERY_BYTES;
 use crate::outbox::Permits;
+use crate::running_clock::RunningClock;
 use mq_amqp_wire::{Method, Table, Value, write_content, write_method};
 use mq_broker::amqp::QueueType;
 use mq_broker::queues::{Ack, Delivery, Token, Verdict};
@@ -47,6 +48,7 @@ pub(crate) struct Pull {
     pub(crate) holder: Arc<LockHolder>,
     pub(crate) from: QueuePartition,
     lock_ms: u32,
+    /// By the channel's [`RunningClock`].
     expires_at: Instant,
 }
 
@@ -94,6 +96,7 @@ struct Entries {
     uncommitted: Option<Vec<TxAck>>,
     /// No lock expires before this.
     check_at: Option<Instant>,
+    clock: RunningClock,
     /// For the deliveries in `held` and `uncommitted`.
     memory: Option<StatePermit>,
 }
@@ -163,7 +166,8 @@ impl UnackedDeliveries {
     ) {
         let no_ack = unacknowledged.is_none();
         let Locked { ref from, lock_ms, .. } = *locked;
-        let expires_at = Instant::now() + Duration::from_millis(lock_ms.into());
+        let now = self.entries.lock().clock.read(Instant::now());
+        let expires_at = now + Duration::from_millis(lock_ms.into());
         let pull = Arc::new(Pull { holder: Arc::clone(holder), from: from.clone(), lock_ms, expires_at });
         let outgoing = records.iter().map(|(delivery, record)| {
             let mut message = Message::of_record(record, &holder.queue.name, holder.queue.stamp);
@@ -284,7 +288,8 @@ impl UnackedDeliveries {
 
     /// Fails if a lock has expired. Its record goes to other consumers, and closing the channel is how AMQP says so.
     pub(crate) fn check_in_time(&self) -> Result<(), Refusal> {
-        let (mut entries, now) = (self.entries.lock(), Instant::now());
+        let mut entries = self.entries.lock();
+        let now = entries.clock.read(Instant::now());
         if entries.check_at.is_none_or(|at| at > now) {
             return Ok(());
         }

@@ -35,6 +35,7 @@ mod prefetch;
 mod publishing;
 mod refusal;
 mod replies;
+mod running_clock;
 mod server;
 mod stream;
 mod transaction;

@@ -41,6 +41,8 @@ use std::sync::Arc;
 /// How far the leader's clock advances from one turn to the next at most, in ms. During a longer gap the broker was
 /// paused or stalled and could not have heard from any member.
 const CLOCK_STEP_MS_MAX: u64 = 200;
+/// After a longer gap between two turns, in ms, clients may have failed to reach this leader.
+const PAUSE_MS_MIN: u64 = 1_000;
 /// An entry ends with the decision that takes it beyond this size. A decision is never split.
 const ENTRY_BYTES: usize = 256 << 10;
 /// The memory that an answer is charged with, besides its encoded size.
@@ -79,6 +81,8 @@ pub(super) struct Leader {
     monotonic_ms: u64,
     /// For how long this leader has been able to hear from members. It never runs faster than their leases do.
     clock_ms: u64,
+    /// When the term began or the last pause ended, on the monotonic clock.
+    reachable_since_ms: u64,
     sessions: Sessions,
     schedule: Schedule,
     barriers: Barriers,
@@ -109,6 +113,7 @@ impl Leader {
             image: Arc::clone(&turn.image),
             wall_ms: turn.now.wall_ms,
             monotonic_ms: turn.now.monotonic_ms,
+            reachable_since_ms: turn.now.monotonic_ms,
             clock_ms: if mq_types::planted!("new_coordinator_expires_all") { u32::MAX.into() } else { 0 },
             sessions: Sessions::of(committed),
             barriers: Barriers::of(committed),
@@ -121,6 +126,9 @@ impl Leader {
         let counts_pauses = mq_types::planted!("pause_counts_as_silence");
         self.clock_ms += if counts_pauses { passed_ms } else { passed_ms.min(CLOCK_STEP_MS_MAX) };
         self.monotonic_ms = turn.now.monotonic_ms;
+        if passed_ms >= PAUSE_MS_MIN {
+            self.reachable_since_ms = self.monotonic_ms;
+        }
         // With the time of a clock that was set back, retention would strike too early once the clock is set right.
         self.wall_ms = turn.expected_wall_ms.unwrap_or(turn.now.wall_ms);
         self.image = Arc::clone(&turn.image);

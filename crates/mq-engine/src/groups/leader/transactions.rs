@@ -24,6 +24,9 @@ pub(super) const IDS_MAX_COUNT: usize = 8_192;
 pub(super) const IDLE_MS_MIN: u64 = 10 * 60 * 1_000;
 /// For how long a decided transaction is left to the broker that its producer has called, in ms.
 const ENDING_MS_MAX: u64 = 1_000;
+/// How long a producer has to end its transaction after the coordinator was paused or had no leader, in ms; at most the
+/// transaction's timeout.
+const GRACE_MS_MAX: u64 = 5_000;
 /// A page ends at so many transactions, or with the one that takes it beyond this size.
 const PAGE_ITEMS_MAX: usize = 256;
 const PAGE_BYTES: usize = 1 << 20;
@@ -190,13 +193,20 @@ impl Leader {
         Ok(self.ended(id, info.producer))
     }
 
-    /// Timeouts go by the wall clock, so that changes of the leader do not prolong them. A clock that jumps, even
+    /// Timeouts go by the wall clock, so that they do not begin anew with each leader. A clock that jumps, even
     /// backwards, aborts transactions early, which loses nothing that was acknowledged.
+    fn has_run_out(&self, info: &TransactionInfo) -> bool {
+        let timeout_ms = u64::from(info.timeout_ms.unsigned_abs());
+        let open_ms = self.wall_ms.abs_diff(info.began_at_ms);
+        let reachable_ms = self.monotonic_ms - self.reachable_since_ms;
+        open_ms >= timeout_ms && reachable_ms >= timeout_ms.min(GRACE_MS_MAX)
+    }
+
     fn overdue(&mut self, after: &str) -> Endings {
         let is_due = |info: &TransactionInfo| match info.phase() {
             Idle => false,
             Open if mq_types::planted!("transactions_never_time_out") => false,
-            Open => self.wall_ms.abs_diff(info.began_at_ms) >= info.timeout_ms.unsigned_abs().into(),
+            Open => self.has_run_out(info),
             TransactionPhase::Ending => self.wall_ms.abs_diff(info.changed_at_ms) >= ENDING_MS_MAX,
         };
         let due =

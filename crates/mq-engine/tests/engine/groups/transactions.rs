@@ -2,7 +2,7 @@
 
 use super::offsets::delete;
 use super::*;
-use mq_engine::groups::{Action, Init, Marker, Producer, StageOffsets};
+use mq_engine::groups::{Action, Enlist, Init, Marker, Participants, Producer, StageOffsets};
 
 fn init(id: &str, producer_id: i64) -> Request {
     Action::Init(Init { producer_id, timeout_ms: 1_000, current: None }).on(id)
@@ -116,4 +116,26 @@ fn offsets_that_were_delayed_while_their_marker_was_forgotten_need_a_new_ticket(
     }
     assert_eq!(groups.ok(fetch(&[])), Reply::Offsets(Default::default()));
     assert_eq!(groups.ok(stage_as(0, 1, ticket, positions(&[(0, 1)]))), Reply::Done(()));
+}
+
+#[test]
+fn a_pause_of_the_coordinator_does_not_time_a_transaction_out() {
+    let mut groups = Groups::single();
+    let overdue_count = |groups: &mut Groups| match groups.ok(Action::Overdue(()).on("")) {
+        Reply::Endings(page) => page.endings.len(),
+        other => panic!("{other:?}"),
+    };
+    groups.ok(init("job", 1));
+    let participants = Participants { groups: vec!["g".to_owned()], ..Participants::default() };
+    let enlist = Enlist { producer: Producer { id: 1, epoch: 0 }, participants, verify_only: false };
+    groups.ok(Action::Enlist(enlist).on("job"));
+
+    let now = &mut groups.cluster.brokers[0].now;
+    now.monotonic_ms += 60_000;
+    now.wall_ms += 60_000;
+    groups.pass(500);
+    assert_eq!(overdue_count(&mut groups), 0);
+
+    groups.pass(1_000);
+    assert_eq!(overdue_count(&mut groups), 1);
 }
