@@ -3,8 +3,8 @@
 //! Front ends only translate their protocol into these calls, so a call means the same in every protocol. Every call
 //! works on every broker: what needs the leader is forwarded to it.
 //!
-//! This file has the calls on topics and records. `subjects` leads to the others: groups, queues, transactions, configs,
-//! access, diagnosis, stats and operations.
+//! This file has the calls on topics and writes, and `reading` the reads. `subjects` leads to the others: groups, queues,
+//! transactions, configs, access, diagnosis, stats and operations.
 //!
 //! Each call checks its permission in this module, before it does anything, so no front end can forget to. Every call
 //! that returns a `Result` can therefore also fail with UNAUTHENTICATED, SESSION_EXPIRED or FORBIDDEN.
@@ -26,6 +26,7 @@ mod publishing;
 mod pulls;
 mod queue_opening;
 mod queues;
+mod reading;
 mod stats;
 mod subjects;
 mod timestamps;
@@ -54,20 +55,16 @@ use crate::broker::{Broker, Parts};
 use crate::metadata::change_metadata;
 use crate::metrics::count_error;
 use crate::produce::{Produce, QueuedBatch, queue_batch};
-use crate::quotas::ReadCharge;
 use crate::shutdown::EndOnDrop;
-use mq_auth::{AuditedChange, Authority, Meter, Permission, Session};
+use mq_auth::{AuditedChange, Authority, Permission, Session};
 use mq_engine::PartitionView;
-use mq_engine::access::Operation::{self, Delete, Describe, Read, Write};
+use mq_engine::access::Operation::{self, Delete, Describe, Write};
 use mq_engine::access::ResourceType;
 use mq_engine::controller::{self, ActingUser, ConfigEntry, Image, Topic, TopicConfig};
 use mq_engine::fetch::Isolation;
 use mq_engine::queues::ConsumerId;
 use mq_node::forward::{Call, Caller};
-use mq_node::{
-    Bounds, Fetched, FetchedRecords, FoundOffset, Node, OffsetSpec, ResolvedPartition, TopicPartition,
-    WhenFull, routing,
-};
+use mq_node::{Node, OffsetSpec, ResolvedPartition, TopicPartition, WhenFull, routing};
 use mq_types::{BrokerId, Index, Offset, QuorumId, TopicId};
 use std::sync::Arc;
 use std::time::Duration;
@@ -132,6 +129,15 @@ impl BrokerSession {
     #[must_use]
     pub fn reading(&self, isolation: Isolation) -> BrokerSession {
         self.with_caller(|caller| caller.isolation = isolation)
+    }
+
+    /// A handle for a reader in this rack. If this broker is in it too, and has a follower replica that keeps up, the
+    /// reader waits for that replica instead of getting the newest records from the leader.
+    #[must_use]
+    pub fn reading_in_rack(&self, rack: &str) -> BrokerSession {
+        let image = self.node().images.current();
+        let is_own_rack = image.brokers.get(&self.broker_id()).is_some_and(|own| own.rack == rack);
+        self.with_caller(|caller| caller.prefers_follower = is_own_rack)
     }
 
     /// A handle whose batches may be appended although the partition lacks their producer's batch before. The cluster
@@ -259,125 +265,6 @@ impl BrokerSession {
     pub async fn new_producer_id(&self) -> Result<i64, Error> {
         self.count_if_error(self.authority().authorize_producer(self.session()))?;
         self.count_if_error(self.parts.producer_ids.new_producer_id(&self.caller).await)
-    }
-
-    /// Reads committed batches from offset `from` on. Does not wait for new ones: at the high watermark the result is
-    /// empty. The markers of transactions are among the batches. All of them count against the client's quota.
-    ///
-    /// # Errors
-    /// The offset is out of range, the partition has no leader, or the stored log is corrupt there.
-    pub async fn fetch(
-        &self,
-        partition: &ResolvedPartition,
-        from: i64,
-        bytes_max: usize,
-    ) -> Result<Fetched, Error> {
-        self.require_topic(Read, &partition.topic.name)?;
-        let fetched =
-            self.count_if_error(self.node().fetch(&self.caller, partition, from, bytes_max).await)?;
-        self.charge(Meter::BytesOut, ReadCharge::of(&fetched).size_bytes);
-        Ok(fetched)
-    }
-
-    /// The same as [`BrokerSession::fetch`], for readers of single records. Only the records that `take` takes count
-    /// against the quota. The others are kept for the reader's next call, as long as there is memory for them.
-    ///
-    /// # Errors
-    /// As for [`BrokerSession::fetch`], or the error of `take`.
-    pub async fn fetch_records<T>(
-        &self,
-        partition: &ResolvedPartition,
-        from: i64,
-        bytes_max: usize,
-        take: impl FnOnce(&mut FetchedRecords) -> Result<T, Error>,
-    ) -> Result<(T, ReadCharge), Error> {
-        self.require_topic(Read, &partition.topic.name)?;
-        let mut records =
-            self.count_if_error(self.node().fetch_records(&self.caller, partition, from, bytes_max).await)?;
-        let taken = take(&mut records)?;
-        let size_bytes = std::mem::take(&mut records.taken_bytes);
-        self.charge(Meter::BytesOut, size_bytes);
-        self.node().unsent_records.keep((partition.quorum, self.isolation()), records);
-        Ok((taken, ReadCharge { size_bytes }))
-    }
-
-    /// Where the partition begins and ends, as its leader says.
-    ///
-    /// # Errors
-    /// The topic was deleted, or the partition has no leader.
-    pub async fn bounds(&self, partition: &ResolvedPartition) -> Result<Bounds, Error> {
-        self.require_topic(Describe, &partition.topic.name)?;
-        self.count_if_error(self.node().router.bounds(&self.caller, partition).await)
-    }
-
-    /// The partition's bounds, if this broker knows them without asking: it leads, or readers wait here for the leader's
-    /// records. They may be a moment old, and then [`BrokerSession::readable_after`] is about to return. A
-    /// client that may not read gets none, so it fetches and is refused even if there is nothing to read.
-    pub fn known_bounds(&self, partition: &ResolvedPartition) -> Option<Bounds> {
-        let may_read = self.permissions().allows(Permission::topic(Read, &partition.topic.name));
-        self.node().known_bounds(&self.caller, partition).filter(|_| may_read)
-    }
-
-    /// Completes when a fetch from this offset would not wait for the store. The download goes on if the caller gives up.
-    pub async fn prefetch(&self, partition: &ResolvedPartition, from: Offset) {
-        if TopicConfig::is_tiered(&partition.topic.configs)
-            && self.permissions().allows(Permission::topic(Read, &partition.topic.name))
-        {
-            self.node().prefetch(partition, from).await;
-        }
-    }
-
-    /// The offset below which this broker's replica has evicted its records, or 0; and the end of a tiered partition's objects.
-    pub fn tier_ends(&self, partition: &ResolvedPartition) -> Result<(Offset, Option<Offset>), Error> {
-        if !TopicConfig::is_tiered(&partition.topic.configs) {
-            return Ok((Offset(0), None));
-        }
-        self.permissions().authorize(Permission::topic(Describe, &partition.topic.name))?;
-        let archive = self.node().views.view(partition.quorum).ok_or(mq_node::NO_LEADER)?.archive;
-        Ok((archive.evicted_below, archive.finals.last().map(|last| last.offsets().end)))
-    }
-
-    /// Follows the leader's bounds for the next seconds, so that [`BrokerSession::known_bounds`] has them.
-    pub fn watch_bounds(&self, partition: &ResolvedPartition) {
-        self.node().watch_bounds(&self.caller, partition);
-    }
-
-    /// Waits until the reader may read beyond `offset`, or the partition's leader, term or log start changes; at most
-    /// `wait`. Returns at once when the broker is stopping.
-    ///
-    /// # Errors
-    /// The topic or its leader has gone, or the client's permission to read. Pause before waiting again.
-    pub async fn readable_after(
-        &self,
-        partition: &ResolvedPartition,
-        offset: Offset,
-        wait: Duration,
-    ) -> Result<(), Error> {
-        // A failure is not counted: the read that follows meets it too.
-        let may_read = || self.permissions().authorize_topic(Read, &partition.topic.name);
-        tokio::select! {
-            biased;
-            error = self.authority().until_refused(may_read) => Err(error),
-            waited = self.node().readable_after(&self.caller, partition, offset, wait) => waited,
-        }
-    }
-
-    /// Finds an offset, with the term and the append time of the record there.
-    ///
-    /// # Errors
-    /// As for [`BrokerSession::fetch`].
-    pub async fn find_offset(
-        &self,
-        partition: &ResolvedPartition,
-        spec: OffsetSpec,
-    ) -> Result<FoundOffset, Error> {
-        self.require_topic(Describe, &partition.topic.name)?;
-        let mut found =
-            self.count_if_error(self.node().look_up_offset(&self.caller, partition, spec).await)?;
-        if spec == OffsetSpec::Latest {
-            found.offset = self.isolation().end(found.last_stable, found.high_watermark);
-        }
-        Ok(found)
     }
 
     /// Moves a partition's log start up to `before` and returns the new log start. With `validate_only` nothing is

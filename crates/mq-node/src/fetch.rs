@@ -138,14 +138,25 @@ impl LocalReads {
         wait: Duration,
         mut should_wake: impl FnMut(Bounds) -> bool,
     ) -> Result<(), Error> {
+        self.replicas.live_view(partition)?;
+        self.wait_for_view(partition, wait, |view| !view.serving || should_wake(Bounds::of(view))).await
+    }
+
+    /// Waits until `should_wake` accepts the view of this broker's replica, which need not lead; at most `wait`.
+    pub(crate) async fn wait_for_view(
+        &self,
+        partition: &ResolvedPartition,
+        wait: Duration,
+        mut should_wake: impl FnMut(&PartitionView) -> bool,
+    ) -> Result<(), Error> {
         // Subscribe before reading the present state, so that no change is missed in between.
         let mut images = self.replicas.images.watch();
-        self.replicas.live_view(partition)?;
+        routing::check_live(&self.replicas.images.current(), partition)?;
         let views = self.replicas.views.watch(partition.quorum);
         let mut views = views.ok_or_else(|| self.replicas.unavailable_error(partition))?;
         let waiting = async {
             loop {
-                let woken = views.wait_for(|view| !view.serving || should_wake(Bounds::of(view)));
+                let woken = views.wait_for(|view| should_wake(view));
                 let ended = tokio::select! {
                     seen = woken => return seen.is_ok(),
                     () = self.replicas.stopping.cancelled() => return true,

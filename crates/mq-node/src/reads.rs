@@ -1,11 +1,12 @@
 //! Decides where a client's read is served: by this broker as the leader, by its follower replica, or by the leader.
-//! What the leader cannot read from its disk is left to `copies`.
+//! What the leader cannot read from its disk is left to `copies`, and readers that prefer a follower to `near_reads`.
 //!
 //! A follower reads the records that it has from its own disk, but asks the leader for the bounds. Its own may be
 //! behind: a reader would stop before records that were acknowledged, or get records whose deletion was.
 
 use crate::copies::is_unreadable;
 use crate::forward::{Caller, calls, is_not_leading};
+use crate::near_reads::{self, FOLLOWER_WAIT_MAX};
 use crate::node::Node;
 use crate::partition::{Bounds, Fetched, FoundOffset, OffsetSpec, ResolvedPartition};
 use crate::routing;
@@ -33,6 +34,12 @@ impl Node {
         bytes_max: usize,
     ) -> Result<Fetched, Error> {
         let bytes_max = bytes_max.min(self.limits.fetch_bytes_max);
+        if let Some(view) = near_reads::preferred_view(self, caller, partition)
+            && let Some(fetched) =
+                Box::pin(near_reads::fetch(self, caller, partition, &view, from, bytes_max)).await
+        {
+            return Ok(fetched);
+        }
         if let Some((view, from)) = self.follower_view(caller, partition, from)
             && let Some(fetched) = self.fetch_as_follower(caller, partition, view, from, bytes_max).await
         {
@@ -174,6 +181,9 @@ impl Node {
     pub fn known_bounds(&self, caller: &Caller, partition: &ResolvedPartition) -> Option<Bounds> {
         self.check_running().ok()?;
         routing::check_live(&self.images.current(), partition).ok()?;
+        if let Some(view) = near_reads::preferred_view(self, caller, partition) {
+            return Some(Bounds::of(&view));
+        }
         match self.views.view(partition.quorum) {
             Some(view) if view.serving => Some(Bounds::of(&view)),
             _ => self.forwarding.watches.bounds(partition.quorum).filter(|_| caller.follows_leader()),
@@ -208,6 +218,10 @@ impl Node {
         };
         if !self.needs_watch(caller, partition) {
             return self.local.reads.wait_here(partition, wait, should_wake).await;
+        }
+        if near_reads::preferred_view(self, caller, partition).is_some() {
+            let has_news = |view: &PartitionView| should_wake(Bounds::of(view));
+            return self.local.reads.wait_for_view(partition, wait.min(FOLLOWER_WAIT_MAX), has_news).await;
         }
         let mut bounds = self.router.watch_leader(caller, partition);
         let woken = bounds.wait_for(|now| now.is_some_and(&mut should_wake));

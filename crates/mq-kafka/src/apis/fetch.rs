@@ -2,9 +2,12 @@
 //!
 //! The client's leader epoch is not checked. Every broker serves committed records only, whoever leads.
 //!
+//! A client with `client.rack` is sent on to a follower in its rack (KIP-392).
+//!
 //! For `read_committed` the broker leaves out the batches of aborted transactions, so no response lists any.
 
 use super::fetch_session::{Cursor, FetchSession};
+use crate::brokers::node_id;
 use crate::call::{Call, isolation, partition_of, throttle_time_ms};
 use crate::refusal::Refusal;
 use bytes::Bytes;
@@ -13,24 +16,25 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use mq_broker::api::Error;
 use mq_broker::auth::Meter;
+use mq_broker::controller::BrokerInfo;
 use mq_broker::{Bounds, BrokerSession, Fetched, Isolation, ReadCharge, ResolvedPartition};
 use mq_kafka_wire::fetch::{FetchableTopicResponse, PartitionData, Request, Response};
 use mq_kafka_wire::{ErrorCode, Records};
 use mq_types::batch::{Batch, ProducerIdentity};
-use mq_types::{Offset, Term};
+use mq_types::{BrokerId, Offset, Term};
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
 /// How long partitions without a leader may hold up the others. Then the client is told to look for their leaders.
 pub(super) const LEADERS_WAIT: Duration = Duration::from_millis(250);
 
-/// How long a response with only errors is held back. Some clients ask again at once, for as long as the error lasts.
+/// How long a response with only errors or redirections is held back. Some clients ask again at once, for as long as those last.
 pub(super) const ERROR_PAUSE: Duration = Duration::from_millis(50);
 
 /// The records of one response, while they are collected.
 struct Fetch<'call> {
     call: &'call Call,
-    /// The call's broker, with the isolation that the request asks for.
+    /// The call's broker, with the isolation and the rack that the request names.
     broker: BrokerSession,
     /// One for each cursor of the session.
     reads: Vec<Result<Read, ErrorCode>>,
@@ -48,19 +52,25 @@ struct Read {
     room_bytes: usize,
     bounds: Option<Bounds>,
     batches: Vec<Batch>,
+    /// The broker at which the client should read instead. Nothing is read here then.
+    near_follower: Option<BrokerId>,
 }
 
-pub(super) async fn fetch(call: &Call, request: Request) -> Response {
+pub(super) async fn fetch(call: &Call, mut request: Request) -> Response {
     let deadline = deadline(call, request.max_wait_ms);
     let [bytes_min, bytes_max] =
         [request.min_bytes, request.max_bytes].map(|it| usize::try_from(it).unwrap_or(0));
-    let isolation = isolation(request.isolation_level);
+    let rack = std::mem::take(&mut request.rack_id);
+    let broker = call.broker.reading(isolation(request.isolation_level));
     let kept = call.client.state().fetch_session.take();
     let mut session = match FetchSession::resume(kept, request, &call.budget) {
         Ok(session) => session,
         Err(error_code) => return Response { error_code, ..Default::default() },
     };
-    let mut fetch = Fetch::new(call, &session.cursors, bytes_max, isolation);
+    let mut fetch = Fetch::new(call, &session.cursors, bytes_max, broker);
+    if !rack.is_empty() {
+        fetch.keep_in_rack(&rack);
+    }
     // Otherwise a client could take all the memory for sessions with partitions that it has made up.
     if fetch.reads.iter().any(Result::is_err) {
         session.close();
@@ -94,19 +104,26 @@ pub(super) async fn wait_for_quota(call: &Call, deadline: Instant) -> Duration {
 }
 
 impl<'call> Fetch<'call> {
-    fn new(call: &'call Call, cursors: &[Cursor], bytes_max: usize, isolation: Isolation) -> Fetch<'call> {
+    fn new(call: &'call Call, cursors: &[Cursor], bytes_max: usize, broker: BrokerSession) -> Fetch<'call> {
         let mut reads = Vec::with_capacity(cursors.len());
         for cursors in cursors.chunk_by(|one, next| one.topic == next.topic) {
             let topic = call.topic_by(&cursors[0].topic.name, cursors[0].topic.id);
             reads.extend(cursors.iter().map(|cursor| {
                 let partition = partition_of(&topic, cursor.partition).map_err(|refusal| refusal.code)?;
                 let (next_offset, room_bytes) = (cursor.offset, cursor.bytes_max);
-                Ok(Read { partition, next_offset, room_bytes, bounds: None, batches: Vec::new() })
+                Ok(Read {
+                    partition,
+                    next_offset,
+                    room_bytes,
+                    bounds: None,
+                    batches: Vec::new(),
+                    near_follower: None,
+                })
             }));
         }
         Fetch {
             call,
-            broker: call.broker.reading(isolation),
+            broker,
             reads,
             bytes: 0,
             bytes_max: bytes_max.min(call.limits().response_bytes_max),
@@ -114,14 +131,30 @@ impl<'call> Fetch<'call> {
         }
     }
 
+    /// Reads from this broker's own replicas if it is in the client's rack. Otherwise names followers that are.
+    fn keep_in_rack(&mut self, rack: &str) {
+        self.broker = self.broker.reading_in_rack(rack);
+        let listener = self.call.client.listener;
+        let is_near = |info: &BrokerInfo| info.rack == rack && listener < info.kafka_endpoints.len();
+        for read in self.reads.iter_mut().flatten() {
+            read.near_follower = self.broker.near_follower(&read.partition, &is_near);
+        }
+    }
+
     async fn collect(&mut self, bytes_min: usize, deadline: Instant, is_followed: bool) {
         loop {
             self.read_what_is_there().await;
             let has_failed = self.reads.is_empty() || self.reads.iter().any(Result::is_err);
-            if has_failed && self.bytes == 0 {
+            let is_redirected = self.reads.iter().flatten().any(|read| read.near_follower.is_some());
+            if (has_failed || is_redirected) && self.bytes == 0 {
                 sleep_until(deadline.min(Instant::now() + ERROR_PAUSE)).await;
             }
-            if self.bytes >= bytes_min || self.is_full || has_failed || Instant::now() >= deadline {
+            if self.bytes >= bytes_min
+                || self.is_full
+                || has_failed
+                || is_redirected
+                || Instant::now() >= deadline
+            {
                 return;
             }
             let budget = &self.call.budget;
@@ -264,7 +297,8 @@ fn code_for_consumers(error: Error) -> ErrorCode {
 impl Read {
     /// Also true for an offset that is out of range, or a client that may not read: the read then says so.
     fn may_have_records(&self, isolation: Isolation) -> bool {
-        self.bounds.is_none_or(|bounds| !bounds.has_nothing_at(self.next_offset, isolation))
+        self.near_follower.is_none()
+            && self.bounds.is_none_or(|bounds| !bounds.has_nothing_at(self.next_offset, isolation))
     }
 }
 
@@ -277,7 +311,8 @@ fn respond(session: &mut FetchSession, reads: Vec<Result<Read, ErrorCode>>) -> V
         let data = partition_data(cursor.partition, read);
         let bounds = (data.log_start_offset, data.last_stable_offset, data.high_watermark);
         let is_news = cursor.told.replace(bounds) != Some(bounds);
-        if is_news || has_records || data.error_code != ErrorCode::NONE {
+        let is_redirected = data.preferred_read_replica >= 0;
+        if is_news || has_records || is_redirected || data.error_code != ErrorCode::NONE {
             let (topic, topic_id) = (&cursor.topic.name, cursor.topic.id);
             match topics.last_mut().filter(|last| last.topic == *topic && last.topic_id == topic_id) {
                 Some(last) => last.partitions.push(data),
@@ -295,6 +330,7 @@ fn respond(session: &mut FetchSession, reads: Vec<Result<Read, ErrorCode>>) -> V
 }
 
 fn partition_data(partition_index: i32, read: Result<Read, ErrorCode>) -> PartitionData {
+    let near_follower = read.as_ref().ok().and_then(|read| read.near_follower);
     let (error_code, bounds, batches) = match read {
         Ok(read) => (ErrorCode::NONE, read.bounds, read.batches),
         Err(code) => (code, None, Vec::new()),
@@ -309,6 +345,7 @@ fn partition_data(partition_index: i32, read: Result<Read, ErrorCode>) -> Partit
         last_stable_offset: bounds.map_or(-1, |bounds| bounds.last_stable.0 as i64),
         log_start_offset: bounds.map_or(-1, |bounds| bounds.log_start.0 as i64),
         aborted_transactions: Some(Vec::new()),
+        preferred_read_replica: near_follower.map_or(-1, node_id),
         records: Some(Records(parts.collect())),
         ..Default::default()
     }

@@ -161,3 +161,48 @@ async fn every_replica_describes_its_producers() {
         .await;
     }
 }
+
+/// The first partition's part of the response to a client in this rack, which waits for records.
+async fn fetch_in_rack(running: &Running, rack: &str, offset: i64) -> mq_kafka_wire::fetch::PartitionData {
+    let request = mq_kafka_wire::fetch::Request {
+        rack_id: rack.to_owned(),
+        max_wait_ms: 60_000,
+        ..fetch_request(&[(0, offset)])
+    };
+    running.connect().await.fetch(&request).await.remove(0)
+}
+
+#[tokio::test]
+async fn the_leader_sends_a_client_to_a_follower_in_its_rack_while_that_is_up() {
+    let brokers = start().await;
+    move_leader(&brokers, 1).await;
+    produce(&mut brokers[0].connect().await).await;
+
+    for rack in ["", "rack-1", "elsewhere"] {
+        let served = fetch_in_rack(&brokers[0], rack, 0).await;
+        assert_eq!((served.preferred_read_replica, base_offsets(&served)), (-1, vec![0]), "{rack:?}");
+    }
+    within(async { while fetch_in_rack(&brokers[0], "rack-2", 0).await.preferred_read_replica != 2 {} })
+        .await;
+    assert!(base_offsets(&fetch_in_rack(&brokers[0], "rack-2", 0).await).is_empty());
+
+    brokers[1].broker.stop(Duration::from_secs(10)).await.expect("the broker stops");
+    within(async { while base_offsets(&fetch_in_rack(&brokers[0], "rack-2", 0).await) != [0] {} }).await;
+}
+
+#[tokio::test]
+async fn a_follower_serves_the_clients_of_its_rack_from_its_own_log() {
+    let brokers = start().await;
+    move_leader(&brokers, 1).await;
+    let mut producer = brokers[0].connect().await;
+    let quorum = brokers[0].partition(0).quorum;
+
+    for offset in 0..5 {
+        let (served, _) = tokio::join!(fetch_in_rack(&brokers[1], "rack-2", offset), produce(&mut producer));
+        assert_eq!(base_offsets(&served), [offset as u64]);
+        // The leader would have had the record before the follower learns that it is committed.
+        let own_end = brokers[1].local().view(quorum).expect("it has a replica").high_watermark;
+        assert_eq!(own_end.as_i64(), offset + 1);
+    }
+    assert_eq!(fetch_in_rack(&brokers[1], "rack-2", 99).await.error_code, ErrorCode::OFFSET_OUT_OF_RANGE);
+}

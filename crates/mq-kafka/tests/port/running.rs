@@ -29,12 +29,13 @@ pub(crate) async fn start() -> Running {
     running
 }
 
-/// A broker for each of these numbers of listeners.
+/// A broker for each of these numbers of listeners. Broker 1 is in the rack `rack-1`, and so on.
 pub(crate) async fn start_cluster(listener_counts: &[usize]) -> Vec<Running> {
     let ports = join_all(listener_counts.iter().map(|count| join_all((0..*count).map(|_| listen())))).await;
     let brokers = mq_testkit::start_cluster(ports.len(), &|options| {
         let own = &ports[options.broker_id.0 as usize - 1];
         options.kafka_endpoints = own.iter().map(|(_, address)| address.to_string()).collect();
+        options.rack = format!("rack-{}", options.broker_id);
         options.limits = mq_testkit::patient(options.limits);
     })
     .await;

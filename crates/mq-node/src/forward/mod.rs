@@ -46,6 +46,8 @@ pub struct Caller {
     pub waits_until: Option<Instant>,
     /// Which records the client reads.
     pub isolation: Isolation,
+    /// The client reads from this broker's follower replica while that keeps up, although it gets records later there.
+    pub prefers_follower: bool,
     /// Lets batches be appended although the partition lacks their producer's batch before.
     pub offer: Option<mq_types::batch::Offer>,
 }
@@ -58,6 +60,7 @@ impl Caller {
             only_leader: None,
             waits_until: None,
             isolation: Isolation::Uncommitted,
+            prefers_follower: false,
             offer: None,
         }
     }

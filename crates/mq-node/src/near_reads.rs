@@ -1,0 +1,91 @@
+//! Keeps the records of a reader inside its rack, since traffic between racks or zones costs money (Kafka's KIP-392).
+//!
+//! The leader names a follower near the reader. That follower serves its own log, up to its own high watermark, which an
+//! idle leader raises only with its next heartbeat. The follower also watches the leader's bounds. If it falls behind
+//! them, it reads from the leader as for any other client: a replica that is stuck must not hold its readers up.
+
+use crate::forward::Caller;
+use crate::node::Node;
+use crate::partition::{Bounds, Fetched, ResolvedPartition};
+use crate::routing;
+use mq_engine::PartitionView;
+use mq_engine::controller::{BrokerInfo, ReportedHealth};
+use mq_peer::Contact;
+use mq_types::persist::ReplicaHealth;
+use mq_types::{BrokerId, Offset, ReplicaId};
+use std::time::Duration;
+
+/// How long a reader waits for a follower before it is checked again whether that keeps up.
+pub(crate) const FOLLOWER_WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// A near broker that serves clients and whose replica is in sync. `None` also if this broker does not lead, or is near.
+pub fn near_follower(
+    node: &Node,
+    partition: &ResolvedPartition,
+    is_near: &dyn Fn(&BrokerInfo) -> bool,
+) -> Option<BrokerId> {
+    let image = node.images.current();
+    let is_near = |broker| image.brokers.get(&broker).is_some_and(is_near);
+    if is_near(node.meta.broker_id) {
+        return None;
+    }
+
+    let view = node.live_view(partition).ok()?;
+    let assignment = routing::assignment(&image, partition).ok()?;
+    let stays_sound = |replica: &ReplicaId| {
+        assignment
+            .replicas
+            .iter()
+            .any(|info| info.replica == *replica && info.health == ReportedHealth::Sound)
+    };
+    let in_sync = view.members.iter().filter(|member| member.in_sync).map(|member| member.replica);
+    let mut near = in_sync.filter(stays_sound).map(ReplicaId::broker).filter(|broker| is_near(*broker));
+    near.find(|broker| node.peers.contacts().get(broker).is_some_and(Contact::is_serving))
+}
+
+/// The view of this broker's replica, if the caller prefers a follower, and the replica is one that keeps up.
+pub(crate) fn preferred_view(
+    node: &Node,
+    caller: &Caller,
+    partition: &ResolvedPartition,
+) -> Option<PartitionView> {
+    if !caller.prefers_follower || !caller.follows_leader() {
+        return None;
+    }
+    node.check_running().ok()?;
+    routing::check_live(&node.images.current(), partition).ok()?;
+
+    let view = node.views.view(partition.quorum)?;
+    let follows = !view.serving && view.leader.is_some() && view.health == ReplicaHealth::Sound;
+    if !follows {
+        return None;
+    }
+
+    drop(node.router.watch_leader(caller, partition));
+    node.forwarding.watches.keeps_up(partition.quorum, view.high_watermark).then_some(view)
+}
+
+/// Reads from the replica of a [`preferred_view`]. `None`: the offset may be out of range or the copy corrupt, and the leader
+/// must answer.
+pub(crate) async fn fetch(
+    node: &Node,
+    caller: &Caller,
+    partition: &ResolvedPartition,
+    view: &PartitionView,
+    from: i64,
+    bytes_max: usize,
+) -> Option<Fetched> {
+    let from = Offset(from.try_into().ok()?);
+    let mut bounds = Bounds::of(view);
+    if let Some(of_leader) = node.forwarding.watches.bounds(partition.quorum) {
+        bounds.raise_to(of_leader);
+    }
+    if !(bounds.log_start..=bounds.high_watermark).contains(&from) {
+        return None;
+    }
+
+    // A reader that comes from the leader may be ahead of this replica. It gets no records, and waits.
+    let fetched =
+        node.local.reads.read_batches(partition, view, from, bytes_max, caller.isolation).await.ok()?;
+    Some(Fetched { bounds, ..fetched })
+}
