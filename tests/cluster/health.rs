@@ -1,7 +1,8 @@
 //! Brings about a bad day, does what `mqctl cluster health` advises, and ends healthy.
 
 use mq_tests::cluster::Cluster;
-use mq_tests::process::{program, scratch};
+use mq_tests::file_system::FileSystem;
+use mq_tests::process::{Mqd, program, scratch};
 use mq_tests::secured::{mqctl, stderr, stdout};
 use std::fs;
 use std::io::{ErrorKind, Read, Write};
@@ -208,4 +209,19 @@ fn the_only_replica_is_repaired_without_a_recovery_of_the_cluster() {
     cluster.start(1);
     wait_until_healthy(&mut cluster);
     assert_has_record(&cluster);
+}
+
+#[test]
+#[ignore = "needs root: cargo xtask ci"]
+fn health_warns_of_a_data_directory_in_memory() {
+    let dir = scratch();
+    let memory = FileSystem::memory(&dir.path().join("memory"), 2 << 30);
+    let memory = memory.expect("root can mount");
+    for (parent, is_in_memory) in [(memory.path(), true), (dir.path(), false)] {
+        let mqd = Mqd::start(&parent.join("data"));
+        let ran = mqctl(&format!("--brokers {} cluster health", mqd.grpc));
+        let said = String::from_utf8_lossy(&ran.stdout);
+        assert_eq!(said.contains("DATA_IN_MEMORY"), is_in_memory, "{ran:?}");
+        assert_eq!(mqd.log().contains("is in memory"), is_in_memory);
+    }
 }

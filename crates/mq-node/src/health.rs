@@ -67,7 +67,8 @@ pub fn of_broker(node: &Node) -> Vec<Finding> {
     let own = [crate::condition::finding(node), full, check_open_files(node), jump, skew, controller]
         .into_iter()
         .flatten();
-    own.chain(node.security.findings(broker))
+    own.chain(check_file_system(node))
+        .chain(node.security.findings(broker))
         .chain(crate::archive::findings(node))
         .chain(peers.filter_map(|peer| check_peer(broker, peer)))
         .collect()
@@ -121,6 +122,15 @@ pub(crate) fn check_open_files(node: &Node) -> Option<Finding> {
     );
     let subject = broker_subject(node.meta.broker_id);
     Some(Finding::new(Severity::Warning, FindingCode::LowOpenFilesLimit, subject, message))
+}
+
+/// A finding if this broker's syncs keep nothing.
+pub(crate) fn check_file_system(node: &Node) -> Option<Finding> {
+    let message = "the data directory is in memory (tmpfs or ramfs), so a reboot loses it with all acknowledged \
+                   records; move broker.data_dir to a disk";
+    let subject = broker_subject(node.meta.broker_id);
+    node.is_data_in_memory
+        .then(|| Finding::new(Severity::Warning, FindingCode::DataInMemory, subject, message))
 }
 
 fn disk_full_finding(broker: BrokerId, ballast_bytes: i64) -> Finding {

@@ -37,6 +37,8 @@ pub struct Node {
     /// Cancelled when the replicas have caught up after the start.
     pub caught_up: CancellationToken,
     pub(crate) condition: watch::Sender<Condition>,
+    /// Whether the data directory is on tmpfs or ramfs.
+    pub(crate) is_data_in_memory: bool,
     pub(crate) scans: Arc<ScanReader>,
     pub(crate) clock: Arc<Clock>,
     /// Cancelled when all shards have ended: background tasks end.

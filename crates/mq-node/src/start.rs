@@ -101,7 +101,7 @@ impl Starting {
         node.wait_for_leaders(&topics.cloned().collect::<Vec<_>>()).await;
         readiness::watch(node);
         tokio::spawn(condition::run(Arc::downgrade(node)));
-        if let Some(finding) = health::check_open_files(node) {
+        for finding in [health::check_open_files(node), health::check_file_system(node)].iter().flatten() {
             tracing::warn!("{}", finding.message);
         }
         let meta = &node.meta;
@@ -234,6 +234,7 @@ async fn assemble(
         unsent_records: UnsentRecords::new(limits.decompressed_bytes_max),
         caught_up: CancellationToken::new(),
         condition: Default::default(),
+        is_data_in_memory: disk.is_in_memory(),
         scans: Arc::new(ScanReader { router: Arc::clone(&router), cache: Default::default() }),
         router,
         clock: Arc::new(clock),

@@ -77,6 +77,9 @@ codes! {
     /// A replica's log has corrupt ranges. It heals by itself from the other replicas. An error if none that answers is
     /// known to have a good copy, since reads of these records fail then.
     DamagedReplica = "DAMAGED_REPLICA";
+    /// The broker's data directory is on tmpfs or ramfs, so a reboot loses all of it, acknowledged records too. Move
+    /// `broker.data_dir` to a disk.
+    DataInMemory = "DATA_IN_MEMORY";
     /// A partition of the queue has dead letters. See them with `mqctl queue peek --state dead`, then redrive or purge.
     DeadLetters = "DEAD_LETTERS";
     /// The user for whom a queue passes its dead letters on is deleted or lacks a right, so they stay in the queue. Give

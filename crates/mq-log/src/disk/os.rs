@@ -14,6 +14,8 @@ use std::sync::Arc;
 
 /// The type that `statfs` returns for ext4 (and ext2 and ext3).
 pub(super) const EXT4_MAGIC: rustix::fs::FsWord = 0xEF53;
+/// The types that `statfs` returns for tmpfs and ramfs.
+const MEMORY_MAGICS: [rustix::fs::FsWord; 2] = [0x0102_1994, 0x8584_58F6_u32 as rustix::fs::FsWord];
 /// The first Linux version whose `syncfs` reports all failed writes. From 5.8 on it reports those of data, but drops the
 /// error of the file system's own `sync_fs`, which commits the journal and flushes the disk.
 const SYNCFS_REPORTS_ERRORS_SINCE: (u32, u32) = (5, 17);
@@ -49,6 +51,11 @@ impl OsDisk {
     /// Opens this directory for reading only. Every change fails with `PermissionDenied`.
     pub fn read_only(root: impl Into<PathBuf>) -> OsDisk {
         OsDisk::open_root(root.into(), false, Arc::new(DescriptorPool::new(usize::MAX)))
+    }
+
+    /// Whether the file system is in memory, where a sync succeeds and keeps nothing over a reboot.
+    pub fn is_in_memory(&self) -> bool {
+        rustix::fs::statfs(&*self.root).is_ok_and(|stats| MEMORY_MAGICS.contains(&stats.f_type))
     }
 
     fn open_root(root: PathBuf, writable: bool, descriptors: Arc<DescriptorPool<PooledFile>>) -> OsDisk {
