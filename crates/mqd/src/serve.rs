@@ -10,6 +10,7 @@ use crate::telemetry;
 use anyhow::Context;
 use mq_broker::{ConfiguredFiles, DataDirError, tls};
 use mq_types::BrokerId;
+use sd_notify::NotifyState;
 use std::fs::File;
 use std::io::{ErrorKind, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -108,7 +109,9 @@ async fn serve(
             error = running.failed() => break Some(error),
         }
         announce(config, &running);
+        notify_systemd(NotifyState::Ready);
     };
+    notify_systemd(NotifyState::Stopping);
     signals.exit_at_next();
     let stopped = running.stop(config.broker.stop_timeout).await;
     match failure {
@@ -117,6 +120,13 @@ async fn serve(
     }
     tracing::info!("stopped");
     Ok(())
+}
+
+/// Does nothing unless a unit with `Type=notify` has started this process.
+fn notify_systemd(state: NotifyState<'_>) {
+    if let Err(error) = sd_notify::notify(&[state]) {
+        tracing::warn!(%error, "could not tell systemd how the broker is (NOTIFY_SOCKET)");
+    }
 }
 
 /// Reports that the broker is ready, and its addresses: as a line on stdout for people and scripts, or as a log entry

@@ -283,3 +283,24 @@ fn recover_changes_the_cluster_only_of_a_stopped_broker_and_only_when_told_to() 
     assert_ne!(meta(), before);
     Mqd::start(directory.path(), &[]);
 }
+
+#[test]
+fn systemd_is_told_when_it_is_ready_and_when_it_stops() {
+    let (directory, sockets) = (directory(), tempfile::tempdir().unwrap());
+    let socket_path = sockets.path().join("notify");
+    let systemd = std::os::unix::net::UnixDatagram::bind(&socket_path).unwrap();
+    systemd.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+    let next_state = || {
+        let mut state = [0; 64];
+        let size_bytes = systemd.recv(&mut state).unwrap();
+        String::from_utf8_lossy(&state[..size_bytes]).trim_end().to_owned()
+    };
+
+    let mut command = command(directory.path());
+    command.env("NOTIFY_SOCKET", &socket_path);
+    let mut mqd = Mqd::start_command(directory.path(), command);
+    assert_eq!(next_state(), "READY=1");
+    mqd.signal(Signal::TERM);
+    assert_eq!(next_state(), "STOPPING=1");
+    assert_eq!(mqd.wait(), Some(0));
+}
