@@ -10,6 +10,8 @@ spec:
   selector: {app.kubernetes.io/name: mq}
   ports:
     - {name: grpc, port: 9650}
+    - {name: kafka, port: 9092}
+    - {name: amqp, port: 5671}
 ---
 # A name for each broker.
 apiVersion: v1
@@ -24,6 +26,8 @@ spec:
     - {name: grpc, port: 9650}
     - {name: peer, port: 9651}
     - {name: admin, port: 9652}
+    - {name: kafka, port: 9092}
+    - {name: amqp, port: 5671}
 ---
 # Only brokers and pods with the label mq-client=true may connect. Give that label to Prometheus too.
 apiVersion: networking.k8s.io/v1
@@ -41,7 +45,7 @@ spec:
         - namespaceSelector: {}
           podSelector:
             matchLabels: {mq-client: "true"}
-      ports: [{port: 9650}, {port: 9652}]
+      ports: [{port: 9650}, {port: 9652}, {port: 9092}, {port: 5671}]
 ---
 # A broker is ready once its replicas have caught up. So after a restart, the next broker is not evicted too early.
 apiVersion: policy/v1
@@ -105,6 +109,9 @@ spec:
             - --broker-id=$(ID)
             - --tls-dir=/secrets/$(ID)
             - --grpc-advertise=mq-$(ID).mq-brokers.$(NAMESPACE).svc:9650
+            - --kafka-listen=0.0.0.0:9092
+            - --kafka-advertise=mq-$(ID).mq-brokers.$(NAMESPACE).svc:9092
+            - --amqp-listen=0.0.0.0:5671
             - --peer-listen=0.0.0.0:9651
             - --peer-advertise=mq-$(ID).mq-brokers:9651
             - --seeds=mq-1.mq-brokers:9651,mq-2.mq-brokers:9651,mq-3.mq-brokers:9651
@@ -112,6 +119,8 @@ spec:
             - {name: grpc, containerPort: 9650}
             - {name: peer, containerPort: 9651}
             - {name: admin, containerPort: 9652}
+            - {name: kafka, containerPort: 9092}
+            - {name: amqp, containerPort: 5671}
           lifecycle:
             # Delays a stop while a quorum needs this broker. A hook cannot refuse it, so after the wait the pod stops anyway.
             # On SIGTERM, mqd hands over its leadership.
