@@ -257,7 +257,7 @@ impl Engine {
         } else if self.admission.disk_full {
             Priority::DiskFull
         } else if self.is_clock_skewed
-            || self.has_fault
+            || (self.has_fault && !mq_types::planted!("unfit_broker_keeps_leading"))
             || !self.is_image_known
             || self.image.drained.contains_key(&self.options.broker)
         {

@@ -6,8 +6,7 @@ use crate::finding::{Finding, Severity, broker_subject};
 use crate::node::Node;
 use crate::ticker;
 use mq_engine::Input;
-use mq_engine::controller::{Image, PartitionInfo, Topic};
-use mq_peer::{Condition, Contact, Contacts, Fault, LOOK_INTERVAL_MS, Monitor, Remaining};
+use mq_peer::{Condition, Fault, LOOK_INTERVAL_MS, Monitor, Remaining};
 use mq_types::FindingCode;
 use std::sync::Weak;
 use std::time::Duration;
@@ -23,29 +22,14 @@ pub(crate) async fn run(node: Weak<Node>) {
         let delay_ms =
             if node.caught_up.is_cancelled() { ticker::longest_delay_ms(&node.inboxes) } else { 0 };
         let contacts = node.peers.contacts();
-        let condition = monitor.look(delay_ms, &contacts, || remaining(&node.images.current(), &contacts));
+        let condition =
+            monitor.look(delay_ms, &contacts, || Remaining::of(&node.images.current(), &contacts));
 
         node.peers.set_vitals(monitor.vitals(&contacts));
         if condition != node.condition() {
             announce(&node, condition);
         }
     }
-}
-
-fn remaining(image: &Image, contacts: &Contacts) -> Remaining {
-    // This broker is not among its own contacts.
-    let is_reached = |broker| matches!(contacts.get(&broker), None | Some(Contact::Answering(_)));
-    // An exclusive queue ends with its connection, and so keeps nobody here.
-    let is_needed = |topic: &Topic| {
-        topic.deleted_at_ms.is_none() && image.declared_queue(topic).is_none_or(|queue| queue.owner.is_none())
-    };
-    let kind_of = |partition: &PartitionInfo| match partition.assignment.replicas.len() {
-        1 => Remaining::Unreplicated,
-        _ => Remaining::Replicated,
-    };
-    let working =
-        image.partitions().filter(|(topic, it)| it.assignment.is_mostly_on(is_reached) && is_needed(topic));
-    working.map(|(_, partition)| kind_of(partition)).max().unwrap_or(Remaining::Nothing)
 }
 
 fn announce(node: &Node, condition: Condition) {

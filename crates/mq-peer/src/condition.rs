@@ -5,7 +5,8 @@
 //! process that was paused blames neither its disk nor its network.
 
 use crate::wire::Vitals;
-use mq_types::BrokerId;
+use mq_engine::controller::{Image, PartitionInfo, Topic};
+use mq_types::{BrokerId, planted};
 use std::collections::{BTreeMap, VecDeque};
 
 /// The time between two calls of [`Monitor::look`], in ms.
@@ -117,6 +118,27 @@ pub enum Remaining {
     Replicated,
 }
 
+impl Remaining {
+    /// What remains for a broker with these contacts.
+    pub fn of(image: &Image, contacts: &Contacts) -> Remaining {
+        // This broker is not among its own contacts.
+        let is_reached = |broker| matches!(contacts.get(&broker), None | Some(Contact::Answering(_)));
+        // An exclusive queue ends with its connection, and so keeps nobody here.
+        let is_needed = |topic: &Topic| {
+            topic.deleted_at_ms.is_none()
+                && image.declared_queue(topic).is_none_or(|queue| queue.owner.is_none())
+        };
+        let kind_of = |partition: &PartitionInfo| match partition.assignment.replicas.len() {
+            1 => Remaining::Unreplicated,
+            _ => Remaining::Replicated,
+        };
+        let working = image
+            .partitions()
+            .filter(|(topic, it)| it.assignment.is_mostly_on(is_reached) && is_needed(topic));
+        working.map(|(_, partition)| kind_of(partition)).max().unwrap_or(Remaining::Nothing)
+    }
+}
+
 /// Follows one broker over time.
 #[derive(Debug, Default)]
 pub struct Monitor {
@@ -163,7 +185,8 @@ impl Monitor {
 
         let fault = self.worst_fault(far_end);
         let is_withdrawn = match fault {
-            Some(Fault::HungDisk) => true,
+            Some(Fault::HungDisk) => !planted!("hung_disk_keeps_its_clients"),
+            Some(Fault::CutOff) if planted!("cut_off_broker_keeps_its_clients") => false,
             Some(Fault::CutOff) => match remaining() {
                 Remaining::Nothing => true,
                 Remaining::Unreplicated => self.isolated_ms < CUT_OFF_AFTER_MS + SHORT_WITHDRAWAL_MS,
@@ -191,9 +214,9 @@ impl Monitor {
             Some(Fault::HungDisk)
         } else if self.isolated_ms >= CUT_OFF_AFTER_MS {
             Some(Fault::CutOff)
-        } else if self.slow_disk.is_on {
+        } else if self.slow_disk.is_on && !planted!("slow_disk_keeps_leading") {
             Some(Fault::SlowDisk)
-        } else if self.broken_link.is_on {
+        } else if self.broken_link.is_on && !planted!("end_of_a_broken_link_keeps_leading") {
             far_end.map(Fault::BrokenLink)
         } else {
             self.outages.is_on_probation().then_some(Fault::Flapping(self.outages.count))
@@ -213,6 +236,9 @@ fn is_majority(contacts: &Contacts, counts: impl Fn(&Contact) -> bool) -> bool {
 }
 
 fn do_most_better(contacts: &Contacts, own_ms: u32, delay_ms: fn(&Vitals) -> u32) -> bool {
+    if planted!("brokers_that_all_hang_withdraw") {
+        return true;
+    }
     is_majority(contacts, |contact| {
         contact.serving_vitals().is_some_and(|it| delay_ms(it) < own_ms / BETTER_FACTOR)
     })
@@ -265,6 +291,9 @@ impl Outages {
     }
 
     fn is_on_probation(&self) -> bool {
+        if planted!("flapping_broker_leads_again_at_once") {
+            return false;
+        }
         let Some(doublings) = self.count.checked_sub(2) else { return false };
         let probation_ms = PROBATION_MS_MIN.saturating_mul(2_u32.saturating_pow(doublings));
         self.since_last_ms < probation_ms.min(PROBATION_MS_MAX)

@@ -3,6 +3,7 @@
 //! A process does what `mq-node` does with threads and sockets: it takes turns, persists rounds and carries out
 //! effects in the order given. `faults` decides when a broker fails.
 
+use crate::condition::Watch;
 use crate::context::SimContext;
 use crate::disk::BrokerDisk;
 use crate::event_queue::{BrokerIndex, CallId, Event, Incarnation};
@@ -70,6 +71,7 @@ pub(crate) struct Broker {
 pub(crate) struct Process {
     pub(crate) shards: Vec<Shard>,
     pub(crate) peers: Peers,
+    pub(crate) watch: Watch,
     pub(crate) views: BTreeMap<QuorumId, PartitionView>,
     pub(crate) readers: BTreeMap<QuorumId, Reader<MemDisk>>,
     pub(crate) image: Arc<Image>,
@@ -142,6 +144,7 @@ impl Broker {
         let controller = opened[0].recovered.iter().find(|found| found.quorum == QuorumId::CONTROLLER);
         let mut process = Process {
             peers: Peers::new(self, self.config.brokers, seed, controller.map(|found| found.replica)),
+            watch: Watch::default(),
             shards: Vec::new(),
             views: BTreeMap::new(),
             readers: BTreeMap::new(),
@@ -237,7 +240,7 @@ impl Broker {
             shard,
             shards: self.shards,
             seed,
-            election_timeout_ms: mq_engine::ELECTION_TIMEOUT_MS,
+            election_timeout_ms: self.config.election_timeout_ms,
             info: BrokerInfo {
                 directory,
                 grpc_endpoint: format!("b{broker}:9650"),

@@ -26,6 +26,8 @@ pub(crate) struct BrokerDisk {
     random: Random,
     /// How many active faults slow the disk down.
     pub(crate) slow_faults: u32,
+    /// What a lasting fault adds to each round, in microseconds.
+    pub(crate) extra_round_us: u64,
     /// How many active faults make the disk hang.
     pub(crate) hang_faults: u32,
     /// The first operation at which a planned fault stops the process.
@@ -51,6 +53,7 @@ impl BrokerDisk {
             options,
             random,
             slow_faults: 0,
+            extra_round_us: 0,
             hang_faults: 0,
             stop_at: None,
             error_at: None,
@@ -101,7 +104,7 @@ impl BrokerDisk {
         let round_us = self.random.between(self.options.round_us_min..=self.options.round_us_max);
         let tail = if self.random.one_in(100) { 10 } else { 1 };
         // Slow or an outlier, not both: rounds that outlast every timeout are the job of hang faults.
-        round_us * if self.slow_faults > 0 { SLOW_TIMES } else { tail }
+        self.extra_round_us + round_us * if self.slow_faults > 0 { SLOW_TIMES } else { tail }
     }
 
     /// How long the next read takes, in microseconds.
@@ -199,6 +202,7 @@ impl BrokerDisk {
     pub(crate) fn clear_faults(&mut self) {
         self.mem.forget_faults();
         (self.slow_faults, self.hang_faults) = (0, 0);
+        self.extra_round_us = 0;
         (self.stop_at, self.error_at) = (None, None);
         (self.read_errors, self.read_errors_at_start) = (Vec::new(), None);
         self.lift_space_limit();

@@ -27,6 +27,8 @@ pub(crate) enum Event {
     ProcessStart { broker: BrokerIndex, incarnation: Incarnation },
     /// A broker's timer ticks.
     Tick { broker: BrokerIndex, incarnation: Incarnation },
+    /// All brokers ping each other, and judge their condition.
+    Look,
     /// A shard gives all waiting inputs to its engine.
     Turn { broker: BrokerIndex, incarnation: Incarnation, shard: usize },
     /// A shard's thread, held up in the middle of a turn, runs again.

@@ -110,6 +110,10 @@ impl FaultKind {
             | Scenario::Corruption
             | Scenario::Decisions
             | Scenario::Archive => true,
+            // The brokers of the majority must be sound afterwards.
+            Scenario::Liveness => {
+                !matches!(self, FaultKind::BitFlip | FaultKind::DiskLost | FaultKind::ClockJump)
+            }
             Scenario::Calm => false,
             Scenario::Process => self <= FaultKind::Pause,
             Scenario::Disk => (FaultKind::DiskError..=FaultKind::DiskLost).contains(&self),

@@ -8,7 +8,7 @@
 //! counterpart of `mq-node`), `faults`, `network`, `disk`, `flip_policy` and `time` (what goes wrong), `clients` (the
 //! users of the cluster), `queue_judge` and `healing_checks` (what queues and healing promise), `liveness` (what must
 //! hold in the end), `runner` (many seeds), `mutants` (the hunt for planted bugs). `archive` has all
-//! that concerns backups and tiered topics.
+//! that concerns backups and tiered topics. `lasting_fault`, `condition` and `service` are about faults that stay.
 
 mod archive;
 mod bit_flips;
@@ -18,6 +18,7 @@ mod client_requests;
 mod clients;
 mod committed_batches;
 mod compaction;
+mod condition;
 mod context;
 mod deletion;
 mod disk;
@@ -34,6 +35,7 @@ mod healing;
 mod healing_checks;
 mod history;
 mod job;
+mod lasting_fault;
 mod ledger;
 mod liveness;
 mod log_reads;
@@ -52,6 +54,7 @@ mod run;
 mod run_config;
 mod run_stats;
 pub mod runner;
+mod service;
 mod shard;
 mod sleep;
 mod stored_files;

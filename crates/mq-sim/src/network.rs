@@ -130,6 +130,11 @@ impl Network {
         self.links[from * self.nodes + to].cuts += 1;
     }
 
+    /// Whether a connection between two nodes works: neither direction is cut.
+    pub(crate) fn connects(&self, one: usize, other: usize) -> bool {
+        self.links[one * self.nodes + other].cuts == 0 && self.links[other * self.nodes + one].cuts == 0
+    }
+
     /// Undoes one cut of a link.
     pub(crate) fn restore(&mut self, from: usize, to: usize) {
         let cuts = &mut self.links[from * self.nodes + to].cuts;

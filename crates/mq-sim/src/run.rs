@@ -52,6 +52,9 @@ fn live(world: &mut World) -> Result<(), String> {
     world.run_until(world.config.safety_us)?;
     world.heal();
     sleep::check_healed(world)?;
+    if let Some(faults) = world.config.lasting_faults.clone() {
+        crate::lasting_fault::check(world, &faults)?;
+    }
     liveness::check(world)?;
     // The keeper asks partitions for their lists too often for them to fall asleep.
     if world.config.archive.is_some() { crate::archive::check(world) } else { sleep::check_failover(world) }

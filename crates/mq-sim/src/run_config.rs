@@ -8,6 +8,7 @@ use crate::clients::{GroupOptions, Route};
 use crate::compaction::CompactionOptions;
 use crate::fault_kind::FaultKind;
 use crate::job::JobOptions;
+use crate::lasting_fault::LastingFault;
 use crate::random::Random;
 use mq_log::ScrubOptions;
 use std::collections::BTreeMap;
@@ -39,6 +40,8 @@ pub enum Scenario {
     Decisions,
     /// Any faults, and every run has a store, tiered topics, backups and restores.
     Archive,
+    /// After other faults, a minority of the brokers gets one that stays, and clients must go on.
+    Liveness,
 }
 
 /// The options of the network. Rates are in millionths of all messages.
@@ -153,6 +156,10 @@ pub struct RunConfig {
     pub(crate) archive: Option<ArchiveOptions>,
     /// The mean time between two faults of each kind, in microseconds.
     pub(crate) faults: BTreeMap<FaultKind, u64>,
+    /// The faults that begin when the others have ended, and stay. `None`: there are none, and brokers do not judge their
+    /// condition.
+    pub(crate) lasting_faults: Option<Vec<LastingFault>>,
+    pub(crate) election_timeout_ms: u64,
 }
 
 impl RunConfig {
@@ -201,10 +208,7 @@ impl RunConfig {
             retention_interval_ms: random.scaled(200..=5_000),
             retention_bytes: (trims && random.one_in(2)).then(|| random.scaled(8_000..=200_000)),
             inflight_bytes_max: random.scaled(4_000..=1_000_000) as usize,
-            catch_up: mq_engine::CatchUpLimits {
-                cached_bytes_max: random.scaled(1_000..=4_000_000) as usize,
-                window_bytes_max: random.scaled(100_000..=24_000_000) as usize,
-            },
+            catch_up: draw_catch_up(random),
             trash_grace_ms: random.scaled(1_000..=30_000),
             network: draw_network(random, &mut members, scenario),
             disk: draw_disk(random),
@@ -223,9 +227,28 @@ impl RunConfig {
                 .chain(rot)
                 .chain(of_groups)
                 .collect(),
+            lasting_faults: None,
+            election_timeout_ms: mq_engine::ELECTION_TIMEOUT_MS,
         }
         .without_long_waits()
         .with_archive(extras.has_archive)
+        .with_lasting_faults(scenario == Scenario::Liveness)
+    }
+
+    /// Replicas stay where they are, so that a sound majority of the brokers is one of most quorums too.
+    fn with_lasting_faults(mut self, has_lasting_faults: bool) -> RunConfig {
+        if has_lasting_faults {
+            let random = &mut Random::new(self.seed, "lasting faults");
+            self.brokers = *random.pick(&[3, 3, 5]);
+            self.shards.resize(self.brokers, 1);
+            self.moves = false;
+            // A broker notices its disk by the inputs that wait for a shard.
+            self.turns_during_rounds = false;
+            self.safety_us /= 4;
+            self.election_timeout_ms *= *random.pick(&[1, 1, 1, 2]);
+            self.lasting_faults = Some(LastingFault::draw(random, self.brokers));
+        }
+        self
     }
 
     /// A backup needs a leader in every quorum, so half of these runs have fewer faults. Most have transactions.
@@ -339,7 +362,12 @@ fn draw_network(random: &mut Random, members: &mut Random, scenario: Scenario) -
     let delay_us_min = random.scaled(20..=1_000);
     let is_faulty = matches!(
         scenario,
-        Scenario::Swarm | Scenario::Queues | Scenario::Corruption | Scenario::Network | Scenario::Archive
+        Scenario::Swarm
+            | Scenario::Queues
+            | Scenario::Corruption
+            | Scenario::Network
+            | Scenario::Archive
+            | Scenario::Liveness
     );
     let mut rate = |most: u64| {
         let rate = random.scaled(1..=most) as u32;
@@ -357,6 +385,13 @@ fn draw_network(random: &mut Random, members: &mut Random, scenario: Scenario) -
         duplicate_ppm,
         late_ppm,
         reorders: is_faulty && random.one_in(2),
+    }
+}
+
+fn draw_catch_up(random: &mut Random) -> mq_engine::CatchUpLimits {
+    mq_engine::CatchUpLimits {
+        cached_bytes_max: random.scaled(1_000..=4_000_000) as usize,
+        window_bytes_max: random.scaled(100_000..=24_000_000) as usize,
     }
 }
 

@@ -17,8 +17,8 @@ pub(crate) struct Shard {
     pub(crate) inputs: Vec<Input>,
     /// Inputs that come from the writer. They precede all other inputs, as in `mq-node`.
     pub(crate) writer_inputs: Vec<Input>,
-    /// Whether a tick is among the inputs. Missed ticks are not repeated.
-    pub(crate) has_tick: bool,
+    /// For how many ticks the shard has not taken its inputs. Only one of them is among the inputs.
+    pub(crate) waiting_ticks: u32,
     /// The remaining effects of a turn whose thread is held up. Nothing else begins before they are carried out.
     pub(crate) suspended_effects: Option<VecDeque<Effect>>,
     /// The round that the disk is working on.
@@ -34,7 +34,7 @@ impl Shard {
             writer: ShardWriter::new(store),
             inputs: Vec::new(),
             writer_inputs: Vec::new(),
-            has_tick: false,
+            waiting_ticks: 0,
             suspended_effects: None,
             round: None,
             turn_is_due: false,
@@ -44,7 +44,8 @@ impl Shard {
 
     /// Adds a tick to the inputs, unless there is one.
     pub(crate) fn tick(&mut self) {
-        if !std::mem::replace(&mut self.has_tick, true) {
+        self.waiting_ticks += 1;
+        if self.waiting_ticks == 1 {
             self.inputs.push(Input::Tick);
         }
     }

@@ -43,7 +43,7 @@ impl Broker {
         if running.suspended_effects.is_some() {
             return Ok(());
         }
-        let has_tick = std::mem::take(&mut running.has_tick);
+        let has_tick = std::mem::take(&mut running.waiting_ticks) > 0;
         if has_tick {
             for (&quorum, view) in process.views.range(..QuorumId::FIRST_PARTITION) {
                 let is_here = usize::from(quorum.shard(self.shards).0) == shard;

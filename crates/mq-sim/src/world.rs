@@ -71,6 +71,9 @@ impl World {
             self.context.schedule_after(delay_us, Event::ProcessStart { broker, incarnation: 0 });
         }
         self.clients.start(&mut self.context);
+        if self.config.lasting_faults.is_some() {
+            self.context.schedule_after(0, Event::Look);
+        }
         // A quarter of the runs have faults while the cluster is being created.
         let from_us = if self.random.one_in(4) { 0 } else { 6_000_000 };
         self.faults.start(from_us, &mut self.context);
@@ -125,6 +128,7 @@ impl World {
                 let quorums = self.clients.run_decisions(&self.brokers, io)?;
                 return quorums.into_iter().try_for_each(|quorum| self.compare_queue_states(quorum));
             }
+            Event::Look => self.look(),
             Event::AdminTurn => self.administer(),
             Event::ArchiveTurn => return self.run_archive(),
             Event::StoreCall { broker, incarnation, call } => self.call_store(broker, incarnation, *call),

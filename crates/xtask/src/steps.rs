@@ -133,6 +133,7 @@ const SEARCH: &[Step] = &[
     step("twice", Work::Search(Search::Simulator(&["--seeds", "0..20", "--twice"]))),
     step("decisions", Work::Search(Search::Simulator(&["--scenario", "decisions", "--seeds", "0..30"]))),
     step("archive", Work::Search(Search::Simulator(&["--scenario", "archive", "--seeds", "0..100"]))),
+    step("liveness", Work::Search(Search::Simulator(&["--scenario", "liveness", "--seeds", "0..40"]))),
     // Counts simulated hours under load; idle hours do not count. The seeds begin at 0, so a green run stays green.
     step("simulate", Work::Search(Search::Simulator(&["--hours", "10"]))),
 ];

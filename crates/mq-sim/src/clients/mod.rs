@@ -110,6 +110,8 @@ pub(crate) struct Clients {
     pub(crate) is_draining: bool,
     /// Partitions that have acknowledged a batch sent after the faults ended.
     pub(crate) alive: BTreeSet<QuorumId>,
+    /// For each partition and leader, when the batch was sent that it has last acknowledged.
+    pub(crate) acknowledged_sent_us: BTreeMap<(QuorumId, BrokerIndex), u64>,
     /// When the faults ended.
     pub(crate) healed_at_us: Option<u64>,
     /// The first answer that a client knows to be wrong, for a reason that is not in the history.
@@ -131,7 +133,8 @@ impl Clients {
             config: Arc::clone(config),
             random: Random::new(config.seed, "clients"),
             metadata: Metadata::default(),
-            producers: (0..load.producers).map(|number| Producer::new(run, number)).collect(),
+            // The last one only sends probes.
+            producers: (0..=load.producers).map(|number| Producer::new(run, number)).collect(),
             consumers: (0..load.consumers).map(consumer).collect(),
             groups: Groups::default(),
             classic: ClassicGroup::new(config.seed),
@@ -145,6 +148,7 @@ impl Clients {
             last_call: 0,
             is_draining: false,
             alive: BTreeSet::new(),
+            acknowledged_sent_us: BTreeMap::new(),
             healed_at_us: None,
             violation: None,
         }
@@ -171,7 +175,7 @@ impl Clients {
         if self.config.has_decisions {
             context.schedule_after(0, Event::DecisionsTurn);
         }
-        for number in 0..self.producers.len() {
+        for number in 0..self.config.load.producers {
             context.schedule_after(self.random.below(50_000), Event::ProducerTurn { number });
         }
         for number in 0..self.consumers.len() {

@@ -6,7 +6,7 @@ mod resuming;
 use super::{ClientIo, Clients, Purpose, history_id};
 use crate::client_api::{ClientRequest, ClientResponse};
 use crate::context::SimContext;
-use crate::event_queue::{CallId, Event};
+use crate::event_queue::{BrokerIndex, CallId, Event};
 use crate::payload;
 use crate::random::Random;
 use crate::run_config::LoadOptions;
@@ -146,8 +146,22 @@ impl Clients {
         self.send(attempt, io);
     }
 
-    fn send(&mut self, mut attempt: ProduceAttempt, io: &mut ClientIo<'_>) {
+    /// Sends a batch to this broker, whatever the other producers wait for. It is not retried.
+    pub(crate) fn probe(&mut self, quorum: QuorumId, broker: BrokerIndex, io: &mut ClientIo<'_>) {
+        let load =
+            LoadOptions { records_max: 1, value_bytes_max: 20, weak_acks_per_mille: 0, ..self.config.load };
+        let number = load.producers;
+        self.producers[number].retries.clear();
+        let attempt = self.producers[number].new_batch(number, quorum, &load, &mut self.random);
+        self.send_to(broker, attempt, io);
+    }
+
+    fn send(&mut self, attempt: ProduceAttempt, io: &mut ClientIo<'_>) {
         let broker = self.leader(attempt.quorum);
+        self.send_to(broker, attempt, io);
+    }
+
+    fn send_to(&mut self, broker: BrokerIndex, mut attempt: ProduceAttempt, io: &mut ClientIo<'_>) {
         (attempt.sent_us, attempt.broker) = (io.context.now_us(), broker);
         let producer = &mut self.producers[attempt.producer];
         producer.outstanding += 1;
@@ -260,6 +274,9 @@ impl Clients {
             }
             // A duplicate is acknowledged without an append.
             let is_new = attempt.identity.is_none() || attempt.attempt == 1;
+            if is_new {
+                self.acknowledged_sent_us.insert((attempt.quorum, attempt.broker), attempt.sent_us);
+            }
             if self.healed_at_us.is_some_and(|healed_at_us| attempt.sent_us >= healed_at_us) && is_new {
                 self.alive.insert(attempt.quorum);
             }

@@ -101,6 +101,8 @@ pub(super) fn scenario_for(bug: &str, planted_in: &[String]) -> Scenario {
 
     if is_in("archive/") || is_in("/backups") || bug.ends_with("objects") {
         Scenario::Archive
+    } else if is_in("mq-peer/src/condition") || bug.starts_with("unfit") {
+        Scenario::Liveness
     } else if of_corruption.iter().any(|word| bug.contains(word)) {
         Scenario::Corruption
     } else if bug.split('_').any(|word| of_decisions.contains(&word)) {

@@ -111,7 +111,8 @@ fn scenarios_keep_their_names_on_the_command_line() {
             "queues",
             "corruption",
             "decisions",
-            "archive"
+            "archive",
+            "liveness"
         ]
     );
 }
