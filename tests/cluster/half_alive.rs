@@ -1,5 +1,7 @@
 //! Broker 1 runs, leads, and has a fault that stays. Its clients must be able to go on, and health must name the fault.
 
+mod pauses;
+
 use crate::chaos::amqp_client::{Client, consume, publish};
 use mq_amqp_wire::{Method, Properties};
 use mq_tests::cluster::{BROKERS, Cluster};
@@ -43,12 +45,12 @@ impl Scene {
         let mut cluster = Cluster::in_network(dir.path(), &network);
         adjust(&mut cluster);
         for broker in 0..BROKERS {
-            cluster.hosts[broker].environment = vec![
+            cluster.hosts[broker].environment.extend([
                 ("MQ__AMQP__LISTEN", address(broker, AMQP_PORT).to_string()),
                 ("MQ__KAFKA__LISTEN", address(broker, KAFKA_PORT).to_string()),
                 ("MQ__LIMITS__DISK_BALLAST_BYTES", "1MiB".to_owned()),
                 ("MQ__LOG__SYNCFS", "false".to_owned()),
-            ];
+            ]);
             cluster.start(broker);
         }
         cluster.wait_until_ready();
@@ -181,6 +183,17 @@ fn stored(response: String) -> Result<(), String> {
     if response.starts_with("HTTP/1.1 200") { Ok(()) } else { Err(response) }
 }
 
+fn own_disk(dir: &Path) -> FileSystem {
+    FileSystem::ext4(&dir.join("image"), &dir.join("disk"), 4 << 30).expect("root can mount")
+}
+
+/// Only the data directory goes there. The broker's log lies beside it, and must stay writable.
+fn put_first_broker_on(disk: &FileSystem, cluster: &Cluster) {
+    std::fs::create_dir(disk.path().join("data")).expect("the disk is empty");
+    std::os::unix::fs::symlink(disk.path().join("data"), &cluster.hosts[0].data_dir)
+        .expect("the name is free");
+}
+
 /// All writes to a file system wait while this exists.
 struct Frozen<'a>(&'a Path);
 
@@ -224,14 +237,8 @@ fn a_broker_whose_large_packets_are_lost_sends_its_clients_away() {
 #[ignore = "needs root: cargo xtask ci"]
 fn a_broker_whose_disk_hangs_sends_its_clients_away_until_it_works() {
     let dir = scratch();
-    let disk = FileSystem::ext4(&dir.path().join("image"), &dir.path().join("disk"), 4 << 30)
-        .expect("root can mount");
-    // The broker's log lies beside its data directory, and must stay writable.
-    std::fs::create_dir(disk.path().join("data")).expect("the disk is empty");
-    let mut scene = Scene::with(|cluster| {
-        std::os::unix::fs::symlink(disk.path().join("data"), &cluster.hosts[0].data_dir)
-            .expect("the name is free");
-    });
+    let disk = own_disk(dir.path());
+    let mut scene = Scene::with(|cluster| put_first_broker_on(&disk, cluster));
 
     let frozen = scene.assert_withdraws("disk hangs", |_| Frozen::new(disk.path()));
     scene.wait_for_health("DISK_HUNG");

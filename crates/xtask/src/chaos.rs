@@ -43,6 +43,11 @@ pub(crate) fn faults(metadata: &Metadata, percent: u32) -> Result<bool> {
     run(test_command(metadata)?.args(scenarios).env("MQ_CHAOS_PERCENT", percent.to_string()))
 }
 
+/// Measures how long the client of each port waits while one broker is faulty. Returns whether none waits too long.
+pub(crate) fn pauses(metadata: &Metadata) -> Result<bool> {
+    run(test_command(metadata)?.args(["--", "half_alive::pauses::", "--ignored", "--nocapture"]))
+}
+
 /// Runs the tests of upgrades: from each released build to the present one, and from that to one that supports one more
 /// level. Returns whether they passed.
 ///

@@ -64,6 +64,8 @@ pub struct Long {
 enum Step {
     /// Many faults of real clusters.
     Chaos,
+    /// The real client of each port, under each fault that stays.
+    Pauses,
     /// Rolling upgrades under load, and back.
     Upgrade,
     /// The clients in all languages.
@@ -84,6 +86,8 @@ enum Step {
     Decisions,
     /// More seeds with backups and tiered topics.
     Archive,
+    /// More seeds with faults that stay.
+    Liveness,
     /// New seeds, for the rest of the time.
     Simulate,
 }
@@ -163,6 +167,7 @@ impl Long {
         }
         match step {
             Step::Chaos => chaos::faults(metadata, 100 * self.minutes() / FULL_MINUTES),
+            Step::Pauses => chaos::pauses(metadata),
             Step::Upgrade => chaos::upgrade(metadata),
             Step::Languages => steps::run_clients(metadata, "languages", &["all"]),
             Step::Browser => console::test(metadata, "long"),
@@ -177,6 +182,9 @@ impl Long {
             }
             Step::Archive => {
                 Search::Simulator(&["--scenario", "archive", "--seeds", "100..1000"]).run(metadata)
+            }
+            Step::Liveness => {
+                Search::Simulator(&["--scenario", "liveness", "--seeds", "40..1000"]).run(metadata)
             }
             // The time that is left is taken after the build.
             Step::Simulate => simulate(&mut self.simulator(metadata)?, self.minutes_left(begun)),

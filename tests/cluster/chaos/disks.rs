@@ -166,11 +166,11 @@ fn slow_syncs_of_a_leader_or_of_all_brokers_stop_no_partition() {
 }
 
 /// An `strace` that delays each sync of some brokers, until it is dropped.
-struct SlowSyncs(Child);
+pub(crate) struct SlowSyncs(Child);
 
 impl SlowSyncs {
-    /// Returns when the syncs have been slow for a while.
-    fn begin(run: &mut Run, brokers: &[usize], output: &Path) -> Result<SlowSyncs, String> {
+    /// Returns at once. strace writes to `output`.
+    pub(crate) fn attach(cluster: &Cluster, brokers: &[usize], output: &Path) -> Result<SlowSyncs, String> {
         let calls = "fsync,fdatasync,syncfs";
         let mut strace = Command::new("strace");
         strace.args([
@@ -179,11 +179,16 @@ impl SlowSyncs {
             &format!("--trace={calls}"),
             &format!("--inject={calls}:delay_enter={SYNC_DELAY_MS}ms"),
         ]);
-        strace.args(brokers.iter().map(|broker| format!("--attach={}", run.cluster.process(*broker).id())));
+        strace.args(brokers.iter().map(|broker| format!("--attach={}", cluster.process(*broker).id())));
         strace
             .stdin(Stdio::null())
             .stderr(fs::File::create(output).expect("the scratch directory is writable"));
-        let mut slow = SlowSyncs(strace.spawn().map_err(|error| error.to_string())?);
+        strace.spawn().map(SlowSyncs).map_err(|error| error.to_string())
+    }
+
+    /// Returns when the syncs have been slow for a while.
+    fn begin(run: &mut Run, brokers: &[usize], output: &Path) -> Result<SlowSyncs, String> {
+        let mut slow = SlowSyncs::attach(&run.cluster, brokers, output)?;
         let printed = || fs::read_to_string(output).expect("it was created");
         let has_ended = run.wait_for(|_| {
             let has_ended = slow.0.try_wait().expect("a child can be asked").is_some();

@@ -9,7 +9,7 @@ mod amqp;
 #[path = "../../../crates/mq-amqp/tests/amqp/client.rs"]
 #[allow(dead_code, clippy::unwrap_used, reason = "the tests of mq-amqp use all of it")]
 pub(crate) mod amqp_client;
-mod disks;
+pub(crate) mod disks;
 mod final_logs;
 mod flips;
 mod group;
