@@ -83,13 +83,13 @@ impl LastingFault {
             }
             LastingFault::Paused(broker) => world.brokers[broker].pause_faults += 1,
             LastingFault::CutOff(broker) => {
-                links_of(broker, world).for_each(|(from, to)| world.network.cut(from, to))
+                links_of(broker, world).for_each(|(from, to)| world.network.cut(from, to));
             }
             LastingFault::Deaf(broker) => {
-                peers_of(broker, world).for_each(|peer| world.network.cut(peer, broker))
+                peers_of(broker, world).for_each(|peer| world.network.cut(peer, broker));
             }
             LastingFault::Mute(broker) => {
-                peers_of(broker, world).for_each(|peer| world.network.cut(broker, peer))
+                peers_of(broker, world).for_each(|peer| world.network.cut(broker, peer));
             }
             LastingFault::Flapping(_) => {}
             LastingFault::HungDisk(broker) => world.brokers[broker].disk.hang_faults += 1,
@@ -100,7 +100,7 @@ impl LastingFault {
                 world.network.cut(other, one);
             }
             LastingFault::AllDisksHang => {
-                world.brokers.iter_mut().for_each(|broker| broker.disk.hang_faults += 1)
+                world.brokers.iter_mut().for_each(|broker| broker.disk.hang_faults += 1);
             }
         }
     }

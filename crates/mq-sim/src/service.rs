@@ -75,7 +75,7 @@ impl<'faults> Service<'faults> {
 
         self.waiting_since_us = waiting_since_us;
         world.with_clients(|clients, io| {
-            probed.into_iter().for_each(|(quorum, leader)| clients.probe(quorum, leader, io))
+            probed.into_iter().for_each(|(quorum, leader)| clients.probe(quorum, leader, io));
         });
         Ok(())
     }
