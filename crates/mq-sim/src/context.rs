@@ -8,7 +8,9 @@ use crate::history::History;
 use crate::queue_judge::QueueJudge;
 use crate::run_stats::RunStats;
 use crate::transcript::Transcript;
+use mq_engine::controller::Image;
 use mq_engine::{PeerMessage, Recipient};
+use std::sync::Arc;
 
 /// A message that leaves a broker.
 #[derive(Debug)]
@@ -28,6 +30,8 @@ pub(crate) struct SimContext {
     pub(crate) queue_judge: Option<QueueJudge>,
     pub(crate) archive: Option<ArchiveWorld>,
     pub(crate) disk_loss: DiskLossPolicy,
+    /// The newest metadata that any broker has had, even if no process that runs now has it.
+    pub(crate) newest_image: Arc<Image>,
     pub(crate) stats: RunStats,
     /// Messages that the current event has produced.
     pub(crate) outgoing: Vec<Outgoing>,

@@ -234,6 +234,9 @@ impl Broker {
 }
 
 fn show_to_judges(image: &Arc<mq_engine::controller::Image>, context: &mut SimContext) {
+    if image.revision >= context.newest_image.revision {
+        context.newest_image = Arc::clone(image);
+    }
     context.disk_loss.observe_image(image);
     let hidden = HIDDEN_TOPICS.iter().filter_map(|name| image.topic(name));
     context.history.hidden.extend(hidden.flat_map(|topic| &topic.partitions).map(|it| it.quorum));

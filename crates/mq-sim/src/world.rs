@@ -48,6 +48,7 @@ impl World {
             archive: config.archive.map(|options| crate::archive::ArchiveWorld::new(config.seed, options)),
             queue_judge: config.jobs.map(|options| QueueJudge::new(&config, options)),
             disk_loss: DiskLossPolicy::new(config.moves),
+            newest_image: Arc::default(),
             stats: RunStats { seeds: 1, ..RunStats::default() },
             outgoing: Vec::new(),
         };

@@ -191,10 +191,7 @@ impl Clients {
     ) -> Result<Vec<QuorumId>, String> {
         let turn = &mut self.decisions.turn;
         io.context.schedule_after(turn.random.between(TURN_US / 2..=TURN_US * 3 / 2), Event::DecisionsTurn);
-        let images = brokers.iter().filter_map(|broker| Some(&broker.process.as_ref()?.image));
-        turn.image = Arc::clone(
-            images.fold(&turn.image, |newest, image| std::cmp::max_by_key(newest, image, |it| it.revision)),
-        );
+        turn.image = Arc::clone(&io.context.newest_image);
         (turn.now_ms, turn.is_draining) =
             (EPOCH_WALL_MS + (io.context.now_us() / 1_000) as i64, self.is_draining);
         let mut quorums = Vec::new();
