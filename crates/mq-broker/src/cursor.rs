@@ -32,9 +32,21 @@ pub struct Cursor {
     pub partition: ResolvedPartition,
     /// The offset of the next record to read.
     pub next: i64,
+    /// The bounds that came with the last read; `None` before the first.
+    pub told: Option<Bounds>,
 }
 
 impl Cursor {
+    /// Begins at this offset, which is not checked.
+    pub fn at(partition: ResolvedPartition, next: i64) -> Cursor {
+        Cursor { partition, next, told: None }
+    }
+
+    /// The handle for the cursor's next read. After the first, a follower that has the records need not ask the leader.
+    pub fn reader(&self, broker: &BrokerSession) -> BrokerSession {
+        broker.reading_on(self.told)
+    }
+
     /// Finds the partition and the offset to begin at.
     ///
     /// # Errors
@@ -49,7 +61,7 @@ impl Cursor {
             OffsetSpec::Offset(offset) => offset,
             other => broker.find_offset(&partition, other).await?.offset.as_i64(),
         };
-        Ok(Cursor { partition, next })
+        Ok(Cursor::at(partition, next))
     }
 
     /// Begins as near to `start` as the log allows.
@@ -68,7 +80,7 @@ impl Cursor {
             Start::Last => Offset(found.offset.0.saturating_sub(1)),
             Start::At(offset) => offset.min(found.offset),
         };
-        Ok(Cursor { partition, next: next.max(found.log_start).as_i64() })
+        Ok(Cursor::at(partition, next.max(found.log_start).as_i64()))
     }
 
     /// Prepares the next read after one has failed, for a reader that cannot be told: skips records that were deleted,

@@ -140,6 +140,11 @@ impl BrokerSession {
         self.with_caller(|caller| caller.prefers_follower = is_own_rack)
     }
 
+    /// A handle for the next read of a stream, whose last read of the partition came with these bounds.
+    pub(crate) fn reading_on(&self, told: Option<mq_node::Bounds>) -> BrokerSession {
+        self.with_caller(|caller| caller.told_bounds = told)
+    }
+
     /// A handle whose batches may be appended although the partition lacks their producer's batch before. The cluster
     /// must have [`crate::RESUMING_PRODUCERS`].
     #[must_use]

@@ -1,8 +1,12 @@
-//! Keeps the records of a reader inside its rack, since traffic between racks or zones costs money (Kafka's KIP-392).
+//! Reads that a follower serves from its own log, up to its own high watermark, without asking the leader.
 //!
-//! The leader names a follower near the reader. That follower serves its own log, up to its own high watermark, which an
-//! idle leader raises only with its next heartbeat. The follower also watches the leader's bounds. If it falls behind
-//! them, it reads from the leader as for any other client: a replica that is stuck must not hold its readers up.
+//! - A reader in the follower's rack *prefers* it, since traffic between racks or zones costs money (Kafka's KIP-392). That
+//!   reader waits for the follower, which an idle leader tells of a commit only with its next heartbeat.
+//! - A stream that reads on takes what is *at hand*. It reads its partitions in turn, so their round trips to the leaders
+//!   would add up. To its client, the follower's older bounds look like a response that was a moment longer on its way.
+//!
+//! The follower watches the leader's bounds. If it falls behind them, its readers are served like any other: a replica that
+//! is stuck must not hold them up.
 
 use crate::forward::Caller;
 use crate::node::Node;
@@ -49,17 +53,38 @@ pub(crate) fn preferred_view(
     caller: &Caller,
     partition: &ResolvedPartition,
 ) -> Option<PartitionView> {
-    if !caller.prefers_follower || !caller.follows_leader() {
+    if caller.prefers_follower { view_that_keeps_up(node, caller, partition) } else { None }
+}
+
+/// The view of this broker's replica, if the caller reads on, and the replica is a follower that has its next record. The
+/// bounds that a client is told never go back.
+pub(crate) fn view_at_hand(
+    node: &Node,
+    caller: &Caller,
+    partition: &ResolvedPartition,
+    from: i64,
+) -> Option<PartitionView> {
+    let mut least = caller.told_bounds?;
+    let view = view_that_keeps_up(node, caller, partition)?;
+    let own = Bounds::of(&view);
+    if let Some(of_leader) = node.forwarding.watches.bounds(partition.quorum) {
+        least.log_start = least.log_start.max(of_leader.log_start);
+    }
+
+    let has_reached = own.log_start >= least.log_start && own.high_watermark >= least.high_watermark;
+    let has_record = (own.log_start.as_i64()..own.end(caller.isolation).as_i64()).contains(&from);
+    (has_reached && has_record).then_some(view)
+}
+
+fn view_that_keeps_up(node: &Node, caller: &Caller, partition: &ResolvedPartition) -> Option<PartitionView> {
+    let is_following =
+        |view: &PartitionView| !view.serving && view.leader.is_some() && view.health == ReplicaHealth::Sound;
+    let view = node.views.with_view(partition.quorum, |view| is_following(view).then(|| view.clone()))??;
+    if !caller.follows_leader() {
         return None;
     }
     node.check_running().ok()?;
     routing::check_live(&node.images.current(), partition).ok()?;
-
-    let view = node.views.view(partition.quorum)?;
-    let follows = !view.serving && view.leader.is_some() && view.health == ReplicaHealth::Sound;
-    if !follows {
-        return None;
-    }
 
     drop(node.router.watch_leader(caller, partition));
     node.forwarding.watches.keeps_up(partition.quorum, view.high_watermark).then_some(view)

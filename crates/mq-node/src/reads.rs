@@ -1,8 +1,9 @@
 //! Decides where a client's read is served: by this broker as the leader, by its follower replica, or by the leader.
-//! What the leader cannot read from its disk is left to `copies`, and readers that prefer a follower to `near_reads`.
+//! What the leader cannot read from its disk is left to `copies`.
 //!
 //! A follower reads the records that it has from its own disk, but asks the leader for the bounds. Its own may be
-//! behind: a reader would stop before records that were acknowledged, or get records whose deletion was.
+//! behind: a reader would stop before records that were acknowledged, or get records whose deletion was. `near_reads` has
+//! the two exceptions.
 
 use crate::copies::is_unreadable;
 use crate::forward::{Caller, calls, is_not_leading};
@@ -39,6 +40,18 @@ impl Node {
                 Box::pin(near_reads::fetch(self, caller, partition, &view, from, bytes_max)).await
         {
             return Ok(fetched);
+        }
+        if let Some(view) = near_reads::view_at_hand(self, caller, partition, from) {
+            let read = self.local.reads.read_batches(
+                partition,
+                &view,
+                Offset(from as u64),
+                bytes_max,
+                caller.isolation,
+            );
+            if let Ok(fetched) = Box::pin(read).await {
+                return Ok(fetched);
+            }
         }
         if let Some((view, from)) = self.follower_view(caller, partition, from)
             && let Some(fetched) = self.fetch_as_follower(caller, partition, view, from, bytes_max).await

@@ -163,21 +163,25 @@ impl Reader<'_> {
     fn follow_partitions(&mut self) -> Result<(), Error> {
         let topic = self.broker.topic(&self.cursors[0].partition.topic.name)?;
         for number in self.cursors.len()..topic.partitions.len() {
-            self.cursors.push(Cursor { partition: ResolvedPartition::of(&topic, number as i64)?, next: 0 });
+            self.cursors.push(Cursor::at(ResolvedPartition::of(&topic, number as i64)?, 0));
         }
         Ok(())
     }
 
     async fn read(&mut self) -> Result<Vec<Record>, Error> {
         let cursor = &mut self.cursors[self.last_read];
-        let error =
-            match self.broker.fetch_records(&cursor.partition, cursor.next, READ_BYTES, take_records).await {
-                Ok(((records, next), _)) => {
-                    cursor.next = next;
-                    return Ok(records);
-                }
-                Err(error) => error,
-            };
+        let broker = cursor.reader(&self.broker);
+        let take = |fetched: &mut FetchedRecords| {
+            cursor.told = Some(fetched.bounds);
+            take_records(fetched)
+        };
+        let error = match broker.fetch_records(&cursor.partition, cursor.next, READ_BYTES, take).await {
+            Ok(((records, next), _)) => {
+                cursor.next = next;
+                return Ok(records);
+            }
+            Err(error) => error,
+        };
         let from = cursor.next;
         cursor.recover(error).await?;
         if cursor.next > from {

@@ -263,3 +263,37 @@ async fn every_broker_says_that_a_partition_is_lost_whose_only_replica_was_wiped
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stream_at_a_follower_reads_on_in_its_own_log_and_its_bounds_never_go_back() {
+    let cluster = Cluster::of_three().await;
+    let (leader, follower) = with_topic(&cluster, "t", 3).await;
+    let (broker, at) = (client(&cluster[follower]), resolved(&cluster[follower], "t", 0));
+    let own_end = || broker.view(at.quorum).expect("it has a replica").high_watermark;
+    let mut cursor = mq_broker::cursor::Cursor::at(at.clone(), 0);
+
+    for round in 1..=5 {
+        // The follower learns of each commit with the next append, so it ends up one record behind.
+        for value in ["a", "b", "c"] {
+            produce(&cluster[leader], "t", 0, &[value]).await;
+        }
+        let first = broker.fetch(&at, 0, 1).await.unwrap();
+        assert_eq!(
+            first.bounds.high_watermark,
+            Offset(5 * round - 2),
+            "a first read has the leader's bounds"
+        );
+
+        cursor.told = Some(first.bounds);
+        let second = cursor.reader(&broker).fetch(&at, 1, 1).await.unwrap();
+        assert_eq!(second.bounds.high_watermark, first.bounds.high_watermark);
+
+        produce(&cluster[leader], "t", 0, &["d"]).await;
+        produce(&cluster[leader], "t", 0, &["e"]).await;
+        while own_end() < first.bounds.high_watermark {
+            tokio::task::yield_now().await;
+        }
+        let third = cursor.reader(&broker).fetch(&at, 2, 1).await.unwrap();
+        assert!(third.bounds.high_watermark <= own_end(), "the follower has asked the leader");
+    }
+}

@@ -87,12 +87,13 @@ pub(crate) async fn read(
 
 /// Reads batches as they are stored.
 async fn read_batches(
-    cursor: &Cursor,
+    cursor: &mut Cursor,
     broker: &BrokerSession,
     envelope: v1::FetchedPartition,
     bytes_max: usize,
 ) -> Result<ReadResult, Error> {
-    let mut stored = broker.fetch(&cursor.partition, cursor.next, bytes_max).await?;
+    let mut stored = cursor.reader(broker).fetch(&cursor.partition, cursor.next, bytes_max).await?;
+    cursor.told = Some(stored.bounds);
     let charge = ReadCharge::of(&stored);
     stored.batches.retain(|batch| !batch.attributes().is_control());
     let fetched = v1::FetchedPartition {
@@ -109,7 +110,7 @@ async fn read_batches(
 /// so this continues until the response is half full, or has all that was there at first. Later records are not chased:
 /// at a follower each fetch takes a round trip, in which a busy partition grows again.
 async fn read_records(
-    cursor: &Cursor,
+    cursor: &mut Cursor,
     broker: &BrokerSession,
     mut fetched: v1::FetchedPartition,
     bytes_max: usize,
@@ -121,7 +122,9 @@ async fn read_records(
     loop {
         let left_bytes = bytes_max.saturating_sub(decoded.size_bytes);
         let before = fetched.next_offset;
-        let read = broker.fetch_records(&cursor.partition, before, left_bytes, |records| {
+        let reader = cursor.reader(broker);
+        let read = reader.fetch_records(&cursor.partition, before, left_bytes, |records| {
+            cursor.told = Some(records.bounds);
             let is_full = decoded.take(records, bytes_max).map_err(|error| rejected(broker, error))?;
             fetched = with_bounds(std::mem::take(&mut fetched), records.bounds);
             fetched.next_offset = records.next_offset.as_i64();

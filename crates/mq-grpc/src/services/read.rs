@@ -201,7 +201,7 @@ impl PartitionReader {
                 (Err(error), OffsetSpec::Offset(offset)) if is_transient(&error) => offset,
                 (found, _) => found?.offset.as_i64(),
             };
-            self.range = Some(ReadRange { cursor: Cursor { partition, next }, stop });
+            self.range = Some(ReadRange { cursor: Cursor::at(partition, next), stop });
         }
         Ok(self.range.as_mut().expect("it was just set"))
     }

@@ -20,7 +20,7 @@ pub use leaders::{Router, is_not_leading};
 pub(crate) use serving::serve;
 
 use crate::options::Limits;
-use crate::partition::WhenFull;
+use crate::partition::{Bounds, WhenFull};
 use crate::refusals::acquire;
 use mq_auth::Session;
 use mq_engine::api::Error;
@@ -48,6 +48,8 @@ pub struct Caller {
     pub isolation: Isolation,
     /// The client reads from this broker's follower replica while that keeps up, although it gets records later there.
     pub prefers_follower: bool,
+    /// The bounds that came with the client's last read of the partition, if it reads on in the same stream.
+    pub told_bounds: Option<Bounds>,
     /// Lets batches be appended although the partition lacks their producer's batch before.
     pub offer: Option<mq_types::batch::Offer>,
 }
@@ -61,6 +63,7 @@ impl Caller {
             waits_until: None,
             isolation: Isolation::Uncommitted,
             prefers_follower: false,
+            told_bounds: None,
             offer: None,
         }
     }
