@@ -34,6 +34,8 @@ const TRANSACTIONS_US_MAX: u64 = 4_000_000;
 const QUEUES_US_MAX: u64 = 40_000_000;
 /// How many bytes of a log to read at once.
 const READ_BYTES: usize = 1 << 20;
+/// How often healing gets its time anew while compaction advances.
+const HEALING_WAITS_MAX: usize = 10;
 
 /// Waits until the healed cluster has settled, then checks its final state.
 pub(crate) fn check(world: &mut World) -> Result<(), String> {
@@ -54,8 +56,7 @@ pub(crate) fn check(world: &mut World) -> Result<(), String> {
         settle_groups(world, "side-last")?;
     }
     if world.config.heals() {
-        let until_us = world.context.now_us() + HEALED_US_MAX;
-        wait(world, until_us, "replicas do not heal (H6)", World::replicas_are_sound)?;
+        wait_for_healing(world)?;
     }
     let until_us = world.context.now_us() + MEMBERS_US_MAX;
     wait(world, until_us, "membership does not settle", membership_is_settled)?;
@@ -212,6 +213,31 @@ fn producer_tables_are_equal(world: &World) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+/// Waits until all replicas are sound. A replica heals only from one that has compacted as far as itself, and with a
+/// tiny key map that takes many passes. So the time begins anew if compaction has advanced meanwhile.
+fn wait_for_healing(world: &mut World) -> Result<(), String> {
+    let what = "replicas do not heal (H6)";
+    for _ in 0..HEALING_WAITS_MAX {
+        let until_us = world.context.now_us() + HEALED_US_MAX;
+        let compacted_before = compacted_offsets_count(world);
+        wait(world, until_us, what, |world| {
+            let is_over = world.context.now_us() >= until_us;
+            let has_advanced = compacted_offsets_count(world) > compacted_before;
+            if is_over && has_advanced { Ok(()) } else { world.replicas_are_sound() }
+        })?;
+        if world.replicas_are_sound().is_ok() {
+            return Ok(());
+        }
+    }
+    wait(world, 0, what, World::replicas_are_sound)
+}
+
+/// How many offsets the clean parts of all replicas have together.
+fn compacted_offsets_count(world: &World) -> u64 {
+    let processes = world.brokers.iter().filter_map(|broker| broker.process.as_ref());
+    processes.flat_map(|process| process.healing.clean_ends.values()).map(|end| end.0).sum()
 }
 
 /// Runs the simulation until the condition holds, or fails at the deadline.
