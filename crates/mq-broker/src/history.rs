@@ -58,6 +58,7 @@ impl History {
             _ = spawn_blocking(move || {
                 let sample = history.sample(elapsed);
                 history.store.lock().add(step, &sample);
+                history.forget_purged_topics();
                 *history.latest.lock() = sample;
             })
             .await;
@@ -90,6 +91,14 @@ impl History {
             values.extend(store.read(Key::from_wire(key).as_ref(), resolution, steps.clone()));
         }
         response::History { values }
+    }
+
+    /// No client can name a purged topic, so its series would only take the room of others.
+    fn forget_purged_topics(&self) {
+        let image = self.node.images.current();
+        if image.is_known() {
+            self.store.lock().retain_topics(|topic| image.replicated_topic(topic).is_some());
+        }
     }
 
     fn save(&self, directory: Option<&Path>) {

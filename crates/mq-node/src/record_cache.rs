@@ -126,12 +126,21 @@ impl RecordCache {
         span.offsets.contains(&offset).then(|| Arc::clone(span))
     }
 
-    /// Forgets the records of the logs that `image` has cut since `old`: new records get their offsets.
-    pub(crate) fn follow_cuts(&self, old: &Image, image: &Image) {
+    /// Forgets the records of topics that were purged since `old`, and of logs that were cut: new records get their offsets.
+    pub(crate) fn follow(&self, old: &Image, image: &Image) {
         let cuts = image.cuts_after(old.revision);
-        if !cuts.is_empty() {
-            self.0.lock().by_start.retain(|(quorum, _), _| !cuts.contains_key(quorum));
+        let changed = image.topics.changed_since(&old.topics);
+        let has_purged = changed.iter().any(|id| image.replicated_topic(*id).is_none());
+        if has_purged || !cuts.is_empty() {
+            self.retain(|quorum| image.partition(quorum).is_some() && !cuts.contains_key(&quorum));
         }
+    }
+
+    fn retain(&self, is_kept: impl Fn(QuorumId) -> bool) {
+        let mut spans = self.0.lock();
+        spans.by_start.retain(|(quorum, _), _| is_kept(*quorum));
+        spans.by_age.retain(|(quorum, _)| is_kept(*quorum));
+        spans.size_bytes = spans.by_age.iter().map(|(_, span)| span.size_bytes).sum();
     }
 
     pub(crate) fn insert(&self, quorum: QuorumId, span: Span) -> Arc<Span> {
@@ -179,5 +188,18 @@ mod tests {
         let span = Span::decode(0..1, &[batch], &[], usize::MAX).expect("it is whole");
         assert_eq!(span.records[0].value.as_deref(), Some(&b"small"[..]));
         assert!(buffer.is_unique());
+    }
+
+    #[test]
+    fn the_spans_of_a_partition_that_is_forgotten_are_freed() {
+        let cache = RecordCache::default();
+        let empty = || Span::decode(0..1, &[], &[], 0).expect("there is nothing to decode");
+        let purged = cache.insert(QuorumId(1), empty());
+        cache.insert(QuorumId(2), empty());
+
+        cache.retain(|quorum| quorum == QuorumId(2));
+        assert_eq!(Arc::strong_count(&purged), 1);
+        assert!(cache.get(QuorumId(2), 0).is_some());
+        assert_eq!(cache.0.lock().size_bytes, SPAN_OVERHEAD_BYTES);
     }
 }

@@ -177,7 +177,7 @@ impl Shard {
                 Effect::Reply { id, outcome } => self.reply(id, outcome),
                 Effect::Image(image) => {
                     self.security.follow(&self.replicas.images.current(), &image);
-                    self.scans.cache.follow_cuts(&self.replicas.images.current(), &image);
+                    self.scans.cache.follow(&self.replicas.images.current(), &image);
                     self.replicas.images.publish(Arc::clone(&image));
                     for (shard, inbox) in self.replicas.inboxes.iter().enumerate() {
                         if shard != usize::from(self.shard.0) {

@@ -132,6 +132,11 @@ impl Store {
         self.last_step = step;
     }
 
+    /// Drops the series of all other topics.
+    pub(super) fn retain_topics(&mut self, is_kept: impl Fn(TopicId) -> bool) {
+        self.series.retain(|key, _| key.topic.is_none_or(&is_kept));
+    }
+
     /// The values of these steps; gaps without a key.
     pub(super) fn read(
         &self,

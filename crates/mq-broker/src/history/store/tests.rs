@@ -31,6 +31,18 @@ fn no_traffic_is_0_and_no_sample_is_a_gap() {
 }
 
 #[test]
+fn the_series_of_a_purged_topic_are_dropped() {
+    let kept = [key(Metric::BytesIn, 1), Key::of_broker(Metric::BytesIn)];
+    let purged = [key(Metric::BytesIn, 2), key(Metric::ReadyRecords, 2)];
+    let mut store = Store::default();
+    store.add(START, &kept.iter().chain(&purged).map(|key| (key.clone(), 1.0)).collect());
+
+    store.retain_topics(|topic| Some(topic) == kept[0].topic);
+    assert!(kept.iter().all(|key| store.series.contains_key(key)));
+    assert_eq!(store.series.len(), kept.len());
+}
+
+#[test]
 fn a_coarse_step_has_the_mean_rate_the_worst_latency_and_the_last_count() {
     let (mut store, keys) =
         (Store::default(), [Metric::BytesIn, Metric::CommitSeconds, Metric::DeadRecords].map(Key::of_broker));
