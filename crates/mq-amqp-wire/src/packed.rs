@@ -14,9 +14,13 @@ pub const DECODED_BYTES_MAX: usize = 3 * PROPERTIES_BYTES_MAX;
 
 /// The exchange and the properties in an [`AMQP_HEADER`]. Any client can write that header, so it may be anything.
 pub fn decode(header: &Bytes) -> Option<(String, Properties)> {
-    let end = 1 + usize::from(*header.first().filter(|_| header.len() <= DECODED_BYTES_MAX)?);
-    let exchange = str::from_utf8(header.get(1..end)?).ok()?.to_owned();
-    Some((exchange, Properties::read(header.slice(end..)).ok()?))
+    if header.len() > DECODED_BYTES_MAX {
+        return None;
+    }
+    let exchange_end = 1 + usize::from(*header.first()?);
+    let exchange = str::from_utf8(header.get(1..exchange_end)?).ok()?;
+    let properties = Properties::read(header.slice(exchange_end..)).ok()?;
+    Some((exchange.to_owned(), properties))
 }
 
 /// An [`AMQP_HEADER`] as plain headers: the message's own under their names, and then its exchange and properties as

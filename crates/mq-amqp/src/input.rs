@@ -10,7 +10,7 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 const QUIET_READ_BYTES: usize = 4 << 10;
 const BUSY_READ_BYTES: usize = 128 << 10;
 /// The largest frame before the size is agreed. Tokens make the largest ones.
-const FIRST_FRAME_BYTES_MAX: u32 = 32 << 10;
+pub const FIRST_FRAME_BYTES_MAX: u32 = 32 << 10;
 
 /// The bytes from one client.
 pub(crate) struct Input<R> {

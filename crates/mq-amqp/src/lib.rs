@@ -41,4 +41,5 @@ mod stream;
 mod transaction;
 
 pub use handshake::{CHANNELS_MAX, FRAME_BYTES_MAX};
+pub use input::FIRST_FRAME_BYTES_MAX;
 pub use server::Amqp;

@@ -26,7 +26,7 @@ use tokio::sync::OwnedSemaphorePermit;
 /// Requests with so few elements (topics, partitions, …) need none of the memory that all connections share.
 const FEW_ELEMENTS_COUNT: usize = 16;
 /// The most elements of a request.
-const ELEMENTS_MAX_COUNT: usize = 65_536;
+pub const ELEMENTS_MAX_COUNT: usize = 65_536;
 /// The memory of an element, with its part of the response.
 const ELEMENT_BYTES: usize = 256;
 /// Responses up to this size need none of the shared memory.

@@ -14,7 +14,7 @@ use tokio::sync::mpsc::Receiver;
 use tokio::time::timeout;
 
 /// The largest frame of a client that has yet to log in. Such frames need none of the memory that requests share.
-const FRAME_BEFORE_LOGIN_BYTES_MAX: usize = 64 << 10;
+pub const FRAME_BEFORE_LOGIN_BYTES_MAX: usize = 512 << 10;
 /// Frames up to this size need no shared memory, so heartbeats get through while large requests wait.
 const SMALL_FRAME_BYTES: usize = 1 << 10;
 /// How long a frame may hold shared memory while it arrives, and a second more for each so many of its bytes.

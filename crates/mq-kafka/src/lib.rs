@@ -20,5 +20,6 @@ mod refused_batches;
 mod server;
 
 pub use apis::{broker_config_table, served_apis};
-pub use frames::PRODUCE_REQUEST_FACTOR;
+pub use call::ELEMENTS_MAX_COUNT;
+pub use frames::{FRAME_BEFORE_LOGIN_BYTES_MAX, PRODUCE_REQUEST_FACTOR};
 pub use server::Kafka;

@@ -78,6 +78,13 @@ impl Drop for ConnectionSlot {
     }
 }
 
+/// The room that a new connection has got.
+struct Admission {
+    permit: OwnedSemaphorePermit,
+    /// The usual slots are taken, and this is one of the few for operators.
+    is_for_operators: bool,
+}
+
 impl Pool {
     /// Starts the threads. Must be called on a runtime.
     pub fn new(broker: Broker, limits: Limits) -> Arc<Pool> {
@@ -111,23 +118,7 @@ impl Pool {
     /// A slot for a new connection. `None`: there is none; close it, so that its client tries another broker at once.
     pub(crate) async fn admit(&self, session: Session) -> Option<ConnectionSlot> {
         let is_on_grpc_port = &*session.listener == "grpc";
-        let usual = match session.is_local() {
-            true => Some(Arc::clone(&self.local_permits).try_acquire_owned().ok()?),
-            false => self.acquire_permit().await,
-        };
-        let is_for_operators = usual.is_none();
-        let permit = match usual {
-            Some(permit) => permit,
-            None if is_on_grpc_port => self.acquire_for_operator().await?,
-            None => {
-                self.refuse(
-                    &session,
-                    "connections",
-                    &format!("connections are refused: {}", self.why_full()),
-                );
-                return None;
-            }
-        };
+        let Admission { permit, is_for_operators } = self.find_room(&session, is_on_grpc_port).await?;
         let (response_share_bytes, request_share_bytes) =
             (self.response_budget.share_bytes(), self.request_budget.share_bytes());
         let mut connection = Connection::new(session, response_share_bytes, request_share_bytes);
@@ -250,6 +241,22 @@ impl Pool {
             "as many are open as may be ({}); raise limits.connections_max, and the limit on open files if that is lower",
             self.limits.connections_max_count
         )
+    }
+
+    async fn find_room(&self, session: &Session, is_on_grpc_port: bool) -> Option<Admission> {
+        if session.is_local() {
+            let permit = Arc::clone(&self.local_permits).try_acquire_owned().ok()?;
+            return Some(Admission { permit, is_for_operators: false });
+        }
+        if let Some(permit) = self.acquire_permit().await {
+            return Some(Admission { permit, is_for_operators: false });
+        }
+        if is_on_grpc_port {
+            let permit = self.acquire_for_operator().await?;
+            return Some(Admission { permit, is_for_operators: true });
+        }
+        self.refuse(session, "connections", &format!("connections are refused: {}", self.why_full()));
+        None
     }
 
     async fn acquire_permit(&self) -> Option<OwnedSemaphorePermit> {

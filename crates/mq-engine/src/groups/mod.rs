@@ -47,4 +47,4 @@ pub use transaction::{
     Action, End, Ending, Endings, Enlist, Init, Marker, Participants, Producer, StageOffsets,
     TransactionDescription, TransactionInfo, TransactionPage, TransactionPhase, TransactionRequest,
 };
-pub use validate::METADATA_BYTES_MAX;
+pub use validate::{METADATA_BYTES_MAX, SUBSCRIBED_TOPICS_MAX};

@@ -17,7 +17,8 @@ const TEXT_BYTES_MAX: usize = 255;
 const PATTERN_BYTES_MAX: usize = 1_024;
 /// Kafka's default for `offset.metadata.max.bytes`.
 pub const METADATA_BYTES_MAX: usize = 4_096;
-pub(super) const SUBSCRIBED_TOPICS_MAX: usize = 8_192;
+/// How many topics a member may subscribe to by name.
+pub const SUBSCRIBED_TOPICS_MAX: usize = 8_192;
 /// A join compares each of its protocols with those of all members.
 const PROTOCOLS_MAX: usize = 16;
 

@@ -19,14 +19,13 @@ use Amount::{Bytes, Count, Seconds};
 /// What is limited, mq's default and its key, and the original's with its key. Without a key, the limit is fixed.
 type Row = (&'static str, Amount, &'static str, Option<Amount>, &'static str);
 
-fn of_kafka(Config { limits, groups, .. }: &Config) -> Vec<Row> {
+fn of_kafka(Config { limits, .. }: &Config) -> Vec<Row> {
     let produce_bytes = limits.request_bytes_max * mq_kafka::PRODUCE_REQUEST_FACTOR as u64;
-    let seconds = |time: std::time::Duration| Seconds(time.as_secs());
-    let session_seconds = u64::from(mq_broker::groups::Options::default().session_timeout_ms_max / 1_000);
-    let (batch, partitions) = (TopicConfig::default().max_message_bytes, limits.topic_partitions_max.into());
-    let metadata = Bytes(mq_broker::groups::METADATA_BYTES_MAX as u64);
+    let login = Bytes(mq_kafka::FRAME_BEFORE_LOGIN_BYTES_MAX as u64);
+    let elements = Count(mq_kafka::ELEMENTS_MAX_COUNT as u64);
+    let batch = TopicConfig::default().max_message_bytes;
+    let partitions = limits.topic_partitions_max.into();
     let name = Bytes(mq_types::name::NAME_BYTES_MAX as u64);
-    let transaction = seconds(groups.transaction_timeout_max);
     vec![
         (
             "a produce request",
@@ -35,6 +34,8 @@ fn of_kafka(Config { limits, groups, .. }: &Config) -> Vec<Row> {
             Some(Bytes(100 * MIB)),
             "socket.request.max.bytes",
         ),
+        ("a request before the login", login, "", Some(Bytes(512 * KIB)), "sasl.server.max.receive.size"),
+        ("topics, partitions and other elements of a request", elements, "", None, ""),
         ("a batch", Bytes(batch), "max.message.bytes", Some(Bytes(1_048_588)), "message.max.bytes"),
         ("a topic's name", name, "", Some(Bytes(249)), ""),
         (
@@ -43,21 +44,6 @@ fn of_kafka(Config { limits, groups, .. }: &Config) -> Vec<Row> {
             "limits.topic_partitions_max",
             Some(Count(10_000)),
             "",
-        ),
-        (
-            "a member's session",
-            Seconds(session_seconds),
-            "",
-            Some(Seconds(1_800)),
-            "group.max.session.timeout.ms",
-        ),
-        ("the metadata of an offset", metadata, "", Some(Bytes(4 * KIB)), "offset.metadata.max.bytes"),
-        (
-            "a transaction",
-            transaction,
-            "groups.transaction_timeout_max",
-            Some(Seconds(900)),
-            "transaction.max.timeout.ms",
         ),
         (
             "connections",
@@ -73,6 +59,31 @@ fn of_kafka(Config { limits, groups, .. }: &Config) -> Vec<Row> {
             None,
             "",
         ),
+    ]
+}
+
+fn of_kafka_groups(Config { groups, .. }: &Config) -> Vec<Row> {
+    let session_seconds = u64::from(mq_broker::groups::Options::default().session_timeout_ms_max / 1_000);
+    let metadata = Bytes(mq_broker::groups::METADATA_BYTES_MAX as u64);
+    let subscribed = Count(mq_broker::groups::SUBSCRIBED_TOPICS_MAX as u64);
+    let transaction = Seconds(groups.transaction_timeout_max.as_secs());
+    vec![
+        (
+            "a member's session",
+            Seconds(session_seconds),
+            "",
+            Some(Seconds(1_800)),
+            "group.max.session.timeout.ms",
+        ),
+        ("the metadata of an offset", metadata, "", Some(Bytes(4 * KIB)), "offset.metadata.max.bytes"),
+        (
+            "a transaction",
+            transaction,
+            "groups.transaction_timeout_max",
+            Some(Seconds(900)),
+            "transaction.max.timeout.ms",
+        ),
+        ("topics that a member names", subscribed, "", None, ""),
         (
             "members of a group",
             Count(groups.members_max.into()),
@@ -91,7 +102,9 @@ fn of_kafka(Config { limits, groups, .. }: &Config) -> Vec<Row> {
 }
 
 fn of_rabbitmq(Config { limits, .. }: &Config) -> Vec<Row> {
-    let (channels, frame) = (Count(mq_amqp::CHANNELS_MAX.into()), Bytes(mq_amqp::FRAME_BYTES_MAX as u64));
+    let channels = Count(mq_amqp::CHANNELS_MAX.into());
+    let frame = Bytes(mq_amqp::FRAME_BYTES_MAX.into());
+    let first_frame = Bytes(mq_amqp::FIRST_FRAME_BYTES_MAX.into());
     vec![
         (
             "a body",
@@ -102,6 +115,7 @@ fn of_rabbitmq(Config { limits, .. }: &Config) -> Vec<Row> {
         ),
         ("channels of a connection", channels, "", Some(Count(2_047)), "channel_max"),
         ("a frame", frame, "", Some(Bytes(128 * KIB)), "frame_max"),
+        ("a frame before the login", first_frame, "", Some(Bytes(8 * KIB)), "initial_frame_max"),
         (
             "connections",
             Count(limits.connections_max.into()),
@@ -163,7 +177,7 @@ fn of_zeromq() -> Vec<Row> {
 fn tables() -> [(&'static str, Vec<Row>); 4] {
     let config = Config::default();
     [
-        ("Kafka", of_kafka(&config)),
+        ("Kafka", [of_kafka(&config), of_kafka_groups(&config)].concat()),
         ("RabbitMQ", of_rabbitmq(&config)),
         ("RocketMQ", of_rocketmq(&config)),
         ("ZeroMQ", of_zeromq()),

@@ -11,7 +11,7 @@ use crate::api::Error;
 use crate::controller::QueueOfTopic;
 use crate::queues::backlog::Status;
 use crate::queues::command::Change;
-use crate::queues::{Pull, Role};
+use crate::queues::{Pull, RecordInfo, Role};
 use crate::turn::NO_LEADER_RETRY_MS;
 use mq_condition::Condition;
 use mq_types::{Offset, planted};
@@ -73,15 +73,16 @@ impl Queue {
     /// filter is seen through to its end.
     pub(super) fn filter_out(
         &mut self,
-        (offset, key): (Offset, u64),
+        offset: Offset,
+        key: u64,
         status: &Status,
-        is_wished: bool,
+        info: &RecordInfo,
         context: &mut TurnContext<'_>,
     ) -> Result<bool, String> {
         if (status.was_delivered || status.was_redriven) && !planted!("new_filter_drops_retries") {
             return Ok(false);
         }
-        if is_wished && !planted!("filter_settles_what_is_wished") {
+        if info.is_wished && !planted!("filter_settles_what_is_wished") {
             return self.set_aside(offset, key).map(|()| true);
         }
         // Taken, since a change of the configs makes the leader read all other ready records again.

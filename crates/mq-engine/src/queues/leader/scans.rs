@@ -196,9 +196,7 @@ impl Queue {
             self.note_taken(offset, known);
             return Ok(None);
         }
-        if is_filtered(info, context)
-            && self.filter_out((offset, known.key), status, info.is_wished, context)?
-        {
+        if is_filtered(info, context) && self.filter_out(offset, known.key, status, info, context)? {
             return Ok(None);
         }
         let before = self.lookahead.keys.as_ref().and_then(|keys| keys.before(known.key, offset));
