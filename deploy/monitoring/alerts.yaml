@@ -168,7 +168,15 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Objects in the store are missing or corrupt."
-          description: mqctl backup verify --deep names them.
+          description: mqctl cluster health says what to do, and mqctl backup verify --deep names them all.
+
+      - alert: MqBackupIncomplete
+        expr: max(mq_backup_incomplete) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The newest backup lacks partitions."
+          description: mqctl cluster health names them. The last complete backup is kept meanwhile.
 
       - alert: MqArchiveContested
         expr: max(mq_archive_contested) == 1

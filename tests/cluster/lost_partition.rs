@@ -1,5 +1,6 @@
 //! One partition loses its majority while the controller works. What `mqctl cluster health` advises makes it whole.
 
+use mq_proto::v1::{ReadRequest, consumer_service_client::ConsumerServiceClient};
 use mq_tests::cluster::Cluster;
 use mq_tests::process::scratch;
 use mq_tests::secured::{mqctl, stderr, stdout};
@@ -113,4 +114,37 @@ fn a_partition_without_a_replica_begins_again_and_nobody_gets_old_records_or_ski
     bring_back(&mut cluster, dir.path());
     assert_eq!(stdout(&run(&cluster, "consume t -g g -n 1")), "first\n");
     assert_eq!(stdout(&run(&cluster, "consume t --queue q -n 1")), "first\n");
+}
+
+#[test]
+fn a_slow_read_ends_with_an_error_instead_of_skipping_the_records_of_a_partition_that_began_again() {
+    let dir = scratch();
+    let mut cluster = with_partition(dir.path(), "2");
+    let produce = |cluster: &Cluster, line: &str, count: usize| {
+        let path = dir.path().join("lines");
+        fs::write(&path, format!("{line}\n").repeat(count)).unwrap();
+        stdout(&run(cluster, &format!("produce t --file {}", path.display())));
+    };
+    produce(&cluster, &"old".repeat(100_000), 60);
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let mut read = runtime.block_on(async {
+        let address = format!("http://{}", cluster.hosts[0].grpc);
+        let mut client = ConsumerServiceClient::connect(address).await.unwrap();
+        let request = ReadRequest { topic: "t".to_owned(), ..ReadRequest::default() };
+        client.read(request).await.unwrap().into_inner()
+    });
+    runtime.block_on(read.message()).unwrap();
+
+    cluster.kill(1);
+    let command = advice(&mut cluster, "partition recover");
+    until_done(&mut cluster, &format!("{command} --yes"));
+    produce(&cluster, "new", 100);
+
+    let refusal = loop {
+        match runtime.block_on(read.message()) {
+            Ok(response) => assert!(response.unwrap().records.iter().all(|it| it.value() != b"new")),
+            Err(refusal) => break refusal,
+        }
+    };
+    assert_eq!(refusal.code(), tonic::Code::OutOfRange, "{refusal}");
 }

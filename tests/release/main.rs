@@ -4,4 +4,5 @@ mod archive;
 mod baselines;
 mod fixtures;
 mod format_1;
+mod held_up;
 mod manual;

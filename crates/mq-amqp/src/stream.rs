@@ -144,6 +144,7 @@ impl StreamReader {
             }
             Ok(fetched.next_offset.as_i64())
         };
+        self.cursor.follow_cuts(&self.broker);
         let from = self.cursor.next;
         (self.cursor.next, _) =
             self.broker.fetch_records(&self.cursor.partition, from, READ_BYTES, take).await?;

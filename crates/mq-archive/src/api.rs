@@ -4,7 +4,8 @@ use crate::{Found, Selection, Verified};
 use mq_proto::v1;
 
 impl From<&Found> for v1::Backup {
-    fn from(Found { archive, summary, problem }: &Found) -> v1::Backup {
+    fn from(found: &Found) -> v1::Backup {
+        let Found { archive, summary, .. } = found;
         v1::Backup {
             archive_id: archive.id.clone(),
             number: summary.backup.number.cast_signed(),
@@ -14,7 +15,7 @@ impl From<&Found> for v1::Backup {
             partition_count: summary.partitions_count.cast_signed(),
             group_count: summary.groups_count.cast_signed(),
             size_bytes: summary.size_bytes.cast_signed(),
-            problem: problem.as_ref().map(ToString::to_string).unwrap_or_default(),
+            problem: found.problem().unwrap_or_default(),
         }
     }
 }

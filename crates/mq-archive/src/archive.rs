@@ -7,10 +7,13 @@
 //! <archive id>/backups/<number>-<token>
 //! <archive id>/lists/<number>-<token>
 //! ```
+//!
+//! Listings leave out keys of any other shape, so nothing that somebody else has put there is ever deleted.
 
 use crate::ArchiveError;
-use mq_engine::archive::ObjectName;
-use mq_engine::controller::Backup;
+use crate::cluster::{OPERATIONS_COUNT_MAX, each};
+use mq_engine::archive::{ObjectId, ObjectName};
+use mq_engine::controller::BackupId;
 use mq_types::QuorumId;
 use mq_types::store::{Store, StoreError};
 use std::collections::BTreeMap;
@@ -19,10 +22,13 @@ use std::sync::Arc;
 const IDENTITY: &str =
     "This directory has backups and records of an mq cluster. Deleting any file in it may lose records.\n";
 
+/// The objects that a listing has found, with their sizes in bytes.
+pub(crate) type Listing = BTreeMap<ObjectId, u64>;
+
 /// The archive of one cluster.
 #[derive(Clone)]
 pub struct Archive {
-    /// The store.
+    /// The store that has the archive's directory.
     pub store: Arc<dyn Store>,
     /// The name of the archive's directory.
     pub id: String,
@@ -43,14 +49,27 @@ impl Archive {
     /// The store has failed, or is not the right one.
     pub async fn check_identity(&self) -> Result<(), ArchiveError> {
         match self.store.get(&self.key("identity"), Some(0..1)).await {
-            Err(StoreError::Missing(key)) => Err(ArchiveError::Unavailable(format!(
-                "the store lacks {key}: it is not the one that all brokers share, it is not mounted, or a rule deletes its objects"
-            ))),
-            found => Ok(found.map(drop)?),
+            Ok(_) => Ok(()),
+            Err(StoreError::Missing(key)) => Err(ArchiveError::NoIdentity { key }),
+            Err(StoreError::NoDirectory(directory)) => {
+                Err(ArchiveError::NoIdentity { key: format!("{directory}/{}", self.key("identity")) })
+            }
+            Err(error) => Err(error.into()),
         }
     }
 
-    pub(crate) fn key(&self, name: &str) -> String {
+    /// Replaces an error about damage if the identity is missing too. A wrong or unmounted store lacks all objects, although
+    /// none of them is lost.
+    pub async fn rule_out_wrong_store(&self, error: ArchiveError) -> ArchiveError {
+        if error.is_damage()
+            && let Err(wrong_store) = self.check_identity().await
+        {
+            return wrong_store;
+        }
+        error
+    }
+
+    fn key(&self, name: &str) -> String {
         format!("{}/{name}", self.id)
     }
 
@@ -59,65 +78,84 @@ impl Archive {
         format!("{}/logs/{quorum}/{term}-{number}-{salt:016x}", self.id)
     }
 
+    /// Whether a key is that of an object with records.
+    pub fn is_object_key(key: &str) -> bool {
+        key.split('/').nth(1) == Some("logs")
+    }
+
     /// The key of a backup's manifest.
-    pub fn manifest_key(&self, backup: &Backup) -> String {
-        format!(
-            "{}/{}/{:010}-{:016x}",
-            self.id,
-            manifests(backup.has_only_lists),
-            backup.number,
-            backup.token
-        )
+    pub fn manifest_key(&self, BackupId { number, token, has_only_lists }: BackupId) -> String {
+        format!("{}/{}/{number:010}-{token:016x}", self.id, manifest_directory(has_only_lists))
     }
 
     pub(crate) fn claim_key(&self, token: u64) -> String {
         format!("{}/claims/{token:016x}", self.id)
     }
 
-    /// The sizes of the objects of one partition, or of all. In all lists, keys of another shape are left out.
-    pub(crate) async fn list_objects(
-        &self,
-        of: Option<QuorumId>,
-    ) -> Result<BTreeMap<(QuorumId, ObjectName), u64>, ArchiveError> {
-        let parse = |key: &str| {
-            let mut parts = key.rsplit(['/', '-']);
-            let salt = u64::from_str_radix(parts.next()?, 16).ok()?;
-            let [number, term, quorum] = [(); 3].map(|()| parts.next()?.parse().ok());
-            Some((QuorumId(quorum?), ObjectName { term: term?, number: number?, salt }))
-                .filter(|it| self.object_key(it.0, it.1) == key)
-        };
-        let stored = self
-            .store
-            .list(&self.key(&of.map_or("logs".to_owned(), |quorum| format!("logs/{quorum}"))))
-            .await?;
-        Ok(stored.into_iter().filter_map(|it| Some((parse(&it.key)?, it.size_bytes))).collect())
+    pub(crate) async fn list_all_objects(&self) -> Result<Listing, ArchiveError> {
+        self.list_objects_in("logs".to_owned()).await
     }
 
-    /// The backups or the saved lists, as far as their keys tell.
-    pub(crate) async fn list_manifests(&self, has_only_lists: bool) -> Result<Vec<Backup>, ArchiveError> {
-        let parse = |key: &str| {
-            let (number, token) = key.rsplit('/').next()?.split_once('-')?;
-            let (number, token) = (number.parse().ok()?, u64::from_str_radix(token, 16).ok()?);
-            Some(Backup { number, token, has_only_lists, ..Backup::default() })
-                .filter(|it| self.manifest_key(it) == key)
-        };
-        Ok(self
-            .store
-            .list(&self.key(manifests(has_only_lists)))
-            .await?
-            .iter()
-            .filter_map(|it| parse(&it.key))
+    pub(crate) async fn list_objects_of(&self, quorums: Vec<QuorumId>) -> Result<Listing, ArchiveError> {
+        let list = |quorum| self.list_objects_in(format!("logs/{quorum}"));
+        let listings = each(quorums, OPERATIONS_COUNT_MAX, list).await?;
+        Ok(listings.into_iter().flatten().collect())
+    }
+
+    async fn list_objects_in(&self, directory: String) -> Result<Listing, ArchiveError> {
+        let stored = self.store.list(&self.key(&directory)).await?;
+        Ok(stored
+            .into_iter()
+            .filter_map(|it| Some((self.parse_object_key(&it.key)?, it.size_bytes)))
             .collect())
     }
 
-    pub(crate) async fn list_claims(&self) -> Result<Vec<u64>, ArchiveError> {
+    fn parse_object_key(&self, key: &str) -> Option<ObjectId> {
+        let mut parts = key.rsplit(['/', '-']);
+        let salt = u64::from_str_radix(parts.next()?, 16).ok()?;
+        let number = parts.next()?.parse().ok()?;
+        let term = parts.next()?.parse().ok()?;
+        let quorum = QuorumId(parts.next()?.parse().ok()?);
+
+        let name = ObjectName { term, number, salt };
+        (self.object_key(quorum, name) == key).then_some(ObjectId { quorum, name })
+    }
+
+    /// The manifests of backups and of saved lists.
+    ///
+    /// # Errors
+    /// The store has failed.
+    pub async fn list_all_manifests(&self) -> Result<Vec<BackupId>, ArchiveError> {
+        let backups = self.list_manifests(false).await?;
+        let lists = self.list_manifests(true).await?;
+        Ok([backups, lists].concat())
+    }
+
+    pub(crate) async fn list_manifests(&self, has_only_lists: bool) -> Result<Vec<BackupId>, ArchiveError> {
         let parse = |key: &str| {
-            u64::from_str_radix(key.rsplit('/').next()?, 16).ok().filter(|it| self.claim_key(*it) == key)
+            let (number, token) = key.rsplit('/').next()?.split_once('-')?;
+            let token = u64::from_str_radix(token, 16).ok()?;
+            let id = BackupId { number: number.parse().ok()?, token, has_only_lists };
+            (self.manifest_key(id) == key).then_some(id)
         };
-        Ok(self.store.list(&self.key("claims")).await?.iter().filter_map(|it| parse(&it.key)).collect())
+        let stored = self.store.list(&self.key(manifest_directory(has_only_lists))).await?;
+        Ok(stored.iter().filter_map(|it| parse(&it.key)).collect())
+    }
+
+    /// The tokens of the claims.
+    ///
+    /// # Errors
+    /// The store has failed.
+    pub async fn list_claims(&self) -> Result<Vec<u64>, ArchiveError> {
+        let parse = |key: &str| {
+            let token = u64::from_str_radix(key.rsplit('/').next()?, 16).ok()?;
+            (self.claim_key(token) == key).then_some(token)
+        };
+        let stored = self.store.list(&self.key("claims")).await?;
+        Ok(stored.iter().filter_map(|it| parse(&it.key)).collect())
     }
 }
 
-fn manifests(has_only_lists: bool) -> &'static str {
+fn manifest_directory(has_only_lists: bool) -> &'static str {
     if has_only_lists { "lists" } else { "backups" }
 }

@@ -1,17 +1,32 @@
 //! The cluster as backups, restores and the collector see it.
 
+use crate::error::cause_of;
+use crate::leader::Leader;
 use crate::{ArchiveError, Status};
 use futures::future::BoxFuture;
 use futures::stream::{self, StreamExt, TryStreamExt};
 use mq_engine::api::{self, Error};
 use mq_engine::controller::{ArchiveAction, Image};
-use mq_engine::{Now, archive, groups};
+use mq_engine::{Now, groups};
 use mq_types::QuorumId;
 use std::sync::Arc;
 
-/// How many calls to leaders, and how many small operations of the store, are under way at once.
+/// How many calls to leaders are under way at once.
 pub(crate) const CALLS_COUNT_MAX: usize = 256;
+/// How many small operations of the store are under way at once.
 pub(crate) const OPERATIONS_COUNT_MAX: usize = 16;
+
+/// What the collector has deleted from the store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Deleted {
+    /// An object with records.
+    Object {
+        /// The object's size.
+        size_bytes: u64,
+    },
+    /// The manifest of a backup or of saved lists.
+    Manifest,
+}
 
 /// What a shell offers on the broker that leads the controller.
 pub trait Cluster: Send + Sync {
@@ -36,26 +51,20 @@ pub trait Cluster: Send + Sync {
 
     /// Changes what operators are shown.
     fn report(&self, change: &mut dyn FnMut(&mut Status));
+
+    /// Counts a deletion in the metrics.
+    fn count_deleted(&self, deleted: Deleted);
 }
 
-impl dyn Cluster + '_ {
+impl<'a> dyn Cluster + 'a {
     /// Changes the catalog, and returns an image that shows the change.
     pub(crate) async fn change(&self, action: ArchiveAction) -> Result<Arc<Image>, ArchiveError> {
         self.call(api::Request::Controller(action.into())).await?;
         Ok(self.image())
     }
 
-    /// Asks the leader of a partition; `None`: its topic is purged.
-    pub(crate) async fn ask(
-        &self,
-        quorum: QuorumId,
-        request: archive::Request,
-    ) -> Result<Option<archive::Reply>, ArchiveError> {
-        match self.call(api::Request::Archive { quorum, request }).await {
-            Ok(reply) => Ok(Some(reply.try_into()?)),
-            Err(_) if self.image().partition(quorum).is_none() => Ok(None),
-            Err(error) => Err(self.failed(quorum, error)),
-        }
+    pub(crate) fn leader(&'a self, quorum: QuorumId) -> Leader<'a> {
+        Leader { cluster: self, quorum }
     }
 
     pub(crate) async fn ask_coordinator<T: TryFrom<groups::Reply, Error = Error>>(
@@ -64,38 +73,32 @@ impl dyn Cluster + '_ {
         request: groups::Request,
     ) -> Result<T, ArchiveError> {
         let reply = self.call(api::Request::Group { quorum, charged_to: String::new(), request }).await;
-        reply
-            .and_then(groups::Reply::try_from)
-            .and_then(T::try_from)
-            .map_err(|error| self.failed(quorum, error))
+        let typed = reply.and_then(groups::Reply::try_from).and_then(T::try_from);
+        typed.map_err(|error| self.failed(quorum, cause_of(error)))
     }
 
-    pub(crate) fn failed(&self, quorum: QuorumId, error: Error) -> ArchiveError {
-        ArchiveError::Unavailable(format!(
-            "{}: {}",
-            partition_name(&self.image(), quorum),
-            ArchiveError::from(error)
-        ))
+    pub(crate) fn failed(&self, quorum: QuorumId, cause: String) -> ArchiveError {
+        ArchiveError::QuorumFailed { quorum, name: partition_name(&self.image(), quorum), cause }
     }
 }
 
 pub(crate) fn partition_name(image: &Image, quorum: QuorumId) -> String {
-    image.partition(quorum).map_or_else(
-        || format!("quorum {quorum}"),
-        |(topic, partition)| format!("{}/{}", topic.name, partition.id),
-    )
+    match image.partition(quorum) {
+        Some((topic, partition)) => format!("{}/{}", topic.name, partition.id),
+        None => format!("quorum {quorum}"),
+    }
 }
 
 /// Does the work for so many items at once, up to the first error. The results are in any order.
-pub(crate) fn each<
-    'a,
-    Item: Send + 'a,
-    T: Send + 'a,
-    Work: Future<Output = Result<T, ArchiveError>> + Send + 'a,
->(
+pub(crate) fn each<'a, Item, T, Work>(
     items: impl IntoIterator<Item = Item>,
     count_max: usize,
     work: impl FnMut(Item) -> Work + Send + 'a,
-) -> BoxFuture<'a, Result<Vec<T>, ArchiveError>> {
+) -> BoxFuture<'a, Result<Vec<T>, ArchiveError>>
+where
+    Item: Send + 'a,
+    T: Send + 'a,
+    Work: Future<Output = Result<T, ArchiveError>> + Send + 'a,
+{
     Box::pin(stream::iter(Vec::from_iter(items)).map(work).buffer_unordered(count_max).try_collect())
 }

@@ -1,10 +1,13 @@
 //! The *keeper* runs on the broker that leads the controller, and does what the catalog asks for. It keeps nothing that
 //! matters, so it may end at any moment, and the next leader's goes on. A deposed one does no harm.
 
+use crate::backup::Failures;
+use crate::claims::Ownership;
 use crate::status::restore_job;
-use crate::{Archive, ArchiveError, Cluster, Progress, Status, backup, collector, restore};
+use crate::{Archive, ArchiveError, Cluster, Progress, Status, backup, claims, collector, damage, restore};
 use futures::future::{Either, join3, select};
-use mq_engine::controller::Catalog;
+use mq_engine::controller::{Catalog, Image};
+use mq_types::planted;
 use mq_types::store::Store;
 use std::pin::pin;
 use std::sync::Arc;
@@ -16,139 +19,168 @@ const LOOK_MS: u64 = 100;
 const PAUSE_MS_MIN: u64 = 100;
 const PAUSE_MS_MAX: u64 = 10_000;
 
-/// How often the cluster renews its claim, in ms.
+/// How often the cluster renews its claim, and how often while a partition lists a damaged object, in ms.
 const CLAIM_INTERVAL_MS: u64 = 60_000;
+const DAMAGE_INTERVAL_MS: u64 = 10_000;
 
-/// See the module.
+/// Takes backups, restores them, and collects garbage.
 pub struct Keeper {
-    /// The cluster.
+    /// This broker must lead the cluster's controller, or all changes of the catalog fail.
     pub cluster: Arc<dyn Cluster>,
-    /// This broker's store.
+    /// The store with the cluster's own archive; `None`: this broker was started without one.
     pub store: Option<Arc<dyn Store>>,
-    /// The store with the backups of other clusters.
+    /// The store with the archives of other clusters, which is only read.
     pub restore_store: Option<Arc<dyn Store>>,
     /// How often the collector runs, and for how long garbage stays at least.
     pub collect_interval_ms: u64,
 }
 
+/// The keeper's jobs, which run side by side.
+#[derive(Clone, Copy)]
+enum Job {
+    Backup,
+    Restore,
+    Collector,
+}
+
+impl Job {
+    fn progress(self, status: &mut Status) -> &mut Progress {
+        match self {
+            Job::Backup => &mut status.backup,
+            Job::Restore => &mut status.restore,
+            Job::Collector => &mut status.collector,
+        }
+    }
+
+    /// Tells one backup or restore from the next.
+    fn name(self, catalog: &Catalog) -> String {
+        match self {
+            Job::Backup => catalog.wanted_name.clone(),
+            Job::Restore => restore_job(catalog),
+            Job::Collector => String::new(),
+        }
+    }
+}
+
 impl Keeper {
     /// Never ends.
     pub async fn run(&self) {
-        join3(self.take_backups(), self.restore(), self.collect()).await;
-    }
-
-    fn archive(&self, id: &str) -> Result<Archive, ArchiveError> {
-        let image = self.cluster.image();
-        let store = if id == image.catalog.archive_id || id == image.cluster_id {
-            &self.store
-        } else {
-            &self.restore_store
-        };
-        let missing = || {
-            ArchiveError::Refused(
-                "the broker that leads the controller has no store; set store.url on all brokers".to_owned(),
-            )
-        };
-        Ok(Archive { store: store.clone().ok_or_else(missing)?, id: id.to_owned() })
-    }
-
-    fn catalog(&self) -> Arc<Catalog> {
-        Arc::clone(&self.cluster.image().catalog)
-    }
-
-    fn is_backup_due(&self, catalog: &Catalog) -> bool {
-        let (last, interval_ms) = match catalog.is_scheduled() {
-            true => (catalog.last_backup(), catalog.schedule.every_ms),
-            false => (catalog.backups.last(), self.collect_interval_ms),
-        };
-        let is_time =
-            last.is_none_or(|last| self.cluster.now().wall_ms.abs_diff(last.taken_at_ms) >= interval_ms);
-        catalog.is_open() && (is_time || catalog.wants_lists || !catalog.wanted_name.is_empty())
+        join3(self.take_backups(), self.run_restores(), self.run_collector()).await;
     }
 
     async fn take_backups(&self) {
-        let mut failures_count = 0;
+        let mut failures = Failures::default();
         loop {
-            let catalog = self.catalog();
-            let outcome = match self.is_backup_due(&catalog).then(|| self.archive(&catalog.archive_id)) {
-                Some(Ok(archive)) => backup::take(&*self.cluster, &archive, failures_count).await,
-                other => other.transpose().map(drop),
-            };
-            let is_same = |now: &Catalog| now.wanted_name == catalog.wanted_name;
-            failures_count =
-                self.rest(&catalog.wanted_name, outcome, |status| &mut status.backup, is_same).await;
+            let image = self.cluster.image();
+            let mut outcome = Ok(());
+            if image.catalog.is_attempt_due(self.cluster.now().wall_ms, self.collect_interval_ms) {
+                outcome =
+                    async { backup::take(&*self.cluster, &self.own_archive(&image)?, &mut failures).await }
+                        .await;
+            }
+            failures.attempts_count = self.report_and_pause(Job::Backup, &image.catalog, outcome).await;
         }
     }
 
-    async fn restore(&self) {
+    async fn run_restores(&self) {
         loop {
-            let (image, catalog) = (self.cluster.image(), self.catalog());
-            let is_same = |now: &Catalog| now.restore == catalog.restore;
-            let work = pin!(async {
-                let Some(restore) = &catalog.restore else { return Ok(()) };
-                let own =
-                    self.archive(if catalog.is_open() { &catalog.archive_id } else { &image.cluster_id });
-                restore::run(&*self.cluster, restore, &self.archive(&restore.archive_id)?, own).await
-            });
-            let outcome = match select(work, pin!(self.wait_while(u64::MAX, is_same))).await {
+            let image = self.cluster.image();
+            let work = pin!(self.restore(&image));
+            let replaced = pin!(self.wait_while(u64::MAX, |now| now.restore == image.catalog.restore));
+            let outcome = match select(work, replaced).await {
                 Either::Left((outcome, _)) => outcome,
                 Either::Right(_) => Ok(()),
             };
-            self.rest(&restore_job(&catalog), outcome, |status| &mut status.restore, is_same).await;
+            self.report_and_pause(Job::Restore, &image.catalog, outcome).await;
         }
     }
 
-    async fn collect(&self) {
-        let mut next_ms = 0;
+    async fn restore(&self, image: &Image) -> Result<(), ArchiveError> {
+        let Some(restore) = &image.catalog.restore else { return Ok(()) };
+        let source = if restore.archive_id == image.archive_id() {
+            self.own_archive(image)?
+        } else {
+            let store = self.restore_store.clone().ok_or(ArchiveError::NoStore)?;
+            Archive { store, id: restore.archive_id.clone() }
+        };
+        restore::run(&*self.cluster, restore, &source, self.own_archive(image).ok()).await
+    }
+
+    async fn run_collector(&self) {
+        let mut collect_at_ms = 0;
         loop {
             self.wait_while(u64::MAX, |catalog| !catalog.is_open()).await;
-            let work = async {
-                let archive = self.archive(&self.catalog().archive_id)?;
-                let is_own = collector::claim(&*self.cluster, &archive).await?;
-                if is_own && self.cluster.now().monotonic_ms >= next_ms {
-                    collector::collect(&*self.cluster, &archive, self.collect_interval_ms).await?;
-                    next_ms = self.cluster.now().monotonic_ms + self.collect_interval_ms;
-                }
-                Ok(())
+            let before = Arc::clone(&self.cluster.image().catalog);
+            let outcome = self.tend_archive(&mut collect_at_ms).await;
+            if self.report_and_pause(Job::Collector, &before, outcome).await > 0 {
+                continue;
+            }
+
+            let after = Arc::clone(&self.cluster.image().catalog);
+            let is_listed = after.damage.iter().any(|damage| damage.last_backup.is_none());
+            let interval_ms = if is_listed { DAMAGE_INTERVAL_MS } else { CLAIM_INTERVAL_MS };
+            let is_unchanged = |now: &Catalog| {
+                now.claimed_at_ms == before.claimed_at_ms && now.damage.len() <= after.damage.len()
             };
-            if self.rest("", work.await, |status| &mut status.collector, |_| true).await == 0 {
-                let before = self.catalog().claimed_at_ms;
-                self.wait_while(CLAIM_INTERVAL_MS.min(self.collect_interval_ms), |now| {
-                    now.claimed_at_ms == before
-                })
-                .await;
+            self.wait_while(interval_ms.min(self.collect_interval_ms), is_unchanged).await;
+            if self.cluster.image().catalog.claimed_at_ms != before.claimed_at_ms {
+                collect_at_ms = 0; // an operator has claimed the archive, or deleted a backup by its number
             }
         }
     }
 
-    /// Reports an outcome, and pauses. Returns how many attempts at the same job have failed in a row.
-    async fn rest(
-        &self,
-        job: &str,
-        outcome: Result<(), ArchiveError>,
-        of: fn(&mut Status) -> &mut Progress,
-        is_same: impl Fn(&Catalog) -> bool,
-    ) -> u32 {
-        let mut failures_count = 0;
-        if let Err(error) = &outcome {
+    /// Renews the claim, follows up on damage, and runs the collector if that is due.
+    async fn tend_archive(&self, collect_at_ms: &mut u64) -> Result<(), ArchiveError> {
+        let cluster = &*self.cluster;
+        let archive = self.own_archive(&cluster.image())?;
+        let ownership = claims::renew(cluster, &archive).await?;
+
+        // Before the collector, which must know the last backup without damage.
+        damage::review(cluster, &archive, None).await?;
+        damage::recheck(cluster, &archive).await?;
+
+        let may_delete = ownership == Ownership::Sole || planted!("foreign_claim_ignored");
+        if may_delete && cluster.now().monotonic_ms >= *collect_at_ms {
+            collector::collect(cluster, &archive, self.collect_interval_ms).await?;
+            *collect_at_ms = cluster.now().monotonic_ms + self.collect_interval_ms;
+        }
+        Ok(())
+    }
+
+    fn own_archive(&self, image: &Image) -> Result<Archive, ArchiveError> {
+        let store = self.store.clone().ok_or(ArchiveError::NoStore)?;
+        Ok(Archive { store, id: image.archive_id().to_owned() })
+    }
+
+    /// Returns how many attempts in a row have failed at the job that `catalog` has asked for.
+    async fn report_and_pause(&self, job: Job, catalog: &Catalog, outcome: Result<(), ArchiveError>) -> u32 {
+        let name = job.name(catalog);
+        let is_same_job = |now: &Catalog| job.name(now) == name;
+
+        if let Err(error) = outcome {
+            let mut failures_count = 0;
             self.cluster.report(&mut |status| {
-                failures_count = of(status).failures_count.saturating_add(1);
-                job.clone_into(&mut of(status).failed_job);
-                (of(status).problem, of(status).failures_count) = (error.to_string(), failures_count);
+                let progress = job.progress(status);
+                progress.failures_count = progress.failures_count.saturating_add(1);
+                progress.failed_job.clone_from(&name);
+                progress.problem = error.to_string();
+                failures_count = progress.failures_count;
             });
-            self.wait_while((PAUSE_MS_MIN << failures_count.min(10)).min(PAUSE_MS_MAX), &is_same).await;
+            let pause_ms = (PAUSE_MS_MIN << failures_count.min(10)).min(PAUSE_MS_MAX);
+            self.wait_while(pause_ms, is_same_job).await;
+            if is_same_job(&self.cluster.image().catalog) {
+                return failures_count;
+            }
         }
-        if outcome.is_ok() || !is_same(&self.catalog()) {
-            self.cluster.report(&mut |status| *of(status) = Progress::default());
-            self.cluster.sleep(LOOK_MS).await;
-            return 0;
-        }
-        failures_count
+
+        self.cluster.report(&mut |status| *job.progress(status) = Progress::default());
+        self.cluster.sleep(LOOK_MS).await;
+        0
     }
 
     async fn wait_while(&self, wait_ms_max: u64, holds: impl Fn(&Catalog) -> bool) {
         let until_ms = self.cluster.now().monotonic_ms.saturating_add(wait_ms_max);
-        while holds(&self.catalog()) && self.cluster.now().monotonic_ms < until_ms {
+        while holds(&self.cluster.image().catalog) && self.cluster.now().monotonic_ms < until_ms {
             self.cluster.sleep(LOOK_MS).await;
         }
     }

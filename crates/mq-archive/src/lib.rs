@@ -3,22 +3,26 @@
 //! The procedures here are `async`, and reach the world only through two traits: a `Store`, and a [`Cluster`] with its
 //! clock. They need no runtime, so the simulator runs the same code as the broker.
 //!
-//! Reading order: `archive` (the keys), `object` and `manifest` (the formats), `history` (reads), `keeper` (what the
-//! controller's leader does), and its work: `backup` with `cut`, `restore`, `collector`, `relist`.
+//! Reading order: `archive` (the keys), `object` and `manifest` (the formats), `remote_reader` (reads), `keeper` (what the
+//! controller's leader does), and its work: `backup` with `backup_point`, `restore`, `collector`, `damage`.
 
 #[cfg(feature = "api")]
 pub mod api;
 mod archive;
 mod backup;
+mod backup_point;
+mod claims;
 mod cluster;
 mod collector;
-mod cut;
+mod damage;
 mod error;
-mod history;
 mod keeper;
+mod leader;
 mod manifest;
+mod mem_store;
 mod object;
 mod relist;
+mod remote_reader;
 mod restore;
 mod saved;
 mod selection;
@@ -26,15 +30,16 @@ mod status;
 mod verify;
 
 pub use archive::Archive;
-pub use cluster::Cluster;
-pub use collector::remove_foreign_claims;
+pub use claims::remove_claims;
+pub use cluster::{Cluster, Deleted};
 pub use error::ArchiveError;
-pub use history::{History, Source};
 pub use keeper::Keeper;
-pub use manifest::{Manifest, Summary};
-pub use object::{Built, Frame, build};
+pub use manifest::{Manifest, Omission, Summary};
+pub use mem_store::MemStore;
+pub use object::{Built, Frame, Inspected, ObjectWriter, build};
+pub use remote_reader::{ReadFailure, ReaderId, RemoteReader, Source};
 pub use restore::{RestorePlan, plan_restore};
 pub use saved::restored_frames;
-pub use selection::{Found, Selection, list_backups};
+pub use selection::{Found, Purpose, Selection, list_archive, list_backups};
 pub use status::{Progress, Status};
 pub use verify::{Verified, verify};

@@ -5,12 +5,14 @@
 //! section  = "mqbk", version u32, size u32, Protobuf, CRC-32 of all that u32
 //! ```
 
+use crate::object::despite_bad_downloads;
 use crate::{Archive, ArchiveError};
 use bytes::{Buf, BufMut, Bytes};
-use mq_engine::archive::SavedPartition;
-use mq_engine::controller::{Backup, Image};
+use mq_engine::archive::{Object, SavedPartition};
+use mq_engine::controller::{Backup, BackupId, Image, Topic};
 use mq_engine::groups::SavedGroup;
-use mq_types::{Levels, QuorumId};
+use mq_types::store::StoreError;
+use mq_types::{Level, Levels, QuorumId};
 use prost::Message;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -53,9 +55,23 @@ struct Content {
     groups: Vec<SavedGroup>,
     #[prost(message, repeated, tag = "3")]
     partitions: Vec<SavedPartition>,
+    #[prost(message, repeated, tag = "4")]
+    omissions: Vec<Omission>,
+}
+
+/// A partition or a coordinator that a backup lacks, because it kept failing.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Omission {
+    /// The partition's or the coordinator's quorum.
+    #[prost(uint64, tag = "1")]
+    pub quorum: u64,
+    /// The quorum's name and its error.
+    #[prost(string, tag = "2")]
+    pub why: String,
 }
 
 /// A backup, or only the lists of all partitions.
+#[derive(Default)]
 pub struct Manifest {
     /// The backup as the catalog has it.
     pub backup: Backup,
@@ -65,13 +81,30 @@ pub struct Manifest {
     pub groups: Vec<SavedGroup>,
     /// All partitions of the image, but for those that were purged while the backup was taken.
     pub partitions: BTreeMap<QuorumId, SavedPartition>,
+    /// What the backup lacks, by ascending quorum. Such a partition has an empty entry in `partitions`.
+    pub omissions: Vec<Omission>,
 }
 
 impl Manifest {
-    /// The topics that can be restored.
-    pub fn topics(&self) -> impl Iterator<Item = &Arc<mq_engine::controller::Topic>> {
-        let is_cut = |quorum| self.partitions.get(&quorum).is_some_and(|saved| saved.cut.is_some());
-        self.image.topics.values().filter(move |topic| topic.partitions.iter().all(|it| is_cut(it.quorum)))
+    /// The topics that can be restored, though perhaps without some partitions.
+    pub fn topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
+        let is_known = |quorum| {
+            let saved = self.partitions.get(&quorum);
+            saved.is_some_and(|saved| saved.cut.is_some() || self.omits(quorum))
+        };
+        self.image.topics.values().filter(move |topic| topic.partitions.iter().all(|it| is_known(it.quorum)))
+    }
+
+    /// Whether the backup lacks this partition or coordinator.
+    pub fn omits(&self, quorum: QuorumId) -> bool {
+        self.omissions.binary_search_by_key(&quorum.0, |omission| omission.quorum).is_ok()
+    }
+
+    /// All listed objects, also those beyond the backup's end.
+    pub(crate) fn objects(&self) -> impl Iterator<Item = (QuorumId, &Object)> {
+        self.partitions
+            .iter()
+            .flat_map(|(quorum, saved)| saved.objects.iter().map(|object| (*quorum, object)))
     }
 
     /// The figures of the backup.
@@ -82,8 +115,25 @@ impl Manifest {
             topics_count: self.topics().count() as u32,
             partitions_count: self.topics().map(|topic| topic.partitions.len() as u32).sum(),
             groups_count: self.groups.len() as u32,
-            size_bytes: self.partitions.values().map(crate::saved::size_bytes).sum(),
+            size_bytes: self.partitions.values().map(crate::saved::size_bytes).fold(0, u64::saturating_add),
         }
+    }
+
+    /// The two sections.
+    pub fn encode(&self) -> Vec<Bytes> {
+        let content = Content {
+            image: Image { catalog: Arc::default(), ..self.image.clone() }.encode(),
+            groups: self.groups.clone(),
+            partitions: self.partitions.values().cloned().collect(),
+            omissions: self.omissions.clone(),
+        };
+        let summary = section(&self.summary());
+        assert!(
+            summary.len() as u64 <= SUMMARY_BYTES_MAX,
+            "a summary of {} bytes could not be listed",
+            summary.len()
+        );
+        vec![summary, section(&content)]
     }
 
     /// Decodes the object with this key.
@@ -93,20 +143,13 @@ impl Manifest {
     pub fn decode(mut bytes: Bytes, key: &str) -> Result<Manifest, ArchiveError> {
         let Summary { backup, level, .. } = take_section(&mut bytes, key)?;
         if level > Levels::SUPPORTED.newest.0 {
-            let problem = format!(
-                "{key} is from a cluster of level {level}, and this version supports {}; use a newer mq",
-                Levels::SUPPORTED
-            );
-            return Err(ArchiveError::Refused(problem));
+            return Err(ArchiveError::NewerLevel { key: key.to_owned(), level: Level(level) });
         }
-        let Content { image, groups, partitions } = take_section(&mut bytes, key)?;
+
+        let Content { image, groups, partitions, omissions } = take_section(&mut bytes, key)?;
         let image = Image::decode(&image).map_err(|_| ArchiveError::corrupt(key))?;
-        Ok(Manifest {
-            backup,
-            image,
-            groups,
-            partitions: partitions.into_iter().map(|it| (QuorumId(it.quorum), it)).collect(),
-        })
+        let partitions = partitions.into_iter().map(|saved| (QuorumId(saved.quorum), saved)).collect();
+        Ok(Manifest { backup, image, groups, partitions, omissions })
     }
 }
 
@@ -121,15 +164,17 @@ fn section(message: &impl Message) -> Bytes {
 
 fn take_section<M: Message + Default>(bytes: &mut Bytes, key: &str) -> Result<M, ArchiveError> {
     let corrupt = || ArchiveError::corrupt(key);
-    let mut header =
-        bytes.get(..HEADER_BYTES).and_then(|header| header.strip_prefix(MAGIC)).ok_or_else(corrupt)?;
-    let (version, size_bytes) = (header.get_u32(), HEADER_BYTES + header.get_u32() as usize);
+    let header = bytes.get(..HEADER_BYTES).ok_or_else(corrupt)?;
+    let mut fields = header.strip_prefix(MAGIC).ok_or_else(corrupt)?;
+    let version = fields.get_u32();
+    let size_bytes = HEADER_BYTES + fields.get_u32() as usize;
+
     let checked = bytes.split_to(size_bytes.min(bytes.len()));
     if bytes.try_get_u32() != Ok(crc32fast::hash(&checked)) {
         return Err(corrupt());
     }
     if version != VERSION {
-        return Err(ArchiveError::newer_format(key, version, VERSION));
+        return Err(ArchiveError::NewerFormat { key: key.to_owned(), found: version, known: VERSION });
     }
     M::decode(checked.slice(HEADER_BYTES..)).map_err(|_| corrupt())
 }
@@ -137,32 +182,37 @@ fn take_section<M: Message + Default>(bytes: &mut Bytes, key: &str) -> Result<M,
 /// Manifests.
 impl Archive {
     /// Writes a manifest, and reads it back.
-    pub(crate) async fn put_manifest(&self, manifest: Manifest) -> Result<(), ArchiveError> {
-        let (summary, Manifest { backup, image, groups, partitions }) =
-            (section(&manifest.summary()), manifest);
-        let image = Image { catalog: Arc::default(), ..image }.encode();
-        let content = section(&Content { image, groups, partitions: partitions.into_values().collect() });
-        self.store.put(&self.manifest_key(&backup), vec![summary, content]).await?;
-        self.manifest(&backup).await.map(drop)
+    pub(crate) async fn put_manifest(&self, manifest: &Manifest) -> Result<(), ArchiveError> {
+        self.store.put(&self.manifest_key(manifest.backup.id()), manifest.encode()).await?;
+        self.manifest(manifest.backup.id()).await.map(drop)
     }
 
     /// Reads a manifest.
     ///
     /// # Errors
     /// The store has failed, or the manifest is missing, corrupt or of a newer format.
-    pub async fn manifest(&self, backup: &Backup) -> Result<Manifest, ArchiveError> {
-        let key = self.manifest_key(backup);
+    pub async fn manifest(&self, id: BackupId) -> Result<Manifest, ArchiveError> {
+        let key = self.manifest_key(id);
         let manifest = Manifest::decode(self.store.get(&key, None).await?, &key)?;
-        Some(manifest)
-            .filter(|it| self.manifest_key(&it.backup) == key)
-            .ok_or_else(|| ArchiveError::corrupt(&key))
+        if manifest.backup.id() != id {
+            return Err(ArchiveError::corrupt(&key));
+        }
+        Ok(manifest)
+    }
+
+    /// Reads a manifest for a caller that goes on without one that is damaged.
+    pub(crate) async fn manifest_despite_bad_downloads(
+        &self,
+        id: BackupId,
+    ) -> Result<Manifest, ArchiveError> {
+        despite_bad_downloads(|| self.manifest(id)).await
     }
 
     /// `None`: the backup has expired since it was listed.
-    pub(crate) async fn summary(&self, backup: &Backup) -> Result<Option<Summary>, ArchiveError> {
-        let key = self.manifest_key(backup);
+    pub(crate) async fn summary(&self, id: BackupId) -> Result<Option<Summary>, ArchiveError> {
+        let key = self.manifest_key(id);
         match self.store.get(&key, Some(0..SUMMARY_BYTES_MAX)).await {
-            Err(mq_types::store::StoreError::Missing(_)) => Ok(None),
+            Err(StoreError::Missing(_)) => Ok(None),
             head => take_section(&mut head?, &key).map(Some),
         }
     }

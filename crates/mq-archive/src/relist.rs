@@ -2,9 +2,10 @@
 //! above its floor. The collector takes none of these for garbage.
 
 use crate::cluster::{OPERATIONS_COUNT_MAX, each};
+use crate::object::despite_bad_downloads;
 use crate::{Archive, ArchiveError, Cluster};
-use mq_engine::archive::{Object, ObjectName, Objects, Request, SavedPartition};
-use mq_engine::controller::TopicConfig;
+use mq_engine::archive::{Object, ObjectId, ObjectName, SavedPartition};
+use mq_engine::controller::{Catalog, TopicConfig};
 use mq_types::{Offset, QuorumId};
 
 pub(crate) async fn run(
@@ -13,44 +14,63 @@ pub(crate) async fn run(
     quorum: QuorumId,
 ) -> Result<(), ArchiveError> {
     let image = cluster.image();
-    // Other partitions empty their lists, and upload everything again.
-    let Some((topic, partition)) =
-        image.partition(quorum).filter(|(topic, _)| TopicConfig::is_tiered(&topic.configs))
-    else {
-        return Ok(());
-    };
-    let SavedPartition { mut objects, floor, .. } = match image.catalog.backups.last() {
-        Some(newest) => archive.manifest(newest).await?.partitions.remove(&quorum).unwrap_or_default(),
-        None => SavedPartition::default(),
-    };
-    let stored = archive.list_objects(Some(quorum)).await?.split_off(&(quorum, floor));
-    let described = each(stored, OPERATIONS_COUNT_MAX, |((_, name), size_bytes)| async move {
-        // An upload that has failed may have left a part of an object. A second look rules out a bad download.
-        for _ in 0..2 {
-            match archive.describe(quorum, name, size_bytes).await {
-                Err(ArchiveError::Damaged(_)) => {}
-                described => return described.map(Some),
-            }
-        }
-        Ok(None)
-    });
+    let Some((topic, partition)) = image.partition(quorum) else { return Ok(()) };
+    if !TopicConfig::is_tiered(&topic.configs) {
+        return Ok(()); // the leader empties its list, and uploads everything again
+    }
+
+    let SavedPartition { mut objects, floor, .. } = last_saved(archive, &image.catalog, quorum).await?;
+    objects.retain(|object| object.is_final);
+
+    let above_floor =
+        archive.list_objects_of(vec![quorum]).await?.split_off(&ObjectId { quorum, name: floor });
+    let described =
+        each(above_floor, OPERATIONS_COUNT_MAX, |(id, size_bytes)| describe(archive, id, size_bytes));
     let mut later = Vec::from_iter(described.await?.into_iter().flatten().filter(|object| object.is_final));
     later.sort_unstable_by_key(|object| object.name);
-    objects.retain(|object| object.is_final);
+
     for mut object in later {
         if object.name.term == ObjectName::RESTORED_TERM {
             object.end_offset = object.end_offset.min(topic.stored_below(partition.id.0).0);
         }
         add(&mut objects, object);
     }
-    cluster.ask(quorum, Request::Relist(Objects { objects })).await.map(drop)
+    cluster.leader(quorum).relist(objects).await
+}
+
+/// The newest list of the partition in a manifest that can be read, or else an empty one with the lowest floor.
+async fn last_saved(
+    archive: &Archive,
+    catalog: &Catalog,
+    quorum: QuorumId,
+) -> Result<SavedPartition, ArchiveError> {
+    for backup in catalog.backups.iter().rev() {
+        let mut manifest = match archive.manifest_despite_bad_downloads(backup.id()).await {
+            Ok(manifest) => manifest,
+            Err(error) if error.is_damage() => continue,
+            Err(error) => return Err(error),
+        };
+        match manifest.partitions.remove(&quorum) {
+            Some(saved) if saved.floor == ObjectName::default() => {} // the partition has not answered
+            saved => return Ok(saved.unwrap_or_default()),
+        }
+    }
+    Ok(SavedPartition::default())
+}
+
+/// `None`: an upload that has failed has left only a part of the object.
+async fn describe(archive: &Archive, id: ObjectId, size_bytes: u64) -> Result<Option<Object>, ArchiveError> {
+    match despite_bad_downloads(|| archive.describe(id, size_bytes)).await {
+        Ok(object) => Ok(Some(object)),
+        Err(error) if error.is_damage() => Ok(None),
+        Err(error) => Err(error),
+    }
 }
 
 /// A leader uploads from the end of the committed list. So what an earlier object has beyond that was never listed.
 fn add(objects: &mut Vec<Object>, object: Object) {
-    match objects.binary_search_by_key(&(object.base_offset, object.end_offset), |old| {
-        (old.base_offset, old.end_offset)
-    }) {
+    let offsets = |object: &Object| (object.base_offset, object.end_offset);
+    match objects.binary_search_by_key(&offsets(&object), offsets) {
         Ok(same) => objects[same] = object,
         Err(_) => {
             Object::truncate(objects, Offset(object.base_offset));

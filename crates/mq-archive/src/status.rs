@@ -18,7 +18,7 @@ pub struct Status {
     /// Whether another cluster seems to use the archive, so that nothing is deleted.
     #[prost(bool, tag = "4")]
     pub is_contested: bool,
-    /// What the collector has last found missing or corrupt; empty: nothing.
+    /// Damage that the collector has found and the catalog does not record, such as a corrupt manifest; empty: none.
     #[prost(string, tag = "5")]
     pub damage: String,
     /// For how long the last backup has held back the commits of transactions.
@@ -57,6 +57,15 @@ impl Status {
     /// What [`Status::is_contested`] means for an operator.
     pub const CONTESTED: &str = "a copy of this cluster uses the archive, or this one was set back, so nothing is deleted; stop \
         the other for good, then run `mqctl store claim`";
+
+    /// The keeper's jobs, each with its name for people.
+    pub fn jobs(&self) -> [(&'static str, &Progress); 3] {
+        [
+            ("taking a backup", &self.backup),
+            ("the restore", &self.restore),
+            ("the collector", &self.collector),
+        ]
+    }
 
     /// Without the failures of earlier jobs: the keeper notices a new one only when it next looks at the catalog.
     pub fn as_of(mut self, catalog: &Catalog) -> Status {

@@ -2,8 +2,9 @@
 
 use crate::api::Error;
 use crate::{Bounds, BrokerSession, OffsetSpec, ResolvedPartition, TopicPartition};
+use futures::FutureExt;
 use futures::future::select_all;
-use mq_types::{ErrorReason, Offset};
+use mq_types::{ErrorReason, Index, Offset};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -34,12 +35,14 @@ pub struct Cursor {
     pub next: i64,
     /// The bounds that came with the last read; `None` before the first.
     pub told: Option<Bounds>,
+    /// The revision of the metadata whose truncations of the log the reader has followed; `None` before the first look.
+    cuts_seen: Option<Index>,
 }
 
 impl Cursor {
     /// Begins at this offset, which is not checked.
     pub fn at(partition: ResolvedPartition, next: i64) -> Cursor {
-        Cursor { partition, next, told: None }
+        Cursor { partition, next, told: None, cuts_seen: None }
     }
 
     /// The handle for the cursor's next read. After the first, a follower that has the records need not ask the leader.
@@ -107,6 +110,28 @@ impl Cursor {
             .is_some_and(|bounds| bounds.has_nothing_at(self.next, broker.isolation()))
     }
 
+    /// The offset below the cursor at which a repair or a recovery has truncated the log since the last call. New records get
+    /// the offsets from there on, and the reader would skip them.
+    pub fn cut_behind(&mut self, broker: &BrokerSession) -> Option<Offset> {
+        let image = broker.node().images.current();
+        let seen = self.cuts_seen.replace(image.revision).filter(|seen| *seen != image.revision)?;
+        image.cut_after(self.partition.quorum, seen).filter(|cut| *cut < self.offset())
+    }
+
+    /// Goes back to [`Cursor::cut_behind`], for a reader that cannot be told.
+    pub fn follow_cuts(&mut self, broker: &BrokerSession) {
+        if let Some(cut) = self.cut_behind(broker) {
+            self.next = cut.as_i64();
+            self.told = None;
+        }
+    }
+
+    /// Whether the next read would wait for the store, whose download this begins. A reader of several partitions goes on with
+    /// the others meanwhile, and [`wait_for_any`] ends when the records are here.
+    pub fn awaits_store(&self, broker: &BrokerSession) -> bool {
+        broker.prefetch(&self.partition, self.offset()).now_or_never().is_none()
+    }
+
     /// Checks, without reading, that the topic still exists and that the record at the cursor's offset was not deleted.
     ///
     /// # Errors
@@ -157,7 +182,12 @@ pub async fn wait_for_any(
 ) {
     let mut news = Vec::with_capacity(partitions.len());
     for (partition, offset) in partitions {
-        news.push(Box::pin(broker.readable_after(partition, offset, wait)));
+        news.push(Box::pin(async move {
+            if tokio::time::timeout(wait, broker.prefetch(partition, offset)).await.is_err() {
+                return Ok(());
+            }
+            broker.readable_after(partition, offset, wait).await
+        }));
     }
     if news.is_empty() {
         tokio::time::sleep(wait).await;

@@ -20,6 +20,8 @@ pub(crate) fn own_findings(parts: &Parts) -> Vec<Finding> {
     all.extend(parts.refused_clients.findings(&subject, std::time::Instant::now(), mq_node::wall_ms()));
     all.extend(of_replicas(&parts.node, &image));
     all.extend(parts.queues.paused_dead_letter_findings(&image));
+    all.extend(crate::queueing::findings::of_led_queues(&parts.node, &image));
+    all.extend(parts.transactions.guessed_aborts.findings());
     all.truncate(FINDINGS_MAX);
     all
 }

@@ -70,11 +70,11 @@ pub use queueing::{
 };
 pub use quotas::ReadCharge;
 pub use session::{
-    AccessCalls, BackupCalls, BackupsOverview, BrokerSession, ClientConnection, ConfigCalls,
+    AccessCalls, BackupCalls, BackupsOverview, BegunRestore, BrokerSession, ClientConnection, ConfigCalls,
     ConnectionFilter, DiagnosisCalls, DiskUse, Enlisted, FoundRecord, GroupCalls, GroupLags, HalfCalls,
-    HalfHandle, OperationCalls, PartitionDiskUse, Permissions, PublishCalls, QueueCalls, RecoveredPartition,
-    RecoveryOptions, Samples, SelectedConnections, SeriesName, StatsCalls, TopicDiskUse, TransactionCalls,
-    Watcher,
+    HalfHandle, LostStore, OperationCalls, PartitionDiskUse, Permissions, PublishCalls, QueueCalls,
+    RecoveredPartition, RecoveryOptions, RestoreRequest, Samples, SelectedConnections, SeriesName,
+    StatsCalls, TopicDiskUse, TransactionCalls, Watcher,
 };
 pub use shared_limits::{Connections, CountedConnection};
 pub use stop_check::{AffectedQuorum, AffectedQuorums, StopCheck};

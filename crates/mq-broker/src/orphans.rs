@@ -12,16 +12,53 @@ use mq_engine::groups::{
     orphan_outcome_in_partition,
 };
 use mq_node::forward::Caller;
-use mq_node::{OffsetSpec, ResolvedPartition};
-use mq_types::{ErrorReason, Offset, QuorumId};
-use std::collections::{BTreeMap, BTreeSet};
+use mq_node::health::{Finding, Severity};
+use mq_node::{OffsetSpec, ResolvedPartition, wall_ms};
+use mq_types::{ErrorReason, FindingCode, Offset, QuorumId};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// How often this broker looks at what is open.
 const ROUND_INTERVAL: Duration = Duration::from_secs(5);
 /// After how many rounds a transaction is checked again that its coordinator knew.
 const RECHECK_ROUNDS_COUNT: u64 = 12;
+
+/// For how long health shows that an orphan was aborted, and how many it shows.
+const SHOWN_FOR: Duration = Duration::from_secs(24 * 3_600);
+const SHOWN_COUNT_MAX: usize = 16;
+
+/// The orphans that this broker has aborted last. Their coordinator may have committed them, and forgotten that.
+#[derive(Default)]
+pub(crate) struct GuessedAborts(Mutex<VecDeque<(Instant, Finding)>>);
+
+impl GuessedAborts {
+    fn add(&self, partition: &ResolvedPartition, seen: ProducerState) {
+        let message = format!(
+            "the transaction of producer {} from offset {} on was aborted here after a repair or a recovery, and may be \
+             committed in other partitions",
+            seen.id,
+            seen.open_from.unwrap_or_default()
+        );
+        let finding = Finding::new(
+            Severity::Info,
+            FindingCode::TransactionPerhapsSplit,
+            partition.to_string(),
+            message,
+        );
+        let mut all = self.0.lock();
+        if all.len() == SHOWN_COUNT_MAX {
+            all.pop_front();
+        }
+        all.push_back((Instant::now(), finding.since(Some(wall_ms()))));
+    }
+
+    pub(crate) fn findings(&self) -> Vec<Finding> {
+        let all = self.0.lock();
+        all.iter().filter(|(at, _)| at.elapsed() < SHOWN_FOR).map(|(_, finding)| finding.clone()).collect()
+    }
+}
 
 /// Something that holds readers back.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -171,6 +208,9 @@ impl Transactions {
             let outcome = orphan_outcome_in_partition(owner.as_ref(), partition.key(), producer, first_ms);
             let Some(is_commit) = outcome else { continue };
             self.node.submit_and_wait(quorum, api::Request::EndOrphan { quorum, seen, is_commit }).await?;
+            if !is_commit {
+                self.guessed_aborts.add(&partition, seen);
+            }
             tracing::warn!(
                 topic = topic.name,
                 partition = partition.partition,

@@ -75,7 +75,11 @@ async fn start(
     let producer_ids = Arc::new(ProducerIds::new(node()));
     let parts = Arc::new(Parts {
         node: node(),
-        transactions: Arc::new(Transactions { node: node(), coordinators: Arc::clone(&coordinators) }),
+        transactions: Arc::new(Transactions {
+            node: node(),
+            coordinators: Arc::clone(&coordinators),
+            guessed_aborts: Default::default(),
+        }),
         coordinators,
         queues: Arc::new(Queues::new(node(), Arc::clone(&producer_ids))),
         producer_ids,

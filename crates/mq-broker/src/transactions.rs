@@ -27,6 +27,7 @@ const ATTEMPTS_MAX_COUNT: usize = 2;
 pub(crate) struct Transactions {
     pub(crate) node: Arc<Node>,
     pub(crate) coordinators: Arc<Coordinators>,
+    pub(crate) guessed_aborts: crate::orphans::GuessedAborts,
 }
 
 impl Transactions {

@@ -44,7 +44,7 @@ impl Client {
         opened.await
     }
 
-    /// Deletes a backup that has a name.
+    /// Deletes a backup by its name or number.
     pub async fn delete_backup(&self, request: v1::DeleteBackupRequest) -> Result<(), ClientError> {
         self.call(request, rpc!(backup.delete_backup)).await.map(drop)
     }
@@ -55,6 +55,20 @@ impl Client {
         request: v1::RestoreBackupRequest,
     ) -> Result<v1::RestoreBackupResponse, ClientError> {
         self.call(request, rpc!(backup.restore_backup)).await
+    }
+
+    /// The same as [`Client::restore_backup`], but goes on without the records that are damaged or lacking.
+    pub async fn salvage_backup(
+        &self,
+        request: v1::RestoreBackupRequest,
+    ) -> Result<v1::RestoreBackupResponse, ClientError> {
+        let request = v1::SalvageBackupRequest { restore: Some(request) };
+        Ok(self.call(request, rpc!(backup.salvage_backup)).await?.restore.unwrap_or_default())
+    }
+
+    /// Lists what the restore that is under way, or else the last one, has gone on without.
+    pub async fn list_restore_gaps(&self) -> Result<v1::ListRestoreGapsResponse, ClientError> {
+        self.query(v1::ListRestoreGapsRequest {}, rpc!(backup.list_restore_gaps)).await
     }
 
     /// Gives up the restore that is under way.
@@ -68,6 +82,14 @@ impl Client {
         request: v1::ClaimStoreRequest,
     ) -> Result<v1::ClaimStoreResponse, ClientError> {
         self.call(request, rpc!(backup.claim_store)).await
+    }
+
+    /// Begins the cluster's archive anew in a store that lacks it.
+    pub async fn replace_store(
+        &self,
+        request: v1::ReplaceStoreRequest,
+    ) -> Result<v1::ReplaceStoreResponse, ClientError> {
+        self.call(request, rpc!(backup.replace_store)).await
     }
 }
 

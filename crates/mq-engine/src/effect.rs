@@ -82,6 +82,9 @@ pub enum Effect {
     /// Copy batches into the store, then report [`crate::Input::Uploaded`]. The next order may follow at once, so a
     /// failure is reported after a pause.
     Upload(Box<crate::archive::Upload>),
+    /// Read the index of each object, then report [`crate::Input::Inspected`], after a pause if any was not found. The shell
+    /// reports damage to the partition's leader and to the catalog.
+    Inspect(Box<crate::archive::Inspection>),
     /// The queues that this broker leads in a partition stand like this now; none: it leads them no more. The shell
     /// shows them in its metrics, passes on their dead letters, copies records that pin the log, and deletes queues
     /// that are abandoned.

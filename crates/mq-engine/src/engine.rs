@@ -342,13 +342,7 @@ impl Engine {
             Input::Healing { quorum, replica, report } => {
                 self.healing_reported(quorum, replica, report, turn);
             }
-            Input::Unreachable { quorum, broker } => {
-                // A broken connection names all quorums that have ever used it. Most sleep, and must not all run now.
-                if let Some(replica) = self.replicas.get_mut(&quorum) {
-                    replica.unreachable(broker);
-                    self.touched.extend(replica.is_awake().then_some(quorum));
-                }
-            }
+            Input::Unreachable { quorum, broker } => self.unreachable(quorum, broker),
             Input::Peer(message) => self.handle_peer(message, turn),
             Input::Image(image) => {
                 assert_ne!(self.options.shard, ShardId(0), "shard 0 makes the image, it is not given it");
@@ -366,6 +360,11 @@ impl Engine {
                     replica.uploaded(name, outcome, turn);
                 }
             }
+            Input::Inspected { quorum, present } => {
+                if let Some(replica) = self.touch(quorum) {
+                    replica.inspected(present, turn);
+                }
+            }
             Input::PeerDown { broker } => self.peer_down(broker, turn.running),
             Input::ClockSkew { is_skewed } => self.is_clock_skewed = is_skewed,
             Input::Fitness { is_fit } => self.has_fault = !is_fit,
@@ -374,8 +373,21 @@ impl Engine {
                 self.touched.extend(&self.schedule.ticked);
                 self.follow_brokers();
             }
-            Input::Stop => self.admit(Admission { stopping: true, ..self.admission }, turn),
+            Input::Stop => self.begin_stop(turn),
         }
+    }
+
+    /// A broken connection names all quorums that have ever used it. Most sleep, and must not all run now.
+    fn unreachable(&mut self, quorum: QuorumId, broker: BrokerId) {
+        if let Some(replica) = self.replicas.get_mut(&quorum) {
+            replica.unreachable(broker);
+            self.touched.extend(replica.is_awake().then_some(quorum));
+        }
+    }
+
+    fn begin_stop(&mut self, turn: &mut Turn) {
+        self.touched.extend(&self.schedule.ticked); // they store their commit indexes
+        self.admit(Admission { stopping: true, ..self.admission }, turn);
     }
 
     fn handle_peer(&mut self, message: PeerMessage, turn: &mut Turn) {

@@ -61,6 +61,13 @@ pub enum Input {
         /// What it has found, or why it has failed.
         outcome: Result<crate::queues::Scanned, String>,
     },
+    /// The result of a [`crate::Effect::Inspect`].
+    Inspected {
+        /// The partition.
+        quorum: QuorumId,
+        /// Those of the objects that the store has, in their order.
+        present: Vec<crate::archive::Object>,
+    },
     /// The result of a [`crate::Effect::Upload`].
     Uploaded {
         /// The partition.

@@ -149,6 +149,7 @@ impl Engine {
             is_closed: topic.is_closed(),
             is_archived: !topic.is_closed() && (config.tiering.is_some() || !self.image.is_exclusive(topic)),
             stored_below: mq_types::Offset(0),
+            restored_end: mq_types::Offset(0),
             keeps_all_until_ms: topic.keeps_all_until_ms(),
             segment_bytes: config.segment_bytes.unwrap_or(self.options.segment_bytes_default),
         }
@@ -179,10 +180,12 @@ impl Engine {
                     Some(_) if mq_types::planted!("id_used_again_after_a_wipe") => replica.accepted(),
                     Some(_) => replica.mark_lost(LostReason::AcceptedElsewhere),
                 }
-                let (serving, stored_below) = (replica.status().serving, topic.stored_below(partition.id.0));
+                let serving = replica.status().serving;
+                let stored_below = topic.stored_below(partition.id.0);
+                let restored_end = topic.restored_end(partition.id.0);
                 let (machine, writes) = replica.machine_and_writes();
                 if let Some(partition) = machine.partition_mut() {
-                    partition.set_topic(TopicState { stored_below, ..state.clone() }, writes);
+                    partition.set_topic(TopicState { stored_below, restored_end, ..state.clone() }, writes);
                     partition.check_queues(serving, turn);
                 }
             }

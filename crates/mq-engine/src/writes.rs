@@ -161,6 +161,13 @@ impl Writes {
         self.commit.max(durable_to)
     }
 
+    /// Makes a write due if the stored commit index lags. Otherwise only the next entries would store it.
+    pub(crate) fn store_commit(&mut self, applied: Index) {
+        if self.next_commit(applied) > self.commit {
+            self.next_write();
+        }
+    }
+
     /// Whether a write that swaps segments is due or in flight.
     pub(crate) fn is_swapping(&self) -> bool {
         self.next.as_ref().is_some_and(|next| next.swap.is_some())

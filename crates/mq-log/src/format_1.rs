@@ -321,9 +321,8 @@ fn add_snapshots<D: Disk>(disk: &D, state: &mut FoundState, options: &Options) -
         if record.snapshot_index.is_some() || record.health == ReplicaHealth::Deleted {
             continue;
         }
-        let synced_index = state.synced_index_of(record);
-        let found =
-            replica_recovery::examine(disk, record.clone(), synced_index, options, Purpose::Recovery)?;
+        let recorded = state.recorded_of(record);
+        let found = replica_recovery::examine(disk, record.clone(), recorded, options, Purpose::Recovery)?;
         let Some((index, term, end_offset)) = found.committed() else { continue };
         let empty = EmptyPartition { version: 1, index: index.0, term: term.0, end_offset: end_offset.0 };
         let snapshot = Snapshot { index, data: empty.encode_to_vec().into() };

@@ -40,7 +40,7 @@ use crate::state_recovery::{FoundState, Purpose};
 use crate::sync_plan::syncs_at_once;
 use crate::{Options, deletion, paths, state_recovery};
 use mq_types::persist::{RecoveredReplica, ReplicaHealth};
-use mq_types::{Index, QuorumId, ReplicaId, SegmentNumber, ShardId};
+use mq_types::{Index, QuorumId, ReplicaId, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -215,10 +215,11 @@ fn recover_all<D: Disk>(
         disk.side_by_side(groups.zip(u64::from(options.shards)..).collect(), |(group, stream)| {
             let (mut salts, mut replicas) = (Salts::new(options.salt_seed, stream), Vec::new());
             for (ids, record) in group.iter().cloned() {
-                let (synced_index, cut) = (state.synced_index_of(&record), approved_cuts.get(&ids).copied());
+                let recorded = state.recorded_of(&record);
+                let cut = approved_cuts.get(&ids).copied();
                 let reopened = match record.health {
                     ReplicaHealth::Deleted => ReopenedReplica::deleted(record),
-                    _ => recover(disk, record, synced_index, &mut salts, options, cut, purpose)?,
+                    _ => recover(disk, record, recorded, &mut salts, options, cut, purpose)?,
                 };
                 replicas.push((ids, Box::new(reopened)));
             }
@@ -406,9 +407,7 @@ fn assemble<D: Disk>(
         })
         .collect();
     for reopened in replicas.into_values() {
-        let synced_index = reopened.synced_index();
-        let recorded_synced =
-            synced_index.map_or((SegmentNumber(0), Index(0)), |synced| (synced.segment, synced.index));
+        let recorded_synced = reopened.synced_index();
         let Some(recovered) = reopened.for_engine else { continue };
         let shard = &mut shards[usize::from(reopened.state.quorum.shard(options.shards).0)];
         let replica = Replica {

@@ -12,7 +12,7 @@ use crate::salts::Salts;
 use crate::segment::{self, Segment};
 use crate::shard_store::severity;
 use crate::state_record::{ReplicaState, SyncedIndex};
-use crate::state_recovery::Purpose;
+use crate::state_recovery::{Purpose, Recorded};
 use crate::sync_plan::SyncPlan;
 use crate::walk::Step;
 use crate::write_plan::NewSegment;
@@ -36,8 +36,8 @@ pub(crate) struct ReopenedReplica<D: Disk> {
     pub(crate) durable_log: Arc<RwLock<DurableLog<D::File>>>,
     /// The files that the record does not list. Those of a lost replica are left out: they stay, for somebody to examine.
     pub(crate) unlisted_files: Vec<DirEntry>,
-    /// The synced index of the newest segment according to the old state files.
-    synced_index_found: Option<Index>,
+    /// What the old state files have said.
+    recorded: Recorded,
 }
 
 impl<D: Disk> ReopenedReplica<D> {
@@ -51,18 +51,18 @@ impl<D: Disk> ReopenedReplica<D> {
             log: None,
             durable_log,
             unlisted_files: Vec::new(),
-            synced_index_found: None,
+            recorded: Recorded::default(),
         }
     }
 
     /// The synced index for the new state files. A lost replica keeps the one that was found, which tells how much is
     /// missing.
     pub(crate) fn synced_index(&self) -> Option<SyncedIndex> {
-        let (segment, index) = match &self.log {
-            Some(log) => (log.active.number, log.synced),
-            None => (self.state.segments.last()?.number, self.synced_index_found?),
+        let (segment, index, commit) = match &self.log {
+            Some(log) => (log.active.number, log.synced, log.commit),
+            None => (self.state.segments.last()?.number, self.recorded.synced?, self.recorded.commit),
         };
-        Some(SyncedIndex { quorum: self.state.quorum, replica: self.state.replica, segment, index })
+        Some(SyncedIndex { quorum: self.state.quorum, replica: self.state.replica, segment, index, commit })
     }
 }
 
@@ -110,18 +110,21 @@ impl<F: crate::DiskFile> FoundReplica<F> {
 pub(crate) fn examine<D: Disk>(
     disk: &D,
     mut state: ReplicaState,
-    synced_index: Option<Index>,
+    recorded: Recorded,
     options: &Options,
     purpose: Purpose,
 ) -> Result<FoundReplica<D::File>, OpenError> {
     let dir = paths::replica_dir(state.quorum, state.replica);
-    let mut found_log = log_recovery::find(disk, &state, synced_index, options, purpose)?;
+    let mut found_log = log_recovery::find(disk, &state, recorded.synced, options, purpose)?;
     let snapshot = match state.snapshot_index {
         Some(index) => read_snapshot(disk, &dir, &state, index)?,
         None => None,
     };
     let segments = readable_segments::<D>(&found_log, &state);
-    let readable_end = readable_end(disk, &dir, &found_log, &segments, &state)?;
+    let mut readable_end = readable_end(disk, &dir, &found_log, &segments, &state)?;
+    if let Some(end) = &mut readable_end {
+        end.commit = end.commit.max(recorded.commit.min(end.last.index));
+    }
     // The controller and the coordinators need the snapshot and every entry after it for their state. Without a state
     // they can still vote, until another voter has refilled it.
     let may_lack_state = state.has_other_voters()
@@ -196,7 +199,7 @@ fn find_high_watermark<D: Disk>(
 pub(crate) fn recover<D: Disk>(
     disk: &D,
     state: ReplicaState,
-    synced_index: Option<Index>,
+    recorded: Recorded,
     salts: &mut Salts,
     options: &Options,
     approved_cut: Option<Index>,
@@ -204,12 +207,12 @@ pub(crate) fn recover<D: Disk>(
 ) -> Result<ReopenedReplica<D>, OpenError> {
     let before = state.clone();
     let dir = paths::replica_dir(state.quorum, state.replica);
-    let examined = examine(disk, state, synced_index, options, purpose)?;
+    let examined = examine(disk, state, recorded, options, purpose)?;
     if let (ReplicaHealth::Lost(_), Some(last_index)) = (examined.state.health, approved_cut) {
         let cut = CutPoint::find(disk, &dir, &examined)?;
         if cut.last_index() == last_index {
-            let state = cut.apply(disk, &dir, synced_index, &examined, salts, options)?;
-            return recover(disk, state, None, salts, options, None, Purpose::Recovery);
+            let state = cut.apply(disk, &dir, recorded.synced, &examined, salts, options)?;
+            return recover(disk, state, Recorded::default(), salts, options, None, Purpose::Recovery);
         }
     }
     let mut producer_replay = ProducerReplay {
@@ -251,14 +254,7 @@ pub(crate) fn recover<D: Disk>(
         tail.entries,
         &durable_log,
     );
-    Ok(ReopenedReplica {
-        state,
-        for_engine: Some(for_engine),
-        log,
-        durable_log,
-        unlisted_files,
-        synced_index_found: synced_index,
-    })
+    Ok(ReopenedReplica { state, for_engine: Some(for_engine), log, durable_log, unlisted_files, recorded })
 }
 
 fn is_trimmed_without_records(ReplicaState { quorum, start, .. }: &ReplicaState) -> bool {

@@ -224,15 +224,16 @@ impl<D: Disk> ShardStore<D> {
             compaction: Default::default(),
         };
         let durable_log = log.durable_log.clone();
-        let recorded_synced = (log.active.number, log.synced);
-        self.replicas
-            .insert(write.quorum, Box::new(Replica { state, log: Some(log), durable_log, recorded_synced }));
+        let mut replica = Replica { state, log: Some(log), durable_log, recorded_synced: None };
+        replica.recorded_synced = replica.synced_index();
+        self.replicas.insert(write.quorum, Box::new(replica));
         Ok(())
     }
 
     fn raise_commit(&mut self, write: &ReplicaWrite) {
-        if let Some(log) = &mut self.replica_mut(write).log {
-            log.commit = log.commit.max(write.commit);
+        if let Some(log) = self.replica_mut(write).log.as_mut().filter(|log| log.commit < write.commit) {
+            log.commit = write.commit;
+            self.unrecorded_synced.insert(write.quorum);
         }
     }
 

@@ -12,7 +12,7 @@ use crate::state_record::{ReplicaState, StateBlock, StateFileSet, SyncedIndex};
 use crate::{Disk, Options, merge, paths};
 use mq_types::persist::ReplicaWrite;
 use mq_types::persist::{LogStatus, Membership, ReplicaHealth, Vote};
-use mq_types::{Index, QuorumId, ReplicaId, SegmentNumber, ShardId, Term};
+use mq_types::{QuorumId, ReplicaId, ShardId, Term};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
@@ -29,7 +29,7 @@ pub struct ShardStore<D: Disk> {
     pub(crate) state_set: u64,
     /// Boxed, because the nodes of a tree that grows at its end stay half empty.
     pub(crate) replicas: BTreeMap<QuorumId, Box<Replica<D>>>,
-    /// Replicas whose synced index has grown since the state file last got it (see [`SyncedIndex`]).
+    /// Replicas whose synced index or commit index has grown since the state file last got it (see [`SyncedIndex`]).
     pub(crate) unrecorded_synced: BTreeSet<QuorumId>,
     /// Replicas whose newest index points may be in memory only.
     pub(crate) unindexed: BTreeSet<QuorumId>,
@@ -52,24 +52,23 @@ pub(crate) struct Replica<D: Disk> {
     pub(crate) log: Option<Log<D>>,
     /// The log as readers see it.
     pub(crate) durable_log: Arc<RwLock<DurableLog<D::File>>>,
-    /// The synced index that the state file last got, and the segment that it belongs to.
-    pub(crate) recorded_synced: (SegmentNumber, Index),
+    /// The synced index that the state file last got.
+    pub(crate) recorded_synced: Option<SyncedIndex>,
 }
 
 impl<D: Disk> Replica<D> {
     /// The synced index, if it has changed since the state file last got it. The caller must write it there.
     fn take_synced_index(&mut self) -> Option<SyncedIndex> {
         let synced_index = self.synced_index()?;
-        let now = (synced_index.segment, synced_index.index);
-        (std::mem::replace(&mut self.recorded_synced, now) != now).then_some(synced_index)
+        (self.recorded_synced.replace(synced_index) != Some(synced_index)).then_some(synced_index)
     }
 
     /// The last index of the newest segment that is known to be durable. For a lost replica it no longer changes.
-    fn synced_index(&self) -> Option<SyncedIndex> {
-        let (segment, index) =
-            self.log.as_ref().map_or(self.recorded_synced, |log| (log.active.number, log.synced));
-        let (quorum, replica) = (self.state.quorum, self.state.replica);
-        (segment > SegmentNumber(0)).then_some(SyncedIndex { quorum, replica, segment, index })
+    pub(crate) fn synced_index(&self) -> Option<SyncedIndex> {
+        let Some(log) = &self.log else { return self.recorded_synced };
+        let ReplicaState { quorum, replica, .. } = self.state;
+        let commit = log.commit.min(log.synced);
+        Some(SyncedIndex { quorum, replica, segment: log.active.number, index: log.synced, commit })
     }
 
     /// The number of members in the state record.

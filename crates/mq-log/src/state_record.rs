@@ -108,6 +108,8 @@ pub(crate) struct SyncedIndex {
     pub(crate) replica: ReplicaId,
     pub(crate) segment: SegmentNumber,
     pub(crate) index: Index,
+    /// The commit index. Frames have it too, but that of the last frame is always below that frame.
+    pub(crate) commit: Index,
 }
 
 /// The set of state files that a file belongs to.
@@ -300,6 +302,8 @@ struct SyncedIndexMessage {
     number: u64,
     #[prost(uint64, tag = "4")]
     synced: u64,
+    #[prost(uint64, tag = "5")]
+    commit: u64,
 }
 
 /// The number of a health in state files. These numbers never change.
@@ -457,6 +461,7 @@ impl From<&SyncedIndex> for SyncedIndexMessage {
             replica: synced_index.replica.0,
             number: synced_index.segment.0,
             synced: synced_index.index.0,
+            commit: synced_index.commit.0,
         }
     }
 }
@@ -468,6 +473,7 @@ impl SyncedIndexMessage {
             replica: ReplicaId(self.replica),
             segment: SegmentNumber(self.number),
             index: Index(self.synced),
+            commit: Index(self.commit),
         }
     }
 }

@@ -16,8 +16,8 @@ use std::path::{Path, PathBuf};
 pub(crate) struct FoundState {
     /// The newest state record of every replica.
     pub(crate) replicas: BTreeMap<(QuorumId, ReplicaId), ReplicaState>,
-    /// The highest synced index of every segment.
-    pub(crate) synced_indexes: BTreeMap<(QuorumId, ReplicaId, SegmentNumber), Index>,
+    /// The highest indexes that were recorded for every segment.
+    pub(crate) synced_indexes: BTreeMap<(QuorumId, ReplicaId, SegmentNumber), Recorded>,
     /// The paths of all state files.
     pub(crate) files: Vec<PathBuf>,
     /// The files that are corrupt in both copies, and of which a repair has read the rest.
@@ -36,17 +36,25 @@ pub(crate) struct FoundState {
     pub(crate) shards: u16,
 }
 
+/// What the state files say of a replica's newest segment.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Recorded {
+    /// The last index that is known to be durable.
+    pub(crate) synced: Option<Index>,
+    /// The last index that is known to be committed.
+    pub(crate) commit: Index,
+}
+
 impl FoundState {
-    /// The last index of the replica's newest segment that is known to be durable.
-    pub(crate) fn synced_index_of(&self, record: &ReplicaState) -> Option<Index> {
+    pub(crate) fn recorded_of(&self, record: &ReplicaState) -> Recorded {
         let newest = record.segments.last().expect("a record lists at least one segment").number;
         if mq_types::planted!("synced_index_of_older_segment_used") {
             let ids = (record.quorum, record.replica);
             let of_any =
                 self.synced_indexes.iter().filter(|((quorum, replica, _), _)| (*quorum, *replica) == ids);
-            return of_any.map(|(_, synced)| *synced).max();
+            return of_any.map(|(_, recorded)| *recorded).max().unwrap_or_default();
         }
-        self.synced_indexes.get(&(record.quorum, record.replica, newest)).copied()
+        self.synced_indexes.get(&(record.quorum, record.replica, newest)).copied().unwrap_or_default()
     }
 }
 
@@ -308,6 +316,7 @@ fn add_block(block: &StateBlock, found: &mut FoundState) {
     for synced_index in &block.synced_indexes {
         let key = (synced_index.quorum, synced_index.replica, synced_index.segment);
         let known = found.synced_indexes.entry(key).or_default();
-        *known = synced_index.index.max(*known);
+        known.synced = known.synced.max(Some(synced_index.index));
+        known.commit = known.commit.max(synced_index.commit);
     }
 }

@@ -45,6 +45,13 @@ impl LedQueues {
         queues.filter(|(_, it)| it.dead_count > 0).map(|(quorum, it)| (quorum, it.queue)).collect()
     }
 
+    /// The summaries that meet a condition, each with its partition.
+    pub fn select(&self, is_wanted: impl Fn(&Summary) -> bool) -> Vec<(QuorumId, Summary)> {
+        let summaries = self.summaries.lock();
+        let queues = summaries.iter().flat_map(|(quorum, all)| all.iter().map(move |it| (*quorum, it)));
+        queues.filter(|(_, it)| is_wanted(it)).map(|(quorum, it)| (quorum, it.clone())).collect()
+    }
+
     /// Whether a queue of this partition has dead letters.
     pub fn has_dead_letters(&self, quorum: QuorumId) -> bool {
         self.summaries.lock().get(&quorum).is_some_and(|all| all.iter().any(|it| it.dead_count > 0))

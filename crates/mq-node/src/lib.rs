@@ -72,7 +72,7 @@ mod views;
 mod writer;
 
 pub use append::{Append, deadline_after};
-pub use archive::{StoreOptions, Stores, ask_stores, open_archive};
+pub use archive::{StoreOptions, Stores, archive_findings, ask_stores, open_archive, report_verified};
 pub use clock::wall_ms;
 pub use data_dir::{ConfiguredFiles, DataDirError, Meta};
 pub use events::partition_name;

@@ -55,12 +55,12 @@ impl Node {
 
     /// Completes when a fetch from this offset would not wait for this broker's store. The download goes on if the caller
     /// gives up.
-    pub async fn prefetch(&self, partition: &ResolvedPartition, from: Offset) {
+    pub async fn prefetch(&self, caller: &Caller, partition: &ResolvedPartition, from: Offset) {
         let if_evicted = |view: &PartitionView| {
             (view.log_start..view.archive.evicted_below).contains(&from).then(|| view.clone())
         };
         if let Some(view) = self.views.with_view(partition.quorum, if_evicted).flatten() {
-            Box::pin(self.local.stores.prefetch(partition.quorum, &view, from)).await;
+            Box::pin(self.local.stores.prefetch(&caller.session, partition.quorum, &view, from)).await;
         }
     }
 

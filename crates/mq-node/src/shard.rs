@@ -172,6 +172,10 @@ impl Shard {
                     let upload = crate::archive::upload(Arc::clone(&self.scans.router.local), order);
                     self.runtime.spawn(self.replicas.stopping.clone().run_until_cancelled_owned(upload));
                 }
+                Effect::Inspect(order) => {
+                    let inspection = crate::archive::inspect(Arc::clone(&self.scans.router.local), order);
+                    self.runtime.spawn(self.replicas.stopping.clone().run_until_cancelled_owned(inspection));
+                }
                 Effect::Queues { quorum, summaries } => self.replicas.views.queues.publish(quorum, summaries),
                 Effect::Publish { quorum, view } => self.replicas.views.publish(quorum, view),
                 Effect::Reply { id, outcome } => self.reply(id, outcome),

@@ -275,6 +275,7 @@ fn start_threads(
     shards: Vec<OpenedShard<OsDisk>>,
 ) -> Result<Vec<Thread>, StartError> {
     let reserve_bytes = writers.space.reserve_bytes();
+    node.local.stores.set_disk_reserve(reserve_bytes);
     let (healing, healing_jobs) = Healing::new(&node.local, reserve_bytes);
     let (compaction, compaction_orders) = Compaction::new(&node.local, options, reserve_bytes);
     let mut threads = vec![

@@ -34,8 +34,8 @@ const TRANSACTIONS_US_MAX: u64 = 4_000_000;
 const QUEUES_US_MAX: u64 = 40_000_000;
 /// How many bytes of a log to read at once.
 const READ_BYTES: usize = 1 << 20;
-/// How often healing gets its time anew while compaction advances.
-const HEALING_WAITS_MAX: usize = 10;
+/// How often a wait gets its time anew while compaction advances.
+const COMPACTION_WAITS_MAX: usize = 10;
 
 /// Waits until the healed cluster has settled, then checks its final state.
 pub(crate) fn check(world: &mut World) -> Result<(), String> {
@@ -56,7 +56,8 @@ pub(crate) fn check(world: &mut World) -> Result<(), String> {
         settle_groups(world, "side-last")?;
     }
     if world.config.heals() {
-        wait_for_healing(world)?;
+        // A replica heals only from one that has compacted as far as itself.
+        wait_behind_compaction(world, HEALED_US_MAX, "replicas do not heal (H6)", World::replicas_are_sound)?;
     }
     let until_us = world.context.now_us() + MEMBERS_US_MAX;
     wait(world, until_us, "membership does not settle", membership_is_settled)?;
@@ -85,8 +86,8 @@ pub(crate) fn check(world: &mut World) -> Result<(), String> {
     }
     // While a leader appends, its followers are an entry behind, and only chance would show them equal.
     // With an archive, tombstones wait for an upload, and the smaller log may be uploaded again. Each takes a pass.
-    let until_us = world.context.now_us() + REST_US_MAX * if world.context.archive.is_some() { 3 } else { 1 };
-    wait(world, until_us, "idle partitions keep writing", partitions_are_at_rest)?;
+    let rest_us = REST_US_MAX * if world.context.archive.is_some() { 3 } else { 1 };
+    wait_behind_compaction(world, rest_us, "idle partitions keep writing", partitions_are_at_rest)?;
     let until_us = world.context.now_us() + EQUAL_US_MAX;
     wait(world, until_us, "replicas do not converge", |world| {
         replicas_are_equal(world).and_then(|()| producer_tables_are_equal(world))
@@ -215,23 +216,27 @@ fn producer_tables_are_equal(world: &World) -> Result<(), String> {
     Ok(())
 }
 
-/// Waits until all replicas are sound. A replica heals only from one that has compacted as far as itself, and with a
-/// tiny key map that takes many passes. So the time begins anew if compaction has advanced meanwhile.
-fn wait_for_healing(world: &mut World) -> Result<(), String> {
-    let what = "replicas do not heal (H6)";
-    for _ in 0..HEALING_WAITS_MAX {
-        let until_us = world.context.now_us() + HEALED_US_MAX;
+/// Waits for something that comes after compaction. With a tiny key map that takes many passes, so the time begins anew if
+/// compaction has advanced meanwhile.
+fn wait_behind_compaction(
+    world: &mut World,
+    time_us: u64,
+    what: &str,
+    holds: impl Fn(&World) -> Result<(), String>,
+) -> Result<(), String> {
+    for _ in 0..COMPACTION_WAITS_MAX {
+        let until_us = world.context.now_us() + time_us;
         let compacted_before = compacted_offsets_count(world);
         wait(world, until_us, what, |world| {
             let is_over = world.context.now_us() >= until_us;
             let has_advanced = compacted_offsets_count(world) > compacted_before;
-            if is_over && has_advanced { Ok(()) } else { world.replicas_are_sound() }
+            if is_over && has_advanced { Ok(()) } else { holds(world) }
         })?;
-        if world.replicas_are_sound().is_ok() {
+        if holds(world).is_ok() {
             return Ok(());
         }
     }
-    wait(world, 0, what, World::replicas_are_sound)
+    wait(world, 0, what, holds)
 }
 
 /// How many offsets the clean parts of all replicas have together.

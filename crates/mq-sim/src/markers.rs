@@ -6,7 +6,7 @@ use crate::run_config::Scenario;
 use std::cell::RefCell;
 
 /// All markers. A long run should hit each of them, as far as its scenario has the features.
-pub const ALL: [&str; 116] = [
+pub const ALL: [&str; 118] = [
     "a bit of a state file flipped",
     "a broker crashed while a round was on its disk",
     "a broker crashed while it healed a segment",
@@ -101,11 +101,13 @@ pub const ALL: [&str; 116] = [
     "an outbox was full",
     "archive and decisions: a backup with half messages was judged",
     "archive and decisions: a filter scanned records in the store",
+    "archive: a backup named a partition that it lacks",
     "archive: a backup was judged",
     "archive: a download was corrupt",
     "archive: a fetch read from the store",
     "archive: a restored topic was judged",
     "archive: all replicas lost their list",
+    "archive: an inspection failed",
     "archive: an operation took effect after it had failed",
     "archive: the collector deleted an object",
     "archive: the store kept a part of an object",

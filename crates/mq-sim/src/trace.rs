@@ -52,6 +52,7 @@ pub(crate) fn effect_numbers(broker: BrokerIndex, effect: &Effect) -> [u64; 6] {
         }
         Effect::Queues { quorum, summaries } => [broker, quorum.0, summaries.len() as u64, 0, 0, 14],
         Effect::Upload(order) => [broker, order.quorum.0, 0, 0, 0, 30],
+        Effect::Inspect(order) => [broker, order.quorum.0, order.objects.len() as u64, 0, 0, 31],
         Effect::Event(_) => [broker, 0, 0, 0, 0, 9],
         Effect::NoteClock(note) => [broker, note.expected_ms as u64, note.shown_ms as u64, 0, 0, 11],
     }

@@ -166,6 +166,10 @@ impl Broker {
                 self.shell().upload(order);
                 self.run_tasks(context)?;
             }
+            Effect::Inspect(order) => {
+                self.shell().inspect(*order);
+                self.run_tasks(context)?;
+            }
             Effect::Queues { .. } => {}
             Effect::Verify { quorum, replica } => self.begin_scrub((quorum, replica), true, context),
             Effect::Heal(order) => self.begin_healing(order, context),

@@ -1,25 +1,29 @@
 //! A store in a bucket of S3, GCS or Azure. `object_store` signs the requests, pages lists, and repeats what fails with a
 //! broken connection, 5xx or 429.
 
+use crate::link::Link;
+use crate::paced::{Connector, Spread};
 use crate::{Access, threads};
 use bytes::Bytes;
 use futures::TryStreamExt;
 use mq_types::store::{Pending, Store, StoreError, Stored};
-use object_store::aws::AmazonS3Builder;
+use object_store::aws::{AmazonS3Builder, Checksum};
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
-use object_store::{Certificate, ClientOptions, GetOptions, ObjectStore, ObjectStoreExt, RetryConfig};
+use object_store::{
+    Certificate, ClientOptions, GetOptions, ObjectStore, ObjectStoreExt, PutOptions, RetryConfig,
+};
 use reqwest::Url;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long an operation may take with its retries: a base, and more for each MiB. Lists have only the limit for each page.
-const TIMEOUT: Duration = Duration::from_secs(20);
-const TIMEOUT_PER_MIB: Duration = Duration::from_secs(4);
+/// How long one request may take, such as that for a page of a list. Large uploads have only the limit of the [`Link`].
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const LARGE_BYTES_MIN: u64 = 1 << 20;
 
 /// Callers try again by themselves, and operators should soon hear what fails.
 const RETRIES_COUNT: usize = 3;
@@ -32,6 +36,7 @@ pub(crate) struct Bucket {
     objects: Arc<dyn ObjectStore>,
     url: Arc<str>,
     credentials: Arc<[(String, String)]>,
+    link: Link,
 }
 
 impl Bucket {
@@ -39,8 +44,9 @@ impl Bucket {
         #[expect(deprecated, reason = "the alternative to ring takes minutes to compile")]
         let _ = rustls::crypto::ring::default_provider().install_default(); // fails if there is one
         let credentials = access.credentials(url.scheme())?;
-        let settings = url.query_pairs().into_owned().chain(credentials.iter().cloned());
-        let client = client_options(url, access)?;
+        let parameters = url.query_pairs().into_owned().filter(|(name, _)| name != "checksums");
+        let settings = parameters.chain(credentials.iter().cloned());
+        let (client, uploads) = clients(url, access)?;
         let retry = RetryConfig {
             max_retries: RETRIES_COUNT,
             retry_timeout: REQUEST_TIMEOUT,
@@ -49,23 +55,29 @@ impl Bucket {
         let prefix = Path::from_url_path(url.path()).map_err(|error| error.to_string())?;
         let failed = |error| describe(&error, &credentials);
         macro_rules! build {
-            ($builder:ty) => {{
+            ($builder:ty, $adjust:expr) => {{
                 let mut builder =
                     if access.uses_machine_credentials { <$builder>::from_env() } else { <$builder>::new() };
                 for (name, value) in settings {
                     builder = builder.with_config(name.parse().map_err(failed)?, value);
                 }
+                let builder = $adjust(builder).with_url(url.as_str()).with_retry(retry);
                 let built =
-                    builder.with_url(url.as_str()).with_client_options(client).with_retry(retry).build();
+                    builder.with_client_options(client).with_http_connector(Connector { uploads }).build();
                 Arc::new(PrefixStore::new(built.map_err(failed)?, prefix))
             }};
         }
         let objects: Arc<dyn ObjectStore> = match url.scheme() {
-            "s3" => build!(AmazonS3Builder),
-            "gs" => build!(GoogleCloudStorageBuilder),
-            _ => build!(MicrosoftAzureBuilder),
+            "s3" => build!(AmazonS3Builder, |builder| adjust_s3(builder, url)),
+            "gs" => build!(GoogleCloudStorageBuilder, std::convert::identity),
+            _ => build!(MicrosoftAzureBuilder, std::convert::identity),
         };
-        Ok(Bucket { objects, url: url.as_str().into(), credentials: credentials.into() })
+        Ok(Bucket {
+            objects,
+            url: url.as_str().into(),
+            credentials: credentials.into(),
+            link: Link::default(),
+        })
     }
 
     /// `size_bytes`: how much the operation moves; `None`: unknown.
@@ -75,15 +87,17 @@ impl Bucket {
         size_bytes: Option<u64>,
         work: impl FnOnce(Arc<dyn ObjectStore>, Path) -> Work,
     ) -> Pending<T> {
-        let (Bucket { objects, url, credentials }, key) = (self.clone(), key.to_owned());
-        let timeout =
-            size_bytes.map_or(Duration::MAX, |bytes| TIMEOUT + TIMEOUT_PER_MIB * (bytes >> 20) as u32);
+        let Bucket { objects, url, credentials, link } = self.clone();
+        let key = key.to_owned();
         let work = work(objects, Path::from(key.as_str()));
         threads::run(async move {
             let failed = |why: &str| StoreError::Failed(format!("{url}: {why}"));
-            let done = tokio::time::timeout(timeout, work)
-                .await
-                .map_err(|_| failed("there was no answer in time"))?;
+            let done = tokio::select! {
+                done = work => done,
+                () = link.timeout(size_bytes.unwrap_or(0)), if size_bytes.is_some() => {
+                    return Err(failed("there was no answer in time"));
+                }
+            };
             done.map_err(|error| {
                 let why = describe(&error, &credentials);
                 // A bucket that is missing has the same status as an object.
@@ -99,9 +113,17 @@ impl Bucket {
 
 impl Store for Bucket {
     fn put(&self, key: &str, parts: Vec<Bytes>) -> Pending<()> {
+        self.put_slowly(key, parts, 0)
+    }
+
+    fn put_slowly(&self, key: &str, parts: Vec<Bytes>, duration_ms: u64) -> Pending<()> {
         let size_bytes = parts.iter().map(|part| part.len() as u64).sum();
+        let mut options = PutOptions::default();
+        if size_bytes >= LARGE_BYTES_MIN {
+            options.extensions.insert(Spread(Duration::from_millis(duration_ms)));
+        }
         self.run(key, Some(size_bytes), |objects, path| async move {
-            objects.put(&path, parts.into_iter().collect()).await.map(drop)
+            objects.put_opts(&path, parts.into_iter().collect(), options).await.map(drop)
         })
     }
 
@@ -148,19 +170,42 @@ impl Store for Bucket {
     }
 }
 
-fn client_options(url: &Url, access: &Access) -> Result<ClientOptions, String> {
+/// Objects are deleted one at a time anyway, and many servers lack `DeleteObjects`. Object Lock demands checksums.
+fn adjust_s3(builder: AmazonS3Builder, url: &Url) -> AmazonS3Builder {
+    let builder = builder.with_disable_bulk_delete(true);
+    if url.query_pairs().any(|(name, value)| name == "checksums" && value == "false") {
+        return builder;
+    }
+    builder.with_checksum_algorithm(Checksum::SHA256)
+}
+
+/// The options of the HTTP client of `object_store`, and a client for large uploads that trusts the same authorities.
+fn clients(url: &Url, access: &Access) -> Result<(ClientOptions, reqwest::Client), String> {
     let is_plain = url.query_pairs().any(|(name, value)| name == "endpoint" && value.starts_with("http://"));
     // The image has no certificates, and a client that looks for them fails there.
     let skips_system = access.ca_file.is_some() || (is_plain && !access.uses_machine_credentials);
-    let options = ClientOptions::new()
+    let mut options = ClientOptions::new()
         .with_timeout(REQUEST_TIMEOUT)
         .with_allow_http(is_plain)
         .with_no_system_certificates(skips_system);
-    let Some(path) = &access.ca_file else { return Ok(options) };
-    let pem = std::fs::read(path).map_err(|error| format!("could not read {}: {error}", path.display()))?;
-    let authorities = Certificate::from_pem_bundle(&pem).ok().filter(|all| !all.is_empty());
-    let authorities = authorities.ok_or_else(|| format!("{} has no certificate in PEM", path.display()))?;
-    Ok(authorities.into_iter().fold(options, ClientOptions::with_root_certificate))
+    let mut uploads =
+        reqwest::Client::builder().http1_only().https_only(!is_plain).connect_timeout(CONNECT_TIMEOUT);
+
+    let mut authorities = Vec::new();
+    if let Some(path) = &access.ca_file {
+        let pem =
+            std::fs::read(path).map_err(|error| format!("could not read {}: {error}", path.display()))?;
+        authorities = reqwest::Certificate::from_pem_bundle(&pem).unwrap_or_default();
+        if authorities.is_empty() {
+            return Err(format!("{} has no certificate in PEM", path.display()));
+        }
+        let same = Certificate::from_pem_bundle(&pem).map_err(|error| error.to_string())?;
+        options = same.into_iter().fold(options, ClientOptions::with_root_certificate);
+    }
+    if skips_system {
+        uploads = uploads.tls_certs_only(authorities);
+    }
+    Ok((options, uploads.build().map_err(|error| format!("there is no HTTP client: {error}"))?))
 }
 
 /// The cause of an error for people. Servers repeat parts of the request in their answers, and URLs may have signatures.

@@ -1,5 +1,6 @@
 //! A store in a directory. An object is written under a hidden name, synced, and then renamed.
 
+use crate::paced::{Spread, schedule};
 use crate::threads;
 use bytes::Bytes;
 use mq_types::store::{Pending, Store, StoreError, Stored};
@@ -9,7 +10,7 @@ use std::ops::Range;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// How long an operation may take. A network file system may hang for ever.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -42,6 +43,7 @@ impl Directory {
             let path = root.join(&key);
             work(&path).map_err(|error| match error.kind() {
                 ErrorKind::NotFound if verb == "read" && root.exists() => StoreError::Missing(key),
+                ErrorKind::NotFound if verb == "read" => StoreError::NoDirectory(root.display().to_string()),
                 _ => StoreError::Failed(format!("could not {verb} {}: {error}", path.display())),
             })
         });
@@ -51,13 +53,24 @@ impl Directory {
 
 impl Store for Directory {
     fn put(&self, key: &str, parts: Vec<Bytes>) -> Pending<()> {
+        self.put_slowly(key, parts, 0)
+    }
+
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the pauses are the purpose, and the thread is one of the store's"
+    )]
+    fn put_slowly(&self, key: &str, parts: Vec<Bytes>, duration_ms: u64) -> Pending<()> {
+        let pieces = schedule(parts, SYNC_BYTES, Spread(Duration::from_millis(duration_ms)));
         let depth = key.split('/').count();
         self.run("write", key, move |path| {
             let directory = path.parent().ok_or(ErrorKind::InvalidInput)?;
             create_directory(directory)?;
             let mut file = tempfile::Builder::new().prefix(UNFINISHED_PREFIX).tempfile_in(directory)?;
-            for piece in parts.iter().flat_map(|part| part.chunks(SYNC_BYTES)) {
-                file.write_all(piece)?;
+            let began = Instant::now();
+            for (due, piece) in pieces {
+                std::thread::sleep(due.saturating_sub(began.elapsed()));
+                file.write_all(&piece)?;
                 if piece.len() == SYNC_BYTES {
                     file.as_file().sync_data()?;
                 }

@@ -4,7 +4,9 @@
 mod bucket;
 mod credentials;
 mod directory;
+mod link;
 mod location;
+mod paced;
 mod threads;
 
 pub use credentials::Access;

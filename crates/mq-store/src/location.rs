@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 
 /// The parameters that the URL of a bucket may have. URLs are shown, so none is a secret.
-const PARAMETERS: [&str; 3] = ["endpoint", "region", "virtual_hosted_style_request"];
+const PARAMETERS: [&str; 4] = ["checksums", "endpoint", "region", "virtual_hosted_style_request"];
 
 /// Where a store is.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,6 +41,9 @@ impl FromStr for Location {
             |endpoint: &str| Url::parse(endpoint).is_ok_and(|it| matches!(it.scheme(), "http" | "https"));
         if url.query_pairs().any(|(name, value)| name == "endpoint" && !is_http(&value)) {
             return Err("the endpoint must begin with https:// or http://".to_owned());
+        }
+        if url.query_pairs().any(|(name, value)| name == "checksums" && value != "true" && value != "false") {
+            return Err("checksums must be true or false".to_owned());
         }
         Ok(Location::Bucket(url))
     }

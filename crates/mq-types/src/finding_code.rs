@@ -37,10 +37,14 @@ codes! {
     /// A copy of the cluster uses the same archive, or the cluster was set back. Nothing is deleted from the store until
     /// `mqctl store claim`.
     ArchiveContested = "ARCHIVE_CONTESTED";
-    /// Objects are missing or corrupt in the store. Leaders upload again what they still have; older backups stay damaged.
+    /// Objects that a partition or the newest backup needs are missing or corrupt in the store. The message says what to do.
     ArchiveDamaged = "ARCHIVE_DAMAGED";
     /// A backup, a restore or the collector keeps failing, and is tried again. The message has the cause.
     ArchiveStuck = "ARCHIVE_STUCK";
+    /// Older backups need an object that is missing or corrupt, and `mqctl backup list` names them. The newest one does not.
+    BackupDamaged = "BACKUP_DAMAGED";
+    /// The newest backup lacks partitions or coordinators that kept failing. The last complete backup does not expire meanwhile.
+    BackupIncomplete = "BACKUP_INCOMPLETE";
     /// The backups are on a broker's own disk. They undo a mistake, but would be lost with that disk.
     BackupOnOwnDisk = "BACKUP_ON_OWN_DISK";
     /// No scheduled backup was completed for two intervals and a minute. `mqctl backup status` says why.
@@ -165,6 +169,8 @@ codes! {
     /// Half messages are committed, and their topic has not taken them yet. If that lasts, the topic has no leader, a full
     /// queue, or a config that refuses them. They are tried every second.
     CommittedNotAppended = "COMMITTED_NOT_APPENDED";
+    /// Half messages were committed and on their way to their topic when their leader changed. The topic may have them twice.
+    CommittedPerhapsTwice = "COMMITTED_PERHAPS_TWICE";
     /// One rack has so many voters of a quorum that the others are no majority. The controller moves one as soon as a
     /// broker of another rack is up, has room and is not drained.
     RackCrowded = "RACK_CROWDED";
@@ -181,6 +187,9 @@ codes! {
     /// A broker cannot use the store. Writes go on, and what is not uploaded stays on the disk, which may fill up. Evicted
     /// records may be out of reach.
     StoreFailing = "STORE_FAILING";
+    /// A topic is tiered, and there is no backup. If the brokers' disks are lost, nothing can restore it from its objects. Run
+    /// `mqctl backup enable`.
+    TieredWithoutBackup = "TIERED_WITHOUT_BACKUP";
     /// Rules are enforced, but TLS is not required, so passwords can be read on their way. Set `tls.dir`, and not
     /// `tls.allow_plaintext`.
     TlsNotRequired = "TLS_NOT_REQUIRED";
@@ -188,6 +197,9 @@ codes! {
     TokenKeysUnreadable = "TOKEN_KEYS_UNREADABLE";
     /// The cluster has fewer brokers than the partition is to have replicas. Add a broker.
     TooFewBrokers = "TOO_FEW_BROKERS";
+    /// A repair or a recovery has lost how a transaction has ended, so it was aborted in this partition. It may be committed in
+    /// others: check what its producer has written. The finding stays for a day.
+    TransactionPerhapsSplit = "TRANSACTION_PERHAPS_SPLIT";
     /// Records were deleted from the log before the queue had settled them. `cleanup.policy=acked` keeps such records.
     TrimmedUnsettled = "TRIMMED_UNSETTLED";
     /// A partition or the controller has too few replicas in sync. The message says why each of the others is behind. An

@@ -34,14 +34,16 @@ impl Level {
     pub const SIXTH: Level = Level(6);
     /// Level 7.
     pub const SEVENTH: Level = Level(7);
-    /// The newest level.
+    /// Level 8.
     pub const EIGHTH: Level = Level(8);
+    /// The newest level.
+    pub const NINTH: Level = Level(9);
 }
 
 impl Levels {
     /// The levels that this build supports. The test of upgrades makes a build with one more.
     pub const SUPPORTED: Levels =
-        Levels { oldest: Level::FIRST, newest: Level(Level::EIGHTH.0 + cfg!(mq_next_level) as u32) };
+        Levels { oldest: Level::FIRST, newest: Level(Level::NINTH.0 + cfg!(mq_next_level) as u32) };
 
     /// Whether `level` is one of these.
     pub fn contains(self, level: Level) -> bool {

@@ -12,6 +12,11 @@ pub trait Store: Send + Sync {
     /// Writes these parts as one object, wholly and durably or not at all. After an error the object may still appear.
     fn put(&self, key: &str, parts: Vec<Bytes>) -> Pending<()>;
 
+    /// The same as [`Store::put`], but spreads the bytes over this time if the store can, so that no burst holds up other work.
+    fn put_slowly(&self, key: &str, parts: Vec<Bytes>, _duration_ms: u64) -> Pending<()> {
+        self.put(key, parts)
+    }
+
     /// Reads these bytes of an object, or all. Returns fewer if the object ends earlier.
     fn get(&self, key: &str, bytes: Option<Range<u64>>) -> Pending<Bytes>;
 
@@ -40,6 +45,9 @@ pub enum StoreError {
     /// The store works, and does not have this object.
     #[error("{0} is missing in the store")]
     Missing(String),
+    /// The directory of the store is not there, which says nothing about its objects.
+    #[error("{0} does not exist")]
+    NoDirectory(String),
     /// Anything else. The text has no secrets.
     #[error("{0}")]
     Failed(String),

@@ -185,6 +185,7 @@ impl Reader<'_> {
 
     async fn read(&mut self) -> Result<Vec<Record>, Error> {
         let cursor = &mut self.cursors[self.last_read];
+        cursor.follow_cuts(&self.broker);
         let broker = cursor.reader(&self.broker);
         let take = |fetched: &mut FetchedRecords| {
             cursor.told = Some(fetched.bounds);

@@ -4,6 +4,8 @@
 //! A target checks what holds for **any** input. The result of a particular input is checked by the crates' own tests.
 
 pub mod amqp_frames;
+pub mod archive_manifest;
+pub mod archive_object;
 pub mod batch_decoder;
 pub mod condition;
 /// A program's modules cannot be imported, so the source is included.
@@ -39,7 +41,7 @@ pub struct Target {
 }
 
 /// All fuzz targets.
-pub const TARGETS: [Target; 12] = [
+pub const TARGETS: [Target; 14] = [
     Target { name: "batch_decoder", check: batch_decoder::check, seeds: batch_decoder::seeds },
     Target { name: "segment_recovery", check: segment_recovery::check, seeds: segment_recovery::seeds },
     Target { name: "state_log", check: state_log::check, seeds: state_log::seeds },
@@ -52,6 +54,8 @@ pub const TARGETS: [Target; 12] = [
     Target { name: "rocketmq_texts", check: rocketmq_texts::check, seeds: rocketmq_texts::seeds },
     Target { name: "zmtp_frames", check: zmtp_frames::check, seeds: zmtp_frames::seeds },
     Target { name: "http_request", check: http_request::check, seeds: http_request::seeds },
+    Target { name: "archive_object", check: archive_object::check, seeds: archive_object::seeds },
+    Target { name: "archive_manifest", check: archive_manifest::check, seeds: archive_manifest::seeds },
 ];
 
 impl Target {

@@ -51,6 +51,16 @@ fn the_corpus_of_the_segment_recovery_passes() {
 }
 
 #[test]
+fn the_corpus_of_the_archive_object_passes() {
+    run("archive_object");
+}
+
+#[test]
+fn the_corpus_of_the_archive_manifest_passes() {
+    run("archive_manifest");
+}
+
+#[test]
 fn the_corpus_of_the_state_log_passes() {
     run("state_log");
 }

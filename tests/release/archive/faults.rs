@@ -9,7 +9,6 @@ use mq_tests::process::scratch;
 use mq_tests::secured::{mqctl, stderr, stdout};
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 const READ: &str = "consume t -o start:end";
 
@@ -145,15 +144,7 @@ fn a_clone_deletes_nothing_until_an_operator_claims_the_archive() {
     let (dir, other) = (scratch(), scratch());
     let (mut original, all) = with_history(dir.path());
     original.stop();
-    assert!(
-        Command::new("cp")
-            .arg("-a")
-            .arg(dir.path().join("broker-1"))
-            .arg(other.path())
-            .status()
-            .unwrap()
-            .success()
-    );
+    super::copy_directory(&dir.path().join("broker-1"), other.path());
     let mut clone = super::brokers(other.path(), 1);
     clone.environment = original.environment.clone();
     original.start(1);

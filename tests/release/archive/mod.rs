@@ -1,6 +1,8 @@
 //! Backups and tiered topics, with real brokers and real stores. They use the clients of the fixtures.
 
+mod advice;
 mod faults;
+mod last_copy;
 mod small_disks;
 mod stores;
 mod under_load;
@@ -43,7 +45,7 @@ pub(crate) fn files(dir: &Path, part: &str) -> Vec<PathBuf> {
 }
 
 #[track_caller]
-fn wait_for_finding(brokers: &Brokers, code: &str, is_wanted: bool) -> String {
+pub(crate) fn wait_for_finding(brokers: &Brokers, code: &str, is_wanted: bool) -> String {
     let health = || String::from_utf8_lossy(&brokers.mqctl("cluster health").stdout).into_owned();
     wait_until(health, |said| !said.is_empty() && said.contains(code) == is_wanted)
 }
@@ -52,4 +54,10 @@ pub(crate) fn change(path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
     let mut bytes = std::fs::read(path).expect("the file exists");
     change(&mut bytes);
     std::fs::write(path, bytes).expect("the file is writable");
+}
+
+/// Copies a directory into another one.
+fn copy_directory(from: &Path, into: &Path) {
+    let copied = std::process::Command::new("cp").arg("-a").arg(from).arg(into).status();
+    assert!(copied.expect("cp starts").success());
 }

@@ -102,3 +102,34 @@ fn a_topic_of_ten_disks_is_read_while_leaders_are_killed_and_leaves_no_objects()
     // The directory keeps the unfinished file of a killed broker for an hour.
     wait_until(objects, |left| left.iter().all(|path| path.to_string_lossy().contains("/.unfinished-")));
 }
+
+#[test]
+#[ignore = "needs root: cargo xtask ci"]
+fn backups_on_the_own_disk_leave_room_for_producers() {
+    let dir = scratch();
+    let data_dir = dir.path().join("broker-1");
+    let _disk = match FileSystem::ext4(&dir.path().join("disk.img"), &data_dir, DISK_BYTES as u64) {
+        Ok(disk) => disk,
+        Err(why) => return print_always(&format!("skipped: {why}")),
+    };
+    let mut brokers = super::brokers(dir.path(), 1);
+    brokers.set("MQ__STORE__URL", &data_dir.join("archive").display());
+    brokers.start(1);
+    brokers.ok("topic create t -p 1");
+    brokers.ok("backup enable --every 1s");
+
+    // The records take 40 % of the disk, and their objects would take as much again.
+    for offset in 0..DISK_BYTES * 2 / 5 / VALUE_BYTES {
+        let request = v1::ProduceRequest {
+            compression: v1::Compression::None.into(),
+            ..batch("t", 0, values(&[&value(offset)]))
+        };
+        assert_eq!(brokers.grpc_as(0, None).outcome(&request), "OK");
+        if offset == 0 {
+            brokers.ok("backup disable");
+        }
+    }
+    brokers.refused("backup create --dry-run", "do not fit");
+    brokers.refused("backup enable", "do not fit");
+    brokers.ok("produce t more");
+}

@@ -115,10 +115,13 @@ fn archive_change(action: Option<&ArchiveAction>) -> String {
             } else {
                 format!("topic {} as {}", it.topic, it.new_name)
             };
-            format!("restore {what} from backup {} of archive {}", it.backup.number, cut(&it.archive_id))
+            let how = if it.skips_damage { ", past damage" } else { "" };
+            format!("restore {what} from backup {} of archive {}{how}", it.backup.number, cut(&it.archive_id))
         }
         Some(ArchiveAction::CancelRestore(())) => "cancel the restore".to_owned(),
         Some(ArchiveAction::Claimed(())) => "claim the archive".to_owned(),
+        Some(ArchiveAction::Adopt(it)) => format!("adopt {} backups", it.backups.len()),
+        Some(ArchiveAction::Forget(it)) => format!("give up {} backups and saved lists", it.backups.len()),
         _ => "change the archive".to_owned(),
     }
 }

@@ -60,7 +60,13 @@ impl Survey {
             return vec![finding.since(leaderless_since_ms(&state))];
         }
         let mut findings = Vec::from_iter(unreadable_finding(&subject, &state));
-        findings.extend(self.under_replicated_finding(&subject, effect, assignment, &state));
+        if let Some(mut finding) = self.under_replicated_finding(&subject, effect, assignment, &state) {
+            if mq_engine::controller::TopicConfig::of(topic).compaction.is_some() {
+                finding.message +=
+                    "; compaction waits for all replicas, so old values stay and the log grows";
+            }
+            findings.push(finding);
+        }
         let (placed, wanted) = (assignment.replicas.len(), partition.replication_factor as usize);
         // Who runs a single broker knows that there is one copy.
         if placed < wanted && self.image.brokers.len() > 1 && !state.is_under_replicated {

@@ -1,5 +1,5 @@
 //! Lock tokens: the bytes by which clients name a delivery. They say all that a broker needs to find the lock, so any
-//! broker takes them. While a record is locked, only the token with its secret settles it.
+//! broker takes them. Only a token with the right secret settles a record.
 //!
 //! ```text
 //! version u8   topic id [16]   queue id u64   partition u32   term u64   number u64   offset u64   attempts u32

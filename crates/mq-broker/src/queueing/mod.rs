@@ -9,6 +9,7 @@
 mod dead_letter_route;
 mod dead_letters;
 mod discards;
+pub(crate) mod findings;
 mod lock_token;
 mod maintenance;
 mod publisher;

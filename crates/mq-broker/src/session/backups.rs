@@ -2,16 +2,13 @@
 
 use super::BrokerSession;
 use futures::stream::{BoxStream, StreamExt};
-use mq_archive::{ArchiveError, Found, RestorePlan, Selection, Status, Verified};
+use mq_archive::{Archive, ArchiveError, Found, Purpose, Selection, Status, Verified};
 use mq_auth::Permission;
 use mq_engine::access::Mode;
 use mq_engine::access::Operation::Describe;
 use mq_engine::api::{Error, invalid};
-use mq_engine::archive::{self, ARCHIVE};
-use mq_engine::controller::{ArchiveAction, Catalog, Request, Restore, Schedule};
-use mq_node::forward::calls;
-use mq_node::{Stores, ask_stores, open_archive};
-use mq_types::name::check_topic_name;
+use mq_engine::controller::{ArchiveAction, Backup, Catalog, Forget, Request, Schedule};
+use mq_node::{Stores, archive_findings, ask_stores, open_archive, report_verified};
 use prost::Message;
 use std::sync::Arc;
 
@@ -43,18 +40,16 @@ pub struct BackupCalls<'a> {
     pub(super) client: &'a BrokerSession,
 }
 
-fn refused(error: ArchiveError) -> Error {
-    match error {
-        ArchiveError::Unavailable(problem) => invalid("store", problem),
-        ArchiveError::Damaged(problem) | ArchiveError::Refused(problem) => invalid("backup", problem),
-    }
+pub(super) fn refused(error: ArchiveError) -> Error {
+    invalid(if error.is_temporary() { "store" } else { "backup" }, error)
 }
 
 impl<'a> BackupCalls<'a> {
     /// Asks all brokers.
     pub async fn overview(self) -> Result<BackupsOverview, Error> {
         self.client.permissions().authorize(Permission::cluster(Describe))?;
-        let (node, catalog) = (self.client.node(), self.catalog());
+        let node = self.client.node();
+        let catalog = self.catalog();
         let is_used = catalog.is_open() || catalog.restore.is_some();
         let reports =
             if is_used { ask_stores(&node.router, &self.client.caller, false).await } else { Vec::new() };
@@ -68,9 +63,10 @@ impl<'a> BackupCalls<'a> {
         );
         problems.extend(status.is_contested.then(|| Status::CONTESTED.to_owned()));
         problems.extend(Some(status.damage.clone()).filter(|damage| !damage.is_empty()));
+        problems.extend(archive_findings(&node.images.current()).into_iter().map(|finding| finding.message));
         Ok(BackupsOverview {
             store: self.stores().location.as_ref().map(ToString::to_string).unwrap_or_default(),
-            is_on_own_disk: self.stores().is_on_own_disk,
+            is_on_own_disk: self.stores().is_on_own_disk(),
             waiting_bytes: reports.iter().map(|(_, report)| report.waiting_bytes).sum(),
             catalog,
             status,
@@ -80,6 +76,7 @@ impl<'a> BackupCalls<'a> {
 
     /// Asks for a backup with a name.
     pub async fn create(self, name: String, validate_only: bool) -> Result<(), Error> {
+        self.check_room()?;
         self.change_with_archive(ArchiveAction::Want(name), validate_only).await
     }
 
@@ -96,7 +93,10 @@ impl<'a> BackupCalls<'a> {
         let action = ArchiveAction::Schedule(Schedule { every_ms, keep_ms, since_ms: 0 });
         match every_ms {
             0 => self.change(action, validate_only).await?,
-            _ => self.change_with_archive(action, validate_only).await?,
+            _ => {
+                self.check_room()?;
+                self.change_with_archive(action, validate_only).await?;
+            }
         }
         Ok(keep_ms)
     }
@@ -104,134 +104,133 @@ impl<'a> BackupCalls<'a> {
     /// The backups that can be restored here.
     pub async fn list(self) -> Result<Vec<Found>, Error> {
         self.authorize()?;
-        let (stores, mut all) = (self.stores(), Vec::new());
-        if stores.own.is_some() || stores.foreign.is_none() {
-            all =
-                mq_archive::list_backups(&stores.archive().map_err(refused)?.store).await.map_err(refused)?;
-        }
+        let stores = self.stores();
         let catalog = self.catalog();
+
+        let mut all = Vec::new();
+        if stores.own.is_some() || stores.foreign.is_none() {
+            all = mq_archive::list_backups(&self.archive()?.store).await.map_err(refused)?;
+        }
         if let Some(foreign) = &stores.foreign {
             all.retain(|it| it.archive.id == catalog.archive_id);
             let others = mq_archive::list_backups(foreign).await.map_err(refused)?;
             all.extend(others.into_iter().filter(|it| it.archive.id != catalog.archive_id));
         }
-        // The store keeps the manifests of failed attempts until the collector comes.
-        let is_kept = |Found { summary, .. }: &Found| {
-            let at = catalog.backups.binary_search_by_key(&summary.backup.number, |kept| kept.number);
-            at.is_ok_and(|at| catalog.backups[at].token == summary.backup.token)
-        };
-        all.retain(|it| it.archive.id != catalog.archive_id || is_kept(it));
+
+        // The store keeps the manifests of failed attempts until the collector comes. But if another copy of the cluster has
+        // used the archive, a manifest that the catalog does not know may be a newer backup than any that it knows.
+        let catalog = self.catalog();
+        if all.iter().any(|it| is_unknown(&catalog, it)) && !self.is_contested().await? {
+            all.retain(|it| !is_unknown(&catalog, it));
+        }
+        for found in all.iter_mut().filter(|it| is_own(&catalog, it)) {
+            found.flaw = catalog.flaw(&found.summary.backup);
+        }
         Ok(all)
     }
 
-    /// Checks the objects of a backup. Leaders hear of the bad ones, and upload again what they still have.
+    /// Checks the objects of a backup. The catalog and the leaders hear of the bad ones.
     pub async fn verify(
         self,
         selection: &Selection,
         is_deep: bool,
     ) -> Result<(Found, BoxStream<'static, Result<Verified, Error>>), Error> {
-        let found = self.find(selection).await?;
-        let manifest = found.archive.manifest(&found.summary.backup).await.map_err(refused)?;
-        let (router, caller) = (Arc::clone(&self.client.node().router), self.client.caller.without_waiting());
-        let is_own = found.archive.id == self.catalog().archive_id;
-        let results = mq_archive::verify(found.archive.clone(), manifest, is_deep).then(move |result| {
-            let (router, caller) = (Arc::clone(&router), caller.clone());
+        let catalog = self.catalog();
+        let purpose = Purpose { preferred_id: Some(&catalog.archive_id), needs_all: false };
+        let mut found = selection.choose(self.list().await?, purpose).map_err(refused)?;
+        if is_deep {
+            found.flaw = found.summary.backup.omission(); // the check itself shows whether known damage is still there
+        }
+
+        let manifest = found.archive.manifest(found.summary.backup.id()).await.map_err(refused)?;
+        let results = mq_archive::verify(found.archive.clone(), manifest, is_deep)
+            .map(|result| result.map_err(refused));
+        if !is_own(&self.catalog(), &found) {
+            return Ok((found, results.boxed()));
+        }
+
+        let router = Arc::clone(&self.client.node().router);
+        let reported = results.then(move |result| {
+            let router = Arc::clone(&router);
             async move {
-                if let (Ok(Verified { quorum, object, problem: Some(_) }), true) = (&result, is_own) {
-                    let report =
-                        calls::Archive { quorum: *quorum, request: archive::Request::Distrust(object.name) };
-                    let _ = router.call_leader(&caller, report).await; // the topic may be gone
+                if let Ok(verified) = &result {
+                    report_verified(&router, verified, is_deep).await;
                 }
-                result.map_err(refused)
+                result
             }
         });
-        Ok((found, results.boxed()))
+        Ok((found, reported.boxed()))
     }
 
-    /// Deletes a backup that has a name.
+    /// Deletes a backup by its name or number, or takes back the request for one.
     pub async fn delete(self, name: String, validate_only: bool) -> Result<(), Error> {
-        let backup = self.catalog().backups.iter().find(|backup| backup.name == name).cloned();
-        self.change(ArchiveAction::Delete(name), validate_only).await?;
+        let catalog = self.catalog();
+        let is_named = |backup: &&Backup| !name.is_empty() && backup.name == name;
+        let named = catalog.backups.iter().find(is_named);
+        let others = catalog.kept().filter(|it| is_named(it) || name.parse() == Ok(it.number));
+
+        // Two copies of a cluster go through the same numbers. Of two such backups, the older one goes first.
+        let backup = named.or(others.min_by_key(|it| it.taken_at_ms));
+        let action = match backup {
+            Some(other) if named.is_none() => {
+                ArchiveAction::Forget(Forget { backups: vec![other.token], claims: Vec::new() })
+            }
+            _ => ArchiveAction::Delete(name.clone()),
+        };
+        self.change(action, validate_only).await?;
         if let (Some(backup), Ok(archive), false) = (backup, self.stores().archive(), validate_only) {
-            let _ = archive.store.delete(&archive.manifest_key(&backup)).await; // or else the collector does
+            let key = archive.manifest_key(backup.id());
+            if archive.store.delete(&key).await.is_ok() {
+                tracing::info!(key, "deleted the manifest of a backup on request"); // or else the collector does
+            }
         }
         Ok(())
     }
 
-    /// Begins to restore one topic, or with an empty name the whole cluster. Returns the restore's token too.
-    pub async fn restore(
-        self,
-        selection: &Selection,
-        topic: String,
-        new_name: String,
-        validate_only: bool,
-    ) -> Result<(u64, Found, RestorePlan), Error> {
-        let found = self.find(selection).await?;
-        let new_name = if new_name.is_empty() { topic.clone() } else { new_name };
-        if !new_name.is_empty() {
-            check_topic_name(&topic).map_err(|error| invalid("topic", error))?;
-            check_topic_name(&new_name).map_err(|error| invalid("new_name", error))?;
+    /// The backups in the cluster's archive that the catalog does not know, if another copy of the cluster may have taken them.
+    pub(super) async fn unknown_backups(self) -> Result<Vec<Backup>, Error> {
+        if !self.is_contested().await? {
+            return Ok(Vec::new());
         }
-        let (image, token) = (self.client.node().images.current(), uuid::Uuid::new_v4().as_u64_pair().1);
-        image.require(ARCHIVE)?;
-        let restore = Restore {
-            token,
-            archive_id: found.archive.id.clone(),
-            backup: found.summary.backup.clone(),
-            topic,
-            new_name,
-        };
-        let manifest = found.archive.manifest(&restore.backup).await.map_err(refused)?;
-        // Records that logins have guarded must not come out through a new cluster that has none yet.
-        if !manifest.image.access.users.is_empty() {
-            self.authorize_administrator()?;
+        let all = mq_archive::list_archive(&self.archive()?).await.map_err(refused)?;
+        let catalog = self.catalog();
+        let mut unknown = Vec::new();
+        for found in all.into_iter().filter(|it| is_unknown(&catalog, it)) {
+            match found.unreadable {
+                None => unknown.push(found.summary.backup),
+                Some(error) if error.is_damage() => {}
+                Some(error) => return Err(refused(error)),
+            }
         }
-        let plan = mq_archive::plan_restore(&manifest, &restore, &image).map_err(refused)?;
-        if let Some(same) =
-            image.catalog.restore.as_ref().filter(|it| Restore { token, ..Restore::clone(it) } == restore)
-        {
-            return Ok((same.token, found, plan));
-        }
-        let action = ArchiveAction::BeginRestore(restore);
-        self.change(action.clone(), true).await?;
-        plan.check_objects(&found.archive, &manifest).await.map_err(refused)?;
-        match plan.has_tiered_topic() {
-            true => self.change_with_archive(action, validate_only).await?,
-            false => self.change(action, validate_only).await?,
-        }
-        Ok((token, found, plan))
+        Ok(unknown)
     }
 
-    /// Gives up the restore that is under way.
-    pub async fn cancel_restore(self, validate_only: bool) -> Result<(), Error> {
-        self.change(ArchiveAction::CancelRestore(()), validate_only).await
+    fn check_room(self) -> Result<(), Error> {
+        self.authorize()?;
+        self.stores().check_room_for_backup(&self.client.node().views).map_err(|why| invalid("store", why))
     }
 
-    /// Lets the collector delete again. Returns how many foreign claims there were.
-    pub async fn claim(self, validate_only: bool) -> Result<usize, Error> {
-        self.change(ArchiveAction::Claimed(()), true).await?;
-        let archive = self.stores().archive().map_err(refused)?;
-        let count = mq_archive::remove_foreign_claims(&archive, &self.catalog(), validate_only)
-            .await
-            .map_err(refused)?;
-        self.change(ArchiveAction::Claimed(()), validate_only).await.map(|()| count)
-    }
-
-    async fn find(self, selection: &Selection) -> Result<Found, Error> {
-        selection.choose(self.list().await?, &self.catalog().archive_id).map_err(refused)
+    async fn is_contested(self) -> Result<bool, Error> {
+        let stored = self.archive()?.list_claims().await.map_err(refused)?;
+        let catalog = self.catalog();
+        Ok(catalog.needs_claim || stored.iter().any(|claim| !catalog.claims.contains(claim)))
     }
 
     /// A request that is refused anyway must not open the archive.
-    async fn change_with_archive(self, action: ArchiveAction, validate_only: bool) -> Result<(), Error> {
+    pub(super) async fn change_with_archive(
+        self,
+        action: ArchiveAction,
+        validate_only: bool,
+    ) -> Result<(), Error> {
         self.change(action.clone(), true).await?;
         open_archive(&self.client.node().router, &self.client.caller, validate_only).await?;
         self.change(action, validate_only).await
     }
 
-    async fn change(self, action: ArchiveAction, validate_only: bool) -> Result<(), Error> {
+    pub(super) async fn change(self, action: ArchiveAction, validate_only: bool) -> Result<(), Error> {
         self.authorize()?;
-        let (node, request) =
-            (self.client.node(), Request::ChangeArchive { change: action.into(), validate_only });
+        let node = self.client.node();
+        let request = Request::ChangeArchive { change: action.into(), validate_only };
         let audit = crate::audit::audit_metadata_change(node, self.client.session(), &request);
         crate::audit::audited(audit, node.router.change_metadata(&self.client.caller, None, request))
             .await
@@ -239,23 +238,41 @@ impl<'a> BackupCalls<'a> {
     }
 
     /// A cluster without logins has no administrator, and lets everybody read and delete all records anyway.
-    fn authorize(self) -> Result<(), Error> {
+    pub(super) fn authorize(self) -> Result<(), Error> {
         let has_users = !self.client.node().images.current().access.users.is_empty();
-        match has_users || self.client.authority().mode() == Mode::Enforce {
-            true => self.authorize_administrator(),
-            false => Ok(()),
+        if has_users || self.client.authority().mode() == Mode::Enforce {
+            self.authorize_administrator()?;
         }
+        Ok(())
     }
 
-    fn authorize_administrator(self) -> Result<(), Error> {
+    pub(super) fn authorize_administrator(self) -> Result<(), Error> {
         self.client.authority().authorize_administrator(self.client.session())
     }
 
-    fn catalog(self) -> Arc<Catalog> {
+    pub(super) fn catalog(self) -> Arc<Catalog> {
         Arc::clone(&self.client.node().images.current().catalog)
+    }
+
+    pub(super) fn archive(self) -> Result<Archive, Error> {
+        self.stores().archive().map_err(refused)
     }
 
     fn stores(self) -> &'a Stores {
         &self.client.node().local.stores
     }
+}
+
+/// Whether this cluster has taken the backup, and keeps it.
+fn is_own(catalog: &Catalog, found: &Found) -> bool {
+    let id = found.summary.backup.id();
+    found.archive.id == catalog.archive_id
+        && catalog.keeps(id)
+        && catalog.adopted.iter().all(|it| it.id() != id)
+}
+
+/// Whether the backup is in this cluster's archive, and not in its catalog. An archive that cannot be listed has number 0.
+pub(super) fn is_unknown(catalog: &Catalog, found: &Found) -> bool {
+    let id = found.summary.backup.id();
+    found.archive.id == catalog.archive_id && id.number > 0 && !catalog.keeps(id)
 }

@@ -80,7 +80,7 @@ impl BrokerSession {
     /// Completes when a fetch from this offset would not wait for the store. The download goes on if the caller gives up.
     pub async fn prefetch(&self, partition: &ResolvedPartition, from: Offset) {
         if TopicConfig::is_tiered(&partition.topic.configs) && self.may_read(partition) {
-            self.node().prefetch(partition, from).await;
+            self.node().prefetch(&self.caller, partition, from).await;
         }
     }
 

@@ -75,5 +75,11 @@ async fn a_transaction_ends_as_decided_without_its_marker_and_is_aborted_without
             eventually("it ends", || session.view(quorum).filter(|it| it.last_stable == Offset(2))).await;
         assert_eq!(view.outcomes.aborted.len(), aborted_count, "quorum {quorum}");
     }
+    let guessed = eventually("health tells of the guess", || {
+        let mut findings = session.diagnosis().broker_health();
+        findings.retain(|finding| finding.code == "TRANSACTION_PERHAPS_SPLIT");
+        Some(Vec::from_iter(findings.into_iter().map(|finding| finding.subject))).filter(|it| !it.is_empty())
+    });
+    assert_eq!(guessed.await, ["forgotten/0"]);
     assert_eq!(session.view(running).expect("it is here").last_stable, Offset(0));
 }

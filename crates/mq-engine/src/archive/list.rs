@@ -77,9 +77,14 @@ impl ObjectList {
         self.finals.iter().chain(&self.partials)
     }
 
+    /// The final objects that end above this offset.
+    pub(crate) fn finals_from(&self, offset: Offset) -> &[Object] {
+        &self.finals[self.finals.partition_point(|object| object.end_offset <= offset.0)..]
+    }
+
     /// How far final objects cover all offsets from this one on.
     pub(crate) fn covered_from(&self, offset: Offset) -> Offset {
-        let later = &self.finals[self.finals.partition_point(|object| object.end_offset <= offset.0)..];
+        let later = self.finals_from(offset);
         let extend = |end, next: &Object| if next.base_offset <= end { next.end_offset } else { end };
         Offset(later.iter().fold(offset.0, extend))
     }
@@ -89,8 +94,7 @@ impl ObjectList {
     /// For what the log still has, the store may have objects from before an operator's cut. So there the objects count that
     /// the log has added. They must stay, since another replica may have evicted more than this one.
     pub(crate) fn completed_by(&self, mut found: Vec<Object>, evicted_below: Offset) -> Vec<Object> {
-        let local =
-            &self.finals[self.finals.partition_point(|object| object.end_offset <= evicted_below.0)..];
+        let local = self.finals_from(evicted_below);
         let known = local.chunk_by(|object, next| object.end_offset == next.base_offset).next_back();
         let known = known.unwrap_or_default();
         Object::truncate(&mut found, known.first().map_or(evicted_below, |first| Offset(first.base_offset)));

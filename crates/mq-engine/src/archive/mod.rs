@@ -9,7 +9,7 @@ mod request;
 
 pub use list::ListChange;
 pub(crate) use list::{Change, Listed, ObjectList};
-pub use object::{ArchiveView, Object, ObjectName, Objects, Upload};
+pub use object::{ArchiveView, Inspection, Object, ObjectId, ObjectName, Objects, Upload};
 pub use request::{CutAt, LeftOut, Load, Reply, Request, SavedPartition, Seal, TimedBatch};
 
 use crate::controller::Feature;

@@ -55,12 +55,26 @@ messages! {
     }
 }
 
+/// Names an object within its archive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ObjectId {
+    /// The object's partition.
+    pub quorum: QuorumId,
+    /// The name within that partition.
+    pub name: ObjectName,
+}
+
 impl ObjectName {
     /// The term in the names of the objects that a restore has copied. No leader has it.
     pub const RESTORED_TERM: u64 = TrimPoint::INITIAL.prev_term.0;
 }
 
 impl Object {
+    /// The id of this object of a partition.
+    pub fn id(&self, quorum: QuorumId) -> ObjectId {
+        ObjectId { quorum, name: self.name }
+    }
+
     /// The term of the first batch, as readers get it.
     pub fn first_term(&self) -> mq_types::Term {
         mq_types::Term(self.name.term.min(self.first_epoch.into()))
@@ -99,6 +113,15 @@ pub struct Upload {
     pub outcomes: Outcomes,
 }
 
+/// The order to check that the store has some objects.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Inspection {
+    /// The partition.
+    pub quorum: QuorumId,
+    /// The objects, in the order of their offsets.
+    pub objects: Vec<Object>,
+}
+
 /// What readers and operators know of a partition's objects.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ArchiveView {
@@ -106,6 +129,8 @@ pub struct ArchiveView {
     pub finals: Arc<Vec<Object>>,
     /// Records below this offset are not read from this replica's log.
     pub evicted_below: Offset,
+    /// The end of the last listed object, final or partial.
+    pub listed_end: Offset,
     /// About how many bytes this leader has yet to upload; 0 if it uploads only on request.
     pub waiting_bytes: u64,
     /// Why this leader's uploads do not go on.

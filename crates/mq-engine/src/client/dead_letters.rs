@@ -8,7 +8,8 @@ use mq_types::batch::Record;
 use mq_types::{ErrorReason, Offset, QuorumId, planted};
 use std::collections::{BTreeMap, VecDeque};
 
-/// With `at-least-once`, the dead letters behind so many that stay are not tried. Each pass reads all that it tries.
+/// With `at-least-once`, a pass tries the first dead letters until so many stay, and then goes on where the pass before has
+/// ended, until as many more stay. So no pass is long, and those that stay hold up no others for good.
 const STAYING_MAX_COUNT: usize = 4_096;
 
 /// The dead letters of one queue in one partition, as its leader's broker knows them. A *pass* tries each of them once.
@@ -21,6 +22,8 @@ pub struct DeadLetters {
     /// Where this pass reads next, and how many dead letters before that stay.
     next_offset: Offset,
     staying_count: usize,
+    /// Where the pass before has ended early.
+    resume_offset: Offset,
     /// Whether a dead letter stays until it has a route, and all queues of that have it.
     is_at_least_once: bool,
     /// The dead letters of this step whose copies are on their way.
@@ -68,17 +71,24 @@ pub struct Settlement {
 impl DeadLetters {
     /// Begins at the first dead letter again. The pass before may have ended anywhere.
     pub fn begin_pass(&mut self) {
-        let (partly_passed, quota_wait_until_ms) =
-            (std::mem::take(&mut self.partly_passed), self.quota_wait_until_ms);
-        *self = DeadLetters { partly_passed, quota_wait_until_ms, ..DeadLetters::default() };
+        let has_ended_early = self.is_at_least_once && self.staying_count >= 2 * STAYING_MAX_COUNT;
+        *self = DeadLetters {
+            partly_passed: std::mem::take(&mut self.partly_passed),
+            quota_wait_until_ms: self.quota_wait_until_ms,
+            resume_offset: if has_ended_early { self.next_offset } else { Offset(0) },
+            ..DeadLetters::default()
+        };
     }
 
     /// The offset from which the next step reads; `None`: the pass ends. The user's quota asks for `quota_pause_ms`.
     ///
     /// A queue waits only for the debt that it has found first. Otherwise the user's busy clients would keep it out for ever.
     pub fn next_read(&mut self, quota_pause_ms: u64, now_ms: u64) -> Option<Offset> {
-        if self.is_at_least_once && self.staying_count >= STAYING_MAX_COUNT {
+        if self.is_at_least_once && self.staying_count >= 2 * STAYING_MAX_COUNT {
             return None;
+        }
+        if self.staying_count >= STAYING_MAX_COUNT {
+            self.next_offset = self.next_offset.max(self.resume_offset);
         }
         self.quota_wait_until_ms.get_or_insert(now_ms + quota_pause_ms);
         self.quota_wait_until_ms.take_if(|until_ms| quota_pause_ms == 0 || now_ms >= *until_ms)?;

@@ -3,17 +3,22 @@
 //! Only the newest attempt at a backup can be committed. So the lists of each backup were taken after those of the one
 //! before, which the collector relies on.
 
+use super::damage::{DAMAGE, Damage, DamageChange, Gap, NewGaps};
 use super::restore::{ClosedQueue, ClosedTopic, FinishRestore, Restore};
-use super::{Image, LeaderView, Options, Rejection, Reply};
+use super::{Feature, Image, LeaderView, Options, Rejection, Reply};
 use crate::api::{Error, invalid};
 use crate::fetch::RETRY_SOON_MS;
 use mq_types::name::check_topic_name;
 use prost::Oneof;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// How many backups a schedule may keep, and how many may have names.
 const SCHEDULED_COUNT_MAX: u64 = 20_000;
 const NAMED_COUNT_MAX: usize = 4_096;
+
+/// How much of the names of the partitions that a backup lacks is kept in the catalog, in bytes. Its manifest has all.
+const LACKS_BYTES_MAX: usize = 300;
 
 /// The shortest time between two scheduled backups, in ms.
 const EVERY_MS_MIN: u64 = 1_000;
@@ -44,8 +49,14 @@ messages! {
         pub restore: Option<Restore> = 9,
         /// The token of the last restore that was finished.
         pub finished_restore: u64 = 10,
-        /// When an operator has last claimed the archive, in ms since the Unix epoch.
+        /// When an operator has last claimed the archive or given up backups, in ms since the Unix epoch.
         pub claimed_at_ms: i64 = 11,
+        /// The backups that another copy of the cluster has taken into this archive, or this one before it was set back.
+        pub adopted: Vec<Backup> = 12,
+        /// The objects that are known to be missing or corrupt, by partition and offset.
+        pub damage: Vec<Damage> = 13,
+        /// What the restore that is under way, or else the last one, has gone on without.
+        pub restore_gaps: Vec<Gap> = 14,
     }
 
     /// When backups are taken, and for how long they are kept.
@@ -72,6 +83,23 @@ messages! {
         pub taken_at_ms: i64 = 4,
         /// Whether only the lists of objects are saved, for the collector.
         pub has_only_lists: bool = 5,
+        /// The partitions and coordinators that kept failing, and were left out; empty: the backup is complete.
+        pub lacks: String = 6,
+    }
+
+    /// See [`ArchiveAction::Adopt`].
+    pub struct Backups {
+        /// The backups, as their manifests describe them.
+        pub backups: Vec<Backup> = 1,
+    }
+
+    /// See [`ArchiveAction::Forget`].
+    pub struct Forget {
+        /// The tokens of the backups.
+        #[prost(fixed64, repeated, tag = "1")]
+        pub backups: Vec<u64>,
+        /// The tokens of the claims.
+        pub claims: Vec<u64> = 2,
     }
 
     /// See [`ArchiveAction::Claim`].
@@ -85,9 +113,20 @@ messages! {
     /// A change of the catalog.
     pub struct ArchiveChange {
         /// What to do; `None`: something that this version does not know.
-        #[prost(oneof = "ArchiveAction", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16")]
+        #[prost(oneof = "ArchiveAction", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20")]
         pub action: Option<ArchiveAction>,
     }
+}
+
+/// Names the manifest of a backup within its archive.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct BackupId {
+    /// See [`Backup::number`].
+    pub number: u64,
+    /// See [`Backup::token`].
+    pub token: u64,
+    /// See [`Backup::has_only_lists`].
+    pub has_only_lists: bool,
 }
 
 /// The kinds of changes.
@@ -114,7 +153,7 @@ pub enum ArchiveAction {
     /// The store has the manifest of this attempt.
     #[prost(message, tag = "7")]
     Commit(Backup),
-    /// Drops the backups below this number that have no name and are not being restored.
+    /// Drops the backups before the horizon with this number, except those that somebody relies on.
     #[prost(uint64, tag = "8")]
     Expire(u64),
     /// Drops the backup with this name, or the wish for it.
@@ -141,6 +180,18 @@ pub enum ArchiveAction {
     /// Purges all closed topics.
     #[prost(message, tag = "16")]
     CancelRestore(()),
+    /// Keeps backups that the archive has, and that this cluster does not know.
+    #[prost(message, tag = "17")]
+    Adopt(Backups),
+    /// Drops backups, whether or not they have names, and claims.
+    #[prost(message, tag = "18")]
+    Forget(Forget),
+    /// Adds, replaces or drops records of damage.
+    #[prost(message, tag = "19")]
+    ChangeDamage(DamageChange),
+    /// Notes offsets that the restore goes on without.
+    #[prost(message, tag = "20")]
+    AddGaps(NewGaps),
 }
 
 impl From<ArchiveAction> for ArchiveChange {
@@ -156,6 +207,17 @@ impl From<ArchiveAction> for super::Request {
 }
 
 impl ArchiveChange {
+    /// What the cluster must have for this change.
+    pub(super) fn feature(&self) -> Feature {
+        use ArchiveAction::{AddGaps, Adopt, BeginRestore, ChangeDamage, Commit, Forget};
+        match &self.action {
+            Some(Adopt(_) | Forget(_) | ChangeDamage(_) | AddGaps(_)) => DAMAGE,
+            Some(BeginRestore(restore)) if restore.skips_damage => DAMAGE,
+            Some(Commit(backup)) if !backup.lacks.is_empty() => DAMAGE,
+            _ => crate::archive::ARCHIVE,
+        }
+    }
+
     /// Checks what a client may get wrong, and places a new topic.
     pub(super) fn plan(
         mut self,
@@ -202,6 +264,37 @@ impl Schedule {
     }
 }
 
+impl Backup {
+    /// Names the backup's manifest.
+    pub fn id(&self) -> BackupId {
+        BackupId { number: self.number, token: self.token, has_only_lists: self.has_only_lists }
+    }
+
+    /// The name, or else the number.
+    pub fn label(&self) -> String {
+        if self.name.is_empty() { self.number.to_string() } else { self.name.clone() }
+    }
+
+    /// What the backup lacks, as words that follow its name.
+    pub fn omission(&self) -> Option<String> {
+        (!self.lacks.is_empty()).then(|| format!("lacks {}", self.lacks))
+    }
+
+    /// The text of [`Backup::lacks`] for partitions with these names.
+    pub fn sum_up(names: &[String]) -> String {
+        let mut size_bytes = 0;
+        let fits = |name: &&String| {
+            size_bytes += name.len() + ", ".len();
+            size_bytes <= LACKS_BYTES_MAX
+        };
+        let (shown, hidden) = names.split_at(names.iter().take_while(fits).count());
+        match hidden.len() {
+            0 => shown.join(", "),
+            count => format!("{} and {count} more", shown.join(", ")),
+        }
+    }
+}
+
 impl Catalog {
     /// Whether the cluster has an archive. Without one, nothing touches a store.
     pub fn is_open(&self) -> bool {
@@ -218,25 +311,23 @@ impl Catalog {
         self.backups.iter().rfind(|backup| !backup.has_only_lists)
     }
 
-    /// The *horizon*: the newest backup that is older than the schedule's reach and than `grace_ms`. Times count in the
-    /// order of the backups, so that a clock that was behind cannot make a young one the horizon.
-    pub fn horizon(&self, now_ms: i64, grace_ms: u64) -> Option<&Backup> {
-        let old_ms = now_ms.saturating_sub_unsigned(self.schedule.keep_ms.max(grace_ms));
-        let plausible = self
-            .backups
-            .iter()
-            .filter(|it| it.taken_at_ms <= now_ms.saturating_add(mq_types::append_times::CLOCK_SKEW_MS_MAX));
-        let old = plausible.take_while(|backup| backup.taken_at_ms <= old_ms);
-        // While scheduled backups fail, the last one must not expire.
-        old.filter(|backup| !(backup.has_only_lists && self.is_scheduled())).last()
+    /// The backups and saved lists that the collector must leave whole.
+    pub fn kept(&self) -> impl Iterator<Item = &Backup> {
+        self.backups.iter().chain(&self.adopted)
     }
 
-    fn is_being_restored(&self, backup: &Backup) -> bool {
+    /// Whether this is one of [`Catalog::kept`].
+    pub fn keeps(&self, id: BackupId) -> bool {
+        let own = self.backups.binary_search_by_key(&id.number, |backup| backup.number);
+        own.is_ok_and(|at| self.backups[at].id() == id) || self.adopted.iter().any(|backup| backup.id() == id)
+    }
+
+    pub(super) fn is_being_restored(&self, backup: &Backup) -> bool {
         self.restore.as_ref().is_some_and(|restore| restore.backup == *backup)
     }
 
     fn want(&mut self, name: &str) -> Result<(), Error> {
-        if self.backups.iter().any(|backup| backup.name == name) {
+        if self.kept().any(|backup| backup.name == name) {
             return Err(invalid(
                 "name",
                 format_args!("backup {name:?} exists; delete it, or choose another name"),
@@ -285,9 +376,39 @@ impl Catalog {
         self.void_attempt_at(name);
         Ok(())
     }
+
+    fn adopt(&mut self, backups: &[Backup]) {
+        for backup in backups {
+            if !self.keeps(backup.id()) {
+                self.adopted.push(backup.clone());
+            }
+        }
+        // The next backup gets a higher number than all of them, so that it counts as the newest.
+        let highest = backups.iter().map(|backup| backup.number).max().unwrap_or(0);
+        self.attempt = Backup { number: self.attempt.number.max(highest) + 1, ..Backup::default() };
+    }
+
+    fn forget(&mut self, forget: &Forget) -> Result<(), Error> {
+        let tokens = BTreeSet::from_iter(&forget.backups);
+        if let Some(restored) =
+            self.kept().find(|it| tokens.contains(&it.token) && self.is_being_restored(it))
+        {
+            return Err(invalid("name", format_args!("backup {} is being restored", restored.label())));
+        }
+        self.backups.retain(|backup| !tokens.contains(&backup.token));
+        self.adopted.retain(|backup| !tokens.contains(&backup.token));
+        self.claims.retain(|claim| !forget.claims.contains(claim));
+        self.wants_lists = true;
+        Ok(())
+    }
 }
 
 impl Image {
+    /// The name of the cluster's archive, which need not exist yet.
+    pub fn archive_id(&self) -> &str {
+        if self.catalog.is_open() { &self.catalog.archive_id } else { &self.cluster_id }
+    }
+
     pub(super) fn change_archive(&mut self, change: &ArchiveChange, at_ms: i64) -> Result<Reply, Rejection> {
         let Some(action) = &change.action else { return Ok(Reply::Done) };
         match action {
@@ -297,6 +418,7 @@ impl Image {
             ArchiveAction::AddQueue(queue) => self.add_closed_queue(queue)?,
             ArchiveAction::FinishRestore(finish) => self.finish_restore(finish, at_ms)?,
             ArchiveAction::CancelRestore(()) => self.cancel_restore()?,
+            ArchiveAction::AddGaps(gaps) => self.add_gaps(gaps)?,
             _ => self.change_catalog(action, at_ms).map_err(Rejection::Archive)?,
         }
         Ok(Reply::Done)
@@ -310,17 +432,20 @@ impl Image {
             ArchiveAction::Want(name) => catalog.want(name)?,
             ArchiveAction::WantLists(()) => catalog.wants_lists = true,
             ArchiveAction::Begin(token) => {
-                let (number, name) = (catalog.attempt.number + 1, catalog.wanted_name.clone());
+                let number = catalog.attempt.number + 1;
+                let name = catalog.wanted_name.clone();
                 let has_only_lists = name.is_empty() && !catalog.is_scheduled();
-                catalog.attempt = Backup { number, token: *token, name, taken_at_ms: at_ms, has_only_lists };
+                catalog.attempt = Backup {
+                    number,
+                    token: *token,
+                    name,
+                    taken_at_ms: at_ms,
+                    has_only_lists,
+                    lacks: String::new(),
+                };
             }
             ArchiveAction::Commit(backup) => catalog.commit(backup)?,
-            ArchiveAction::Expire(below) => {
-                let is_kept = |it: &&Backup| {
-                    it.number >= *below || !it.name.is_empty() || catalog.is_being_restored(it)
-                };
-                catalog.backups = catalog.backups.iter().filter(is_kept).cloned().collect();
-            }
+            ArchiveAction::Expire(horizon) => catalog.expire(*horizon),
             ArchiveAction::Delete(name) => catalog.delete(name)?,
             ArchiveAction::Claim(NewClaim { token, stored }) => {
                 let newest =
@@ -328,9 +453,19 @@ impl Image {
                 catalog.claims.retain(|old| stored.contains(old));
                 catalog.claims.extend(newest.into_iter().chain([*token]));
             }
-            ArchiveAction::Claimed(()) => (catalog.needs_claim, catalog.claimed_at_ms) = (false, at_ms),
+            ArchiveAction::Claimed(()) => {
+                catalog.needs_claim = false;
+                catalog.claimed_at_ms = at_ms;
+            }
+            ArchiveAction::Adopt(Backups { backups }) => catalog.adopt(backups),
+            ArchiveAction::Forget(forget) => {
+                catalog.forget(forget)?;
+                catalog.claimed_at_ms = at_ms;
+            }
+            ArchiveAction::ChangeDamage(change) => catalog.change_damage(change),
             _ => {}
         }
+        catalog.forget_harmless_damage();
         Ok(())
     }
 }

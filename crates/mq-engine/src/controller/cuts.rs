@@ -51,6 +51,13 @@ impl Image {
         self.cuts = Arc::new(by_log.into_values().flatten().collect());
     }
 
+    /// The lowest offset at which one log was cut after this revision.
+    pub fn cut_after(&self, quorum: QuorumId, revision: Index) -> Option<Offset> {
+        let from_quorum = &self.cuts[self.cuts.partition_point(|cut| cut.quorum < quorum.0)..];
+        let mut of_quorum = from_quorum.iter().take_while(|cut| cut.quorum == quorum.0);
+        of_quorum.find(|cut| cut.revision > revision.0).map(|cut| Offset(cut.next_offset))
+    }
+
     /// The logs that were cut after this revision, each with the lowest offset at which that happened.
     pub fn cuts_after(&self, revision: Index) -> BTreeMap<QuorumId, Offset> {
         let mut lowest = BTreeMap::new();

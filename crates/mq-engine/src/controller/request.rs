@@ -210,7 +210,7 @@ impl Request {
     pub fn feature(&self) -> Option<Feature> {
         match self {
             _ if self.enables_tiering() => Some(crate::archive::ARCHIVE),
-            Request::ChangeArchive { .. } => Some(crate::archive::ARCHIVE),
+            Request::ChangeArchive { change, .. } => Some(change.feature()),
             Request::Placed { .. } => Some(PLACED),
             Request::Charged { .. } => Some(SHARES),
             Request::RecordCuts(_) => Some(super::Cut::FEATURE),

@@ -3,6 +3,7 @@
 
 use super::catalog::Backup;
 use super::command_wire::{Brokers, placement_from_wire, placement_to_wire};
+use super::damage::{DAMAGE, NewGaps};
 use super::plan::check_partition_count;
 use super::topic_defaults::CHANGED_DEFAULTS;
 use super::{
@@ -34,6 +35,8 @@ messages! {
         pub topic: String = 4,
         /// The name that this topic gets.
         pub new_name: String = 5,
+        /// Whether the restore goes on without what is damaged or lacking.
+        pub skips_damage: bool = 6,
     }
 
     /// What a restored topic keeps of its restore.
@@ -42,6 +45,8 @@ messages! {
         pub stored_below: Vec<u64> = 1,
         /// In ms since the Unix epoch; `None`: the topic is closed.
         pub opened_at_ms: Option<i64> = 2,
+        /// For each partition, the offset after the last restored record. Empty if the cluster's level was too low.
+        pub ends: Vec<u64> = 3,
     }
 
     /// See [`super::ArchiveAction::AddTopic`].
@@ -55,6 +60,7 @@ messages! {
         stored_below: Vec<u64> = 7,
         /// The controller's leader fills this in.
         placement: Vec<Brokers> = 8,
+        ends: Vec<u64> = 9,
     }
 
     /// See [`super::ArchiveAction::AddQueue`]. Each queue has a command of its own, which gives it its id.
@@ -70,6 +76,15 @@ messages! {
         /// An image with only the users, the topology, the configs of groups and the defaults of topics.
         saved: Bytes = 2,
     }
+}
+
+/// The offsets that a closed topic keeps of one partition.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct RestoredPartition {
+    /// See [`Restored::stored_below`].
+    pub stored_below: u64,
+    /// See [`Restored::ends`].
+    pub end_offset: u64,
 }
 
 impl Restore {
@@ -93,18 +108,24 @@ impl Restore {
         saved.is_backed_up(topic) && (self.is_full() || owner.name == self.topic)
     }
 
-    /// The topic to create for a saved one. `stored_below` has an offset for each partition.
-    pub fn closed_topic(&self, saved: &Topic, stored_below: Vec<u64>) -> ClosedTopic {
+    /// The name that a saved topic gets.
+    pub fn name_of<'a>(&'a self, saved: &'a Topic) -> &'a str {
+        if self.is_renaming() { &self.new_name } else { &saved.name }
+    }
+
+    /// The topic to create for a saved one.
+    pub fn closed_topic(&self, saved: &Topic, partitions: &[RestoredPartition]) -> ClosedTopic {
         ClosedTopic {
             token: self.token,
             topic_id: self.new_id(saved.id).0.to_vec(),
-            name: if self.is_renaming() { &self.new_name } else { &saved.name }.clone(),
+            name: self.name_of(saved).to_owned(),
             // With the defaults of its own cluster, or a shorter retention here could delete it.
             configs: TopicConfig::set_or_inherited(saved),
             replication_factor: saved.replication_factor,
             charged_to: saved.charged_to.clone(),
-            stored_below,
+            stored_below: partitions.iter().map(|partition| partition.stored_below).collect(),
             placement: Vec::new(),
+            ends: partitions.iter().map(|partition| partition.end_offset).collect(),
         }
     }
 
@@ -142,6 +163,9 @@ impl Restore {
 
 impl ClosedTopic {
     pub(super) fn plan(&mut self, image: &Image, view: &LeaderView, options: &Options) -> Result<(), Error> {
+        if !image.has(DAMAGE) {
+            self.ends.clear();
+        }
         if !image.topics.contains_key(&topic_id(&self.topic_id)) {
             let count = self.stored_below.len() as u32;
             check_partition_count(image, options, count, count)?;
@@ -163,13 +187,14 @@ impl Topic {
 
     /// See [`Restored::stored_below`].
     pub fn stored_below(&self, partition: u32) -> Offset {
-        Offset(
-            self.restored
-                .as_ref()
-                .and_then(|it| it.stored_below.get(partition as usize))
-                .copied()
-                .unwrap_or(0),
-        )
+        let offset = self.restored.as_ref().and_then(|it| it.stored_below.get(partition as usize));
+        Offset(offset.copied().unwrap_or(0))
+    }
+
+    /// See [`Restored::ends`].
+    pub(crate) fn restored_end(&self, partition: u32) -> Offset {
+        let offset = self.restored.as_ref().and_then(|it| it.ends.get(partition as usize));
+        Offset(offset.copied().unwrap_or(0))
     }
 
     /// Until when nothing is deleted by age, in ms since the Unix epoch.
@@ -227,7 +252,7 @@ impl Image {
                 "another restore is under way; wait for it, or run `mqctl backup restore --cancel`",
             ));
         }
-        if restore.archive_id == self.catalog.archive_id && !self.catalog.backups.contains(&restore.backup) {
+        if restore.archive_id == self.catalog.archive_id && !self.catalog.keeps(restore.backup.id()) {
             return Err(refused(
                 "backup",
                 format_args!("backup {} has expired, or was not completed", restore.backup.number),
@@ -240,8 +265,15 @@ impl Image {
             return Err(refused("backup", problem));
         }
         self.check_name_free(&restore.new_name)?;
-        Arc::make_mut(&mut self.catalog).restore = Some(restore.clone());
+        let catalog = Arc::make_mut(&mut self.catalog);
+        catalog.restore = Some(restore.clone());
+        catalog.restore_gaps.clear();
         Ok(())
+    }
+
+    pub(super) fn add_gaps(&mut self, new: &NewGaps) -> Result<(), Rejection> {
+        self.restore_with(new.token)?;
+        Arc::make_mut(&mut self.catalog).add_gaps(&new.gaps).map_err(Rejection::Archive)
     }
 
     pub(super) fn add_closed_topic(&mut self, closed: &ClosedTopic, at_ms: i64) -> Result<(), Rejection> {
@@ -251,11 +283,12 @@ impl Image {
             return Ok(());
         }
         self.check_placement(&placement)?;
-        let ClosedTopic { name, configs, replication_factor, charged_to, stored_below, .. } = closed.clone();
+        let ClosedTopic { name, configs, replication_factor, charged_to, stored_below, ends, .. } =
+            closed.clone();
         let replication_factor = replication_factor.max(placement[0].len() as u32);
         let partitions = self.allocate_partitions(0, replication_factor, &placement);
-        let (restored, queues) =
-            (Some(Arc::new(Restored { stored_below, opened_at_ms: None })), BTreeMap::new());
+        let restored = Some(Arc::new(Restored { stored_below, opened_at_ms: None, ends }));
+        let queues = BTreeMap::new();
         let deleted_at_ms = Some(at_ms);
         self.topics.insert(Arc::new(Topic {
             id,
@@ -302,7 +335,8 @@ impl Image {
             self.add_saved(&saved);
         }
         let catalog = Arc::make_mut(&mut self.catalog);
-        (catalog.restore, catalog.finished_restore) = (None, finish.token);
+        catalog.restore = None;
+        catalog.finished_restore = finish.token;
         Ok(())
     }
 
@@ -360,7 +394,9 @@ impl Image {
         for id in Vec::from_iter(self.closed_topics().map(|topic| topic.id)) {
             self.remove_topic(id);
         }
-        Arc::make_mut(&mut self.catalog).restore = None;
+        let catalog = Arc::make_mut(&mut self.catalog);
+        catalog.restore = None;
+        catalog.restore_gaps.clear();
         Ok(())
     }
 }

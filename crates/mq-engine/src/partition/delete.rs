@@ -1,7 +1,7 @@
 //! Deletes records from the beginning of a partition, on request and by retention. Requests for a read index are taken
 //! here too: their reply tells where the partition begins and ends.
 
-use super::{Control, Partition, retention};
+use super::{Control, Partition, TopicState, retention};
 use crate::RequestId;
 use crate::api::{Error, Reply};
 use crate::replica::ReplicaStatus;
@@ -102,7 +102,7 @@ impl Partition {
         writes: &mut Writes,
     ) {
         let Some(topic) = self.topic.as_ref().filter(|topic| !topic.in_trash) else { return };
-        let (config, keeps_all_until_ms) = (topic.config, topic.keeps_all_until_ms);
+        let TopicState { config, keeps_all_until_ms, restored_end, .. } = *topic;
         // A segment cannot be deleted by a control entry that it holds itself, since recovery needs the entry until the
         // new log start is durable. Such segments are deleted here, later, if none of their records is kept. The trim
         // ends at the end of a segment, not at the log start: after an install snapshot, the log start may lie beyond
@@ -123,7 +123,9 @@ impl Partition {
         let (whole, judged_at_ms) =
             (self.both_tiers(segments), wall_ms.filter(|now| Some(*now) > keeps_all_until_ms));
         let new_start = retention::new_log_start(&whole, start, end, &config, judged_at_ms);
-        let acked = self.topic.as_ref().filter(|_| config.deletes_acked);
+        // A restored copy that takes no new records is there to be looked at, with those that were settled.
+        let is_restored_copy = judged_at_ms.is_none() && keeps_all_until_ms.is_some() && end <= restored_end;
+        let acked = self.topic.as_ref().filter(|_| config.deletes_acked && !is_restored_copy);
         let unneeded_until = acked.and_then(|topic| self.queues.unneeded_until(topic, &whole, end));
         if let Some(offset) = new_start.max(unneeded_until.filter(|until| *until > start)) {
             self.controls.push((None, Control::SetLogStart { offset }));

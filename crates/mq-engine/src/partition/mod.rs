@@ -25,6 +25,7 @@ use crate::turn::Turn;
 use crate::writes::Writes;
 use crate::{Event, RequestId, WriteNumber, api};
 use acks::{PendingRequest, PendingRequests, ProposalKind};
+pub(crate) use archive::Compacting;
 use bytes::Bytes;
 use mq_raft::{Kind, Limits, PayloadCheck};
 use mq_types::batch::ValidatedBatch;
@@ -55,6 +56,8 @@ pub(crate) struct TopicState {
     pub(crate) is_archived: bool,
     /// See [`crate::controller::Restored::stored_below`].
     pub(crate) stored_below: Offset,
+    /// The offset after the last restored record.
+    pub(crate) restored_end: Offset,
     /// Until when nothing is deleted by age, in ms since the Unix epoch.
     pub(crate) keeps_all_until_ms: Option<i64>,
 }

@@ -17,6 +17,7 @@ mod lookahead;
 mod pulls;
 mod queue;
 mod scans;
+mod signatures;
 mod taken;
 mod tally;
 mod waiting_pulls;
@@ -51,6 +52,8 @@ pub(super) struct TurnContext<'a> {
     pub(super) state: &'a QueueState,
     /// From the log start to the last stable offset.
     pub(super) offsets: Range<Offset>,
+    /// The records below this offset were restored, and do not expire before this time, in ms since the Unix epoch.
+    pub(super) restored: Option<(Offset, i64)>,
     pub(super) applied: Index,
     /// The index that the commands of this turn get.
     pub(super) entry: Index,

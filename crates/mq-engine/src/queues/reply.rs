@@ -136,6 +136,8 @@ messages! {
         pub committed_count: u64 = 15,
         /// The filter of a consumer that waits until the queue's own is unused. Only in replies.
         pub wanted_filter: Option<String> = 16,
+        /// How many half messages an earlier leader had committed and not settled. Their topic may have got them twice.
+        pub inherited_committed_count: u64 = 17,
     }
 
     /// A consumer, as the leader of one partition knows it.

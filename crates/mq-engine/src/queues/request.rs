@@ -109,7 +109,7 @@ messages! {
         /// A subscriber's prefetch, which holds until it sends another. Without a presence, and with no `records_max`:
         /// how many records the caller will pull when it is told that there are any.
         pub prefetch: Option<Prefetch> = 6,
-        /// The [`Token::secret`] of the locks.
+        /// Random; 0: the locks get no [`Token::secret`]. Leaders of versions before 0.9 take it as their secret.
         #[prost(fixed64, tag = "7")]
         pub secret: u64,
         /// Without a presence: the broker that hands the records out. If that is down, they expire without an attempt.
@@ -187,8 +187,7 @@ messages! {
         pub offset: u64 = 3,
         /// How many attempts had failed before. A later leader sees by this whether the delivery has ended since.
         pub attempts: u32 = 4,
-        /// A random number that only the consumer is told, so that nobody else can settle the record while it is
-        /// locked.
+        /// A signature of the other fields. Only the consumer is told, so that nobody else can settle the record.
         #[prost(fixed64, tag = "5")]
         pub secret: u64,
     }

@@ -221,6 +221,7 @@ impl Queues {
             term: status.leadership.term,
             state: &self.state,
             offsets,
+            restored: topic.keeps_all_until_ms.map(|until_ms| (topic.restored_end, until_ms)),
             applied: status.applied,
             entry: builder.next_index(),
             last_lock: &mut self.last_lock,

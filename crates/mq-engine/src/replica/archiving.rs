@@ -2,18 +2,26 @@
 
 use super::Replica;
 use crate::clock::APPEND_TIME_AHEAD_MS_MAX;
+use crate::partition::Compacting;
 use crate::turn::Turn;
 use crate::{RequestId, api, archive};
-use mq_types::Offset;
 
 impl Replica {
     pub(crate) fn archive_request(&mut self, id: RequestId, request: archive::Request, turn: &mut Turn) {
         let status = self.status();
+        let compacting = self.compacting();
         self.needs_publish = true;
         match self.machine.partition_mut() {
-            Some(partition) => partition.archive_request(id, request, &status, &self.segments, turn),
+            Some(partition) => {
+                partition.archive_request(id, request, compacting, &status, &self.segments, turn);
+            }
             None => turn.reply(id, Err(api::Error::MISROUTED)),
         }
+    }
+
+    fn compacting(&self) -> Compacting {
+        let is_rewriting = self.compaction.is_running || self.writes.is_swapping();
+        Compacting { clean_end: self.compaction.state.clean.end_offset, is_rewriting }
     }
 
     pub(crate) fn uploaded(
@@ -33,16 +41,22 @@ impl Replica {
         }
     }
 
+    pub(crate) fn inspected(&mut self, present: Vec<archive::Object>, turn: &Turn) {
+        self.needs_publish = true;
+        if let Some(partition) = self.machine.partition_mut() {
+            partition.inspected(present, turn);
+        }
+    }
+
     /// Orders the upload and the eviction that are due.
     pub(crate) fn tend_archive(&mut self, turn: &mut Turn) {
         if !turn.image.catalog.is_open() {
             return;
         }
-        let (status, state) = (self.status(), self.compaction.state);
+        let status = self.status();
+        let compacting = self.compacting();
         let Some(partition) = self.machine.partition_mut() else { return };
-        let has_expired = state.clean.first_tombstone.is_some_and(|first| first < state.expired_below);
-        let expired_below = if has_expired { state.expired_below } else { Offset(0) };
-        partition.plan_upload(expired_below, &status, &self.segments, turn);
+        partition.plan_upload(compacting, &status, &self.segments, turn);
         if self.member.is_some() {
             partition.evict(&status, &self.segments, &mut self.writes, turn);
         }

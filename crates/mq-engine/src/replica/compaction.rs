@@ -189,7 +189,7 @@ impl Replica {
                 self.writes.next_write().roll = true;
             }
             Plan::Roll | Plan::Wait => {}
-            Plan::Pass { .. } if partition.is_held(turn) => {}
+            Plan::Pass { .. } if partition.is_compaction_held(turn) => {}
             Plan::Pass { through, end_offset } => {
                 partition.void_hold();
                 // Writes become durable in order, so the producer table is stored before the first swap.
@@ -224,10 +224,14 @@ impl Replica {
         if self.member.is_none() {
             return; // the replica is lost, or is being deleted
         }
+        self.needs_publish = true; // uploads wait for the pass
         let compaction = &mut self.compaction;
         match report {
             // An earlier swap that this overwrites is void: the pass goes on without it only if its segments are gone.
-            CompactionReport::Rewritten(swap) => self.writes.next_write().swap = Some(swap),
+            CompactionReport::Rewritten(swap) => {
+                self.writes.next_write().swap = Some(swap);
+                self.machine.partition_mut().into_iter().for_each(Partition::outdate_objects);
+            }
             CompactionReport::Finished(clean) => {
                 (compaction.is_running, compaction.retry_pause_ms) = (false, 0);
                 compaction.state.clean = clean;

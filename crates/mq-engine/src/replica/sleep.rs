@@ -80,6 +80,9 @@ impl Replica {
             Sleep::Awake { position, idle_ticks, has_heard_leader } => {
                 *idle_ticks = if std::mem::replace(position, now) == now { *idle_ticks + 1 } else { 0 };
                 let is_idle = *idle_ticks >= IDLE_TICKS_MIN && (*has_heard_leader || self.leads_in.is_some());
+                if *idle_ticks >= IDLE_TICKS_MIN {
+                    self.store_commit(turn);
+                }
                 if is_idle
                     && self.quorum.is_partition()
                     && turn.image.has(SLEEP)
@@ -106,6 +109,18 @@ impl Replica {
         let others = member.peers().into_iter().map(|peer| peer.replica).chain(leader);
         let relied_on = others.map(|other| (other.broker(), pulses.of(other.broker()))).collect();
         self.sleep = Sleep::Asleep { position, relied_on };
+    }
+
+    /// After a restart, only entries up to the stored commit index are known to be committed. A leader that starts from an
+    /// old copy of its disk could overwrite later ones, and nothing would show that acknowledged records were lost.
+    pub(super) fn store_commit(&mut self, turn: &Turn) {
+        if self.is_working()
+            && self.writes.is_quiet()
+            && !self.status().is_installing
+            && !turn.admission.disk_full
+        {
+            self.writes.store_commit(self.applied);
+        }
     }
 
     fn is_working(&self) -> bool {

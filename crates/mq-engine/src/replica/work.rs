@@ -95,6 +95,9 @@ impl Replica {
                 self.propose(turn); // batches have waited for this leader to serve, and queues for a commit
             }
         }
+        if turn.admission.stopping {
+            self.store_commit(turn);
+        }
         if works == 0 && !std::mem::take(&mut self.needs_publish) && self.writes.is_quiet() {
             return;
         }

@@ -69,3 +69,31 @@ fn a_diverged_replica_keeps_its_files_after_a_restart() {
     cluster.restart(2, |_| ());
     assert_replaced(&mut cluster, quorum);
 }
+
+#[test]
+fn the_last_record_of_an_idle_replica_is_kept_when_an_old_copy_overwrites_it() {
+    let mut cluster = Cluster::of(3);
+    let quorum = cluster.create_topic(3);
+    cluster.produce(quorum, 1);
+    cluster.pass(3_000);
+    let copies = [0, 1].map(|at| cluster.disks[at].fork());
+    cluster.produce(quorum, 1);
+    cluster.pass(3_000);
+    for shard in &mut cluster.brokers[2].shards {
+        shard.log.as_mut().expect("the logs are real").idle().expect("the disk has room");
+    }
+
+    cluster.cut.insert(2);
+    for (at, copy) in copies.into_iter().enumerate() {
+        cluster.disks[at] = copy;
+        cluster.restart(at, |_| ());
+    }
+    cluster.restart(2, |_| ());
+    cluster.pass(10_000);
+    cluster.produce(quorum, 1);
+    cluster.cut.clear();
+    cluster.pass(30_000);
+
+    let kept = kept_replicas(&cluster.disks[2]).expect("the disk works");
+    assert!(kept.iter().any(|it| it.quorum == quorum), "the acknowledged record has left no trace");
+}

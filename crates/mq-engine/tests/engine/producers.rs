@@ -61,7 +61,7 @@ pub(crate) fn with_first_record(brokers: usize, replicas: u32) -> Cluster {
 pub(crate) fn delete_all(cluster: &mut Cluster) {
     call(cluster, Request::DeleteRecords { quorum: QUORUM, before: None, validate_only: false })
         .expect("it leads");
-    cluster.pass(2_000);
+    cluster.pass(3_000);
 }
 
 fn restart(cluster: &mut Cluster, meanwhile: impl Fn(&MemDisk)) {

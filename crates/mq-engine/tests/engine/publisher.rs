@@ -120,3 +120,25 @@ fn dead_letters_wait_only_for_the_debt_that_they_have_found_first() {
     assert_eq!(dead.next_read(900, 499), None);
     assert_eq!(dead.next_read(900, 500), Some(Offset(0)));
 }
+
+#[test]
+fn dead_letters_that_stay_hold_up_no_others_for_good() {
+    const STAYING_COUNT: u64 = 20_000;
+    let mut dead = DeadLetters::default();
+    let mut tried_below = 0;
+    for _ in 0..4 {
+        dead.begin_pass();
+        let mut read_count = 0;
+        while let Some(Offset(from)) = dead.next_read(0, 0).filter(|from| from.0 < STAYING_COUNT) {
+            assert!(from <= tried_below, "none is passed over");
+            for _ in dead.read((from..from + 128).map(|offset| rejected(offset, 0)).collect(), true) {
+                dead.copied(Err(DiscardCause::NoRoute));
+            }
+            dead.settle();
+            tried_below = tried_below.max(from + 128);
+            read_count += 128;
+        }
+        assert!(read_count <= 8_192, "no pass is long");
+    }
+    assert!(tried_below >= STAYING_COUNT);
+}

@@ -31,6 +31,10 @@ pub(crate) struct Shard {
     pub(crate) passes: Option<Passes>,
     pub(crate) writes: VecDeque<(WriteNumber, ReplicaWrite)>,
     pub(crate) inputs: Vec<Input>,
+    /// The objects that the store lacks.
+    pub(crate) lost_objects: Vec<mq_engine::archive::ObjectName>,
+    /// The inputs that come with the next tick.
+    pub(crate) paused_inputs: Vec<Input>,
 }
 
 impl Shard {
@@ -43,7 +47,15 @@ impl Shard {
     ) -> Shard {
         let options = Options { shard: ShardId(shard as u16), ..options.clone() };
         let engine = Engine::new(options, recovered).expect("it was written here");
-        Shard { engine, disk, log, passes: None, writes: VecDeque::new(), inputs: Vec::new() }
+        let (writes, inputs, lost_objects, paused_inputs) = Default::default();
+        Shard { engine, disk, log, passes: None, writes, inputs, lost_objects, paused_inputs }
+    }
+
+    fn inspect(&mut self, order: &mq_engine::archive::Inspection) {
+        let (lost, present): (Vec<_>, _) =
+            order.objects.iter().partition(|it| self.lost_objects.contains(&it.name));
+        let inputs = if lost.is_empty() { &mut self.inputs } else { &mut self.paused_inputs };
+        inputs.push(Input::Inspected { quorum: order.quorum, present });
     }
 
     /// Takes an effect for the passes.
@@ -202,6 +214,7 @@ impl Broker {
             has_replied |= matches!(effect, Effect::Reply { .. });
             match effect {
                 Effect::Upload(order) => self.shards[shard].inputs.push(uploaded(&order, self.now)),
+                Effect::Inspect(order) => self.shards[shard].inspect(&order),
                 Effect::Persist { number, write } => self.shards[shard].writes.push_back((number, *write)),
                 Effect::Send { to, message } => {
                     if to == Recipient::ControllerLeader && self.leads_controller {
@@ -320,6 +333,7 @@ impl Broker {
             self.now.monotonic_ms += 100;
             self.now.wall_ms += 100;
             for shard in &mut self.shards {
+                shard.inputs.append(&mut shard.paused_inputs);
                 shard.inputs.push(Input::Tick);
             }
             self.settle();

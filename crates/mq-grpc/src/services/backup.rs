@@ -6,7 +6,7 @@ use crate::call::Call;
 use crate::services::describe::signed;
 use crate::status::Answer;
 use futures::StreamExt;
-use mq_broker::{BackupProgress, BackupsOverview};
+use mq_broker::{BackupProgress, BackupsOverview, BegunRestore, RestoreRequest};
 use mq_proto::v1;
 use mq_proto::v1::backup_service_server::BackupService;
 use prost::Message;
@@ -23,8 +23,11 @@ service! {
     verify_backup(v1::VerifyBackupRequest) -> Responses<v1::VerifyBackupResponse>;
     delete_backup(v1::DeleteBackupRequest) -> v1::DeleteBackupResponse;
     restore_backup(v1::RestoreBackupRequest) -> v1::RestoreBackupResponse;
+    salvage_backup(v1::SalvageBackupRequest) -> v1::SalvageBackupResponse;
+    list_restore_gaps(v1::ListRestoreGapsRequest) -> v1::ListRestoreGapsResponse;
     cancel_restore(v1::CancelRestoreRequest) -> v1::CancelRestoreResponse;
     claim_store(v1::ClaimStoreRequest) -> v1::ClaimStoreResponse;
+    replace_store(v1::ReplaceStoreRequest) -> v1::ReplaceStoreResponse;
 }
 
 async fn describe_backups(call: &Call, _: v1::DescribeBackupsRequest) -> Answer<v1::DescribeBackupsResponse> {
@@ -44,12 +47,7 @@ async fn describe_backups(call: &Call, _: v1::DescribeBackupsRequest) -> Answer<
         restore: catalog.restore.as_ref().map(|restore| work(restore_id(restore.token), status.restore)),
         finished_restore_id: restore_id(catalog.finished_restore),
         commit_hold_ms: signed(status.hold_ms),
-        names: catalog
-            .backups
-            .iter()
-            .map(|backup| backup.name.clone())
-            .filter(|name| !name.is_empty())
-            .collect(),
+        names: catalog.kept().map(|backup| backup.name.clone()).filter(|name| !name.is_empty()).collect(),
     })
 }
 
@@ -110,10 +108,23 @@ async fn delete_backup(call: &Call, request: v1::DeleteBackupRequest) -> Answer<
 }
 
 async fn restore_backup(call: &Call, request: v1::RestoreBackupRequest) -> Answer<v1::RestoreBackupResponse> {
+    restore(call, request, false).await
+}
+
+async fn salvage_backup(call: &Call, request: v1::SalvageBackupRequest) -> Answer<v1::SalvageBackupResponse> {
+    let restore = restore(call, request.restore.unwrap_or_default(), true).await?;
+    Ok(v1::SalvageBackupResponse { restore: Some(restore) })
+}
+
+async fn restore(
+    call: &Call,
+    request: v1::RestoreBackupRequest,
+    skips_damage: bool,
+) -> Answer<v1::RestoreBackupResponse> {
     let v1::RestoreBackupRequest { selector, topic, new_name, validate_only } = request;
     let selection = selector.unwrap_or_default().into();
-    let (token, found, plan) =
-        call.broker.backups().restore(&selection, topic, new_name, validate_only).await?;
+    let request = RestoreRequest { selection, topic, new_name, skips_damage, validate_only };
+    let BegunRestore { token, backup: found, plan } = call.broker.backups().restore(request).await?;
     let backup = v1::Backup {
         topic_count: plan.topics.len() as i32,
         partition_count: plan.topics.iter().map(|topic| topic.partitions.len() as i32).sum(),
@@ -128,6 +139,21 @@ async fn restore_backup(call: &Call, request: v1::RestoreBackupRequest) -> Answe
     })
 }
 
+async fn list_restore_gaps(
+    call: &Call,
+    _: v1::ListRestoreGapsRequest,
+) -> Answer<v1::ListRestoreGapsResponse> {
+    let catalog = call.broker.backups().restore_gaps()?;
+    let token = catalog.restore.as_ref().map_or(catalog.finished_restore, |restore| restore.token);
+    let gaps = catalog.restore_gaps.iter().map(|gap| v1::RestoreGap {
+        topic: gap.topic.clone(),
+        partition: gap.partition.cast_signed(),
+        first_offset: signed(gap.base_offset),
+        last_offset: gap.end_offset.map(|end| signed(end - 1)),
+    });
+    Ok(v1::ListRestoreGapsResponse { restore_id: restore_id(token), gaps: gaps.collect() })
+}
+
 async fn cancel_restore(call: &Call, request: v1::CancelRestoreRequest) -> Answer<v1::CancelRestoreResponse> {
     call.broker.backups().cancel_restore(request.validate_only).await?;
     Ok(v1::CancelRestoreResponse {})
@@ -136,5 +162,13 @@ async fn cancel_restore(call: &Call, request: v1::CancelRestoreRequest) -> Answe
 async fn claim_store(call: &Call, request: v1::ClaimStoreRequest) -> Answer<v1::ClaimStoreResponse> {
     Ok(v1::ClaimStoreResponse {
         foreign_claim_count: call.broker.backups().claim(request.validate_only).await? as i32,
+    })
+}
+
+async fn replace_store(call: &Call, request: v1::ReplaceStoreRequest) -> Answer<v1::ReplaceStoreResponse> {
+    let lost = call.broker.backups().replace_store(request.validate_only).await?;
+    Ok(v1::ReplaceStoreResponse {
+        lost_backup_count: lost.backups_count as i32,
+        tiered_topics: lost.tiered_topics,
     })
 }

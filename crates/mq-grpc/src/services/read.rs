@@ -213,7 +213,13 @@ impl PartitionReader {
         bytes_max: usize,
     ) -> Result<Option<(v1::ReadResponse, ResponsePermit)>, Error> {
         let range = self.find_range(&call.broker).await?;
-        if range.stop.is_some_and(|stop| range.cursor.next >= stop) || range.cursor.is_at_end(&call.broker) {
+        if let Some(cut) = range.cursor.cut_behind(&call.broker) {
+            let (log_start, high_watermark) =
+                range.cursor.told.map_or((cut, cut), |it| (it.log_start, it.high_watermark));
+            return Err(Error::LogCut { asked: range.cursor.next, cut, log_start, high_watermark });
+        }
+        let has_stopped = range.stop.is_some_and(|stop| range.cursor.next >= stop);
+        if has_stopped || range.cursor.is_at_end(&call.broker) || range.cursor.awaits_store(&call.broker) {
             return Ok(None);
         }
         let from = range.cursor.next;

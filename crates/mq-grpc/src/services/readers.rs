@@ -208,7 +208,7 @@ impl PartitionReader {
         if !credit {
             return cursor.check(&call.broker).await.map(|()| None);
         }
-        if cursor.is_at_end(&call.broker) {
+        if cursor.is_at_end(&call.broker) || cursor.awaits_store(&call.broker) {
             return Ok(None);
         }
         let from = cursor.next;

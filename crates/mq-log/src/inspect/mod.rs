@@ -308,8 +308,10 @@ impl<D: Disk> Inspection<'_, D> {
         let mut previous = None;
         for (number, listed) in state.segments.iter().enumerate() {
             let is_newest = number + 1 == state.segments.len();
-            let synced_index =
-                found.synced_indexes.get(&(state.quorum, state.replica, listed.number)).copied();
+            let synced_index = found
+                .synced_indexes
+                .get(&(state.quorum, state.replica, listed.number))
+                .and_then(|it| it.synced);
             let known = synced_index
                 .unwrap_or(Index(0))
                 .max(state.members_index())

@@ -237,7 +237,7 @@ pub fn plan<D: Disk>(disk: &D) -> Result<Plan, RepairError> {
     let mut replicas = Vec::new();
     for state in found.state.replicas.values() {
         if state.health != ReplicaHealth::Deleted {
-            replicas.extend(plan_replica(disk, state, found.state.synced_index_of(state), &options)?);
+            replicas.extend(plan_replica(disk, state, found.state.recorded_of(state), &options)?);
         }
     }
     Ok(Plan { state: found.plan, replicas })
@@ -304,10 +304,10 @@ fn read_state<D: Disk>(
 fn plan_replica<D: Disk>(
     disk: &D,
     state: &ReplicaState,
-    synced_index: Option<Index>,
+    recorded: crate::state_recovery::Recorded,
     options: &Options,
 ) -> Result<Option<ReplicaPlan>, OpenError> {
-    let examined = examine(disk, state.clone(), synced_index, options, Purpose::Inspection)?;
+    let examined = examine(disk, state.clone(), recorded, options, Purpose::Inspection)?;
     let dir = paths::replica_dir(state.quorum, state.replica);
     let health = examined.state.health;
     let refusal = match health {
@@ -322,7 +322,7 @@ fn plan_replica<D: Disk>(
             let cut = Cut {
                 last_index: point.last_index(),
                 next_offset: point.next_offset(),
-                loss: point.assess_loss(disk, &dir, &examined.state, synced_index)?,
+                loss: point.assess_loss(disk, &dir, &examined.state, recorded.synced)?,
                 drops_snapshot: state.snapshot_index.is_some()
                     && (examined.snapshot.is_none() || state.snapshot_index > Some(point.last_index())),
                 quarantined_files: point.files_to_quarantine(disk, &dir, state)?,

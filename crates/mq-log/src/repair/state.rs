@@ -63,12 +63,12 @@ pub(super) fn judge_replicas<D: Disk>(
         if matches!(record.health, ReplicaHealth::Lost(_) | ReplicaHealth::Deleted) {
             continue; // it cannot get worse
         }
-        let synced_index = state.synced_index_of(record);
+        let recorded = state.recorded_of(record);
         let verdict = match (record.is_sole_member(), uncertain.contains(&ids)) {
             (false, _) => StateVerdict::Lost,
             (true, false) => StateVerdict::Current,
             (true, true) => {
-                let examined = examine(disk, record.clone(), synced_index, &options, purpose)?;
+                let examined = examine(disk, record.clone(), recorded, &options, purpose)?;
                 match files_match_record(disk, record, &examined)? {
                     true => StateVerdict::Confirmed { term: Term(examined.state.vote.term.0 + 1) },
                     false => StateVerdict::Lost,

@@ -6,13 +6,15 @@ use crate::finding::{Finding, Severity, broker_subject};
 use crate::node::Node;
 use crate::views::Views;
 use bytesize::ByteSize;
-use mq_engine::controller::Catalog;
+use mq_archive::Status;
+use mq_engine::archive::Object;
+use mq_engine::controller::{Catalog, Image, Topic, TopicConfig};
 use mq_types::{FindingCode, QuorumId};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;
 use std::fmt;
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 const SUBJECT: &str = "archive";
@@ -28,7 +30,9 @@ fn overdue_ms(catalog: &Catalog) -> Option<u64> {
 }
 
 pub(crate) fn findings(node: &Node) -> Vec<Finding> {
-    let (stores, broker, mut all) = (&node.local.stores, broker_subject(node.meta.broker_id), Vec::new());
+    let stores = &node.local.stores;
+    let broker = broker_subject(node.meta.broker_id);
+    let mut all = Vec::new();
     if let (Some(problem), waiting_bytes) = stores.problem_and_waiting_bytes(&node.views) {
         let message = format!("{problem}; {} wait for upload, and stay on the disk", ByteSize(waiting_bytes));
         all.push(Finding::new(Severity::Error, FindingCode::StoreFailing, &broker, message));
@@ -36,46 +40,105 @@ pub(crate) fn findings(node: &Node) -> Vec<Finding> {
     if node.views.with_view(QuorumId::CONTROLLER, |view| view.serving) != Some(true) {
         return all;
     }
-    let (image, status) = (node.images.current(), stores.status.lock().clone());
-    let mut add = |severity, code, message: String| all.push(Finding::new(severity, code, SUBJECT, message));
-    if stores.is_on_own_disk && image.catalog.last_backup().is_some() {
+
+    let image = node.images.current();
+    if stores.is_on_own_disk() && image.catalog.last_backup().is_some() {
         let message = format!(
             "the backups are on the disk of {broker}, and would be lost with it; copy them elsewhere, or set store.url"
         );
-        add(Severity::Info, FindingCode::BackupOnOwnDisk, message);
+        all.push(finding(Severity::Info, FindingCode::BackupOnOwnDisk, message));
     }
-    if let Some(age_ms) = overdue_ms(&image.catalog) {
+    all.extend(of_keeper(&stores.status.lock()));
+    all.extend(of_catalog(&image));
+    all
+}
+
+fn finding(severity: Severity, code: FindingCode, message: String) -> Finding {
+    Finding::new(severity, code, SUBJECT, message)
+}
+
+fn of_keeper(status: &Status) -> Vec<Finding> {
+    let mut all = Vec::new();
+    for (job, progress) in status.jobs().into_iter().filter(|(_, progress)| progress.is_stuck()) {
+        let message = format!("{job} keeps failing: {}", progress.problem);
+        all.push(finding(Severity::Warning, FindingCode::ArchiveStuck, message));
+    }
+    if status.is_contested {
+        all.push(finding(Severity::Warning, FindingCode::ArchiveContested, Status::CONTESTED.to_owned()));
+    }
+    if !status.damage.is_empty() {
+        all.push(finding(Severity::Error, FindingCode::ArchiveDamaged, status.damage.clone()));
+    }
+    all
+}
+
+/// What any broker can tell of the archive from the metadata.
+pub fn of_catalog(image: &Image) -> Vec<Finding> {
+    let catalog = &image.catalog;
+    let mut all = Vec::from_iter(of_damage(image));
+    if let Some(age_ms) = overdue_ms(catalog) {
         let age = humantime::format_duration(Duration::from_secs(age_ms / 1_000));
-        add(
-            Severity::Warning,
-            FindingCode::BackupOverdue,
-            format!("no backup was completed for {age}; see `mqctl backup status`"),
-        );
+        let message = format!("no backup was completed for {age}; see `mqctl backup status`");
+        all.push(finding(Severity::Warning, FindingCode::BackupOverdue, message));
     }
-    for (work, progress) in [
-        ("taking a backup", &status.backup),
-        ("the restore", &status.restore),
-        ("the collector", &status.collector),
-    ] {
-        if progress.is_stuck() {
-            add(
-                Severity::Warning,
-                FindingCode::ArchiveStuck,
-                format!("{work} keeps failing: {}", progress.problem),
+
+    let is_tiered =
+        |topic: &&Arc<Topic>| topic.deleted_at_ms.is_none() && TopicConfig::is_tiered(&topic.configs);
+    match catalog.last_backup() {
+        Some(newest) if !newest.lacks.is_empty() => {
+            let message = format!(
+                "backup {} lacks {}; when these work again, run `mqctl backup create`",
+                newest.label(),
+                newest.lacks
+            );
+            all.push(finding(Severity::Warning, FindingCode::BackupIncomplete, message));
+        }
+        None if catalog.is_open() && !catalog.is_scheduled() => {
+            all.extend(image.topics.values().find(is_tiered).map(|topic| {
+                let message = format!(
+                    "topic {} is tiered, and without a backup its objects cannot be restored; run `mqctl backup enable`",
+                    topic.name
+                );
+                finding(Severity::Warning, FindingCode::TieredWithoutBackup, message)
+            }));
+        }
+        _ => {}
+    }
+    all
+}
+
+fn of_damage(image: &Image) -> Option<Finding> {
+    let current = Vec::from_iter(image.catalog.current_damage());
+    let Some(first) = current.first() else {
+        let message = format!(
+            "older backups cannot be restored whole: {}; `mqctl backup list` names them",
+            image.catalog.damage.first()?.problem
+        );
+        return Some(finding(Severity::Info, FindingCode::BackupDamaged, message));
+    };
+
+    let mut message = format!("damaged objects: {}; {}", current.len(), first.problem);
+    if let Some((topic, partition)) = image.partition(first.quorum()) {
+        let Object { base_offset, end_offset, .. } = first.object;
+        message += &format!(
+            ", with the offsets {base_offset} to {} of {}/{}",
+            end_offset - 1,
+            topic.name,
+            partition.id
+        );
+        if TopicConfig::is_tiered(&topic.configs) && first.last_backup.is_none() {
+            let of_partition =
+                current.iter().filter(|it| it.quorum == first.quorum && it.last_backup.is_none());
+            let end = of_partition.map(|it| it.object.end_offset).max().unwrap_or(end_offset);
+            message += &format!(
+                "; if its leader has evicted them, put the object back, or give up all records before offset {end} with \
+                 `mqctl topic trim {} --partition {} --to {end}`",
+                topic.name, partition.id
             );
         }
     }
-    if status.is_contested {
-        add(Severity::Warning, FindingCode::ArchiveContested, mq_archive::Status::CONTESTED.to_owned());
-    }
-    if !status.damage.is_empty() {
-        add(
-            Severity::Error,
-            FindingCode::ArchiveDamaged,
-            format!("{}; `mqctl backup verify --deep` says more", status.damage),
-        );
-    }
-    all
+    message += "; run `mqctl backup create`, for which leaders upload again what they still have";
+    Some(finding(Severity::Error, FindingCode::ArchiveDamaged, message))
 }
 
 /// Reads the state of the archive when the metrics are encoded.
@@ -85,8 +148,8 @@ pub(crate) struct ArchiveMetrics(pub(crate) Weak<Stores>, pub(crate) Weak<Views>
 impl Collector for ArchiveMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
         let Some((stores, views)) = self.0.upgrade().zip(self.1.upgrade()) else { return Ok(()) };
-        let (image, (problem, waiting_bytes)) =
-            (stores.images.current(), stores.problem_and_waiting_bytes(&views));
+        let image = stores.images.current();
+        let (problem, waiting_bytes) = stores.problem_and_waiting_bytes(&views);
         let last_seconds =
             image.catalog.last_backup().map_or(0, |last| last.taken_at_ms.unsigned_abs() / 1_000);
         let status = stores.status.lock().clone();
@@ -113,8 +176,13 @@ impl Collector for ArchiveMetrics {
             ),
             (
                 "archive_damaged",
-                "1 on the controller's leader if it has last found objects missing or corrupt.",
-                (!status.damage.is_empty()).into(),
+                "1 while an object that a partition or the newest backup needs is known to be missing or corrupt.",
+                (!status.damage.is_empty() || image.catalog.current_damage().next().is_some()).into(),
+            ),
+            (
+                "backup_incomplete",
+                "1 while the newest backup lacks partitions or coordinators.",
+                image.catalog.last_backup().is_some_and(|newest| !newest.lacks.is_empty()).into(),
             ),
             (
                 "archive_contested",
@@ -125,16 +193,31 @@ impl Collector for ArchiveMetrics {
         for (name, help, value) in gauges {
             encoder.encode_descriptor(name, help, None, MetricType::Gauge)?.encode_gauge(&value)?;
         }
-        let counters = [
-            (
-                "uploaded_bytes",
-                "Bytes of the objects that this broker has uploaded from its logs.",
-                &stores.uploaded_bytes,
-            ),
-            ("upload_failures", "Uploads that have failed.", &stores.failed_uploads),
-        ];
-        counters.into_iter().try_for_each(|(name, help, counter)| {
-            counter.encode(encoder.encode_descriptor(name, help, None, MetricType::Counter)?)
-        })
+        encode_counters(&stores, &mut encoder)
     }
+}
+
+fn encode_counters(stores: &Stores, encoder: &mut DescriptorEncoder) -> fmt::Result {
+    let counters = [
+        (
+            "uploaded_bytes",
+            "Bytes of the objects that this broker has uploaded from its logs.",
+            &stores.uploaded_bytes,
+        ),
+        ("upload_failures", "Uploads that have failed.", &stores.failed_uploads),
+        (
+            "archive_deleted_objects",
+            "Objects that this broker's collector has deleted.",
+            &stores.deleted_objects,
+        ),
+        ("archive_deleted_bytes", "Bytes of these objects.", &stores.deleted_bytes),
+        (
+            "archive_deleted_manifests",
+            "Manifests that this broker's collector has deleted.",
+            &stores.deleted_manifests,
+        ),
+    ];
+    counters.into_iter().try_for_each(|(name, help, counter)| {
+        counter.encode(encoder.encode_descriptor(name, help, None, MetricType::Counter)?)
+    })
 }

@@ -5,7 +5,7 @@ use crate::forward::{Caller, Router, calls};
 use crate::node::Node;
 use crate::peers::Peers;
 use futures::future::BoxFuture;
-use mq_archive::{Cluster, Keeper, Status};
+use mq_archive::{Cluster, Deleted, Keeper, Status};
 use mq_auth::Session;
 use mq_engine::Now;
 use mq_engine::api::{self, Error, Reply, Request};
@@ -17,6 +17,9 @@ use std::time::{Duration, Instant};
 /// How often a broker looks for the archive, while it is there and while it is not.
 const LOOK_INTERVAL: Duration = Duration::from_secs(10);
 const LOOK_AGAIN_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How often the cache of downloads is swept, and damage is passed on.
+const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How often a broker checks whether it leads, besides when it is told. Its replica of the controller may be replaced.
 const LEADERSHIP_INTERVAL: Duration = Duration::from_secs(1);
@@ -30,10 +33,14 @@ struct Shell {
 
 /// Never ends.
 pub(crate) fn run(node: &Node) -> impl Future<Output = ()> + use<> {
-    let (router, peers, clock) = (Arc::clone(&node.router), Arc::clone(&node.peers), Arc::clone(&node.clock));
-    let shell = Arc::new(Shell { router, peers, clock, started_at: Instant::now() });
+    let shell = Arc::new(Shell {
+        router: Arc::clone(&node.router),
+        peers: Arc::clone(&node.peers),
+        clock: Arc::clone(&node.clock),
+        started_at: Instant::now(),
+    });
     async move {
-        tokio::join!(shell.watch_store(), shell.keep());
+        tokio::join!(shell.watch_store(), shell.tend_reads(), shell.keep());
     }
 }
 
@@ -47,14 +54,19 @@ impl Shell {
 
     async fn watch_store(&self) {
         self.until(|image| image.catalog.is_open()).await;
-        let (local, mut swept_at) = (&self.router.local, Instant::now());
+        let local = &self.router.local;
         loop {
             let is_seen = local.stores.look(&local.replicas.inboxes).await.is_ok();
             tokio::time::sleep(if is_seen { LOOK_INTERVAL } else { LOOK_AGAIN_INTERVAL }).await;
-            if swept_at.elapsed() >= LOOK_INTERVAL {
-                swept_at = Instant::now();
-                local.stores.history.sweep();
-            }
+        }
+    }
+
+    async fn tend_reads(&self) {
+        self.until(|image| image.catalog.is_open()).await;
+        loop {
+            tokio::time::sleep(UPKEEP_INTERVAL).await;
+            self.router.local.stores.remote.sweep();
+            Box::pin(super::damage::report_damage(&self.router)).await;
         }
     }
 
@@ -136,18 +148,28 @@ impl Cluster for Shell {
 
     fn report(&self, change: &mut dyn FnMut(&mut Status)) {
         let mut status = self.router.local.stores.status.lock();
-        let were_stuck =
-            [&status.backup, &status.restore, &status.collector].map(mq_archive::Progress::is_stuck);
+        let were_stuck = status.jobs().map(|(_, progress)| progress.is_stuck());
+        let old_damage = status.damage.clone();
         change(&mut status);
-        let works = [
-            ("a backup", &status.backup),
-            ("a restore", &status.restore),
-            ("the collector", &status.collector),
-        ];
-        for ((work, progress), _) in
-            works.into_iter().zip(were_stuck).filter(|((_, now), was)| now.is_stuck() && !was)
-        {
-            tracing::warn!(problem = progress.problem, "{work} keeps failing, and is tried again");
+
+        for ((job, progress), was_stuck) in status.jobs().into_iter().zip(were_stuck) {
+            if progress.is_stuck() && !was_stuck {
+                tracing::warn!(problem = progress.problem, "{job} keeps failing, and is tried again");
+            }
+        }
+        if status.damage != old_damage && !status.damage.is_empty() {
+            tracing::error!("{}", status.damage);
+        }
+    }
+
+    fn count_deleted(&self, deleted: Deleted) {
+        let stores = &self.router.local.stores;
+        match deleted {
+            Deleted::Object { size_bytes } => {
+                stores.deleted_objects.inc();
+                stores.deleted_bytes.inc_by(size_bytes);
+            }
+            Deleted::Manifest => _ = stores.deleted_manifests.inc(),
         }
     }
 }

@@ -1,12 +1,17 @@
 //! The node's part in the archive. The procedures are in `mq-archive`, and the stores in `mq-store`.
 
+mod damage;
 mod health;
 mod keeper;
 mod opening;
 mod reads;
 mod stores;
 mod uploads;
+mod watched;
 
+pub(crate) use damage::inspect;
+pub use damage::report_verified;
+pub use health::of_catalog as archive_findings;
 pub(crate) use health::{ArchiveMetrics, findings};
 pub(crate) use keeper::run;
 pub use opening::{ask_stores, open_archive};

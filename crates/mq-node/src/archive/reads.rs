@@ -3,12 +3,15 @@
 use super::stores::Stores;
 use crate::partition::ResolvedPartition;
 use futures::future::BoxFuture;
-use mq_archive::{Archive, ArchiveError, Frame, Source};
+use mq_archive::{Frame, ReadFailure, ReaderId, Source};
+use mq_auth::Session;
 use mq_engine::PartitionView;
 use mq_engine::api::Error;
+use mq_engine::controller::Damage;
 use mq_engine::fetch::Isolation;
 use mq_log::ReadBatches;
 use mq_types::{Offset, QuorumId};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::ops::Range;
 
 /// The offset below which records are read from the store. After a restart, the view may be older than the topic.
@@ -26,13 +29,13 @@ impl Stores {
         isolation: Isolation,
     ) -> BoxFuture<'a, Result<ReadBatches, Error>> {
         Box::pin(async move {
-            let (from, archive) =
-                (offsets.start, &self.archive().map_err(|error| error.of_read(offsets.start))?);
-            let read = self
-                .history
-                .read(Source { archive, quorum, view: &view.archive }, offsets, bytes_max, isolation)
-                .await;
-            blame(archive, from, read).await
+            let from = offsets.start;
+            let archive = &self.archive().map_err(|error| error.of_read(from))?;
+            let source = Source { archive, quorum, view: &view.archive };
+            match self.remote.read(source, offsets, bytes_max, isolation).await {
+                Ok(read) => Ok(read),
+                Err(failure) => Err(self.report_failure(source, from, failure).await),
+            }
         })
     }
 
@@ -44,27 +47,39 @@ impl Stores {
         time_ms: i64,
     ) -> BoxFuture<'a, Result<Option<Frame>, Error>> {
         Box::pin(async move {
-            let (from, archive) =
-                (offsets.start, &self.archive().map_err(|error| error.of_read(offsets.start))?);
-            let found = self
-                .history
-                .find_since(Source { archive, quorum, view: &view.archive }, offsets, time_ms)
-                .await;
-            blame(archive, from, found).await
+            let from = offsets.start;
+            let archive = &self.archive().map_err(|error| error.of_read(from))?;
+            let source = Source { archive, quorum, view: &view.archive };
+            match self.remote.find_since(source, offsets, time_ms).await {
+                Ok(found) => Ok(found),
+                Err(failure) => Err(self.report_failure(source, from, failure).await),
+            }
         })
     }
 
-    pub(crate) async fn prefetch(&self, quorum: QuorumId, view: &PartitionView, from: Offset) {
+    /// Each connection counts as one reader.
+    pub(crate) async fn prefetch(
+        &self,
+        session: &Session,
+        quorum: QuorumId,
+        view: &PartitionView,
+        from: Offset,
+    ) {
+        let reader = ReaderId(BuildHasherDefault::<DefaultHasher>::default().hash_one(session.address));
         if let Ok(archive) = &self.archive() {
-            self.history.prefetch(Source { archive, quorum, view: &view.archive }, from).await;
+            self.remote.prefetch(Source { archive, quorum, view: &view.archive }, from, reader).await;
         }
     }
-}
 
-/// A wrong or unmounted store lacks all objects, and none of them is lost.
-async fn blame<T>(archive: &Archive, from: Offset, result: Result<T, ArchiveError>) -> Result<T, Error> {
-    if let Err(ArchiveError::Damaged(_)) = result {
-        archive.check_identity().await.map_err(|error| error.of_read(from))?;
+    /// Lets health know of a read that has failed, and returns the error for its client.
+    async fn report_failure(&self, source: Source<'_>, from: Offset, failure: ReadFailure) -> Error {
+        let error = source.archive.rule_out_wrong_store(failure.error).await;
+        match failure.object {
+            Some(object) if error.is_damage() => {
+                self.note_damage(Damage::new(source.quorum, *object, &error.to_string()));
+            }
+            _ => self.failures.note(&error.to_string()),
+        }
+        error.of_read(from)
     }
-    result.map_err(|error| error.of_read(from))
 }

@@ -1,21 +1,29 @@
 //! The stores of this broker, and what it knows of their state.
 
+use super::watched::{Failures, OwnDisk, Watched};
 use crate::inbox::Inboxes;
 use crate::routing::Images;
 use crate::views::Views;
-use mq_archive::{Archive, ArchiveError, History, Status};
-use mq_engine::Input;
+use mq_archive::{Archive, ArchiveError, RemoteReader, Status};
+use mq_engine::archive::ObjectId;
+use mq_engine::controller::Damage;
+use mq_engine::{Input, PartitionView};
 use mq_store::{Access, Location};
 use mq_types::store::Store;
 use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
+use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use tokio::sync::Semaphore;
 
 /// The memory for objects that are being uploaded, in MiB.
 pub(super) const UPLOADS_MIB_MAX: u32 = 192;
+
+/// For how many partitions objects are inspected at once.
+const INSPECTIONS_COUNT_MAX: usize = 8;
 
 /// The options of backups and tiered topics.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,18 +64,25 @@ impl Default for StoreOptions {
 pub struct Stores {
     /// Where the store is.
     pub location: Option<Location>,
-    /// Whether the store is on the file system of the data directory.
-    pub is_on_own_disk: bool,
+    /// `None` unless the store is on the file system of the data directory.
+    own_disk: Option<Arc<OwnDisk>>,
     /// The store.
     pub own: Option<Arc<dyn Store>>,
     /// The store with the backups of other clusters, if that is another one.
     pub foreign: Option<Arc<dyn Store>>,
     pub(super) collect_interval_ms: u64,
     pub(super) images: Arc<Images>,
-    pub(super) history: History,
+    pub(super) remote: RemoteReader,
+    pub(super) failures: Arc<Failures>,
+    /// The damage that this broker has met, and not passed on yet.
+    pub(super) unreported: Mutex<BTreeMap<ObjectId, Damage>>,
+    pub(super) inspections: Semaphore,
     pub(super) upload_room: Semaphore,
     pub(super) uploaded_bytes: Counter,
     pub(super) failed_uploads: Counter,
+    pub(super) deleted_objects: Counter,
+    pub(super) deleted_bytes: Counter,
+    pub(super) deleted_manifests: Counter,
     /// Whether the last look has found the archive; `None`: there was none yet.
     seen: Mutex<Option<Result<(), String>>>,
     /// Empty unless this broker leads the controller.
@@ -92,21 +107,36 @@ impl Stores {
         let device = |path: &Path| {
             Some(std::path::absolute(path).ok()?.ancestors().find_map(|it| it.metadata().ok())?.dev())
         };
+        let is_on_own_disk =
+            matches!(&location, Some(Location::Directory(path)) if device(path) == device(data_dir));
+        let own_disk = is_on_own_disk.then(|| Arc::new(OwnDisk::new(data_dir.to_owned())));
+
+        let failures = Arc::<Failures>::default();
+        let open = |location: &Location, access: &Access, own_disk| -> Result<Arc<dyn Store>, String> {
+            let store = mq_store::open(location, access)?;
+            Ok(Arc::new(Watched { store, failures: Arc::clone(&failures), own_disk }))
+        };
         Ok(Stores {
-            is_on_own_disk: matches!(&location, Some(Location::Directory(path)) if device(path) == device(data_dir)),
-            own: location.as_ref().map(|it| mq_store::open(it, &options.access)).transpose()?,
+            own: location.as_ref().map(|it| open(it, &options.access, own_disk.clone())).transpose()?,
             foreign: options
                 .restore_location
                 .as_ref()
-                .map(|it| mq_store::open(it, &foreign_access))
+                .map(|it| open(it, &foreign_access, None))
                 .transpose()?,
+            own_disk,
             location,
             collect_interval_ms: options.collect_interval_ms,
             images,
-            history: History::default(),
+            remote: RemoteReader::default(),
+            failures,
+            unreported: Mutex::default(),
+            inspections: Semaphore::new(INSPECTIONS_COUNT_MAX),
             upload_room: Semaphore::new(UPLOADS_MIB_MAX as usize),
             uploaded_bytes: Counter::default(),
             failed_uploads: Counter::default(),
+            deleted_objects: Counter::default(),
+            deleted_bytes: Counter::default(),
+            deleted_manifests: Counter::default(),
             seen: Mutex::default(),
             status: Mutex::default(),
         })
@@ -117,13 +147,30 @@ impl Stores {
     /// # Errors
     /// This broker has no store.
     pub fn archive(&self) -> Result<Archive, ArchiveError> {
+        let store = self.own.clone().ok_or(ArchiveError::NoStore)?;
+        Ok(Archive { store, id: self.images.current().archive_id().to_owned() })
+    }
+
+    /// Whether the store is lost together with this broker's data.
+    pub fn is_on_own_disk(&self) -> bool {
+        self.own_disk.is_some()
+    }
+
+    pub(crate) fn set_disk_reserve(&self, reserve_bytes: u64) {
+        self.own_disk.iter().for_each(|disk| disk.reserve_bytes.store(reserve_bytes, Ordering::Relaxed));
+    }
+
+    /// Checks that a store on this broker's disk has room for what the next backup would upload from here.
+    ///
+    /// # Errors
+    /// The backup does not fit; the text has the numbers.
+    pub fn check_room_for_backup(&self, views: &Views) -> Result<(), String> {
+        let Some(disk) = &self.own_disk else { return Ok(()) };
         let image = self.images.current();
-        let id = if image.catalog.is_open() { &image.catalog.archive_id } else { &image.cluster_id };
-        let none = "there is no store; start all brokers with the same --store (store.url), a bucket or a shared directory";
-        Ok(Archive {
-            store: self.own.clone().ok_or_else(|| ArchiveError::Unavailable(none.to_owned()))?,
-            id: id.clone(),
-        })
+        let is_backed_up =
+            |quorum| image.partition(quorum).is_some_and(|(topic, _)| image.is_backed_up(topic));
+        let led = views.select(|quorum, view| view.serving && quorum.is_partition() && is_backed_up(quorum));
+        disk.check_room(led.iter().map(|(_, view)| unlisted_bytes(view)).sum())
     }
 
     /// Looks for the archive, and tells the engines of a change.
@@ -133,7 +180,10 @@ impl Stores {
         if seen.replace(found.clone()).map(|before| before.is_ok()) != Some(found.is_ok()) {
             inboxes.iter().for_each(|inbox| inbox.push([Input::ArchiveSeen { is_seen: found.is_ok() }]));
             match &found {
-                Ok(()) => tracing::info!("the store has this cluster's archive"),
+                Ok(()) => {
+                    self.failures.forget_all();
+                    tracing::info!("the store has this cluster's archive");
+                }
                 Err(problem) => {
                     tracing::warn!(problem, "nothing is uploaded or evicted until the store works");
                 }
@@ -154,7 +204,16 @@ impl Stores {
             let problem = view.archive.problem.as_ref()?;
             Some(format!("{}: {problem}", crate::events::partition_name(&image, *quorum)?))
         });
-        let problem = self.seen.lock().clone().and_then(Result::err).or(of_upload);
+        let problem =
+            self.seen.lock().clone().and_then(Result::err).or(of_upload).or_else(|| self.failures.recent());
         (problem, uploading.iter().map(|(_, view)| view.archive.waiting_bytes).sum())
     }
+}
+
+/// About how many bytes of a log no object has, if its records are of one size.
+fn unlisted_bytes(view: &PartitionView) -> u64 {
+    let local_start = view.log_start.max(view.archive.evicted_below);
+    let local_count = view.high_watermark.0.saturating_sub(local_start.0);
+    let unlisted_count = view.high_watermark.0.saturating_sub(view.archive.listed_end.max(local_start).0);
+    (u128::from(view.size_bytes) * u128::from(unlisted_count) / u128::from(local_count.max(1))) as u64
 }

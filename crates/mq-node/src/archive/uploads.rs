@@ -16,8 +16,14 @@ const OBJECT_BYTES_MIN: u64 = 4 << 20;
 /// The pause after a failure. The upload keeps its memory meanwhile, so a store that refuses is not swamped.
 const FAILURE_PAUSE: Duration = Duration::from_secs(1);
 
+/// An object whose last record is at most so old is of a producer that is still at work, in ms.
+const FRESH_MS_MAX: i64 = 2_000;
+/// The longest time over which an upload of 64 MiB or more is spread, in ms. Smaller ones take as much less.
+const SPREAD_MS_MAX: i64 = 2_000;
+
 pub(crate) async fn upload(local: Arc<Local>, order: Box<Upload>) {
-    let (stores, Upload { quorum, name, size_bytes_max, .. }) = (&local.stores, &*order);
+    let stores = &local.stores;
+    let Upload { quorum, name, size_bytes_max, .. } = &*order;
     let mut room =
         stores.upload_room.acquire_many(room_mib(*size_bytes_max)).await.expect("it is never closed");
     let outcome = copy(&local, Upload::clone(&order), &mut room).await.map_err(|error| error.to_string());
@@ -25,7 +31,7 @@ pub(crate) async fn upload(local: Arc<Local>, order: Box<Upload>) {
         Ok(object) => _ = stores.uploaded_bytes.inc_by(object.size_bytes),
         Err(problem) => {
             stores.failed_uploads.inc();
-            tracing::debug!(%quorum, problem, "an upload failed");
+            stores.failures.note(problem);
             tokio::time::sleep(FAILURE_PAUSE).await;
         }
     }
@@ -33,8 +39,9 @@ pub(crate) async fn upload(local: Arc<Local>, order: Box<Upload>) {
 }
 
 async fn copy(local: &Local, order: Upload, room: &mut SemaphorePermit<'_>) -> Result<Object, ArchiveError> {
-    let (archive, quorum, corrupt_ranges) =
-        (local.stores.archive()?, order.quorum, Arc::clone(&local.corrupt_ranges));
+    let archive = local.stores.archive()?;
+    let quorum = order.quorum;
+    let corrupt_ranges = Arc::clone(&local.corrupt_ranges);
     let reader = local.replicas.views.reader_of(quorum, order.replica);
     let built = mq_store::run_blocking(move || {
         let reader = reader.ok_or(ReadError::Deleted)?;
@@ -44,11 +51,21 @@ async fn copy(local: &Local, order: Upload, room: &mut SemaphorePermit<'_>) -> R
         }
         built
     });
-    let built = built
-        .await?
-        .map_err(|error| ArchiveError::Unavailable(format!("the log cannot be read: {error}")))??;
+    let built = built.await?.map_err(|error| ArchiveError::LogUnreadable { cause: error.to_string() })??;
     drop(room.split(room.num_permits().saturating_sub(room_mib(built.object.size_bytes) as usize)));
-    archive.upload(quorum, built).await
+    let duration_ms = spread_ms(&built.object, crate::clock::wall_ms());
+    archive.upload(quorum, built, duration_ms).await
+}
+
+/// A burst of writes to the store delays producers that share its disk or link. So an upload that keeps up with its producer
+/// takes half of the time that its records took to come. One that has fallen behind, or that a backup waits for, does not wait.
+fn spread_ms(object: &Object, now_ms: i64) -> u64 {
+    if !object.is_final || now_ms.saturating_sub(object.latest_appended_at_ms) > FRESH_MS_MAX {
+        return 0;
+    }
+    let appending_ms = object.latest_appended_at_ms.saturating_sub(object.first_appended_at_ms);
+    let mib_count = (object.size_bytes >> 20).cast_signed();
+    (appending_ms / 2).min(SPREAD_MS_MAX * mib_count / 64).clamp(0, SPREAD_MS_MAX).unsigned_abs()
 }
 
 fn room_mib(size_bytes: u64) -> u32 {

@@ -20,7 +20,11 @@ pub(crate) fn check(world: &mut World) -> Result<(), String> {
         if image.catalog.wanted_name.is_empty() {
             world.tell_controller(ArchiveAction::Want(LAST.to_owned()));
         }
-        Ok(image.catalog.backups.iter().any(|backup| backup.name == LAST) && !image.catalog.is_scheduled())
+        let last = image.catalog.backups.iter().find(|backup| backup.name == LAST);
+        if last.is_some_and(|last| !last.lacks.is_empty()) {
+            return Err(format!("A7: {last:?} is incomplete although the faults are over"));
+        }
+        Ok(last.is_some() && !image.catalog.is_scheduled())
     })?;
     repeat(world, "A7: no restore is completed", |world, image| {
         world.restore_topic(image)?;

@@ -4,8 +4,8 @@
 //! |---|---|
 //! | A1 | The store has every object that a leader or a kept backup lists. |
 //! | A2 | A leader with complete state lists objects for all that it has evicted. |
-//! | A3 | A backup has all that was committed before it began, and only committed records. |
-//! | A4 | Each transaction is wholly in a backup or out of it, with its offsets. |
+//! | A3 | A backup has all that was committed before it began, and only committed records, or names the partition that it lacks. |
+//! | A4 | Each transaction is wholly in a complete backup or out of it, with its offsets. |
 //! | A5 | A backup skips no work: it has all that was committed before a record that its groups or queues know. |
 //! | A6 | A restored topic has the records of its backup, on each replica. |
 //! | A7 | After the faults, backups and restores end, and the store has only objects that are listed. |
@@ -90,7 +90,8 @@ impl ArchiveJudge {
     }
 
     pub(super) fn manifest(&self, backup: &Backup) -> Result<Manifest, String> {
-        at_once(self.objects.observed().manifest(backup)).map_err(|error| format!("A1: {backup:?}: {error}"))
+        at_once(self.objects.observed().manifest(backup.id()))
+            .map_err(|error| format!("A1: {backup:?}: {error}"))
     }
 
     /// Checks A1.
@@ -164,7 +165,14 @@ impl ArchiveJudge {
         committed: &CommittedBatches,
         books: &Books,
     ) -> Result<(), String> {
+        if manifest.omissions.is_empty() != manifest.backup.lacks.is_empty() {
+            return Err(format!(
+                "A3: it omits {:?}, and is said to lack {:?}",
+                manifest.omissions, manifest.backup.lacks
+            ));
+        }
         let mut of_ledger = BTreeSet::new();
+        let mut is_ledger_whole = manifest.image.coordinators().all(|quorum| !manifest.omits(quorum));
         let live = manifest
             .image
             .topics
@@ -175,6 +183,11 @@ impl ArchiveJudge {
         {
             let (quorum, failed) =
                 (partition.quorum, |what| format!("A3: quorum {}: {what}", partition.quorum));
+            if manifest.omits(quorum) {
+                sometimes!("archive: a backup named a partition that it lacks");
+                is_ledger_whole &= topic.name != LEDGER;
+                continue;
+            }
             let offsets =
                 saved_offsets(manifest, quorum).ok_or_else(|| failed("it is left out".to_owned()))?;
             if offsets.start > self.leaders[&quorum].log_start {
@@ -194,6 +207,9 @@ impl ArchiveJudge {
             if topic.name == LEDGER {
                 of_ledger.extend(expected.iter().map(|batch| (quorum, batch.base_offset())));
             }
+        }
+        if !is_ledger_whole {
+            return Ok(());
         }
         books.check_backup(&of_ledger, &manifest.groups).map_err(|what| format!("A4: {what}"))
     }
@@ -243,7 +259,8 @@ impl ArchiveJudge {
         topic: &Topic,
         committed: &CommittedBatches,
     ) {
-        let offsets = topic.partitions.iter().filter_map(|it| saved_offsets(manifest, it.quorum));
+        let offsets =
+            topic.partitions.iter().map(|it| saved_offsets(manifest, it.quorum).unwrap_or_default());
         let partitions = offsets
             .enumerate()
             .map(|(number, it)| (it.clone(), self.expected(topic, number, it.end, committed)));

@@ -142,6 +142,7 @@ impl World {
             backup: manifest.backup.clone(),
             topic: topic.name.clone(),
             new_name: RESTORED.to_owned(),
+            skips_damage: !manifest.omissions.is_empty(),
         };
         judge.expect_restore(&restore, &manifest, topic, self.context.history.batches());
         self.tell_controller(ArchiveAction::BeginRestore(restore));

@@ -11,9 +11,9 @@ use crate::fetch::PendingRead;
 use crate::random::Random;
 use crate::sometimes;
 use futures::channel::oneshot;
-use mq_archive::{Archive, ArchiveError, Cluster, History, Keeper, Source, Status};
+use mq_archive::{Archive, ArchiveError, Cluster, Keeper, RemoteReader, Source, Status};
 use mq_engine::api::{self, Error};
-use mq_engine::archive::{ArchiveView, Upload};
+use mq_engine::archive::{ArchiveView, Inspection, Upload};
 use mq_engine::fetch::Isolation;
 use mq_engine::{Input, Now};
 use mq_log::{ReadBatches, ReadError};
@@ -31,7 +31,7 @@ pub(crate) struct Shell {
     host: Arc<Host>,
     archive: Archive,
     pub(super) observed: Archive,
-    history: Rc<History>,
+    remote: Rc<RemoteReader>,
     tasks: Tasks<Done>,
     /// Empty unless the process leads the controller.
     keeper: Tasks<()>,
@@ -44,7 +44,7 @@ pub(crate) struct Shell {
 enum Done {
     Looked { is_seen: bool },
     Waited(Box<Upload>),
-    Uploaded(QuorumId, Box<Input>),
+    Reported(QuorumId, Box<Input>),
     Read(Box<PendingRead>, Result<ReadBatches, Error>),
 }
 
@@ -62,7 +62,7 @@ impl Shell {
             archive: Arc::clone(&host).archive(),
             observed: world.store.objects.observed(),
             host,
-            history: Rc::default(),
+            remote: Rc::default(),
             tasks: Tasks::new(),
             keeper: Tasks::new(),
             calls: BTreeMap::new(),
@@ -84,7 +84,7 @@ impl Shell {
     }
 
     fn look_after(&self, pause_ms: u64) {
-        self.history.sweep();
+        self.remote.sweep();
         self.spawn(async move |host, archive| {
             host.sleep(pause_ms).await;
             Done::Looked { is_seen: archive.check_identity().await.is_ok() }
@@ -99,14 +99,25 @@ impl Shell {
         });
     }
 
+    pub(crate) fn inspect(&self, Inspection { quorum, objects }: Inspection) {
+        self.spawn(async move |host, archive| {
+            let inspected = archive.inspect(quorum, objects).await;
+            if inspected.problem.is_some() {
+                sometimes!("archive: an inspection failed");
+                host.sleep(UPLOAD_WAIT_MS_MAX).await;
+            }
+            Done::Reported(quorum, Box::new(Input::Inspected { quorum, present: inspected.present }))
+        });
+    }
+
     pub(crate) fn read(&self, pending: PendingRead, view: ArchiveView) {
-        let (history, fetch) = (Rc::clone(&self.history), pending.fetch);
+        let (remote, fetch) = (Rc::clone(&self.remote), pending.fetch);
         self.spawn(async move |_, archive| {
             let source = Source { archive: &archive, quorum: fetch.quorum, view: &view };
             let offsets = fetch.from..pending.view.high_watermark;
-            let read = history.read(source, offsets, fetch.bytes_max, Isolation::Uncommitted).await;
+            let read = remote.read(source, offsets, fetch.bytes_max, Isolation::Uncommitted).await;
             let read = read.inspect(|_| sometimes!("archive: a fetch read from the store"));
-            Done::Read(Box::new(pending), read.map_err(|error| error.of_read(fetch.from)))
+            Done::Read(Box::new(pending), read.map_err(|failure| failure.error.of_read(fetch.from)))
         });
     }
 
@@ -174,7 +185,7 @@ impl Broker {
                 }
             }
             Done::Waited(order) => self.begin_upload(&order, context)?,
-            Done::Uploaded(quorum, input) => self.deliver_to_quorum(quorum, *input, context),
+            Done::Reported(quorum, input) => self.deliver_to_quorum(quorum, *input, context),
             Done::Read(pending, read) => pending.finish(read, context),
         }
         Ok(())
@@ -188,14 +199,15 @@ impl Broker {
         if let Err(ReadError::Corrupt(place)) = &built {
             self.report_corruption((quorum, replica), place, context)?;
         }
-        let built = built.unwrap_or_else(|error| Err(ArchiveError::Unavailable(error.to_string())));
+        let built =
+            built.unwrap_or_else(|error| Err(ArchiveError::LogUnreadable { cause: error.to_string() }));
         self.shell().spawn(async move |host, archive| {
             let outcome =
-                async { archive.upload(quorum, built?).await }.await.map_err(|error| error.to_string());
+                async { archive.upload(quorum, built?, 0).await }.await.map_err(|error| error.to_string());
             if outcome.is_err() {
                 host.sleep(UPLOAD_WAIT_MS_MAX).await;
             }
-            Done::Uploaded(quorum, Box::new(Input::Uploaded { quorum, name, outcome }))
+            Done::Reported(quorum, Box::new(Input::Uploaded { quorum, name, outcome }))
         });
         Ok(())
     }

@@ -96,6 +96,8 @@ impl Cluster for Host {
     fn report(&self, change: &mut dyn FnMut(&mut Status)) {
         change(&mut self.0.lock().status);
     }
+
+    fn count_deleted(&self, _: mq_archive::Deleted) {}
 }
 
 pub(super) type Tasks<T> = FuturesUnordered<LocalBoxFuture<'static, T>>;

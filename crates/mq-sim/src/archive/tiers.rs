@@ -2,7 +2,7 @@
 
 use super::store::at_once;
 use crate::broker::Process;
-use mq_archive::{History, Source};
+use mq_archive::{RemoteReader, Source};
 use mq_engine::fetch::Isolation;
 use mq_log::{ReadBatches, ReadError};
 use mq_types::{Offset, QuorumId};
@@ -28,7 +28,7 @@ impl Process {
         };
         let (Err(ReadError::Evicted), Some(shell)) = (&local, &self.archive) else { return local };
         let source = Source { archive: &shell.observed, quorum, view: &view.archive };
-        at_once(History::default().read(source, offsets, bytes_max, isolation))
+        at_once(RemoteReader::default().read(source, offsets, bytes_max, isolation))
             .map_err(|error| ReadError::Io { file: "the store".into(), source: std::io::Error::other(error) })
     }
 }

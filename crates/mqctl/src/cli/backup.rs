@@ -2,7 +2,7 @@
 
 use super::OutputArgs;
 use super::access::Change;
-use crate::examples::backup::{CLAIM, CREATE, ENABLE, LIST, RESTORE, VERIFY};
+use crate::examples::backup::{CLAIM, CREATE, ENABLE, GAPS, LIST, REPLACE, RESTORE, VERIFY};
 use crate::units::duration_ms;
 use clap::{Args, Subcommand, ValueHint};
 use std::path::PathBuf;
@@ -65,10 +65,13 @@ pub enum Backup {
     /// Restore a whole cluster into this empty one, or one topic
     #[command(after_help = RESTORE)]
     Restore(Restore),
-    /// Delete a backup that has a name
+    /// List the offsets that the last restore has gone on without
+    #[command(after_help = GAPS)]
+    Gaps(OutputArgs),
+    /// Delete a backup
     #[command(after_help = CREATE)]
     Delete {
-        /// The backup's name
+        /// The backup's name or number
         name: String,
         /// Do not ask
         #[arg(short, long)]
@@ -90,6 +93,15 @@ pub enum Store {
         #[command(flatten)]
         change: Change,
     },
+    /// Go on with an empty store, after the old one was lost for good
+    #[command(after_help = REPLACE)]
+    Replace {
+        /// Do not ask
+        #[arg(short, long)]
+        yes: bool,
+        #[command(flatten)]
+        change: Change,
+    },
 }
 
 /// `backup restore`.
@@ -103,6 +115,9 @@ pub struct Restore {
     /// The name that the topic gets
     #[arg(long = "as", value_name = "NAME", requires = "topic")]
     pub new_name: Option<String>,
+    /// Go on without what is damaged or lacking, and print which offsets are missing
+    #[arg(long, conflicts_with = "cancel")]
+    pub skip_damaged: bool,
     /// Give up the restore that is under way, and delete what it has loaded
     #[arg(long, conflicts_with_all = ["topic", "backup", "at", "archive"])]
     pub cancel: bool,

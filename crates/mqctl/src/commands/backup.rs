@@ -1,12 +1,12 @@
-//! The commands of `mqctl backup` that a cluster carries out, and `mqctl store`.
+//! The commands of `mqctl backup` that take, schedule and delete backups.
 
-use super::backup_read::{self, describe};
 use super::change::{Progress, size, wait};
+use super::{backup_read, backup_restore};
 use crate::cli::Globals;
-use crate::cli::backup::{Backup, Restore, Store};
+use crate::cli::backup::Backup;
 use crate::exit::Exit;
 use crate::json::backup as json;
-use crate::output::{Output, counted};
+use crate::output::{Output, print_message};
 use crate::session::Session;
 use anyhow::bail;
 use mq_client::{ClientError, v1};
@@ -17,7 +17,7 @@ pub(super) async fn run(globals: &Globals, output: Output, command: Backup) -> a
     let open = || Session::open(globals, output);
     match command {
         Backup::Create { name, no_wait, change } => {
-            create(&open().await?, name, no_wait, change.dry_run).await?;
+            return create(&open().await?, name, no_wait, change.dry_run).await;
         }
         Backup::Enable { every, keep, change } => {
             schedule(&open().await?, every, keep, change.dry_run).await?;
@@ -28,14 +28,22 @@ pub(super) async fn run(globals: &Globals, output: Output, command: Backup) -> a
         Backup::Verify { which, deep, store, .. } => {
             return backup_read::verify(globals, output, which, deep, store).await;
         }
-        Backup::Restore(args) if args.cancel => cancel(&open().await?, args.change.dry_run).await?,
-        Backup::Restore(args) => restore(&open().await?, args).await?,
+        Backup::Restore(args) if args.cancel => {
+            backup_restore::cancel(&open().await?, args.change.dry_run).await?;
+        }
+        Backup::Restore(args) => backup_restore::restore(&open().await?, args).await?,
+        Backup::Gaps(_) => backup_restore::gaps(&open().await?).await?,
         Backup::Delete { name, yes, change } => delete(&open().await?, &name, yes, change.dry_run).await?,
     }
     Ok(Exit::Ok)
 }
 
-async fn create(session: &Session, name: Option<String>, no_wait: bool, dry_run: bool) -> anyhow::Result<()> {
+async fn create(
+    session: &Session,
+    name: Option<String>,
+    no_wait: bool,
+    dry_run: bool,
+) -> anyhow::Result<Exit> {
     let name = name
         .unwrap_or_else(|| humantime::format_rfc3339_millis(SystemTime::now()).to_string().replace(':', ""));
     session
@@ -54,12 +62,29 @@ async fn create(session: &Session, name: Option<String>, no_wait: bool, dry_run:
         })
     };
     let complete = !dry_run && !no_wait;
-    match complete {
-        true => follow(session, progress).await?,
-        false => session.say(&format!("{} take backup {name}", if dry_run { "would" } else { "began to" })),
+    let mut problem = String::new();
+    if complete {
+        follow(session, progress).await?;
+        problem = problem_of(session, &name).await?;
+    } else {
+        session.say(&format!("{} take backup {name}", if dry_run { "would" } else { "began to" }));
     }
     let on_broker_disk = say_where(session).await?;
-    session.output.print_json(&json::Created { name, dry_run, complete, on_broker_disk })
+
+    let exit = if problem.is_empty() { Exit::Ok } else { Exit::Error };
+    if !problem.is_empty() {
+        print_message(&printable(&format!("error: backup {name} cannot be restored whole: it {problem}")));
+    }
+    session.output.print_json(&json::Created { name, dry_run, complete, on_broker_disk, problem })?;
+    Ok(exit)
+}
+
+/// What is wrong with a backup that this cluster has just taken; empty: nothing.
+async fn problem_of(session: &Session, name: &str) -> anyhow::Result<String> {
+    let status = session.call(session.client.describe_backups()).await?;
+    let all = session.call(session.client.list_backups()).await?;
+    let taken = all.into_iter().rfind(|backup| backup.archive_id == status.archive_id && backup.name == name);
+    Ok(taken.map(|backup| backup.problem).unwrap_or_default())
 }
 
 /// Returns whether the store is on the broker's disk.
@@ -127,54 +152,6 @@ async fn status(session: &Session) -> anyhow::Result<()> {
     session.output.print(&json::Status::from(status), |_| lines.join("\n"))
 }
 
-async fn restore(session: &Session, args: Restore) -> anyhow::Result<()> {
-    let (dry_run, is_full) = (args.change.dry_run, args.topic.is_none());
-    let (topic, new_name) = (args.topic.unwrap_or_default(), args.new_name.unwrap_or_default());
-    let request = v1::RestoreBackupRequest {
-        selector: Some(args.which.into()),
-        topic,
-        new_name,
-        validate_only: dry_run,
-    };
-    let v1::RestoreBackupResponse { restore_id, backup, user_count } =
-        session.call(session.client.restore_backup(request)).await?;
-    let backup = backup.unwrap_or_default();
-    let counts = [(backup.topic_count, "topic"), (backup.group_count, "group"), (user_count, "user")]
-        .map(|(n, word)| counted(n, word));
-    let verb = if dry_run { "would restore" } else { "restoring" };
-    session.say(&format!("{verb} {}: {}, {}", describe(&backup), counts.join(", "), size(backup.size_bytes)));
-    let done = if is_full {
-        "restored; restart the clients, and schedule backups with mqctl backup enable"
-    } else {
-        "restored"
-    };
-    let progress = async || {
-        let status = match session.client.describe_backups().await {
-            // Users and their rules come with the last step.
-            Err(error) if user_count > 0 && error.reason() == v1::ErrorReason::Unauthenticated => {
-                return Ok(Progress::Done(format!("{done}; the cluster asks for a login now")));
-            }
-            status => status?,
-        };
-        Ok(match status.restore.filter(|work| work.name == restore_id) {
-            _ if status.finished_restore_id == restore_id => Progress::Done(done.to_owned()),
-            Some(work) => progress_of(&work, "restoring", "mqctl backup restore --cancel"),
-            None => Progress::Failed("the restore was cancelled".to_owned()),
-        })
-    };
-    let complete = !dry_run && !args.no_wait;
-    if complete {
-        follow(session, progress).await?;
-    }
-    session.output.print_json(&json::Restored { backup: backup.into(), user_count, dry_run, complete })
-}
-
-async fn cancel(session: &Session, dry_run: bool) -> anyhow::Result<()> {
-    session.call(session.client.cancel_restore(v1::CancelRestoreRequest { validate_only: dry_run })).await?;
-    session.say(if dry_run { "would cancel the restore" } else { "cancelled the restore" });
-    session.output.print_json(&json::Changed { dry_run })
-}
-
 async fn delete(session: &Session, name: &str, yes: bool, dry_run: bool) -> anyhow::Result<()> {
     let delete = |validate_only| {
         session.call(
@@ -190,27 +167,6 @@ async fn delete(session: &Session, name: &str, yes: bool, dry_run: bool) -> anyh
     session.output.print_json(&json::Changed { dry_run })
 }
 
-pub(super) async fn store(session: &Session, Store::Claim { yes, change }: Store) -> anyhow::Result<()> {
-    let dry_run = change.dry_run;
-    if !dry_run {
-        session.confirm(
-            "Delete the objects and backups that only another copy of this cluster needs?",
-            yes,
-            "nothing was changed",
-        )?;
-    }
-    let count = session
-        .call(session.client.claim_store(v1::ClaimStoreRequest { validate_only: dry_run }))
-        .await?
-        .foreign_claim_count;
-    session.say(&format!(
-        "{} the archive, against {}",
-        if dry_run { "would claim" } else { "claimed" },
-        counted(count, "other claim")
-    ));
-    session.output.print_json(&json::Changed { dry_run })
-}
-
 fn work_text(work: &v1::BackupWork, verb: &str) -> String {
     match (work.problem.as_str(), work.total_bytes) {
         ("", 0) => verb.to_owned(),
@@ -220,7 +176,7 @@ fn work_text(work: &v1::BackupWork, verb: &str) -> String {
 }
 
 /// `way_out`: the command that gives the work up.
-fn progress_of(work: &v1::BackupWork, verb: &str, way_out: &str) -> Progress {
+pub(super) fn progress_of(work: &v1::BackupWork, verb: &str, way_out: &str) -> Progress {
     match work.stuck {
         true => Progress::Failed(format!(
             "{}; the cluster keeps trying (mqctl backup status), unless you run {way_out}",
@@ -230,7 +186,7 @@ fn progress_of(work: &v1::BackupWork, verb: &str, way_out: &str) -> Progress {
     }
 }
 
-async fn follow(
+pub(super) async fn follow(
     session: &Session,
     progress: impl AsyncFn() -> Result<Progress, ClientError>,
 ) -> anyhow::Result<()> {

@@ -11,7 +11,7 @@ use crate::session::Session;
 use crate::table::{Table, or_dash};
 use anyhow::{Context, bail};
 use futures::stream::{self, LocalBoxStream, StreamExt, TryStreamExt};
-use mq_archive::{Found, Selection};
+use mq_archive::{Found, Purpose, Selection};
 use mq_client::v1;
 use mq_store::{Access, Location};
 use mq_types::printable::printable;
@@ -69,7 +69,7 @@ pub(super) async fn list(globals: &Globals, output: Output, store: DirectStore) 
             )
             .column("NUMBER", |it| it.number)
             .column("NAME", |it| or_dash(Some(&it.name).filter(|name| !name.is_empty())))
-            .column("TAKEN", |it| time_text(it.problem.is_empty().then_some(it.taken_at_ms)))
+            .column("TAKEN", |it| time_text((it.taken_at_ms != 0).then_some(it.taken_at_ms)))
             .column("TOPICS", |it| it.topic_count)
             .column("GROUPS", |it| it.group_count)
             .column("SIZE", |it| size(it.size_bytes))
@@ -87,8 +87,8 @@ async fn begin_check(
     store: DirectStore,
 ) -> anyhow::Result<(v1::Backup, LocalBoxStream<'static, anyhow::Result<v1::VerifyBackupResponse>>)> {
     if let Some(all) = read_store(store).await? {
-        let found = Selection::from(selector).choose(all, "")?;
-        let manifest = found.archive.manifest(&found.summary.backup).await?;
+        let found = Selection::from(selector).choose(all, Purpose::default())?;
+        let manifest = found.archive.manifest(found.summary.backup.id()).await?;
         let results = mq_archive::verify(found.archive.clone(), manifest, deep);
         return Ok(((&found).into(), results.map_ok(Into::into).err_into().boxed_local()));
     }
@@ -132,6 +132,10 @@ pub(super) async fn verify(
     );
     let objects = counted(object_count, "object");
     let verdict = match problems.len() {
+        0 if !backup.problem.is_empty() => {
+            problems.push(format!("the backup {}", backup.problem));
+            "cannot be restored whole".to_owned()
+        }
         0 if deep => format!("is sound: read {objects}, {}", size(checked_bytes)),
         0 => format!("is complete: read the indexes of {objects}; --deep reads the records too"),
         count => format!("is damaged in {count} of {objects}"),

@@ -4,6 +4,7 @@ mod acl;
 mod auth;
 mod backup;
 mod backup_read;
+mod backup_restore;
 pub mod bench;
 mod bundle;
 mod can_stop;
@@ -37,6 +38,7 @@ mod queue_explain;
 mod quota;
 mod search;
 mod stats;
+mod store;
 mod topic;
 mod topic_alter;
 mod topic_defaults;
@@ -78,7 +80,7 @@ pub async fn run(cli: Cli, output: Output) -> anyhow::Result<Exit> {
         Command::Group(command) => group(&open().await?, command).await?,
         Command::Queue(command) => queue(&open().await?, command).await?,
         Command::Backup(command) => return backup::run(&globals, output, command).await,
-        Command::Store(command) => backup::store(&open().await?, command).await?,
+        Command::Store(command) => store::run(&open().await?, command).await?,
         Command::Half(command) => half::run(&open().await?, command).await?,
         Command::Key(command) => key::run(&open().await?, command).await?,
         Command::Transaction(command) => transaction::run(&open().await?, command).await?,

@@ -46,4 +46,18 @@ Examples:
   mqctl store claim
   mqctl store claim --yes -o json
 
-Stop the other cluster for good first. What only that one has uploaded is deleted, its backups too.";
+Stop the other cluster for good first. Its backups are kept. What else only that one has uploaded is deleted.";
+
+pub(crate) const REPLACE: &str = "\
+Examples:
+  mqctl store replace --dry-run
+  mqctl store replace
+  mqctl store replace --yes -o json
+
+Start the brokers with the new store first. Leaders upload again what they still have.";
+
+pub(crate) const GAPS: &str = "\
+Examples:
+  mqctl backup restore --skip-damaged --no-wait
+  mqctl backup gaps
+  mqctl backup gaps -o json";

@@ -16,7 +16,7 @@ from_message! {
         pub partition_count: i32,
         pub group_count: i32,
         pub size_bytes: i64,
-        /// Empty unless the backup cannot be read.
+        /// Empty unless the backup cannot be restored whole.
         pub problem: String,
     }
 }
@@ -58,6 +58,8 @@ pub struct Created {
     pub dry_run: bool,
     pub complete: bool,
     pub on_broker_disk: bool,
+    /// Empty unless the backup cannot be restored whole.
+    pub problem: String,
 }
 
 /// `backup enable` and `backup disable`.
@@ -84,6 +86,27 @@ pub struct Restored {
     pub user_count: i32,
     pub dry_run: bool,
     pub complete: bool,
+    pub gaps: Vec<Gap>,
+}
+
+from_message! {
+    gap: v1::RestoreGap =>
+    /// An item of `backup gaps`.
+    pub struct Gap {
+        pub topic: String,
+        pub partition: i32,
+        pub first_offset: i64,
+        /// Null if the backup lacks the whole partition.
+        pub last_offset: Option<i64>,
+    }
+}
+
+/// `store replace`.
+#[derive(Debug, Serialize)]
+pub struct Replaced {
+    pub lost_backup_count: i32,
+    pub tiered_topics: Vec<String>,
+    pub dry_run: bool,
 }
 
 /// `backup delete`, `backup restore --cancel` and `store claim`.

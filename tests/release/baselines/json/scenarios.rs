@@ -251,7 +251,14 @@ fn backups(runs: &mut Runs, data_dir: &Path) {
         crate::archive::change(&path, |bytes| bytes[0] ^= 1);
     }
     runs.exits(1, "backup verify --deep");
-    runs.ok(&["backup restore --topic t --as copy --no-wait", "backup status", "backup restore --cancel"]);
+    runs.ok(&[
+        "backup restore one --topic t --as copy --no-wait",
+        "backup status",
+        "backup restore --cancel",
+    ]);
+    runs.ok(&["backup restore one --topic t --as rest --skip-damaged", "backup gaps"]);
+    std::fs::remove_file(archive.join("identity")).expect("the directory is writable");
+    runs.ok(&["store replace --yes"]);
     std::fs::remove_dir_all(archive.join("backups"))
         .and_then(|()| std::fs::write(archive.join("backups"), ""))
         .expect("the directory is writable");

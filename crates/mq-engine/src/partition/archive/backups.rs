@@ -17,6 +17,9 @@ use mq_types::{Offset, Term, planted};
 const HOLD_MS_MAX: u64 = 120_000;
 const DELETION_WAIT_MS_MAX: u64 = 3_000;
 
+/// For how long no pass of compaction begins after a backup was told to wait for uploads, in ms. A pass would outdate them.
+const AWAITED_MS: u64 = 3_000;
+
 /// A backup that is being taken.
 pub(super) struct Hold {
     backup: u64,
@@ -57,7 +60,8 @@ impl Partition {
             Request::Note(backup) if self.archive.hold.as_ref().is_some_and(|hold| hold.backup >= backup) => {
             }
             Request::Note(backup) => {
-                let (until_ms, saved) = (turn.now.monotonic_ms + HOLD_MS_MAX, self.note());
+                let until_ms = turn.now.monotonic_ms + HOLD_MS_MAX;
+                let saved = self.note();
                 self.archive.hold =
                     Some(Box::new(Hold { backup, until_ms, cut_request: None, is_saving: false, saved }));
             }
@@ -127,7 +131,8 @@ impl Partition {
             .cut_to_upload()
             .filter(|_| !self.is_list_lost())
             .ok_or_else(|| failed("the cut is forgotten"))?;
-        if self.archive.list.end().max(self.log_start).max(self.evicted_below(segments)) < end {
+        let is_covered = self.archive.list.end().max(self.local_start(segments)) >= end;
+        if !is_covered || self.uploader().is_repairing() {
             return self.waiting(self.waiting_bytes(end, segments), turn);
         }
         let hold = self.archive.hold.take().expect("it was found just now");
@@ -141,7 +146,10 @@ impl Partition {
                 turn.options.broker
             ))),
             Some(problem) => Err(failed(&**problem)),
-            None => Ok(Reply::Waiting(waiting_bytes)),
+            None => {
+                self.uploader().awaited_until_ms = turn.now.monotonic_ms + AWAITED_MS;
+                Ok(Reply::Waiting(waiting_bytes))
+            }
         }
     }
 
@@ -169,6 +177,13 @@ impl Partition {
     pub(crate) fn is_held(&self, turn: &Turn) -> bool {
         !turn.admission.disk_full
             && self.archive.hold.as_ref().is_some_and(|hold| turn.now.monotonic_ms < hold.until_ms)
+    }
+
+    /// Whether a pass of compaction must wait for a backup.
+    pub(crate) fn is_compaction_held(&self, turn: &Turn) -> bool {
+        let is_awaited =
+            self.archive.uploader.as_ref().is_some_and(|it| turn.now.monotonic_ms < it.awaited_until_ms);
+        self.is_held(turn) || (is_awaited && !turn.admission.disk_full)
     }
 
     /// A client waits to delete records.

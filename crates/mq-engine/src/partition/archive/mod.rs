@@ -1,9 +1,10 @@
-//! A partition's part in the archive: `uploads` by its leader, `eviction` by each replica, the steps of `backups`, and the
-//! `loading` of a partition that is restored.
+//! A partition's part in the archive: `uploads` by its leader, objects that compaction has `outdated`, `eviction` by each
+//! replica, the steps of `backups`, and the `loading` of a partition that is restored.
 
 mod backups;
 mod eviction;
 mod loading;
+mod outdated;
 mod uploads;
 
 use super::{Control, Partition};
@@ -15,6 +16,15 @@ use crate::turn::Turn;
 use mq_types::{EntryMeta, Offset};
 use std::sync::Arc;
 
+/// How far compaction has come in this replica's log.
+#[derive(Clone, Copy)]
+pub(crate) struct Compacting {
+    /// Records below this offset may have been removed.
+    pub(crate) clean_end: Offset,
+    /// Whether a pass is under way.
+    pub(crate) is_rewriting: bool,
+}
+
 /// What one replica keeps for the archive.
 #[derive(Default)]
 pub(crate) struct Archive {
@@ -22,6 +32,7 @@ pub(crate) struct Archive {
     /// `None` unless this replica serves, and the cluster has an archive.
     uploader: Option<Box<uploads::Uploader>>,
     hold: Option<Box<backups::Hold>>,
+    inspected: eviction::Inspected,
     /// The requests of a restore to propose in this turn.
     loads: Vec<(RequestId, Request)>,
 }
@@ -44,6 +55,7 @@ impl Partition {
         &mut self,
         id: RequestId,
         request: Request,
+        compacting: Compacting,
         status: &ReplicaStatus,
         segments: &Segments,
         turn: &mut Turn,
@@ -52,6 +64,7 @@ impl Partition {
             return self.archive.loads.push((id, request));
         }
         self.follow_leadership(status, turn);
+        self.follow_compaction(compacting, segments);
         let outcome = self.check_health(status).and_then(|()| match self.archive.uploader {
             Some(_) => self.backup_step(id, request, segments, turn),
             None => Err(turn.not_leader(status.leadership)),
@@ -103,6 +116,7 @@ impl Partition {
             evicted_below: Some(self.evicted_below(segments))
                 .filter(|end| *end > self.log_start)
                 .unwrap_or_default(),
+            listed_end: self.archive.list.end(),
             waiting_bytes: uploader.map_or(0, |uploader| uploader.waiting_bytes),
             problem: uploader.and_then(|uploader| uploader.problem.clone()),
         }

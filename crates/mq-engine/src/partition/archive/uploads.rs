@@ -1,8 +1,10 @@
 //! When a leader uploads, and how an object gets into the list. A partition has one upload at a time.
 //!
-//! A tiered topic uploads as it is written, and so do all topics while backups are scheduled. Otherwise only a backup's
-//! requests cause uploads.
+//! A tiered topic uploads as it is written, and so do all topics but compacted ones while backups are scheduled. Otherwise only
+//! a backup's requests cause uploads.
 
+use super::Compacting;
+use super::outdated::Freshness;
 use crate::Effect;
 use crate::archive::{Change, ListChange, Listed, OBJECTS_COUNT_MAX, Object, ObjectName, Objects, Upload};
 use crate::controller::{ArchiveAction, ClusterCommand, Command, ReportedHealth};
@@ -11,6 +13,7 @@ use crate::replica::{EntryBuilder, ReplicaStatus};
 use crate::segments::Segments;
 use crate::turn::Turn;
 use mq_types::{Body, Index, Offset, planted};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -35,8 +38,11 @@ pub(super) struct Uploader {
     /// On the monotonic clock.
     wanted_until_ms: u64,
     next_relist_ms: u64,
-    /// Listed objects that are missing or corrupt.
-    distrusted: Vec<Object>,
+    /// Listed objects that are missing, corrupt or outdated.
+    distrusted: BTreeMap<ObjectName, Object>,
+    pub(super) freshness: Freshness,
+    /// Until when no pass of compaction begins, because a backup waits for uploads.
+    pub(super) awaited_until_ms: u64,
     early: EarlyUploads,
     pub(super) waiting_bytes: u64,
     pub(super) problem: Option<Arc<str>>,
@@ -58,7 +64,15 @@ impl Uploader {
 
     /// Whether the list may be about to lose objects.
     pub(super) fn is_repairing(&self) -> bool {
-        !self.distrusted.is_empty()
+        !self.distrusted.is_empty() || self.freshness != Freshness::Fresh
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.phase == Phase::Idle
+    }
+
+    pub(super) fn distrusts(&self, object: &Object) -> bool {
+        self.distrusted.contains_key(&object.name) || self.freshness != Freshness::Fresh
     }
 
     /// See [`crate::archive::SavedPartition::floor`].
@@ -72,9 +86,7 @@ impl Uploader {
     }
 
     pub(super) fn distrust(&mut self, object: Object) {
-        if !self.distrusted.contains(&object) {
-            self.distrusted.push(object);
-        }
+        self.distrusted.insert(object.name, object);
     }
 
     /// Proposes another list, unless a change is under way.
@@ -136,85 +148,98 @@ impl Partition {
         }
     }
 
-    /// Orders the next upload, if one is due. `expired_below`: compaction waits to remove tombstones below this offset.
+    /// Orders the next upload, if one is due.
     pub(crate) fn plan_upload(
         &mut self,
-        expired_below: Offset,
+        compacting: Compacting,
         status: &ReplicaStatus,
         segments: &Segments,
         turn: &mut Turn,
     ) {
         self.follow_leadership(status, turn);
-        let Some(mut uploader) = self.archive.uploader.take() else { return };
+        let Some(uploader) = &mut self.archive.uploader else { return };
         if matches!(uploader.phase, Phase::Committing(index) if index <= status.applied) {
             uploader.end_upload();
         }
-        if let Some(topic) = self.topic.as_ref().filter(|topic| topic.is_archived) {
-            let is_steady = !topic.in_trash && (topic.config.evicts() || turn.image.catalog.is_scheduled());
-            uploader.waiting_bytes =
-                if is_steady { self.waiting_bytes(self.high_watermark, segments) } else { 0 };
-            let is_local = |object: &Object| {
-                topic.config.tiering.is_none() || object.base_offset >= self.local_start(segments).0
+        self.follow_compaction(compacting, segments);
+
+        let Some(topic) = self.topic.as_ref().filter(|topic| topic.is_archived) else { return };
+        let Some(mut uploader) = self.archive.uploader.take() else { return };
+        let is_scheduled = turn.image.catalog.is_scheduled() && topic.config.compaction.is_none();
+        let is_steady = !topic.in_trash && (topic.config.evicts() || is_scheduled);
+        uploader.waiting_bytes =
+            if is_steady { self.waiting_bytes(self.high_watermark, segments) } else { 0 };
+        if topic.config.evicts() {
+            uploader.early.update(self.last_stable(), status, turn);
+        }
+
+        if uploader.is_idle() {
+            let is_asked =
+                turn.now.monotonic_ms < uploader.wanted_until_ms && turn.image.catalog.expects_backup();
+            let is_wanted = is_steady || is_asked;
+            let plan = match self.plan_repair(topic, &mut uploader, segments, turn) {
+                Some(plan) => plan,
+                None if self.is_list_needless(topic, turn) => Plan::Clear,
+                None if is_wanted => self.plan_next(topic, uploader.early.end, segments, turn),
+                None => Plan::Rest,
             };
-            uploader
-                .distrusted
-                .retain(|bad| is_local(bad) && self.archive.list.objects().any(|listed| listed == bad));
-            let is_wanted = is_steady || turn.now.monotonic_ms < uploader.wanted_until_ms;
-            if topic.config.evicts() {
-                uploader.early.update(self.last_stable(), status, turn);
-            }
-            if uploader.phase == Phase::Idle {
-                let plan = match uploader.distrusted.first() {
-                    _ if self.is_list_lost() && topic.config.tiering.is_some() => {
-                        ask_for_list(&mut uploader, turn)
-                    }
-                    _ if self.is_list_lost() => Plan::Clear,
-                    Some(object) if topic.config.tiering.is_some() => Plan::Again(*object),
-                    Some(_) => Plan::Clear,
-                    None => {
-                        self.plan_next(topic, is_wanted, uploader.early.end, expired_below, segments, turn)
-                    }
-                };
-                self.carry_out(&plan, &mut uploader, status, turn);
-            }
+            self.carry_out(&plan, &mut uploader, status, turn);
         }
         self.archive.uploader = Some(uploader);
     }
 
-    fn plan_next(
+    /// What must happen before the list can grow. Only a tiered topic needs its list; any other begins a new one.
+    fn plan_repair(
         &self,
         topic: &TopicState,
-        is_wanted: bool,
-        early_end: Offset,
-        expired_below: Offset,
+        uploader: &mut Uploader,
         segments: &Segments,
-        turn: &Turn,
-    ) -> Plan {
-        let (list, object_bytes) = (&self.archive.list, turn.options.object_bytes);
+        turn: &mut Turn,
+    ) -> Option<Plan> {
+        let is_tiered = topic.config.tiering.is_some();
+        if self.is_list_lost() {
+            return Some(if is_tiered { ask_for_list(uploader, turn) } else { Plan::Clear });
+        }
+        match uploader.freshness {
+            Freshness::Unknown | Freshness::Rewriting => return Some(Plan::Rest),
+            Freshness::Outdated => return Some(Plan::Clear),
+            Freshness::Fresh => {}
+        }
+
+        while let Some((_, &object)) = uploader.distrusted.first_key_value() {
+            if self.archive.list.objects().any(|listed| *listed == object) {
+                if !is_tiered {
+                    return Some(Plan::Clear);
+                }
+                if object.base_offset >= self.local_start(segments).0 {
+                    return Some(Plan::Again(object));
+                }
+            }
+            uploader.distrusted.pop_first();
+        }
+        None
+    }
+
+    /// Whether no backup is kept or coming. The list would then keep a second copy of the log in the store for nothing.
+    fn is_list_needless(&self, topic: &TopicState, turn: &Turn) -> bool {
+        let catalog = &turn.image.catalog;
+        let is_in_use = topic.config.tiering.is_some() || catalog.expects_backup() || self.is_held(turn);
+        !self.archive.list.is_empty() && !is_in_use && catalog.last_backup().is_none()
+    }
+
+    fn plan_next(&self, topic: &TopicState, early_end: Offset, segments: &Segments, turn: &Turn) -> Plan {
+        let list = &self.archive.list;
         let stable = if planted!("final_object_passes_last_stable") {
             self.high_watermark
         } else {
             self.last_stable()
         };
         let unlisted = list.final_end().max(self.local_start(segments))..stable;
-        let holds_tombstones = !list.is_empty() && expired_below > unlisted.start;
-        if topic.config.compaction.is_some() && !self.is_held(turn) {
-            // Each object counts for something, or a list of tiny ones would grow without end.
-            let listed_bytes: u64 =
-                list.finals.iter().map(|object| object.size_bytes.max(object_bytes / 256)).sum();
-            if listed_bytes > 2 * segments.size_bytes().max(object_bytes) || (holds_tombstones && !is_wanted)
-            {
-                return Plan::Clear;
-            }
-        }
-        if !is_wanted {
-            return Plan::Rest;
-        }
+
         // A sealed segment can be evicted as soon as it is covered.
         let covers_segment =
             || segments.sealed_end_after(unlisted.start).is_some_and(|end| end <= unlisted.end);
-        let is_due = segments.bytes_within(&unlisted) >= object_bytes
-            || holds_tombstones
+        let is_due = segments.bytes_within(&unlisted) >= turn.options.object_bytes
             || unlisted.start < early_end
             || list.partials.len() >= PARTIALS_COUNT_MAX
             || (topic.config.evicts() && (turn.admission.disk_full || covers_segment()));
@@ -232,15 +257,22 @@ impl Partition {
 
     fn carry_out(&self, plan: &Plan, uploader: &mut Uploader, status: &ReplicaStatus, turn: &mut Turn) {
         let (offsets, is_final, size_bytes_max) = match plan {
-            Plan::Rest => return uploader.problem = None,
-            Plan::Stuck(problem) => return uploader.problem = Some((*problem).into()),
+            Plan::Rest => {
+                uploader.problem = None;
+                return;
+            }
+            Plan::Stuck(problem) => {
+                uploader.problem = Some((*problem).into());
+                return;
+            }
             Plan::Clear => return uploader.replace_list(Vec::new()),
             Plan::Final(offsets) => (offsets.clone(), true, turn.options.object_bytes),
             Plan::Partial(offsets) => (offsets.clone(), false, turn.options.object_bytes),
             Plan::Again(object) => (object.offsets(), object.is_final, u64::MAX),
         };
         if turn.admission.sees_archive && !turn.admission.stopping {
-            let (ReplicaStatus { quorum, replica, .. }, outcomes) = (*status, self.outcomes().clone());
+            let ReplicaStatus { quorum, replica, .. } = *status;
+            let outcomes = self.outcomes().clone();
             let upload =
                 Upload { quorum, replica, name: uploader.name, offsets, size_bytes_max, is_final, outcomes };
             turn.push(Effect::Upload(Box::new(upload)));
@@ -281,25 +313,13 @@ impl Partition {
     }
 
     /// The first offset that can be uploaded from this replica.
-    fn local_start(&self, segments: &Segments) -> Offset {
+    pub(super) fn local_start(&self, segments: &Segments) -> Offset {
         self.log_start.max(self.evicted_below(segments))
     }
 
     /// About how many bytes below `end` no object covers.
     pub(super) fn waiting_bytes(&self, end: Offset, segments: &Segments) -> u64 {
         segments.bytes_within(&(self.archive.list.end().max(self.log_start)..end))
-    }
-
-    /// The offset up to which this leader may let tombstones expire. An object may have a value, so its tombstone must get
-    /// into a later one. Tombstones that had expired before the first upload do no harm: their values were gone by then.
-    pub(crate) fn expiry_max(&self, turn: &Turn) -> Offset {
-        let is_idle = self.archive.uploader.as_ref().is_some_and(|uploader| uploader.phase == Phase::Idle);
-        let has_none = self.archive.list.is_empty() && (is_idle || !turn.image.catalog.is_open());
-        match has_none || planted!("tombstone_expires_before_upload") {
-            true => Offset(u64::MAX),
-            false if self.archive.uploader.is_none() => Offset(0),
-            false => self.archive.list.final_end(),
-        }
     }
 
     pub(super) fn is_uploading(&self) -> bool {

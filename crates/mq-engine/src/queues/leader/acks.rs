@@ -1,7 +1,7 @@
 //! Acks, and the changes that operators make: what becomes of records that were delivered, or never will be.
 //!
 //! An ack that comes after its lock has ended still counts, unless another consumer holds the record by then. So an ack
-//! may be repeated, also at the next leader. The token of such an ack cannot be checked, so it counts only for a record
+//! may be repeated, also at the next leader. Such an ack needs a token with a valid signature, and counts only for a record
 //! that may have been delivered.
 
 use super::TurnContext;
@@ -49,6 +49,7 @@ impl Queue {
                 Some(*lock)
             }
             Some(_) => return false,
+            None if !context.is_genuine(self.id, token) => return false,
             None if offset >= backlog.delivery_bound.max(self.inherited_bound).min(context.offsets.end) => {
                 return false;
             }
@@ -121,6 +122,7 @@ impl Queue {
         let is_free = self.taken.get(offset).is_none()
             || self.lock_of(lock.token).is_some_and(|it| matches!(it.owner, Owner::Anonymous(_)));
         let is_valid = is_free
+            && context.is_genuine(self.id, lock.token)
             && term < context.term.0
             && offset < self.inherited_bound
             && status.is_some_and(|status| status.is_ready() && status.attempts == attempts);

@@ -11,6 +11,9 @@ use std::ops::Range;
 /// The most consumers that a description lists.
 const CONSUMERS_LISTED_MAX_COUNT: usize = 1_000;
 
+const BACKLOG_FULL: &str = "too many records are parked or dead, so no new ones are tried; redrive or purge the dead ones, or \
+    raise limits.queue_state_bytes_max";
+
 impl Queue {
     pub(super) fn summary(&self, context: &TurnContext<'_>) -> Summary {
         let (backlog, end) = (context.backlog(self.id), context.offsets.end);
@@ -33,7 +36,8 @@ impl Queue {
                 .chain(self.filter.stopped_at_ms)
                 .min(),
             consumers: Vec::new(),
-            obstacle: String::new(),
+            obstacle: self.limit_reached(context).unwrap_or_default(),
+            inherited_committed_count: self.inherited_committed_count,
             totals: self.totals.clone(),
             is_abandoned: self.abandoned_at_ms().is_some_and(|at_ms| at_ms <= context.now_ms()),
             is_pinning: self.pinning_below.is_some(),
@@ -70,14 +74,37 @@ impl Queue {
         }
     }
 
+    /// Which of the broker's own limits keeps records from consumers that wait for them. Health reports this.
+    fn limit_reached(&self, context: &TurnContext<'_>) -> Option<String> {
+        let backlog = context.backlog(self.id);
+        if self.pulls.is_empty() || self.ready_count(backlog, context.offsets.end) == 0 {
+            return None;
+        }
+        let has_unread = self.lookahead.first_unread(None) < context.offsets.end;
+        if self.is_backlog_full(backlog, context) {
+            Some(BACKLOG_FULL.to_owned())
+        } else if self.config.has_key_order
+            && self.lookahead.is_held_up_by_keys()
+            && self.is_read_far_enough
+            && has_unread
+        {
+            Some(
+                "so many records wait for earlier ones with their keys (key.order) that later keys are not looked at; use more \
+                 keys or more partitions"
+                    .to_owned(),
+            )
+        } else {
+            None
+        }
+    }
+
     /// Why ready records are not delivered.
     fn obstacle(&mut self, context: &TurnContext<'_>) -> Option<String> {
         let backlog = context.backlog(self.id);
         Some(if self.has_too_many_dead(backlog) {
             "it has as many dead letters as dead.max allows; redrive or purge them".to_owned()
         } else if self.is_backlog_full(backlog, context) {
-            "too many records are parked or dead, so no new ones are tried; redrive or purge the dead ones"
-                .to_owned()
+            BACKLOG_FULL.to_owned()
         } else if self.is_unsorted(context) {
             "the backlog is so long that later records wait behind it, whatever their priority; consume it, or raise \
              limits.queue_state_bytes_max"

@@ -44,7 +44,7 @@ pub(super) struct WaitingPull {
     pub(super) anonymous_credit: u64,
     bytes_max: u64,
     lock_ms: u32,
-    secret: u64,
+    wants_secret: bool,
     broker: Option<BrokerId>,
     pub(super) deadline_ms: u64,
     /// The end of the partition when it arrived.
@@ -102,7 +102,7 @@ impl Queue {
             anonymous_credit: if consumer.is_none() { credit } else { 0 },
             bytes_max: pull.bytes_max,
             lock_ms,
-            secret: pull.secret,
+            wants_secret: pull.secret != 0,
             broker: pull.broker.filter(|_| consumer.is_none()).map(BrokerId),
             deadline_ms: context.now_ms() + u64::from(pull.wait_ms.min(PULL_WAIT_MS_MAX)),
             arrival_end: context.offsets.end,
@@ -344,7 +344,8 @@ impl Queue {
             let Known { size_bytes, attempts, .. } = known;
             *context.last_lock += 1;
             let (term, number) = (context.term.0, *context.last_lock);
-            let token = Token { term, number, offset: offset.0, attempts, secret: pull.secret };
+            let token = Token { term, number, offset: offset.0, attempts, secret: 0 };
+            let token = context.sign(self.id, token, pull.wants_secret);
             let lock = Lock { size_bytes, ..Lock::new(token, owner, expires_ms) };
             self.hold(offset, Hold::Locked(lock), context);
             self.credit.use_one();

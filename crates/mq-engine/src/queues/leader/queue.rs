@@ -87,6 +87,8 @@ pub(super) struct Queue {
     pub(super) pinning_below: Option<Offset>,
     /// Whether there are new dead letters, or new half messages that are committed.
     pub(super) has_more_to_pass_on: bool,
+    /// See [`crate::queues::Summary::inherited_committed_count`].
+    pub(super) inherited_committed_count: u64,
     death_times: DeathTimes,
     pub(super) used_at_ms: u64,
     /// When the queue last had a subscriber; `None`: never.
@@ -129,6 +131,7 @@ impl Queue {
             scan_pause: None,
             pinning_below: None,
             has_more_to_pass_on: backlog.dead_count() + backlog.committed_count() > 0,
+            inherited_committed_count: backlog.committed_count(),
             death_times: DeathTimes::default(),
             used_at_ms: now_ms,
             subscribed_at_ms: backlog.had_subscriber.then_some(now_ms),

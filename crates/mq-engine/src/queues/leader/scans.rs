@@ -191,7 +191,10 @@ impl Queue {
         if info.has_invalid_header {
             self.totals.count_invalid_header(offset);
         }
-        let known = self.known(offset, info, status);
+        let mut known = self.known(offset, info, status);
+        if let Some((_, until_ms)) = context.restored.filter(|(end, _)| offset < *end) {
+            known.expires_at_ms = known.expires_at_ms.max(until_ms);
+        }
         if may_be_taken && self.taken.get(offset).is_some() {
             self.note_taken(offset, known);
             return Ok(None);

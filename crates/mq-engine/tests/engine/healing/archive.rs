@@ -43,7 +43,9 @@ impl Scene {
             ..Restore::default()
         };
         scene.change_archive(ArchiveAction::BeginRestore(restore.clone()));
-        scene.change_archive(ArchiveAction::AddTopic(restore.closed_topic(topic, vec![0])));
+        scene.change_archive(ArchiveAction::AddTopic(
+            restore.closed_topic(topic, &[controller::RestoredPartition::default()]),
+        ));
         scene.cluster.pass(3_000);
         scene.quorum = scene.cluster.image().topics[&restore.new_id(topic.id)].partitions[0].quorum;
 
@@ -149,4 +151,24 @@ fn replicas_without_their_state_heal_corrupt_padding_and_rebuild_the_state() {
         assert_eq!(scene.count_events(at, |event| matches!(event, Event::StateRefilled { .. })), 1);
         assert_eq!(scene.count_events(at, |event| matches!(event, Event::StateGivenUp { .. })), 0);
     }
+}
+
+#[test]
+fn a_replica_keeps_its_segment_while_the_store_lacks_the_object() {
+    let mut scene = Scene::tiered(1 << 30);
+    let [leader, follower, _] = scene.roles();
+    scene.seal_segments(&[leader, follower], 1);
+    scene.evict(leader);
+    let lost = scene.archive(leader).finals[0].name;
+
+    scene.cluster.brokers[follower].shards.iter_mut().for_each(|shard| shard.lost_objects.push(lost));
+    scene.evict(follower);
+    assert_eq!(scene.archive(follower).evicted_below, Offset(0));
+
+    for shard in &mut scene.cluster.brokers[follower].shards {
+        shard.lost_objects.clear();
+        shard.inputs.append(&mut shard.paused_inputs);
+    }
+    scene.evict(follower);
+    assert_eq!(scene.archive(follower).evicted_below, Offset(10));
 }

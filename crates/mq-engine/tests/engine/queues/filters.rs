@@ -147,3 +147,14 @@ fn a_purge_in_the_same_turn_leaves_a_committed_half_message() {
     queue.call(Operation::Purge(false)).unwrap();
     assert_eq!((queue.summary().committed_count, queue.counts()), (1, [0, 0, 1, 0]));
 }
+
+#[test]
+fn a_new_leader_counts_the_committed_half_messages_that_it_may_append_again() {
+    let mut queue = Queue::with(&[]);
+    queue.send(&[PLAIN; 2]);
+    queue.call(Operation::Resolve(Resolve { offset: 0, is_commit: true })).unwrap();
+    assert_eq!(queue.summary().inherited_committed_count, 0);
+    queue.broker = queue.broker.crash();
+    queue.broker.settle();
+    assert_eq!(queue.summary().inherited_committed_count, 1);
+}

@@ -210,3 +210,18 @@ fn a_new_leader_keeps_the_single_consumer_that_holds_records() {
     queue.broker.pass(700);
     assert_eq!((queue.take(&mut older, 9), offsets(&queue.take(&mut active, 9))), (vec![], vec![1]));
 }
+
+#[test]
+fn a_made_up_token_settles_no_record_whose_lock_has_ended() {
+    let mut queue = Queue::with(&[("lock.ms", "100")]);
+    queue.send(&[PLAIN; 2]);
+    let tokens = queue.pull(2);
+    queue.broker.pass(200);
+    let made_up = [Token { secret: 0, ..tokens[0] }, Token { offset: 1, ..tokens[0] }];
+    assert_eq!((queue.ack(Verdict::Accept, &made_up), queue.counts()), (2, [0, 0, 2, 0]));
+
+    queue.broker = queue.broker.crash();
+    queue.broker.settle();
+    assert_eq!((queue.ack(Verdict::Accept, &made_up), queue.counts()), (2, [0, 0, 2, 0]));
+    assert_eq!((queue.ack(Verdict::Accept, &tokens), queue.counts()), (0, [0; 4]));
+}

@@ -1,0 +1,10 @@
+//! Fuzzes the objects of an archive: `cargo fuzz` feeds it; built otherwise, it replays the files it is given.
+#![cfg_attr(fuzzing, no_main)]
+
+#[cfg(fuzzing)]
+libfuzzer_sys::fuzz_target!(|data: &[u8]| mq_fuzz::archive_object::check(data));
+
+#[cfg(not(fuzzing))]
+fn main() -> std::io::Result<()> {
+    mq_fuzz::replay("archive_object")
+}

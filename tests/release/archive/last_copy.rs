@@ -1,0 +1,169 @@
+//! What the archive must neither lose nor bring back.
+
+use super::{change, files, replace_disks, wait_for_finding};
+use crate::fixtures::brokers::{Brokers, wait_until};
+use crate::fixtures::subjects::records::{batch, values, whole_segment};
+use mq_tests::process::scratch;
+use std::fs;
+use std::path::Path;
+
+const READ: &str = "consume t -o start:end";
+
+fn started(dir: &Path) -> Brokers {
+    let mut brokers = super::brokers(dir, 1);
+    brokers.start(1);
+    brokers
+}
+
+/// The stderr of a command that must succeed.
+#[track_caller]
+fn remarks(brokers: &Brokers, line: &str) -> String {
+    let ran = brokers.mqctl(line);
+    let remarks = String::from_utf8_lossy(&ran.stderr).into_owned();
+    assert!(ran.status.success(), "{remarks}");
+    remarks
+}
+
+fn files_with(dir: &Path, part: &str, text: &str) -> Vec<std::path::PathBuf> {
+    let mut found = files(dir, part);
+    found.retain(|path| {
+        fs::read(path).is_ok_and(|bytes| bytes.windows(text.len()).any(|it| it == text.as_bytes()))
+    });
+    found
+}
+
+#[test]
+fn records_whose_object_is_lost_are_uploaded_again_before_they_are_evicted() {
+    let dir = scratch();
+    let mut brokers = super::brokers(dir.path(), 1);
+    brokers.set("MQ__STORE__COLLECT_INTERVAL", "1h"); // so that only the eviction looks
+    brokers.start(1);
+    brokers.ok("topic create t -p 1 -c remote.storage.enable=true -c segment.bytes=65536");
+    for records in [values(&["precious"]), whole_segment(), whole_segment(), values(&["last"])] {
+        brokers.grpc(0).call(&batch("t", 0, records));
+    }
+    let all = brokers.ok(READ);
+    wait_until(|| brokers.metric("mq_uploaded_bytes_total"), |bytes| *bytes > 0);
+    fs::remove_file(&files_with(dir.path(), "/logs/", "precious")[0]).unwrap();
+
+    brokers.ok("topic alter t --set local.retention.bytes=1");
+    wait_until(|| files_with(dir.path(), "/quorums/", "precious"), Vec::is_empty);
+    assert!(brokers.ok(READ) == all);
+    assert!(brokers.log(0).contains("is missing in the store"));
+}
+
+#[test]
+fn a_restore_goes_past_damage_only_when_asked_and_names_the_offsets() {
+    for (is_tiered, is_gone) in [(false, false), (true, false), (true, true)] {
+        let dir = scratch();
+        let mut brokers = super::brokers(dir.path(), 1);
+        brokers.set("MQ__STORE__OBJECT_BYTES", "64KiB");
+        brokers.start(1);
+        brokers.ok(&format!("topic create t -p 1 -c remote.storage.enable={is_tiered}"));
+        for offset in 0..20 {
+            brokers.grpc(0).call(&batch("t", 0, values(&[&format!("record-{offset}-").repeat(1_000)])));
+        }
+        brokers.ok("user create ada --generate-password");
+        brokers.ok("backup create");
+        replace_disks(&mut brokers);
+        for object in files_with(dir.path(), "/logs/", "record-3-") {
+            change(&object, |bytes| {
+                let at = bytes.windows(9).position(|window| window == b"record-3-").unwrap();
+                bytes[at] ^= 1;
+                bytes.truncate(if is_gone { 0 } else { bytes.len() });
+            });
+        }
+        if is_gone {
+            brokers.refused("backup restore", "--skip-damaged");
+        }
+
+        let restored = remarks(&brokers, "backup restore --skip-damaged");
+        let gaps: serde_json::Value = serde_json::from_str(&brokers.ok("backup gaps -o json")).unwrap();
+        let [first, last] = ["first_offset", "last_offset"].map(|name| gaps[0][name].as_u64().unwrap());
+        assert!(restored.contains(&format!("missing: the offsets {first} to {last} of t/0")));
+        assert!(
+            gaps[1].is_null() && (first..=last).contains(&3) && last - first < if is_gone { 9 } else { 3 }
+        );
+        let expected =
+            (0..20).filter(|offset| !(first..=last).contains(offset)).map(|offset| format!("{offset}\n"));
+        assert_eq!(brokers.ok(&format!("{READ} -f %o\\n")), expected.collect::<String>());
+        assert!(brokers.ok("user list").contains("ada"));
+    }
+}
+
+#[test]
+fn what_compaction_has_erased_is_in_no_later_backup_and_does_not_return_with_tiering() {
+    let dir = scratch();
+    let brokers = started(dir.path());
+    brokers.ok(
+        "topic create t -p 1 -c cleanup.policy=compact -c delete.retention.ms=100 -c max.compaction.lag.ms=1000 \
+         -c segment.ms=1000",
+    );
+    for line in
+        ["produce t -k customer ERASE-ME", "backup create --name before", "produce t -k customer anonymous"]
+    {
+        brokers.ok(line);
+    }
+    brokers.ok("produce t -k other last");
+    wait_until(|| brokers.ok(READ), |read| !read.contains("ERASE-ME"));
+
+    brokers.ok("backup create --name after");
+    brokers.ok("backup delete before --yes");
+    wait_until(|| files_with(dir.path(), "/logs/", "ERASE-ME"), Vec::is_empty);
+    brokers.ok("topic alter t --set cleanup.policy=delete --set remote.storage.enable=true --set local.retention.bytes=0");
+    wait_until(|| files_with(dir.path(), "/quorums/", "anonymous"), Vec::is_empty);
+    assert_eq!(brokers.ok(READ), "anonymous\nlast\n");
+}
+
+#[test]
+fn deleting_the_last_backup_frees_its_objects() {
+    let dir = scratch();
+    let brokers = started(dir.path());
+    for line in
+        ["topic create t -p 1", "produce t a", "backup create --name only", "backup delete only --yes"]
+    {
+        brokers.ok(line);
+    }
+    wait_until(|| brokers.metric("mq_archive_deleted_objects_total"), |count| *count == 1);
+    assert_eq!(files(dir.path(), "/logs/").len(), 0);
+    assert!(brokers.log(0).contains("deleted an object"));
+}
+
+#[test]
+fn a_restored_copy_neither_expires_nor_loses_its_settled_records_at_once() {
+    let dir = scratch();
+    let brokers = started(dir.path());
+    brokers.ok("topic create t -p 1 -c cleanup.policy=acked -c segment.ms=1000");
+    brokers.ok("queue alter t w --set ttl.ms=3000 --set dead.letters=discard");
+    for line in ["produce t a b c", "consume t --queue w -n 1", "backup create"] {
+        brokers.ok(line);
+    }
+    let wait_until_empty =
+        || wait_until(|| brokers.mqctl(READ), |ran| ran.status.success() && ran.stdout.is_empty());
+    wait_until_empty();
+
+    brokers.ok("backup restore --topic t --as copy");
+    brokers.ok("produce t later");
+    wait_until_empty();
+    assert_eq!(brokers.ok("consume copy -o start:end"), "a\nb\nc\n");
+    assert_eq!(brokers.ok("consume copy --queue w -n 2"), "b\nc\n");
+}
+
+#[test]
+fn a_restore_into_a_new_cluster_with_a_backup_of_its_own_asks_which_is_meant() {
+    let dir = scratch();
+    let mut brokers = started(dir.path());
+    for line in ["topic create t -p 1", "produce t a", "backup create --name old"] {
+        brokers.ok(line);
+    }
+    replace_disks(&mut brokers);
+    brokers.ok("backup create --name empty");
+    wait_for_finding(&brokers, "BACKUP_ON_OWN_DISK", true);
+
+    let said = brokers.refused("backup restore", "several clusters");
+    let candidate =
+        said.split("--archive ").find(|it| it.contains("topics: 1")).unwrap().split(" (").next().unwrap();
+    let restored = remarks(&brokers, &format!("backup restore --archive {candidate}"));
+    assert!(restored.contains(candidate.split(' ').next().unwrap()), "{restored}");
+    assert_eq!(brokers.ok(READ), "a\n");
+}
