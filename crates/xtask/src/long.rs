@@ -68,6 +68,8 @@ enum Step {
     Pauses,
     /// Old and new clients with their defaults, also through proxies.
     Versions,
+    /// Backups and a tiered topic with Azure's emulator.
+    Azurite,
     /// An hour in which topics, groups and connections come and go. It runs only if it is named.
     Churn,
     /// Rolling upgrades under load, and back.
@@ -176,6 +178,7 @@ impl Long {
             Step::Chaos => chaos::faults(metadata, 100 * self.minutes() / FULL_MINUTES),
             Step::Pauses => chaos::ignored(metadata, "half_alive::pauses::"),
             Step::Versions => chaos::ignored(metadata, "everyday::versions::"),
+            Step::Azurite => chaos::ignored(metadata, "everyday::azurite::"),
             Step::Churn => chaos::ignored(metadata, "everyday::churn::"),
             Step::Upgrade => chaos::upgrade(metadata),
             Step::Languages => steps::run_clients(metadata, "languages", &["all"]),

@@ -1,5 +1,6 @@
 //! Ordinary clients with their defaults, against three brokers with theirs. These tests are in the long tier.
 
+mod azurite;
 mod churn;
 mod proxies;
 mod versions;
