@@ -17,6 +17,7 @@ use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit, setrlimit};
 use std::any::Any;
 use std::net::SocketAddr;
 use std::time::Duration;
+use tonic::transport::{Channel, Endpoint};
 
 const CONNECTIONS_MAX: u64 = 256;
 pub(crate) const CALLS_MAX: u64 = 500;
@@ -124,15 +125,25 @@ impl Target<'_> {
             .and(http::unfinished_bodies(self).await)
     }
 
-    /// Opens so many connections on the ports in turn, or as many as the broker takes.
-    async fn connect(&self, count: u64) -> Vec<Attacker> {
+    /// Opens connections that stay open. Those of HTTP/2 are real clients, since the broker closes one that answers no ping.
+    async fn connect_idle(&self, count: u64) -> (Vec<Attacker>, Vec<Channel>) {
+        let endpoint = Endpoint::from_shared(format!("http://{}", self.rocketmq)).expect("it is a URL");
+        let mut channels = Vec::new();
+        for _ in 0..count / 4 {
+            channels.push(endpoint.connect().await.expect("the broker has room"));
+        }
+        (self.connect(count - count / 4, 3).await, channels)
+    }
+
+    /// Opens so many connections on the first ports in turn, or as many as the broker takes.
+    async fn connect(&self, count: u64, ports_count: usize) -> Vec<Attacker> {
         let mut open = Vec::new();
         while (open.len() as u64) < count {
-            let (address, greeting) = match open.len() % 4 {
+            let (address, greeting) = match open.len() % ports_count {
                 0 => (self.kafka, kafka::greeting()),
-                1 => (self.rocketmq, super::attacker::PREFACE.to_vec()),
+                1 => (self.amqp, mq_amqp_wire::PROTOCOL_HEADER.to_vec()),
                 2 => (self.zeromq, vec![0xff]),
-                _ => (self.amqp, mq_amqp_wire::PROTOCOL_HEADER.to_vec()),
+                _ => (self.rocketmq, super::attacker::PREFACE.to_vec()),
             };
             let mut client = Attacker::connect(address).await;
             if !(client.send(&greeting).await && client.is_answered().await) {
@@ -144,7 +155,7 @@ impl Target<'_> {
     }
 
     async fn take_all_connections(&self) -> Load {
-        let open = self.connect(CONNECTIONS_MAX + 1).await;
+        let open = self.connect(CONNECTIONS_MAX + 1, 4).await;
         assert!(open.len() as u64 <= CONNECTIONS_MAX, "more connections than there are places");
         Load::new(&format!("{} more connections, then none", open.len()), 0, open)
     }
@@ -195,8 +206,8 @@ async fn hostile_load_on_all_ports_stays_below_the_stated_bound_and_loses_nothin
             amqp::fill_stream(&mut amqp_client).await;
         })
         .await;
-    let idle = target.stage("idle connections", target.connect(idle_count)).await;
-    assert_eq!(idle.len() as u64, idle_count, "the limit on open files is too low");
+    let idle = target.stage("idle connections", target.connect_idle(idle_count)).await;
+    assert_eq!((idle.0.len() + idle.1.len()) as u64, idle_count, "the limit on open files is too low");
     let load = target.stage("groups, queues and transactions", target.fill_state()).await;
     let load = load.and(target.stage("unread responses", target.read_nothing()).await);
     let load = load.and(target.stage("unfinished requests", target.finish_nothing()).await);
