@@ -189,8 +189,8 @@ impl Partition {
         let ready =
             if status.is_read_only() { self.reads.take_all() } else { self.reads.take_ready(status.applied) };
         for id in ready {
-            if let Some(cut) = self.cut(id, status.leadership.term) {
-                turn.reply(id, Ok(api::Reply::Archive(cut)));
+            if let Some(reply) = self.confirmed_reply(id, status.leadership.term) {
+                turn.reply(id, Ok(api::Reply::Archive(reply)));
                 continue;
             }
             let (log_start, high_watermark) = (self.log_start, self.high_watermark);

@@ -31,6 +31,24 @@ pub(super) struct Hold {
     saved: SavedPartition,
 }
 
+/// The requests for the list that wait for a read index. Those that have timed out stay until later ones push them out.
+#[derive(Default)]
+pub(super) struct ListRequests(Vec<RequestId>);
+
+impl ListRequests {
+    /// Only the controller's leader asks, for a backup and for the collector.
+    const COUNT_MAX: usize = 16;
+
+    fn add(&mut self, id: RequestId) {
+        self.0.insert(0, id);
+        self.0.truncate(ListRequests::COUNT_MAX);
+    }
+
+    fn remove(&mut self, id: RequestId) -> bool {
+        self.0.extract_if(.., |waiting| *waiting == id).count() > 0
+    }
+}
+
 fn failed(problem: impl Into<String>) -> Error {
     Error::Overloaded { problem: problem.into(), retry_after_ms: RETRY_SOON_MS }
 }
@@ -48,7 +66,13 @@ impl Partition {
             Request::CatchUp(()) | Request::List(()) if self.is_list_lost() => {
                 return Ok(Some(Reply::ListLost(())));
             }
-            Request::List(()) => return Ok(Some(self.with_list(SavedPartition::default()))),
+            Request::List(()) if self.archive.list.is_empty() => return Ok(Some(self.listed())),
+            // A deposed leader may list objects that its successor has dropped, and that are deleted by now.
+            Request::List(()) => {
+                self.uploader().list_requests.add(id);
+                self.read_index(id, turn);
+                return Ok(None);
+            }
             Request::CatchUp(()) => {
                 self.uploader().want(turn);
                 // A partition that is written to all the time never has nothing to upload.
@@ -97,8 +121,19 @@ impl Partition {
         }
     }
 
-    /// The reply to a request whose read index is confirmed and applied; `None`: it has not asked for a cut.
-    pub(in crate::partition) fn cut(&mut self, id: RequestId, term: Term) -> Option<Reply> {
+    /// The reply to a request whose read index is confirmed and applied; `None`: it is not the archive's.
+    pub(in crate::partition) fn confirmed_reply(&mut self, id: RequestId, term: Term) -> Option<Reply> {
+        if self.archive.uploader.as_mut().is_some_and(|uploader| uploader.list_requests.remove(id)) {
+            return Some(self.listed());
+        }
+        self.cut(id, term)
+    }
+
+    fn listed(&mut self) -> Reply {
+        if self.is_list_lost() { Reply::ListLost(()) } else { self.with_list(SavedPartition::default()) }
+    }
+
+    fn cut(&mut self, id: RequestId, term: Term) -> Option<Reply> {
         let mut hold = self.archive.hold.take_if(|hold| hold.cut_request == Some(id))?;
         if hold.saved.cut.is_none() {
             if planted!("queues_noted_at_the_cut") {

@@ -43,6 +43,7 @@ pub(super) struct Uploader {
     pub(super) freshness: Freshness,
     /// Until when no pass of compaction begins, because a backup waits for uploads.
     pub(super) awaited_until_ms: u64,
+    pub(super) list_requests: super::backups::ListRequests,
     early: EarlyUploads,
     pub(super) waiting_bytes: u64,
     pub(super) problem: Option<Arc<str>>,

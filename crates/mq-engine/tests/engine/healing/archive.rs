@@ -2,7 +2,7 @@
 
 use super::Scene;
 use crate::refill::restart_without_snapshot;
-use mq_engine::api::Request;
+use mq_engine::api::{self, Request};
 use mq_engine::archive::{self, ArchiveView, Load, Objects, TimedBatch};
 use mq_engine::controller::{self, ArchiveAction, Restore};
 use mq_engine::{Event, Input};
@@ -171,4 +171,25 @@ fn a_replica_keeps_its_segment_while_the_store_lacks_the_object() {
     }
     scene.evict(follower);
     assert_eq!(scene.archive(follower).evicted_below, Offset(10));
+}
+
+#[test]
+fn a_leader_tells_its_objects_only_when_a_majority_has_confirmed_that_it_leads() {
+    let mut scene = Scene::tiered(1 << 30);
+    let [leader, follower, _] = scene.roles();
+    scene.seal_segments(&[leader, follower], 1);
+    scene.evict(leader);
+
+    let leader = scene.cluster.leader(scene.quorum);
+    let broker = &mut scene.cluster.brokers[leader];
+    let id = broker.ask(Request::Archive { quorum: scene.quorum, request: archive::Request::List(()) });
+    broker.settle();
+    assert!(!broker.replies.contains_key(&id), "{:?}", broker.replies[&id]);
+
+    scene.cluster.pass(1_000);
+    let reply = &scene.cluster.brokers[leader].replies[&id];
+    assert!(
+        matches!(reply, Ok(api::Reply::Archive(archive::Reply::Saved(it))) if it.objects.len() == 1),
+        "{reply:?}"
+    );
 }
