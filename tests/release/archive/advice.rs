@@ -1,6 +1,6 @@
 //! Each finding about the store is brought about. Its advice is followed word for word, and leads to a good backup.
 
-use super::{change, copy_directory, files, restart, wait_for_finding};
+use super::{change, copy_directory, files, remarks, restart, wait_for_finding};
 use crate::fixtures::brokers::{Brokers, wait_until};
 use crate::fixtures::subjects::archive::write_history;
 use mq_tests::process::scratch;
@@ -180,7 +180,7 @@ fn backups_that_keep_failing_and_are_overdue_name_the_cause() {
     let aside = dir.path().join("aside");
     fs::rename(&manifests, &aside).unwrap();
     fs::write(&manifests, "").unwrap();
-    brokers.ok("backup enable --every 1s");
+    brokers.ok("backup enable --every 1s --keep 1h");
 
     let cause = manifests.to_string_lossy();
     assert!(follow_advice(&brokers, "ARCHIVE_STUCK").contains(&*cause));
@@ -226,12 +226,8 @@ fn a_partition_without_a_leader_is_left_out_and_named() {
     brokers.refused("backup restore --topic lone --as part", "the newest backup cannot be restored whole");
     brokers.refused("backup create --name partial", "lacks lone/1");
     brokers.refused("backup restore partial --topic lone --as part", "--skip-damaged");
-    let restored = brokers.mqctl("backup restore partial --topic lone --as part --skip-damaged");
-    assert!(
-        restored.status.success() && stderr(&restored).contains("missing: all of part/1"),
-        "{}",
-        stderr(&restored)
-    );
+    let restored = remarks(&brokers, "backup restore partial --topic lone --as part --skip-damaged");
+    assert!(restored.contains("missing: all of part/1"), "{restored}");
     assert_eq!(brokers.ok("consume part -o start:end"), "kept\n");
 
     brokers.ok("backup disable");

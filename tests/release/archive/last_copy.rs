@@ -1,6 +1,6 @@
 //! What the archive must neither lose nor bring back.
 
-use super::{change, files, replace_disks, wait_for_finding};
+use super::{change, files, remarks, replace_disks, wait_for_finding};
 use crate::fixtures::brokers::{Brokers, wait_until};
 use crate::fixtures::subjects::records::{batch, values, whole_segment};
 use mq_tests::process::scratch;
@@ -13,15 +13,6 @@ fn started(dir: &Path) -> Brokers {
     let mut brokers = super::brokers(dir, 1);
     brokers.start(1);
     brokers
-}
-
-/// The stderr of a command that must succeed.
-#[track_caller]
-fn remarks(brokers: &Brokers, line: &str) -> String {
-    let ran = brokers.mqctl(line);
-    let remarks = String::from_utf8_lossy(&ran.stderr).into_owned();
-    assert!(ran.status.success(), "{remarks}");
-    remarks
 }
 
 fn files_with(dir: &Path, part: &str, text: &str) -> Vec<std::path::PathBuf> {

@@ -50,6 +50,15 @@ pub(crate) fn wait_for_finding(brokers: &Brokers, code: &str, is_wanted: bool) -
     wait_until(health, |said| !said.is_empty() && said.contains(code) == is_wanted)
 }
 
+/// The stderr of a command that must succeed.
+#[track_caller]
+fn remarks(brokers: &Brokers, line: &str) -> String {
+    let ran = brokers.mqctl(line);
+    let remarks = String::from_utf8_lossy(&ran.stderr).into_owned();
+    assert!(ran.status.success(), "{remarks}");
+    remarks
+}
+
 pub(crate) fn change(path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
     let mut bytes = std::fs::read(path).expect("the file exists");
     change(&mut bytes);

@@ -116,7 +116,7 @@ fn backups_on_the_own_disk_leave_room_for_producers() {
     brokers.set("MQ__STORE__URL", &data_dir.join("archive").display());
     brokers.start(1);
     brokers.ok("topic create t -p 1");
-    brokers.ok("backup enable --every 1s");
+    brokers.ok("backup enable --every 1s --keep 1h");
 
     // The records take 40 % of the disk, and their objects would take as much again.
     for offset in 0..DISK_BYTES * 2 / 5 / VALUE_BYTES {
