@@ -21,7 +21,7 @@ fn batches_count(run: &Run) -> u32 {
 }
 
 /// The size of the largest log on any disk.
-fn local_bytes(rig: &Rig) -> Result<u64> {
+pub(crate) fn local_bytes(rig: &Rig) -> Result<u64> {
     let disks = rig.mqctl("cluster disks --partitions")?;
     let sizes = disks["disks"]
         .as_array()

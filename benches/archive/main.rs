@@ -7,6 +7,7 @@ mod history;
 mod link;
 mod producing;
 mod rig;
+mod wide;
 
 use anyhow::{Context, Result};
 use mq_benches::bench::{self, Run};
@@ -21,13 +22,14 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 type Measure = fn(&Run, &mut Rig) -> Result<Vec<Row>>;
 
 /// Each with its store and its number of brokers.
-const MEASUREMENTS: [(&str, StoreKind, usize, Measure); 10] = [
+const MEASUREMENTS: [(&str, StoreKind, usize, Measure); 11] = [
     ("producing, a bucket in memory", StoreKind::MinioInMemory, 1, producing::measure),
     ("producing, MinIO", StoreKind::Minio, 1, producing::measure),
     ("producing, a directory", StoreKind::Directory, 1, producing::measure),
     ("history, MinIO", StoreKind::Minio, 1, history::rates),
     ("history at 2 Gbit/s", StoreKind::MinioBehindLink, 1, history::rates),
     ("history, a directory", StoreKind::Directory, 1, history::rates),
+    ("wide readers", StoreKind::Directory, 1, wide::measure),
     ("memory at ten times the size", StoreKind::Directory, 1, history::memory),
     ("move of a tiered partition", StoreKind::Directory, BROKERS, history::moving),
     ("backups of a slow partition", StoreKind::Directory, 1, backups::slow_partition),

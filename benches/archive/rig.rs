@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 /// With their 1 KiB, these records make a batch of a quarter MiB.
 pub(crate) const BATCH_RECORDS: u32 = 256;
-const WINDOW_REQUESTS: u32 = 16;
+pub(crate) const WINDOW_REQUESTS: u32 = 16;
 pub(crate) const MB: f64 = 1e6;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
