@@ -95,7 +95,7 @@ fn a_cluster_is_backed_up_to_azurite_and_restored_from_it() {
     assert!(mqctl(&old, "backup verify --deep").contains("is sound"));
     assert!(!mqctl(&old, "backup list").contains("gone"));
 
-    let read = "consume t -o start:end -f %o:%S\\n";
+    let read = "consume t -o start:end -f json";
     let all = mqctl(&old, read);
     assert_eq!(all.lines().count(), RECORDS_COUNT);
     old.wait_for(|old| {
