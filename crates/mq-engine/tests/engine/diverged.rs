@@ -3,9 +3,21 @@
 use crate::brokers::Cluster;
 use mq_engine::Event;
 use mq_engine::controller::Request;
+use mq_log::MemDisk;
 use mq_log::quarantine::kept_replicas;
 use mq_types::persist::{LostReason, ReplicaHealth};
 use mq_types::{Offset, QuorumId};
+
+/// Cuts off the third broker and restarts all three, the first two from these copies of their disks.
+fn go_on_from_copies(cluster: &mut Cluster, copies: [MemDisk; 2]) {
+    cluster.cut.insert(2);
+    for (at, copy) in copies.into_iter().enumerate() {
+        cluster.disks[at] = copy;
+        cluster.restart(at, |_| ());
+    }
+    cluster.restart(2, |_| ());
+    cluster.pass(10_000);
+}
 
 /// Brokers 1 and 2 go back to before some records and a change of the metadata, and commit another record. Broker 3
 /// has yet to hear from them.
@@ -20,13 +32,7 @@ fn restored() -> (Cluster, QuorumId) {
         cluster.control(&Request::AllocateProducerIds).expect("the controller has a leader");
     }
     cluster.pass(1_000);
-    cluster.cut.insert(2);
-    for (at, copy) in copies.into_iter().enumerate() {
-        cluster.disks[at] = copy;
-        cluster.restart(at, |_| ());
-    }
-    cluster.restart(2, |_| ());
-    cluster.pass(10_000);
+    go_on_from_copies(&mut cluster, copies);
     assert_eq!(cluster.produce(quorum, 1), Offset(2));
     cluster.cut.clear();
     (cluster, quorum)
@@ -83,13 +89,7 @@ fn the_last_record_of_an_idle_replica_is_kept_when_an_old_copy_overwrites_it() {
         shard.log.as_mut().expect("the logs are real").idle().expect("the disk has room");
     }
 
-    cluster.cut.insert(2);
-    for (at, copy) in copies.into_iter().enumerate() {
-        cluster.disks[at] = copy;
-        cluster.restart(at, |_| ());
-    }
-    cluster.restart(2, |_| ());
-    cluster.pass(10_000);
+    go_on_from_copies(&mut cluster, copies);
     cluster.produce(quorum, 1);
     cluster.cut.clear();
     cluster.pass(30_000);
