@@ -116,7 +116,10 @@ fn backups_on_the_own_disk_leave_room_for_producers() {
     brokers.set("MQ__STORE__URL", &data_dir.join("archive").display());
     brokers.start(1);
     brokers.ok("topic create t -p 1");
-    brokers.ok("backup enable --every 1s --keep 1h");
+    brokers.ok("backup enable --every 1h --keep 2h");
+    // A backup that is still under way would upload the records below.
+    wait_until(|| brokers.ok("backup list").lines().count(), |count| *count > 1);
+    brokers.ok("backup disable");
 
     // The records take 40 % of the disk, and their objects would take as much again.
     for offset in 0..DISK_BYTES * 2 / 5 / VALUE_BYTES {
@@ -125,9 +128,6 @@ fn backups_on_the_own_disk_leave_room_for_producers() {
             ..batch("t", 0, values(&[&value(offset)]))
         };
         assert_eq!(brokers.grpc_as(0, None).outcome(&request), "OK");
-        if offset == 0 {
-            brokers.ok("backup disable");
-        }
     }
     brokers.refused("backup create --dry-run", "do not fit");
     brokers.refused("backup enable", "do not fit");
