@@ -3,7 +3,7 @@
 
 use crate::link::Link;
 use crate::paced::{Connector, Spread};
-use crate::{Access, threads};
+use crate::{Access, multipart, threads};
 use bytes::Bytes;
 use futures::TryStreamExt;
 use mq_types::store::{Pending, Store, StoreError, Stored};
@@ -37,6 +37,8 @@ pub(crate) struct Bucket {
     url: Arc<str>,
     credentials: Arc<[(String, String)]>,
     link: Link,
+    /// Whether this is a server of S3 other than Amazon's, and so may share the brokers' disks.
+    may_share_disk: bool,
 }
 
 impl Bucket {
@@ -77,6 +79,7 @@ impl Bucket {
             url: url.as_str().into(),
             credentials: credentials.into(),
             link: Link::default(),
+            may_share_disk: url.scheme() == "s3" && url.query_pairs().any(|(name, _)| name == "endpoint"),
         })
     }
 
@@ -87,7 +90,7 @@ impl Bucket {
         size_bytes: Option<u64>,
         work: impl FnOnce(Arc<dyn ObjectStore>, Path) -> Work,
     ) -> Pending<T> {
-        let Bucket { objects, url, credentials, link } = self.clone();
+        let Bucket { objects, url, credentials, link, .. } = self.clone();
         let key = key.to_owned();
         let work = work(objects, Path::from(key.as_str()));
         threads::run(async move {
@@ -118,11 +121,17 @@ impl Store for Bucket {
 
     fn put_slowly(&self, key: &str, parts: Vec<Bytes>, duration_ms: u64) -> Pending<()> {
         let size_bytes = parts.iter().map(|part| part.len() as u64).sum();
+        let spread = Spread(Duration::from_millis(duration_ms));
         let mut options = PutOptions::default();
         if size_bytes >= LARGE_BYTES_MIN {
-            options.extensions.insert(Spread(Duration::from_millis(duration_ms)));
+            options.extensions.insert(spread);
         }
+        let tries_parts = self.may_share_disk && duration_ms > 0 && size_bytes > multipart::PART_BYTES as u64;
         self.run(key, Some(size_bytes), |objects, path| async move {
+            // Not every server takes parts, and not every policy allows them.
+            if tries_parts && multipart::put(&*objects, &path, parts.clone(), spread).await.is_ok() {
+                return Ok(());
+            }
             objects.put_opts(&path, parts.into_iter().collect(), options).await.map(drop)
         })
     }

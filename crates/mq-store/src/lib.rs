@@ -6,6 +6,7 @@ mod credentials;
 mod directory;
 mod link;
 mod location;
+mod multipart;
 mod paced;
 mod threads;
 

@@ -44,6 +44,13 @@ pub(crate) fn schedule(
     pieces
 }
 
+/// A timer takes a millisecond even if its time is past, so none is set then.
+pub(crate) async fn wait_until_due(began: Instant, due: Duration) {
+    if began.elapsed() < due {
+        tokio::time::sleep_until((began + due).into()).await;
+    }
+}
+
 /// Makes the clients of `object_store`. `uploads` sends the requests that have a [`Spread`].
 #[derive(Debug)]
 pub(crate) struct Connector {
@@ -84,9 +91,7 @@ impl Service {
         let began = Instant::now();
         let pieces =
             stream::iter(schedule(parts, PIECE_BYTES, spread)).then(move |(due, piece)| async move {
-                if began.elapsed() < due {
-                    tokio::time::sleep_until((began + due).into()).await;
-                }
+                wait_until_due(began, due).await;
                 Ok::<_, Infallible>(Frame::data(piece))
             });
         let request = self.uploads.request(head.method, head.uri.to_string()).headers(head.headers);

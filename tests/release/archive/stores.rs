@@ -24,6 +24,11 @@ async fn check_contract(url: &str, access: &Access, many_count: usize) {
         assert_eq!(store.delete("a/1/x").await, Ok(()));
         assert_eq!(store.get("a/1/x", None).await, Err(StoreError::Missing("a/1/x".to_owned())));
     }
+
+    let blocks = [1, 2, 3].map(|byte| vec![byte; 4 << 20]);
+    assert_eq!(store.put_slowly("a/large", blocks.clone().map(Into::into).into(), 50).await, Ok(()));
+    assert!(store.get("a/large", None).await == Ok(blocks.concat().into()));
+
     let puts =
         stream::iter(0..many_count).map(|number| store.put(&format!("many/{number}"), vec!["x".into()]));
     assert_eq!(puts.buffered(16).try_collect().await, Ok(()));
