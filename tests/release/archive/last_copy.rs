@@ -1,6 +1,6 @@
 //! What the archive must neither lose nor bring back.
 
-use super::{change, files, remarks, replace_disks, wait_for_finding};
+use super::{change, files, files_with, remarks, replace_disks, wait_for_finding};
 use crate::fixtures::brokers::{Brokers, wait_until};
 use crate::fixtures::subjects::records::{batch, values, whole_segment};
 use mq_tests::process::scratch;
@@ -15,27 +15,32 @@ fn started(dir: &Path) -> Brokers {
     brokers
 }
 
-fn files_with(dir: &Path, part: &str, text: &str) -> Vec<std::path::PathBuf> {
-    let mut found = files(dir, part);
-    found.retain(|path| {
-        fs::read(path).is_ok_and(|bytes| bytes.windows(text.len()).any(|it| it == text.as_bytes()))
-    });
-    found
+#[test]
+fn records_whose_object_is_lost_are_uploaded_again_before_they_are_evicted() {
+    lose_object_and_evict(0);
 }
 
 #[test]
-fn records_whose_object_is_lost_are_uploaded_again_before_they_are_evicted() {
+fn a_lost_object_that_begins_below_the_log_start_is_uploaded_again() {
+    lose_object_and_evict(1);
+}
+
+fn lose_object_and_evict(log_start: u64) {
     let dir = scratch();
     let mut brokers = super::brokers(dir.path(), 1);
     brokers.set("MQ__STORE__COLLECT_INTERVAL", "1h"); // so that only the eviction looks
     brokers.start(1);
-    brokers.ok("topic create t -p 1 -c remote.storage.enable=true -c segment.bytes=65536");
-    for records in [values(&["precious"]), whole_segment(), whole_segment(), values(&["last"])] {
+    brokers.ok("topic create t -p 1 -c segment.bytes=65536");
+    for records in
+        [values(&["old"]), values(&["precious"]), whole_segment(), whole_segment(), values(&["last"])]
+    {
         brokers.grpc(0).call(&batch("t", 0, records));
     }
-    let all = brokers.ok(READ);
+    brokers.ok("topic alter t --set remote.storage.enable=true");
     wait_until(|| brokers.metric("mq_uploaded_bytes_total"), |bytes| *bytes > 0);
-    fs::remove_file(&files_with(dir.path(), "/logs/", "precious")[0]).unwrap();
+    brokers.ok(&format!("topic trim t --partition 0 --to {log_start} --yes"));
+    let all = brokers.ok(READ);
+    fs::remove_file(&files_with(dir.path(), "/logs/", "precious")[0]).expect("the object exists");
 
     brokers.ok("topic alter t --set local.retention.bytes=1");
     wait_until(|| files_with(dir.path(), "/quorums/", "precious"), Vec::is_empty);

@@ -44,6 +44,15 @@ pub(crate) fn files(dir: &Path, part: &str) -> Vec<PathBuf> {
     all
 }
 
+/// Those of the [`files`] that contain this text.
+fn files_with(dir: &Path, part: &str, text: &str) -> Vec<PathBuf> {
+    let mut found = files(dir, part);
+    found.retain(|path| {
+        std::fs::read(path).is_ok_and(|bytes| bytes.windows(text.len()).any(|it| it == text.as_bytes()))
+    });
+    found
+}
+
 #[track_caller]
 pub(crate) fn wait_for_finding(brokers: &Brokers, code: &str, is_wanted: bool) -> String {
     let health = || String::from_utf8_lossy(&brokers.mqctl("cluster health").stdout).into_owned();

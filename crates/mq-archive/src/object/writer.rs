@@ -104,8 +104,8 @@ impl ObjectWriter {
 pub fn build<D: Disk>(reader: &Reader<D>, upload: &Upload) -> Result<Result<Built, ArchiveError>, ReadError> {
     let block_bytes = (upload.size_bytes_max / 4).clamp(1, BLOCK_BYTES_MAX) as usize;
     let end = upload.offsets.end;
-    let mut next = upload.offsets.start;
-    let mut writer = ObjectWriter::new(next, upload.is_final);
+    let mut next = upload.offsets.start.max(upload.log_start);
+    let mut writer = ObjectWriter::new(upload.offsets.start, upload.is_final);
 
     while next < end && writer.position < upload.size_bytes_max {
         let read = reader.read(next, end, READ_BYTES_MAX.min(block_bytes - writer.block.len()))?;

@@ -105,6 +105,8 @@ pub struct Upload {
     pub name: ObjectName,
     /// The object covers these offsets, or the first of them.
     pub offsets: Range<Offset>,
+    /// The records below this offset are deleted. An object that replaces an older one covers their offsets without them.
+    pub log_start: Offset,
     /// The object ends when it has about this size.
     pub size_bytes_max: u64,
     /// See [`Object::is_final`].

@@ -212,7 +212,8 @@ impl Partition {
                 if !is_tiered {
                     return Some(Plan::Clear);
                 }
-                if object.base_offset >= self.local_start(segments).0 {
+                let wanted_from = object.offsets().start.max(self.log_start);
+                if (self.local_start(segments)..object.offsets().end).contains(&wanted_from) {
                     return Some(Plan::Again(object));
                 }
             }
@@ -273,9 +274,16 @@ impl Partition {
         };
         if turn.admission.sees_archive && !turn.admission.stopping {
             let ReplicaStatus { quorum, replica, .. } = *status;
-            let outcomes = self.outcomes().clone();
-            let upload =
-                Upload { quorum, replica, name: uploader.name, offsets, size_bytes_max, is_final, outcomes };
+            let upload = Upload {
+                quorum,
+                replica,
+                name: uploader.name,
+                offsets,
+                log_start: self.log_start,
+                size_bytes_max,
+                is_final,
+                outcomes: self.outcomes().clone(),
+            };
             turn.push(Effect::Upload(Box::new(upload)));
             uploader.phase = Phase::Uploading;
         }
