@@ -40,4 +40,6 @@ fn a_group_reads_the_records_that_get_the_offsets_which_a_repair_has_cut_off() {
         pause();
     }
     assert_eq!(ok(&mqd, "consume t -g g -n 1"), "first\n");
+    let health = ok(&mqd, "cluster health");
+    assert!(health.contains("LOG_WAS_CUT") && health.contains("t/0 at offset 1"), "{health}");
 }

@@ -65,6 +65,7 @@ pub(crate) struct Parts {
     pub(crate) open_connections: OpenConnections,
     pub(crate) watched_limits: WatchedLimits,
     pub(crate) refused_clients: crate::refused_clients::RefusedClients,
+    pub(crate) recent_cuts: crate::recent_cuts::RecentCuts,
 }
 
 impl Broker {

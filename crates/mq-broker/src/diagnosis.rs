@@ -77,7 +77,11 @@ impl Survey {
             }
             findings.extend(self.drain_finding(broker));
         }
+        // Every broker reports the same cuts.
+        let (cuts, own): (Vec<_>, Vec<_>) =
+            own.into_iter().partition(|finding| finding.code == FindingCode::LogWasCut.name());
         findings.extend(own);
+        findings.extend(cuts.into_iter().next());
         findings
     }
 

@@ -22,6 +22,7 @@ pub(crate) fn own_findings(parts: &Parts) -> Vec<Finding> {
     all.extend(parts.queues.paused_dead_letter_findings(&image));
     all.extend(crate::queueing::findings::of_led_queues(&parts.node, &image));
     all.extend(parts.transactions.guessed_aborts.findings());
+    all.extend(parts.recent_cuts.finding(&image, std::time::Instant::now()));
     all.truncate(FINDINGS_MAX);
     all
 }

@@ -29,6 +29,7 @@ mod produce;
 mod producer_ids;
 mod queueing;
 mod quotas;
+mod recent_cuts;
 mod refused_clients;
 pub mod search;
 mod session;

@@ -97,6 +97,7 @@ async fn start(
         open_connections: Default::default(),
         watched_limits: Default::default(),
         refused_clients: Default::default(),
+        recent_cuts: crate::recent_cuts::RecentCuts::new(&starting.node.images.current()),
     });
     start_tasks(&options, &parts);
     let broker = Broker { end: Arc::new(EndOnDrop(node())), parts };

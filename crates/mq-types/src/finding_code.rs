@@ -124,6 +124,9 @@ codes! {
     /// All brokers support a newer level than the cluster has. Once you will not go back to the older version, run
     /// `mqctl cluster raise-level`.
     LevelCanBeRaised = "LEVEL_CAN_BE_RAISED";
+    /// A repair or a recovery has cut a log, so new records have the offsets of lost ones. Groups and connected readers go back
+    /// by themselves. Set back readers that store their own offsets without an epoch. The finding stays for a day.
+    LogWasCut = "LOG_WAS_CUT";
     /// A replica has lost data that it had promised to keep. It is replaced by itself if other replicas have a leader.
     /// Otherwise stop the broker; `mqctl log repair --dry-run` says what is gone.
     LostReplica = "LOST_REPLICA";

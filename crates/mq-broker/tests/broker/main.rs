@@ -4,6 +4,7 @@ mod clock;
 mod cluster;
 mod copies;
 mod corruption;
+mod cuts;
 mod data_dir;
 mod forward;
 mod groups;
