@@ -82,9 +82,7 @@ impl<'a> Attempt<'a> {
     }
 
     async fn add_records(&self, manifest: &mut Manifest) -> Result<(), ArchiveError> {
-        let mut listed_damage = manifest.image.catalog.damage.clone();
-        listed_damage.retain(|damage| damage.last_backup.is_none());
-        damage::distrust(self.cluster, &listed_damage).await;
+        damage::distrust_listed(self.cluster, &manifest.image.catalog).await;
         self.poll(backed_up(&manifest.image), |leader| leader.catch_up().boxed()).await?;
 
         manifest.backup.taken_at_ms = self.cluster.now().wall_ms;
@@ -135,7 +133,9 @@ impl<'a> Attempt<'a> {
             None => false,
         });
         let first_partition = left_out.iter().find(|(quorum, _)| quorum.is_partition());
-        if let Some((_, error)) = first_partition.filter(|_| manifest.partitions.is_empty()) {
+        if manifest.partitions.is_empty()
+            && let Some((_, error)) = first_partition
+        {
             return Err(error.clone());
         }
 

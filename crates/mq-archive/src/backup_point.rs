@@ -111,9 +111,12 @@ impl Steps<'_> {
     async fn hold(&self, coordinator: QuorumId, image: &Image, hold_ms: u64) -> Result<Term, ArchiveError> {
         let hold = Action::Hold(HoldCommits { backup: self.backup.number, hold_ms });
         let HeldCommits { term, endings } = self.cluster.ask_coordinator(coordinator, hold.on("")).await?;
+        if planted!("cut_before_markers") {
+            return Ok(Term(term));
+        }
 
         let mut markers = Vec::new();
-        for ending in endings.into_iter().filter(|_| !planted!("cut_before_markers")) {
+        for ending in endings {
             let marker = ending.marker;
             for quorum in ending.quorums {
                 markers.push(api::Request::Mark { quorum: QuorumId(quorum), marker });

@@ -34,10 +34,13 @@ pub(crate) async fn collect(
     each(unneeded, OPERATIONS_COUNT_MAX, |id| delete_manifest(cluster, archive, id)).await?;
 
     let stored = archive.list_all_objects().await?;
-    damage::scrub(cluster, archive, &image.catalog, &manifests, &stored).await?;
+    let newest = damage::scrub(cluster, archive, &image.catalog, &manifests, &stored).await?;
 
     let Some(horizon) = horizon else { return Ok(()) };
     let victims = find_garbage(archive, &image, &horizon, stored).await?;
+    if let Some(newest) = &newest {
+        garbage::assert_none_listed(&victims, newest);
+    }
     each(victims, OPERATIONS_COUNT_MAX, |(id, size_bytes)| delete_object(cluster, archive, id, size_bytes))
         .await?;
     Ok(())
@@ -57,15 +60,6 @@ async fn find_garbage(
             break;
         }
         garbage::spare_listed(&mut victims, &read_kept(archive, backup).await?);
-    }
-
-    // By the rule, no later list has a victim. A newest manifest that is damaged is reported by the scrub.
-    if let Some(newest) = image.catalog.backups.last().filter(|_| !victims.is_empty()) {
-        match archive.manifest(newest.id()).await {
-            Ok(manifest) => garbage::assert_none_listed(&victims, &manifest),
-            Err(error) if error.is_damage() => {}
-            Err(error) => return Err(error),
-        }
     }
     Ok(victims)
 }

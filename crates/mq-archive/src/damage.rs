@@ -52,8 +52,15 @@ pub(crate) async fn report(cluster: &dyn Cluster, found: &[Damage]) -> Result<()
     Ok(())
 }
 
-/// A leader that does not answer hears of the damage again before the next backup.
-pub(crate) async fn distrust(cluster: &dyn Cluster, damage: &[Damage]) {
+/// Tells the leaders of the damaged objects that they still list. A new leader may have records that the old one had evicted.
+pub(crate) async fn distrust_listed(cluster: &dyn Cluster, catalog: &Catalog) {
+    let mut listed = catalog.damage.clone();
+    listed.retain(|damage| damage.last_backup.is_none());
+    distrust(cluster, &listed).await;
+}
+
+/// A leader that does not answer hears of the damage again in the keeper's next round.
+async fn distrust(cluster: &dyn Cluster, damage: &[Damage]) {
     let of_partitions = damage.chunk_by(|one, next| one.quorum == next.quorum);
     let newest = of_partitions.flat_map(|of_one| of_one.iter().rev().take(DISTRUSTED_COUNT_MAX));
     let ids = Vec::from_iter(newest.map(Damage::id));
@@ -62,13 +69,14 @@ pub(crate) async fn distrust(cluster: &dyn Cluster, damage: &[Damage]) {
 }
 
 /// Checks that the store has the manifests of all kept backups and all objects of the newest one, and reads one object.
+/// Returns the newest manifest, unless it is damaged.
 pub(crate) async fn scrub(
     cluster: &dyn Cluster,
     archive: &Archive,
     catalog: &Catalog,
     manifests: &[BackupId],
     stored: &Listing,
-) -> Result<(), ArchiveError> {
+) -> Result<Option<Manifest>, ArchiveError> {
     let stored_manifests = BTreeSet::from_iter(manifests);
     let now = cluster.image();
     let is_lost = |id: &BackupId| !stored_manifests.contains(id) && now.catalog.keeps(*id);
@@ -77,9 +85,13 @@ pub(crate) async fn scrub(
         ArchiveError::BackupUnreadable { number: id.number, cause: cause.into() }
     });
 
+    let mut newest_manifest = None;
     if let Some(newest) = catalog.backups.last() {
         match archive.manifest_despite_bad_downloads(newest.id()).await {
-            Ok(manifest) => problem = problem.or(scrub_objects(cluster, archive, &manifest, stored).await?),
+            Ok(manifest) => {
+                problem = problem.or(scrub_objects(cluster, archive, &manifest, stored).await?);
+                newest_manifest = Some(manifest);
+            }
             Err(cause) if cause.is_damage() => {
                 problem = Some(ArchiveError::BackupUnreadable { number: newest.number, cause: cause.into() });
             }
@@ -88,7 +100,7 @@ pub(crate) async fn scrub(
     }
     let text = problem.as_ref().map(ToString::to_string).unwrap_or_default();
     cluster.report(&mut |status| status.damage.clone_from(&text));
-    Ok(())
+    Ok(newest_manifest)
 }
 
 /// Returns the damage that the catalog cannot record, because the cluster's level is too low.
@@ -103,7 +115,9 @@ async fn scrub_objects(
 
     let drawn = cluster.random() as usize % manifest.objects().count().max(1);
     let sample = manifest.objects().nth(drawn).map(|(quorum, object)| (quorum, *object));
-    if let Some((quorum, object)) = sample.filter(|_| found.is_empty()) {
+    if found.is_empty()
+        && let Some((quorum, object)) = sample
+    {
         match archive.download(quorum, object).await {
             Ok(_) => {}
             Err(error) if error.is_damage() => {
@@ -118,7 +132,7 @@ async fn scrub_objects(
         archive.check_identity().await?;
         report(cluster, &found).await?;
     }
-    Ok(problem.filter(|_| !cluster.image().has(DAMAGE)))
+    Ok(if cluster.image().has(DAMAGE) { None } else { problem })
 }
 
 /// Finds out which backups need each damaged object, and whether its partition still lists it. `next`: a manifest that is

@@ -138,6 +138,7 @@ impl Keeper {
         // Before the collector, which must know the last backup without damage.
         damage::review(cluster, &archive, None).await?;
         damage::recheck(cluster, &archive).await?;
+        damage::distrust_listed(cluster, &cluster.image().catalog).await;
 
         let may_delete = ownership == Ownership::Sole || planted!("foreign_claim_ignored");
         if may_delete && cluster.now().monotonic_ms >= *collect_at_ms {

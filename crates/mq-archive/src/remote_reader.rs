@@ -87,7 +87,8 @@ impl RemoteReader {
 
         let read =
             take_batches(&part.frames, offsets.start..end_offset.min(offsets.end), bytes_max, isolation);
-        if let Some(key) = key.filter(|_| read.next_offset == end_offset.min(offsets.end)) {
+        let is_used_up = read.next_offset == end_offset.min(offsets.end);
+        if is_used_up && let Some(key) = key {
             self.cache.lock().hand_over(key, Holder::Spare);
         }
         Ok(read)

@@ -1,8 +1,9 @@
 //! Each finding about the store is brought about. Its advice is followed word for word, and leads to a good backup.
 
-use super::{change, copy_directory, files, remarks, restart, wait_for_finding};
+use super::{change, copy_directory, files, files_with, remarks, restart, wait_for_finding};
 use crate::fixtures::brokers::{Brokers, wait_until};
 use crate::fixtures::subjects::archive::write_history;
+use crate::fixtures::subjects::records::{batch, values, whole_segment};
 use mq_tests::process::scratch;
 use mq_tests::secured::stderr;
 use std::fs;
@@ -110,6 +111,34 @@ fn a_damaged_object_that_a_reader_has_met_stays_known_until_it_is_put_back_or_tr
 
     flip_and_read(&mut brokers);
     assert!(follow_advice(&brokers, "ARCHIVE_DAMAGED").contains("topic trim"));
+    assert_good_backup(&brokers, "ARCHIVE_DAMAGED");
+}
+
+#[test]
+fn a_lost_object_whose_records_only_a_follower_has_is_uploaded_again_when_that_leads() {
+    let dir = scratch();
+    let mut brokers = super::brokers(dir.path(), 3);
+    brokers.start(3);
+    brokers.ok("topic create t -p 1 -c remote.storage.enable=true -c segment.bytes=65536");
+    for records in [values(&["precious"]), whole_segment(), values(&["last"])] {
+        brokers.grpc(0).call(&batch("t", 0, records));
+    }
+    let copies_count = |place: &str| files_with(&dir.path().join(place), "/", "precious").len();
+    wait_until(|| ["store", "broker-3/quorums"].map(copies_count), |counts| !counts.contains(&0));
+    let all = brokers.ok(READ);
+
+    brokers.kill(2);
+    brokers.ok("topic alter t --set local.retention.bytes=0");
+    wait_until(|| ["broker-1/quorums", "broker-2/quorums"].map(copies_count), |counts| *counts == [0, 0]);
+    fs::remove_file(&files_with(dir.path(), "/logs/", "precious")[0]).unwrap();
+    brokers.start(3);
+
+    assert!(
+        wait_for_finding(&brokers, "ARCHIVE_DAMAGED", true).contains("make each other replica the leader")
+    );
+    wait_until(|| brokers.mqctl("partition transfer t/0 --to 3").status.success(), |is_done| *is_done);
+    wait_until(|| ["store", "broker-3/quorums"].map(copies_count), |counts| *counts == [1, 0]);
+    assert!(brokers.ok(READ) == all);
     assert_good_backup(&brokers, "ARCHIVE_DAMAGED");
 }
 

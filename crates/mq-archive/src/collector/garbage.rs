@@ -37,6 +37,7 @@ pub(super) fn spare_listed(victims: &mut Listing, kept: &Manifest) {
     }
 }
 
+/// By the rule, no list that is later than the horizon has a victim.
 pub(super) fn assert_none_listed(victims: &Listing, kept: &Manifest) {
     for (quorum, object) in kept.objects() {
         let id = object.id(quorum);

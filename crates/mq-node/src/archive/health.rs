@@ -130,9 +130,12 @@ fn of_damage(image: &Image) -> Option<Finding> {
             let of_partition =
                 current.iter().filter(|it| it.quorum == first.quorum && it.last_backup.is_none());
             let end = of_partition.map(|it| it.object.end_offset).max().unwrap_or(end_offset);
+            message += "; if its leader has evicted them, put the object back";
+            if partition.assignment.replicas.len() > 1 {
+                message += ", or make each other replica the leader in turn, since it may still have them";
+            }
             message += &format!(
-                "; if its leader has evicted them, put the object back, or give up all records before offset {end} with \
-                 `mqctl topic trim {} --partition {} --to {end}`",
+                ", or give up all records before offset {end} with `mqctl topic trim {} --partition {} --to {end}`",
                 topic.name, partition.id
             );
         }
