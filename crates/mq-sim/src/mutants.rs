@@ -122,7 +122,7 @@ fn build() -> io::Result<PathBuf> {
         fs::set_permissions(&wrapper, fs::Permissions::from_mode(0o755))?;
     }
     let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    cargo.args(["build", "--profile", "search", "--workspace", "--bin", "mq-sim"]).current_dir(workspace());
+    cargo.args(["build", "--profile", "search", "-p", "mq-sim"]).current_dir(workspace());
     cargo.env("RUSTC_WORKSPACE_WRAPPER", wrapper);
     cargo.env("CARGO_TARGET_DIR", &planted).env("CARGO_BUILD_BUILD_DIR", &target);
     let built = cargo.status()?;

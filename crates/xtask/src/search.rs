@@ -11,6 +11,9 @@ use crate::{
     steps::searches,
 };
 
+/// The packages that have searches. With the features of the whole workspace, all of gRPC and TLS would be built too.
+const PACKAGES: [&str; 6] = ["-p", "mq-sim", "-p", "mq-log", "-p", "mq-engine"];
+
 /// One search.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Search {
@@ -34,7 +37,7 @@ impl Search {
 impl fmt::Display for Search {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Search::Tests(program) => write!(f, "cargo test --profile search --workspace --test {program}"),
+            Search::Tests(program) => write!(f, "cargo test --profile search {} --test {program}", PACKAGES.join(" ")),
             Search::Simulator(arguments) => {
                 write!(f, "cargo run --profile search -p mq-sim -- {}", arguments.join(" "))
             }
@@ -53,7 +56,7 @@ pub(crate) fn build(metadata: &Metadata) -> Command {
     build
 }
 
-/// The command that runs the simulator of [`build`]. `cargo run` cannot name the whole workspace.
+/// The command that runs the simulator of [`build`]. `cargo run` cannot name several packages.
 pub(crate) fn simulator(metadata: &Metadata, arguments: &[&str]) -> Command {
     let mut simulator = command(metadata, metadata.target_directory.join("search/mq-sim"));
     simulator.args(arguments);
@@ -64,6 +67,6 @@ pub(crate) fn simulator(metadata: &Metadata, arguments: &[&str]) -> Command {
 
 fn cargo(metadata: &Metadata, verb: &str, arguments: &[&str]) -> Command {
     let mut cargo = command(metadata, cargo_program());
-    cargo.args([verb, "--profile", "search", "--workspace"]).args(arguments);
+    cargo.args([verb, "--profile", "search"]).args(PACKAGES).args(arguments);
     cargo
 }
