@@ -37,7 +37,9 @@ impl Search {
 impl fmt::Display for Search {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Search::Tests(program) => write!(f, "cargo test --profile search {} --test {program}", PACKAGES.join(" ")),
+            Search::Tests(program) => {
+                write!(f, "cargo test --profile search {} --test {program}", PACKAGES.join(" "))
+            }
             Search::Simulator(arguments) => {
                 write!(f, "cargo run --profile search -p mq-sim -- {}", arguments.join(" "))
             }

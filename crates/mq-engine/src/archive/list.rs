@@ -8,7 +8,7 @@ use std::sync::Arc;
 messages! {
     /// The content of a control entry that changes the object list.
     pub struct ListChange {
-        #[prost(oneof = "Change", tags = "1, 2, 3")]
+        #[prost(oneof = "Change", tags = "1, 2, 3, 4")]
         pub(crate) change: Option<Change>,
     }
 
@@ -26,6 +26,7 @@ messages! {
         dropped_at_ms: i64 = 33,
         is_sealed: bool = 34,
         was_replaced: bool = 35,
+        is_pinned: bool = 36,
     }
 }
 
@@ -40,6 +41,9 @@ pub(crate) enum Change {
     /// A restore has loaded the partition. Only the first such entry counts.
     #[prost(message, tag = "3")]
     Seal(Seal),
+    /// See [`ObjectList::is_pinned`].
+    #[prost(message, tag = "4")]
+    Pin(()),
 }
 
 /// Both kinds of objects ascend. They leave a hole only after the list was lost.
@@ -56,6 +60,9 @@ pub(crate) struct ObjectList {
     pub(crate) is_sealed: bool,
     /// Whether the list was replaced since the replica has last missed entries, and so is whole again.
     pub(crate) was_replaced: bool,
+    /// Whether a leader has found the topic tiered and all objects good. Brokers learn of configs at different times, so only
+    /// this tells a replica that no leader is going to empty the list, and that it may evict.
+    pub(crate) is_pinned: bool,
     /// Whether the list has changed since the last snapshot.
     pub(crate) is_unsaved: bool,
 }
@@ -118,6 +125,7 @@ impl ObjectList {
                 self.replace(&seal.finals);
                 self.is_sealed = true;
             }
+            Change::Pin(()) => self.is_pinned = true,
         }
     }
 
@@ -136,6 +144,7 @@ impl ObjectList {
         self.finals = Arc::new(finals.to_vec());
         self.partials.clear();
         self.was_replaced = true;
+        self.is_pinned = false; // a replica that has lost its list may have missed the pin, so all wait for a new one
     }
 
     /// Drops the objects that have no offset from the log start on.
@@ -162,15 +171,16 @@ impl ObjectList {
 
     /// The bytes to append to a snapshot. A partition that has never had objects adds none.
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let ObjectList { dropped_at_ms, is_sealed, was_replaced, .. } = *self;
+        let ObjectList { dropped_at_ms, is_sealed, was_replaced, is_pinned, .. } = *self;
         let finals = if planted!("snapshot_without_objects") { Vec::new() } else { self.finals.to_vec() };
         let (partials, evicted_below) = (self.partials.clone(), self.evicted_below.0);
-        ListWire { finals, partials, evicted_below, dropped_at_ms, is_sealed, was_replaced }.encode_to_vec()
+        ListWire { finals, partials, evicted_below, dropped_at_ms, is_sealed, was_replaced, is_pinned }
+            .encode_to_vec()
     }
 
     /// The list in a snapshot; `None` if this version cannot have written it.
     pub(crate) fn decode(snapshot: &[u8]) -> Option<ObjectList> {
-        let ListWire { finals, partials, evicted_below, dropped_at_ms, is_sealed, was_replaced } =
+        let ListWire { finals, partials, evicted_below, dropped_at_ms, is_sealed, was_replaced, is_pinned } =
             ListWire::decode(snapshot).ok()?;
         let (finals, evicted_below) = (Arc::new(finals), Offset(evicted_below));
         Some(ObjectList {
@@ -180,6 +190,7 @@ impl ObjectList {
             dropped_at_ms,
             is_sealed,
             was_replaced,
+            is_pinned,
             is_unsaved: false,
         })
     }

@@ -18,6 +18,9 @@ use mq_types::Level;
 /// Everything that uses a store.
 pub const ARCHIVE: Feature = Feature { name: "a backup or a tiered topic", level: Level::SEVENTH };
 
+/// The entry that pins a list. Below its level, replicas evict without one.
+pub(crate) const PINS: Feature = Feature { name: "pinning a list of objects", level: Level::NINTH };
+
 /// The size at which an object is full, in bytes.
 pub const OBJECT_BYTES_DEFAULT: u64 = 64 << 20;
 

@@ -89,6 +89,9 @@ impl Partition {
         if is_busy || !turn.admission.sees_archive || self.is_list_lost() || status.withholds_state {
             return;
         }
+        if self.awaits_pin(turn) {
+            return;
+        }
 
         let keeps_nothing = turn.admission.disk_full || status.health == ReplicaHealth::Damaged;
         let kept = if keeps_nothing { None } else { Some(tiering) };

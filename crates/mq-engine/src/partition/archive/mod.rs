@@ -9,7 +9,7 @@ mod uploads;
 
 use super::{Control, Partition};
 use crate::RequestId;
-use crate::archive::{ArchiveView, Change, ObjectList, Request};
+use crate::archive::{ArchiveView, Change, ObjectList, PINS, Request};
 use crate::replica::ReplicaStatus;
 use crate::segments::Segments;
 use crate::turn::Turn;
@@ -101,6 +101,16 @@ impl Partition {
         !self.queues.state().is_complete()
             && !self.archive.list.was_replaced
             && !mq_types::planted!("incomplete_list_saved")
+    }
+
+    /// Whether replicas may evict for the list, so that it must not be emptied. This broker's metadata may be stale.
+    fn is_tiered(&self) -> bool {
+        self.archive.list.is_pinned || self.topic.as_ref().is_some_and(|topic| topic.config.tiering.is_some())
+    }
+
+    /// Whether the list is yet to be pinned before anything is evicted.
+    fn awaits_pin(&self, turn: &Turn) -> bool {
+        turn.image.has(PINS) && !self.archive.list.is_pinned
     }
 
     /// Below this offset, the log of this replica does not have the partition's records.

@@ -35,9 +35,9 @@ impl Partition {
     /// Finds out which objects are outdated.
     pub(super) fn follow_compaction(&mut self, compacting: Compacting, segments: &Segments) {
         let local_start = self.local_start(segments);
+        let is_tiered = self.is_tiered();
         let list = &self.archive.list;
         let (Some(uploader), Some(topic)) = (&mut self.archive.uploader, &self.topic) else { return };
-        let is_tiered = topic.config.tiering.is_some();
         let is_compacted = topic.config.compaction.is_some();
 
         if compacting.is_rewriting && (is_compacted || uploader.freshness != Freshness::Fresh) {

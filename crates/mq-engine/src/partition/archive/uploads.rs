@@ -6,7 +6,9 @@
 use super::Compacting;
 use super::outdated::Freshness;
 use crate::Effect;
-use crate::archive::{Change, ListChange, Listed, OBJECTS_COUNT_MAX, Object, ObjectName, Objects, Upload};
+use crate::archive::{
+    Change, ListChange, Listed, OBJECTS_COUNT_MAX, Object, ObjectName, Objects, PINS, Upload,
+};
 use crate::controller::{ArchiveAction, ClusterCommand, Command, ReportedHealth};
 use crate::partition::{Control, Partition, TopicState};
 use crate::replica::{EntryBuilder, ReplicaStatus};
@@ -133,6 +135,8 @@ enum Plan {
     Stuck(&'static str),
     /// Empty the list, so that the whole log is uploaded again when it is needed.
     Clear,
+    /// Let the replicas evict for the list.
+    Pin,
     Final(Range<Offset>),
     Partial(Range<Offset>),
     Again(Object),
@@ -178,9 +182,10 @@ impl Partition {
             let is_asked =
                 turn.now.monotonic_ms < uploader.wanted_until_ms && turn.image.catalog.expects_backup();
             let is_wanted = is_steady || is_asked;
-            let plan = match self.plan_repair(topic, &mut uploader, segments, turn) {
+            let plan = match self.plan_repair(&mut uploader, segments, turn) {
                 Some(plan) => plan,
-                None if self.is_list_needless(topic, turn) => Plan::Clear,
+                None if self.is_list_needless(turn) => Plan::Clear,
+                None if self.is_pin_due(turn) => Plan::Pin,
                 None if is_wanted => self.plan_next(topic, uploader.early.end, segments, turn),
                 None => Plan::Rest,
             };
@@ -190,14 +195,8 @@ impl Partition {
     }
 
     /// What must happen before the list can grow. Only a tiered topic needs its list; any other begins a new one.
-    fn plan_repair(
-        &self,
-        topic: &TopicState,
-        uploader: &mut Uploader,
-        segments: &Segments,
-        turn: &mut Turn,
-    ) -> Option<Plan> {
-        let is_tiered = topic.config.tiering.is_some();
+    fn plan_repair(&self, uploader: &mut Uploader, segments: &Segments, turn: &mut Turn) -> Option<Plan> {
+        let is_tiered = self.is_tiered();
         if self.is_list_lost() {
             return Some(if is_tiered { ask_for_list(uploader, turn) } else { Plan::Clear });
         }
@@ -223,10 +222,15 @@ impl Partition {
     }
 
     /// Whether no backup is kept or coming. The list would then keep a second copy of the log in the store for nothing.
-    fn is_list_needless(&self, topic: &TopicState, turn: &Turn) -> bool {
+    /// Without pins it stays, since a follower may know of tiering before this leader does.
+    fn is_list_needless(&self, turn: &Turn) -> bool {
         let catalog = &turn.image.catalog;
-        let is_in_use = topic.config.tiering.is_some() || catalog.expects_backup() || self.is_held(turn);
-        !self.archive.list.is_empty() && !is_in_use && catalog.last_backup().is_none()
+        let is_in_use = self.is_tiered() || catalog.expects_backup() || self.is_held(turn);
+        !self.archive.list.is_empty() && !is_in_use && catalog.last_backup().is_none() && turn.image.has(PINS)
+    }
+
+    fn is_pin_due(&self, turn: &Turn) -> bool {
+        self.is_tiered() && self.awaits_pin(turn) && !self.archive.list.finals.is_empty()
     }
 
     fn plan_next(&self, topic: &TopicState, early_end: Offset, segments: &Segments, turn: &Turn) -> Plan {
@@ -268,6 +272,10 @@ impl Partition {
                 return;
             }
             Plan::Clear => return uploader.replace_list(Vec::new()),
+            Plan::Pin => {
+                uploader.phase = Phase::Proposing(Change::Pin(()));
+                return;
+            }
             Plan::Final(offsets) => (offsets.clone(), true, turn.options.object_bytes),
             Plan::Partial(offsets) => (offsets.clone(), false, turn.options.object_bytes),
             Plan::Again(object) => (object.offsets(), object.is_final, u64::MAX),

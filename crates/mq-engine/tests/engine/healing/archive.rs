@@ -9,12 +9,38 @@ use mq_engine::{Event, Input};
 use mq_types::{Batch, BrokerId, Levels, Offset};
 
 impl Scene {
-    /// A tiered partition with ten records, whose replicas keep this many bytes of what is uploaded.
-    fn tiered(local_bytes: u64) -> Scene {
+    /// A partition with ten records, in a cluster that has an archive.
+    fn with_archive() -> Scene {
         let mut scene = Scene::with(Levels::SUPPORTED.newest, &[]);
         scene.change_archive(ArchiveAction::Open(()));
         (0..3).for_each(|at| scene.report(at, Input::ArchiveSeen { is_seen: true }));
+        scene
+    }
 
+    /// A tiered partition with ten records, whose replicas keep this many bytes of what is uploaded.
+    fn tiered(local_bytes: u64) -> Scene {
+        let mut scene = Scene::with_archive();
+        scene.enable_tiering(local_bytes);
+        scene
+    }
+
+    /// A partition that is not tiered, with one final object. So many backups have made it of their partial ones.
+    fn backed_up() -> Scene {
+        let mut scene = Scene::with_archive();
+        scene.change_archive(ArchiveAction::Want("kept".to_owned()));
+        for backup in 1..=64 {
+            scene.produce(9 + backup..10 + backup);
+            for step in [archive::Request::Note, archive::Request::Cut, archive::Request::Save] {
+                scene.ask_archive(step(backup));
+            }
+        }
+        scene.ask_archive(archive::Request::Release(64));
+        scene.cluster.pass(1_000);
+        assert_eq!(scene.listed(0), [(0, 74)]);
+        scene
+    }
+
+    fn enable_tiering(&mut self, local_bytes: u64) {
         let set = [
             ("remote.storage.enable".to_owned(), "true".to_owned()),
             ("local.retention.bytes".to_owned(), local_bytes.to_string()),
@@ -25,9 +51,20 @@ impl Scene {
             unset: Vec::new(),
             validate_only: false,
         };
-        scene.cluster.control(&request).expect("the cluster has an archive");
-        scene.cluster.pass(1_000);
-        scene
+        self.cluster.control(&request).expect("the cluster has an archive");
+        self.cluster.pass(1_000);
+    }
+
+    /// The offsets of the final objects that a replica lists.
+    fn listed(&self, at: usize) -> Vec<(u64, u64)> {
+        self.archive(at).finals.iter().map(|object| (object.base_offset, object.end_offset)).collect()
+    }
+
+    /// Tells the leader that its first object is damaged.
+    fn distrust_first_object(&mut self) {
+        let name = self.archive(self.roles()[0]).finals[0].name;
+        self.ask_archive(archive::Request::Distrust(name));
+        self.cluster.pass(1_000);
     }
 
     /// A partition into which a restore has loaded these batches.
@@ -127,9 +164,7 @@ fn a_rebuilt_list_covers_what_only_a_follower_has_evicted() {
     scene.ask_archive(archive::Request::Relist(Objects { objects }));
     scene.cluster.pass(2_000);
 
-    let listed =
-        Vec::from_iter(scene.archive(follower).finals.iter().map(|it| it.base_offset..it.end_offset));
-    assert_eq!(listed, [0..10, 10..15]);
+    assert_eq!(scene.listed(follower), [(0, 10), (10, 15)]);
 }
 
 #[test]
@@ -192,4 +227,42 @@ fn a_leader_tells_its_objects_only_when_a_majority_has_confirmed_that_it_leads()
         matches!(reply, Ok(api::Reply::Archive(archive::Reply::Saved(it))) if it.objects.len() == 1),
         "{reply:?}"
     );
+}
+
+#[test]
+fn a_follower_does_not_evict_while_its_leader_may_still_empty_the_list() {
+    let mut scene = Scene::backed_up();
+    let [leader, follower, _] = scene.roles();
+    scene.cluster.uninformed.insert(leader);
+    scene.cluster.pass(10_000);
+    scene.enable_tiering(1 << 30);
+    scene.evict(follower);
+
+    scene.distrust_first_object();
+    assert_eq!(scene.listed(follower), []);
+    assert_eq!(scene.archive(follower).evicted_below, Offset(0));
+
+    scene.cluster.uninformed.clear();
+    scene.cluster.pass(10_000);
+    scene.seal_segments(&[leader], 1);
+    scene.evict(follower);
+    assert_eq!(scene.listed(follower), [(0, 74)]);
+    assert_eq!(scene.archive(follower).evicted_below, Offset(74));
+}
+
+#[test]
+fn a_leader_that_has_not_heard_of_tiering_keeps_a_list_for_which_others_have_evicted() {
+    let mut scene = Scene::backed_up();
+    let [_, follower, stale] = scene.roles();
+    scene.cluster.uninformed.insert(stale);
+    scene.cluster.pass(10_000);
+    scene.enable_tiering(1 << 30);
+    scene.evict(follower);
+    assert_eq!(scene.archive(follower).evicted_below, Offset(74));
+
+    let to = Some(BrokerId(stale as u32 + 1));
+    scene.ask_leader(Request::TransferLeader { quorum: scene.quorum, to, validate_only: false });
+    assert_eq!(scene.roles()[0], stale);
+    scene.distrust_first_object();
+    assert_eq!(scene.listed(follower), [(0, 74)]);
 }
