@@ -31,6 +31,10 @@ const ENTRY_OVERHEAD_BYTES: usize = 64;
 /// How often the log says at most that requests are refused for lack of room, in ms.
 const REFUSAL_LOG_INTERVAL_MS: u64 = 60_000;
 
+/// The entries since the last snapshot are in memory. So a slow log is replaced early: at this size, but only so often.
+const EARLY_SNAPSHOT_BYTES_MIN: usize = 32 << 10;
+const EARLY_SNAPSHOT_INTERVAL_MS: u64 = 60_000;
+
 /// The snapshot that a new replica begins with.
 pub(crate) fn empty_snapshot(index: Index) -> Snapshot {
     Snapshot { index, data: State::default().snapshot() }
@@ -63,6 +67,8 @@ pub(crate) struct Coordinator {
     /// The size of the last snapshot, and of the entries since.
     snapshot_bytes: usize,
     log_bytes: usize,
+    /// When the last snapshot was taken, on the monotonic clock.
+    snapshot_at_ms: u64,
 }
 
 struct NewRequest {
@@ -97,6 +103,14 @@ impl Coordinator {
     /// Lets the leader delete expired groups. `wall_ms` is `None` while the clock is not believed.
     pub(crate) fn apply_retention(&mut self, wall_ms: Option<i64>) {
         self.retention_due_ms = wall_ms.filter(|_| self.leader.is_some());
+    }
+
+    fn is_snapshot_due(&self, turn: &Turn) -> bool {
+        let mut log_bytes_max = turn.options.groups.snapshot_interval_bytes;
+        if turn.now.monotonic_ms >= self.snapshot_at_ms + EARLY_SNAPSHOT_INTERVAL_MS {
+            log_bytes_max = log_bytes_max.min(EARLY_SNAPSHOT_BYTES_MIN);
+        }
+        self.log_bytes > log_bytes_max.max(self.snapshot_bytes)
     }
 
     fn load(&mut self, snapshot: &[u8]) -> Result<(), DecodeError> {
@@ -312,11 +326,11 @@ impl StateMachine for Coordinator {
             send(pending.answers, turn);
         }
         let may_write = !matches!(status.health, ReplicaHealth::Lost(_)) && !status.is_installing;
-        if may_write && self.log_bytes > self.snapshot_bytes.max(turn.options.groups.snapshot_interval_bytes)
-        {
+        if may_write && self.is_snapshot_due(turn) {
             let data = self.committed.snapshot();
             self.snapshot_bytes = data.len();
             self.log_bytes = 0;
+            self.snapshot_at_ms = turn.now.monotonic_ms;
             writes.replace_log_with(Snapshot { index: status.applied, data });
         }
     }

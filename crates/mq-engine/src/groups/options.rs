@@ -25,7 +25,7 @@ pub struct Options {
     /// or all clients without one, get three quarters for groups, members and offsets. The rest is kept for assignments
     /// and for other users.
     pub state_bytes_max: usize,
-    /// After how many bytes of log a snapshot is taken, unless the last snapshot is larger than that.
+    /// After how many bytes of log a snapshot is taken at the latest, unless the last snapshot is larger than that.
     pub snapshot_interval_bytes: usize,
 }
 

@@ -131,6 +131,25 @@ fn a_leader_without_metadata_lets_no_numbered_stream_join() {
 }
 
 #[test]
+fn a_slow_log_is_replaced_by_a_snapshot_early_but_at_most_once_a_minute() {
+    let mut groups = Groups::start(1, Options::default());
+    let commit_many =
+        |groups: &mut Groups| (0..1_500).for_each(|offset| _ = groups.ok(commit("", 0, &[(0, offset)])));
+    let size_bytes = |groups: &Groups| groups.cluster.brokers[0].views[&QUORUM].size_bytes;
+    groups.pass(60_000);
+    commit_many(&mut groups);
+    commit_many(&mut groups);
+    let before = size_bytes(&groups);
+    assert!(before > 100_000, "{before}");
+
+    groups.pass(60_000);
+    groups.ok(commit("", 0, &[(0, 7)]));
+    groups.pass(500);
+    assert!(size_bytes(&groups) < before / 10, "{} of {before}", size_bytes(&groups));
+    assert_eq!(groups.offsets(), [7]);
+}
+
+#[test]
 fn a_follower_that_was_sent_a_snapshot_can_lead() {
     let mut groups = Groups::start(3, Options { snapshot_interval_bytes: 1, ..Options::default() });
     let behind = (groups.cluster.leader(QUORUM) + 1) % 3;
