@@ -58,7 +58,7 @@ impl History {
             _ = spawn_blocking(move || {
                 let sample = history.sample(elapsed);
                 history.store.lock().add(step, &sample);
-                history.forget_purged_topics();
+                history.forget_deleted();
                 *history.latest.lock() = sample;
             })
             .await;
@@ -93,12 +93,16 @@ impl History {
         response::History { values }
     }
 
-    /// No client can name a purged topic, so its series would only take the room of others.
-    fn forget_purged_topics(&self) {
+    /// No client can name a purged topic or a deleted group, so their series would only take the room of others.
+    fn forget_deleted(&self) {
         let image = self.node.images.current();
-        if image.is_known() {
-            self.store.lock().retain_topics(|topic| image.replicated_topic(topic).is_some());
+        if !image.is_known() {
+            return;
         }
+        let is_deleted_group = self.measured.groups.deleted(Arc::clone(&image));
+        let mut store = self.store.lock();
+        store.retain_topics(|topic| image.replicated_topic(topic).is_some());
+        store.retain_groups(|group| !is_deleted_group(group));
     }
 
     fn save(&self, directory: Option<&Path>) {

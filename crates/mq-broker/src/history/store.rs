@@ -137,6 +137,11 @@ impl Store {
         self.series.retain(|key, _| key.topic.is_none_or(&is_kept));
     }
 
+    /// Drops the series of all other consumer groups. Those of queues go with their topics.
+    pub(super) fn retain_groups(&mut self, is_kept: impl Fn(&str) -> bool) {
+        self.series.retain(|key, _| key.topic.is_some() || key.group.is_empty() || is_kept(&key.group));
+    }
+
     /// The values of these steps; gaps without a key.
     pub(super) fn read(
         &self,

@@ -7,11 +7,13 @@ use crate::group_lag::{GroupStatus, Lag, PartitionLag};
 use crate::survey::Surveyor;
 use arc_swap::ArcSwap;
 use mq_auth::Session;
+use mq_engine::controller::Image;
 use mq_engine::groups::{self, GroupPage};
 use mq_node::Node;
 use mq_types::QuorumId;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType::Gauge;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,6 +29,8 @@ pub(crate) struct GroupMetrics(Arc<ArcSwap<Measurement>>);
 struct Measurement {
     groups: Vec<GroupStatus>,
     omitted_count: u64,
+    /// The coordinators of which `groups` has every group.
+    complete: BTreeSet<QuorumId>,
 }
 
 /// A gauge's name, its help text, and its value for a group's partitions of one topic; `None`: unknown.
@@ -56,8 +60,19 @@ impl GroupMetrics {
         self.0.load().groups.iter().map(|it| (it.group.name.clone(), Lag::of(&it.partitions))).collect()
     }
 
+    /// Tells of a group that was measured earlier whether it is known to be deleted by now.
+    pub(crate) fn deleted(&self, image: Arc<Image>) -> impl Fn(&str) -> bool + use<> {
+        let measurement = self.0.load_full();
+        let present = BTreeSet::from_iter(measurement.groups.iter().map(|it| it.group.name.clone()));
+        move |group| {
+            let is_listed =
+                image.coordinator_of(group).is_some_and(|quorum| measurement.complete.contains(&quorum));
+            is_listed && !present.contains(group)
+        }
+    }
+
     pub(super) fn encode(&self, encoder: &mut DescriptorEncoder) -> fmt::Result {
-        let Measurement { groups, omitted_count } = &*self.0.load_full();
+        let Measurement { groups, omitted_count, .. } = &*self.0.load_full();
         let help = "Groups that have no metrics, because there are too many (groups.metrics_series_max).";
         encoder.encode_descriptor("groups_omitted", help, None, Gauge)?.encode_gauge(omitted_count)?;
         let labelled = || groups.iter().map(|it| ([("group", it.group.name.as_str())], &it.group));
@@ -94,8 +109,9 @@ async fn led_groups(node: &Node) -> Measurement {
     let (image, mut found) = (node.images.current(), Measurement::default());
     let (mut series_left, mut partitions_left) = (node.limits.metrics_group_series_max, PARTITIONS_MAX_COUNT);
     for quorum in Vec::from_iter(image.coordinators()) {
+        let omitted_before = found.omitted_count;
         let mut next = Some(String::new());
-        while let Some(after) = next
+        while let Some(after) = next.clone()
             && let Some(page) = led_page(node, quorum, after, series_left > 0).await
         {
             next = page.groups.last().filter(|_| page.has_more).map(|group| group.name.clone());
@@ -113,6 +129,9 @@ async fn led_groups(node: &Node) -> Measurement {
                 partitions_left -= status.partitions.len();
                 found.groups.push(status);
             }
+        }
+        if next.is_none() && found.omitted_count == omitted_before {
+            found.complete.insert(quorum);
         }
     }
     found

@@ -43,6 +43,19 @@ fn the_series_of_a_purged_topic_are_dropped() {
 }
 
 #[test]
+fn the_series_of_a_deleted_group_are_dropped_and_those_of_a_queue_with_its_name_stay() {
+    let lag_of = |group: &str| Key { group: group.to_owned(), ..Key::of_broker(Metric::LagRecords) };
+    let kept =
+        [lag_of("live"), lag_of(""), Key { group: "deleted".to_owned(), ..key(Metric::ReadyRecords, 1) }];
+    let mut store = Store::default();
+    store.add(START, &kept.iter().chain([&lag_of("deleted")]).map(|key| (key.clone(), 1.0)).collect());
+
+    store.retain_groups(|group| group == "live");
+    assert!(kept.iter().all(|key| store.series.contains_key(key)));
+    assert_eq!(store.series.len(), kept.len());
+}
+
+#[test]
 fn a_coarse_step_has_the_mean_rate_the_worst_latency_and_the_last_count() {
     let (mut store, keys) =
         (Store::default(), [Metric::BytesIn, Metric::CommitSeconds, Metric::DeadRecords].map(Key::of_broker));
