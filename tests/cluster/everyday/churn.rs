@@ -9,9 +9,9 @@ use std::process::Stdio;
 
 /// The time is divided into so many parts, and the last is compared with the one before the middle.
 const PARTS_COUNT: usize = 6;
-/// What is measured, and by how much it may grow in half of the time. The history for plots takes days to fill.
+/// What is measured, and by how much it may grow in half of the time.
 const MEASURES: [(&str, u64); 4] =
-    [("KiB of memory", 12 << 10), ("open files", 20), ("mappings", 40), ("threads", 4)];
+    [("KiB of memory", 2 << 10), ("open files", 20), ("mappings", 40), ("threads", 4)];
 
 fn measure(pid: u32) -> [u64; 4] {
     let read = |file: &str| std::fs::read_to_string(format!("/proc/{pid}/{file}")).expect("the broker runs");
@@ -37,6 +37,8 @@ fn an_hour_of_churn_reaches_a_plateau() {
     let workshop = Workshop::new("churn");
     workshop
         .install_python(&["confluent-kafka==2.16.2 pika==1.5.2 pyzmq==27.3.0 rocketmq-python-client==5.1.2"]);
+    // The brokers inherit this. Huge pages that fill slowly would hide a leak of several times its size.
+    rustix::thread::disable_transparent_huge_pages(true).expect("Linux allows it");
     let dir = scratch();
     let brokers = Brokers::start(dir.path());
 
