@@ -108,7 +108,9 @@ impl Partition {
         // ends at the end of a segment, not at the log start: after an install snapshot, the log start may lie beyond
         // the end of a log that has not caught up yet.
         let commit = writes.next_commit(status.applied);
-        if let Some(trimmable_until) = segments.trimmable_until(self.log_start, commit, is_at_rest) {
+        if !status.is_rebuilding
+            && let Some(trimmable_until) = segments.trimmable_until(self.log_start, commit, is_at_rest)
+        {
             self.trim(trimmable_until, status, writes);
         }
         self.producers.forget_aborted(segments.start().base_offset);

@@ -138,6 +138,10 @@ impl Replica {
         matches!(&self.refill, Refill::Searching(search) if search.is_withheld) || self.is_stateless()
     }
 
+    pub(super) fn is_rebuilding(&self) -> bool {
+        matches!(&self.refill, Refill::Searching(search) if search.rebuild.is_some())
+    }
+
     /// What the view says of a partition's state.
     pub(super) fn completeness(&self) -> Completeness {
         match (&self.refill, self.quorum.is_partition()) {

@@ -28,6 +28,8 @@ pub(crate) struct ReplicaStatus {
     pub(crate) health: ReplicaHealth,
     /// Whether the state is incomplete, and must not be served, passed on or stored while the replica looks for a better one.
     pub(crate) withholds_state: bool,
+    /// Whether the replica is rebuilding its state from its own log, and so needs all entries of that.
+    pub(crate) is_rebuilding: bool,
     /// Whether no other replica has a vote.
     pub(crate) is_sole_voter: bool,
     /// Whether an install snapshot is replacing the log. Nothing of the old log may be stored or trimmed any more.
@@ -67,6 +69,7 @@ impl Replica {
             applied: self.applied,
             health: self.shown_health(),
             withholds_state,
+            is_rebuilding: self.is_rebuilding(),
             is_sole_voter: self.is_sole_voter,
             is_installing: self.member.as_ref().is_some_and(Member::is_installing),
         }

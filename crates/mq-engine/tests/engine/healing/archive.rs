@@ -266,3 +266,24 @@ fn a_leader_that_has_not_heard_of_tiering_keeps_a_list_for_which_others_have_evi
     scene.distrust_first_object();
     assert_eq!(scene.listed(follower), [(0, 74)]);
 }
+
+#[test]
+fn a_segment_of_deleted_records_stays_until_the_state_is_rebuilt_from_it() {
+    let paddings = [Batch::padding(Offset(0), 3), Batch::padding(Offset(3), 7)];
+    let mut scene = Scene::restored(&paddings);
+    for at in 0..3 {
+        let padding = paddings[at % 2].to_bytes();
+        scene.flip_in(at, ".seg", &padding[padding.len() - 40..]);
+    }
+    scene.ask_leader(Request::DeleteRecords { quorum: scene.quorum, before: None, validate_only: false });
+    scene.cluster.pass(200); // the followers learn of the commit
+    restart_without_snapshot(&mut scene.cluster, &[0, 1, 2], scene.quorum);
+    scene.cluster.pass(30_000);
+
+    scene.assert_whole();
+    for at in 0..3 {
+        assert_eq!(scene.count_events(at, |event| matches!(event, Event::StateGivenUp { .. })), 0);
+        let size_bytes = scene.cluster.brokers[at].views[&scene.quorum].size_bytes;
+        assert!(size_bytes < 300, "the segment goes afterwards: {size_bytes}");
+    }
+}
