@@ -68,7 +68,9 @@ pub(crate) fn check(world: &mut World) -> Result<(), String> {
         world.read_whole_ledger()?;
     }
     if world.config.jobs.is_some() {
-        let until_us = world.context.now_us() + QUEUES_US_MAX;
+        // Records with one key are delivered one at a time, and each may have to be read from the store.
+        let drain_us_max = if world.config.archive.is_some() { 3 * QUEUES_US_MAX } else { QUEUES_US_MAX };
+        let until_us = world.context.now_us() + drain_us_max;
         wait(world, until_us, "queues do not drain", |world| world.clients.queues_are_drained())?;
     }
     if world.config.publishers.is_some() {
