@@ -42,3 +42,4 @@ pub use state_budget::{Account, Shortage, StateBudget, StateLimits, StatePermit}
 
 #[cfg(test)]
 mod tests;
+mod weak_list;

@@ -7,6 +7,7 @@ use crate::connection::Connection;
 use crate::limits::{ENVELOPE_BYTES, Limits};
 use crate::request_budget::RequestBudget;
 use crate::response_budget::{RETRY_AFTER_MS, ResponseBudget};
+use crate::weak_list::WeakList;
 use crate::workers::{WorkerSlot, Workers};
 use mq_broker::access::Mode;
 use mq_broker::api::Error;
@@ -15,7 +16,7 @@ use mq_broker::{Broker, Session};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::io;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -55,7 +56,7 @@ pub struct Pool {
     of_operators: Mutex<VecDeque<CancellationToken>>,
     call_permits: Arc<Semaphore>,
     /// Connections that may be strangers, the oldest first.
-    newcomers: Mutex<Vec<Weak<Connection>>>,
+    newcomers: Mutex<WeakList<Connection>>,
     /// When the log last said that connections are refused.
     logged_at: Mutex<Option<Instant>>,
     workers: Workers,
@@ -138,11 +139,7 @@ impl Pool {
         }
         let connection = Arc::new(connection);
         self.response_budget.add(&connection);
-        let mut newcomers = self.newcomers.lock();
-        if newcomers.len() >= 2 * (self.limits.connections_max_count + LOCAL_CONNECTIONS_MAX_COUNT) {
-            newcomers.retain(|weak| weak.upgrade().is_some_and(|it| !it.is_admitted()));
-        }
-        newcomers.push(Arc::downgrade(&connection));
+        self.newcomers.lock().add(&connection, |it| !it.is_admitted());
         Some(ConnectionSlot { connection, worker: self.workers.assign(), _permit: permit })
     }
 
@@ -283,9 +280,8 @@ impl Pool {
         if self.broker.authority().mode() != Mode::Enforce {
             return None;
         }
-        let newcomers = self.newcomers.lock();
-        let open = newcomers.iter().filter_map(Weak::upgrade);
-        let mut strangers = Vec::from_iter(open.filter(|it| !it.is_admitted() && !it.close.is_cancelled()));
+        let mut strangers = self.newcomers.lock().alive();
+        strangers.retain(|it| !it.is_admitted() && !it.close.is_cancelled());
         let chosen = mq_broker::auth::choose_eviction(strangers.iter().map(|it| it.session.address.ip()))?;
         Some(strangers.swap_remove(chosen))
     }

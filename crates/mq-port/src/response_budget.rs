@@ -6,9 +6,10 @@
 //! client may pause for as long as it likes. Clients that are known to receive do not wait behind a crowd of others.
 
 use crate::connection::{Connection, ResponseId};
+use crate::weak_list::WeakList;
 use mq_broker::api::Error;
 use parking_lot::Mutex;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
@@ -39,7 +40,7 @@ pub struct ResponseBudget {
     /// Partitions that reads may follow, beyond those reserved for each connection.
     followed_partitions: Arc<Semaphore>,
     followed_partitions_max: usize,
-    connections: Mutex<Vec<Weak<Connection>>>,
+    connections: Mutex<WeakList<Connection>>,
     /// Connections that are not known to receive wait for the memory one at a time.
     turnstile: tokio::sync::Mutex<()>,
     /// When stalled connections were last looked for, and when one was last closed.
@@ -77,11 +78,7 @@ impl ResponseBudget {
 
     /// Adds a connection to those that may be closed when the budget is used up.
     pub fn add(&self, connection: &Arc<Connection>) {
-        let mut connections = self.connections.lock();
-        if connections.len() == connections.capacity() {
-            connections.retain(|connection| connection.strong_count() > 0);
-        }
-        connections.push(Arc::downgrade(connection));
+        self.connections.lock().add(connection, |_| true);
     }
 
     /// Waits for this many bytes, and closes stalled connections meanwhile.
@@ -107,10 +104,9 @@ impl ResponseBudget {
     /// of the budget is free.
     fn close_stalled(&self) {
         let now = Instant::now();
-        let connections = self.connections.lock().clone();
+        let connections = self.connections.lock().alive();
         let mut stalled: Vec<_> = connections
-            .iter()
-            .filter_map(Weak::upgrade)
+            .into_iter()
             .filter(|connection| !connection.close.is_cancelled())
             .filter_map(|connection| Some((connection.oldest_response()?, connection)))
             .collect();
