@@ -3,9 +3,11 @@
 //! The README of the benchmarks explains the figures.
 
 mod amqp;
+mod everyday;
 mod java;
 mod latency;
 mod pair;
+mod plot;
 mod reading;
 mod rocketmq;
 mod turns;
@@ -17,9 +19,21 @@ use mq_benches::bench::{self, Run};
 use mq_benches::cluster::{BROKERS, measure_each};
 use mq_benches::report::Entry;
 use mq_tests::toolchain::why_skipped;
-use pair::Pair;
+use pair::{KafkaSyncs, Pair};
 
 type Measurement = (&'static str, fn(&Pair, &mut Entry) -> Result<()>);
+
+const EVERYDAY_ONE_BROKER: [Measurement; 5] = [
+    ("everyday, 1 broker: steady", everyday::steady),
+    ("everyday, 1 broker: full speed", everyday::full_speed),
+    ("everyday, 1 broker: 3,000 writes a second", everyday::slow_disk),
+    ("everyday, 1 broker: rising load", everyday::rising_load),
+    ("everyday, 1 broker: 1,000 partitions", everyday::many_partitions),
+];
+const EVERYDAY_THREE_BROKERS: [Measurement; 2] = [
+    ("everyday, 3 brokers: steady", everyday::steady),
+    ("everyday, 3 brokers: full speed", everyday::full_speed),
+];
 
 const ONE_BROKER: [Measurement; 8] = [
     ("one broker: mqctl produces 1 KiB", writing::large_records),
@@ -38,8 +52,10 @@ const THREE_BROKERS: [Measurement; 2] = [
 
 fn main() -> Result<()> {
     bench::main("originals", |run| {
-        let mut entries = beside_kafka(run, 1, &ONE_BROKER)?;
-        entries.extend(beside_kafka(run, BROKERS, &THREE_BROKERS)?);
+        let mut entries = beside_kafka(run, 1, KafkaSyncs::Never, &EVERYDAY_ONE_BROKER)?;
+        entries.extend(beside_kafka(run, BROKERS, KafkaSyncs::Never, &EVERYDAY_THREE_BROKERS)?);
+        entries.extend(beside_kafka(run, 1, KafkaSyncs::BeforeAck, &ONE_BROKER)?);
+        entries.extend(beside_kafka(run, BROKERS, KafkaSyncs::BeforeAck, &THREE_BROKERS)?);
         entries.extend(measure_each(
             run,
             1,
@@ -54,12 +70,20 @@ fn main() -> Result<()> {
 }
 
 /// The measurements share their brokers, since a JVM needs minutes to reach its speed.
-fn beside_kafka(run: &Run, brokers_count: usize, measurements: &[Measurement]) -> Result<Vec<Entry>> {
+fn beside_kafka(
+    run: &Run,
+    brokers_count: usize,
+    syncs: KafkaSyncs,
+    measurements: &[Measurement],
+) -> Result<Vec<Entry>> {
     let wanted = Vec::from_iter(measurements.iter().filter(|(name, _)| run.arguments.wants(name)));
     if wanted.is_empty() {
         return Ok(Vec::new());
     }
-    if let Some(why) = why_skipped(&["java -version", "mvn --version"]) {
+    let is_everyday = syncs == KafkaSyncs::Never;
+    let mut needed = vec!["java -version", "mvn --version"];
+    needed.extend(is_everyday.then_some("go version"));
+    if let Some(why) = why_skipped(&needed) {
         return Ok(wanted
             .iter()
             .map(|(name, _)| Entry { notes: vec![why.clone()], ..Entry::new(*name) })
@@ -67,7 +91,11 @@ fn beside_kafka(run: &Run, brokers_count: usize, measurements: &[Measurement]) -
     }
     let Some(mqd) = run.broker()? else { return Ok(Vec::new()) };
     run.progress.set_message("installing and starting Kafka");
-    let pair = Pair::start(run, &mqd, brokers_count)?;
+    let pair = Pair::start(run, &mqd, brokers_count, syncs)?;
+    if is_everyday {
+        run.progress.set_message("warming up Kafka");
+        everyday::warm_up(&pair)?;
+    }
     let mut entries = Vec::new();
     for &(name, measure) in wanted {
         run.progress.set_message(name);

@@ -22,8 +22,16 @@ pub(crate) struct Pair<'run> {
     pub(crate) java: Java,
     pub(crate) mq: Side,
     pub(crate) kafka: Side,
-    cluster: Cluster,
+    pub(crate) cluster: Cluster,
     _server: Server,
+}
+
+/// When Kafka syncs its logs. mq always does before it acknowledges.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum KafkaSyncs {
+    BeforeAck,
+    /// Its default.
+    Never,
 }
 
 /// One of the two clusters.
@@ -35,12 +43,18 @@ pub(crate) struct Side {
 }
 
 impl<'run> Pair<'run> {
-    pub(crate) fn start(run: &'run Run, mqd: &Path, brokers_count: usize) -> Result<Pair<'run>> {
+    pub(crate) fn start(
+        run: &'run Run,
+        mqd: &Path,
+        brokers_count: usize,
+        syncs: KafkaSyncs,
+    ) -> Result<Pair<'run>> {
         let java =
             Java::install(".", &["Copy.java", "Latency.java"], run.target.join("tmp/originals/benches"))?;
         let majority = brokers_count / 2 + 1;
+        let flush = if syncs == KafkaSyncs::BeforeAck { "log.flush.interval.messages=1" } else { "" };
         let settings = format!(
-            "log.flush.interval.messages=1\n\
+            "{flush}\n\
              min.insync.replicas={majority}\n\
              transaction.state.log.min.isr={majority}\n\
              transaction.state.log.num.partitions=2\n\

@@ -23,7 +23,7 @@ impl Records {
 
 /// The figures of one round.
 pub(crate) struct Round {
-    per_second: f64,
+    pub(crate) per_second: f64,
     cpu_ms_per_mb: f64,
 }
 

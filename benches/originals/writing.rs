@@ -25,7 +25,7 @@ pub(crate) fn large_records(pair: &Pair, entry: &mut Entry) -> Result<()> {
 }
 
 /// The file stays: a disk may be slow for a while after a deletion.
-fn write_plain_file(pair: &Pair, records: Records) -> Result<Round> {
+pub(crate) fn write_plain_file(pair: &Pair, records: Records) -> Result<Round> {
     let bytes =
         Vec::from_iter(rand::random_iter::<u8>().take(records.size_bytes)).repeat(PLAIN_WRITE_RECORDS_COUNT);
     let writes_count = records.count / PLAIN_WRITE_RECORDS_COUNT;
