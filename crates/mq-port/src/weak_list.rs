@@ -25,6 +25,12 @@ impl<T> WeakList<T> {
         self.entries.push(Arc::downgrade(item));
     }
 
+    /// With the dead that the next sweep drops.
+    #[cfg(test)]
+    pub(crate) fn len(&self) -> usize {
+        self.entries.len()
+    }
+
     pub(crate) fn alive(&self) -> Vec<Arc<T>> {
         self.entries.iter().filter_map(Weak::upgrade).collect()
     }
@@ -41,7 +47,7 @@ mod tests {
         staying.iter().for_each(|item| list.add(item, |_| true));
         for passing in 10..1_000 {
             list.add(&Arc::new(passing), |_| true);
-            assert!(list.entries.len() <= 20, "{} entries", list.entries.len());
+            assert!(list.len() <= 20, "{} entries", list.len());
         }
         assert_eq!(list.alive(), staying);
     }

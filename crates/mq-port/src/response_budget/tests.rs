@@ -103,5 +103,5 @@ fn connections_that_have_ended_are_forgotten() {
     }
     let known = budget.connections.lock();
     assert!(known.len() < 20, "{} are known", known.len());
-    assert_eq!(known.iter().filter_map(std::sync::Weak::upgrade).count(), 1);
+    assert_eq!(known.alive().len(), 1);
 }
