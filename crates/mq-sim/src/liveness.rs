@@ -37,6 +37,11 @@ const READ_BYTES: usize = 1 << 20;
 /// How often a wait gets its time anew while compaction advances.
 const COMPACTION_WAITS_MAX: usize = 10;
 
+/// Records with one key are delivered one at a time, and each may have to be read from the store.
+fn drain_us_max(world: &World) -> u64 {
+    if world.config.archive.is_some() { 3 * QUEUES_US_MAX } else { QUEUES_US_MAX }
+}
+
 /// Waits until the healed cluster has settled, then checks its final state.
 pub(crate) fn check(world: &mut World) -> Result<(), String> {
     let healed_at_us = world.context.now_us();
@@ -68,9 +73,7 @@ pub(crate) fn check(world: &mut World) -> Result<(), String> {
         world.read_whole_ledger()?;
     }
     if world.config.jobs.is_some() {
-        // Records with one key are delivered one at a time, and each may have to be read from the store.
-        let drain_us_max = if world.config.archive.is_some() { 3 * QUEUES_US_MAX } else { QUEUES_US_MAX };
-        let until_us = world.context.now_us() + drain_us_max;
+        let until_us = world.context.now_us() + drain_us_max(world);
         wait(world, until_us, "queues do not drain", |world| world.clients.queues_are_drained())?;
     }
     if world.config.publishers.is_some() {
