@@ -31,7 +31,7 @@ fn start_reader(rig: &Rig, topic: &str, records: u32) -> Result<Child> {
     Ok(mqctl.args(line.split(' ')).stdout(Stdio::null()).spawn()?)
 }
 
-/// What the broker has read from files since its start, in MB. It has no records in its logs, so they are the store's.
+/// The MB that the broker has read from files since its start. Its logs have no records, so these are from the store.
 fn downloaded_mb(rig: &Rig) -> Result<f64> {
     let counters = std::fs::read_to_string(format!("/proc/{}/io", rig.cluster.process_ids()[0]))?;
     let bytes =

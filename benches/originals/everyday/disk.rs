@@ -13,7 +13,7 @@ const WRITTEN_SECTORS_FIELD: usize = 6;
 const CGROUPS_V1: &str = "/sys/fs/cgroup/blkio";
 const CGROUPS_V2: &str = "/sys/fs/cgroup";
 
-/// What a device has taken, from all processes.
+/// The writes that a device has taken, from all processes.
 #[derive(Clone, Copy)]
 pub(super) struct Counters {
     pub(super) writes_count: u64,

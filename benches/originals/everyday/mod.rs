@@ -21,7 +21,7 @@ const MANY_PARTITIONS_COUNT: u32 = 1_000;
 const STEADY: u32 = 5_000;
 const RISING: [u32; 6] = [1_000, 5_000, 10_000, 20_000, 40_000, 60_000];
 
-/// What a basic volume of a cloud allows.
+/// The limit of a basic volume in a cloud.
 const WRITES_PER_SECOND_MAX: u32 = 3_000;
 
 const ROUND: Duration = Duration::from_secs(6);

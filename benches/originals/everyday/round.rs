@@ -15,7 +15,7 @@ pub(super) struct Load {
     pub(super) length: Duration,
 }
 
-/// What the client has seen.
+/// The figures that the client has measured.
 pub(super) struct Seen {
     /// With those that have warmed it up, for which the brokers have worked too.
     pub(super) records_count: f64,

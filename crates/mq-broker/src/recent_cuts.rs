@@ -76,7 +76,8 @@ mod tests {
 
     #[test]
     fn a_cut_is_old_a_day_after_the_newest_was_first_shown() {
-        let (mut window, begun) = (Window { after: Index(5), newest: None }, Instant::now());
+        let mut window = Window { after: Index(5), newest: None };
+        let begun = Instant::now();
         for (hour, newest, old) in
             [(0, 7, 5), (23, 7, 5), (24, 7, 7), (30, 9, 7), (40, 11, 7), (63, 11, 7), (64, 11, 11)]
         {

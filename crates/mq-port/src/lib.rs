@@ -22,6 +22,7 @@ mod pool;
 mod request_budget;
 mod response_budget;
 mod state_budget;
+mod weak_list;
 mod workers;
 
 pub use connection::Connection;
@@ -42,4 +43,3 @@ pub use state_budget::{Account, Shortage, StateBudget, StateLimits, StatePermit}
 
 #[cfg(test)]
 mod tests;
-mod weak_list;

@@ -1,5 +1,5 @@
 //! Sends a paced upload in parts. MinIO syncs a request's body at its end, however slowly that has come: 64 MiB hold up the
-//! syncs of logs on the same disk for about 100 ms, and a part for a tenth of that.
+//! syncs of logs on the same disk for about 100 ms.
 
 use crate::paced::{Spread, wait_until_due};
 use bytes::Bytes;

@@ -10,7 +10,8 @@ async fn a_cursor_beyond_a_cut_goes_back_once_and_health_names_the_place() {
     let directory = directory();
     let broker = start(directory.path()).await;
     create(&broker, "t", 1).await;
-    let (session, at) = (client(&broker), resolved(&broker, "t", 0));
+    let session = client(&broker);
+    let at = resolved(&broker, "t", 0);
     let mut cursors = [3, 5, 9].map(|next| Cursor::at(at.clone(), next));
     let follow = |cursor: &mut Cursor| {
         cursor.follow_cuts(&session);
