@@ -6,9 +6,10 @@ mod roster;
 pub(crate) use roster::{Failures, Roster};
 
 use crate::backup_point::{self, BackupPoint, backed_up};
+use crate::claims::Claims;
 use crate::cluster::{CALLS_COUNT_MAX, each, partition_name};
 use crate::leader::{Leader, Polled};
-use crate::{Archive, ArchiveError, Cluster, Manifest, Omission, claims, damage, relist, saved};
+use crate::{Archive, ArchiveError, Cluster, Manifest, Omission, damage, relist, saved};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use mq_engine::archive::SavedPartition;
@@ -30,6 +31,7 @@ type Partitions = BTreeMap<QuorumId, SavedPartition>;
 pub(crate) async fn take(
     cluster: &dyn Cluster,
     archive: &Archive,
+    claims: &Claims,
     failures: &mut Failures,
 ) -> Result<(), ArchiveError> {
     archive.check_identity().await?;
@@ -38,8 +40,14 @@ pub(crate) async fn take(
 
     let backup = Backup { token, ..image.catalog.attempt.clone() };
     let roster = Roster::new(cluster, failures, image.has(DAMAGE));
-    let attempt =
-        Attempt { cluster, archive, id: backup.id(), roster, failures_count: failures.attempts_count };
+    let attempt = Attempt {
+        cluster,
+        archive,
+        claims,
+        id: backup.id(),
+        roster,
+        failures_count: failures.attempts_count,
+    };
     let outcome = attempt.run(backup, &image).await;
 
     *failures = attempt.roster.finish(&outcome);
@@ -49,6 +57,7 @@ pub(crate) async fn take(
 struct Attempt<'a> {
     cluster: &'a dyn Cluster,
     archive: &'a Archive,
+    claims: &'a Claims,
     id: BackupId,
     roster: Roster<'a>,
     /// How many attempts at this backup have failed before.
@@ -202,7 +211,7 @@ impl<'a> Attempt<'a> {
         self.archive.put_manifest(&manifest).await?;
         if !manifest.backup.has_only_lists {
             // If the cluster is ever set back to before this backup, the claim shows that, and keeps the backup safe.
-            claims::renew(self.cluster, self.archive).await?;
+            self.claims.renew(self.cluster, self.archive).await?;
         }
         damage::review(self.cluster, self.archive, Some(&manifest)).await?;
         self.cluster.change(ArchiveAction::Commit(manifest.backup)).await.map(drop)

@@ -5,30 +5,65 @@
 
 use crate::cluster::{OPERATIONS_COUNT_MAX, each};
 use crate::{Archive, ArchiveError, Cluster};
-use mq_engine::controller::{ArchiveAction, NewClaim};
+use mq_engine::controller::{ArchiveAction, Catalog, NewClaim};
+use mq_types::planted;
+use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Whether another copy of the cluster seems to use the archive.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Ownership {
-    Sole,
-    Contested,
+/// The claims of one keeper. Its backups and its collector renew them side by side.
+#[derive(Default)]
+pub(crate) struct Claims {
+    /// How often the store has shown a claim that the catalog did not know.
+    doubts_count: AtomicU64,
 }
 
-/// Writes a new claim, and deletes the cluster's earlier ones.
-pub(crate) async fn renew(cluster: &dyn Cluster, archive: &Archive) -> Result<Ownership, ArchiveError> {
-    archive.check_identity().await?;
-    let stored = archive.list_claims().await?;
-    let token = cluster.random();
-    let image = cluster.change(ArchiveAction::Claim(NewClaim { token, stored: stored.clone() })).await?;
+/// No other copy of the cluster seemed to use the archive when the claim was renewed.
+#[derive(Clone, Copy)]
+pub(crate) struct Ownership<'a> {
+    claims: &'a Claims,
+    doubts_count: u64,
+}
 
-    let (own, foreign): (Vec<_>, Vec<_>) =
-        stored.into_iter().partition(|it| image.catalog.claims.contains(it));
-    let is_contested = image.catalog.needs_claim || !foreign.is_empty();
-    cluster.report(&mut |status| status.is_contested = is_contested);
+impl Claims {
+    /// Writes a new claim, and deletes the cluster's earlier ones. `None`: the archive is contested.
+    pub(crate) async fn renew(
+        &self,
+        cluster: &dyn Cluster,
+        archive: &Archive,
+    ) -> Result<Option<Ownership<'_>>, ArchiveError> {
+        let ownership = Ownership { claims: self, doubts_count: self.doubts_count.load(Ordering::Relaxed) };
+        archive.check_identity().await?;
+        let stored = archive.list_claims().await?;
+        // Only the image after the change is certain, but a collection must not go on while that is awaited.
+        if has_foreign(&cluster.image().catalog, &stored) {
+            self.doubts_count.fetch_add(1, Ordering::Relaxed);
+        }
 
-    archive.store.put(&archive.claim_key(token), vec![image.cluster_id.clone().into()]).await?;
-    remove_claims(archive, own).await?;
-    Ok(if is_contested { Ownership::Contested } else { Ownership::Sole })
+        let token = cluster.random();
+        let image = cluster.change(ArchiveAction::Claim(NewClaim { token, stored: stored.clone() })).await?;
+        let is_contested = image.catalog.needs_claim || has_foreign(&image.catalog, &stored);
+        cluster.report(&mut |status| status.is_contested = is_contested);
+
+        archive.store.put(&archive.claim_key(token), vec![image.cluster_id.clone().into()]).await?;
+        let own = stored.into_iter().filter(|claim| image.catalog.claims.contains(claim));
+        remove_claims(archive, own.collect()).await?;
+        Ok((!is_contested).then_some(ownership))
+    }
+}
+
+impl Ownership<'_> {
+    /// To be called right before each deletion.
+    pub(crate) fn check(self) -> Result<(), ArchiveError> {
+        if self.claims.doubts_count.load(Ordering::Relaxed) != self.doubts_count {
+            return Err(ArchiveError::Overtaken {
+                what: "an unknown claim has appeared during a collection",
+            });
+        }
+        Ok(())
+    }
+}
+
+fn has_foreign(catalog: &Catalog, stored: &[u64]) -> bool {
+    stored.iter().any(|claim| !catalog.claims.contains(claim)) && !planted!("foreign_claim_ignored")
 }
 
 /// Deletes claims from the store.

@@ -7,6 +7,7 @@
 mod garbage;
 
 use crate::archive::Listing;
+use crate::claims::Ownership;
 use crate::cluster::{Deleted, OPERATIONS_COUNT_MAX, each};
 use crate::{Archive, ArchiveError, Cluster, Manifest, damage};
 use mq_engine::archive::ObjectId;
@@ -17,6 +18,7 @@ use mq_types::planted;
 pub(crate) async fn collect(
     cluster: &dyn Cluster,
     archive: &Archive,
+    ownership: Ownership<'_>,
     grace_ms: u64,
 ) -> Result<(), ArchiveError> {
     let mut image = cluster.image();
@@ -31,7 +33,7 @@ pub(crate) async fn collect(
     // Manifests go first, so that the store never shows a backup that lacks objects.
     let manifests = archive.list_all_manifests().await?;
     let unneeded = garbage::manifests(&image.catalog, &manifests);
-    each(unneeded, OPERATIONS_COUNT_MAX, |id| delete_manifest(cluster, archive, id)).await?;
+    each(unneeded, OPERATIONS_COUNT_MAX, |id| delete_manifest(cluster, archive, ownership, id)).await?;
 
     let stored = archive.list_all_objects().await?;
     let newest = damage::scrub(cluster, archive, &image.catalog, &manifests, &stored).await?;
@@ -41,8 +43,8 @@ pub(crate) async fn collect(
     if let Some(newest) = &newest {
         garbage::assert_none_listed(&victims, newest);
     }
-    each(victims, OPERATIONS_COUNT_MAX, |(id, size_bytes)| delete_object(cluster, archive, id, size_bytes))
-        .await?;
+    let delete = |(id, size_bytes)| delete_object(cluster, archive, ownership, id, size_bytes);
+    each(victims, OPERATIONS_COUNT_MAX, delete).await?;
     Ok(())
 }
 
@@ -73,7 +75,13 @@ async fn read_kept(archive: &Archive, backup: &Backup) -> Result<Manifest, Archi
     })
 }
 
-async fn delete_manifest(cluster: &dyn Cluster, archive: &Archive, id: BackupId) -> Result<(), ArchiveError> {
+async fn delete_manifest(
+    cluster: &dyn Cluster,
+    archive: &Archive,
+    ownership: Ownership<'_>,
+    id: BackupId,
+) -> Result<(), ArchiveError> {
+    ownership.check()?;
     let key = archive.manifest_key(id);
     archive.store.delete(&key).await?;
     tracing::info!(key, "deleted a manifest that has expired, or was never committed");
@@ -84,9 +92,11 @@ async fn delete_manifest(cluster: &dyn Cluster, archive: &Archive, id: BackupId)
 async fn delete_object(
     cluster: &dyn Cluster,
     archive: &Archive,
+    ownership: Ownership<'_>,
     id: ObjectId,
     size_bytes: u64,
 ) -> Result<(), ArchiveError> {
+    ownership.check()?;
     let key = archive.object_key(id.quorum, id.name);
     archive.store.delete(&key).await?;
     tracing::info!(key, size_bytes, "deleted an object that no backup and no partition needs");

@@ -2,12 +2,11 @@
 //! matters, so it may end at any moment, and the next leader's goes on. A deposed one does no harm.
 
 use crate::backup::Failures;
-use crate::claims::Ownership;
+use crate::claims::Claims;
 use crate::status::restore_job;
-use crate::{Archive, ArchiveError, Cluster, Progress, Status, backup, claims, collector, damage, restore};
+use crate::{Archive, ArchiveError, Cluster, Progress, Status, backup, collector, damage, restore};
 use futures::future::{Either, join3, select};
 use mq_engine::controller::{Catalog, Image};
-use mq_types::planted;
 use mq_types::store::Store;
 use std::pin::pin;
 use std::sync::Arc;
@@ -65,18 +64,20 @@ impl Job {
 impl Keeper {
     /// Never ends.
     pub async fn run(&self) {
-        join3(self.take_backups(), self.run_restores(), self.run_collector()).await;
+        let claims = Claims::default();
+        join3(self.take_backups(&claims), self.run_restores(), self.run_collector(&claims)).await;
     }
 
-    async fn take_backups(&self) {
+    async fn take_backups(&self, claims: &Claims) {
         let mut failures = Failures::default();
         loop {
             let image = self.cluster.image();
             let mut outcome = Ok(());
             if image.catalog.is_attempt_due(self.cluster.now().wall_ms, self.collect_interval_ms) {
-                outcome =
-                    async { backup::take(&*self.cluster, &self.own_archive(&image)?, &mut failures).await }
-                        .await;
+                outcome = async {
+                    backup::take(&*self.cluster, &self.own_archive(&image)?, claims, &mut failures).await
+                }
+                .await;
             }
             failures.attempts_count = self.report_and_pause(Job::Backup, &image.catalog, outcome).await;
         }
@@ -106,12 +107,12 @@ impl Keeper {
         restore::run(&*self.cluster, restore, &source, self.own_archive(image).ok()).await
     }
 
-    async fn run_collector(&self) {
+    async fn run_collector(&self, claims: &Claims) {
         let mut collect_at_ms = 0;
         loop {
             self.wait_while(u64::MAX, |catalog| !catalog.is_open()).await;
             let before = Arc::clone(&self.cluster.image().catalog);
-            let outcome = self.tend_archive(&mut collect_at_ms).await;
+            let outcome = self.tend_archive(claims, &mut collect_at_ms).await;
             if self.report_and_pause(Job::Collector, &before, outcome).await > 0 {
                 continue;
             }
@@ -130,19 +131,20 @@ impl Keeper {
     }
 
     /// Renews the claim, follows up on damage, and runs the collector if that is due.
-    async fn tend_archive(&self, collect_at_ms: &mut u64) -> Result<(), ArchiveError> {
+    async fn tend_archive(&self, claims: &Claims, collect_at_ms: &mut u64) -> Result<(), ArchiveError> {
         let cluster = &*self.cluster;
         let archive = self.own_archive(&cluster.image())?;
-        let ownership = claims::renew(cluster, &archive).await?;
+        let ownership = claims.renew(cluster, &archive).await?;
 
         // Before the collector, which must know the last backup without damage.
         damage::review(cluster, &archive, None).await?;
         damage::recheck(cluster, &archive).await?;
         damage::distrust_listed(cluster, &cluster.image().catalog).await;
 
-        let may_delete = ownership == Ownership::Sole || planted!("foreign_claim_ignored");
-        if may_delete && cluster.now().monotonic_ms >= *collect_at_ms {
-            collector::collect(cluster, &archive, self.collect_interval_ms).await?;
+        if let Some(ownership) = ownership
+            && cluster.now().monotonic_ms >= *collect_at_ms
+        {
+            collector::collect(cluster, &archive, ownership, self.collect_interval_ms).await?;
             *collect_at_ms = cluster.now().monotonic_ms + self.collect_interval_ms;
         }
         Ok(())
