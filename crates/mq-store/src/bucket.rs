@@ -128,9 +128,14 @@ impl Store for Bucket {
         }
         let tries_parts = self.may_share_disk && duration_ms > 0 && size_bytes > multipart::PART_BYTES as u64;
         self.run(key, Some(size_bytes), |objects, path| async move {
-            // Not every server takes parts, and not every policy allows them.
-            if tries_parts && multipart::put(&*objects, &path, parts.clone(), spread).await.is_ok() {
-                return Ok(());
+            if tries_parts {
+                match multipart::put(&*objects, &path, parts.clone(), spread).await {
+                    Ok(()) => return Ok(()),
+                    // Not every server takes parts, and not every policy allows them.
+                    Err(error) => {
+                        tracing::debug!(%path, %error, "an upload in parts has failed; sending it whole")
+                    }
+                }
             }
             objects.put_opts(&path, parts.into_iter().collect(), options).await.map(drop)
         })

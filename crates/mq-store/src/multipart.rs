@@ -41,12 +41,9 @@ struct Part {
 }
 
 /// All parts but the last have the same size, since some servers demand that.
-fn parts(blocks: Vec<Bytes>, part_bytes: usize, Spread(duration): Spread) -> Vec<Part> {
+fn parts(blocks: Vec<Bytes>, part_bytes: usize, spread: Spread) -> Vec<Part> {
     let total_bytes: usize = blocks.iter().map(Bytes::len).sum();
-    let part_at = |position: usize| Part {
-        due: duration.mul_f64(position as f64 / total_bytes as f64),
-        pieces: Vec::new(),
-    };
+    let part_at = |position: usize| Part { due: spread.due(position, total_bytes), pieces: Vec::new() };
     let mut parts = Vec::from_iter((0..total_bytes).step_by(part_bytes).map(part_at));
 
     let mut position = 0;

@@ -24,19 +24,22 @@ const PIECE_BYTES: usize = 256 << 10;
 #[derive(Clone, Copy)]
 pub(crate) struct Spread(pub(crate) Duration);
 
+impl Spread {
+    /// The time after the beginning at which the byte at this position is due.
+    pub(crate) fn due(self, position: usize, total_bytes: usize) -> Duration {
+        self.0.mul_f64(position as f64 / total_bytes as f64)
+    }
+}
+
 /// The pieces of some parts, each with the time after the beginning at which it is due.
-pub(crate) fn schedule(
-    parts: Vec<Bytes>,
-    piece_bytes: usize,
-    Spread(duration): Spread,
-) -> Vec<(Duration, Bytes)> {
+pub(crate) fn schedule(parts: Vec<Bytes>, piece_bytes: usize, spread: Spread) -> Vec<(Duration, Bytes)> {
     let total_bytes: usize = parts.iter().map(Bytes::len).sum();
     let mut pieces = Vec::new();
     let mut sent_bytes = 0;
     for mut part in parts {
         while !part.is_empty() {
             let piece = part.split_to(piece_bytes.min(part.len()));
-            let due = duration.mul_f64(sent_bytes as f64 / total_bytes as f64);
+            let due = spread.due(sent_bytes, total_bytes);
             sent_bytes += piece.len();
             pieces.push((due, piece));
         }
