@@ -85,11 +85,12 @@ async fn a_recalled_record_is_in_no_later_queue() {
 async fn any_broker_asks_about_a_half_message_and_the_first_decision_holds() {
     let cluster = start_three().await;
     cluster[0].create("t", 1).await;
+    // This one comes first, so that the next one stays in the hidden topic after its rollback.
+    prepare(&cluster[1], "forgotten").await.unwrap();
     let rolled_back = prepare(&cluster[0], "rolled back").await.unwrap();
     assert!(!resolve(&cluster[1], &rolled_back, Resolution::Rollback).await.unwrap());
     let refused = resolve(&cluster[2], &rolled_back, Resolution::Commit).await.unwrap_err();
     assert!(refused.message().contains("rolled back already"), "{refused}");
-    prepare(&cluster[1], "forgotten").await.unwrap();
     let mut watcher = cluster[2]
         .producer()
         .watch_unresolved(v1::WatchUnresolvedRequest { topic: "t".into() })
