@@ -6,6 +6,7 @@
 use crate::DiskFile;
 use crate::appender::{Appender, WriteHints};
 use crate::frame::{ChecksumSeed, FrameHeader, HEADER_BYTES};
+use crate::journal::{Journal, SegmentId, Unwritten};
 use crate::segment::{Segment, SegmentEnd};
 use crate::segment_header::{self, SegmentHeader};
 use crate::sparse_index::{self, Point, Points};
@@ -13,11 +14,12 @@ use mq_types::batch;
 use mq_types::{Body, Entry, Index, SegmentNumber};
 use std::io::{self, IoSlice};
 use std::ops::Range;
+use std::sync::Arc;
 
 /// Payloads up to this size are copied into one buffer. The kernel gets larger ones as slices of their own.
 const COPIED_BYTES_MAX: usize = 2 << 10;
-/// While rounds sync the whole file system, index points wait in memory for up to so many bytes of frames. Otherwise each
-/// round would store twice as many files. Recovery finds lost points again, by reading these frames.
+/// While rounds use the journal or sync the whole file system, index points wait in memory for up to so many bytes of
+/// frames. Otherwise each round would store twice as many files. Recovery finds lost points again, by reading these frames.
 const UNINDEXED_BYTES_MAX: u64 = 512 << 10;
 
 /// The active segment with its two open files.
@@ -45,7 +47,26 @@ pub(crate) struct ActiveSegment<F> {
     pub(crate) next_point_at: u64,
     /// The points after those in the index file.
     unwritten_points: Vec<Point>,
+    /// The frames that only the journal has; `None` while the file is synced by each round that appends to it.
+    pub(crate) unwritten: Option<Arc<Unwritten<F>>>,
     appender: Appender<F>,
+}
+
+/// The encoded frames of some entries, which have their place in the segment and are not written yet.
+#[must_use]
+pub(crate) struct Frames<'a> {
+    position: u64,
+    scratch: Vec<u8>,
+    buffers: Vec<WriteBuffer<'a>>,
+}
+
+impl Frames<'_> {
+    fn parts(&self) -> Vec<&[u8]> {
+        Vec::from_iter(self.buffers.iter().map(|buffer| match buffer {
+            WriteBuffer::Copied(range) => &self.scratch[range.clone()],
+            WriteBuffer::Shared(bytes) => bytes,
+        }))
+    }
 }
 
 /// A buffer of a vectored write: a range of the encoding buffer, or a payload that is written without a copy.
@@ -89,6 +110,7 @@ impl<F: DiskFile> ActiveSegment<F> {
             points: 0,
             next_point_at: frames_at,
             unwritten_points: Vec::new(),
+            unwritten: None,
             appender: Appender::new(),
         }
     }
@@ -101,16 +123,15 @@ impl<F: DiskFile> ActiveSegment<F> {
         self.last.index == self.before_first.index
     }
 
-    /// Appends entries with one vectored write, and returns the number of bytes written. `commit` and `synced` are
-    /// stored in every frame; neither ever decreases from one frame to the next.
-    pub(crate) fn append(
+    /// Moves the end of the segment past these entries. `commit` and `synced` are stored in every frame; neither ever
+    /// decreases from one frame to the next.
+    pub(crate) fn encode_frames<'a>(
         &mut self,
-        entries: &[Entry],
+        entries: &'a [Entry],
         commit: Index,
         synced: Index,
         index_interval_bytes: u64,
-        hints: WriteHints,
-    ) -> io::Result<u64> {
+    ) -> Frames<'a> {
         let commit = commit.min(synced).max(self.last.commit);
         let begin = self.position;
         let copied_bytes = |entry: &Entry| entry.body.len_bytes().min(batch::HEADER_BYTES + COPIED_BYTES_MAX);
@@ -129,17 +150,52 @@ impl<F: DiskFile> ActiveSegment<F> {
             self.position += header.frame_bytes();
             self.last = header;
         }
-        let parts = Vec::from_iter(buffers.into_iter().map(|buffer| match buffer {
-            WriteBuffer::Copied(range) => &scratch[range],
-            WriteBuffer::Shared(bytes) => bytes,
-        }));
-        self.appender.write(&self.file, begin..self.allocated, &parts, hints)?;
         assert!(self.position >= begin + (entries.len() * HEADER_BYTES) as u64);
+        Frames { position: begin, scratch, buffers }
+    }
+
+    /// Writes the newest frames with one vectored write, and returns the number of bytes written.
+    pub(crate) fn write(&mut self, frames: &Frames<'_>, hints: WriteHints) -> io::Result<u64> {
+        self.catch_up()?;
+        self.appender.write(&self.file, frames.position..self.allocated, &frames.parts(), hints)?;
+        let points_bytes =
+            if hints.syncs_file_system { self.write_old_points()? } else { self.write_points()? };
+        Ok(self.position - frames.position + points_bytes)
+    }
+
+    /// Gives the newest frames to the journal. Returns the number of bytes written to the sparse index.
+    pub(crate) fn add_to_journal(
+        &mut self,
+        journal: &mut Journal<F>,
+        id: SegmentId,
+        frames: &Frames<'_>,
+    ) -> io::Result<u64> {
+        let unwritten = self.unwritten.as_ref().expect("the log has made room for them");
+        journal.add(id, unwritten, &frames.parts(), self.last.index);
+        self.appender.leave_to_checkpoint(frames.position);
+        self.write_old_points()
+    }
+
+    /// Writes the frames that only the journal has. The present round must sync the file.
+    pub(crate) fn catch_up(&mut self) -> io::Result<()> {
+        if let Some(unwritten) = self.unwritten.take() {
+            unwritten.write()?;
+            unwritten.close();
+        }
+        Ok(())
+    }
+
+    /// The size of the frames that only the journal has.
+    pub(crate) fn unwritten_bytes(&self) -> u64 {
+        self.unwritten.as_ref().map_or(0, |unwritten| unwritten.size_bytes())
+    }
+
+    /// Writes the points that the index file lacks, unless they can wait.
+    fn write_old_points(&mut self) -> io::Result<u64> {
         // The first point never waits: many logs have no other, and recovery would have to write to all their indexes.
         let can_wait =
             |oldest: &Point| self.points > 0 && self.position - oldest.position <= UNINDEXED_BYTES_MAX;
-        let points_wait = hints.syncs_file_system && self.unwritten_points.first().is_some_and(can_wait);
-        Ok(self.position - begin + if points_wait { 0 } else { self.write_points()? })
+        if self.unwritten_points.first().is_none_or(can_wait) { Ok(0) } else { self.write_points() }
     }
 
     /// Writes the points that the index file lacks, and returns the number of bytes written.
@@ -211,6 +267,7 @@ impl<F: DiskFile> ActiveSegment<F> {
             seed: self.seed.clone(),
             end: self.end(),
             file: Some(self.file.clone()),
+            unwritten: self.unwritten.clone(),
             replay_file: Default::default(),
             points: Points::Growing {
                 file: self.index_file.clone(),

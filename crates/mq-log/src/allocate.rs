@@ -39,6 +39,8 @@ pub(crate) struct AllocatedWrite<F> {
     pub(crate) first_segment: Option<SegmentFiles<F>>,
     pub(crate) segment_writes: Vec<(SegmentWrite, Option<SegmentFiles<F>>)>,
     pub(crate) snapshot: Option<F>,
+    /// Whether the entries go to the journal. Their space in the segment is allocated all the same, for the checkpoint.
+    pub(crate) is_journaled: bool,
 }
 
 /// The files and directories created for a round. They are removed again if the disk is full.
@@ -143,6 +145,7 @@ impl<D: Disk> ShardStore<D> {
             first_segment: None,
             segment_writes: Vec::new(),
             snapshot: None,
+            is_journaled: false,
         };
         let snapshot;
         if let Some(create) = &write.create {
@@ -214,6 +217,9 @@ impl<D: Disk> ShardStore<D> {
         };
         for segment_write in log.plan(write, roll_full_segments).map_err(failed("read", dir))? {
             let files = match &segment_write.new_segment {
+                None if self.journal.open().is_some() && mq_types::planted!("journaled_without_space") => {
+                    None
+                }
                 None => {
                     self.allocate_active(write.quorum, segment_write.bytes)?;
                     None
@@ -240,7 +246,7 @@ impl<D: Disk> ShardStore<D> {
         let Some(log) = log else { return Ok(()) };
         let needed = log.active.position + bytes;
         if bytes > 0 && needed > log.active.allocated {
-            let path = segment::segment_path(&log.dir, log.active.first_index(), log.active.number);
+            let path = log.active_path();
             let active = &mut log.active;
             active.allocated =
                 allocate_files(&active.file, &active.index_file, needed, &self.options, self.allocates_ahead)

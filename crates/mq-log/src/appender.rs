@@ -95,6 +95,12 @@ impl<F: DiskFile> Appender<F> {
         file.write_at(room.start - before.len() as u64, &mut slices(&before, parts, zeros_bytes))
     }
 
+    /// Notes that the bytes from this position on will reach the file in another way, through the page cache.
+    pub(crate) fn leave_to_checkpoint(&mut self, position: u64) {
+        self.cached_from.get_or_insert(position);
+        self.last_block = None;
+    }
+
     /// Writes the whole blocks in which `range` lies. Bytes before it are written again as they are, just as the page cache
     /// would do, so a crash cannot change them.
     fn write_direct(&mut self, file: &F, direct: &F, range: Range<u64>, parts: &[&[u8]]) -> io::Result<()> {

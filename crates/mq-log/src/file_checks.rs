@@ -6,7 +6,7 @@
 use crate::log::Log;
 use crate::paths::ReplicaFile;
 use crate::shard_store::{PersistError, ShardStore};
-use crate::{Disk, DiskFile, segment};
+use crate::{Disk, DiskFile};
 use mq_types::QuorumId;
 use mq_types::persist::ReplicaWrite;
 use std::collections::BTreeSet;
@@ -29,7 +29,7 @@ impl FileChecks {
     /// To be called before a round with these writes.
     ///
     /// # Errors
-    /// A state file, or a segment of a log to be written, is gone or replaced. The process must end.
+    /// A state file, the journal, or a segment of a log to be written, is gone or replaced. The process must end.
     pub fn before_round<'a, D: Disk>(
         &mut self,
         store: &ShardStore<D>,
@@ -40,6 +40,9 @@ impl FileChecks {
             let state_log = &store.state_log;
             for (copy, path) in state_log.copies().iter().zip(state_log.paths()) {
                 check_open_file(copy, path, state_log.len_bytes())?;
+            }
+            if let Some(journal) = store.journal.open() {
+                check_open_file(&journal.file, &journal.path, journal.len_bytes())?;
             }
             self.began_at_ms = Some(now_ms);
             self.checked.clear();
@@ -58,8 +61,7 @@ impl FileChecks {
 
 fn check_log<D: Disk>(log: &Log<D>) -> Result<(), PersistError> {
     let active = &log.active;
-    let path = segment::segment_path(&log.dir, active.first_index(), active.number);
-    check_open_file(&active.file, &path, active.position)?;
+    check_open_file(&active.file, &log.active_path(), active.position - active.unwritten_bytes())?;
     if log.sealed.is_empty() {
         return Ok(());
     }

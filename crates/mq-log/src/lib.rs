@@ -4,7 +4,7 @@
 //! vote and membership are values that the crate only stores and returns.
 //!
 //! Reading order: [`ShardStore`] (the interface for a shard's writer), `round` (the order in which a round becomes
-//! durable), `log` and `segment`, `frame` (the bytes), `recovery`, [`repair`], [`Reader`], `scrub`, [`deletion`],
+//! durable), `log` and `segment`, `frame` (the bytes), `journal`, `recovery`, [`repair`], [`Reader`], `scrub`, [`deletion`],
 //! [`compaction`], [`healing`], [`format_1`].
 
 #[cfg(mq_planted)]
@@ -31,8 +31,10 @@ mod gap;
 mod header_recovery;
 pub mod healing;
 pub mod inspect;
+mod journal;
 mod log;
 mod log_recovery;
+mod memory_tail;
 mod merge;
 mod options;
 mod paths;
@@ -64,6 +66,7 @@ mod write_plan;
 pub use corrupt_range::CorruptRange;
 pub use disk::{Disk, DiskFile, MemDisk, OsDisk};
 pub use file_checks::FileChecks;
+pub use journal::{CheckpointStep, FinishedStep};
 pub use options::Options;
 pub use reader::{ReadBatches, ReadError, Reader};
 pub use recovery::{OpenError, OpenedShard, open};

@@ -6,6 +6,8 @@
 use crate::active_segment::ActiveSegment;
 use crate::appender::WriteHints;
 use crate::frame::{ChecksumSeed, FrameHeader, HEADER_BYTES};
+use crate::journal::{Journal, SegmentId, Unwritten};
+use crate::memory_tail::MemoryTail;
 use crate::paths;
 use crate::segment::{self, Segment, SegmentEnd, Target};
 use crate::segment_header::SegmentHeader;
@@ -38,14 +40,15 @@ pub(crate) struct DurableLog<F: DiskFile> {
     pub(crate) term_history: TermHistory,
     /// The index of the snapshot that the state record names.
     pub(crate) snapshot_index: Option<Index>,
-    /// Whether somebody has read records near the end since the last write.
+    /// Whether somebody has read records near the end of the files since the last write.
     pub(crate) was_read: AtomicBool,
+    pub(crate) tail: MemoryTail,
 }
 
 impl<F: DiskFile> DurableLog<F> {
     /// A log of these segments, without a snapshot.
     pub(crate) fn new(start: TrimPoint, segments: Vec<Arc<Segment<F>>>) -> DurableLog<F> {
-        let (term_history, was_read) = Default::default();
+        let (term_history, was_read, tail) = Default::default();
         DurableLog {
             start,
             segments,
@@ -54,6 +57,7 @@ impl<F: DiskFile> DurableLog<F> {
             term_history,
             snapshot_index: None,
             was_read,
+            tail,
         }
     }
 }
@@ -144,6 +148,10 @@ impl<D: Disk> Log<D> {
             unread_bytes: u64::MAX,
             durable_log: Arc::new(RwLock::new(DurableLog::new(start, Vec::new()))),
         }
+    }
+
+    pub(crate) fn active_path(&self) -> PathBuf {
+        segment::segment_path(&self.dir, self.active.first_index(), self.active.number)
     }
 
     pub(crate) fn last_index(&self) -> Index {
@@ -267,8 +275,11 @@ impl<D: Disk> Log<D> {
         let previous = new_segment.previous;
         let first_index = previous.index.next();
         assert!(new_segment.number.0 >= self.next_number, "a segment's number is never used again");
-        let path = segment::segment_path(&self.dir, self.active.first_index(), self.active.number);
+        let path = self.active_path();
         let index_path = segment::index_path(&self.dir, self.active.first_index(), self.active.number);
+        if !mq_types::planted!("sealed_without_waiting_frames") {
+            self.active.catch_up()?;
+        }
         // Frees the space allocated after the last frame. No frame is cut off, not even a dead one.
         if !new_segment.keeps_bytes_after_end {
             self.active.file.set_len(self.active.position)?;
@@ -347,13 +358,34 @@ impl<D: Disk> Log<D> {
 
     /// Appends entries to the active segment.
     pub(crate) fn append(&mut self, entries: &[Entry], hints: WriteHints) -> io::Result<u64> {
-        let bytes =
-            self.active.append(entries, self.commit, self.synced, self.index_interval_bytes, hints)?;
+        let frames = self.active.encode_frames(entries, self.commit, self.synced, self.index_interval_bytes);
+        let bytes = self.active.write(&frames, hints)?;
         self.unread_bytes = self.unread_bytes.saturating_add(bytes);
+        self.note_terms(entries);
+        Ok(bytes)
+    }
+
+    /// Appends entries through the journal. Returns the number of bytes written to the sparse index.
+    pub(crate) fn append_to_journal(
+        &mut self,
+        entries: &[Entry],
+        journal: &mut Journal<D::File>,
+    ) -> io::Result<u64> {
+        if self.active.unwritten.is_none() {
+            let unwritten =
+                Unwritten::new(self.active_path(), self.active.file.clone(), self.active.position);
+            self.active.unwritten = Some(Arc::new(unwritten));
+        }
+        let id = SegmentId { quorum: self.quorum, replica: self.replica, number: self.active.number };
+        let frames = self.active.encode_frames(entries, self.commit, self.synced, self.index_interval_bytes);
+        self.note_terms(entries);
+        self.active.add_to_journal(journal, id, &frames)
+    }
+
+    fn note_terms(&mut self, entries: &[Entry]) {
         for entry in entries {
             self.term_history.append(entry.index, entry.term, entry.base_offset);
         }
-        Ok(bytes)
     }
 
     /// Drops the segments that lie wholly below the new start, and returns them. Append times after `plausible_time_ms_max`

@@ -129,6 +129,7 @@ fn find_sealed<D: Disk>(
         seed: ChecksumSeed::of_salt(&header.salt),
         end,
         file: None,
+        unwritten: None,
         replay_file: Default::default(),
         points: Points::Sealed(Arc::new(OnceLock::new())),
     };

@@ -22,6 +22,12 @@ pub struct Options {
     pub replay_lag_bytes_min: u64,
     /// Writes of at least this size bypass the page cache, unless their log has a reader near its end; `None`: none do.
     pub direct_write_bytes_min: Option<u64>,
+    /// The size of a shard's journal; 0: it has none.
+    pub journal_bytes: u64,
+    /// The most that a round may append to a log for that to go to the journal.
+    pub journaled_bytes_max: u64,
+    /// How much of the newest batches a shard keeps in memory for readers.
+    pub tail_bytes_max: u64,
     /// The seed of the segments' salts. Draw it at random for every start: a client that can guess a salt can forge a
     /// frame inside a record.
     pub salt_seed: [u8; 32],
@@ -40,6 +46,9 @@ impl Options {
             cached_tail_bytes_max: 64 << 20,
             replay_lag_bytes_min: 256 << 20,
             direct_write_bytes_min: Some(64 << 10),
+            journal_bytes: 32 << 20,
+            journaled_bytes_max: 64 << 10,
+            tail_bytes_max: 16 << 20,
             salt_seed,
         }
     }

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! state/<shard>/<generation>.a  .b                 the state records of a shard's replicas, in two copies
+//! state/<shard>/<set>-<salt>-<pages>.journal       its journal, while it runs and after a crash
 //! quorums/<quorum>-<replica>/<first_index>-<number>.seg  .idx
 //! quorums/<quorum>-<replica>/<first_index>-<number>.<generation>.seg  .idx      written by compaction
 //! quorums/<quorum>-<replica>/<index>.snap
@@ -127,4 +128,33 @@ pub(crate) fn parse_state_name(name: &str) -> Option<u64> {
     let (generation, copy) = name.split_once('.')?;
     let parsed: u64 = generation.parse().ok()?;
     (STATE_COPIES.contains(&copy) && parsed.to_string() == generation).then_some(parsed)
+}
+
+/// What the name of a journal says.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct JournalName {
+    /// The set of state files that the journal belongs to.
+    pub(crate) set: u64,
+    pub(crate) salt: u64,
+    pub(crate) pages_count: u64,
+}
+
+impl JournalName {
+    /// Far more than any configuration allows.
+    const PAGES_MAX_COUNT: u64 = 1 << 22;
+
+    pub(crate) fn name(self) -> String {
+        format!("{}-{:016x}-{}.journal", self.set, self.salt, self.pages_count)
+    }
+
+    pub(crate) fn parse(name: &str) -> Option<JournalName> {
+        let mut parts = name.strip_suffix(".journal")?.split('-');
+        let parsed = JournalName {
+            set: parts.next()?.parse().ok()?,
+            salt: u64::from_str_radix(parts.next()?, 16).ok()?,
+            pages_count: parts.next()?.parse().ok()?,
+        };
+        let has_size = (1..=JournalName::PAGES_MAX_COUNT).contains(&parsed.pages_count);
+        (has_size && parsed.name() == name).then_some(parsed)
+    }
 }

@@ -109,6 +109,9 @@ impl<D: Disk> Reader<D> {
     /// Reads whole batches, from the one that holds `from` (or the next one) up to `until`: at most `max_bytes`, but
     /// at least one batch. All checksums are verified. Batches that compaction has emptied are left out.
     pub fn read(&self, from: Offset, until: Offset, max_bytes: usize) -> Result<ReadBatches, ReadError> {
+        if let Some(found) = self.read_tail(from, until, max_bytes) {
+            return Ok(found);
+        }
         let mut found = ReadBatches { batches: Vec::new(), next_offset: from, appended_at_ms: Vec::new() };
         for _ in 0..EMPTY_SCANS_MAX {
             let from = found.next_offset;
@@ -136,6 +139,15 @@ impl<D: Disk> Reader<D> {
             }
         }
         Ok(found)
+    }
+
+    /// As [`Reader::read`], if the batches are in memory. Never waits for the disk.
+    pub fn read_tail(&self, from: Offset, until: Offset, max_bytes: usize) -> Option<ReadBatches> {
+        let durable_log = self.durable_log.read().unwrap_or_else(PoisonError::into_inner);
+        if durable_log.is_deleted || from < durable_log.start.log_start {
+            return None;
+        }
+        durable_log.tail.read(from, until, max_bytes)
     }
 
     /// Reads the entries from `from` up to `to`, which is excluded: at most `max_bytes` of payload, but at least one
@@ -383,13 +395,11 @@ impl<D: Disk> Reader<D> {
         Ok(found.map(|frame| frame.meta()))
     }
 
-    /// Has the writer keep the next records in the page cache.
+    /// Has the writer keep the next records in memory and in the page cache.
     fn note_read_near_end(&self) {
-        self.durable_log
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .was_read
-            .store(true, Ordering::Relaxed);
+        let durable_log = self.durable_log.read().unwrap_or_else(PoisonError::into_inner);
+        durable_log.was_read.store(true, Ordering::Relaxed);
+        durable_log.tail.note_read();
     }
 
     /// Passes whole frames to `take`, beginning with the first one that `is_wanted` accepts, until `take` returns

@@ -3,7 +3,7 @@
 //!  1. `prepare` creates missing directories, makes their names durable, and lists the replicas' directories.
 //!  2. `state_recovery::read` syncs and reads the state files. The newest complete set gives each replica's state
 //!     record and synced index. A replica for which these are not certain is lost. If it may be the only copy of
-//!     its log, the directory is not opened.
+//!     its log, the directory is not opened. Then `journal::Redo` gives the segments what a crash has left in journals.
 //!
 //! For each replica that is not deleted, `replica_recovery::recover` runs steps 3 to 7, for groups of them side by side:
 //!
@@ -22,7 +22,7 @@
 //! Then, for the whole directory:
 //!
 //!  8. `write_state` writes all state records into a new set of state files, and syncs it. From now on this set counts.
-//!  9. `remove_old_state` removes the old state files, and `clean_up` removes what no record lists.
+//!  9. `remove_old_state` removes the old state files and journals, and `clean_up` removes what no record lists.
 //! 10. `assemble` builds one store for each shard.
 //!
 //! A crash during recovery does no harm: no record lists a new segment before step 8 is done, and the old state files
@@ -30,6 +30,8 @@
 
 use crate::cached_tail::CachedTail;
 use crate::disk::{DirEntry, Disk};
+use crate::journal::{JournalUse, Redo};
+use crate::memory_tail::TailBudget;
 use crate::repair::state::give_up_uncertain;
 use crate::replica_recovery::{ReopenedReplica, recover};
 use crate::salts::Salts;
@@ -156,10 +158,11 @@ impl From<StateIoError> for OpenError {
 /// returned is durable.
 pub fn open<D: Disk>(disk: D, options: Options) -> Result<Vec<OpenedShard<D>>, OpenError> {
     let present = prepare(&disk)?;
-    let state = match state_recovery::read(&disk, present.len(), Purpose::Recovery) {
+    let mut state = match state_recovery::read(&disk, present.len(), Purpose::Recovery) {
         Err(error @ OpenError::StateUnknown { .. }) => give_up_uncertain(&disk, &present)?.ok_or(error)?,
         other => other?,
     };
+    Redo::read(&disk, &mut state, Purpose::Recovery)?.apply(&disk)?;
     open_state(disk, options, &present, state, &BTreeMap::new())
 }
 
@@ -399,6 +402,8 @@ fn assemble<D: Disk>(
                 unrecorded_synced: BTreeSet::new(),
                 unindexed: BTreeSet::new(),
                 cached_tail: CachedTail::new(options.cached_tail_bytes_max),
+                journal: JournalUse::NotAllowed,
+                tails: TailBudget::default(),
                 directories_to_move: BTreeMap::new(),
                 allocates_ahead: true,
                 failed: false,

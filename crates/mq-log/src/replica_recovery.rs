@@ -381,11 +381,7 @@ fn reopen_log<D: Disk>(
         to_sync.add_file(path, file);
         to_sync.add_file(sealed.index_path, sealed.index_file);
         to_sync.add_directory(PathBuf::from(dir));
-        to_sync.run(disk).map_err(|error| OpenError::Io {
-            action: "sync",
-            path: error.path,
-            source: error.source,
-        })?;
+        to_sync.run(disk)?;
     }
     state.segments = log.segment_states();
     log.update_readers(true, false, state.snapshot_index);

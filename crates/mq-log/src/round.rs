@@ -1,9 +1,9 @@
 //! A round: writes of one or more turns of the engine, made durable together. The steps, in this order:
 //!
 //! 1. Allocate space for everything (`allocate`). If the disk is full, the round ends here, and no log has changed.
-//! 2. Write the data of all replicas: frames, headers of new segments, snapshots.
-//! 3. Sync that data. Most rounds change no state record. They skip steps 4 and 6, and take one sync for each segment
-//!    written to.
+//! 2. Write the data of all replicas: frames, headers of new segments, snapshots. Small appends go to the `journal`.
+//! 3. Sync that data. Most rounds change no state record. They skip steps 4 and 6, and take one sync for the journal
+//!    and one for each segment written to.
 //! 4. Write the state records of the replicas that changed to both copies of the state file, and sync them. **A state
 //!    record is written only after everything it names is durable.**
 //! 5. Let readers of the log read what is durable now. Consumers see records only once they are committed.
@@ -21,7 +21,7 @@ use crate::segment::{self, Segment};
 use crate::segment_header::SegmentHeader;
 use crate::shard_store::{PersistError, Replica, RoundReport, ShardStore, severity};
 use crate::state_record::{ReplicaState, StateBlock};
-use crate::sync_plan::{SyncError, SyncPlan};
+use crate::sync_plan::SyncPlan;
 use crate::write_plan::NewSegment;
 use crate::{Disk, DiskFile, snapshot};
 use mq_types::QuorumId;
@@ -34,7 +34,7 @@ use std::sync::Arc;
 /// The work that remains in a round after the data was written.
 struct PendingRound<F> {
     to_sync: SyncPlan<F>,
-    /// How many logs get entries.
+    /// How many segments get entries.
     logs_count: usize,
     /// Quorums whose replica has other segments or another log start now.
     changed: BTreeSet<QuorumId>,
@@ -72,7 +72,7 @@ impl<D: Disk> ShardStore<D> {
     ) -> Result<(), PersistError> {
         let mut pending = PendingRound {
             to_sync: SyncPlan::new(),
-            logs_count: round.iter().filter(|it| !it.write.entries.is_empty()).count(),
+            logs_count: round.iter().filter(|it| !it.write.entries.is_empty() && !it.is_journaled).count(),
             changed: BTreeSet::new(),
             unlisted: Vec::new(),
             deleted: Vec::new(),
@@ -82,15 +82,17 @@ impl<D: Disk> ShardStore<D> {
         for allocated in round {
             writes.push(self.write_data(allocated, &mut pending, report)?);
         }
+        if let Some(journal) = self.journal.open_mut().filter(|_| report.journaled_count > 0) {
+            report.written_bytes += journal.write_block().map_err(failed("write to", &journal.path))?;
+            pending.to_sync.add_file(journal.path.clone(), journal.file.clone());
+        }
         let to_sync = std::mem::replace(&mut pending.to_sync, SyncPlan::new());
-        let sync_failed =
-            |error: SyncError| PersistError::Io { action: "sync", path: error.path, source: error.source };
         let mut late = None;
         if mq_types::planted!("state_record_before_its_files") {
             late = Some(to_sync);
         } else {
             report.file_system_syncs += u32::from(to_sync.syncs_file_system(&self.disk));
-            report.syncs += to_sync.run(&self.disk).map_err(sync_failed)?;
+            report.syncs += to_sync.run(&self.disk)?;
         }
 
         let mut records = Vec::new();
@@ -102,7 +104,7 @@ impl<D: Disk> ShardStore<D> {
         }
         if !records.is_empty() {
             let synced_indexes = self.take_synced_indexes();
-            let block = StateBlock { file_set: None, records, synced_indexes };
+            let block = StateBlock { records, synced_indexes, ..StateBlock::default() };
             report.written_bytes += self.state_log.append(&block)?;
             self.state_log.sync()?;
             report.syncs += 2;
@@ -112,9 +114,10 @@ impl<D: Disk> ShardStore<D> {
             }
         }
         if let Some(late) = late {
-            late.run(&self.disk).map_err(sync_failed)?;
+            late.run(&self.disk)?;
         }
         for write in &writes {
+            self.extend_tail(write.quorum, &write.entries, pending.changed.contains(&write.quorum));
             self.update_readers(write.quorum, &pending, report);
         }
         for (path, file, range) in std::mem::take(&mut pending.cached) {
@@ -131,19 +134,19 @@ impl<D: Disk> ShardStore<D> {
         pending: &mut PendingRound<D::File>,
         report: &mut RoundReport,
     ) -> Result<ReplicaWrite, PersistError> {
-        let AllocatedWrite { mut write, first_segment, segment_writes, snapshot: snapshot_file } = allocated;
+        if allocated.is_journaled {
+            self.write_to_journal(&allocated.write, report)?;
+            return Ok(allocated.write);
+        }
+        let AllocatedWrite { mut write, first_segment, segment_writes, snapshot: snapshot_file, .. } =
+            allocated;
         let dir = paths::replica_dir(write.quorum, write.replica);
         if let Some(files) = first_segment {
             self.create_replica(&mut write, files, pending)?;
             report.written_bytes += crate::segment_header::size_bytes(1);
         }
-        let installs_snapshot = write.install.is_some();
-        if let Some(size) = write.segment_size_bytes_max
-            && let Some(log) = &mut self.replica_mut(&write).log
-        {
-            log.segment_size_bytes_max = size;
-        }
-        if !installs_snapshot {
+        self.set_segment_size(&write);
+        if write.install.is_none() {
             self.raise_commit(&write);
         }
         for (segment_write, files) in segment_writes {
@@ -157,11 +160,14 @@ impl<D: Disk> ShardStore<D> {
             }
             self.unrecorded_synced.insert(write.quorum);
             let log = log_of(&mut self.replicas, write.quorum);
-            let path = segment::segment_path(&dir, log.active.first_index(), log.active.number);
+            let path = log.active_path();
             let hints = log.write_hints(&self.options, pending.logs_count, self.allocates_ahead);
             self.unindexed.extend(hints.syncs_file_system.then_some(write.quorum));
             report.written_bytes += log.append(entries, hints).map_err(failed("write to", &path))?;
             pending.to_sync.add_file(path, log.active.file.clone());
+        }
+        if write.delete || write.health.is_some() {
+            self.leave_journal(&write, pending)?;
         }
         if let (Some(swap), Some(log)) = (&write.swap, &mut self.replica_mut(&write).log) {
             pending.drop_segments(&write, &log.swap(swap));
@@ -179,6 +185,51 @@ impl<D: Disk> ShardStore<D> {
             pending.to_sync.add_directory(dir);
         }
         Ok(write)
+    }
+
+    /// Step 2 for a small append.
+    fn write_to_journal(
+        &mut self,
+        write: &ReplicaWrite,
+        report: &mut RoundReport,
+    ) -> Result<(), PersistError> {
+        self.set_segment_size(write);
+        self.raise_commit(write);
+        self.unrecorded_synced.insert(write.quorum);
+        self.unindexed.insert(write.quorum);
+
+        let journal = self.journal.open_mut().expect("the write was chosen for it");
+        let log = log_of(&mut self.replicas, write.quorum);
+        let appended = log.append_to_journal(&write.entries, journal);
+        report.written_bytes += appended.map_err(failed("write to the index in", &log.dir))?;
+        report.journaled_count += 1;
+        Ok(())
+    }
+
+    /// Leaves no work for checkpoints with a log that may be lost or deleted after this round.
+    fn leave_journal(
+        &mut self,
+        write: &ReplicaWrite,
+        pending: &mut PendingRound<D::File>,
+    ) -> Result<(), PersistError> {
+        let Some(log) = &mut self.replica_mut(write).log else { return Ok(()) };
+        let Some(unwritten) = &log.active.unwritten else { return Ok(()) };
+        if write.delete && !write.quarantine {
+            unwritten.close();
+            return Ok(());
+        }
+        let path = log.active_path();
+        log.active.catch_up().map_err(failed("write to", &path))?;
+        pending.to_sync.add_file(path, log.active.file.clone());
+        Ok(())
+    }
+
+    fn set_segment_size(&mut self, write: &ReplicaWrite) {
+        if let Some(size) = write.segment_size_bytes_max
+            && let Some(log) = &mut self.replica_mut(write).log
+        {
+            log.segment_size_bytes_max = size;
+        }
     }
 
     /// Creates a replica. It counts once a state record lists it.
@@ -336,8 +387,7 @@ impl<D: Disk> ShardStore<D> {
             let is_deleted = replica.state.health == ReplicaHealth::Deleted;
             log.update_readers(is_changed, is_deleted, replica.state.snapshot_index);
             if let Some((file, range)) = log.active.take_cached_range(cached_tail::RANGE_BYTES_MIN) {
-                let path = segment::segment_path(&log.dir, log.active.first_index(), log.active.number);
-                self.cached_tail.push(path, file, range);
+                self.cached_tail.push(log.active_path(), file, range);
             }
             if is_changed {
                 report.changed.push((quorum, log.status()));
@@ -365,12 +415,16 @@ impl<D: Disk> ShardStore<D> {
         for (path, item) in pending.unlisted {
             has_files_to_delete |= self.remove_file(&path, item).map_err(failed("remove", &path))?;
         }
+        let has_deleted = !pending.deleted.is_empty();
         for quorum in pending.deleted {
             let replica = self.replicas.remove(&quorum).expect("its record was just written");
             self.unrecorded_synced.remove(&quorum);
             let dir = paths::replica_dir(replica.state.quorum, replica.state.replica);
             self.cached_tail.forget(|path| path.starts_with(&dir));
             self.directories_to_move.insert((quorum, replica.state.replica), replica.state.is_quarantined);
+        }
+        if has_deleted {
+            self.forget_deleted_tails();
         }
         self.move_deleted_replicas()?;
         Ok(has_files_to_delete)
@@ -406,7 +460,7 @@ fn log_of<D: Disk>(
 }
 
 /// Whether a write changes nothing in the state record. Nearly all writes only append entries.
-fn has_only_entries(write: &ReplicaWrite) -> bool {
+pub(crate) fn has_only_entries(write: &ReplicaWrite) -> bool {
     // All fields are named, so that the compiler reports a new one that is missing here.
     let ReplicaWrite {
         quorum: _,

@@ -306,6 +306,7 @@ impl<'a, F: DiskFile> ScrubChunk<'a, F> {
         let (file, seed) = (self.file.clone(), self.segment.seed.clone());
         let mut walker = Walker::new(file, seed, cursor.position, end.position, cursor.previous)
             .with_offset(cursor.offset)
+            .with_unwritten(self.segment.unwritten.clone())
             .with_depth(Depth::Whole, ahead)
             .past_bad_blocks();
         // The log may have been cut since the last chunk. Frames after its new end are dead and need not be good.

@@ -3,6 +3,7 @@
 //! A value of [`Segment`] never changes. When a round is durable, the writer replaces the value by a newer one.
 
 use crate::frame::{ChecksumSeed, FrameHeader};
+use crate::journal::Unwritten;
 use crate::paths::ReplicaFile;
 use crate::segment_header::SegmentHeader;
 use crate::sparse_index::{self, Point, Points, SealedPoints, SearchResult};
@@ -30,6 +31,8 @@ pub(crate) struct Segment<F: DiskFile> {
     pub(crate) end: SegmentEnd,
     /// The open file of the active segment. The file of a sealed segment is opened for each read, or each replay.
     pub(crate) file: Option<F>,
+    /// The frames that the file of the active segment may lack.
+    pub(crate) unwritten: Option<Arc<Unwritten<F>>>,
     /// The open file of a replay that has not reached the end of the segment.
     pub(crate) replay_file: Mutex<Option<F>>,
     pub(crate) points: Points<F>,
@@ -132,6 +135,7 @@ impl<F: DiskFile> Segment<F> {
             seed: self.seed.clone(),
             end,
             file: None,
+            unwritten: None,
             replay_file: Mutex::default(),
             points: Points::Sealed(Arc::new(OnceLock::new())),
         }
@@ -202,6 +206,7 @@ impl<F: DiskFile> Segment<F> {
 
     fn walker(&self, file: F, position: u64, previous: Option<FrameHeader>) -> Walker<F> {
         Walker::new(file, self.seed.clone(), position, self.end.position, previous)
+            .with_unwritten(self.unwritten.clone())
     }
 
     /// The index points of a sealed segment: mapped from the index file if every point is valid, otherwise rebuilt.

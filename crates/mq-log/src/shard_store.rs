@@ -4,11 +4,13 @@
 
 use crate::allocate::{failed, is_full};
 use crate::cached_tail::CachedTail;
+use crate::journal::JournalUse;
 use crate::log::{DurableLog, Log};
+use crate::memory_tail::TailBudget;
 use crate::reader::Reader;
 use crate::salts::Salts;
 use crate::state_log::{StateIoError, StateLog};
-use crate::state_record::{ReplicaState, StateBlock, StateFileSet, SyncedIndex};
+use crate::state_record::{JournalMark, ReplicaState, StateBlock, StateFileSet, SyncedIndex};
 use crate::{Disk, Options, merge, paths};
 use mq_types::persist::ReplicaWrite;
 use mq_types::persist::{LogStatus, Membership, ReplicaHealth, Vote};
@@ -37,6 +39,9 @@ pub struct ShardStore<D: Disk> {
     pub(crate) directories_to_move: BTreeMap<(QuorumId, ReplicaId), bool>,
     /// The newest bytes of all logs, which stay in the page cache.
     pub(crate) cached_tail: CachedTail<D::File>,
+    pub(crate) journal: JournalUse<D::File>,
+    /// The newest batches of all logs, which stay in memory.
+    pub(crate) tails: TailBudget,
     /// Whether segments get more space than they need now.
     pub(crate) allocates_ahead: bool,
     /// Whether a write or a sync has failed. What the disk holds is uncertain then.
@@ -92,6 +97,8 @@ pub struct RoundReport {
     pub syncs: u32,
     /// How many of the syncs were of the whole file system.
     pub file_system_syncs: u32,
+    /// How many logs got their entries through the journal.
+    pub journaled_count: u32,
     /// Whether the round has left files for [`deletion`](crate::deletion).
     pub has_files_to_delete: bool,
 }
@@ -150,7 +157,10 @@ impl<D: Disk> ShardStore<D> {
     pub fn persist_round(&mut self, writes: Vec<ReplicaWrite>) -> Result<RoundReport, PersistError> {
         let mut report = RoundReport::default();
         self.guarded(|store| {
-            let allocated = store.allocate(merge::by_replica(writes))?;
+            let writes = merge::by_replica(writes);
+            store.prepare_journal(&writes)?;
+            let mut allocated = store.allocate(writes)?;
+            store.choose_journaled(&mut allocated);
             store.execute_round(allocated, &mut report)
         })?;
         Ok(report)
@@ -223,13 +233,16 @@ impl<D: Disk> ShardStore<D> {
     }
 
     /// Does what rounds have put off: writes index points and synced indexes, without a sync, and moves directories of
-    /// deleted replicas that a full disk has kept in place. Call it after about a second without a round.
+    /// deleted replicas that a full disk has kept in place. Frees the tails in memory, and has a checkpoint follow. Call it after
+    /// about a second without a round.
     ///
     /// Returns false if the disk is still too full for some of it. Call again later then.
     pub fn idle(&mut self) -> Result<bool, PersistError> {
         self.guarded(|store| {
             store.move_deleted_replicas()?;
             store.write_waiting_points()?;
+            store.shrink_tails(0);
+            store.relieve_journal();
             if store.unrecorded_synced.is_empty() {
                 return Ok(store.directories_to_move.is_empty());
             }
@@ -239,7 +252,7 @@ impl<D: Disk> ShardStore<D> {
             }
             let synced_indexes = store.take_synced_indexes();
             if !synced_indexes.is_empty() {
-                let block = StateBlock { file_set: None, records: Vec::new(), synced_indexes };
+                let block = StateBlock { synced_indexes, ..StateBlock::default() };
                 store.state_log.append(&block)?;
             }
             Ok(store.directories_to_move.is_empty())
@@ -258,14 +271,15 @@ impl<D: Disk> ShardStore<D> {
         Ok(())
     }
 
-    /// Closes the store after writing and syncing the synced indexes.
+    /// Closes the store after emptying the journal, and writing and syncing the synced indexes.
     pub fn close(mut self) -> Result<(), PersistError> {
+        self.guarded(ShardStore::close_journal)?;
         self.idle()?;
         self.guarded(|store| Ok(store.state_log.sync()?))
     }
 
     /// Runs an operation, unless an earlier one has failed. A full disk does not count as a failure.
-    fn guarded<T>(
+    pub(crate) fn guarded<T>(
         &mut self,
         act: impl FnOnce(&mut Self) -> Result<T, PersistError>,
     ) -> Result<T, PersistError> {
@@ -309,7 +323,8 @@ impl<D: Disk> ShardStore<D> {
             return Ok(());
         }
         let file_set = StateFileSet { shards: self.options.shards, number: self.state_set };
-        let mut block = StateBlock { file_set: Some(file_set), ..StateBlock::default() };
+        let journal = self.journal.open().map(|journal| JournalMark::Open { salt: journal.salt() });
+        let mut block = StateBlock { file_set: Some(file_set), journal, ..StateBlock::default() };
         for replica in self.replicas.values() {
             block.records.push(replica.state.clone());
             block.synced_indexes.extend(replica.synced_index());

@@ -4,7 +4,7 @@
 //!
 //! ```text
 //!  0 magic     "mqst"
-//!  4 version   u16  1
+//!  4 version   u16  2 if the block has a journal's mark, so that older versions refuse it; otherwise 1
 //!  6 zero      u16
 //!  8 length    u32  payload bytes
 //! 12 checksum  u32  crc32 of shard u16, generation u64, header bytes 0..12 and 16..24, and the payload
@@ -28,8 +28,9 @@ use mq_types::ShardId;
 use std::io::{self, IoSlice};
 use std::path::PathBuf;
 
-/// The state format that this code writes, and the newest one that it reads.
-pub(crate) const VERSION: u16 = 1;
+/// The newest state format that this code writes and reads.
+pub(crate) const VERSION: u16 = 2;
+const VERSION_WITHOUT_JOURNAL: u16 = 1;
 /// The size of a block's header in bytes.
 pub(crate) const HEADER_BYTES: usize = 24;
 
@@ -145,7 +146,8 @@ impl<F: DiskFile> StateLog<F> {
     /// Appends a block to both copies without a sync. Returns the number of bytes written.
     pub(crate) fn append(&mut self, block: &StateBlock) -> Result<u64, StateIoError> {
         let payload = block.encode();
-        let header = encode_header(self.shard, self.generation, self.durable, &payload);
+        let version = if block.journal.is_some() { VERSION } else { VERSION_WITHOUT_JOURNAL };
+        let header = encode_header(version, self.shard, self.generation, self.durable, &payload);
         for (copy, path) in self.copies.iter().zip(&self.paths) {
             copy.write_at(self.end, &mut [IoSlice::new(&header), IoSlice::new(&payload)])
                 .map_err(|source| StateIoError { action: "write to", path: path.clone(), source })?;
@@ -169,6 +171,7 @@ impl<F: DiskFile> StateLog<F> {
 }
 
 pub(crate) fn encode_header(
+    version: u16,
     shard: ShardId,
     generation: u64,
     durable: u64,
@@ -178,7 +181,7 @@ pub(crate) fn encode_header(
     let len =
         u32::try_from(payload.len()).expect("the state of a shard's replicas is far smaller than 4 GiB");
     bytes[..4].copy_from_slice(MAGIC);
-    bytes[4..6].copy_from_slice(&VERSION.to_le_bytes());
+    bytes[4..6].copy_from_slice(&version.to_le_bytes());
     bytes[8..12].copy_from_slice(&len.to_le_bytes());
     bytes[16..24].copy_from_slice(&durable.to_le_bytes());
     let crc = checksum(shard, generation, &bytes, payload);

@@ -121,6 +121,13 @@ pub(crate) struct StateFileSet {
     pub(crate) number: u64,
 }
 
+/// Says whether the shard has a journal. The last mark in a state file counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum JournalMark {
+    Open { salt: u64 },
+    Closed,
+}
+
 /// The contents of one block in a state file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct StateBlock {
@@ -128,6 +135,7 @@ pub(crate) struct StateBlock {
     pub(crate) file_set: Option<StateFileSet>,
     pub(crate) records: Vec<ReplicaState>,
     pub(crate) synced_indexes: Vec<SyncedIndex>,
+    pub(crate) journal: Option<JournalMark>,
 }
 
 impl StateBlock {
@@ -154,6 +162,10 @@ impl StateBlock {
                 .map(|file_set| FileSetMessage { shards: file_set.shards.into(), set: file_set.number }),
             records: self.records.iter().map(RecordMessage::from).collect(),
             synced_indexes: self.synced_indexes.iter().map(SyncedIndexMessage::from).collect(),
+            journal: self.journal.map(|mark| match mark {
+                JournalMark::Open { salt } => JournalMessage { salt: Some(salt) },
+                JournalMark::Closed => JournalMessage { salt: None },
+            }),
         }
     }
 
@@ -175,6 +187,10 @@ impl StateBlock {
                 .into_iter()
                 .map(SyncedIndexMessage::into_synced_index)
                 .collect(),
+            journal: message.journal.map(|journal| match journal.salt {
+                Some(salt) => JournalMark::Open { salt },
+                None => JournalMark::Closed,
+            }),
         })
     }
 }
@@ -187,6 +203,15 @@ struct BlockMessage {
     records: Vec<RecordMessage>,
     #[prost(message, repeated, tag = "3")]
     synced_indexes: Vec<SyncedIndexMessage>,
+    #[prost(message, optional, tag = "4")]
+    journal: Option<JournalMessage>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct JournalMessage {
+    /// Absent: the journal is closed.
+    #[prost(fixed64, optional, tag = "1")]
+    salt: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, Message)]

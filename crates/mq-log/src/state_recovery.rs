@@ -1,10 +1,10 @@
 //! Recovery step 2: reading the state files of all shards.
 
 use crate::disk::{Disk, DiskFile};
-use crate::paths;
+use crate::paths::{self, JournalName};
 use crate::recovery::{OpenError, io_failed};
 use crate::state_log::{self, StateContent, StateReadError};
-use crate::state_record::{ReplicaState, StateBlock, StateFileSet};
+use crate::state_record::{JournalMark, ReplicaState, StateBlock, StateFileSet};
 use mq_types::persist::ReplicaHealth;
 use mq_types::{Index, QuorumId, ReplicaId, SegmentNumber, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,7 +18,11 @@ pub(crate) struct FoundState {
     pub(crate) replicas: BTreeMap<(QuorumId, ReplicaId), ReplicaState>,
     /// The highest indexes that were recorded for every segment.
     pub(crate) synced_indexes: BTreeMap<(QuorumId, ReplicaId, SegmentNumber), Recorded>,
-    /// The paths of all state files.
+    /// All journals that there are.
+    pub(crate) journals: Vec<(ShardId, JournalName)>,
+    /// The salts of the journals that there must be.
+    pub(crate) open_journals: BTreeMap<ShardId, u64>,
+    /// The paths of all state files and journals.
     pub(crate) files: Vec<PathBuf>,
     /// The files that are corrupt in both copies, and of which a repair has read the rest.
     pub(crate) bad_files: Vec<PathBuf>,
@@ -32,6 +36,8 @@ pub(crate) struct FoundState {
     pub(crate) highest_generation: u64,
     /// The highest number of any set.
     pub(crate) highest_set_number: u64,
+    /// The number of the set that counts; 0 if there is none.
+    pub(crate) set: u64,
     /// The number of shards in the set that counts; 0 if there is none.
     pub(crate) shards: u16,
 }
@@ -174,7 +180,7 @@ pub(crate) fn salvage<D: Disk>(disk: &D, purpose: Purpose) -> Result<Option<Salv
             salvaged.bad_files.push(files);
         }
         for (number, block) in salvage.blocks.iter().enumerate() {
-            add_block(block, &mut salvaged.found);
+            add_block(*shard, block, &mut salvaged.found);
             for record in &block.records {
                 let ids = (record.quorum, record.replica);
                 latest.insert(record.quorum, record.replica);
@@ -227,6 +233,9 @@ fn list<D: Disk>(
             if let Some(generation) = paths::parse_state_name(&entry.name) {
                 found.files.push(dir.join(&entry.name));
                 files.push((shard, generation));
+            } else if let Some(name) = JournalName::parse(&entry.name) {
+                found.files.push(dir.join(&entry.name));
+                found.journals.push((shard, name));
             }
         }
         found.directories.push(dir);
@@ -257,7 +266,7 @@ fn newest_complete_set(candidates: &[Candidate], found: &mut FoundState) -> Opti
     found.highest_set_number = sets.first().map_or(0, |file_set| file_set.number);
     let (file_set, set) =
         sets.iter().find_map(|file_set| Some((file_set, complete_set(candidates, file_set)?)))?;
-    found.shards = file_set.shards;
+    (found.set, found.shards) = (file_set.number, file_set.shards);
     Some(set)
 }
 
@@ -289,7 +298,7 @@ fn collect(candidates: &[Candidate], set: &[usize], found: &mut FoundState) -> R
             found.torn.push((files[0].clone(), content.end, content.torn_bytes));
         }
         for block in &content.blocks {
-            add_block(block, found);
+            add_block(candidate.shard, block, found);
         }
     }
     check_one_each(found)
@@ -306,7 +315,12 @@ fn check_one_each(state: &FoundState) -> Result<(), OpenError> {
     Ok(())
 }
 
-fn add_block(block: &StateBlock, found: &mut FoundState) {
+fn add_block(shard: ShardId, block: &StateBlock, found: &mut FoundState) {
+    match block.journal {
+        Some(JournalMark::Open { salt }) => _ = found.open_journals.insert(shard, salt),
+        Some(JournalMark::Closed) => _ = found.open_journals.remove(&shard),
+        None => {}
+    }
     for record in &block.records {
         let key = (record.quorum, record.replica);
         if found.replicas.get(&key).is_none_or(|known| known.version < record.version) {

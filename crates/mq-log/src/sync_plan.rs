@@ -3,7 +3,7 @@
 //!
 //! `round` decides what is synced before what.
 
-use crate::{Disk, DiskFile};
+use crate::{Disk, DiskFile, OpenError, PersistError};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::io;
@@ -32,6 +32,18 @@ pub(crate) struct SyncPlan<F> {
 pub(crate) struct SyncError {
     pub(crate) path: PathBuf,
     pub(crate) source: io::Error,
+}
+
+impl From<SyncError> for PersistError {
+    fn from(SyncError { path, source }: SyncError) -> PersistError {
+        PersistError::Io { action: "sync", path, source }
+    }
+}
+
+impl From<SyncError> for OpenError {
+    fn from(SyncError { path, source }: SyncError) -> OpenError {
+        OpenError::Io { action: "sync", path, source }
+    }
 }
 
 impl<F: DiskFile> SyncPlan<F> {

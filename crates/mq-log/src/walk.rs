@@ -5,11 +5,13 @@ use crate::frame::{
     ChecksumSeed, DATA_COVERED_BYTES, FrameHeader, FrameKind, HEADER_BYTES, MAGIC, MAGIC_AT, decode_body,
 };
 use crate::gap::Gap;
+use crate::journal::Unwritten;
 use crate::{DiskFile, bad_blocks};
 use bytes::Bytes;
 use mq_types::batch::{ProducerIdentity, TransactionPart};
 use mq_types::{Body, EntryKind, EntryMeta, Offset};
 use std::io;
+use std::sync::Arc;
 
 /// How many bytes are searched at once after a corrupt frame.
 const SCAN_CHUNK_BYTES: u64 = 64 << 10;
@@ -88,6 +90,7 @@ pub(crate) enum Step {
 #[derive(Debug)]
 pub(crate) struct Walker<F> {
     file: F,
+    unwritten: Option<Arc<Unwritten<F>>>,
     seed: ChecksumSeed,
     position: u64,
     until: u64,
@@ -113,6 +116,7 @@ impl<F: DiskFile> Walker<F> {
     ) -> Walker<F> {
         Walker {
             file,
+            unwritten: None,
             seed,
             position,
             until,
@@ -124,6 +128,12 @@ impl<F: DiskFile> Walker<F> {
             chunk_at: 0,
             reads_past_bad_blocks: false,
         }
+    }
+
+    /// Lets the walk go on in the frames that the file lacks.
+    pub(crate) fn with_unwritten(mut self, unwritten: Option<Arc<Unwritten<F>>>) -> Walker<F> {
+        self.unwritten = unwritten;
+        self
     }
 
     /// Lets blocks that the disk cannot read count as corrupt bytes (see `bad_blocks`).
@@ -228,7 +238,9 @@ impl<F: DiskFile> Walker<F> {
     fn probe(&self, position: u64) -> Walker<F> {
         let mut walker = Walker::new(self.file.clone(), self.seed.clone(), position, self.until, None);
         walker.reads_past_bad_blocks = self.reads_past_bad_blocks;
-        walker.with_depth(Depth::Headers, HEADER_BYTES + DATA_COVERED_BYTES)
+        walker
+            .with_unwritten(self.unwritten.clone())
+            .with_depth(Depth::Headers, HEADER_BYTES + DATA_COVERED_BYTES)
     }
 
     /// Reads and checks the next frame, and moves past it. At the end and at a corrupt frame the walker stays where
@@ -289,9 +301,13 @@ impl<F: DiskFile> Walker<F> {
     }
 
     fn read_at(&self, position: u64, len_max: usize) -> io::Result<Vec<u8>> {
-        match self.reads_past_bad_blocks {
+        let read_file = |position, len_max| match self.reads_past_bad_blocks {
             true => bad_blocks::read_past(&self.file, position, len_max),
             false => self.file.read_at(position, len_max),
+        };
+        match self.unwritten.as_ref().filter(|_| !mq_types::planted!("read_misses_journaled_frames")) {
+            Some(unwritten) => unwritten.read_at(position, len_max, read_file),
+            None => read_file(position, len_max),
         }
     }
 

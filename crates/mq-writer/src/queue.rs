@@ -57,6 +57,11 @@ impl WriteQueue {
         }
     }
 
+    /// The writes that wait only for a round.
+    pub(crate) fn ready(&self) -> impl Iterator<Item = &ReplicaWrite> {
+        self.ready.iter().map(|queued| &*queued.write)
+    }
+
     /// Whether any write waits for room.
     pub(crate) fn is_held(&self) -> bool {
         !self.held.is_empty()

@@ -7,11 +7,14 @@
 //! released ([`crate::DiskReserve`]), so that votes, trims and deletions find room.
 
 use crate::queue::{QueuedWrite, WriteQueue};
+use mq_engine::controller::{Feature, Image};
 use mq_engine::{Input, WriteNumber};
-use mq_log::{Disk, FileChecks, PersistError, Reader, RoundReport, ShardStore};
-use mq_types::QuorumId;
+use mq_log::{CheckpointStep, Disk, FileChecks, FinishedStep, PersistError, Reader, RoundReport, ShardStore};
 use mq_types::persist::ReplicaWrite;
+use mq_types::{Level, QuorumId};
 use std::collections::BTreeMap;
+
+const JOURNAL: Feature = Feature { name: "the journal", level: Level::TENTH };
 
 /// How long to wait before a full disk is tried again, and before an idle shard notes its synced indexes, in ms.
 const QUIET_MS: u64 = 1_000;
@@ -60,6 +63,8 @@ pub struct PersistedRound {
     pub written_bytes: u64,
     /// How often the whole file system was synced.
     pub file_system_syncs: u32,
+    /// How many logs got their entries through the journal.
+    pub journaled_count: u32,
     /// Whether files wait to be deleted now: trimmed segments, or those of a deleted replica.
     pub has_files_to_delete: bool,
 }
@@ -80,6 +85,13 @@ impl<D: Disk> ShardWriter<D> {
         }
     }
 
+    /// Uses what the cluster's level allows.
+    pub fn follow(&mut self, image: &Image) {
+        if image.has(JOURNAL) {
+            self.store.allow_journal();
+        }
+    }
+
     /// Queues a write for the next round.
     pub fn push(&mut self, number: WriteNumber, write: Box<ReplicaWrite>) {
         self.queue.push(QueuedWrite { number, write, merged: 1 });
@@ -91,7 +103,8 @@ impl<D: Disk> ShardWriter<D> {
             self.queue.retry();
             self.retried_at_ms = now_ms;
         }
-        self.queue.next_round(if self.store.can_sync_all() { usize::MAX } else { ROUND_QUORUMS_MAX })
+        let needs_few_syncs = self.store.can_sync_all() || self.store.fits_journal(self.queue.ready());
+        self.queue.next_round(if needs_few_syncs { usize::MAX } else { ROUND_QUORUMS_MAX })
     }
 
     /// To be called before [`ShardWriter::persist`] on a disk that other programs can change.
@@ -171,6 +184,19 @@ impl<D: Disk> ShardWriter<D> {
         Ok(true)
     }
 
+    /// Work for the shell to run beside the rounds. To be asked after each round, and now and then without one.
+    pub fn next_checkpoint_step(&mut self) -> Option<CheckpointStep<D::File>> {
+        self.store.next_checkpoint_step()
+    }
+
+    /// Takes the outcome of that work.
+    ///
+    /// # Errors
+    /// A write or a sync has failed, and the process must end.
+    pub fn finish_checkpoint_step(&mut self, finished: FinishedStep) -> Result<(), PersistError> {
+        self.store.finish_checkpoint_step(finished)
+    }
+
     /// Measures free space, if that is due. Returns an input for the engine if the disk has run out of room for
     /// records, or has room again.
     pub fn check_room(&mut self, now_ms: u64, space: &mut impl DiskSpace) -> Option<Input> {
@@ -224,6 +250,7 @@ impl PersistedRound {
         self.writes.extend(round);
         self.written_bytes += report.written_bytes;
         self.file_system_syncs += report.file_system_syncs;
+        self.journaled_count += report.journaled_count;
         self.has_files_to_delete |= report.has_files_to_delete;
     }
 }

@@ -32,6 +32,8 @@ pub(super) struct PooledFile {
     mode: Mode,
     descriptors: Pool,
     descriptor: Mutex<Descriptor>,
+    /// Locked during a sync. The kernel reports a failed write only once, so a round must not miss what a checkpoint is told.
+    syncing: Mutex<()>,
 }
 
 /// How an open file uses the page cache.
@@ -56,7 +58,7 @@ struct Descriptor {
     /// Whether the file was written to since its last sync. The kernel reports a failed write only to open files, so
     /// a dirty file is synced before its descriptor is closed.
     is_dirty: bool,
-    /// Whether the sync before closing has failed. Every later change is refused, since another sync would report
+    /// Whether a sync has failed. Every later change is refused, since another sync would report
     /// success.
     has_failed: bool,
     /// All bytes below this position are known to be allocated.
@@ -84,7 +86,14 @@ impl FileIdentity {
 impl PooledFile {
     fn new(pool: &Pool, path: &Path, writable: bool, mode: Mode) -> Arc<PooledFile> {
         let (path, descriptors) = (path.into(), Arc::clone(pool));
-        Arc::new(PooledFile { path, writable, mode, descriptors, descriptor: Mutex::default() })
+        Arc::new(PooledFile {
+            path,
+            writable,
+            mode,
+            descriptors,
+            descriptor: Mutex::default(),
+            syncing: Mutex::default(),
+        })
     }
 
     fn descriptor(&self) -> MutexGuard<'_, Descriptor> {
@@ -238,12 +247,14 @@ impl DiskFile for OsFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
+        let _syncing = self.0.syncing.lock().unwrap_or_else(PoisonError::into_inner);
         // Sync even if this process wrote nothing: an earlier process may have left bytes in the page cache only.
         let file = self.file_for_writing()?;
-        file.sync_data()?;
-        // No write can have come in between: a log has one writer.
-        self.0.descriptor().is_dirty = false;
-        Ok(())
+        let mut descriptor = self.0.descriptor();
+        // If another thread holds the file too, the sync may miss its write.
+        descriptor.is_dirty = Arc::strong_count(&file) > 2;
+        drop(descriptor);
+        file.sync_data().inspect_err(|_| self.0.descriptor().has_failed = true)
     }
 
     fn allocate(&self, end: u64) -> io::Result<()> {

@@ -6,6 +6,7 @@
 mod segment_check;
 
 use crate::disk::Disk;
+use crate::journal::Redo;
 use crate::paths::{self, ReplicaFile};
 use crate::recovery::{OpenError, replica_directories};
 use crate::snapshot;
@@ -178,6 +179,12 @@ pub enum Problem {
          one may be the only copy of its log"
     )]
     StateUnknown,
+    /// A journal is missing, or both tables of one of its blocks are damaged.
+    #[error(
+        "the journal is missing or unreadable here: the next start gives up the replicas of its shard, since any of them \
+         may lack its newest entries"
+    )]
+    JournalUnknown,
     /// There are replicas, but no complete set of state files.
     #[error("there is no complete set of state files: the broker will not start")]
     StateMissing,
@@ -227,6 +234,20 @@ pub fn inspect<D: Disk>(disk: &D, path: &Path, sink: &mut dyn FnMut(Item)) -> io
     Ok(inspection.summary)
 }
 
+/// As [`inspect`] with the directory of a replica as the root, and with what the journals of its data directory hold for it.
+/// `replica_dir` is relative to the disk's root, which is that data directory.
+pub fn inspect_replica<D: Disk>(
+    disk: &D,
+    replica_dir: &Path,
+    path: &Path,
+    sink: &mut dyn FnMut(Item),
+) -> io::Result<Summary> {
+    // This is how an operator reads a log whose state files are lost, so it must work without them.
+    let state = state_recovery::salvage(disk, Purpose::Inspection).ok().flatten();
+    let redo = state.and_then(|mut state| Redo::read(disk, &mut state.found, Purpose::Inspection).ok());
+    inspect(&redo.unwrap_or_default().preview(disk).within(replica_dir), path, sink)
+}
+
 /// An inspection in progress.
 struct Inspection<'a, D: Disk> {
     disk: &'a D,
@@ -255,16 +276,32 @@ impl<D: Disk> Inspection<'_, D> {
             Ok(present) => present,
             Err(error) => return self.report_open_error(error),
         };
-        let found = match state_recovery::read(self.disk, present.len(), Purpose::Inspection) {
+        let mut found = match state_recovery::read(self.disk, present.len(), Purpose::Inspection) {
             Ok(found) => found,
             Err(error) => return self.report_open_error(error),
         };
+        let redo = match Redo::read(self.disk, &mut found, Purpose::Inspection) {
+            Ok(redo) => redo,
+            Err(error) => return self.report_open_error(error),
+        };
+        for (file, position) in &redo.unknown {
+            self.report_file(file, *position, Problem::JournalUnknown);
+        }
         for (file, position) in &found.bad_copies {
             self.report_file(file, *position, Problem::BadStateCopy);
         }
         for (file, position, len_bytes) in found.torn.clone() {
             self.emit(Item::Torn { file, position: Position(position), len_bytes });
         }
+
+        let disk = redo.preview(self.disk);
+        let mut replayed = Inspection { disk: &disk, sink: self.sink, summary: self.summary };
+        replayed.check_replicas(&found);
+        self.summary = replayed.summary;
+        Ok(())
+    }
+
+    fn check_replicas(&mut self, found: &FoundState) {
         for state in found.replicas.values() {
             self.emit(Item::Replica {
                 quorum: state.quorum,
@@ -277,10 +314,9 @@ impl<D: Disk> Inspection<'_, D> {
                 membership: state.membership.clone(),
             });
             if state.health != ReplicaHealth::Deleted {
-                self.check_replica(state, &found);
+                self.check_replica(state, found);
             }
         }
-        Ok(())
     }
 
     /// Reports as findings what would keep the broker from starting. Disk errors are returned.

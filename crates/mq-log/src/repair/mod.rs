@@ -21,6 +21,7 @@ pub(crate) mod state;
 pub use notes::{CUTS_DIRECTORY, forget_cuts, note_cuts, noted_cuts};
 
 use crate::disk::Disk;
+use crate::journal::{Redo, ReplayedDisk};
 use crate::recovery::{OpenError, open_state, prepare, replica_directories};
 use crate::replica_recovery::examine;
 use crate::state_record::ReplicaState;
@@ -232,12 +233,12 @@ pub fn plan<D: Disk>(disk: &D) -> Result<Plan, RepairError> {
         }
         other => other?,
     };
-    let found = read_state(disk, &present, Purpose::Inspection)?;
+    let (found, replayed) = read_state(disk, &present, Purpose::Inspection)?;
     let options = Options::new(found.state.shards.max(1), [0; 32]);
     let mut replicas = Vec::new();
     for state in found.state.replicas.values() {
         if state.health != ReplicaHealth::Deleted {
-            replicas.extend(plan_replica(disk, state, found.state.recorded_of(state), &options)?);
+            replicas.extend(plan_replica(&replayed, state, found.state.recorded_of(state), &options)?);
         }
     }
     Ok(Plan { state: found.plan, replicas })
@@ -255,7 +256,7 @@ pub fn apply<D: Disk>(
     plan: &Plan,
 ) -> Result<Vec<ReplicaOutcome>, RepairError> {
     let present = prepare(&disk)?;
-    let StateForRepair { state, unlisted, plan: state_plan } =
+    let (StateForRepair { state, unlisted, plan: state_plan }, _) =
         read_state(&disk, &present, Purpose::Recovery)?;
     if state_plan != plan.state {
         return Err(RepairError::Changed);
@@ -278,26 +279,41 @@ pub fn apply<D: Disk>(
         .collect())
 }
 
-/// Reads the state files. Where both copies are damaged, reads past the damage and decides what that means for every
-/// replica.
+/// Reads the state files and the journals. Where both copies of the state are damaged, reads past the damage and decides what
+/// that means for every replica. Also returns the disk with what the journals hold.
 fn read_state<D: Disk>(
     disk: &D,
     present: &BTreeSet<(QuorumId, ReplicaId)>,
     purpose: Purpose,
-) -> Result<StateForRepair, RepairError> {
-    let error = match state_recovery::read(disk, present.len(), purpose) {
-        Ok(state) => return Ok(StateForRepair { state, plan: None, unlisted: BTreeSet::new() }),
-        Err(error) => error,
-    };
-    match error {
-        OpenError::StateUnknown { .. } | OpenError::StateMissing { .. } => {
-            match state_recovery::salvage(disk, purpose)? {
-                Some(salvaged) => Ok(state::judge_replicas(disk, salvaged, present, purpose)?),
-                None => Err(RepairError::StateUnrecoverable { state: PathBuf::from(paths::STATE) }),
-            }
+) -> Result<(StateForRepair, ReplayedDisk<D>), RepairError> {
+    match state_recovery::read(disk, present.len(), purpose) {
+        Ok(mut state) => {
+            let replayed = replay(disk, &mut state, purpose)?;
+            return Ok((StateForRepair { state, plan: None, unlisted: BTreeSet::new() }, replayed));
         }
-        other => Err(other.into()),
+        Err(OpenError::StateUnknown { .. } | OpenError::StateMissing { .. }) => {}
+        Err(other) => return Err(other.into()),
     }
+
+    let Some(mut salvaged) = state_recovery::salvage(disk, purpose)? else {
+        return Err(RepairError::StateUnrecoverable { state: PathBuf::from(paths::STATE) });
+    };
+    let replayed = replay(disk, &mut salvaged.found, purpose)?;
+    let judged = match purpose {
+        Purpose::Inspection => state::judge_replicas(&replayed, salvaged, present, purpose)?,
+        _ => state::judge_replicas(disk, salvaged, present, purpose)?,
+    };
+    Ok((judged, replayed))
+}
+
+/// Replays the journals; for an inspection only in memory.
+fn replay<D: Disk>(disk: &D, state: &mut FoundState, purpose: Purpose) -> Result<ReplayedDisk<D>, OpenError> {
+    let redo = Redo::read(disk, state, purpose)?;
+    if purpose == Purpose::Inspection {
+        return Ok(redo.preview(disk));
+    }
+    redo.apply(disk)?;
+    Ok(Redo::default().preview(disk))
 }
 
 /// Plans the repair of one replica. `None`: nothing is wrong with it.

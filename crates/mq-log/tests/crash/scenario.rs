@@ -62,6 +62,15 @@ impl Run {
         self.round(&[write])
     }
 
+    /// One round that appends to all these logs.
+    fn append_to_all(&mut self, quorums: &[QuorumId], term: u64, sizes: &[u32]) -> Result<(), Stopped> {
+        let write = |quorum: &QuorumId| {
+            let model = self.model(*quorum);
+            ReplicaWrite { entries: model.next_entries(term, sizes), ..model.write() }
+        };
+        self.round(&Vec::from_iter(quorums.iter().map(write)))
+    }
+
     fn idle(&mut self) -> Result<(), Stopped> {
         for shard in &mut self.shards {
             shard.store.idle()?;
@@ -264,4 +273,54 @@ pub(crate) fn run_appends_until(operation: u64) -> Option<(MemDisk, Known)> {
         run.append(PARTITION, 2, &[1; 9])
     };
     appends().is_err().then_some((disk, run.known))
+}
+
+/// Runs rounds through a journal of a few pages, until the disk stops at this operation; `None`: they end before.
+pub(crate) fn run_journal_until(operation: u64) -> Option<(MemDisk, Known)> {
+    let disk = MemDisk::new();
+    let mut run = Run::new(&disk);
+    let options = Options {
+        journal_bytes: 20 << 10,
+        journaled_bytes_max: 2_500,
+        direct_write_bytes_min: Some(1_000),
+        index_interval_bytes: 1_000,
+        preallocate_step_bytes: 8 << 10,
+        ..Options::new(1, [1; 32])
+    };
+    run.shards = open(&disk, options);
+    run.shards[0].store.allow_journal();
+    let quorums = [0, 1, 2].map(|at| QuorumId(PARTITION.0 + at));
+    run.round(&quorums.map(|quorum| create(quorum, 2, None))).expect("nothing stops it");
+
+    disk.plan_fault(disk.operations() + operation, Fault::Stop);
+    use_journal(&mut run, &quorums).is_err().then_some((disk, run.known))
+}
+
+fn use_journal(run: &mut Run, all: &[QuorumId; 3]) -> Result<(), Stopped> {
+    let two = &all[..2];
+    run.append_to_all(all, 2, &[1])?;
+    run.append_to_all(two, 2, &[1, 0])?;
+    // The journal fills up during a checkpoint, so that the block after it overwrites what that has freed.
+    let step = run.shards[0].store.next_checkpoint_step().expect("it is half full");
+    run.append(all[2], 2, &[1])?;
+    let finished = step.run();
+    run.append_to_all(two, 2, &[1])?;
+    run.shards[0].store.finish_checkpoint_step(finished)?;
+    run.append_to_all(two, 2, &[1; 14])?;
+
+    // A large append, a cut and a deletion meet frames that wait, and a step that is under way.
+    let step = run.shards[0].store.next_checkpoint_step().expect("it is half full");
+    run.append(all[0], 2, &[1; 25])?;
+    let (cut, deleted) = (run.model(all[1]).clone(), run.model(all[2]).clone());
+    let entries = cut.entries_from(cut.last_index().0 - 1, 3, &[2]);
+    run.round(&[
+        ReplicaWrite { vote: Some(vote(3)), entries, ..cut.write() },
+        ReplicaWrite { delete: true, ..deleted.write() },
+    ])?;
+    run.shards[0].store.finish_checkpoint_step(step.run())?;
+
+    // This block goes round the end of the ring.
+    run.append_to_all(two, 3, &[1; 14])?;
+    run.idle()?;
+    run.close()
 }

@@ -8,7 +8,7 @@
 
 use crate::fixture::known::Known;
 use crate::fixture::*;
-use crate::scenario::{Shards, run_appends_until, run_until, run_whole};
+use crate::scenario::{Shards, run_appends_until, run_journal_until, run_until, run_whole};
 use mq_log::disk::{Crash, Fault, UnsyncedChange};
 use mq_log::{Disk, MemDisk, OpenedShard};
 use mq_types::SegmentNumber;
@@ -212,13 +212,24 @@ fn every_state_that_a_crash_may_leave_is_what_was_written() {
     search([1, 1, 1]);
 }
 
-#[test]
-fn direct_writes_and_waiting_index_points_leave_only_states_that_recover() {
+/// Tries all crash states of a run that ends with `None`.
+fn search_run(run_until: fn(u64) -> Option<(MemDisk, Known)>, states_min_count: u64) {
     let mut search = Search { random: ChaCha8Rng::seed_from_u64(1), tally: Tally::default() };
-    for (operation, stopped) in (0..).map_while(run_appends_until).enumerate() {
+    for (operation, stopped) in (0..).map_while(run_until).enumerate() {
         if let Err(what) = search.stopped_at(stopped) {
             panic!("broken after {} crash states: {what}\nin operation {operation}", search.tally.states);
         }
     }
-    assert!(search.tally.states > 500, "only {} states", search.tally.states);
+    println!("{} crash states", search.tally.states);
+    assert!(search.tally.states > states_min_count, "only {} states", search.tally.states);
+}
+
+#[test]
+fn direct_writes_and_waiting_index_points_leave_only_states_that_recover() {
+    search_run(run_appends_until, 500);
+}
+
+#[test]
+fn journal_and_checkpoints_leave_only_states_that_recover() {
+    search_run(run_journal_until, 2_000);
 }
