@@ -375,6 +375,7 @@ impl Broker {
     pub(crate) fn begin_round(&mut self, shard: usize, context: &mut SimContext) {
         let now_ms = self.clock.read(context.now_us()).monotonic_ms;
         let Some(process) = &mut self.process else { return };
+        process.shards[shard].writer.follow(&process.image);
         if process.shards[shard].begin_round(now_ms) {
             let event = Event::RoundDone { broker: self.index, incarnation: self.incarnation, shard };
             context.schedule_after(self.disk.round_us(), event);

@@ -1,6 +1,7 @@
 //! A broker's disk: the in-memory disk, its latencies, and the operations that fail.
 
 use crate::bit_flips::BitFlips;
+use crate::journal_flips;
 use crate::random::Random;
 use crate::run_config::DiskOptions;
 use crate::sometimes;
@@ -90,6 +91,10 @@ impl BrokerDisk {
             // In half of the processes, direct writes and others take turns.
             direct_write_bytes_min: salt_seed[0].is_multiple_of(2).then_some(2 * u64::from(salt_seed[1])),
             cached_tail_bytes_max: 1,
+            // A quarter of the processes have no journal, and in the others it goes round many times.
+            journal_bytes: u64::from(salt_seed[2].saturating_sub(64)) << 10,
+            journaled_bytes_max: 64 << (salt_seed[3] % 8 + 3),
+            tail_bytes_max: u64::from(salt_seed[4].saturating_sub(128)) << 8,
             ..mq_log::Options::new(shards, salt_seed)
         }
     }
@@ -158,6 +163,9 @@ impl BrokerDisk {
     pub(crate) fn crash(&mut self, is_power_loss: bool) {
         let crash = if is_power_loss { Crash::Machine { seed: self.random.draw() } } else { Crash::Process };
         self.mem = self.mem.crash(crash);
+        if is_power_loss {
+            journal_flips::flip(&self.mem, &mut self.random);
+        }
         self.reserve = None;
         (self.stop_at, self.error_at) = (None, None);
         self.read_errors.clear();

@@ -35,6 +35,7 @@ mod healing;
 mod healing_checks;
 mod history;
 mod job;
+mod journal_flips;
 mod lasting_fault;
 mod ledger;
 mod liveness;

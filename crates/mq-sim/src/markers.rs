@@ -6,7 +6,8 @@ use crate::run_config::Scenario;
 use std::cell::RefCell;
 
 /// All markers. A long run should hit each of them, as far as its scenario has the features.
-pub const ALL: [&str; 118] = [
+pub const ALL: [&str; 121] = [
+    "a bit of a journal flipped",
     "a bit of a state file flipped",
     "a broker crashed while a round was on its disk",
     "a broker crashed while it healed a segment",
@@ -15,6 +16,7 @@ pub const ALL: [&str; 118] = [
     "a broker was drained",
     "a broker was removed",
     "a broker was told that its clock is wrong",
+    "a checkpoint synced frames of the journal",
     "a classic leader came back without a rebalance",
     "a classic member joined a group with both protocols",
     "a client's request met a broker that was down",
@@ -117,6 +119,7 @@ pub const ALL: [&str; 118] = [
     "decisions: a half message was rolled back",
     "decisions: a record was recalled",
     "late offsets met a coordinator that had forgotten their marker",
+    "several logs shared a block of the journal",
     "the ballast was released on a full disk",
     "the cluster was rebalanced",
     "the controller's image was stored",

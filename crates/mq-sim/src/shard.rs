@@ -6,7 +6,8 @@ use crate::disk::BrokerDisk;
 use crate::history::History;
 use crate::sometimes;
 use mq_engine::{Effect, Engine, Input};
-use mq_log::{MemDisk, PersistError, ShardStore};
+use mq_log::disk::MemFile;
+use mq_log::{CheckpointStep, FinishedStep, MemDisk, PersistError, ShardStore};
 use mq_writer::{PersistedRound, QueuedWrite, ShardWriter};
 use std::collections::VecDeque;
 
@@ -23,8 +24,15 @@ pub(crate) struct Shard {
     pub(crate) suspended_effects: Option<VecDeque<Effect>>,
     /// The round that the disk is working on.
     pub(crate) round: Option<Vec<QueuedWrite>>,
+    checkpoint: Option<StepStage>,
     pub(crate) turn_is_due: bool,
     pub(crate) turns_count: u64,
+}
+
+/// How far a step of a checkpoint has come. Rounds may come between its stages.
+enum StepStage {
+    Taken(CheckpointStep<MemFile>),
+    Run(FinishedStep),
 }
 
 impl Shard {
@@ -37,6 +45,7 @@ impl Shard {
             waiting_ticks: 0,
             suspended_effects: None,
             round: None,
+            checkpoint: None,
             turn_is_due: false,
             turns_count: 0,
         }
@@ -93,6 +102,9 @@ impl Shard {
         if done.writes.len() < writes_count {
             sometimes!("a write waited for room on a full disk");
         }
+        if done.journaled_count > 1 {
+            sometimes!("several logs shared a block of the journal");
+        }
         done.writes.iter().for_each(|queued| history.durable(now_us, &queued.write));
         let is_rolled = |input: &Input| match input {
             Input::Persisted { status: Some(status), .. } => status.segments.len() > 1,
@@ -103,7 +115,21 @@ impl Shard {
         }
         self.writer_inputs.append(&mut done.inputs);
         self.writer_inputs.extend(self.writer.check_room(now_ms, disk));
+        self.advance_checkpoint()?;
         Ok(done)
+    }
+
+    fn advance_checkpoint(&mut self) -> Result<(), PersistError> {
+        self.checkpoint = match self.checkpoint.take() {
+            None => self.writer.next_checkpoint_step().map(StepStage::Taken),
+            Some(StepStage::Taken(step)) => Some(StepStage::Run(step.run())),
+            Some(StepStage::Run(finished)) => {
+                self.writer.finish_checkpoint_step(finished)?;
+                sometimes!("a checkpoint synced frames of the journal");
+                None
+            }
+        };
+        Ok(())
     }
 
     /// Persists as much of the round as the disk does before a planned crash.
@@ -117,6 +143,7 @@ impl Shard {
     pub(crate) fn idle(&mut self, now_ms: u64, disk: &mut BrokerDisk) -> Result<bool, PersistError> {
         let has_noted = self.round.is_none() && self.writer.idle(now_ms, disk)?;
         self.writer_inputs.extend(self.writer.check_room(now_ms, disk));
+        self.advance_checkpoint()?;
         Ok(has_noted)
     }
 }

@@ -88,9 +88,21 @@ pub(crate) fn snapshot(disk: &MemDisk, of: (QuorumId, ReplicaId)) -> Option<(u64
 
 /// Both copies of the state files of all shards.
 pub(crate) fn state_files(disk: &MemDisk) -> Vec<PathBuf> {
+    files_of_shards(disk).filter(|file| !is_journal(file)).collect()
+}
+
+pub(crate) fn journals(disk: &MemDisk) -> Vec<PathBuf> {
+    files_of_shards(disk).filter(|file| is_journal(file)).collect()
+}
+
+fn files_of_shards(disk: &MemDisk) -> impl Iterator<Item = PathBuf> {
     let list =
         |dir: PathBuf| disk.names(&dir).unwrap_or_default().into_iter().map(move |name| dir.join(name));
-    list(PathBuf::from("state")).flat_map(list).collect()
+    list(PathBuf::from("state")).flat_map(list)
+}
+
+fn is_journal(file: &Path) -> bool {
+    file.extension().is_some_and(|extension| extension == "journal")
 }
 
 /// The frames of a segment, its header frame first.
@@ -132,10 +144,10 @@ pub(crate) fn state_blocks(bytes: &[u8]) -> Vec<Range<u64>> {
     blocks
 }
 
-fn u32_at(bytes: &[u8], at: usize) -> u32 {
+pub(crate) fn u32_at(bytes: &[u8], at: usize) -> u32 {
     u32::from_le_bytes(bytes[at..at + 4].try_into().expect("the slice has four bytes"))
 }
 
-fn u64_at(bytes: &[u8], at: usize) -> u64 {
+pub(crate) fn u64_at(bytes: &[u8], at: usize) -> u64 {
     u64::from_le_bytes(bytes[at..at + 8].try_into().expect("the slice has eight bytes"))
 }
