@@ -265,6 +265,11 @@ impl BrokerSession {
         self.count_if_error(queue_batch(self.node(), &self.caller, produce, when_full, None).await)
     }
 
+    /// Runs something that calls [`BrokerSession::produce`] many times, so that the batches share their syncs.
+    pub fn gather_batches<T>(&self, produce_all: impl Future<Output = T>) -> impl Future<Output = T> {
+        self.node().gather_batches(produce_all)
+    }
+
     /// An id for an idempotent producer, which no broker of the cluster has given out before. Never 0.
     ///
     /// # Errors

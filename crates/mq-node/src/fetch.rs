@@ -70,7 +70,7 @@ impl LocalReads {
         Ok(Fetched { batches, next_offset, bounds })
     }
 
-    /// Reads from the log, or from the store what the log has evicted.
+    /// Reads from memory, from the log, or from the store what the log has evicted.
     pub(crate) async fn read_either_tier(
         &self,
         partition: &ResolvedPartition,
@@ -80,11 +80,15 @@ impl LocalReads {
         isolation: Isolation,
     ) -> Result<ReadBatches, Error> {
         let Range { start, end } = offsets;
-        if start >= stored_below(partition, view)
-            && let Some(read) =
-                self.read(partition, start, move |reader| reader.read(start, end, bytes_max)).await?
-        {
-            return filter_read(view, isolation, read);
+        if start >= stored_below(partition, view) {
+            if let Some(read) = self.replicas.views.read_tail(partition.quorum, &offsets, bytes_max) {
+                self.replicas.metrics.tail_reads.inc();
+                return filter_read(view, isolation, read);
+            }
+            let read_files = move |reader: &Reader<OsDisk>| reader.read(start, end, bytes_max);
+            if let Some(read) = self.read(partition, start, read_files).await? {
+                return filter_read(view, isolation, read);
+            }
         }
         let view = self.view_with_objects(partition, start)?;
         self.stores.read(partition.quorum, &view, offsets, bytes_max, isolation).await

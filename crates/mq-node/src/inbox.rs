@@ -9,12 +9,20 @@
 use mq_engine::controller::Image;
 use mq_engine::{Input, PeerMessage, api};
 use mq_types::QuorumId;
+use std::cell::Cell;
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 /// `Inbox::offer` drops its input when this many offered ones wait.
 const OFFER_WAITING_INPUTS_MAX: usize = 4096;
+
+thread_local! {
+    /// Whether this thread is within a poll of [`Inboxes::gather`].
+    static IS_GATHERING: Cell<bool> = const { Cell::new(false) };
+}
 
 /// A client's request, and the channel for its outcome.
 pub(crate) struct ClientRequest {
@@ -67,6 +75,34 @@ impl Inboxes {
     /// The inbox of the shard that runs a quorum.
     pub(crate) fn of(&self, quorum: QuorumId) -> &Inbox {
         &self.0[usize::from(quorum.shard(self.shard_count()).0)]
+    }
+
+    /// Runs `submit`, and wakes the shards for its requests only when it ends or has to wait. Otherwise a shard would begin a
+    /// round with the first request, and all others would wait for the next one.
+    pub(crate) async fn gather<T>(&self, submit: impl Future<Output = T>) -> T {
+        let mut submit = pin!(submit);
+        poll_fn(|context| {
+            let _gathering = Gathering::begin(self);
+            submit.as_mut().poll(context)
+        })
+        .await
+    }
+}
+
+/// Wakes the shards when it is dropped, even by a panic.
+struct Gathering<'a>(&'a Inboxes);
+
+impl Gathering<'_> {
+    fn begin(inboxes: &Inboxes) -> Gathering<'_> {
+        IS_GATHERING.set(true);
+        Gathering(inboxes)
+    }
+}
+
+impl Drop for Gathering<'_> {
+    fn drop(&mut self) {
+        IS_GATHERING.set(false);
+        self.0.iter().for_each(|inbox| inbox.update(|_| {}));
     }
 }
 
@@ -210,7 +246,8 @@ impl Inbox {
         }
         change(&mut state);
         // Waking a thread costs a system call, so it is done only when the thread sleeps.
-        let wake = std::mem::take(&mut state.is_asleep);
+        let wake = state.is_asleep && !state.is_empty() && !IS_GATHERING.get();
+        state.is_asleep &= !wake;
         drop(state);
         if wake {
             self.filled.notify_one();

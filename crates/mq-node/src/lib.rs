@@ -15,6 +15,7 @@
 
 mod append;
 mod archive;
+mod checkpoints;
 mod clock;
 mod compaction;
 mod condition;
@@ -69,6 +70,7 @@ mod traffic;
 mod unsent_records;
 mod unused_files;
 mod views;
+mod waiting_readers;
 mod writer;
 
 pub use append::{Append, deadline_after};

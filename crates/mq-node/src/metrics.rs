@@ -68,6 +68,8 @@ metrics! {
     // 256 bytes to 64 MiB.
     round_bytes: Histogram = exponential_buckets(256.0, 4.0, 10), "Bytes that a round wrote to the disk";
     file_system_syncs: Counter, "Syncs of the whole file system (syncfs) by rounds that wrote to many files";
+    journal_appends: Counter, "Appends to logs that went through the journal, and shared its sync";
+    tail_reads: Counter, "Reads of a log that were served from its newest batches in memory";
     turn_inputs: Histogram = exponential_buckets(1.0, 4.0, 8),
         "Requests and other inputs that an engine handled in one turn";
     inbox_depth: Family<ByShard, Gauge>, "Requests and other inputs that waited for a shard before its last turn";

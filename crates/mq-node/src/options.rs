@@ -56,6 +56,10 @@ pub struct Options {
     /// How much of the newest records is left in the page cache for readers, in bytes over all partitions; 0: the
     /// kernel decides. Default 64 MiB.
     pub cached_bytes_max: u64,
+    /// The size of the journals of all shards together, in bytes; 0: they have none. Default 64 MiB.
+    pub journal_bytes: u64,
+    /// How much of the newest batches stays in memory for readers, in bytes over all partitions. Default 32 MiB.
+    pub tail_bytes_max: u64,
     /// Whether one sync of the whole file system may replace the syncs of many files. Default true.
     pub syncfs: bool,
     /// Writes of at least this many bytes bypass the page cache, unless a reader is near the end of their log; 0: none do.
@@ -153,6 +157,8 @@ impl Options {
             segment_size_bytes_max: 1 << 30,
             preallocate_step_bytes: 16 << 20,
             cached_bytes_max: 64 << 20,
+            journal_bytes: 64 << 20,
+            tail_bytes_max: 32 << 20,
             syncfs: true,
             direct_write_bytes_min: 64 << 10,
             scrub: mq_log::ScrubOptions::default(),

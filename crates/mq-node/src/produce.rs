@@ -32,6 +32,11 @@ impl Node {
         }
     }
 
+    /// Runs something that appends many batches, so that each shard gets its part of them at once.
+    pub fn gather_batches<T>(&self, append_all: impl Future<Output = T>) -> impl Future<Output = T> {
+        self.inboxes.gather(append_all)
+    }
+
     /// Gives a batch to the present leader, once.
     async fn append_in_order(
         &self,

@@ -19,6 +19,7 @@ use mq_engine::fetch::follower_can_read;
 use mq_types::{ErrorReason, Offset, QuorumId};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::Notify;
 
 impl Node {
     /// When the record at this location was appended; `None`: there is none. This broker must have a replica.
@@ -117,10 +118,14 @@ impl Node {
         partition: &ResolvedPartition,
         from: i64,
     ) -> Option<(PartitionView, Offset)> {
+        let from = Offset(from.try_into().ok()?);
+        let if_readable = |view: &PartitionView| {
+            let can_read = caller.follows_leader() && follower_can_read(view, from);
+            (can_read && from < Bounds::of(view).end(caller.isolation)).then(|| view.clone())
+        };
+        let view = self.views.with_view(partition.quorum, if_readable)??;
         self.check_running().ok()?;
-        let (view, from) = (self.views.view(partition.quorum)?, Offset(from.try_into().ok()?));
-        let can_read = caller.follows_leader() && follower_can_read(&view, from);
-        (can_read && from < Bounds::of(&view).end(caller.isolation)).then_some((view, from))
+        Some((view, from))
     }
 
     /// `None` leaves the fetch to the leader, also after an error: the leader's copy may be good.
@@ -182,10 +187,9 @@ impl Node {
         if let Some(view) = near_reads::preferred_view(self, caller, partition) {
             return Some(Bounds::of(&view));
         }
-        match self.views.view(partition.quorum) {
-            Some(view) if view.serving => Some(Bounds::of(&view)),
-            _ => self.forwarding.watches.bounds(partition.quorum).filter(|_| caller.follows_leader()),
-        }
+        let own = self.views.with_view(partition.quorum, |view| view.serving.then(|| Bounds::of(view)));
+        let watched = || self.forwarding.watches.bounds(partition.quorum).filter(|_| caller.follows_leader());
+        own.flatten().or_else(watched)
     }
 
     /// Follows the leader's bounds for the next seconds, so that [`Node::known_bounds`] has them.
@@ -197,7 +201,43 @@ impl Node {
 
     /// Whether the caller learns of new records from another broker.
     fn needs_watch(&self, caller: &Caller, partition: &ResolvedPartition) -> bool {
-        caller.follows_leader() && self.views.view(partition.quorum).is_none_or(|view| !view.serving)
+        caller.follows_leader() && !self.serves(partition)
+    }
+
+    /// Whether this broker's replica leads the partition, and serves its clients.
+    pub fn serves(&self, partition: &ResolvedPartition) -> bool {
+        self.views.with_view(partition.quorum, |view| view.serving).unwrap_or(false)
+    }
+
+    /// Waits until the caller may read beyond one of these offsets, in partitions that this broker serves. Also ends if it
+    /// no longer does, and may end for less.
+    ///
+    /// # Errors
+    /// With the number of a position whose wait has failed.
+    pub async fn any_readable_after(
+        &self,
+        caller: &Caller,
+        positions: &[(&ResolvedPartition, Offset)],
+    ) -> Result<(), (usize, Error)> {
+        self.check_running().map_err(|error| (0, error))?;
+        // Subscribe before reading the present state, so that no change is missed in between.
+        let mut images = self.images.watch();
+        let (image, signal) = (self.images.current(), Arc::new(Notify::new()));
+        for (number, (partition, offset)) in positions.iter().enumerate() {
+            routing::check_live(&image, partition).map_err(|error| (number, error))?;
+            let has_news = |bounds: Bounds| bounds.end(caller.isolation) > *offset;
+            if !self.views.wait_for_bounds(partition.quorum, &signal, has_news) {
+                return Ok(());
+            }
+        }
+        drop(image);
+
+        tokio::select! {
+            () = signal.notified() => {}
+            _ = images.changed() => {}
+            () = self.stopping.cancelled() => {}
+        }
+        Ok(())
     }
 
     /// Waits until the caller may read beyond `offset`, or the leader, term or log start changes; at most `wait`.

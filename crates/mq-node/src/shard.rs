@@ -131,6 +131,11 @@ impl Shard {
     fn turn(&mut self, contents: InboxContents) {
         self.replicas.metrics.observe_turn(self.shard, contents.requests.len() + contents.inputs.len());
         let mut inputs = contents.inputs;
+        for input in &inputs {
+            if let Input::Image(image) = input {
+                self.writer.follow(image);
+            }
+        }
         inputs.extend(contents.requests.into_iter().map(|client| self.pending.register(client)));
         let effects = self.engine.turn(self.now(), inputs);
         self.carry_out(effects);
@@ -144,7 +149,7 @@ impl Shard {
     }
 
     fn carry_out(&mut self, effects: Vec<Effect>) {
-        let mut messages = Vec::new();
+        let (mut messages, mut to_wake) = (Vec::new(), Vec::new());
         for effect in effects {
             match effect {
                 // The write is only queued here. It is made after this turn, and the engine holds back whatever depends
@@ -177,9 +182,10 @@ impl Shard {
                     self.runtime.spawn(self.replicas.stopping.clone().run_until_cancelled_owned(inspection));
                 }
                 Effect::Queues { quorum, summaries } => self.replicas.views.queues.publish(quorum, summaries),
-                Effect::Publish { quorum, view } => self.replicas.views.publish(quorum, view),
+                Effect::Publish { quorum, view } => to_wake.push(self.replicas.views.publish(quorum, view)),
                 Effect::Reply { id, outcome } => self.reply(id, outcome),
                 Effect::Image(image) => {
+                    self.writer.follow(&image);
                     self.security.follow(&self.replicas.images.current(), &image);
                     self.scans.cache.follow(&self.replicas.images.current(), &image);
                     self.replicas.images.publish(Arc::clone(&image));
@@ -205,6 +211,7 @@ impl Shard {
                 }
             }
         }
+        drop(to_wake);
         // Sent before this shard's round, so that the disks of all brokers sync at the same time.
         self.peers.send(messages);
     }

@@ -169,6 +169,8 @@ fn open_storage(options: &Options) -> Result<OpenedStorage, StartError> {
         preallocate_step_bytes: options.preallocate_step_bytes,
         // Rounded up, because 0 has another meaning.
         cached_tail_bytes_max: options.cached_bytes_max.div_ceil(u64::from(options.shards)),
+        journal_bytes: options.journal_bytes.div_ceil(u64::from(options.shards)),
+        tail_bytes_max: options.tail_bytes_max / u64::from(options.shards),
         direct_write_bytes_min: Some(options.direct_write_bytes_min).filter(|bytes| *bytes > 0),
         ..mq_log::Options::new(options.shards, rand::random())
     };

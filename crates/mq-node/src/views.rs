@@ -2,14 +2,16 @@
 //!
 //! Engines publish views, and writers add the readers of new logs.
 
+use crate::partition::Bounds;
+use crate::waiting_readers::WaitingReaders;
 use mq_engine::PartitionView;
-use mq_log::{OsDisk, Reader};
-use mq_types::{QuorumId, ReplicaId, Term};
-use parking_lot::RwLock;
+use mq_log::{OsDisk, ReadBatches, Reader};
+use mq_types::{Offset, QuorumId, ReplicaId, Term};
+use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, HashMap};
-use std::ops::Bound;
-use std::sync::OnceLock;
-use tokio::sync::watch;
+use std::ops::{Bound, Range};
+use std::sync::{Arc, OnceLock};
+use tokio::sync::{Notify, watch};
 
 /// The views and readers of all shards.
 #[derive(Default)]
@@ -32,6 +34,8 @@ struct Watched {
     /// A channel of its own, or each append would wake every consumer that only waits for a new leader. Changed and read
     /// under the lock of `view`, so the two always agree. Made when somebody first waits.
     leadership: OnceLock<watch::Sender<Leadership>>,
+    /// Changed under the lock of `view` too.
+    waiting: Mutex<WaitingReaders>,
 }
 
 /// The leader, its term, and whether this broker's replica serves.
@@ -42,24 +46,46 @@ fn leadership(view: &PartitionView) -> Leadership {
 }
 
 impl Views {
-    /// Replaces a quorum's view and wakes everybody who watches it.
-    pub(crate) fn publish(&self, quorum: QuorumId, view: PartitionView) {
+    /// Replaces a quorum's view and wakes everybody who watches it. Returns the readers for which it has news.
+    pub(crate) fn publish(&self, quorum: QuorumId, view: PartitionView) -> WaitingReaders {
+        let mut to_wake = WaitingReaders::default();
         let views = self.views.read();
         if let Some(watched) = views.get(&quorum) {
             let new = leadership(&view);
             watched.view.send_modify(|published| {
+                if Bounds::of(published) != Bounds::of(&view) || !view.serving {
+                    to_wake = std::mem::take(&mut watched.waiting.lock());
+                }
                 *published = view;
                 if let Some(leadership) = watched.leadership.get() {
                     leadership.send_if_modified(|old| std::mem::replace(old, new) != new);
                 }
             });
-            return;
+            return to_wake;
         }
         drop(views);
-        let mut views = self.views.write();
-        views.insert(quorum, Watched { view: watch::Sender::new(view), leadership: OnceLock::new() });
-        drop(views);
+        let (leadership, waiting) = Default::default();
+        self.views.write().insert(quorum, Watched { view: watch::Sender::new(view), leadership, waiting });
         self.quorum_changes.send_modify(|changes| *changes += 1);
+        to_wake
+    }
+
+    /// Has `signal` notified when the bounds of a quorum change, or this broker stops serving it. False: it does not serve it
+    /// now, or `has_news` says that there is no need to wait.
+    pub(crate) fn wait_for_bounds(
+        &self,
+        quorum: QuorumId,
+        signal: &Arc<Notify>,
+        has_news: impl FnOnce(Bounds) -> bool,
+    ) -> bool {
+        let views = self.views.read();
+        let Some(watched) = views.get(&quorum) else { return false };
+        let view = watched.view.borrow();
+        let waits = view.serving && !has_news(Bounds::of(&view));
+        if waits {
+            watched.waiting.lock().add(signal);
+        }
+        waits
     }
 
     /// Sets the reader of a quorum's log.
@@ -101,6 +127,16 @@ impl Views {
     /// The reader of a quorum's log.
     pub(crate) fn reader(&self, quorum: QuorumId) -> Option<Reader<OsDisk>> {
         self.readers.read().get(&quorum).cloned()
+    }
+
+    /// See [`Reader::read_tail`].
+    pub(crate) fn read_tail(
+        &self,
+        quorum: QuorumId,
+        offsets: &Range<Offset>,
+        bytes_max: usize,
+    ) -> Option<ReadBatches> {
+        self.readers.read().get(&quorum)?.read_tail(offsets.start, offsets.end, bytes_max)
     }
 
     /// The reader of this replica's log; `None`: the replica is deleted.

@@ -2,9 +2,11 @@
 //!
 //! [`mq_writer`] has the rules for rounds and for a full disk.
 
+use crate::checkpoints::Checkpoints;
 use crate::metrics::Metrics;
 use crate::space::Space;
 use crate::views::Views;
+use mq_engine::controller::Image;
 use mq_engine::{Input, WriteNumber};
 use mq_log::{OsDisk, PersistError, ShardStore};
 use mq_types::ShardId;
@@ -18,6 +20,7 @@ use tokio::sync::Notify;
 pub(crate) struct Writer {
     shard: ShardId,
     writer: ShardWriter<OsDisk>,
+    checkpoints: Checkpoints,
     context: WriterContext,
     /// The zero point of the writer's times, which cannot be compared with the engine's monotonic time.
     started_at: Instant,
@@ -36,7 +39,13 @@ pub(crate) struct WriterContext {
 impl Writer {
     pub(crate) fn new(shard: ShardId, store: ShardStore<OsDisk>, context: WriterContext) -> Writer {
         context.metrics.set_disk_room(shard, true); // later, only changes are reported
-        Writer { shard, writer: ShardWriter::new(store), context, started_at: Instant::now() }
+        let (writer, checkpoints) = (ShardWriter::new(store), Checkpoints::default());
+        Writer { shard, writer, checkpoints, context, started_at: Instant::now() }
+    }
+
+    /// Uses what the cluster's level allows.
+    pub(crate) fn follow(&mut self, image: &Image) {
+        self.writer.follow(image);
     }
 
     /// Queues a write for the next round.
@@ -57,11 +66,13 @@ impl Writer {
             self.context.metrics.round_seconds.observe(began.elapsed().as_secs_f64());
             self.context.metrics.round_bytes.observe(done.written_bytes as f64);
             self.context.metrics.file_system_syncs.inc_by(done.file_system_syncs.into());
+            self.context.metrics.journal_appends.inc_by(done.journaled_count.into());
             self.add_readers(&done);
             inputs = done.inputs;
         } else if self.writer.idle(now_ms, &mut self.context)? {
             self.context.files_to_delete.notify_one();
         }
+        self.checkpoints.advance(&mut self.writer)?;
         let room = self.writer.check_room(now_ms, &mut self.context);
         if let Some(Input::DiskRoom { available }) = room {
             self.report_room(available);
@@ -71,7 +82,8 @@ impl Writer {
     }
 
     /// Closes the logs. To be called when the shard has stopped.
-    pub(crate) fn close(self) -> Result<(), PersistError> {
+    pub(crate) fn close(mut self) -> Result<(), PersistError> {
+        self.checkpoints.finish(&mut self.writer)?;
         let quorums = self.writer.close()?;
         if quorums > 0 {
             tracing::warn!(shard = %self.shard, quorums, "stopped with a full disk: unacknowledged writes are dropped");

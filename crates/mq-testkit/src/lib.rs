@@ -43,6 +43,7 @@ pub fn options(directory: &Path) -> Options {
     let mut options = Options {
         shards: 1,
         preallocate_step_bytes: 1 << 20,
+        journal_bytes: 1 << 20,
         // Other tests write to the same file system, and one sync of it would wait for them all.
         syncfs: false,
         // A test that ends deletes the directory under its broker. The default would then end all other tests.

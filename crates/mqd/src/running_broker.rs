@@ -233,6 +233,8 @@ fn broker_options(
         segment_size_bytes_max: config.log.segment_bytes,
         preallocate_step_bytes: config.log.preallocate_bytes,
         cached_bytes_max: config.log.cached_bytes,
+        journal_bytes: config.log.journal_bytes,
+        tail_bytes_max: config.log.tail_bytes,
         syncfs: config.log.syncfs,
         direct_write_bytes_min: config.log.direct_write_bytes,
         compaction: mq_broker::CompactionOptions {

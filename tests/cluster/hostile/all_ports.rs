@@ -23,12 +23,14 @@ const CONNECTIONS_MAX: u64 = 256;
 pub(crate) const CALLS_MAX: u64 = 500;
 pub(crate) const FOLLOWED_PARTITIONS_MAX: u64 = 1_500;
 pub(crate) const MEMBERS_MAX: u64 = 50;
-const FURTHER_LIMITS: [(&str, u64); 5] = [
+const FURTHER_LIMITS: [(&str, u64); 7] = [
     ("groups.state_bytes_max", manual::COORDINATOR_BYTES / 4),
     ("limits.calls_max", CALLS_MAX),
     ("limits.followed_partitions_max", FOLLOWED_PARTITIONS_MAX),
     ("groups.members_max", MEMBERS_MAX),
     ("compaction.key_map_bytes", MIB),
+    ("log.journal_bytes", 4 * MIB),
+    ("log.tail_bytes", 4 * MIB),
 ];
 /// How long a stage may take at scale 1. This only ends a hung test.
 const STAGE_TIME_MAX: Duration = Duration::from_secs(240);

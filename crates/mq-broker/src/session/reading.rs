@@ -8,6 +8,7 @@ use mq_engine::access::Operation::{Describe, Read};
 use mq_engine::controller::{BrokerInfo, TopicConfig};
 use mq_node::{Bounds, Fetched, FetchedRecords, FoundOffset, OffsetSpec, ResolvedPartition};
 use mq_types::{BrokerId, Offset};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 impl BrokerSession {
@@ -116,6 +117,35 @@ impl BrokerSession {
             biased;
             error = self.authority().until_refused(may_read) => Err(error),
             waited = self.node().readable_after(&self.caller, partition, offset, wait) => waited,
+        }
+    }
+
+    /// Whether [`BrokerSession::any_readable_after`] can wait for this partition: this broker leads it, and needs no store.
+    pub fn has_at_hand(&self, partition: &ResolvedPartition) -> bool {
+        self.node().serves(partition) && !TopicConfig::is_tiered(&partition.topic.configs)
+    }
+
+    /// As [`BrokerSession::readable_after`] for each of these, at a fraction of the cost. It has no timeout and may end early.
+    ///
+    /// # Errors
+    /// With the number of a position whose wait has failed.
+    pub async fn any_readable_after(
+        &self,
+        positions: &[(&ResolvedPartition, Offset)],
+    ) -> Result<(), (usize, Error)> {
+        let number = AtomicUsize::new(0);
+        let may_read = || {
+            number.store(0, Ordering::Relaxed);
+            for of_topic in positions.chunk_by(|one, next| one.0.topic.id == next.0.topic.id) {
+                self.permissions().authorize_topic(Read, &of_topic[0].0.topic.name)?;
+                number.fetch_add(of_topic.len(), Ordering::Relaxed);
+            }
+            Ok(())
+        };
+        tokio::select! {
+            biased;
+            error = self.authority().until_refused(may_read) => Err((number.load(Ordering::Relaxed), error)),
+            waited = self.node().any_readable_after(&self.caller, positions) => waited,
         }
     }
 

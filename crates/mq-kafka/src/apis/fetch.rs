@@ -261,17 +261,32 @@ impl<'call> Fetch<'call> {
 
     async fn wait_for_records(&mut self, deadline: Instant) {
         let (broker, wait) = (&self.broker, deadline.saturating_duration_since(Instant::now()));
+        let (mut at_hand, mut at_hand_positions) = (Vec::new(), Vec::new());
         let mut waits = FuturesUnordered::new();
         for (position, read) in self.reads.iter().enumerate() {
             let Ok(Read { partition, next_offset, .. }) = read else { continue };
+            let offset = Offset(*next_offset as u64);
+            if broker.has_at_hand(partition) {
+                at_hand.push((partition, offset));
+                at_hand_positions.push(position);
+                continue;
+            }
             waits.push(async move {
-                broker.prefetch(partition, Offset(*next_offset as u64)).await;
-                (position, broker.readable_after(partition, Offset(*next_offset as u64), wait).await)
+                broker.prefetch(partition, offset).await;
+                broker.readable_after(partition, offset, wait).await.map_err(|error| (position, error))
             });
         }
-        let first = tokio::time::timeout_at(deadline, waits.next()).await.ok().flatten();
+
+        let waited = tokio::select! {
+            biased;
+            waited = broker.any_readable_after(&at_hand), if !at_hand.is_empty() => {
+                waited.map_err(|(number, error)| (at_hand_positions[number], error))
+            }
+            Some(waited) = waits.next() => waited,
+            () = sleep_until(deadline) => Ok(()),
+        };
         drop(waits);
-        if let Some((position, Err(error))) = first {
+        if let Err((position, error)) = waited {
             self.reads[position] = Err(code_for_consumers(error));
         }
     }

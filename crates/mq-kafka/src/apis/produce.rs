@@ -20,11 +20,11 @@ use mq_broker::{
 };
 use mq_kafka_wire::produce::{
     BatchIndexAndErrorMessage, PartitionProduceData, PartitionProduceResponse, Request, Response,
-    TopicProduceResponse,
+    TopicProduceData, TopicProduceResponse,
 };
 use mq_kafka_wire::{ErrorCode, Records};
 use mq_types::batch::{Batch, Offer, ProducerIdentity};
-use mq_types::{BrokerId, Compression, ErrorReason};
+use mq_types::{BrokerId, ErrorReason};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -42,6 +42,8 @@ const TIMEOUT_MS_MIN: u64 = 1_000;
 /// A batch shares the buffer of its request, and keeps all of it alive, while the broker counts only the batch's memory.
 /// So a batch is copied if its request is so many times larger.
 const REQUEST_TO_BATCH_RATIO_MAX: usize = 16;
+/// The broker decompresses each batch to check it. Thousands in one request must not keep the thread to themselves.
+const BUSY_TIME_MAX: Duration = Duration::from_micros(500);
 
 /// What all batches of a request are appended with.
 struct AppendOptions {
@@ -86,26 +88,8 @@ pub(crate) async fn submit(call: Call, body: Bytes) -> Result<(PendingReply, Dur
         let added = Box::pin(add_to_transaction(&call, id, &request, &found)).await;
         options = added.map(|transaction| AppendOptions { transaction, ..plain });
     }
-    let mut topics = Vec::with_capacity(request.topic_data.len());
-    for (asked, topic) in request.topic_data.into_iter().zip(found) {
-        let mut partitions = Vec::with_capacity(asked.partition_data.len());
-        for PartitionProduceData { index, records } in asked.partition_data {
-            let identity = identity_of(records.as_ref());
-            let size_bytes = records.iter().flat_map(|Records(parts)| parts).map(Bytes::len).sum();
-            let submitted = match (&options, partition_of(&topic, index)) {
-                (Ok(options), Ok(partition)) => submit_batch(&call, partition, records, options).await,
-                (Err(refusal), _) => Err(refusal.clone()),
-                (_, Err(refusal)) => Err(refusal),
-            };
-            if options.is_ok() && submitted.is_err() {
-                call.broker.count_unstored(size_bytes);
-            }
-            partitions.push(PendingPartition { index, identity, submitted });
-        }
-        let response =
-            TopicProduceResponse { name: asked.name, topic_id: asked.topic_id, ..Default::default() };
-        topics.push((response, partitions));
-    }
+    let submitting = submit_topics(&call, &options, request.topic_data.into_iter().zip(found));
+    let topics = call.broker.gather_batches(submitting).await;
     // The memory of the decoded request counts until its response is sent.
     permit.into_iter().for_each(|permit| call.budget.hand_over(permit));
     let pause = call.broker.quota_pause(Meter::BytesIn);
@@ -118,6 +102,40 @@ pub(crate) async fn submit(call: Call, body: Bytes) -> Result<(PendingReply, Dur
         call.encode::<Request>(Response { responses, throttle_time_ms, ..Default::default() }).await.map(Some)
     });
     Ok((reply, pause))
+}
+
+async fn submit_topics(
+    call: &Call,
+    options: &Result<AppendOptions>,
+    asked_topics: impl Iterator<Item = (TopicProduceData, FoundTopic)>,
+) -> Vec<(TopicProduceResponse, Vec<PendingPartition>)> {
+    let mut topics = Vec::new();
+    let mut yielded_at = Instant::now();
+    for (asked, topic) in asked_topics {
+        let mut partitions = Vec::with_capacity(asked.partition_data.len());
+        for PartitionProduceData { index, records } in asked.partition_data {
+            let identity = identity_of(records.as_ref());
+            let size_bytes = records.iter().flat_map(|Records(parts)| parts).map(Bytes::len).sum();
+            let submitted = match (options, partition_of(&topic, index)) {
+                (Ok(options), Ok(partition)) => submit_batch(call, partition, records, options).await,
+                (Err(refusal), _) => Err(refusal.clone()),
+                (_, Err(refusal)) => Err(refusal),
+            };
+            if options.is_ok() && submitted.is_err() {
+                call.broker.count_unstored(size_bytes);
+            }
+            partitions.push(PendingPartition { index, identity, submitted });
+
+            if yielded_at.elapsed() >= BUSY_TIME_MAX {
+                tokio::task::yield_now().await;
+                yielded_at = Instant::now();
+            }
+        }
+        let response =
+            TopicProduceResponse { name: asked.name, topic_id: asked.topic_id, ..Default::default() };
+        topics.push((response, partitions));
+    }
+    topics
 }
 
 /// Waits for the outcomes of all batches of a request, in their order.
@@ -219,10 +237,6 @@ async fn submit_batch(
         call.broker.count_rejection(&Error::CorruptBatch { problem: refusal.message.clone() });
     })?;
     let queued = queue_batch(call, &call.broker, &partition, &batch, options).await;
-    // The broker has decompressed the batch to check it. Thousands in one request must not keep the thread to themselves.
-    if batch.compression().is_ok_and(|compression| compression != Compression::None) {
-        tokio::task::yield_now().await;
-    }
     Ok(Submitted { partition, queued, batch })
 }
 

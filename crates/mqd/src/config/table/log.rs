@@ -9,6 +9,13 @@ section! {
     /// Bytes of the newest records, over all partitions, that stay in the page cache for readers. Older
     /// records are read from the disk. 0: the kernel decides.
     cached_bytes: Size(0..=1024 * GIB) = BROKER.cached_bytes_max;
+    /// Bytes of the newest batches, over all partitions that are being read, that stay in the broker's own
+    /// memory. Readers that keep up get them without a system call. 0: none do.
+    tail_bytes: Size(0..=1024 * GIB) = BROKER.tail_bytes_max;
+    /// The size of the journals of all shards together. Small batches to many partitions share one write and
+    /// one sync there, from cluster level 10 on. Up to twice as much memory holds them until their
+    /// segments have them. 0: each partition is synced by itself.
+    journal_bytes: Size(0..=4 * GIB) = BROKER.journal_bytes;
     /// Writes of at least this size bypass the page cache, unless a reader is near the end of their partition.
     /// That takes less CPU. It needs ext4 or XFS, Linux 6.1, and log.cached_bytes above 0. 0: no write does.
     direct_write_bytes: Size(0..=GIB) = BROKER.direct_write_bytes_min;
