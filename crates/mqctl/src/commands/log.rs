@@ -9,7 +9,7 @@ use std::{
 use anyhow::{Context, bail};
 use mq_log::{
     OsDisk,
-    inspect::{Finding, Item, Summary, inspect},
+    inspect::{Finding, Item, Summary, inspect, inspect_replica},
 };
 use mq_types::EntryMeta;
 use mq_types::batch::TransactionPart;
@@ -95,11 +95,10 @@ fn inspect_log(args: &LogDirectory, quiet: bool, mut sink: impl FnMut(Item)) -> 
             dir.display()
         ));
     }
-    let disk = OsDisk::read_only(root);
     let (mut found_any, mut findings) = (false, 0);
     let wanted =
         |item: &Item| args.quorum.is_none_or(|wanted| quorum_of(item).is_none_or(|quorum| quorum == wanted));
-    let inspected = inspect(&disk, &path, &mut |item| {
+    let inspected = inspect_with_journals(&root, &path, &mut |item| {
         if wanted(&item) {
             found_any = true;
             findings += u64::from(matches!(item, Item::Finding(_)));
@@ -111,6 +110,19 @@ fn inspect_log(args: &LogDirectory, quiet: bool, mut sink: impl FnMut(Item)) -> 
         _ if found_any => Ok(Summary { findings, ..summary }),
         Some(quorum) => bail!("{} holds nothing of quorum {quorum}", dir.display()),
         None => bail!("{} holds no log: name a broker's data directory", dir.display()),
+    }
+}
+
+/// Inspects a path below `root`. If that is the directory of a replica, the journals are two levels above it.
+fn inspect_with_journals(root: &Path, path: &Path, sink: &mut dyn FnMut(Item)) -> io::Result<Summary> {
+    let absolute = Path::new(".").join(root).canonicalize()?;
+    let data_dir =
+        absolute.ancestors().nth(2).filter(|data_dir| absolute.starts_with(data_dir.join("quorums")));
+    match data_dir.and_then(|data_dir| Some((data_dir, absolute.strip_prefix(data_dir).ok()?))) {
+        Some((data_dir, replica_dir)) => {
+            inspect_replica(&OsDisk::read_only(data_dir), replica_dir, path, sink)
+        }
+        None => inspect(&OsDisk::read_only(root), path, sink),
     }
 }
 
