@@ -73,8 +73,12 @@ fn no_acknowledgement_leaves_before_the_sync_that_covers_it() {
         Ok(count) => {
             let syncs = calls.iter().filter(|call| call.is_sync()).count();
             let direct = calls.iter().filter(|call| call.name == "pwrite64").count();
+            let of_journals =
+                calls.iter().filter(|call| call.is_sync() && call.file.ends_with(".journal")).count();
+            assert!(of_journals > 0, "no journal was used");
             mq_tests::print_always(&format!(
-                "{count} acknowledgements left after the sync that covers them; {syncs} syncs, {direct} direct writes"
+                "{count} acknowledgements left after the sync that covers them; {syncs} syncs, {of_journals} of them of \
+                 journals; {direct} direct writes"
             ));
         }
         Err((records, early)) => panic!("broken after {records} records: {early}"),
@@ -96,6 +100,7 @@ fn start_traced(data: &Path, trace: &Path) -> Mqd {
     traced.args(strace::ARGUMENTS).arg("-o").arg(trace);
     traced.arg(mqd.get_program()).args(mqd.get_args()).stdin(Stdio::null()).env_remove("MQ_BROKERS");
     traced.env("MQ__LOG__DIRECT_WRITE_BYTES", "8KiB"); // the large records
+    traced.env("MQ__BROKER__SHARDS", "1"); // so that rounds have several logs, and use the journal
     Mqd::start_by(traced, data, grpc, admin)
 }
 

@@ -49,6 +49,14 @@ impl FileSystem {
     pub fn xfs(image: &Path, at: &Path, size_bytes: u64) -> Result<FileSystem, String> {
         create_image(image, size_bytes)?;
         run(Command::new("mkfs.xfs").arg("-q").arg(image))?;
+        FileSystem::mount_xfs(image, at)
+    }
+
+    /// Mounts an existing XFS, which replays its log.
+    ///
+    /// # Errors
+    /// The file system cannot be mounted; the text says why.
+    pub fn mount_xfs(image: &Path, at: &Path) -> Result<FileSystem, String> {
         FileSystem::mount_image("xfs", "loop", image, at)
     }
 
@@ -149,13 +157,13 @@ impl FileSystem {
         Filler { path }
     }
 
-    /// Cuts the power of an ext4 file system: nothing more reaches its disk, not even the journal. Pause its users
+    /// Cuts the power of an ext4 or an XFS: nothing more reaches its disk, not even the journal. Pause its users
     /// first, because a sync that races with the cut may report success.
     ///
     /// # Errors
     /// This machine cannot do that; the text says why.
     pub fn cut_power(&self) -> Result<(), String> {
-        // EXT4_IOC_SHUTDOWN with EXT4_GOING_FLAGS_NOLOGFLUSH. In Rust an ioctl would need `unsafe`.
+        // EXT4_IOC_SHUTDOWN with EXT4_GOING_FLAGS_NOLOGFLUSH, whose numbers XFS shares. In Rust an ioctl would need `unsafe`.
         let script = "open(D, '<', shift) && ioctl(D, 0x8004587d, $flags = pack('L', 2)) or die $!";
         run(Command::new("perl").args(["-e", script]).arg(&self.at))
     }

@@ -56,14 +56,14 @@ pub fn check(
     begin: &[u8],
     end: u8,
 ) -> Result<usize, (usize, EarlyAck)> {
-    let mut writes: BTreeMap<&[u8], Vec<&Call>> = BTreeMap::new();
+    let mut writes: BTreeMap<Vec<u8>, Vec<&Call>> = BTreeMap::new();
     let mut syncs: Vec<&Call> = Vec::new();
     for call in calls {
         if call.is_sync() {
             syncs.push(call);
         } else if call.is_to_a_file() {
-            for marker in markers(&call.data, begin, end) {
-                writes.entry(marker).or_default().push(call);
+            for marker in markers(&content(call), begin, end) {
+                writes.entry(marker.to_vec()).or_default().push(call);
             }
         }
     }
@@ -91,6 +91,14 @@ pub fn check(
         return Err((before, early));
     }
     Ok(in_order.len())
+}
+
+/// The bytes of a write. A journal has four bytes of its own at both ends of each sector, which could split a marker.
+fn content(write: &Call) -> Vec<u8> {
+    if !write.file.ends_with(".journal") {
+        return write.data.clone();
+    }
+    Vec::from_iter(write.data.chunks_exact(512).map(|sector| &sector[4..508])).concat()
 }
 
 /// The markers in these bytes.

@@ -3,7 +3,7 @@
 use super::history::PARTITIONS;
 use super::run::{Run, faults, others, require};
 use mq_proto::v1;
-use mq_tests::cluster::{BROKERS, Cluster};
+use mq_tests::cluster::{BROKERS, Cluster, Host};
 use mq_tests::file_system::FileSystem;
 use mq_tests::print_always;
 use mq_tests::process::scratch;
@@ -35,13 +35,30 @@ fn image(data_dir: &Path) -> PathBuf {
     data_dir.with_extension("image")
 }
 
+/// The broker whose disk is an XFS during power cuts. The others have ext4.
+const XFS_BROKER: usize = 1;
+
+fn mount_ext4_and_xfs(cluster: &Cluster) -> Result<Vec<FileSystem>, String> {
+    let mount = |(broker, host): (usize, &Host)| {
+        let create = if broker == XFS_BROKER { FileSystem::xfs } else { FileSystem::ext4 };
+        create(&image(&host.data_dir), &host.data_dir, LARGE_DISK_BYTES)
+    };
+    cluster.hosts.iter().enumerate().map(mount).collect()
+}
+
 fn remount(disks: Vec<FileSystem>) -> Result<Vec<FileSystem>, String> {
-    let remount = |disk: FileSystem| {
+    let remount = |(broker, disk): (usize, FileSystem)| {
         let path = disk.path().to_owned();
         drop(disk);
-        FileSystem::mount_ext4(&image(&path), &path)
+        let mount = if broker == XFS_BROKER { FileSystem::mount_xfs } else { FileSystem::mount_ext4 };
+        mount(&image(&path), &path)
     };
-    disks.into_iter().map(remount).collect()
+    disks.into_iter().enumerate().map(remount).collect()
+}
+
+fn has_journal(disk: &FileSystem) -> bool {
+    let files = fs::read_dir(disk.path().join("state/0")).into_iter().flatten().flatten();
+    files.map(|file| file.path()).any(|path| path.extension().is_some_and(|it| it == "journal"))
 }
 
 #[test]
@@ -55,16 +72,23 @@ fn power_cuts_of_all_brokers_lose_nothing_acknowledged() {
             ["MQ__LOG__DIRECT_WRITE_BYTES", "MQ__LOG__CACHED_BYTES"].map(|key| (key, "1".to_owned())),
         );
     }
-    let tried =
-        mount_disks(&cluster, LARGE_DISK_BYTES).and_then(|disks| disks[0].cut_power().and(remount(disks)));
+    // All logs share one journal, which goes round often.
+    for host in &mut cluster.hosts {
+        let small_journal = [("MQ__BROKER__SHARDS", "1"), ("MQ__LOG__JOURNAL_BYTES", "256KiB")];
+        host.environment.extend(small_journal.map(|(key, value)| (key, value.to_owned())));
+    }
+    let tried = mount_ext4_and_xfs(&cluster).and_then(|disks| disks[0].cut_power().and(remount(disks)));
     let mut disks = match tried {
         Ok(disks) => disks,
-        Err(why) => return print_always(&format!("skipped: power cuts need ext4 on loop devices: {why}")),
+        Err(why) => {
+            return print_always(&format!("skipped: power cuts need ext4 and XFS on loop devices: {why}"));
+        }
     };
     let mut run = Run::start("power cuts", cluster);
     let (cuts, mut lost_files) = (faults(10, 100), 0);
     for round in 0..cuts {
-        let unsynced = |disk: &FileSystem| disk.path().join(format!("lost+found/unsynced-{round}"));
+        let unsynced = |disk: &FileSystem| disk.path().join(format!(".unsynced-{round}"));
+        run.wait_for(|_| require(disks.iter().all(has_journal), || "a broker has no journal yet".to_owned()));
         run.before_fault();
         (0..BROKERS).for_each(|broker| run.cluster.process(broker).signal(Signal::STOP));
         for (broker, disk) in disks.iter().enumerate() {
