@@ -6,7 +6,7 @@ use mq_kafka_wire::fetch::{FetchTopic, ForgottenTopic, Request};
 use mq_kafka_wire::{ErrorCode, Uuid};
 use mq_port::{CallBudget, FollowedPartitions};
 use mq_types::name::NAME_BYTES_MAX;
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The id of every session. A connection has only one.
@@ -17,7 +17,7 @@ const FIRST_EPOCH: i32 = 0;
 const NO_EPOCH: i32 = -1;
 
 /// A topic as a fetch names it: by its name or by its id.
-#[derive(PartialEq, Eq, Hash)]
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct TopicKey {
     pub(super) name: String,
     pub(super) id: Uuid,
@@ -89,10 +89,10 @@ impl FetchSession {
     }
 
     fn forget(&mut self, topics: &[ForgottenTopic]) {
-        let mut forgotten = HashSet::new();
+        let mut forgotten = BTreeSet::new();
         for topic in topics {
             let key = TopicKey::new(&topic.topic, topic.topic_id);
-            forgotten.extend(topic.partitions.iter().map(|partition| (Arc::clone(&key), *partition)));
+            forgotten.extend(topic.partitions.iter().map(|partition| (*partition, Arc::clone(&key))));
         }
         self.cursors.retain(|cursor| forgotten.is_empty() || !forgotten.contains(&cursor.key()));
     }
@@ -101,7 +101,8 @@ impl FetchSession {
         if topics.is_empty() {
             return;
         }
-        let mut positions: HashMap<_, _> = self.cursors.iter().map(Cursor::key).zip(0..).collect();
+        // A request names a few partitions of a session that may have thousands, so those few are indexed.
+        let (mut asked_cursors, mut positions) = (Vec::new(), BTreeMap::new());
         for topic in topics {
             let key = TopicKey::new(&topic.topic, topic.topic_id);
             for asked in topic.partitions {
@@ -112,13 +113,22 @@ impl FetchSession {
                     bytes_max: usize::try_from(asked.partition_max_bytes).unwrap_or(0),
                     told: None,
                 };
-                let position = *positions.entry(cursor.key()).or_insert(self.cursors.len());
-                match self.cursors.get_mut(position) {
-                    Some(known) => *known = Cursor { told: known.told, ..cursor },
-                    None => self.cursors.push(cursor),
+                let position = *positions.entry(cursor.key()).or_insert(asked_cursors.len());
+                match asked_cursors.get_mut(position) {
+                    Some(earlier) => *earlier = Some(cursor),
+                    None => asked_cursors.push(Some(cursor)),
                 }
             }
         }
+
+        for known in &mut self.cursors {
+            if let Some(cursor) =
+                positions.get(&known.key()).and_then(|position| asked_cursors[*position].take())
+            {
+                *known = Cursor { told: known.told, ..cursor };
+            }
+        }
+        self.cursors.extend(asked_cursors.into_iter().flatten());
     }
 }
 
@@ -130,7 +140,8 @@ impl TopicKey {
 }
 
 impl Cursor {
-    fn key(&self) -> (Arc<TopicKey>, i32) {
-        (Arc::clone(&self.topic), self.partition)
+    /// The number comes first, since it is quicker to compare.
+    fn key(&self) -> (i32, Arc<TopicKey>) {
+        (self.partition, Arc::clone(&self.topic))
     }
 }

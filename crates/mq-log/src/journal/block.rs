@@ -20,6 +20,7 @@
 
 use crate::disk::DIRECT_BLOCK_BYTES;
 use crate::frame::{read_u32, read_u64};
+use bytes::Bytes;
 use mq_types::{Index, QuorumId, ReplicaId, SegmentNumber};
 
 pub(super) const PAGE_BYTES: usize = DIRECT_BLOCK_BYTES as usize;
@@ -138,12 +139,12 @@ impl Ring {
     }
 
     /// The pages of a block.
-    pub(super) fn encode(self, table: &Table, frames: &[u8]) -> Vec<u8> {
+    pub(super) fn encode(self, table: &Table, frames: &[Bytes]) -> Vec<u8> {
         let encoded = self.encode_table(table);
         let content_bytes = table.pages_count as usize * PAGE_CONTENT_BYTES;
         let mut content = Vec::with_capacity(content_bytes);
         content.extend_from_slice(&encoded);
-        content.extend_from_slice(frames);
+        frames.iter().for_each(|frames| content.extend_from_slice(frames));
         content.resize(content_bytes - encoded.len(), 0);
         content.extend_from_slice(&encoded);
 

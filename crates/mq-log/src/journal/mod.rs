@@ -26,6 +26,7 @@ pub(crate) use unwritten::Unwritten;
 
 use crate::DiskFile;
 use block::{Append, PAGE_BYTES, Ring, Table};
+use bytes::{Bytes, BytesMut};
 use checkpoint::Checkpoints;
 use mq_types::Index;
 use std::io::{self, IoSlice};
@@ -34,6 +35,9 @@ use std::sync::Arc;
 
 /// In the first lap, so many zeros are written ahead at once. Syncs within them have no metadata to store.
 const ZEROS_BYTES: u64 = 1 << 20;
+
+/// The frames of appends share buffers of this size, in bytes. A checkpoint frees them all at about the same time.
+const BUFFER_BYTES: usize = 64 << 10;
 
 /// The open journal of a shard.
 #[derive(Debug)]
@@ -51,7 +55,9 @@ pub(crate) struct Journal<F> {
     len_bytes: u64,
     /// The appends of the next block, and their frames.
     appends: Vec<Append>,
-    frames: Vec<u8>,
+    frames: Vec<Bytes>,
+    /// What is left of the newest buffer.
+    buffer: BytesMut,
     checkpoints: Checkpoints<F>,
 }
 
@@ -67,6 +73,7 @@ impl<F: DiskFile> Journal<F> {
             len_bytes: 0,
             appends: Vec::new(),
             frames: Vec::new(),
+            buffer: BytesMut::new(),
             checkpoints: Checkpoints::new(),
         }
     }
@@ -97,12 +104,16 @@ impl<F: DiskFile> Journal<F> {
         parts: &[&[u8]],
         last_index: Index,
     ) {
-        let from = self.frames.len();
-        parts.iter().for_each(|part| self.frames.extend_from_slice(part));
-        let frames = &self.frames[from..];
+        let size_bytes: usize = parts.iter().map(|part| part.len()).sum();
+        if self.buffer.capacity() < size_bytes {
+            self.buffer = BytesMut::with_capacity(size_bytes.max(BUFFER_BYTES));
+        }
+        parts.iter().for_each(|part| self.buffer.extend_from_slice(part));
+        let frames = self.buffer.split().freeze();
 
-        let position = unwritten.push(frames);
-        self.appends.push(Append::of(segment, position, last_index, frames));
+        let position = unwritten.push(frames.clone());
+        self.appends.push(Append::of(segment, position, last_index, &frames));
+        self.frames.push(frames);
         self.checkpoints.add(segment, unwritten);
     }
 
@@ -122,7 +133,7 @@ impl<F: DiskFile> Journal<F> {
 
     fn write_block_with_start(&mut self, start_page: u64) -> io::Result<u64> {
         let (appends, frames) = (std::mem::take(&mut self.appends), std::mem::take(&mut self.frames));
-        let pages_count = block::pages_needed(appends.len(), frames.len());
+        let pages_count = block::pages_needed(appends.len(), frames.iter().map(Bytes::len).sum());
         assert!(
             self.used_pages() + pages_count <= self.ring.pages_count,
             "a needed block would be overwritten"

@@ -1,6 +1,7 @@
 //! The newest frames of an active segment, which are in the journal and not yet in the segment's file.
 
 use crate::DiskFile;
+use bytes::Bytes;
 use std::io::{self, IoSlice};
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -18,25 +19,46 @@ pub(crate) struct Unwritten<F> {
 struct Frames {
     /// The file has everything below this position.
     position: u64,
-    bytes: Vec<u8>,
+    /// The frames of each append, with the position at which they end.
+    appends: Vec<(u64, Bytes)>,
+}
+
+impl Frames {
+    fn end(&self) -> u64 {
+        self.appends.last().map_or(self.position, |(end, _)| *end)
+    }
+
+    /// The bytes that are here from `from` up to `until`.
+    fn slices(&self, from: u64, until: u64) -> Vec<Bytes> {
+        let mut slices = Vec::new();
+        for (end, bytes) in &self.appends[self.appends.partition_point(|(end, _)| *end <= from)..] {
+            let begin = end - bytes.len() as u64;
+            if begin >= until {
+                break;
+            }
+            slices.push(bytes.slice(from.saturating_sub(begin) as usize..(until.min(*end) - begin) as usize));
+        }
+        slices
+    }
 }
 
 impl<F: DiskFile> Unwritten<F> {
     /// For a segment whose frames end at `position`.
     pub(crate) fn new(path: PathBuf, file: F, position: u64) -> Unwritten<F> {
-        let frames = Frames { position, bytes: Vec::new() };
+        let frames = Frames { position, appends: Vec::new() };
         Unwritten { path, file: Mutex::new(Some(file)), frames: Mutex::new(frames) }
     }
 
     pub(crate) fn size_bytes(&self) -> u64 {
-        lock(&self.frames).bytes.len() as u64
+        let frames = lock(&self.frames);
+        frames.end() - frames.position
     }
 
     /// Returns the position of these frames in the segment.
-    pub(super) fn push(&self, bytes: &[u8]) -> u64 {
+    pub(super) fn push(&self, bytes: Bytes) -> u64 {
         let mut frames = lock(&self.frames);
-        let position = frames.position + frames.bytes.len() as u64;
-        frames.bytes.extend_from_slice(bytes);
+        let position = frames.end();
+        frames.appends.push((position + bytes.len() as u64, bytes));
         position
     }
 
@@ -44,16 +66,19 @@ impl<F: DiskFile> Unwritten<F> {
     pub(crate) fn write(&self) -> io::Result<Option<F>> {
         let locked = lock(&self.file);
         let Some(file) = locked.as_ref() else { return Ok(None) };
-        // A copy, so that neither the shard nor a reader waits for the disk.
-        let (position, bytes) = {
-            let frames = lock(&self.frames);
-            (frames.position, frames.bytes.clone())
-        };
-        if !bytes.is_empty() {
-            file.write_at(position, &mut [IoSlice::new(&bytes)])?;
+        // Not locked during the write, so that neither the shard nor a reader waits for the disk.
+        let frames = lock(&self.frames);
+        let (position, end, appends) = (frames.position, frames.end(), frames.appends.clone());
+        drop(frames);
+
+        if !appends.is_empty() {
+            file.write_at(
+                position,
+                &mut Vec::from_iter(appends.iter().map(|(_, bytes)| IoSlice::new(bytes))),
+            )?;
             let mut frames = lock(&self.frames);
-            frames.bytes = frames.bytes[bytes.len()..].to_vec();
-            frames.position += bytes.len() as u64;
+            frames.appends = frames.appends.split_off(appends.len());
+            frames.position = end;
         }
         Ok(Some(file.clone()))
     }
@@ -74,17 +99,12 @@ impl<F: DiskFile> Unwritten<F> {
         // Memory comes first, since frames move from there to the file.
         let frames = lock(&self.frames);
         let in_file_len = len_max.min(frames.position.saturating_sub(position) as usize);
-        let skipped_len = position.saturating_sub(frames.position) as usize;
-        let rest = frames.bytes.get(skipped_len..).unwrap_or_default();
-        let in_memory = rest[..rest.len().min(len_max - in_file_len)].to_vec();
+        let in_memory = frames.slices(position, position.saturating_add(len_max as u64));
         drop(frames);
 
-        if in_file_len == 0 {
-            return Ok(in_memory);
-        }
-        let mut bytes = read_file(position, in_file_len)?;
+        let mut bytes = if in_file_len > 0 { read_file(position, in_file_len)? } else { Vec::new() };
         if bytes.len() == in_file_len {
-            bytes.extend_from_slice(&in_memory);
+            in_memory.iter().for_each(|slice| bytes.extend_from_slice(slice));
         }
         Ok(bytes)
     }
