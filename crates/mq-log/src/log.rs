@@ -5,9 +5,9 @@
 
 use crate::active_segment::ActiveSegment;
 use crate::appender::WriteHints;
+use crate::durable_log::DurableLog;
 use crate::frame::{ChecksumSeed, FrameHeader, HEADER_BYTES};
 use crate::journal::{Journal, SegmentId, Unwritten};
-use crate::memory_tail::MemoryTail;
 use crate::paths;
 use crate::segment::{self, Segment, SegmentEnd, Target};
 use crate::segment_header::SegmentHeader;
@@ -22,45 +22,8 @@ use mq_types::{Entry, Index, Offset, QuorumId, ReplicaId, TermHistory};
 use std::io;
 use std::ops::Range;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError, RwLock};
-
-/// The durable part of a log, which is what a [`crate::Reader`] reads: everything up to the end of the last round,
-/// uncommitted entries included.
-#[derive(Debug)]
-pub(crate) struct DurableLog<F: DiskFile> {
-    pub(crate) start: TrimPoint,
-    /// Oldest first. The last one is the active segment.
-    pub(crate) segments: Vec<Arc<Segment<F>>>,
-    /// Whether the replica is deleted.
-    pub(crate) is_deleted: bool,
-    /// See [`Log::swaps_count`].
-    pub(crate) swaps_count: u64,
-    /// The terms of the sealed segments. Healing needs them to replace a corrupt segment header.
-    pub(crate) term_history: TermHistory,
-    /// The index of the snapshot that the state record names.
-    pub(crate) snapshot_index: Option<Index>,
-    /// Whether somebody has read records near the end of the files since the last write.
-    pub(crate) was_read: AtomicBool,
-    pub(crate) tail: MemoryTail,
-}
-
-impl<F: DiskFile> DurableLog<F> {
-    /// A log of these segments, without a snapshot.
-    pub(crate) fn new(start: TrimPoint, segments: Vec<Arc<Segment<F>>>) -> DurableLog<F> {
-        let (term_history, was_read, tail) = Default::default();
-        DurableLog {
-            start,
-            segments,
-            is_deleted: false,
-            swaps_count: 0,
-            term_history,
-            snapshot_index: None,
-            was_read,
-            tail,
-        }
-    }
-}
 
 /// The log of one replica.
 #[derive(Debug)]

@@ -3,7 +3,7 @@
 //!
 //! This is only a cache. The oldest batches of a shard make room, whichever log they belong to.
 
-use crate::log::DurableLog;
+use crate::durable_log::DurableLog;
 use crate::shard_store::ShardStore;
 use crate::{Disk, DiskFile, ReadBatches};
 use bytes::Bytes;

@@ -11,6 +11,7 @@
 //! quarantine/<quorum>-<replica>/                   what a repair has cut off, kept for examination
 //! quarantine/<quorum>-<replica>.kept<number>/      a whole replica that had diverged, or was given up
 //! quarantine/state-<shard>-<generation>.a  .b      state files that were corrupt in both copies
+//! quarantine/state-<shard>-<name of a journal>     a journal that could not be replayed whole
 //! converting                                       exists while a directory of format 1 is converted
 //! ```
 

@@ -9,8 +9,8 @@ mod cursor;
 
 pub(crate) use cursor::Cursor;
 
+use crate::durable_log::DurableLog;
 use crate::frame::FrameHeader;
-use crate::log::DurableLog;
 use crate::paths;
 use crate::segment::{Segment, SegmentEnd, Target};
 use crate::walk::{Depth, Frame};

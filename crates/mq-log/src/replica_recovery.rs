@@ -1,8 +1,9 @@
 //! Recovery of one replica: steps 3 to 7 of the list in `recovery`.
 
 use crate::disk::{DirEntry, Disk};
+use crate::durable_log::DurableLog;
 use crate::frame::FrameHeader;
-use crate::log::{DurableLog, Log};
+use crate::log::Log;
 use crate::log_recovery::{self, FoundLog};
 use crate::paths::{self, ReplicaFile};
 use crate::recovery::{OpenError, io_failed};

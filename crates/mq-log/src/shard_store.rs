@@ -4,8 +4,9 @@
 
 use crate::allocate::{failed, is_full};
 use crate::cached_tail::CachedTail;
+use crate::durable_log::DurableLog;
 use crate::journal::JournalUse;
-use crate::log::{DurableLog, Log};
+use crate::log::Log;
 use crate::memory_tail::TailBudget;
 use crate::reader::Reader;
 use crate::salts::Salts;

@@ -5,10 +5,14 @@
 //! the highest version counts.
 
 mod compaction;
+mod journal_mark;
+
+pub(crate) use journal_mark::JournalMark;
 
 use crate::segment::SegmentEnd;
 use crate::state_log;
 use compaction::CompactionMessage;
+use journal_mark::JournalMessage;
 use mq_types::compaction::CompactionState;
 use mq_types::persist::{LostReason, Membership, ReplicaHealth, TrimPoint, Vote};
 use mq_types::{Index, Offset, QuorumId, ReplicaId, SegmentNumber, Term};
@@ -121,13 +125,6 @@ pub(crate) struct StateFileSet {
     pub(crate) number: u64,
 }
 
-/// Says whether the shard has a journal. The last mark in a state file counts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum JournalMark {
-    Open { salt: u64 },
-    Closed,
-}
-
 /// The contents of one block in a state file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct StateBlock {
@@ -162,10 +159,7 @@ impl StateBlock {
                 .map(|file_set| FileSetMessage { shards: file_set.shards.into(), set: file_set.number }),
             records: self.records.iter().map(RecordMessage::from).collect(),
             synced_indexes: self.synced_indexes.iter().map(SyncedIndexMessage::from).collect(),
-            journal: self.journal.map(|mark| match mark {
-                JournalMark::Open { salt } => JournalMessage { salt: Some(salt) },
-                JournalMark::Closed => JournalMessage { salt: None },
-            }),
+            journal: self.journal.map(Into::into),
         }
     }
 
@@ -187,10 +181,7 @@ impl StateBlock {
                 .into_iter()
                 .map(SyncedIndexMessage::into_synced_index)
                 .collect(),
-            journal: message.journal.map(|journal| match journal.salt {
-                Some(salt) => JournalMark::Open { salt },
-                None => JournalMark::Closed,
-            }),
+            journal: message.journal.map(Into::into),
         })
     }
 }
@@ -205,13 +196,6 @@ struct BlockMessage {
     synced_indexes: Vec<SyncedIndexMessage>,
     #[prost(message, optional, tag = "4")]
     journal: Option<JournalMessage>,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct JournalMessage {
-    /// Absent: the journal is closed.
-    #[prost(fixed64, optional, tag = "1")]
-    salt: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, Message)]

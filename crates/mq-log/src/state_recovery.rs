@@ -24,7 +24,7 @@ pub(crate) struct FoundState {
     pub(crate) open_journals: BTreeMap<ShardId, u64>,
     /// The paths of all state files and journals.
     pub(crate) files: Vec<PathBuf>,
-    /// The files that are corrupt in both copies, and of which a repair has read the rest.
+    /// The state files that are corrupt in both copies, and of which a repair has read the rest; and unreadable journals.
     pub(crate) bad_files: Vec<PathBuf>,
     /// The directories of the state files.
     pub(crate) directories: Vec<PathBuf>,

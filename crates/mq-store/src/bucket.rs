@@ -133,7 +133,7 @@ impl Store for Bucket {
                     Ok(()) => return Ok(()),
                     // Not every server takes parts, and not every policy allows them.
                     Err(error) => {
-                        tracing::debug!(%path, %error, "an upload in parts has failed; sending it whole")
+                        tracing::debug!(%path, %error, "an upload in parts has failed; sending it whole");
                     }
                 }
             }

@@ -35,9 +35,13 @@ const POWER_CUTS: Detector = Detector { name: "power_cuts", program: "power_cuts
 const CRASH_STATES: Detector = Detector { name: "crash_states", program: "crash", filter: "states::every" };
 const DIRECT_STATES: Detector =
     Detector { name: "direct_states", program: "crash", filter: "states::direct" };
+const JOURNAL_STATES: Detector =
+    Detector { name: "journal_states", program: "crash", filter: "states::journal" };
 const TWO_MOVES: Detector = Detector { name: "two_moves", program: "engine", filter: "two_moves" };
 
-const MUTANTS: [Mutant; 6] = [
+const MUTANTS: [Mutant; 8] = [
+    Mutant { name: "checkpoint_without_sync", detectors: &[(&JOURNAL_STATES, "is not what was written")] },
+    Mutant { name: "torn_block_replayed", detectors: &[(&JOURNAL_STATES, "is not what was written")] },
     Mutant {
         name: "direct_write_forgets_last_block",
         detectors: &[(&DIRECT_STATES, "is not what was written")],

@@ -4,7 +4,7 @@
 //! * A corrupt append is replayed as it is, so that the rules for segments find it, and only its replica suffers. If the
 //!   segment has the good bytes, those stay.
 //! * If a block that may have been acknowledged has lost both its tables, or the journal is missing, nobody knows whose
-//!   entries are gone. All replicas that can have used the journal are lost.
+//!   entries are gone. All replicas that can have used the journal are lost, and the file goes to the quarantine.
 
 use super::block::{Append, Ring, SegmentId};
 use super::replayed_disk::{Patch, ReplayedDisk};
@@ -52,6 +52,10 @@ impl Redo {
             }
             for (append, frames) in scanned.appends {
                 redo.add(disk, state, &append, frames)?;
+            }
+            let is_unrecognised = expected.get(&shard) == Some(&name.salt);
+            if is_unrecognised || scanned.unknown_at.is_some() {
+                state.bad_files.push(path.clone());
             }
             if let Some(position) = scanned.unknown_at {
                 redo.give_up(state, shard, path, position);

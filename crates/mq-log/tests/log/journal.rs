@@ -34,7 +34,7 @@ impl<D: Disk> Logs<D> {
         let models = Vec::from_iter(quorums.into_iter().map(|quorum| Model::of(&create, quorum, replica(1))));
         let writes =
             models.iter().map(|model| ReplicaWrite { create: Some(create.clone()), ..model.write() });
-        store.persist_round(writes.collect()).unwrap();
+        store.persist_round(writes.collect()).expect("nothing fails");
         Logs { store, models }
     }
 
@@ -48,7 +48,7 @@ impl<D: Disk> Logs<D> {
 
     /// One round that appends to all logs.
     fn append(&mut self, sizes: &[u32]) -> RoundReport {
-        self.try_append(sizes).unwrap()
+        self.try_append(sizes).expect("nothing fails")
     }
 
     fn checkpoint(&mut self) -> Result<(), PersistError> {
@@ -73,7 +73,7 @@ fn healths(disk: &MemDisk) -> Vec<ReplicaHealth> {
 }
 
 fn journal_file<D: Disk>(disk: &D) -> Option<PathBuf> {
-    let names = disk.list(Path::new("state/0")).unwrap().into_iter().map(|entry| entry.name);
+    let names = disk.list(Path::new("state/0")).expect("it exists").into_iter().map(|entry| entry.name);
     names.into_iter().find(|name| name.ends_with(".journal")).map(|name| Path::new("state/0").join(name))
 }
 
@@ -88,7 +88,7 @@ fn problems(disk: &MemDisk) -> Vec<Problem> {
             found.push(finding.problem);
         }
     };
-    inspect(disk, Path::new(""), &mut sink).unwrap();
+    inspect(disk, Path::new(""), &mut sink).expect("it can be listed");
     found
 }
 
@@ -233,7 +233,7 @@ fn replicas_are_lost_with_their_journal_and_a_repair_can_cut_them() {
 
     let both_tables = |page: usize| {
         move |bytes: &mut Vec<u8>| {
-            [20, PAGE_BYTES - 20].iter().for_each(|at| bytes[page * PAGE_BYTES + at] ^= 1)
+            [20, PAGE_BYTES - 20].iter().for_each(|at| bytes[page * PAGE_BYTES + at] ^= 1);
         }
     };
     let harms: [&dyn Fn(&MemDisk); 5] = [
@@ -253,6 +253,8 @@ fn replicas_are_lost_with_their_journal_and_a_repair_can_cut_them() {
         let plan = repair::plan(&harmed).unwrap();
         repair::apply(harmed.clone(), options(1), &plan).unwrap();
         assert_eq!(healths(&harmed), [ReplicaHealth::Sound; 3], "harm {number}");
+        let kept = harmed.names(Path::new("quarantine")).unwrap();
+        assert_eq!(kept.iter().any(|name| name.ends_with(".journal")), number > 0, "harm {number}");
     }
 }
 

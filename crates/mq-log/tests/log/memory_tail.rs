@@ -13,8 +13,8 @@ fn followed(disk: &MemDisk) -> (ShardStore<MemDisk>, Model, Reader<MemDisk>) {
     let mut store = open(disk, options).remove(0).store;
     let mut model = create_partition(&mut store);
     append(&mut store, &mut model, 2, &[1]);
-    let reader = store.reader(PARTITION).unwrap();
-    reader.read(Offset(0), Offset(1), 1).unwrap();
+    let reader = store.reader(PARTITION).expect("it was created");
+    reader.read(Offset(0), Offset(1), 1).expect("it is there");
     (store, model, reader)
 }
 
