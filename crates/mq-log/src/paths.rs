@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! state/<shard>/<generation>.a  .b                 the state records of a shard's replicas, in two copies
-//! state/<shard>/<set>-<salt>-<pages>.journal       its journal, while it runs and after a crash
+//! state/<shard>/<set>-<salt>-<pages>.journal       its journal, while it is used and after a crash
 //! quorums/<quorum>-<replica>/<first_index>-<number>.seg  .idx
 //! quorums/<quorum>-<replica>/<first_index>-<number>.<generation>.seg  .idx      written by compaction
 //! quorums/<quorum>-<replica>/<index>.snap

@@ -18,6 +18,8 @@ const JOURNAL: Feature = Feature { name: "the journal", level: Level::TENTH };
 
 /// How long to wait before a full disk is tried again, and before an idle shard notes its synced indexes, in ms.
 const QUIET_MS: u64 = 1_000;
+/// A journal that has got no append for so long is removed, in ms. A new one costs a few syncs, and a lap of zeros.
+const JOURNAL_UNUSED_MS: u64 = 10_000;
 /// Free space is measured again after this many written bytes, or after this time in ms.
 const CHECK_BYTES: u64 = 1 << 20;
 const CHECK_INTERVAL_MS: u64 = 50;
@@ -50,6 +52,8 @@ pub struct ShardWriter<D: Disk> {
     retried_at_ms: u64,
     /// When the last round began, unless the log has noted its synced index since.
     written_at_ms: Option<u64>,
+    /// When the last round began that used the journal, unless that was removed since.
+    journaled_at_ms: Option<u64>,
 }
 
 /// What a round has made durable.
@@ -82,6 +86,7 @@ impl<D: Disk> ShardWriter<D> {
             unchecked_bytes: 0,
             retried_at_ms: 0,
             written_at_ms: None,
+            journaled_at_ms: None,
         }
     }
 
@@ -137,6 +142,9 @@ impl<D: Disk> ShardWriter<D> {
         }
         refused.into_iter().for_each(|write| self.queue.hold(write));
         self.written_at_ms = Some(now_ms);
+        if done.journaled_count > 0 {
+            self.journaled_at_ms = Some(now_ms);
+        }
         self.unchecked_bytes += done.written_bytes;
         Ok(done)
     }
@@ -175,6 +183,10 @@ impl<D: Disk> ShardWriter<D> {
     /// # Errors
     /// A write has failed, and the process must end.
     pub fn idle(&mut self, now_ms: u64, space: &mut impl DiskSpace) -> Result<bool, PersistError> {
+        let is_unused = self.journaled_at_ms.is_some_and(|at_ms| now_ms >= at_ms + JOURNAL_UNUSED_MS);
+        if is_unused && self.store.retire_journal()? {
+            self.journaled_at_ms = None;
+        }
         if self.written_at_ms.is_none_or(|written_at_ms| now_ms < written_at_ms + QUIET_MS) {
             return Ok(false);
         }

@@ -25,7 +25,7 @@ const PAGES_MIN_COUNT: u64 = 4;
 pub(crate) enum JournalUse<F> {
     /// See [`ShardStore::allow_journal`].
     NotAllowed,
-    /// No round has needed one yet.
+    /// The next round that needs one creates it.
     NotCreated,
     /// The disk had no room for one. That is tried again when the shard has been idle.
     NoRoom,
@@ -101,7 +101,7 @@ impl<D: Disk> ShardStore<D> {
         }
     }
 
-    /// Creates the journal if this round is the first that can use it.
+    /// Creates a journal if there is none, and this round can use one.
     pub(crate) fn prepare_journal(&mut self, writes: &[ReplicaWrite]) -> Result<(), PersistError> {
         let is_possible = matches!(self.journal, JournalUse::NotCreated) && self.allocates_ahead;
         if !is_possible || writes.iter().filter_map(|write| self.small_append_bytes(write)).count() < 2 {
@@ -157,6 +157,20 @@ impl<D: Disk> ShardStore<D> {
         }
     }
 
+    /// Removes a journal that is not being used, so that it takes no space. False: a checkpoint has to end first; call again.
+    ///
+    /// # Errors
+    /// A write or a sync has failed.
+    pub fn retire_journal(&mut self) -> Result<bool, PersistError> {
+        let Some(journal) = self.journal.open_mut() else { return Ok(true) };
+        if journal.checkpoints.unsynced().next().is_some() {
+            journal.want_checkpoint();
+            return Ok(false);
+        }
+        self.guarded(ShardStore::close_journal)?;
+        Ok(true)
+    }
+
     /// Gives the segments all their frames, and removes the journal.
     pub(crate) fn close_journal(&mut self) -> Result<(), PersistError> {
         let Some(journal) = self.journal.open() else { return Ok(()) };
@@ -176,7 +190,7 @@ impl<D: Disk> ShardStore<D> {
         }
         self.state_log.append(&mark)?;
         self.state_log.sync()?;
-        self.journal = JournalUse::NotAllowed;
+        self.journal = JournalUse::NotCreated;
         self.disk.unlink(&path).map_err(failed("remove", &path))
     }
 }

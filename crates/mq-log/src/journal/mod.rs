@@ -6,8 +6,8 @@
 //! The file is a ring of blocks (`block`), one for each round. A block's space is used again only after a `checkpoint` has
 //! synced its frames in their segments. A round for which the ring has no room writes to the segments itself.
 //!
-//! A journal lives as long as its process: the first round that needs it creates it (`lifecycle`), and a clean stop removes
-//! it. After a crash, recovery finds its blocks (`scan`) and writes them to the segments (`replay`).
+//! The first round that needs a journal creates it (`lifecycle`). It is removed when it is no longer used, and at a clean
+//! stop. After a crash, recovery finds its blocks (`scan`) and writes them to the segments (`replay`).
 
 mod block;
 mod checkpoint;

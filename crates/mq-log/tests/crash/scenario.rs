@@ -321,6 +321,13 @@ fn use_journal(run: &mut Run, all: &[QuorumId; 3]) -> Result<(), Stopped> {
 
     // This block goes round the end of the ring.
     run.append_to_all(two, 3, &[1; 14])?;
+
+    // The journal is removed, and the next round makes another.
+    while !run.shards[0].store.retire_journal()? {
+        let step = run.shards[0].store.next_checkpoint_step().expect("it is wanted");
+        run.shards[0].store.finish_checkpoint_step(step.run())?;
+    }
+    run.append_to_all(two, 3, &[1])?;
     run.idle()?;
     run.close()
 }

@@ -170,6 +170,24 @@ fn a_clean_stop_leaves_no_journal_on_a_real_disk_and_a_kill_loses_nothing() {
 }
 
 #[test]
+fn an_unused_journal_is_removed_after_a_checkpoint_and_the_next_round_gets_a_new_one() {
+    let disk = MemDisk::new();
+    let mut logs = Logs::new(&disk, 2, &[1]);
+    for _ in 0..2 {
+        assert_eq!(logs.append(&[1]).journaled_count, 2);
+        assert!(!logs.store.retire_journal().unwrap());
+        assert_recovers(&power_cut(&disk), 1, &logs.models);
+
+        let step = logs.store.next_checkpoint_step().unwrap();
+        assert!(!logs.store.retire_journal().unwrap());
+        logs.store.finish_checkpoint_step(step.run()).unwrap();
+        assert!(logs.store.retire_journal().unwrap());
+        assert_eq!(journal_file(&disk), None);
+        assert_recovers(&power_cut(&disk), 1, &logs.models);
+    }
+}
+
+#[test]
 fn one_flipped_byte_damages_at_most_one_replica() {
     let disk = MemDisk::new();
     let mut logs = Logs::new(&disk, 3, &[1, 2, 3]);
