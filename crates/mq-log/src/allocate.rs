@@ -83,7 +83,7 @@ pub(crate) fn failed<'a>(
 
 /// Turns the error of an allocation into `DiskFull` if the disk is full. The store stays usable after that error, and
 /// after no other.
-fn full_or_failed(bytes: u64, path: &Path) -> impl FnOnce(io::Error) -> PersistError + '_ {
+pub(crate) fn full_or_failed(bytes: u64, path: &Path) -> impl FnOnce(io::Error) -> PersistError + '_ {
     move |source| match is_full(&source) {
         true => PersistError::DiskFull { bytes, path: path.to_owned() },
         false => PersistError::Io { action: "allocate space in", path: path.to_owned(), source },

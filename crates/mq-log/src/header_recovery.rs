@@ -80,7 +80,7 @@ pub(crate) fn open_listed<D: Disk>(
 }
 
 /// `None`: there is no such file.
-fn open<D: Disk>(disk: &D, path: &Path) -> Result<Option<D::File>, OpenError> {
+pub(crate) fn open<D: Disk>(disk: &D, path: &Path) -> Result<Option<D::File>, OpenError> {
     match disk.open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         other => other.map(Some).map_err(io_failed("open", path)),

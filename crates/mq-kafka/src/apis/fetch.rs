@@ -261,7 +261,8 @@ impl<'call> Fetch<'call> {
 
     async fn wait_for_records(&mut self, deadline: Instant) {
         let (broker, wait) = (&self.broker, deadline.saturating_duration_since(Instant::now()));
-        let (mut at_hand, mut at_hand_positions) = (Vec::new(), Vec::new());
+        let mut at_hand = Vec::new();
+        let mut at_hand_positions = Vec::new();
         let mut waits = FuturesUnordered::new();
         for (position, read) in self.reads.iter().enumerate() {
             let Ok(Read { partition, next_offset, .. }) = read else { continue };

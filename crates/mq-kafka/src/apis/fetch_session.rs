@@ -102,7 +102,8 @@ impl FetchSession {
             return;
         }
         // A request names a few partitions of a session that may have thousands, so those few are indexed.
-        let (mut asked_cursors, mut positions) = (Vec::new(), BTreeMap::new());
+        let mut asked_cursors = Vec::new();
+        let mut positions = BTreeMap::new();
         for topic in topics {
             let key = TopicKey::new(&topic.topic, topic.topic_id);
             for asked in topic.partitions {

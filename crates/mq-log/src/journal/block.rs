@@ -27,7 +27,7 @@ pub(super) const PAGE_BYTES: usize = DIRECT_BLOCK_BYTES as usize;
 pub(super) const SECTOR_BYTES: usize = 512;
 pub(super) const SECTORS_PER_PAGE: usize = PAGE_BYTES / SECTOR_BYTES;
 const STAMP_BYTES: usize = 4;
-/// What a sector and a page hold between their stamps.
+/// The room between the stamps of a sector, and of a page.
 const SECTOR_CONTENT_BYTES: usize = SECTOR_BYTES - 2 * STAMP_BYTES;
 pub(super) const PAGE_CONTENT_BYTES: usize = SECTORS_PER_PAGE * SECTOR_CONTENT_BYTES;
 
@@ -89,7 +89,7 @@ impl Append {
     }
 }
 
-/// What a block holds, and where it is.
+/// A block's appends, and its place in the ring.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Table {
     pub(super) page: u64,
@@ -105,18 +105,18 @@ impl Table {
     }
 }
 
-/// What the stamps of a sector say.
+/// The state of a sector, by its stamps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stamp {
-    /// It was written in the expected lap.
+    /// The sector was written in the expected lap.
     Written { ends_block: bool },
-    /// It is as the lap before has left it.
+    /// The sector is as the lap before has left it.
     Unwritten,
     /// No crash leaves such a sector.
     Corrupt,
 }
 
-/// What tells one journal from another.
+/// The identity and the size of a journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Ring {
     pub(crate) salt: u64,

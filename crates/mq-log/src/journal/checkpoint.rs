@@ -1,6 +1,6 @@
 //! A checkpoint writes and syncs the frames that wait for their segments. Then the blocks before it are needless.
 //!
-//! It is made of small steps, which the caller runs beside the shard's rounds, one at a time. So the syncs of rounds never
+//! A checkpoint is made of small steps, which the caller runs beside the shard's rounds, one at a time. So the syncs of rounds never
 //! wait for much.
 
 use super::{Journal, SegmentId, Unwritten};
@@ -19,7 +19,7 @@ const STEP_BYTES: u64 = 1 << 20;
 /// The segments with frames in the journal.
 #[derive(Debug)]
 pub(super) struct Checkpoints<F> {
-    /// Those that have got frames since the last checkpoint began.
+    /// The segments that have got frames since the last checkpoint began.
     for_next: BTreeMap<SegmentId, Arc<Unwritten<F>>>,
     running: Option<Checkpoint<F>>,
     /// Whether the next checkpoint begins however empty the journal is.
@@ -82,7 +82,8 @@ impl<F: DiskFile> Journal<F> {
         }
 
         let running = running.as_mut().filter(|running| running.in_step_count == 0)?;
-        let (mut segments, mut size_bytes) = (Vec::new(), 0);
+        let mut segments = Vec::new();
+        let mut size_bytes = 0;
         for segment in running.unsynced.iter().rev().take(STEP_SEGMENTS_MAX_COUNT) {
             if size_bytes >= STEP_BYTES {
                 break;

@@ -5,7 +5,7 @@
 
 use super::Journal;
 use super::block::{PAGE_BYTES, Ring};
-use crate::allocate::{AllocatedWrite, failed, is_full};
+use crate::allocate::{AllocatedWrite, failed, full_or_failed};
 use crate::paths::{self, JournalName};
 use crate::shard_store::{PersistError, ShardStore};
 use crate::state_change::has_only_entries;
@@ -15,7 +15,6 @@ use crate::write_plan::frame_bytes;
 use crate::{Disk, DiskFile};
 use mq_types::QuorumId;
 use mq_types::persist::ReplicaWrite;
-use std::io;
 
 /// The smallest ring, in pages.
 const PAGES_MIN_COUNT: u64 = 4;
@@ -60,7 +59,8 @@ impl<D: Disk> ShardStore<D> {
     /// Whether the journal could take all these writes, so that they need a single sync.
     pub fn fits_journal<'a>(&self, writes: impl IntoIterator<Item = &'a ReplicaWrite>) -> bool {
         let Some(journal) = self.journal.open() else { return false };
-        let (mut appends_count, mut frames_bytes) = (0, 0);
+        let mut appends_count = 0;
+        let mut frames_bytes = 0;
         for write in writes.into_iter().filter(|write| !(write.entries.is_empty() && has_only_entries(write)))
         {
             let Some(size_bytes) = self.small_append_bytes(write) else { return false };
@@ -81,7 +81,8 @@ impl<D: Disk> ShardStore<D> {
     /// Marks the writes of a round that go to the journal.
     pub(crate) fn choose_journaled(&self, round: &mut [AllocatedWrite<D::File>]) {
         let Some(journal) = self.journal.open() else { return };
-        let (mut chosen, mut frames_bytes) = (Vec::new(), 0);
+        let mut chosen = Vec::new();
+        let mut frames_bytes = 0;
         for allocated in round.iter_mut().filter(|allocated| allocated.segment_writes.len() == 1) {
             if let Some(size_bytes) = self.small_append_bytes(&allocated.write) {
                 frames_bytes += size_bytes;
@@ -121,17 +122,13 @@ impl<D: Disk> ShardStore<D> {
         let ring = Ring { salt, pages_count };
         let path = paths::state_dir(self.shard())
             .join(JournalName { set: self.state_set, salt, pages_count }.name());
-        let full_or_failed = |error: io::Error| match is_full(&error) {
-            true => PersistError::DiskFull { bytes: ring.size_bytes(), path: path.clone() },
-            false => failed("create", &path)(error),
-        };
 
         let mark = StateBlock { journal: Some(JournalMark::Open { salt }), ..StateBlock::default() };
         self.allocate_state_bytes(mark.encoded_bytes())?;
-        let file = self.disk.create(&path).map_err(full_or_failed)?;
+        let file = self.disk.create(&path).map_err(full_or_failed(ring.size_bytes(), &path))?;
         if let Err(error) = file.allocate(ring.size_bytes()) {
             self.disk.unlink(&path).map_err(failed("remove", &path))?;
-            return Err(full_or_failed(error));
+            return Err(full_or_failed(ring.size_bytes(), &path)(error));
         }
 
         // The empty first block tells this journal from a file that has taken its place.

@@ -1,6 +1,6 @@
 //! A shard's journal, which makes the small appends of many logs durable with one write and one sync.
 //!
-//! It is a redo log of bytes: these frames belong at this position of that segment. Frames in a segment never change, so a
+//! The journal is a redo log of bytes: these frames belong at this position of that segment. Frames never change, so a
 //! replay can be repeated. Until a checkpoint has written them, the frames also wait in memory ([`Unwritten`]).
 //!
 //! The file is a ring of blocks (`block`), one for each round. A block's space is used again only after a `checkpoint` has

@@ -13,14 +13,14 @@ use crate::paths::{self, JournalName};
 use crate::recovery::{OpenError, io_failed};
 use crate::state_recovery::{FoundState, Purpose};
 use crate::sync_plan::SyncPlan;
-use crate::{Disk, DiskFile, segment};
+use crate::{Disk, DiskFile, header_recovery, segment};
 use mq_types::persist::{LostReason, ReplicaHealth};
 use mq_types::{QuorumId, ShardId, planted};
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 
-/// What the journals of a data directory hold.
+/// The frames that the journals of a data directory hold.
 #[derive(Debug, Default)]
 pub(crate) struct Redo {
     /// By the paths of their segments, in the order of their positions.
@@ -76,7 +76,7 @@ impl Redo {
     ) -> Result<(), OpenError> {
         let Some(path) = active_path(state, append.segment) else { return Ok(()) };
         if !append.matches(&frames) && !planted!("corrupt_append_replayed_over_good") {
-            let stored = read_stored(disk, &path, append).map_err(io_failed("read", &path))?;
+            let stored = read_stored(disk, &path, append)?;
             if append.matches(&stored) {
                 frames = stored;
             }
@@ -113,7 +113,7 @@ impl Redo {
     pub(crate) fn apply<D: Disk>(self, disk: &D) -> Result<(), OpenError> {
         let mut to_sync = SyncPlan::new();
         for (path, patches) in self.patches {
-            let Some(file) = open(disk, &path).map_err(io_failed("open", &path))? else { continue };
+            let Some(file) = header_recovery::open(disk, &path)? else { continue };
             for Patch { position, bytes } in patches {
                 // Also bytes that the file seems to have: after a failed sync, only the page cache does.
                 if planted!("replay_trusts_page_cache")
@@ -156,16 +156,8 @@ fn active_path(state: &FoundState, id: SegmentId) -> Option<PathBuf> {
         .then(|| segment::segment_path(&dir, active.first_index, active.number))
 }
 
-/// What a segment has in the place of an append.
-fn read_stored<D: Disk>(disk: &D, path: &Path, append: &Append) -> io::Result<Vec<u8>> {
-    let Some(file) = open(disk, path)? else { return Ok(Vec::new()) };
-    file.read_at(append.position, append.len as usize)
-}
-
-/// `None`: the segment is missing, which recovery will find.
-fn open<D: Disk>(disk: &D, path: &Path) -> io::Result<Option<D::File>> {
-    match disk.open(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        other => other.map(Some),
-    }
+/// The bytes that a segment has in the place of an append. Recovery will find it if the segment is missing.
+fn read_stored<D: Disk>(disk: &D, path: &Path, append: &Append) -> Result<Vec<u8>, OpenError> {
+    let Some(file) = header_recovery::open(disk, path)? else { return Ok(Vec::new()) };
+    file.read_at(append.position, append.len as usize).map_err(io_failed("read", path))
 }
