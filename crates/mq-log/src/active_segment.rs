@@ -52,6 +52,17 @@ pub(crate) struct ActiveSegment<F> {
     appender: Appender<F>,
 }
 
+/// The fields of an [`ActiveSegment`] that its readers' [`Segment`] lacks.
+#[derive(Debug)]
+pub(crate) struct ClosedSegment<F> {
+    pub(crate) number: SegmentNumber,
+    pub(crate) last: FrameHeader,
+    allocated: u64,
+    points: u64,
+    next_point_at: u64,
+    appender: Appender<F>,
+}
+
 /// The encoded frames of some entries, which have their place in the segment and are not written yet.
 #[must_use]
 pub(crate) struct Frames<'a> {
@@ -112,6 +123,38 @@ impl<F: DiskFile> ActiveSegment<F> {
             unwritten_points: Vec::new(),
             unwritten: None,
             appender: Appender::new(),
+        }
+    }
+
+    /// Closes the files, which must have all frames and points. Also returns the segment as readers see it from now on.
+    pub(crate) fn close(self) -> (ClosedSegment<F>, Segment<F>) {
+        assert!(self.unwritten_bytes() == 0 && self.unwritten_points.is_empty(), "a closed file lacks bytes");
+        let points = Points::Closed { count: self.points };
+        let for_readers = Segment { file: None, unwritten: None, points, ..self.to_segment() };
+        let ActiveSegment { number, last, allocated, points, next_point_at, appender, .. } = self;
+        let appender = appender.without_file();
+        (ClosedSegment { number, last, allocated, points, next_point_at, appender }, for_readers)
+    }
+
+    /// Undoes [`ActiveSegment::close`].
+    pub(crate) fn reopen(closed: &ClosedSegment<F>, segment: &Segment<F>, file: F, index_file: F) -> Self {
+        ActiveSegment {
+            file,
+            index_file,
+            number: closed.number,
+            before_first: segment.before_first,
+            salt: segment.salt,
+            seed: segment.seed.clone(),
+            frames_at: segment.frames_at,
+            position: segment.end.position,
+            allocated: closed.allocated,
+            last: closed.last,
+            first_appended_at_ms: segment.end.first_appended_at_ms,
+            points: closed.points,
+            next_point_at: closed.next_point_at,
+            unwritten_points: Vec::new(),
+            unwritten: None,
+            appender: closed.appender.without_file(),
         }
     }
 

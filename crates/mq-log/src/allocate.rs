@@ -211,7 +211,7 @@ impl<D: Disk> ShardStore<D> {
         created: &mut CreatedPaths,
         allocated: &mut AllocatedWrite<D::File>,
     ) -> Result<(), PersistError> {
-        let Some(log) = &self.replica(write).log else {
+        let Some(log) = self.replica(write).log.open() else {
             assert!(is_allowed_when_lost(write), "replica {} is lost and writes no log", write.replica);
             return Ok(());
         };
@@ -242,7 +242,7 @@ impl<D: Disk> ShardStore<D> {
 
     /// Allocates space for `bytes` more bytes in a quorum's active segment.
     pub(crate) fn allocate_active(&mut self, quorum: QuorumId, bytes: u64) -> Result<(), PersistError> {
-        let log = self.replicas.get_mut(&quorum).and_then(|replica| replica.log.as_mut());
+        let log = self.replicas.get_mut(&quorum).and_then(|replica| replica.log.open_mut());
         let Some(log) = log else { return Ok(()) };
         let needed = log.active.position + bytes;
         if bytes > 0 && needed > log.active.allocated {
@@ -319,7 +319,7 @@ fn create_bytes(start: &TrimPoint, write: &ReplicaWrite) -> u64 {
         + write.entries.iter().map(crate::write_plan::frame_bytes).sum::<u64>()
 }
 
-fn is_allowed_when_lost(write: &ReplicaWrite) -> bool {
+pub(crate) fn is_allowed_when_lost(write: &ReplicaWrite) -> bool {
     write.entries.is_empty() && write.vote.is_none() && write.install.is_none() && write.snapshot.is_none()
 }
 

@@ -69,6 +69,11 @@ impl<F: DiskFile> Appender<F> {
         Appender { zeros_end: 0, cached_from: None, direct: None, last_block: None }
     }
 
+    /// An appender that goes on from this one after the file was closed.
+    pub(crate) fn without_file(&self) -> Appender<F> {
+        Appender { zeros_end: self.zeros_end, cached_from: self.cached_from, ..Appender::new() }
+    }
+
     /// Writes `parts` at the start of `room`, which is the allocated space after the file's last frame.
     pub(crate) fn write(
         &mut self,

@@ -3,9 +3,9 @@
 //! Writes and syncs of such a file still succeed, but the next start does not find what they stored. So the files that
 //! a round relies on are looked up by name first, at most once in an interval. A log that is not written costs nothing.
 
-use crate::log::Log;
-use crate::paths::ReplicaFile;
-use crate::shard_store::{PersistError, ShardStore};
+use crate::closed_log::LogSlot;
+use crate::paths::{self, ReplicaFile};
+use crate::shard_store::{PersistError, Replica, ShardStore};
 use crate::{Disk, DiskFile};
 use mq_types::QuorumId;
 use mq_types::persist::ReplicaWrite;
@@ -50,27 +50,32 @@ impl FileChecks {
         // Deleting a replica needs none of its files.
         for write in writes.into_iter().filter(|write| !write.delete) {
             if self.checked.insert(write.quorum)
-                && let Some(log) = store.replicas.get(&write.quorum).and_then(|replica| replica.log.as_ref())
+                && let Some(replica) = store.replicas.get(&write.quorum)
             {
-                check_log(log)?;
+                check_replica(&store.disk, replica)?;
             }
         }
         Ok(())
     }
 }
 
-fn check_log<D: Disk>(log: &Log<D>) -> Result<(), PersistError> {
-    let active = &log.active;
-    check_open_file(&active.file, &log.active_path(), active.position - active.unwritten_bytes())?;
-    if log.sealed.is_empty() {
-        return Ok(());
+fn check_replica<D: Disk>(disk: &D, replica: &Replica<D>) -> Result<(), PersistError> {
+    match &replica.log {
+        LogSlot::Open(log) => {
+            let active = &log.active;
+            check_open_file(&active.file, &log.active_path(), active.position - active.unwritten_bytes())?;
+        }
+        LogSlot::Closed(_) => {} // the round is about to open the active segment by name
+        LogSlot::Lost => return Ok(()),
     }
+    let Some((_, sealed @ [_, ..])) = replica.state.segments.split_last() else { return Ok(()) };
+    let dir = paths::replica_dir(replica.state.quorum, replica.state.replica);
     // An error, such as a lack of descriptors, does not show that a segment is gone.
-    let Ok(entries) = log.disk.list(&log.dir) else { return Ok(()) };
-    for sealed in &log.sealed {
-        let name = ReplicaFile::Segment { first_index: sealed.first_index(), number: sealed.number }.name();
+    let Ok(entries) = disk.list(&dir) else { return Ok(()) };
+    for segment in sealed {
+        let name = ReplicaFile::Segment { first_index: segment.first_index, number: segment.number }.name();
         if entries.binary_search_by(|entry| entry.name.cmp(&name)).is_err() {
-            return Err(changed_by_others(&log.dir.join(name), "deleted or moved"));
+            return Err(changed_by_others(&dir.join(name), "deleted or moved"));
         }
     }
     Ok(())
@@ -79,15 +84,17 @@ fn check_log<D: Disk>(log: &Log<D>) -> Result<(), PersistError> {
 fn check_open_file(file: &impl DiskFile, path: &Path, len_min: u64) -> Result<(), PersistError> {
     match file.is_replaced(len_min) {
         Ok(true) => Err(changed_by_others(path, "replaced or shortened")),
-        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
-            Err(changed_by_others(path, "deleted or moved"))
-        }
+        Err(error) if is_gone(&error) => Err(changed_by_others(path, "deleted or moved")),
         // Another error does not show that the file is gone. If the disk has failed, the round will report that.
         Ok(false) | Err(_) => Ok(()),
     }
 }
 
-fn changed_by_others(path: &Path, how: &str) -> PersistError {
+pub(crate) fn is_gone(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory)
+}
+
+pub(crate) fn changed_by_others(path: &Path, how: &str) -> PersistError {
     let source = io::Error::other(format!("it was {how} while the broker was running"));
     PersistError::Io { action: "find", path: path.to_owned(), source }
 }

@@ -49,11 +49,9 @@ pub(crate) fn open_listed<D: Disk>(
 ) -> Result<Option<ListedSegment<D::File>>, OpenError> {
     let path = segment::segment_path(dir, listed.first_index, listed.number);
     let Some(file) = open(disk, &path)? else { return Ok(None) };
-    if purpose != Purpose::Inspection && !mq_types::planted!("no_sync_on_open") {
+    if purpose == Purpose::Recovery && !mq_types::planted!("no_sync_on_open") {
         // The page cache may hold bytes that never reached the disk. Make them durable before reading them.
-        if purpose == Purpose::Recovery {
-            file.sync_data().map_err(io_failed("sync", &path))?;
-        }
+        file.sync_data().map_err(io_failed("sync", &path))?;
         file.drop_cached(0..u64::MAX).map_err(io_failed("drop the cache of", &path))?;
     }
     let (header, source) = match SegmentHeader::read(&file).map_err(io_failed("read", &path))? {

@@ -17,6 +17,7 @@ mod allocate;
 mod appender;
 mod bad_blocks;
 mod cached_tail;
+mod closed_log;
 pub mod compaction;
 mod corrupt_frame;
 mod corrupt_range;
@@ -63,6 +64,7 @@ mod sync_plan;
 mod torn_end;
 mod torn_write;
 mod walk;
+mod walk_start;
 mod write_plan;
 
 pub use corrupt_range::CorruptRange;

@@ -46,7 +46,9 @@ pub(crate) struct Log<D: Disk> {
     pub(crate) segment_size_bytes_max: u64,
     pub(crate) index_interval_bytes: u64,
     /// How many bytes were appended since somebody last read near the end.
-    unread_bytes: u64,
+    pub(crate) unread_bytes: u64,
+    /// Whether a round has had a write for this log since the store last looked for unused ones.
+    pub(crate) was_written: bool,
     pub(crate) durable_log: Arc<RwLock<DurableLog<D::File>>>,
 }
 
@@ -109,6 +111,7 @@ impl<D: Disk> Log<D> {
             segment_size_bytes_max: options.segment_size_bytes_max,
             index_interval_bytes: options.index_interval_bytes,
             unread_bytes: u64::MAX,
+            was_written: false,
             durable_log: Arc::new(RwLock::new(DurableLog::new(start, Vec::new()))),
         }
     }

@@ -7,25 +7,23 @@ use crate::Options;
 use crate::active_segment::ActiveSegment;
 use crate::corrupt_frame;
 use crate::disk::{Disk, DiskFile};
-use crate::frame::{ChecksumSeed, FrameHeader, HEADER_BYTES};
-use crate::header_recovery::{HeaderSource, ListedSegment, open_listed};
+use crate::frame::{ChecksumSeed, FrameHeader};
+use crate::header_recovery::{self, HeaderSource, ListedSegment, open_listed};
 use crate::paths;
 use crate::recovery::{OpenError, io_failed};
 use crate::segment::{self, Segment, SegmentEnd};
 use crate::segment_header::SegmentHeader;
-use crate::sparse_index::{self, POINT_BYTES, Point, Points, SearchResult};
+use crate::sparse_index::{self, POINT_BYTES, Point, Points};
 use crate::state_record::{ReplicaState, SegmentState};
 use crate::state_recovery::Purpose;
 use crate::torn_end::scan_tail;
 use crate::walk::{Depth, Step, Walker};
+use crate::walk_start::{READ_AHEAD_BYTES, WalkStart, term_history_before, walk_start};
 use mq_types::persist::LostReason;
 use mq_types::{Index, TermHistory};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
-
-/// How many bytes are read at once while walking over frames.
-const READ_AHEAD_BYTES: usize = 256 << 10;
 
 /// The newest segment: its header, and the segment up to the last valid frame.
 type NewestSegment<F> = (SegmentHeader, ActiveSegment<F>);
@@ -47,8 +45,39 @@ pub(crate) struct FoundLog<F: DiskFile> {
     pub(crate) lost: Option<LostReason>,
 }
 
+impl<F: DiskFile> FoundLog<F> {
+    /// Whether the log is sound, and has nothing after this entry.
+    fn ends_at(&self, index: Option<Index>) -> bool {
+        let last_index = self.newest.as_ref().map(|(_, active)| active.last.index);
+        self.lost.is_none() && !self.is_damaged && !self.needs_new_segment && last_index == index
+    }
+}
+
 /// Recovery steps 3 to 5: finds the log that a state record lists.
 pub(crate) fn find<D: Disk>(
+    disk: &D,
+    state: &ReplicaState,
+    synced_index: Option<Index>,
+    options: &Options,
+    purpose: Purpose,
+) -> Result<FoundLog<D::File>, OpenError> {
+    let found = read_log(disk, state, synced_index, options, purpose)?;
+    if purpose != Purpose::RecoveryOfSynced || found.ends_at(synced_index) {
+        return Ok(found);
+    }
+
+    // After a failed write, no sync makes the disk agree with the page cache. Only entries up to the synced index are known
+    // to be on the disk, so a log with more is read again from there. Very many idle logs are spared that.
+    let newest = state.segments.last().expect("a record lists at least one segment");
+    let dir = paths::replica_dir(state.quorum, state.replica);
+    let path = segment::segment_path(&dir, newest.first_index, newest.number);
+    if let Some(file) = header_recovery::open(disk, &path)? {
+        file.drop_cached(0..u64::MAX).map_err(io_failed("drop the cache of", &path))?;
+    }
+    read_log(disk, state, synced_index, options, purpose)
+}
+
+fn read_log<D: Disk>(
     disk: &D,
     state: &ReplicaState,
     synced_index: Option<Index>,
@@ -163,17 +192,6 @@ fn open_newest<D: Disk>(
     Ok((header, active))
 }
 
-/// Where the walk to the last valid frame begins.
-struct WalkStart {
-    /// The number of index points to keep. The walk writes the later ones again.
-    points: u64,
-    /// The last index point to keep, at whose frame the walk begins; `None`: the walk begins at the segment's first
-    /// frame.
-    point: Option<Point>,
-    /// The highest index known to be durable.
-    synced_index: Index,
-}
-
 /// Recovery steps 4 and 5: finds the last frame of the newest segment, and decides whether the log may end there.
 fn find_end<F: DiskFile>(
     found: &mut FoundLog<F>,
@@ -253,90 +271,6 @@ fn rewrite_index<F: DiskFile>(active: &mut ActiveSegment<F>, points: &[u8]) -> i
         active.points += (points.len() / POINT_BYTES) as u64;
     }
     Ok(())
-}
-
-/// Finds the last index point at or below the highest index known to be durable. Only a point whose frame is valid
-/// counts.
-fn walk_start<F: DiskFile>(
-    active: &ActiveSegment<F>,
-    synced_index: Index,
-    len: u64,
-) -> io::Result<WalkStart> {
-    let index_len = active.index_file.len_bytes()?;
-    let header = active.index_file.read_at(0, sparse_index::HEADER_BYTES)?;
-    let mut start = WalkStart { points: 0, point: None, synced_index };
-    if header != sparse_index::encode_header(&active.salt) {
-        return Ok(start);
-    }
-    let count = index_len.saturating_sub(sparse_index::HEADER_BYTES as u64) / POINT_BYTES as u64;
-    for at in (0..count).rev() {
-        let Some(point) = sparse_index::read_point(&active.index_file, at, &active.seed)? else { continue };
-        let frame_at = |depth| {
-            let (file, seed) = (active.file.clone(), active.seed.clone());
-            Walker::new(file, seed, point.position, len, None).with_depth(depth, READ_AHEAD_BYTES).step()
-        };
-        let Step::Frame(frame) = frame_at(Depth::Headers)? else { continue };
-        if point.position < active.frames_at || !point.names(&frame.header, frame.position) {
-            continue;
-        }
-        start.synced_index = start.synced_index.max(frame.header.synced);
-        // A frame with a valid header and corrupt records still tells what was durable, but the walk must begin
-        // before it.
-        if point.index <= start.synced_index && matches!(frame_at(Depth::Whole)?, Step::Frame(_)) {
-            start.points = at + 1;
-            start.point = Some(point);
-            break;
-        }
-    }
-    Ok(start)
-}
-
-/// The terms up to the frame at which the walk begins. Index points hold terms too, so only the intervals in which a
-/// term begins are walked. `None`: a frame there is corrupt, so the terms cannot be known.
-fn term_history_before<F: DiskFile>(
-    active: &ActiveSegment<F>,
-    header: &SegmentHeader,
-    start: &WalkStart,
-) -> io::Result<Option<TermHistory>> {
-    let mut term_history = header.term_history.clone();
-    let Some(until) = start.point else { return Ok(Some(term_history)) };
-    while term_history.last_term() < until.term {
-        let term = term_history.last_term();
-        let get = |at| sparse_index::read_point(&active.index_file, at, &active.seed);
-        let from = match sparse_index::last_matching(start.points, get, |point| point.term <= term)? {
-            SearchResult::Point(_, point) => (point.position, None),
-            SearchResult::Nothing | SearchResult::BadIndex => (active.frames_at, Some(active.before_first)),
-        };
-        let end = until.position + HEADER_BYTES as u64;
-        let len = active.file.len_bytes()?.max(end);
-        let mut walker = Walker::new(active.file.clone(), active.seed.clone(), from.0, len, from.1);
-        loop {
-            let has_previous = walker.previous().is_some();
-            let Step::Frame(frame) = walker.step()? else { return Ok(None) };
-            if frame.header.term > term {
-                let last =
-                    term_history.runs().last().expect("a segment header has the term before its segment");
-                // The term begins at this frame only if the walk has seen the frame before, which is of an earlier
-                // term.
-                let begins = has_previous
-                    && frame.header.index > last.first_index
-                    && frame.header.base_offset >= last.base_offset;
-                if !begins {
-                    return Ok(None);
-                }
-                term_history.append(frame.header.index, frame.header.term, frame.header.base_offset);
-                break;
-            }
-            if frame.position >= until.position {
-                return Ok(None);
-            }
-        }
-    }
-    let last = term_history.runs().last().expect("a segment header has the term before its segment");
-    let goes_on = until.term == last.term
-        && until.index >= last.first_index.max(header.prev_index.next())
-        && until.base_offset >= last.base_offset;
-    Ok(goes_on.then_some(term_history))
 }
 
 /// What follows the last frame of the newest segment.

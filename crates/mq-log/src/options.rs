@@ -28,6 +28,8 @@ pub struct Options {
     pub journaled_bytes_max: u64,
     /// How much of the newest batches a shard keeps in memory for readers.
     pub tail_bytes_max: u64,
+    /// How many logs of a shard stay open although they are not being written.
+    pub open_logs_kept_count: usize,
     /// The seed of the segments' salts. Draw it at random for every start: a client that can guess a salt can forge a
     /// frame inside a record.
     pub salt_seed: [u8; 32],
@@ -49,6 +51,7 @@ impl Options {
             journal_bytes: 32 << 20,
             journaled_bytes_max: 64 << 10,
             tail_bytes_max: 16 << 20,
+            open_logs_kept_count: 512,
             salt_seed,
         }
     }

@@ -17,7 +17,7 @@
 //!  6. `replica_recovery::examine` reads the snapshot and the entries after it (in a partition: after the commit
 //!     index), and decides on the replica's health. `producer_replay` reads a partition's entries in between.
 //!  7. `replica_recovery::reopen_log` opens the log for appending, with a new segment after a torn write or damage.
-//!     The log of a lost replica stays closed.
+//!     The log of a lost replica is not opened. If there are very many logs, each is closed again (`closed_log`).
 //!
 //! Then, for the whole directory:
 //!
@@ -29,6 +29,7 @@
 //! stay until then.
 
 use crate::cached_tail::CachedTail;
+use crate::closed_log::OpenLogs;
 use crate::disk::{DirEntry, Disk};
 use crate::journal::{JournalUse, Redo};
 use crate::memory_tail::TailBudget;
@@ -212,6 +213,7 @@ fn recover_all<D: Disk>(
         purpose = Purpose::RecoveryOfSynced;
     }
     let records = Vec::from_iter(std::mem::take(&mut state.replicas));
+    let is_crowded = records.len() > options.open_logs_kept_count * usize::from(options.shards);
     let groups = records.chunks(records.len().div_ceil(GROUPS_MAX_COUNT).max(GROUP_REPLICAS_MIN_COUNT));
     // The first streams of salts are those of the shards.
     let recovered =
@@ -220,10 +222,13 @@ fn recover_all<D: Disk>(
             for (ids, record) in group.iter().cloned() {
                 let recorded = state.recorded_of(&record);
                 let cut = approved_cuts.get(&ids).copied();
-                let reopened = match record.health {
+                let mut reopened = match record.health {
                     ReplicaHealth::Deleted => ReopenedReplica::deleted(record),
                     _ => recover(disk, record, recorded, &mut salts, options, cut, purpose)?,
                 };
+                if is_crowded {
+                    reopened.log.close();
+                }
                 replicas.push((ids, Box::new(reopened)));
             }
             Ok(replicas)
@@ -399,6 +404,7 @@ fn assemble<D: Disk>(
                 state_log,
                 state_set: set,
                 replicas: BTreeMap::new(),
+                open_logs: OpenLogs::default(),
                 unrecorded_synced: BTreeSet::new(),
                 unindexed: BTreeSet::new(),
                 cached_tail: CachedTail::new(options.cached_tail_bytes_max),
@@ -415,6 +421,9 @@ fn assemble<D: Disk>(
         let recorded_synced = reopened.synced_index();
         let Some(recovered) = reopened.for_engine else { continue };
         let shard = &mut shards[usize::from(reopened.state.quorum.shard(options.shards).0)];
+        if reopened.log.open().is_some() {
+            shard.store.open_logs.add(recovered.quorum);
+        }
         let replica = Replica {
             state: reopened.state,
             log: reopened.log,

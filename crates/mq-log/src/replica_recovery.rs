@@ -1,5 +1,6 @@
 //! Recovery of one replica: steps 3 to 7 of the list in `recovery`.
 
+use crate::closed_log::LogSlot;
 use crate::disk::{DirEntry, Disk};
 use crate::durable_log::DurableLog;
 use crate::frame::FrameHeader;
@@ -32,8 +33,8 @@ pub(crate) struct ReopenedReplica<D: Disk> {
     pub(crate) state: ReplicaState,
     /// What the engine learns of the replica; `None` if the replica is deleted.
     pub(crate) for_engine: Option<RecoveredReplica>,
-    /// The log, open for appending; `None` if the replica is lost or deleted.
-    pub(crate) log: Option<Log<D>>,
+    /// A deleted replica counts as lost here.
+    pub(crate) log: LogSlot<D>,
     pub(crate) durable_log: Arc<RwLock<DurableLog<D::File>>>,
     /// The files that the record does not list. Those of a lost replica are left out: they stay, for somebody to examine.
     pub(crate) unlisted_files: Vec<DirEntry>,
@@ -49,7 +50,7 @@ impl<D: Disk> ReopenedReplica<D> {
         ReopenedReplica {
             state,
             for_engine: None,
-            log: None,
+            log: LogSlot::Lost,
             durable_log,
             unlisted_files: Vec::new(),
             recorded: Recorded::default(),
@@ -59,8 +60,8 @@ impl<D: Disk> ReopenedReplica<D> {
     /// The synced index for the new state files. A lost replica keeps the one that was found, which tells how much is
     /// missing.
     pub(crate) fn synced_index(&self) -> Option<SyncedIndex> {
-        let (segment, index, commit) = match &self.log {
-            Some(log) => (log.active.number, log.synced, log.commit),
+        let (segment, index, commit) = match self.log.synced() {
+            Some(synced) => synced,
             None => (self.state.segments.last()?.number, self.recorded.synced?, self.recorded.commit),
         };
         Some(SyncedIndex { quorum: self.state.quorum, replica: self.state.replica, segment, index, commit })
@@ -235,11 +236,11 @@ pub(crate) fn recover<D: Disk>(
             }
             let files = disk.list(&dir).map_err(io_failed("list", &dir))?;
             let log = reopen_log(disk, &files, found_log, &mut state, readable_end.as_ref(), salts, options)?;
-            (Some(log), unlisted(&files, &state))
+            (LogSlot::Open(Box::new(log)), unlisted(&files, &state))
         }
-        ReplicaHealth::Lost(_) | ReplicaHealth::Deleted => (None, Vec::new()),
+        ReplicaHealth::Lost(_) | ReplicaHealth::Deleted => (LogSlot::Lost, Vec::new()),
     };
-    let durable_log = match &log {
+    let durable_log = match log.open() {
         Some(log) => log.durable_log.clone(),
         None => Arc::new(RwLock::new(DurableLog::new(state.start, segments))),
     };

@@ -14,6 +14,7 @@
 
 use crate::allocate::{AllocatedWrite, SegmentFiles, failed, is_full};
 use crate::cached_tail;
+use crate::closed_log::LogSlot;
 use crate::deletion::DeletingItem;
 use crate::log::Log;
 use crate::paths::{self, ReplicaFile};
@@ -170,7 +171,7 @@ impl<D: Disk> ShardStore<D> {
         if write.delete || write.health.is_some() {
             self.leave_journal(&write, pending)?;
         }
-        if let (Some(swap), Some(log)) = (&write.swap, &mut self.replica_mut(&write).log) {
+        if let (Some(swap), Some(log)) = (&write.swap, self.replica_mut(&write).log.open_mut()) {
             pending.drop_segments(&write, &log.swap(swap));
             pending.changed.insert(write.quorum);
             pending.to_sync.add_directory(dir.clone()); // the compactor has synced the files, but not their names
@@ -213,7 +214,7 @@ impl<D: Disk> ShardStore<D> {
         write: &ReplicaWrite,
         pending: &mut PendingRound<D::File>,
     ) -> Result<(), PersistError> {
-        let Some(log) = &mut self.replica_mut(write).log else { return Ok(()) };
+        let Some(log) = self.replica_mut(write).log.open_mut() else { return Ok(()) };
         let Some(unwritten) = &log.active.unwritten else { return Ok(()) };
         if write.delete && !write.quarantine {
             unwritten.close();
@@ -227,7 +228,7 @@ impl<D: Disk> ShardStore<D> {
 
     fn set_segment_size(&mut self, write: &ReplicaWrite) {
         if let Some(size) = write.segment_size_bytes_max
-            && let Some(log) = &mut self.replica_mut(write).log
+            && let Some(log) = self.replica_mut(write).log.open_mut()
         {
             log.segment_size_bytes_max = size;
         }
@@ -276,14 +277,16 @@ impl<D: Disk> ShardStore<D> {
             compaction: Default::default(),
         };
         let durable_log = log.durable_log.clone();
-        let mut replica = Replica { state, log: Some(log), durable_log, recorded_synced: None };
+        let mut replica =
+            Replica { state, log: LogSlot::Open(Box::new(log)), durable_log, recorded_synced: None };
         replica.recorded_synced = replica.synced_index();
         self.replicas.insert(write.quorum, Box::new(replica));
+        self.open_logs.add(write.quorum);
         Ok(())
     }
 
     fn raise_commit(&mut self, write: &ReplicaWrite) {
-        if let Some(log) = self.replica_mut(write).log.as_mut().filter(|log| log.commit < write.commit) {
+        if let Some(log) = self.replica_mut(write).log.open_mut().filter(|log| log.commit < write.commit) {
             log.commit = write.commit;
             self.unrecorded_synced.insert(write.quorum);
         }
@@ -322,7 +325,7 @@ impl<D: Disk> ShardStore<D> {
         pending: &mut PendingRound<D::File>,
     ) -> Option<ReplicaState> {
         let replica = self.replica_mut(write);
-        if let Some(log) = &mut replica.log {
+        if let Some(log) = replica.log.open_mut() {
             log.synced = log.last_index();
             assert!(log.commit <= log.synced, "commit {} beyond the last index {}", log.commit, log.synced);
         }
@@ -330,7 +333,7 @@ impl<D: Disk> ShardStore<D> {
             return None;
         }
         let mut next = replica.state.clone();
-        if let Some(log) = &mut replica.log {
+        if let Some(log) = replica.log.open_mut() {
             if let Some(trim) = write.trim {
                 pending.drop_segments(write, &log.trim(trim, write.plausible_time_ms_max));
             }
@@ -383,7 +386,7 @@ impl<D: Disk> ShardStore<D> {
     ) {
         let Some(replica) = self.replicas.get_mut(&quorum) else { return };
         let is_lost = matches!(replica.state.health, ReplicaHealth::Lost(_));
-        if let Some(log) = &mut replica.log {
+        if let Some(log) = replica.log.open_mut() {
             let is_changed = pending.changed.contains(&quorum);
             let is_deleted = replica.state.health == ReplicaHealth::Deleted;
             log.update_readers(is_changed, is_deleted, replica.state.snapshot_index);
@@ -400,7 +403,7 @@ impl<D: Disk> ShardStore<D> {
         }
         if is_lost {
             // Nothing is written to a lost log any more. Readers can still read it.
-            replica.log = None;
+            replica.log = LogSlot::Lost;
         }
     }
 
@@ -456,7 +459,7 @@ fn log_of<D: Disk>(
 ) -> &mut Log<D> {
     replicas
         .get_mut(&quorum)
-        .and_then(|replica| replica.log.as_mut())
+        .and_then(|replica| replica.log.open_mut())
         .expect("the round's plan has entries for this log")
 }
 

@@ -29,7 +29,7 @@ pub(crate) struct Segment<F: DiskFile> {
     pub(crate) salt: [u8; 16],
     pub(crate) seed: ChecksumSeed,
     pub(crate) end: SegmentEnd,
-    /// The open file of the active segment. The file of a sealed segment is opened for each read, or each replay.
+    /// The open file of the active segment. That of a sealed one or of a closed log is opened for each read, or each replay.
     pub(crate) file: Option<F>,
     /// The frames that the file of the active segment may lack.
     pub(crate) unwritten: Option<Arc<Unwritten<F>>>,
@@ -114,7 +114,9 @@ impl<F: DiskFile> Segment<F> {
     /// The position of the first corruption in the index file. A missing file is none, since the index is a cache.
     pub(crate) fn verify_index(&self, disk: &impl Disk<File = F>, dir: &Path) -> io::Result<Option<u64>> {
         let len_max = match self.points {
-            Points::Growing { count, .. } => sparse_index::point_position(count) as usize,
+            Points::Growing { count, .. } | Points::Closed { count } => {
+                sparse_index::point_position(count) as usize
+            }
             Points::Sealed(_) => usize::MAX,
         };
         let file = disk.open_for_scan(&self.index_path(dir));
@@ -162,6 +164,15 @@ impl<F: DiskFile> Segment<F> {
                     |at| sparse_index::read_point(file, at, &self.seed),
                     holds,
                 )?,
+            },
+            Points::Closed { count: 0 | 1 } => SearchResult::Nothing, // the first point is at the first frame
+            Points::Closed { count } => match disk.open(&self.index_path(dir)) {
+                Ok(file) => {
+                    let get = |at| sparse_index::read_point(&file, at, &self.seed);
+                    sparse_index::last_matching(*count, get, holds)?
+                }
+                Err(error) if error.kind() == io::ErrorKind::NotFound => SearchResult::BadIndex,
+                Err(error) => return Err(error),
             },
             Points::Sealed(points) => {
                 let points = match points.get() {

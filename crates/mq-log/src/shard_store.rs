@@ -2,11 +2,11 @@
 //!
 //! `round` says what a round does and in which order, `recovery` how a store is opened.
 
-use crate::allocate::{failed, is_full};
+use crate::allocate::{failed, is_allowed_when_lost, is_full};
 use crate::cached_tail::CachedTail;
+use crate::closed_log::{LogSlot, OpenLogs};
 use crate::durable_log::DurableLog;
 use crate::journal::JournalUse;
-use crate::log::Log;
 use crate::memory_tail::TailBudget;
 use crate::reader::Reader;
 use crate::salts::Salts;
@@ -32,6 +32,7 @@ pub struct ShardStore<D: Disk> {
     pub(crate) state_set: u64,
     /// Boxed, because the nodes of a tree that grows at its end stay half empty.
     pub(crate) replicas: BTreeMap<QuorumId, Box<Replica<D>>>,
+    pub(crate) open_logs: OpenLogs,
     /// Replicas whose synced index or commit index has grown since the state file last got it (see [`SyncedIndex`]).
     pub(crate) unrecorded_synced: BTreeSet<QuorumId>,
     /// Replicas whose newest index points may be in memory only.
@@ -54,8 +55,7 @@ pub struct ShardStore<D: Disk> {
 pub(crate) struct Replica<D: Disk> {
     /// The newest durable state record.
     pub(crate) state: ReplicaState,
-    /// The log; `None` if the replica is lost, since nothing is written to a lost log any more.
-    pub(crate) log: Option<Log<D>>,
+    pub(crate) log: LogSlot<D>,
     /// The log as readers see it.
     pub(crate) durable_log: Arc<RwLock<DurableLog<D::File>>>,
     /// The synced index that the state file last got.
@@ -71,10 +71,9 @@ impl<D: Disk> Replica<D> {
 
     /// The last index of the newest segment that is known to be durable. For a lost replica it no longer changes.
     pub(crate) fn synced_index(&self) -> Option<SyncedIndex> {
-        let Some(log) = &self.log else { return self.recorded_synced };
+        let Some((segment, index, commit)) = self.log.synced() else { return self.recorded_synced };
         let ReplicaState { quorum, replica, .. } = self.state;
-        let commit = log.commit.min(log.synced);
-        Some(SyncedIndex { quorum, replica, segment: log.active.number, index: log.synced, commit })
+        Some(SyncedIndex { quorum, replica, segment, index, commit })
     }
 
     /// The number of members in the state record.
@@ -159,6 +158,10 @@ impl<D: Disk> ShardStore<D> {
         let mut report = RoundReport::default();
         self.guarded(|store| {
             let writes = merge::by_replica(writes);
+            // Deleting a replica needs none of its files.
+            for write in writes.iter().filter(|write| !(write.delete && is_allowed_when_lost(write))) {
+                store.open_log(write.quorum)?;
+            }
             store.prepare_journal(&writes)?;
             let mut allocated = store.allocate(writes)?;
             store.choose_journaled(&mut allocated);
@@ -215,16 +218,16 @@ impl<D: Disk> ShardStore<D> {
     }
 
     /// The number of bytes that can be appended to this quorum's log in the space that is allocated already; 0 if there
-    /// is no log to append to.
+    /// is no open log to append to.
     pub fn room_bytes(&self, quorum: QuorumId) -> u64 {
-        let log = self.replicas.get(&quorum).and_then(|replica| replica.log.as_ref());
+        let log = self.replicas.get(&quorum).and_then(|replica| replica.log.open());
         log.map_or(0, |log| log.active.allocated.saturating_sub(log.active.position))
     }
 
     /// Allocates space for at least `bytes` more in this quorum's log, frame headers (64 bytes an entry) included.
     /// After `DiskFull` everything is as it was.
     pub fn ensure_room(&mut self, quorum: QuorumId, bytes: u64) -> Result<(), PersistError> {
-        self.guarded(|store| store.allocate_active(quorum, bytes))
+        self.guarded(|store| store.open_log(quorum).and_then(|()| store.allocate_active(quorum, bytes)))
     }
 
     /// Sets whether segments get more space than they need now, which is the default. Switch it off while the disk is
@@ -244,26 +247,37 @@ impl<D: Disk> ShardStore<D> {
             store.write_waiting_points()?;
             store.shrink_tails(0);
             store.relieve_journal();
-            if store.unrecorded_synced.is_empty() {
-                return Ok(store.directories_to_move.is_empty());
-            }
-            match store.allocate_state_bytes(64 * (1 + store.unrecorded_synced.len() as u64)) {
-                Err(PersistError::DiskFull { .. }) => return Ok(false),
-                other => other?,
-            }
-            let synced_indexes = store.take_synced_indexes();
-            if !synced_indexes.is_empty() {
-                let block = StateBlock { synced_indexes, ..StateBlock::default() };
-                store.state_log.append(&block)?;
-            }
-            Ok(store.directories_to_move.is_empty())
+            let is_recorded = store.record_synced_indexes(Vec::from_iter(store.unrecorded_synced.clone()))?;
+            Ok(is_recorded && store.directories_to_move.is_empty())
         })
+    }
+
+    /// Writes the synced indexes of these quorums to the state file, without a sync. False: the disk is full.
+    pub(crate) fn record_synced_indexes(&mut self, mut quorums: Vec<QuorumId>) -> Result<bool, PersistError> {
+        quorums.retain(|quorum| self.unrecorded_synced.contains(quorum));
+        if quorums.is_empty() {
+            return Ok(true);
+        }
+        match self.allocate_state_bytes(64 * (1 + quorums.len() as u64)) {
+            Err(PersistError::DiskFull { .. }) => return Ok(false),
+            other => other?,
+        }
+        let mut block = StateBlock::default();
+        for quorum in quorums {
+            self.unrecorded_synced.remove(&quorum);
+            let replica = self.replicas.get_mut(&quorum);
+            block.synced_indexes.extend(replica.and_then(|replica| replica.take_synced_index()));
+        }
+        if !block.synced_indexes.is_empty() {
+            self.state_log.append(&block)?;
+        }
+        Ok(true)
     }
 
     /// Their space was allocated with that of their frames.
     fn write_waiting_points(&mut self) -> Result<(), PersistError> {
         for quorum in std::mem::take(&mut self.unindexed) {
-            if let Some(log) = self.replicas.get_mut(&quorum).and_then(|replica| replica.log.as_mut()) {
+            if let Some(log) = self.replicas.get_mut(&quorum).and_then(|replica| replica.log.open_mut()) {
                 log.active
                     .write_points()
                     .map_err(crate::allocate::failed("write to the index in", &log.dir))?;

@@ -122,6 +122,8 @@ pub(crate) fn read_salt<F: DiskFile>(file: &F) -> io::Result<Option<[u8; 16]>> {
 pub(crate) enum Points<F: DiskFile> {
     /// The index file of the active segment, the number of points written to it, and the points after those.
     Growing { file: F, count: u64, unwritten: Box<[Point]> },
+    /// The number of points in the index file of a closed log's active segment.
+    Closed { count: u64 },
     /// The points of a sealed segment, loaded or rebuilt when they are first needed.
     Sealed(Arc<OnceLock<SealedPoints<F::Map>>>),
 }

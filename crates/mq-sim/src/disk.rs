@@ -95,6 +95,8 @@ impl BrokerDisk {
             journal_bytes: u64::from(salt_seed[2].saturating_sub(64)) << 10,
             journaled_bytes_max: 64 << (salt_seed[3] % 8 + 3),
             tail_bytes_max: u64::from(salt_seed[4].saturating_sub(128)) << 8,
+            // In half of the processes, all logs that are not being written are closed.
+            open_logs_kept_count: usize::from(salt_seed[5] % 2) << 10,
             ..mq_log::Options::new(shards, salt_seed)
         }
     }

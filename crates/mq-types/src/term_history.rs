@@ -30,6 +30,11 @@ impl TermHistory {
         TermHistory { runs: vec![TermRun { term: prev_term, first_index: prev_index, base_offset }] }
     }
 
+    /// Frees the room for further runs.
+    pub fn shrink_to_fit(&mut self) {
+        self.runs.shrink_to_fit();
+    }
+
     /// Checks runs that were stored; `None` if they are empty or not in order.
     pub fn from_stored(runs: Vec<TermRun>) -> Option<TermHistory> {
         let ordered = runs.windows(2).all(|pair| {

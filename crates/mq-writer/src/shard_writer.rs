@@ -146,6 +146,7 @@ impl<D: Disk> ShardWriter<D> {
             self.journaled_at_ms = Some(now_ms);
         }
         self.unchecked_bytes += done.written_bytes;
+        self.store.close_unused_logs(now_ms)?;
         Ok(done)
     }
 
@@ -183,6 +184,7 @@ impl<D: Disk> ShardWriter<D> {
     /// # Errors
     /// A write has failed, and the process must end.
     pub fn idle(&mut self, now_ms: u64, space: &mut impl DiskSpace) -> Result<bool, PersistError> {
+        self.store.close_unused_logs(now_ms)?;
         let is_unused = self.journaled_at_ms.is_some_and(|at_ms| now_ms >= at_ms + JOURNAL_UNUSED_MS);
         if is_unused && self.store.retire_journal()? {
             self.journaled_at_ms = None;

@@ -72,6 +72,11 @@ impl<F: DiskFile> Journal<F> {
         self.checkpoints.is_wanted = !self.checkpoints.for_next.is_empty();
     }
 
+    /// Whether a checkpoint may have yet to write or sync frames of this segment.
+    pub(crate) fn may_hold(&self, segment: SegmentId) -> bool {
+        self.checkpoints.running.is_some() || self.checkpoints.for_next.contains_key(&segment)
+    }
+
     fn next_step(&mut self) -> Option<CheckpointStep<F>> {
         let is_half_full = 2 * self.used_pages() >= self.ring.pages_count;
         let Checkpoints { for_next, running, is_wanted } = &mut self.checkpoints;

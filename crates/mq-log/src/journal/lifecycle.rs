@@ -93,7 +93,7 @@ impl<D: Disk> ShardStore<D> {
         // A single log takes one sync either way, so its frames are written only once.
         let is_worthwhile = match chosen.as_slice() {
             [single] => {
-                self.replica(&single.write).log.as_ref().is_some_and(|log| log.active.unwritten_bytes() > 0)
+                self.replica(&single.write).log.open().is_some_and(|log| log.active.unwritten_bytes() > 0)
             }
             _ => true,
         };

@@ -8,6 +8,7 @@ mod old_format;
 mod sized_log;
 mod watched_disk;
 
+mod closed_logs;
 mod damaged_replica;
 mod direct_writes;
 mod disk_conformance;

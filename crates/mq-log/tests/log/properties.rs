@@ -20,6 +20,7 @@ enum Step {
     Roll,
     Reset { sizes: Vec<u32> },
     Idle,
+    Close,
     Restart { seed: Option<u64>, shards: u16 },
 }
 
@@ -39,6 +40,7 @@ fn step() -> impl Strategy<Value = Step> {
         1 => Just(Step::Roll),
         1 => sizes().prop_map(|sizes| Step::Reset { sizes }),
         1 => Just(Step::Idle),
+        3 => Just(Step::Close),
         3 => (proptest::option::of(any::<u64>()), 1..4u16).prop_map(|(seed, shards)| Step::Restart { seed, shards }),
     ]
 }
@@ -86,7 +88,7 @@ fn write_of(step: &Step, model: &Model) -> ReplicaWrite {
             let at_start = Model { start, entries: Vec::new(), ..model.clone() };
             write.entries = at_start.next_entries(term, sizes);
         }
-        Step::Idle | Step::Restart { .. } => {}
+        Step::Idle | Step::Close | Step::Restart { .. } => {}
     }
     // The leaders of even terms have clocks that are ahead, so append times sometimes decrease.
     for entry in write.entries.iter_mut().filter(|entry| entry.term.0.is_multiple_of(2)) {
@@ -103,6 +105,11 @@ fn run(steps: &[Step]) -> Result<(), TestCaseError> {
         match step {
             Step::Idle => {
                 store.idle().expect("nothing fails");
+            }
+            Step::Close => {
+                for now_ms in [0, 5_000].map(|ms| 10_000 * number as u64 + ms) {
+                    store.close_unused_logs(now_ms).expect("nothing fails");
+                }
             }
             Step::Restart { seed, shards } => {
                 drop(store);
