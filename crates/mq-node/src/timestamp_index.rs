@@ -127,7 +127,8 @@ struct TimestampIndex {
 
 impl Default for TimestampIndex {
     fn default() -> TimestampIndex {
-        TimestampIndex { runs: Vec::new(), run_bytes: RUN_BYTES_MIN }
+        // Most logs of a broker with very many never get a second run.
+        TimestampIndex { runs: Vec::with_capacity(1), run_bytes: RUN_BYTES_MIN }
     }
 }
 

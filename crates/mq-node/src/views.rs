@@ -16,7 +16,7 @@ use tokio::sync::{Notify, watch};
 /// The views and readers of all shards.
 #[derive(Default)]
 pub struct Views {
-    views: RwLock<HashMap<QuorumId, Watched>>,
+    views: RwLock<HashMap<QuorumId, Box<Watched>>>,
     readers: RwLock<BTreeMap<QuorumId, Reader<OsDisk>>>,
     /// Changes when the first view of a quorum is published, and when a quorum's replica is deleted.
     quorum_changes: watch::Sender<u64>,
@@ -28,14 +28,32 @@ pub struct Views {
     pub timestamps: crate::timestamp_index::TimestampIndexes,
 }
 
-/// The channels of one quorum.
+/// The view of one quorum, and who waits for it to change. The other fields are changed and made under the lock of `view`,
+/// so they always agree with it.
 struct Watched {
-    view: watch::Sender<PartitionView>,
-    /// A channel of its own, or each append would wake every consumer that only waits for a new leader. Changed and read
-    /// under the lock of `view`, so the two always agree. Made when somebody first waits.
+    view: RwLock<PartitionView>,
+    /// Made when somebody first waits, since a channel is three times as large as the view.
+    changes: OnceLock<watch::Sender<PartitionView>>,
+    /// A channel of its own, or each append would wake every consumer that only waits for a new leader.
     leadership: OnceLock<watch::Sender<Leadership>>,
-    /// Changed under the lock of `view` too.
     waiting: Mutex<WaitingReaders>,
+}
+
+impl Watched {
+    /// Returns the readers for which the view has news.
+    fn replace(&self, view: PartitionView) -> WaitingReaders {
+        let mut published = self.view.write();
+        let has_news = Bounds::of(&published) != Bounds::of(&view) || !view.serving;
+        if let Some(changes) = self.changes.get() {
+            changes.send_replace(view.clone());
+        }
+        if let Some(channel) = self.leadership.get() {
+            let new = leadership(&view);
+            channel.send_if_modified(|old| std::mem::replace(old, new) != new);
+        }
+        *published = view;
+        if has_news { std::mem::take(&mut self.waiting.lock()) } else { WaitingReaders::default() }
+    }
 }
 
 /// The leader, its term, and whether this broker's replica serves.
@@ -48,26 +66,14 @@ fn leadership(view: &PartitionView) -> Leadership {
 impl Views {
     /// Replaces a quorum's view and wakes everybody who watches it. Returns the readers for which it has news.
     pub(crate) fn publish(&self, quorum: QuorumId, view: PartitionView) -> WaitingReaders {
-        let mut to_wake = WaitingReaders::default();
-        let views = self.views.read();
-        if let Some(watched) = views.get(&quorum) {
-            let new = leadership(&view);
-            watched.view.send_modify(|published| {
-                if Bounds::of(published) != Bounds::of(&view) || !view.serving {
-                    to_wake = std::mem::take(&mut watched.waiting.lock());
-                }
-                *published = view;
-                if let Some(leadership) = watched.leadership.get() {
-                    leadership.send_if_modified(|old| std::mem::replace(old, new) != new);
-                }
-            });
-            return to_wake;
+        if let Some(watched) = self.views.read().get(&quorum) {
+            return watched.replace(view);
         }
-        drop(views);
-        let (leadership, waiting) = Default::default();
-        self.views.write().insert(quorum, Watched { view: watch::Sender::new(view), leadership, waiting });
+        let (changes, leadership, waiting) = Default::default();
+        let watched = Watched { view: RwLock::new(view), changes, leadership, waiting };
+        self.views.write().insert(quorum, Box::new(watched));
         self.quorum_changes.send_modify(|changes| *changes += 1);
-        to_wake
+        WaitingReaders::default()
     }
 
     /// Has `signal` notified when the bounds of a quorum change, or this broker stops serving it. False: it does not serve it
@@ -80,7 +86,7 @@ impl Views {
     ) -> bool {
         let views = self.views.read();
         let Some(watched) = views.get(&quorum) else { return false };
-        let view = watched.view.borrow();
+        let view = watched.view.read();
         let waits = view.serving && !has_news(Bounds::of(&view));
         if waits {
             watched.waiting.lock().add(signal);
@@ -115,13 +121,15 @@ impl Views {
 
     /// Reads a part of the newest view, which is cheaper than a copy. Its shard cannot publish meanwhile.
     pub fn with_view<T>(&self, quorum: QuorumId, read: impl FnOnce(&PartitionView) -> T) -> Option<T> {
-        self.views.read().get(&quorum).map(|watched| read(&watched.view.borrow()))
+        self.views.read().get(&quorum).map(|watched| read(&watched.view.read()))
     }
 
     /// A channel with the newest view of a quorum.
     pub fn watch(&self, quorum: QuorumId) -> Option<watch::Receiver<PartitionView>> {
         let views = self.views.read();
-        views.get(&quorum).map(|watched| watched.view.subscribe())
+        let watched = views.get(&quorum)?;
+        let view = watched.view.read();
+        Some(watched.changes.get_or_init(|| watch::Sender::new(view.clone())).subscribe())
     }
 
     /// The reader of a quorum's log.
@@ -157,10 +165,11 @@ impl Views {
 
     /// Waits until a quorum has a leader: this broker's replica, once it serves, or another one that it knows of.
     pub(crate) async fn wait_for_leader(&self, quorum: QuorumId) {
+        let has_leader = |view: &PartitionView| view.serving || has_other_leader(view);
         let mut quorum_changes = self.quorum_changes.subscribe();
-        loop {
+        while self.with_view(quorum, has_leader) != Some(true) {
             if let Some(mut watched) = self.watch(quorum)
-                && watched.wait_for(|view| view.serving || has_other_leader(view)).await.is_ok()
+                && watched.wait_for(has_leader).await.is_ok()
             {
                 return;
             }
@@ -174,7 +183,7 @@ impl Views {
     pub fn leader_changed(&self, quorum: QuorumId) -> impl Future<Output = ()> + use<> {
         let views = self.views.read();
         let watched = views.get(&quorum).map(|watched| {
-            let view = watched.view.borrow();
+            let view = watched.view.read();
             let now = leadership(&view);
             (watched.leadership.get_or_init(|| watch::Sender::new(now)).subscribe(), now)
         });
@@ -196,7 +205,7 @@ impl Views {
         submit: impl FnOnce() -> T,
     ) -> Option<T> {
         let views = self.views.read();
-        let view = views.get(&quorum)?.view.borrow();
+        let view = views.get(&quorum)?.view.read();
         (view.term <= term).then(submit)
     }
 
@@ -211,7 +220,7 @@ impl Views {
         is_wanted: impl Fn(QuorumId, &PartitionView) -> bool,
     ) -> Vec<(QuorumId, PartitionView)> {
         let views = self.views.read();
-        let all = views.iter().map(|(quorum, watched)| (*quorum, watched.view.borrow()));
+        let all = views.iter().map(|(quorum, watched)| (*quorum, watched.view.read()));
         all.filter(|(quorum, view)| is_wanted(*quorum, view))
             .map(|(quorum, view)| (quorum, view.clone()))
             .collect()
