@@ -205,6 +205,7 @@ fn options() -> Options {
         partition_inflight_bytes_max: 1 << 20,
         delivery_bound_ahead_count: 4_096,
         election_timeout_ms: mq_engine::ELECTION_TIMEOUT_MS,
+        sleep: mq_engine::SleepLimits::default(),
         catch_up: CatchUpLimits { cached_bytes_max: 1 << 20, window_bytes_max: 1 << 20 },
     }
 }

@@ -5,6 +5,7 @@
 
 use crate::replica::Replica;
 use crate::replica::healing::is_read_for_healing;
+use crate::replica_table::ReplicaTable;
 use crate::turn::Turn;
 use crate::{Effect, LogReadId};
 use mq_raft::LogRead;
@@ -110,7 +111,7 @@ impl CatchUp {
     }
 
     /// Takes the reads that were asked for in this turn, and issues as many as the window has room for.
-    pub(crate) fn issue_reads(&mut self, replicas: &mut BTreeMap<QuorumId, Box<Replica>>, turn: &mut Turn) {
+    pub(crate) fn issue_reads(&mut self, replicas: &mut ReplicaTable, turn: &mut Turn) {
         for wanted in turn.wanted_reads.drain(..) {
             match wanted.is_urgent {
                 true => self.waiting.push_front(wanted),
@@ -118,7 +119,7 @@ impl CatchUp {
             }
         }
         self.sent.retain(|sent| {
-            let member = replicas.get_mut(&sent.quorum).and_then(|replica| replica.member_mut());
+            let member = replicas.whole_mut(sent.quorum).and_then(|replica| replica.member_mut());
             turn.now.monotonic_ms < sent.lost_at_ms
                 && member.is_some_and(|member| member.is_in_flight(sent.first_index))
         });
@@ -127,7 +128,7 @@ impl CatchUp {
         while used_bytes < self.limits.window_bytes_max
             && let Some(WantedRead { quorum, replica, read, .. }) = self.waiting.pop_front()
         {
-            let here = replicas.get_mut(&quorum).filter(|here| here.id() == replica);
+            let here = replicas.whole_mut(quorum).filter(|here| here.id() == replica);
             let Some(member) = here.and_then(|replica| replica.member_mut()) else { continue };
             if !is_read_for_healing(LogReadId(read.id.0)) && !member.needs_log_read(&read) {
                 member.log_read(read.id, Err(mq_raft::LogReadFailed));

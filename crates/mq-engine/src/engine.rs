@@ -3,87 +3,30 @@
 //! `replica.rs` handles the inputs of one replica; `replicas.rs` decides which replicas exist, and `ticks.rs` which
 //! of them get a tick.
 
-use crate::catch_up::{CatchUp, CatchUpLimits};
+use crate::catch_up::CatchUp;
 use crate::clock::{ClockGuard, ClockJump};
-use crate::controller::{BrokerInfo, Image, RecoverError};
+use crate::controller::{Image, RecoverError};
 use crate::controller_driver::ControllerDriver;
+use crate::options::{Options, TICK_MS};
 use crate::queues::{Scan, Scanned};
 use crate::recovery::recover_machine;
 use crate::replica::Replica;
+use crate::replica_table::ReplicaTable;
 use crate::running_clock::RunningClock;
 use crate::ticks::Schedule;
 use crate::turn::{Admission, NO_LEADER_RETRY_MS, Turn};
-use crate::{ClockNote, Effect, Event, Input, Now, PeerMessage, RequestId, api, controller, groups};
+use crate::{Effect, Event, Input, Now, PeerMessage, RequestId, api, controller};
 use mq_raft::Priority;
 use mq_types::persist::{RecoveredReplica, ReplicaHealth};
-use mq_types::{BrokerId, DirectoryId, Level, Levels, QuorumId, ReplicaId, ShardId};
-use std::collections::{BTreeMap, BTreeSet};
+use mq_types::{BrokerId, Level, Levels, QuorumId, ReplicaId, ShardId};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// How often commands are repeated whose effect the metadata does not show yet, in ms.
 const COMMAND_REPEAT_MS: u64 = 1_000;
-/// The time between two ticks of a shard that is not busy, in ms.
-const TICK_MS: u64 = 100;
-/// The default of [`Options::election_timeout_ms`], and its lowest value.
-pub const ELECTION_TIMEOUT_MS: u64 = mq_raft::ELECTION_TICKS as u64 * TICK_MS;
 /// For how many ticks after its start a broker repeats its request to join at each tick. The first requests are often
 /// lost: the connections, or the cluster itself, are only just being made.
 const EAGER_JOIN_TICKS: u64 = 20;
-
-/// How an engine is set up. Every limit has a unit in its name.
-#[derive(Clone, Debug)]
-pub struct Options {
-    /// This broker's id.
-    pub broker: BrokerId,
-    /// The id of this broker's data directory.
-    pub directory: DirectoryId,
-    /// The shard that this engine runs.
-    pub shard: ShardId,
-    /// How many shards the broker runs.
-    pub shards: u16,
-    /// A new random number at each start of the broker. Spreads election timeouts, and tells replies to this run from
-    /// late replies to the run before.
-    pub seed: u64,
-    /// How long a leader must be silent before a follower campaigns, in ms. Each follower adds up to as much again.
-    pub election_timeout_ms: u64,
-    /// The address and other details that this broker registers with the controller.
-    pub info: BrokerInfo,
-    /// The id of the cluster that this broker is to create; `None` if the cluster existed when the broker started, or
-    /// if this broker joins one.
-    pub new_cluster_id: Option<String>,
-    /// The level at which a cluster begins that this broker creates. Otherwise the level that the broker has last known,
-    /// which counts if its metadata is corrupt.
-    pub new_cluster_level: Level,
-    /// The controller's options (used by shard 0 only).
-    pub controller: controller::Options,
-    /// The options of the coordinators of consumer groups.
-    pub groups: groups::Options,
-    /// How often retention checks for records to delete, in ms.
-    pub retention_interval_ms: u64,
-    /// The size at which a segment is full, in bytes, for topics without a `segment.bytes` of their own.
-    pub segment_bytes_default: u64,
-    /// For how long nothing is deleted by age after the wall clock has jumped by more than a day, in ms.
-    pub clock_pause_ms: u64,
-    /// The note on the wall clock that was last stored; `None`: the broker has not run before.
-    pub clock: Option<ClockNote>,
-    /// How many bytes of records may wait to be committed in one partition. Beyond that, produces are refused.
-    pub partition_inflight_bytes_max: usize,
-    /// How many offsets ahead of its deliveries a queue sets its delivery bound. After a change of the leader, up to
-    /// so many records are called redelivered although they were not.
-    pub delivery_bound_ahead_count: u64,
-    /// The size at which the backlogs of a partition's queues are full, in bytes. A run counts for 64.
-    pub queue_state_bytes_max: u64,
-    /// The memory for followers that lag.
-    pub catch_up: CatchUpLimits,
-    /// The size at which an object is full, in bytes.
-    pub object_bytes: u64,
-}
-
-impl Options {
-    pub(crate) fn election_ticks(&self) -> usize {
-        self.election_timeout_ms.div_ceil(TICK_MS) as usize
-    }
-}
 
 /// The engine cannot know whether the data directory has the last copy of a partition.
 const MOVE_AWAY: &str = "Only if other brokers serve all its partitions, you can instead move the data directory \
@@ -121,8 +64,9 @@ pub enum OpenError {
 /// The engine of one shard, with all replicas of that shard.
 pub struct Engine {
     pub(crate) options: Arc<Options>,
-    /// Boxed, because the nodes of a tree that grows at its end stay half empty.
-    pub(crate) replicas: BTreeMap<QuorumId, Box<Replica>>,
+    pub(crate) replicas: ReplicaTable,
+    /// The recovered replicas of partitions, until the first turn takes them over; `None` after that.
+    unstarted: Option<Vec<RecoveredReplica>>,
     /// Quorums whose replica got an input in this turn and must run at its end.
     pub(crate) touched: BTreeSet<QuorumId>,
     pub(crate) schedule: Schedule,
@@ -137,7 +81,6 @@ pub struct Engine {
     is_clock_skewed: bool,
     has_fault: bool,
     is_handing_over: bool,
-    is_started: bool,
     tick_count: u64,
     last_tick_ms: u64,
     /// The newest replica of quorum 0 that this broker has had in this run. A late reply to a join may name it or an
@@ -153,34 +96,31 @@ impl Engine {
     ///
     /// # Errors
     /// The snapshot of the controller or of a coordinator is missing or cannot be read.
-    pub fn new(options: Options, recovered: Vec<RecoveredReplica>) -> Result<Engine, OpenError> {
+    pub fn new(options: Options, mut recovered: Vec<RecoveredReplica>) -> Result<Engine, OpenError> {
         assert!(options.shard.0 < options.shards, "shard {} of {}", options.shard, options.shards);
-        let mut replicas = BTreeMap::new();
-        for found in recovered {
-            let quorum = found.quorum;
+        let options = Arc::new(options);
+        for quorum in recovered.iter().map(|found| found.quorum) {
             assert_eq!(
                 quorum.shard(options.shards),
                 options.shard,
                 "quorum {quorum} belongs to another shard"
             );
-            if found.health == ReplicaHealth::Deleted {
-                continue;
-            }
-            let machine = recover_machine(&options, &found)?;
-            let replica = Replica::recovered(&found, &options, machine);
-            assert!(
-                replicas.insert(quorum, Box::new(replica)).is_none(),
-                "quorum {quorum} was recovered twice"
-            );
         }
-        let newest_controller_replica = replicas.get(&QuorumId::CONTROLLER).map(|replica| replica.id());
+        recovered.retain(|found| found.health != ReplicaHealth::Deleted);
+        let mut replicas = ReplicaTable::new(Arc::clone(&options));
+        for found in recovered.extract_if(.., |found| !found.quorum.is_partition()) {
+            let machine = recover_machine(&options, &found)?;
+            replicas.insert(Replica::recovered(&found, &options, machine));
+        }
+        let newest_controller_replica = replicas.id(QuorumId::CONTROLLER);
         let clock = ClockGuard::new(options.clock_pause_ms, options.clock);
         Ok(Engine {
             catch_up: CatchUp::new(options.catch_up, options.shards),
-            options: Arc::new(options),
+            schedule: Schedule::new(options.sleep),
+            options,
             replicas,
+            unstarted: Some(recovered),
             touched: BTreeSet::new(),
-            schedule: Schedule::default(),
             image: Arc::new(Image::default()),
             is_image_known: false,
             admission: Admission::default(),
@@ -189,7 +129,6 @@ impl Engine {
             is_clock_skewed: false,
             has_fault: false,
             is_handing_over: false,
-            is_started: false,
             tick_count: 0,
             last_tick_ms: 0,
             newest_controller_replica,
@@ -209,8 +148,8 @@ impl Engine {
         turn.expected_wall_ms = self.clock.expected_wall_ms();
         turn.believed_wall_ms = self.clock.believed_ms().filter(|_| !self.is_clock_skewed);
         turn.plausible_time_ms_max = self.clock.plausible_time_ms_max(now);
-        if !std::mem::replace(&mut self.is_started, true) {
-            self.start(&mut turn);
+        if let Some(partitions) = self.unstarted.take() {
+            self.start(partitions, &mut turn);
         }
         if let Some(jump) = jump {
             self.clock_jumped(jump, &mut turn);
@@ -238,18 +177,19 @@ impl Engine {
 
     /// Recounts all small queues and groups, and panics if a count is wrong. Debug builds also do that at each change.
     pub fn recount(&self) {
-        self.replicas.values().for_each(|replica| replica.recount());
+        self.replicas.all_whole().for_each(Replica::recount);
+        self.replicas.all_packed().for_each(|(_, partition)| partition.recount());
     }
 
     /// Whether no request waits for a reply and all writes are durable.
     pub fn is_quiet(&self) -> bool {
-        self.replicas.values().all(|replica| replica.is_quiet())
+        self.replicas.all_whole().all(Replica::is_quiet)
     }
 
     /// Whether no leadership is left that another broker could take over, after [`Input::HandOver`]. That may never
     /// come true, for example if the followers stay behind, so the shell must limit its wait.
     pub fn has_handed_over(&self) -> bool {
-        !self.replicas.values().any(|replica| replica.has_leadership_to_hand_over())
+        !self.replicas.has_leadership_to_hand_over()
     }
 
     /// How fit this broker is to lead. Without metadata, it would refuse all records.
@@ -269,10 +209,10 @@ impl Engine {
         }
     }
 
-    fn start(&mut self, turn: &mut Turn) {
+    fn start(&mut self, partitions: Vec<RecoveredReplica>, turn: &mut Turn) {
         self.create_cluster(turn);
         self.ask_to_join(turn);
-        self.start_replicas(turn);
+        self.start_replicas(partitions, turn);
         self.next_repeat_ms = turn.now.monotonic_ms.saturating_add(COMMAND_REPEAT_MS);
     }
 
@@ -282,19 +222,22 @@ impl Engine {
             turn.event(Event::ClockJumped { ahead_ms, pause_ms: self.options.clock_pause_ms });
         }
         if went_forward {
-            for (quorum, replica) in &mut self.replicas {
+            for quorum in self.replicas.packed_leaders() {
+                self.touch(quorum);
+            }
+            for replica in self.replicas.all_whole_mut() {
                 let status = replica.status();
                 replica.machine_mut().clock_was_behind(&status);
-                self.touched.insert(*quorum);
+                self.touched.insert(status.quorum);
             }
         }
     }
 
     /// Lets one replica propose entries, carry out Raft's work and reply to requests.
-    fn run(&mut self, quorum: QuorumId, turn: &mut Turn) {
+    pub(crate) fn run(&mut self, quorum: QuorumId, turn: &mut Turn) {
         self.touched.remove(&quorum);
         let priority = self.priority();
-        let Some(replica) = self.replicas.get_mut(&quorum) else { return };
+        let Some(replica) = self.replicas.whole_mut(quorum) else { return };
         self.schedule.ticked.insert(quorum);
         replica.heal(turn);
         replica.propose(turn);
@@ -379,7 +322,7 @@ impl Engine {
 
     /// A broken connection names all quorums that have ever used it. Most sleep, and must not all run now.
     fn unreachable(&mut self, quorum: QuorumId, broker: BrokerId) {
-        if let Some(replica) = self.replicas.get_mut(&quorum) {
+        if let Some(replica) = self.replicas.whole_mut(quorum) {
             replica.unreachable(broker);
             self.touched.extend(replica.is_awake().then_some(quorum));
         }
@@ -393,8 +336,7 @@ impl Engine {
     fn handle_peer(&mut self, message: PeerMessage, turn: &mut Turn) {
         match message {
             PeerMessage::Raft(message) => {
-                let replica = self.touch_and_wake_if(message.quorum, |it| it.is_woken_by(&message));
-                if let Some(replica) = replica.filter(|it| !it.distrusts(message.from)) {
+                if let Some(replica) = self.touch_for(&message).filter(|it| !it.distrusts(message.from)) {
                     replica.step(message, turn);
                 }
             }
@@ -446,7 +388,7 @@ impl Engine {
 
     fn request(&mut self, id: RequestId, request: api::Request, turn: &mut Turn) {
         let not_here = api::Error::NoLeader { retry_after_ms: NO_LEADER_RETRY_MS };
-        let Some(replica) = self.touch_and_wake_if(request.quorum(), |_| false) else {
+        let Some(replica) = self.touch_and_wake(request.quorum()) else {
             return turn.reply(id, Err(not_here));
         };
         if let api::Request::TransferLeader { to, validate_only, .. } = request {
@@ -470,7 +412,7 @@ impl Engine {
             self.snapshot_producers(self.tick_count);
         }
         self.tick_replicas(missed_ticks, wall_ms, turn);
-        if let Some(replica) = self.replicas.get_mut(&QuorumId::CONTROLLER)
+        if let Some(replica) = self.replicas.whole_mut(QuorumId::CONTROLLER)
             && let Some(wall_ms) = wall_ms
         {
             let status = replica.status();
@@ -488,7 +430,7 @@ impl Engine {
 
     /// The replica of this quorum, if this shard has one. It will run at the end of the turn.
     pub(crate) fn touch(&mut self, quorum: QuorumId) -> Option<&mut Replica> {
-        let replica = self.replicas.get_mut(&quorum)?;
+        let replica = self.replicas.unpack(quorum)?;
         self.touched.insert(quorum);
         Some(replica)
     }

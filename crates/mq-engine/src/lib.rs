@@ -30,6 +30,7 @@ mod input;
 mod invariants;
 #[cfg(mq_next_level)]
 mod next_level;
+mod options;
 pub mod partition;
 mod partition_view;
 mod peer;
@@ -37,6 +38,7 @@ mod pulses;
 pub mod queues;
 mod recovery;
 mod replica;
+mod replica_table;
 mod replicas;
 mod running_clock;
 mod segments;
@@ -44,16 +46,19 @@ pub mod shares;
 mod state_machine;
 mod ticks;
 mod turn;
+mod wake_queue;
 mod writes;
 
 pub use catch_up::CatchUpLimits;
 pub use clock::ClockNote;
 pub use effect::{Effect, LogReadId, WriteNumber};
-pub use engine::{ELECTION_TIMEOUT_MS, Engine, OpenError, Options};
+pub use engine::{Engine, OpenError};
 pub use event::Event;
 pub use input::{Input, Now, RequestId};
+pub use options::{ELECTION_TIMEOUT_MS, Options};
 pub use partition_view::{Completeness, LogEnd, MemberView, PartitionView};
 pub use peer::{
     EntryRefusal, EntryReply, EntryRequest, PeerMessage, Pulse, Recipient, StateContent, StateMessage,
     StateOffer,
 };
+pub use wake_queue::SleepLimits;

@@ -9,16 +9,19 @@ use crate::{OpenError, Options, groups};
 use mq_types::persist::{LostReason, RecoveredReplica, ReplicaHealth};
 use mq_types::{Body, EntryMeta, Index, Levels, Offset, QuorumId};
 
-/// The state machine of a recovered replica, as of its newest snapshot.
+/// The state machine of a recovered replica of a partition.
+pub(crate) fn recover_partition(found: &RecoveredReplica) -> Machine {
+    let (_, high_watermark) = committed_end(found);
+    Machine::Partition(Box::new(Partition::recover(found, high_watermark)))
+}
+
+/// The state machine of a recovered replica of the controller or a coordinator, as of its newest snapshot.
 pub(crate) fn recover_machine(options: &Options, found: &RecoveredReplica) -> Result<Machine, OpenError> {
     if found.quorum.is_coordinator() {
         return recover_coordinator(found);
     }
-    let (commit, high_watermark) = committed_end(found);
-    if found.quorum != QuorumId::CONTROLLER {
-        let partition = Partition::recover(found, high_watermark);
-        return Ok(Machine::Partition(Box::new(partition)));
-    }
+    assert_eq!(found.quorum, QuorumId::CONTROLLER, "a partition has no image");
+    let (commit, _) = committed_end(found);
     if lacks_machine(found) && !is_sole_voter(&found.membership, found.replica) {
         // The replica gets the metadata from the others, or is lost and replaced.
         return Ok(Machine::Controller(Box::new(ControllerDriver::empty(options.controller))));

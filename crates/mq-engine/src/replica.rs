@@ -46,6 +46,7 @@ pub(crate) mod healing;
 mod lag;
 mod leadership;
 pub(crate) mod membership;
+mod packed;
 mod producer_snapshots;
 mod quarantine;
 mod refill;
@@ -56,6 +57,9 @@ mod takeover;
 mod work;
 
 pub(crate) use entry_builder::EntryBuilder;
+pub(crate) use leadership::PREFERRED_UP_TICKS;
+pub(crate) use packed::PackedReplica;
+pub(crate) use sleep::WakeRank;
 pub(crate) use status::ReplicaStatus;
 
 use crate::recovery::lacks_machine;
@@ -126,6 +130,8 @@ pub(crate) struct Replica {
     stall_detector: StallDetector,
     lag: lag::Lag,
     sleep: sleep::Sleep,
+    /// For how many ticks no entry was applied, except no-ops.
+    idle_ticks: usize,
     compaction: compaction::Compaction,
     healing: healing::Healing,
     machine: Machine,
@@ -231,6 +237,7 @@ impl Replica {
             stall_detector: StallDetector::default(),
             lag: lag::Lag::default(),
             sleep: sleep::Sleep::WOKEN,
+            idle_ticks: 0,
             compaction: Default::default(),
             healing: healing::Healing::default(),
             machine,
@@ -240,10 +247,14 @@ impl Replica {
         }
     }
 
-    fn recover_member(&self, found: &RecoveredReplica) -> Member {
+    fn raft_options(&self) -> mq_raft::Options {
         let (kind, limits, check_payload) = self.machine.raft_options();
         let Replica { quorum, replica, seed, election_ticks, .. } = *self;
-        let options = mq_raft::Options { quorum, replica, kind, seed, election_ticks, limits, check_payload };
+        mq_raft::Options { quorum, replica, kind, seed, election_ticks, limits, check_payload }
+    }
+
+    fn recover_member(&self, found: &RecoveredReplica) -> Member {
+        let options = self.raft_options();
         match lacks_machine(found) {
             // Without a snapshot, Raft delivers only the entries after the commit index.
             true => Member::recover(options, &RecoveredReplica { snapshot: None, ..found.clone() }),
@@ -257,6 +268,11 @@ impl Replica {
     /// The replica's id.
     pub(crate) fn id(&self) -> ReplicaId {
         self.replica
+    }
+
+    /// The state machine, if it is that of a partition.
+    pub(crate) fn partition(&self) -> Option<&crate::partition::Partition> {
+        self.machine.partition()
     }
 
     /// The state machine.
@@ -404,7 +420,7 @@ impl Replica {
             // return.
             offered.start.log_start = offered.start.log_start.max(self.machine.log_start());
         }
-        self.note_heartbeat(&message);
+        self.note_for_roll_call(&message);
         let Some(member) = &mut self.member else { return };
         self.lag.heard(&message, member.term());
         self.compaction.heard(&message, member);

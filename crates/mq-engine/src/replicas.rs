@@ -25,7 +25,7 @@ impl Engine {
     /// ask for a new cluster, or if this broker has a replica of quorum 0 already.
     pub(crate) fn create_cluster(&mut self, turn: &Turn) {
         let creates_cluster = self.options.shard == ShardId(0) && self.options.new_cluster_id.is_some();
-        if !creates_cluster || self.replicas.contains_key(&QuorumId::CONTROLLER) {
+        if !creates_cluster || self.replicas.id(QuorumId::CONTROLLER).is_some() {
             return;
         }
         let snapshot = Controller::new_cluster_snapshot();
@@ -156,39 +156,43 @@ impl Engine {
     }
 
     fn topic_changed(&mut self, topic: &Topic, turn: &mut Turn) {
-        let state = self.topic_state(topic);
+        let state = Arc::new(self.topic_state(topic));
         for partition in &topic.partitions {
             if !self.is_of_this_shard(partition.quorum) {
                 continue;
             }
+            let was_packed = self.is_packed(partition.quorum);
             if let Some(own) = partition.assignment.on(self.options.broker) {
                 self.ensure_replica(partition, own, turn);
             }
-            let directory = self.options.directory;
-            if let Some(replica) = self.touch(partition.quorum) {
-                replica.set_desired_members(DesiredMembers::all_voting(&partition.assignment));
-                // The order to delete is not enough: another data directory of this broker may have answered it.
-                if partition.assignment.has_given_up(replica.id()) {
-                    replica.delete(turn);
-                    continue;
-                }
-                // The controller may have accepted a replica before it decided to remove it. The replica must still
-                // learn of that: the quorum may need its vote to elect the leader that removes it.
-                match partition.assignment.accepted_directory(replica.id()) {
-                    None => {}
-                    Some(accepted_directory) if accepted_directory == directory => replica.accepted(),
-                    Some(_) if mq_types::planted!("id_used_again_after_a_wipe") => replica.accepted(),
-                    Some(_) => replica.mark_lost(LostReason::AcceptedElsewhere),
-                }
-                let serving = replica.status().serving;
-                let stored_below = topic.stored_below(partition.id.0);
-                let restored_end = topic.restored_end(partition.id.0);
-                let (machine, writes) = replica.machine_and_writes();
-                if let Some(partition) = machine.partition_mut() {
-                    partition.set_topic(TopicState { stored_below, restored_end, ..state.clone() }, writes);
-                    partition.check_queues(serving, turn);
-                }
+            self.partition_changed(partition, state_of_partition(&state, topic, partition), turn);
+            if was_packed {
+                self.run_and_rest(partition.quorum, turn);
             }
+        }
+    }
+
+    fn partition_changed(&mut self, partition: &PartitionInfo, state: Arc<TopicState>, turn: &mut Turn) {
+        let directory = self.options.directory;
+        let Some(replica) = self.touch(partition.quorum) else { return };
+        replica.set_desired_members(DesiredMembers::all_voting(&partition.assignment));
+        // The order to delete is not enough: another data directory of this broker may have answered it.
+        if partition.assignment.has_given_up(replica.id()) {
+            return replica.delete(turn);
+        }
+        // The controller may have accepted a replica before it decided to remove it. The replica must still
+        // learn of that: the quorum may need its vote to elect the leader that removes it.
+        match partition.assignment.accepted_directory(replica.id()) {
+            None => {}
+            Some(accepted_directory) if accepted_directory == directory => replica.accepted(),
+            Some(_) if mq_types::planted!("id_used_again_after_a_wipe") => replica.accepted(),
+            Some(_) => replica.mark_lost(LostReason::AcceptedElsewhere),
+        }
+        let serving = replica.status().serving;
+        let (machine, writes) = replica.machine_and_writes();
+        if let Some(partition) = machine.partition_mut() {
+            partition.set_topic(state, writes);
+            partition.check_queues(serving, turn);
         }
     }
 
@@ -215,8 +219,7 @@ impl Engine {
                 Some(_) => {
                     let (replica, reason) = (own.replica, LostReason::AcceptedElsewhere);
                     turn.event(Event::Lost { quorum, replica, reason });
-                    let missing = Replica::missing(quorum, replica, &self.options, machine);
-                    self.replicas.insert(quorum, Box::new(missing));
+                    self.replicas.insert(Replica::missing(quorum, replica, &self.options, machine));
                     self.touched.insert(quorum);
                 }
             }
@@ -232,11 +235,7 @@ impl Engine {
     }
 
     fn create_replica(&mut self, quorum: QuorumId, replica: ReplicaId, create: NewReplica, machine: Machine) {
-        let made = Replica::create(quorum, replica, &self.options, create, machine);
-        assert!(
-            self.replicas.insert(quorum, Box::new(made)).is_none(),
-            "quorum {quorum} has a replica here already"
-        );
+        self.replicas.insert(Replica::create(quorum, replica, &self.options, create, machine));
         self.touched.insert(quorum);
     }
 
@@ -253,7 +252,8 @@ impl Engine {
         };
         let is_orphan = |here: &&Replica| may_delete(here) && !image.mentions(here.quorum(), here.id());
         // A replica without promises does not sleep.
-        let awake = self.schedule.ticked.union(&self.touched).map(|quorum| &*self.replicas[quorum]);
+        let awake =
+            self.schedule.ticked.union(&self.touched).filter_map(|quorum| self.replicas.whole(*quorum));
         let orphans: Vec<QuorumId> = awake.filter(is_orphan).map(Replica::quorum).collect();
         for quorum in orphans {
             self.touch(quorum).expect("it was found just now").delete(turn);
@@ -272,7 +272,7 @@ impl Engine {
     /// Forgets a replica whose deletion is durable, reports the deletion, and creates the successor that the image may
     /// list.
     pub(crate) fn forget(&mut self, quorum: QuorumId, turn: &mut Turn) {
-        let mut deleted = self.replicas.remove(&quorum).expect("only a replica of this shard is forgotten");
+        let mut deleted = self.replicas.remove(quorum).expect("only a replica of this shard is forgotten");
         self.schedule.forget(quorum);
         let replica = deleted.id();
         deleted.machine_mut().abandon(quorum, turn); // requests that came while the deletion was being written
@@ -291,7 +291,7 @@ impl Engine {
     /// Sends all commands to the controller again whose effect the image does not show yet: the earlier ones may have
     /// got lost.
     pub(crate) fn repeat_commands(&mut self, turn: &mut Turn) {
-        for replica in self.schedule.ticked.iter().map(|quorum| &self.replicas[quorum]) {
+        for replica in self.schedule.ticked.iter().filter_map(|quorum| self.replicas.whole(*quorum)) {
             replica.report_members(turn);
             let accept = replica.accept_command(self.options.directory);
             for command in accept.into_iter().chain(self.health_command(replica)) {
@@ -324,7 +324,7 @@ impl Engine {
 
     /// Asks to join the cluster if this broker has no working replica of quorum 0. Without one it gets no metadata.
     pub(crate) fn ask_to_join(&self, turn: &mut Turn) {
-        let controller_replica = self.replicas.get(&QuorumId::CONTROLLER);
+        let controller_replica = self.replicas.whole(QuorumId::CONTROLLER);
         let is_stranded =
             controller_replica.is_none_or(|replica| replica.is_lost() && !replica.status().is_sole_voter);
         if self.options.shard == ShardId(0) && is_stranded {
@@ -338,7 +338,7 @@ impl Engine {
     fn report_deleted_replicas(&self, quorum: QuorumId, turn: &mut Turn) {
         let to_delete = self.image.replicas_to_delete.get(&quorum).filter(|_| self.is_of_this_shard(quorum));
         let own = to_delete.into_iter().flatten().filter(|id| id.broker() == self.options.broker);
-        let is_here = |id: &ReplicaId| self.replicas.get(&quorum).is_some_and(|here| here.id() == *id);
+        let is_here = |id: &ReplicaId| self.replicas.id(quorum) == Some(*id);
         for &replica in own.filter(|replica| !is_here(replica)) {
             turn.command(Command::ReplicaDeleted { quorum, replica });
         }
@@ -352,7 +352,7 @@ impl Engine {
         if let Some(cluster_id) =
             self.options.new_cluster_id.clone().filter(|_| self.image.cluster_id.is_empty())
         {
-            let own = self.replicas.get(&QuorumId::CONTROLLER).map(|replica| replica.id());
+            let own = self.replicas.id(QuorumId::CONTROLLER);
             let first_replica = own.map(|replica| (replica, self.options.directory));
             turn.command(Command::CreateCluster {
                 cluster_id,
@@ -372,6 +372,16 @@ impl Engine {
 
     fn is_of_this_shard(&self, quorum: QuorumId) -> bool {
         quorum.shard(self.options.shards) == self.options.shard
+    }
+}
+
+/// The topic's state as one partition needs it. All partitions share one, unless the topic was restored.
+fn state_of_partition(shared: &Arc<TopicState>, topic: &Topic, partition: &PartitionInfo) -> Arc<TopicState> {
+    let stored_below = topic.stored_below(partition.id.0);
+    let restored_end = topic.restored_end(partition.id.0);
+    match (stored_below, restored_end) == (shared.stored_below, shared.restored_end) {
+        true => Arc::clone(shared),
+        false => Arc::new(TopicState { stored_below, restored_end, ..TopicState::clone(shared) }),
     }
 }
 

@@ -1,44 +1,33 @@
 //! Which replicas a tick visits. Its cost goes by the replicas that are awake, not by all that the shard has.
 //!
-//! What concerns all replicas is spread over ticks: starting them, waking them when a broker comes or goes, and retention.
-//! Tens of thousands of elections at once would hold up the partitions that are in use.
+//! What concerns all replicas is spread over ticks: starting them and waking them (`wake_queue`), and retention.
 
 use crate::alarms::{Alarm, Alarms};
 use crate::pulses::Pulses;
+use crate::recovery::recover_partition;
 use crate::replica::Replica;
 use crate::turn::Turn;
+use crate::wake_queue::{SleepLimits, WakeQueue};
 use crate::{Engine, Now};
 use mq_raft::Priority;
-use mq_types::{BrokerId, QuorumId};
-use std::collections::{BTreeSet, VecDeque};
+use mq_types::persist::RecoveredReplica;
+use mq_types::{BrokerId, Message, QuorumId};
+use std::collections::BTreeSet;
 
 /// Within how many ticks a shard returns all its leadership to the preferred leaders. All at once would swamp a broker
 /// that has just started.
 const RETURN_TICKS_MAX: usize = 600;
-/// How many replicas are started or woken at once, besides those that get a request or a message.
-const WAKES_AT_ONCE_MIN: usize = 64;
-const WAKES_AT_ONCE_MAX: usize = 512;
-/// While so many replicas get ticks, as few as possible are woken. Otherwise turns would get so long that those which are
-/// awake hardly get their work done, and never sleep again.
-const TICKED_COUNT_GOAL: usize = 4_096;
-/// When a broker is down and very many replicas sleep, none is woken for so many ticks. Otherwise each step in the election
-/// of a busy partition would share its sync with hundreds of others.
-const HEAD_START_TICKS: usize = 5;
 /// How many replicas apply their retention in one tick.
-const RETENTIONS_PER_TICK_MAX: usize = 1_024;
+const RETENTIONS_PER_TICK_MAX: usize = 512;
 
 /// What a shard's ticks have to do.
-#[derive(Default)]
 pub(crate) struct Schedule {
     /// The replicas that get the next tick: those that are awake, have work, or have run since the last one.
     pub(crate) ticked: BTreeSet<QuorumId>,
     pub(crate) pulses: Pulses,
     alarms: Alarms,
-    /// The replicas that wait for their turn to be started or woken.
-    to_wake: VecDeque<QuorumId>,
-    /// For how many more ticks they all wait.
-    head_start_ticks: usize,
-    /// Whether this broker was fit to lead when `to_wake` was made.
+    to_wake: WakeQueue,
+    /// Whether this broker was fit to lead when the disturbed replicas were last searched for.
     was_fit: bool,
     pub(crate) next_retention_ms: u64,
     /// Where the present pass of retention goes on.
@@ -46,6 +35,18 @@ pub(crate) struct Schedule {
 }
 
 impl Schedule {
+    pub(crate) fn new(limits: SleepLimits) -> Schedule {
+        Schedule {
+            ticked: BTreeSet::new(),
+            pulses: Pulses::default(),
+            alarms: Alarms::default(),
+            to_wake: WakeQueue::new(limits),
+            was_fit: false,
+            next_retention_ms: 0,
+            retention_from: None,
+        }
+    }
+
     /// Forgets a replica that was deleted.
     pub(crate) fn forget(&mut self, quorum: QuorumId) {
         self.ticked.remove(&quorum);
@@ -53,10 +54,16 @@ impl Schedule {
     }
 }
 
+/// Questions.
 impl Engine {
     /// Whether this shard has a replica of the quorum that sleeps.
     pub fn is_asleep(&self, quorum: QuorumId) -> bool {
-        self.replicas.get(&quorum).is_some_and(|replica| !replica.is_awake())
+        self.is_packed(quorum) || self.replicas.whole(quorum).is_some_and(|replica| !replica.is_awake())
+    }
+
+    /// Whether this shard has a replica of the quorum that sleeps without a Raft member.
+    pub fn is_packed(&self, quorum: QuorumId) -> bool {
+        self.replicas.packed(quorum).is_some()
     }
 
     /// How many replicas get no ticks.
@@ -67,42 +74,43 @@ impl Engine {
     /// Searches for a replica that needs a tick and will get none. After a turn with a tick there must be none.
     pub fn overslept(&self, now: Now) -> Option<QuorumId> {
         let now = self.running_clock.read(now);
-        let is_ticked = |quorum| self.schedule.ticked.contains(&quorum) || self.touched.contains(&quorum);
-        let mut unticked = self.replicas.values().filter(|replica| !is_ticked(replica.quorum()));
-        unticked.find(|replica| replica.alarm().is_due(now)).map(|replica| replica.quorum())
+        let whole = self.replicas.all_whole().filter(|replica| !self.gets_tick(replica.quorum()));
+        let whole = whole.map(|replica| (replica.quorum(), replica.alarm()));
+        let packed = self.replicas.all_packed().map(|(quorum, partition)| (quorum, partition.alarm()));
+        whole.chain(packed).find(|(_, alarm)| alarm.is_due(now)).map(|(quorum, _)| quorum)
     }
 
-    pub(crate) fn start_replicas(&mut self, turn: &Turn) {
-        for (quorum, replica) in &mut self.replicas {
-            if !replica.postpone_start() {
-                replica.start();
-            }
-            self.touched.insert(*quorum);
-        }
-        self.find_disturbed();
-        self.wake_some();
-        self.schedule.next_retention_ms =
-            turn.now.monotonic_ms.saturating_add(self.options.retention_interval_ms);
+    fn gets_tick(&self, quorum: QuorumId) -> bool {
+        self.schedule.ticked.contains(&quorum) || self.touched.contains(&quorum)
     }
 
+    fn is_fit_to_lead(&self) -> bool {
+        self.priority() == Priority::Normal
+    }
+}
+
+/// Ticks.
+impl Engine {
     /// Gives a tick to the replicas that need one. `wall_ms`: the time by which age is judged; `None` while the clock is
     /// not believed.
     pub(crate) fn tick_replicas(&mut self, missed_ticks: usize, wall_ms: Option<i64>, turn: &mut Turn) {
         let is_fit = self.is_fit_to_lead();
+        let mut returns_left = self.replicas.len().div_ceil(RETURN_TICKS_MAX);
         self.schedule.pulses.tick(is_fit, turn);
-        self.schedule.head_start_ticks = self.schedule.head_start_ticks.saturating_sub(1);
+        self.schedule.to_wake.tick(self.is_image_known);
         self.follow_brokers();
-        let Schedule { ticked, pulses, alarms, .. } = &mut self.schedule;
+        self.wake_for_returns(returns_left);
+
+        let Schedule { ticked, pulses, alarms, to_wake, .. } = &mut self.schedule;
         ticked.extend(std::iter::from_fn(|| alarms.pop_due(turn.running)));
         ticked.extend(&self.touched);
-        let mut returns_left = self.replicas.len().div_ceil(RETURN_TICKS_MAX);
-        ticked.retain(|quorum| {
-            let replica = self.replicas.get_mut(quorum).expect("a deleted replica gets no ticks");
-            replica.review_sleep(pulses, is_fit, turn);
-            let alarm = replica.alarm();
-            if !alarm.is_due(turn.running) {
-                alarms.set(*quorum, alarm);
-                return false;
+        let mut resting = Vec::new();
+        for &quorum in &*ticked {
+            let replica = self.replicas.unpack(quorum).expect("a deleted replica gets no ticks");
+            replica.review_sleep(pulses, is_fit, to_wake.has_disturbed(), turn);
+            if !replica.alarm().is_due(turn.running) {
+                resting.push(quorum);
+                continue;
             }
             replica.tick(missed_ticks, turn);
             replica.reconcile(turn);
@@ -111,11 +119,42 @@ impl Engine {
                 replica.plan_compaction(wall_ms, turn);
             }
             if !is_fit || !replica.is_idle() {
-                self.touched.insert(*quorum);
+                self.touched.insert(quorum);
             }
-            true
-        });
+        }
+        resting.into_iter().for_each(|quorum| self.end_ticks(quorum));
         self.continue_retention(wall_ms, turn);
+    }
+
+    /// Gives a sleeping replica no more ticks before its alarm.
+    fn end_ticks(&mut self, quorum: QuorumId) {
+        let replica = self.replicas.whole(quorum).expect("a replica that gets ticks is not packed");
+        self.schedule.ticked.remove(&quorum);
+        self.schedule.alarms.set(quorum, replica.alarm());
+        if replica.has_put_off_return() {
+            self.schedule.to_wake.put_off_return(quorum);
+        }
+        self.pack_if_crowded(quorum);
+    }
+
+    fn pack_if_crowded(&mut self, quorum: QuorumId) {
+        let sleeping_whole_count = self.replicas.whole_count().saturating_sub(self.schedule.ticked.len());
+        if sleeping_whole_count > self.options.sleep.whole_count_max && !self.gets_tick(quorum) {
+            self.replicas.pack(quorum, &self.image);
+        }
+    }
+
+    /// Runs a replica now, and packs it if it sleeps on. For passes over very many, which must not all be unpacked at once.
+    pub(crate) fn run_and_rest(&mut self, quorum: QuorumId, turn: &mut Turn) {
+        turn.may_publish_twice = true;
+        self.run(quorum, turn);
+        let is_fit = self.is_fit_to_lead();
+        if let Some(replica) = self.replicas.whole(quorum)
+            && replica.may_sleep_on(&self.schedule.pulses, is_fit)
+            && !replica.alarm().is_due(turn.running)
+        {
+            self.end_ticks(quorum);
+        }
     }
 
     /// Retention looks at sleeping replicas too, which stay asleep unless it appends an entry.
@@ -126,30 +165,64 @@ impl Engine {
             *retention_from = Some(QuorumId::CONTROLLER);
         }
         let Some(from) = *retention_from else { return };
-        let mut rest = self.replicas.range_mut(from..);
-        for (quorum, replica) in rest.by_ref().take(RETENTIONS_PER_TICK_MAX) {
+        let quorums = self.replicas.quorums_from(from, RETENTIONS_PER_TICK_MAX + 1);
+        *retention_from = quorums.get(RETENTIONS_PER_TICK_MAX).copied();
+        for quorum in quorums.into_iter().take(RETENTIONS_PER_TICK_MAX) {
+            if self.replicas.packed(quorum).is_some_and(|packed| packed.needs_no_upkeep(wall_ms, &self.image))
+            {
+                continue;
+            }
+            let replica = self.replicas.unpack(quorum).expect("it was listed just now");
             replica.apply_retention(wall_ms);
             replica.tend_archive(turn);
             replica.plan_compaction(wall_ms, turn);
             if !replica.is_idle() || replica.alarm().is_due(turn.running) {
-                self.touched.insert(*quorum);
+                self.touched.insert(quorum);
+            }
+            self.pack_if_crowded(quorum);
+        }
+    }
+}
+
+/// Starting and waking.
+impl Engine {
+    /// Starts the replicas that the engine has, and adds those of `partitions`. Most of these wait for their turn.
+    pub(crate) fn start_replicas(&mut self, partitions: Vec<RecoveredReplica>, turn: &mut Turn) {
+        for replica in self.replicas.all_whole_mut() {
+            replica.start();
+            self.touched.insert(replica.quorum());
+        }
+        for found in partitions {
+            let mut replica = Replica::recovered(&found, &self.options, recover_partition(&found));
+            if replica.postpone_start() {
+                self.replicas.insert(replica);
+                self.run_and_rest(found.quorum, turn);
+            } else {
+                replica.start();
+                self.replicas.insert(replica);
+                self.touched.insert(found.quorum);
             }
         }
-        *retention_from = rest.next().map(|(quorum, _)| *quorum);
+        self.find_disturbed();
+        self.schedule.to_wake.await_roll_call(self.options.election_ticks());
+        self.wake_some();
+        self.schedule.next_retention_ms =
+            turn.now.monotonic_ms.saturating_add(self.options.retention_interval_ms);
     }
 
     /// Replicas that are awake act at once, and the others when they are woken.
     pub(crate) fn peer_down(&mut self, broker: BrokerId, now: Now) {
-        for (quorum, replica) in &mut self.replicas {
+        for replica in self.replicas.all_whole_mut() {
             replica.peer_down(broker);
             if replica.alarm().is_due(now) {
-                self.touched.insert(*quorum);
+                self.touched.insert(replica.quorum());
             }
         }
-        // Not while any wait already, or a link that breaks again and again would keep them asleep.
-        if self.schedule.to_wake.is_empty() && self.sleeping_count() > WAKES_AT_ONCE_MAX {
-            self.schedule.head_start_ticks = HEAD_START_TICKS;
+        for quorum in self.replicas.peer_down_in_packed(broker) {
+            self.touch(quorum);
         }
+        let sleeping_count = self.sleeping_count();
+        self.schedule.to_wake.give_head_start(sleeping_count);
         self.schedule.pulses.peer_down(broker);
         self.follow_brokers();
     }
@@ -164,47 +237,53 @@ impl Engine {
 
     fn find_disturbed(&mut self) {
         let is_fit = self.is_fit_to_lead();
-        let disturbed =
-            self.replicas.values().filter(|replica| replica.is_disturbed(&self.schedule.pulses, is_fit));
-        let mut ranked = Vec::from_iter(disturbed.map(|replica| (replica.wake_rank(), replica.quorum())));
-        ranked.sort_unstable();
-        self.schedule.to_wake = ranked.into_iter().map(|(_, quorum)| quorum).collect();
+        self.schedule.to_wake.replace_disturbed(self.replicas.disturbed(&self.schedule.pulses, is_fit));
         self.schedule.was_fit = is_fit;
     }
 
     fn wake_some(&mut self) {
-        let room = TICKED_COUNT_GOAL.saturating_sub(self.schedule.ticked.len());
-        let mut left_count = room.clamp(WAKES_AT_ONCE_MIN, WAKES_AT_ONCE_MAX);
+        let mut left_count = self.schedule.to_wake.wakes_count(self.schedule.ticked.len());
         while left_count > 0
-            && self.schedule.head_start_ticks == 0
-            && let Some(quorum) = self.schedule.to_wake.pop_front()
+            && let Some(quorum) = self.schedule.to_wake.pop_disturbed()
         {
-            let Schedule { pulses, was_fit, .. } = &self.schedule;
-            if let Some(replica) =
-                self.replicas.get_mut(&quorum).filter(|it| it.is_disturbed(pulses, *was_fit))
-            {
-                replica.wake(pulses);
-                self.touched.insert(quorum);
+            if self.replicas.wake_rank(quorum, &self.schedule.pulses, self.schedule.was_fit).is_some() {
+                self.touch_and_wake(quorum);
                 left_count -= 1;
             }
         }
     }
 
-    /// Like [`Engine::touch`], and wakes the replica if it waits for that, or if it has this cause.
-    pub(crate) fn touch_and_wake_if(
-        &mut self,
-        quorum: QuorumId,
-        has_cause: impl FnOnce(&Replica) -> bool,
-    ) -> Option<&mut Replica> {
-        let replica = self.replicas.get_mut(&quorum)?;
-        if has_cause(replica) || replica.is_disturbed(&self.schedule.pulses, self.schedule.was_fit) {
+    fn wake_for_returns(&mut self, count_max: usize) {
+        for quorum in std::iter::from_fn(|| self.schedule.to_wake.pop_return()).take(count_max) {
+            let Some(replica) = self.replicas.unpack(quorum) else { continue };
+            if replica.has_put_off_return() {
+                replica.wake(&self.schedule.pulses);
+                replica.trust_preferred();
+            }
+            self.touched.insert(quorum);
+        }
+    }
+
+    /// Like [`Engine::touch`], and wakes the replica if it waits for that.
+    pub(crate) fn touch_and_wake(&mut self, quorum: QuorumId) -> Option<&mut Replica> {
+        let replica = self.replicas.unpack(quorum)?;
+        if replica.wake_rank(&self.schedule.pulses, self.schedule.was_fit).is_some() {
             replica.wake(&self.schedule.pulses);
         }
         self.touched.insert(quorum);
         Some(replica)
     }
 
-    fn is_fit_to_lead(&self) -> bool {
-        self.priority() == Priority::Normal
+    /// Like [`Engine::touch_and_wake`], and wakes the replica also if the message calls for that.
+    pub(crate) fn touch_for(&mut self, message: &Message) -> Option<&mut Replica> {
+        let Schedule { pulses, to_wake, was_fit, .. } = &mut self.schedule;
+        let replica = self.replicas.unpack(message.quorum)?;
+        if replica.start_if_called(message) {
+            to_wake.extend_roll_call(self.options.election_ticks());
+        } else if replica.is_woken_by(message) || replica.wake_rank(pulses, *was_fit).is_some() {
+            replica.wake(pulses);
+        }
+        self.touched.insert(message.quorum);
+        Some(replica)
     }
 }

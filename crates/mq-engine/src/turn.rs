@@ -6,9 +6,10 @@
 
 use crate::catch_up::WantedRead;
 use crate::controller::{Command, Image};
-use crate::engine::Options;
+use crate::options::Options;
 use crate::{Effect, Event, Now, PartitionView, PeerMessage, Recipient, RequestId, api};
 use mq_types::{Message, QuorumId, ReplicaId};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// How soon a client should try again while a quorum has no leader, in ms. An election may take a few seconds, but
@@ -49,6 +50,8 @@ pub(crate) struct Turn {
     pub(crate) admission: Admission,
     /// Log reads for followers. They become effects when there is room for their entries.
     pub(crate) wanted_reads: Vec<WantedRead>,
+    /// Whether a replica has run before the end of the turn, and so may run again.
+    pub(crate) may_publish_twice: bool,
     effects: Vec<Effect>,
     images: Vec<Effect>,
     published: Vec<Effect>,
@@ -72,6 +75,7 @@ impl Turn {
             image,
             admission,
             wanted_reads: Vec::new(),
+            may_publish_twice: false,
             effects,
             images,
             published,
@@ -139,7 +143,10 @@ impl Turn {
     }
 
     /// The effects, in the order in which to carry them out.
-    pub(crate) fn into_effects(self) -> Vec<Effect> {
+    pub(crate) fn into_effects(mut self) -> Vec<Effect> {
+        if self.may_publish_twice {
+            keep_last_views(&mut self.published);
+        }
         let mut effects = self.effects;
         if mq_types::planted!("reply_before_publish") {
             effects.extend(self.replies);
@@ -152,4 +159,12 @@ impl Turn {
         effects.extend(self.last_effects);
         effects
     }
+}
+
+/// Drops each view that a later one of the same quorum replaces.
+fn keep_last_views(published: &mut Vec<Effect>) {
+    let mut seen = BTreeSet::new();
+    published.reverse();
+    published.retain(|effect| matches!(effect, Effect::Publish { quorum, .. } if seen.insert(*quorum)));
+    published.reverse();
 }

@@ -81,7 +81,28 @@ pub(crate) struct DurableChanges {
     pub(crate) snapshot: Option<Snapshot>,
 }
 
+/// The counters of [`Writes`] while no write is due or in flight.
+pub(crate) struct QuietWrites {
+    last: WriteNumber,
+    commit: Index,
+    segment_size_bytes_max: Option<u64>,
+}
+
+impl QuietWrites {
+    pub(crate) fn unpack(self, quorum: QuorumId, replica: ReplicaId) -> Writes {
+        let QuietWrites { last, commit, segment_size_bytes_max } = self;
+        Writes { last, segment_size_bytes_max, ..Writes::new(quorum, replica, commit) }
+    }
+}
+
 impl Writes {
+    /// `None`: a write is due or in flight.
+    pub(crate) fn pack(&self) -> Option<QuietWrites> {
+        let Writes { last, commit, segment_size_bytes_max, .. } = *self;
+        let is_at_rest = self.is_quiet() && self.commit_barriers.is_empty();
+        is_at_rest.then_some(QuietWrites { last, commit, segment_size_bytes_max })
+    }
+
     /// The writes of a replica that has written nothing in this run. `commit`: the commit index that recovery found.
     pub(crate) fn new(quorum: QuorumId, replica: ReplicaId, commit: Index) -> Writes {
         Writes {

@@ -365,6 +365,7 @@ fn engine_options(options: &Options, node: &Node, clock: ClockNote, shard: Shard
         queue_state_bytes_max: options.limits.queue_state_bytes_max,
         object_bytes: options.store.object_bytes,
         catch_up: mq_engine::CatchUpLimits::default(),
+        sleep: mq_engine::SleepLimits::default(),
     }
 }
 

@@ -30,7 +30,7 @@ mod storage;
 mod work;
 
 pub use log_read::{LogRead, LogReadFailed, LogReadId};
-pub use member::{Member, Priority, ProposeError};
+pub use member::{Member, PackedMember, Priority, ProposeError};
 pub use membership::{MembershipTarget, ProposeMembershipError};
 pub use message_checks::{ProtocolViolation, StepError};
 pub use options::{ELECTION_TICKS, HEARTBEAT_TICKS, Kind, Limits, Options, PayloadCheck};

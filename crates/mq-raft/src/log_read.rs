@@ -90,6 +90,11 @@ impl LogReads {
         !self.unsent.is_empty()
     }
 
+    /// Whether any log read is not answered yet.
+    pub(crate) fn has_in_flight(&self) -> bool {
+        !self.in_flight.is_empty()
+    }
+
     /// Takes the result of a log read. Returns the appends that wait for it; none if the log read failed, or if the
     /// log was cut since.
     pub(crate) fn complete(

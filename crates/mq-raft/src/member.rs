@@ -10,12 +10,14 @@ mod elections;
 mod full_disk;
 mod install;
 mod lagging;
+mod packed;
 mod priority;
 mod ready;
 mod state_checks;
 mod takeover;
 mod transfer;
 
+pub use self::packed::PackedMember;
 pub use self::priority::Priority;
 
 use self::changes::PendingChange;

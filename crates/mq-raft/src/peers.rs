@@ -60,6 +60,11 @@ impl PeerActivity {
         (activity.ticks, activity.priority) = (0, priority);
     }
 
+    /// Takes what a packed member has known of the peer.
+    pub(crate) fn restore(&mut self, peer: ReplicaId, silent_ticks: usize, priority: Priority) {
+        self.0.insert(peer, Activity { ticks: silent_ticks, snapshot_ticks: 0, priority });
+    }
+
     /// Lets the peer count as silent until its next message.
     pub(crate) fn down(&mut self, peer: ReplicaId) {
         self.0.remove(&peer);

@@ -9,6 +9,8 @@
 //!        +-----------------+--------------------------+----------------------+
 //! ```
 
+mod cache;
+
 use crate::cached_entry::CachedEntry;
 use crate::convert::{self, LogEnd};
 use crate::log_read::{LogRead, LogReadFailed, LogReadId, LogReads};
@@ -20,9 +22,6 @@ use raft::eraftpb::{self, ConfState, HardState};
 use raft::{Error, GetEntriesContext, RaftState, Storage, StorageError};
 use std::cell::RefCell;
 use std::collections::VecDeque;
-
-/// For how many entries an empty tail keeps room. Otherwise each partition would keep what its largest burst needed.
-const IDLE_CAPACITY_ENTRIES_MAX: usize = 64;
 
 /// A snapshot of the controller or a coordinator, for peers that need trimmed entries.
 struct ImageSnapshot {
@@ -316,52 +315,6 @@ impl RaftStorage {
         has_later_entries.then(|| InstallSnapshot { start, membership: self.membership.clone(), image })
     }
 
-    fn push(&mut self, cached: CachedEntry) {
-        self.tail_bytes += cached.size_bytes();
-        self.tail.push_back(cached);
-        self.evict();
-    }
-
-    fn evict(&mut self) {
-        self.shrink(self.start.prev_index, self.cached_bytes_max);
-    }
-
-    pub(crate) fn release_memory(&mut self) {
-        self.tail.shrink_to_fit();
-    }
-
-    /// Drops entries that are kept only for peers: those up to `unwanted`, and more until at most `bytes_max` are in use.
-    pub(crate) fn shrink(&mut self, unwanted: Index, bytes_max: usize) {
-        while let Some(first) = self.first_kept_for_peers()
-            && (first.meta.index <= unwanted || self.tail_bytes > bytes_max || first.body.is_none())
-        {
-            (self.base, self.tail_bytes) = (LogEnd::after(&first.meta), self.tail_bytes - first.size_bytes());
-            self.tail.pop_front();
-        }
-        if self.tail.is_empty() {
-            self.tail.shrink_to(IDLE_CAPACITY_ENTRIES_MAX);
-        }
-    }
-
-    /// The size of all entries in memory, if any of them is kept only for peers; otherwise 0.
-    pub(crate) fn cached_bytes(&self) -> usize {
-        self.first_kept_for_peers().map_or(0, |_| self.tail_bytes)
-    }
-
-    fn first_kept_for_peers(&self) -> Option<&CachedEntry> {
-        let needed_after = match &self.image_snapshot {
-            Some(snapshot) => snapshot.start.prev_index.min(self.applied),
-            None => self.applied,
-        };
-        self.tail.front().filter(|first| first.meta.index <= needed_after)
-    }
-
-    /// The entry at this index if it is in memory, perhaps without its payload.
-    pub(crate) fn cached(&self, index: Index) -> Option<&CachedEntry> {
-        let first = self.tail.front()?.meta.index;
-        self.tail.get(usize::try_from(index.0.checked_sub(first.0)?).ok()?)
-    }
-
     /// The size of the image that an install snapshot carries.
     pub(crate) fn image_bytes(&self) -> usize {
         self.image_snapshot.as_ref().map_or(0, |snapshot| snapshot.image.len())
@@ -375,6 +328,11 @@ impl RaftStorage {
     /// Whether the owner was not given some log reads yet.
     pub(crate) fn has_log_reads(&self) -> bool {
         self.log_reads.borrow().has_unsent()
+    }
+
+    /// Whether any log read is not answered yet.
+    pub(crate) fn awaits_log_read(&self) -> bool {
+        self.log_reads.borrow().has_in_flight()
     }
 
     /// Takes the result of a log read. Returns the appends that wait for it; call [`RaftStorage::drop_read_entries`]

@@ -268,6 +268,7 @@ impl Broker {
             queue_state_bytes_max: 64 << 20,
             delivery_bound_ahead_count: self.config.jobs.map_or(1, |options| options.bound_ahead_count),
             catch_up: self.config.catch_up,
+            sleep: self.config.sleep,
             object_bytes: self
                 .config
                 .archive

@@ -16,8 +16,6 @@ use crate::stored_files::{self, Frame};
 use crate::world::World;
 use crate::{payload, redundancy};
 use mq_engine::controller::{Image, ReportedHealth};
-use mq_engine::partition::ProducerTable;
-use mq_engine::queues::QueueState;
 use mq_engine::{Effect, Engine, Event, PeerMessage};
 use mq_log::{MemDisk, ReadError};
 use mq_types::healing::HealOrder;
@@ -70,8 +68,8 @@ impl PassAudit {
 
 fn is_complete(engine: &Engine, quorum: QuorumId) -> bool {
     !engine.lacks_state(quorum)
-        && engine.producer_table(quorum).is_none_or(ProducerTable::is_complete)
-        && engine.queue_state(quorum).is_none_or(QueueState::is_complete)
+        && engine.producer_table(quorum).is_none_or(|table| table.is_complete())
+        && engine.queue_state(quorum).is_none_or(|state| state.is_complete())
 }
 
 /// Checks H4 for an effect of the engine's latest turn.

@@ -8,6 +8,7 @@ use crate::random::Random;
 use crate::run_config::RunConfig;
 use crate::sometimes;
 use crate::world::World;
+use mq_engine::SleepLimits;
 use mq_types::{Level, QuorumId};
 use std::ops::Range;
 
@@ -55,6 +56,16 @@ impl Lulls {
                 | Event::JobsTurn
         );
         (uses_partitions && self.0.iter().any(|lull| lull.contains(&now_us))).then_some(now_us + LOOK_US)
+    }
+}
+
+/// In most runs, a few partitions are treated as very many are.
+pub(crate) fn draw_limits(seed: u64) -> SleepLimits {
+    let mut random = Random::new(seed, "sleep limits");
+    let default = SleepLimits::default();
+    SleepLimits {
+        whole_count_max: *random.pick(&[0, 0, 0, default.whole_count_max]),
+        wakes_at_once_max: *random.pick(&[1, 2, default.wakes_at_once_max, default.wakes_at_once_max]),
     }
 }
 

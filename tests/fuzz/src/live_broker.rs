@@ -135,6 +135,7 @@ fn options() -> Options {
         queue_state_bytes_max: 64 << 20,
         election_timeout_ms: mq_engine::ELECTION_TIMEOUT_MS,
         catch_up: mq_engine::CatchUpLimits::default(),
+        sleep: mq_engine::SleepLimits::default(),
     }
 }
 

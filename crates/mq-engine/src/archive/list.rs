@@ -47,7 +47,7 @@ pub(crate) enum Change {
 }
 
 /// Both kinds of objects ascend. They leave a hole only after the list was lost.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct ObjectList {
     pub(crate) finals: Arc<Vec<Object>>,
     /// All end above the final objects, and the first may begin inside them.

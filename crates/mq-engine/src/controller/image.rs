@@ -412,7 +412,7 @@ impl Image {
 
 impl Topic {
     /// The position in `partitions` of the partition that this quorum replicates.
-    pub(super) fn partition(&self, quorum: QuorumId) -> Option<usize> {
+    pub(crate) fn partition(&self, quorum: QuorumId) -> Option<usize> {
         // The quorum ids of a topic ascend: they come from a counter, and new partitions are added at the end.
         self.partitions.binary_search_by_key(&quorum, |partition| partition.quorum).ok()
     }

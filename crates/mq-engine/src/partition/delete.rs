@@ -101,7 +101,7 @@ impl Partition {
         segments: &Segments,
         writes: &mut Writes,
     ) {
-        let Some(topic) = self.topic.as_ref().filter(|topic| !topic.in_trash) else { return };
+        let Some(topic) = self.topic.as_deref().filter(|topic| !topic.in_trash) else { return };
         let TopicState { config, keeps_all_until_ms, restored_end, .. } = *topic;
         // A segment cannot be deleted by a control entry that it holds itself, since recovery needs the entry until the
         // new log start is durable. Such segments are deleted here, later, if none of their records is kept. The trim
@@ -127,7 +127,7 @@ impl Partition {
         let new_start = retention::new_log_start(&whole, start, end, &config, judged_at_ms);
         // A restored copy that takes no new records is there to be looked at, with those that were settled.
         let is_restored_copy = judged_at_ms.is_none() && keeps_all_until_ms.is_some() && end <= restored_end;
-        let acked = self.topic.as_ref().filter(|_| config.deletes_acked && !is_restored_copy);
+        let acked = self.topic.as_deref().filter(|_| config.deletes_acked && !is_restored_copy);
         let unneeded_until = acked.and_then(|topic| self.queues.unneeded_until(topic, &whole, end));
         if let Some(offset) = new_start.max(unneeded_until.filter(|until| *until > start)) {
             self.controls.push((None, Control::SetLogStart { offset }));

@@ -7,6 +7,7 @@ pub mod control;
 mod copies;
 mod delete;
 mod markers;
+mod packed;
 mod produce;
 mod producers;
 pub(crate) mod reads;
@@ -14,6 +15,7 @@ pub(crate) mod retention;
 mod snapshots;
 
 pub use control::{Control, ControlError};
+pub(crate) use packed::PackedPartition;
 pub use producers::{ProducerTable, RESUMING_PRODUCERS};
 
 use crate::controller::{QueueOfTopic, TopicConfig};
@@ -66,7 +68,7 @@ pub(crate) struct TopicState {
 #[derive(Default)]
 pub(crate) struct Partition {
     /// `None`: no metadata has arrived yet, or it does not list the partition.
-    topic: Option<TopicState>,
+    topic: Option<Arc<TopicState>>,
     /// The high watermark, as of the last applied entry. Never goes back.
     high_watermark: Offset,
     /// The log start, as of the last applied entry. Never goes back.
@@ -114,9 +116,9 @@ impl Partition {
     }
 
     /// Takes the topic's name, state and configuration from new metadata.
-    pub(crate) fn set_topic(&mut self, topic: TopicState, writes: &mut Writes) {
+    pub(crate) fn set_topic(&mut self, topic: Arc<TopicState>, writes: &mut Writes) {
         let bytes_max = |topic: &TopicState| retention::segment_bytes_max(&topic.config, topic.segment_bytes);
-        if self.topic.as_ref().map(bytes_max) != Some(bytes_max(&topic)) {
+        if self.topic.as_deref().map(bytes_max) != Some(bytes_max(&topic)) {
             writes.set_segment_size(bytes_max(&topic));
         }
         self.topic = Some(topic);
@@ -124,12 +126,12 @@ impl Partition {
 
     /// The topic, unless it is unknown or in the trash.
     pub(crate) fn live_topic(&self) -> Option<&TopicState> {
-        self.topic.as_ref().filter(|topic| !topic.in_trash)
+        self.topic.as_deref().filter(|topic| !topic.in_trash)
     }
 
     /// Makes the queues run in this turn if time alone has given them something to do.
     pub(crate) fn check_queues(&mut self, serving: bool, turn: &Turn) {
-        self.queues.check(self.topic.as_ref().filter(|topic| !topic.in_trash), serving, turn);
+        self.queues.check(self.topic.as_deref().filter(|topic| !topic.in_trash), serving, turn);
     }
 
     /// Frees the room that past requests have needed. The whole log must be applied, so that no batch is in flight.
@@ -270,7 +272,7 @@ impl StateMachine for Partition {
 
     fn build_entries(&mut self, status: &ReplicaStatus, builder: &mut Option<EntryBuilder>, turn: &mut Turn) {
         let (offsets, topic) =
-            (self.log_start..self.last_stable(), self.topic.as_ref().filter(|it| !it.in_trash));
+            (self.log_start..self.last_stable(), self.topic.as_deref().filter(|it| !it.in_trash));
         self.queues.run(topic, offsets, status, builder.as_mut(), turn);
         self.build_all(status, builder, turn);
     }
@@ -376,7 +378,7 @@ impl StateMachine for Partition {
             self.has_noted_set_back = false;
         }
         self.reply_to_reads(status, turn);
-        self.queues.end_turn(self.topic.as_ref().filter(|topic| !topic.in_trash), status, turn);
+        self.queues.end_turn(self.topic.as_deref().filter(|topic| !topic.in_trash), status, turn);
         if !status.withholds_state {
             self.producers.handle_missed_batches(status, turn);
         }
@@ -388,7 +390,7 @@ impl StateMachine for Partition {
 
     fn abandon(&mut self, quorum: QuorumId, turn: &mut Turn) {
         let has_moved = !turn.image.is_known() || turn.image.partition(quorum).is_some();
-        let name = self.topic.as_ref().map(|topic| topic.name.clone()).unwrap_or_default();
+        let name = self.topic.as_deref().map(|topic| topic.name.clone()).unwrap_or_default();
         let refusal = match has_moved {
             true => api::Error::NoLeader { retry_after_ms: crate::turn::NO_LEADER_RETRY_MS },
             false => api::Error::UnknownTopic { topic: name },

@@ -205,7 +205,7 @@ impl Partition {
     fn append(&mut self, id: RequestId, produce: api::Produce, builder: &mut EntryBuilder) {
         let base_offset = builder.next_offset();
         let mut batch = produce.batch.into_batch();
-        if self.topic.as_ref().is_some_and(|topic| topic.config.log_append_time) {
+        if self.topic.as_deref().is_some_and(|topic| topic.config.log_append_time) {
             batch.set_log_append_time(builder.appended_at_ms());
         }
         let (producer, record_count, size_bytes) =

@@ -30,6 +30,8 @@ const BACKLOG_ENTRIES_MIN: usize = 128;
 const BACKLOG_ENTRIES_PER_PRODUCER_MIN: usize = 4;
 /// How often a leader with an incomplete table announces its term to the controller, in ms.
 const ANNOUNCE_INTERVAL_MS: u64 = 1_000;
+/// A table with more producers and transactions is not packed.
+const PACKED_COUNT_MAX: usize = 64;
 
 /// The idempotent producers of a partition.
 #[derive(Debug, Default)]
@@ -47,7 +49,45 @@ pub(crate) struct Producers {
     leader_is_new_until_ms: u64,
 }
 
+/// [`Producers`] without a batch in flight.
+pub(super) struct PackedProducers {
+    /// The table as in a snapshot. Its trees would take a KiB for a single producer.
+    table: Box<[u8]>,
+    /// Whether the table has aborted transactions, which retention forgets in time.
+    pub(super) has_aborted: bool,
+    snapshot_end: Offset,
+    backlog_entries: usize,
+    leader_is_new_until_ms: u64,
+}
+
+impl PackedProducers {
+    pub(super) fn unpack(self) -> Producers {
+        let PackedProducers { snapshot_end, backlog_entries, leader_is_new_until_ms, .. } = self;
+        let table = self.table();
+        Producers { table, snapshot_end, backlog_entries, leader_is_new_until_ms, ..Producers::default() }
+    }
+
+    pub(super) fn table(&self) -> ProducerTable {
+        ProducerTable::decode(&self.table).expect("this process has encoded the table")
+    }
+}
+
 impl Producers {
+    /// `None`: the table is large or incomplete. The whole log must be applied, so that no batch is in flight.
+    pub(super) fn pack(&self) -> Option<PackedProducers> {
+        let Producers { ref table, snapshot_end, backlog_entries, leader_is_new_until_ms, .. } = *self;
+        let count = table.producers_count() + table.transactions.remembered_count();
+        if count > PACKED_COUNT_MAX || !table.is_complete() {
+            return None;
+        }
+        let has_aborted = !table.transactions.outcomes.aborted.is_empty();
+        let table = table.encode().as_ref().into();
+        let packed =
+            PackedProducers { table, has_aborted, snapshot_end, backlog_entries, leader_is_new_until_ms };
+        debug_assert_eq!(packed.table(), self.table);
+        Some(packed)
+    }
+
     /// Begins with a durable snapshot. Without a readable one, the next entry shows whether batches were missed.
     pub(super) fn from_snapshot(data: Option<&[u8]>) -> Producers {
         let table = data.and_then(ProducerTable::decode).unwrap_or_default();

@@ -42,6 +42,15 @@ struct PendingRead {
 }
 
 impl ReadIndexes {
+    /// Without requests. The contexts go on after this one.
+    pub(super) fn after(last_context: u64) -> ReadIndexes {
+        ReadIndexes { last_context, ..ReadIndexes::default() }
+    }
+
+    pub(super) fn last_context(&self) -> u64 {
+        self.last_context
+    }
+
     /// Adds a request. Returns false if too many are waiting already.
     pub(super) fn add(&mut self, id: RequestId) -> bool {
         if self.waiting_count >= WAITING_REQUESTS_MAX {

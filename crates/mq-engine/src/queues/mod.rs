@@ -42,7 +42,7 @@ pub use scan::{
     APPENDED_AT_HEADER, COPY_OF_HEADER, DELIVER_AT_HEADER, PRIORITY_HEADER, RecordInfo, Scan, Scanned,
     TTL_HEADER,
 };
-pub(crate) use service::Queues;
+pub(crate) use service::{NoQueues, Queues};
 pub use state::QueueState;
 
 /// [`Token::secret`]. An older broker would drop the secret from the acks that pass through it.

@@ -53,7 +53,35 @@ pub(crate) struct Queues {
     needs_run: bool,
 }
 
+/// The counters of [`Queues`] for a partition that has no queue.
+pub(crate) struct NoQueues {
+    index: Index,
+    term: Term,
+    saved_index: Index,
+    last_lock: u64,
+    asked_count: u64,
+}
+
+impl NoQueues {
+    pub(crate) fn unpack(self) -> Queues {
+        let NoQueues { saved_index, last_lock, asked_count, .. } = self;
+        Queues { state: self.state(), saved_index, last_lock, asked_count, ..Queues::default() }
+    }
+
+    pub(crate) fn state(&self) -> QueueState {
+        QueueState::empty_as_of(self.index, self.term)
+    }
+}
+
 impl Queues {
+    /// `None`: there are queues, or traces of them. No request may be waiting.
+    pub(crate) fn pack(&self) -> Option<NoQueues> {
+        let Queues { ref state, saved_index, last_lock, asked_count, .. } = *self;
+        let packed =
+            NoQueues { index: state.index(), term: state.term(), saved_index, last_lock, asked_count };
+        (self.leader.is_none() && self.unsaved_bytes == 0 && *state == packed.state()).then_some(packed)
+    }
+
     /// Begins again with the state of a snapshot.
     pub(crate) fn restore(&mut self, state: QueueState) {
         (self.saved_index, self.state, self.unsaved_bytes) = (state.index(), state, 0);

@@ -41,6 +41,10 @@ impl Default for QueueState {
 }
 
 impl QueueState {
+    pub(super) fn empty_as_of(index: Index, term: Term) -> QueueState {
+        QueueState { index, term, ..QueueState::default() }
+    }
+
     /// Whether the state has seen all entries. Complete states are equal if they cover the same entries.
     pub fn is_complete(&self) -> bool {
         !self.has_missed_entries

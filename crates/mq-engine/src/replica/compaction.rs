@@ -29,7 +29,7 @@ const RETRY_MS_MAX: u64 = 3_600_000;
 const MERGED_BYTES_MAX: u64 = 128 << 20;
 
 /// The compaction of one replica.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, PartialEq)]
 pub(super) struct Compaction {
     /// Whether the topic was a compacted one when a pass was last planned.
     pub(super) is_enabled: bool,

@@ -74,6 +74,11 @@ impl Healing {
         Healing { is_marked, verification, ..Healing::default() }
     }
 
+    /// Whether the replica neither heals nor helps another one to.
+    pub(super) fn is_idle(&self) -> bool {
+        !self.has_damage() && !self.is_marked && self.task.is_none() && self.served.is_empty()
+    }
+
     /// Whether any place is damaged, or may be.
     pub(super) fn has_damage(&self) -> bool {
         self.is_snapshot_corrupt

@@ -21,7 +21,7 @@ use std::cmp::Reverse;
 
 /// For how many ticks in a row the preferred leader must be up before leadership returns to it. A broker that crashes
 /// at every start must not get any.
-const PREFERRED_UP_TICKS: usize = 20;
+pub(crate) const PREFERRED_UP_TICKS: usize = 20;
 /// How long after a transfer a leader that is still in office tries the next, in ms. Each try holds up writes. A
 /// leader that is about to stop tries again as soon as it has appended what has waited.
 const RETRY_MS: u64 = 5_000;
@@ -170,14 +170,16 @@ impl Replica {
         }
     }
 
+    /// The preferred leader's broker has been up for [`PREFERRED_UP_TICKS`], while this replica slept.
+    pub(crate) fn trust_preferred(&mut self) {
+        self.succession.preferred_up_ticks = PREFERRED_UP_TICKS;
+    }
+
     /// Whether this replica has leadership that it could still give away, or is giving it away now.
     pub(crate) fn has_leadership_to_hand_over(&self) -> bool {
         let Some(member) = &self.member else { return false };
-        let could_lead = |peer: &Peer| {
-            peer.is_active()
-                && peer.priority > Priority::Stopping
-                && member.membership().voters.contains(&peer.replica)
-        };
+        let could_lead =
+            |peer: &Peer| is_available(peer) && member.membership().voters.contains(&peer.replica);
         let is_just_elected = member.is_leader() && !member.has_committed_in_term();
         member.is_transferring() || is_just_elected || member.peers().iter().any(could_lead)
     }
@@ -349,6 +351,11 @@ impl DesiredMembers {
     fn rank(&self, replica: ReplicaId) -> usize {
         self.assignment.replicas.iter().take_while(|info| info.replica != replica).count()
     }
+}
+
+/// Whether a voter answers, and is not about to stop.
+pub(super) fn is_available(voter: &Peer) -> bool {
+    voter.is_active() && voter.priority > Priority::Stopping
 }
 
 fn try_again(problem: String) -> Error {

@@ -7,6 +7,7 @@
 use crate::Engine;
 use crate::partition::ProducerTable;
 use mq_types::QuorumId;
+use std::borrow::Cow;
 use std::cmp::Reverse;
 
 /// How often a shard takes snapshots, in ticks, and how many at most.
@@ -15,13 +16,13 @@ const SNAPSHOTS_AT_ONCE_MAX: usize = 128;
 
 impl Engine {
     /// The producer table of this shard's replica of a partition.
-    pub fn producer_table(&self, quorum: QuorumId) -> Option<&ProducerTable> {
-        Some(self.replicas.get(&quorum)?.machine.partition()?.producers.table())
+    pub fn producer_table(&self, quorum: QuorumId) -> Option<Cow<'_, ProducerTable>> {
+        self.replicas.producer_table(quorum)
     }
 
     /// The queues of this shard's replica of a partition.
-    pub fn queue_state(&self, quorum: QuorumId) -> Option<&crate::queues::QueueState> {
-        Some(self.replicas.get(&quorum)?.machine.partition()?.queues.state())
+    pub fn queue_state(&self, quorum: QuorumId) -> Option<Cow<'_, crate::queues::QueueState>> {
+        self.replicas.queue_state(quorum)
     }
 
     /// Takes snapshots of the partitions for which recovery would read most, if this is the tick for it.
@@ -29,7 +30,7 @@ impl Engine {
         if !tick_count.is_multiple_of(INTERVAL_TICKS) {
             return;
         }
-        let ticked = self.schedule.ticked.iter().map(|quorum| &self.replicas[quorum]);
+        let ticked = self.schedule.ticked.iter().filter_map(|quorum| self.replicas.whole(*quorum));
         let working = ticked.filter(|replica| replica.member.is_some() && !replica.withholds_state());
         let mut due: Vec<(usize, QuorumId)> = working
             .filter_map(|replica| Some((replica.machine.partition()?.snapshot_backlog()?, replica.quorum)))

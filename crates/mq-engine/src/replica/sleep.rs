@@ -9,7 +9,9 @@
 //! 3. A replica that knows no leader does not sleep, so it keeps asking for votes. That wakes its leader, and the followers
 //!    who take it for theirs.
 //!
-//! The members need not agree on sleep. A follower that stays awake asks for pre-votes, and the leader wakes up.
+//! Sleep begins with a *roll call*: the last that a leader and a follower exchange is a heartbeat and its response. So a broker
+//! that returns costs an idle partition one heartbeat, and an election a few. The members need not agree on sleep, though: a
+//! follower that stays awake asks for pre-votes, and the leader wakes up.
 
 use super::lag::has_long_been_silent;
 use super::{Lifecycle, Replica};
@@ -21,11 +23,11 @@ use crate::turn::Turn;
 use mq_raft::{ELECTION_TICKS, Member, Peer, Priority};
 use mq_types::message::MessageKind;
 use mq_types::persist::ReplicaHealth;
-use mq_types::{BrokerId, Index, Message, Term, planted};
+use mq_types::{BrokerId, Index, Message, ReplicaId, Term, planted};
 use std::cmp::Reverse;
 
-/// After how many ticks without a new entry a replica may sleep.
-const IDLE_TICKS_MIN: usize = 10;
+/// After how many ticks without a new entry a replica may sleep. The no-op of an election does not count.
+pub(super) const IDLE_TICKS_MIN: usize = 10;
 const _: () =
     assert!(IDLE_TICKS_MIN < ELECTION_TICKS, "a follower sleeps before it misses its sleeping leader");
 
@@ -34,23 +36,69 @@ pub(super) enum Sleep {
     /// Recovery has found the replica, which waits for its turn to start.
     Unstarted,
     Awake {
-        /// The term and the last index.
-        position: (Term, Index),
-        /// For how many ticks they have been the same.
-        idle_ticks: usize,
         /// Whether the leader has sent a heartbeat since the replica was last woken.
         has_heard_leader: bool,
+        /// On a leader, the followers that have answered a heartbeat and have not woken it since.
+        answered: Vec<ReplicaId>,
+        /// Whether the other followers have yet to be called.
+        is_call_due: bool,
     },
     Asleep {
+        /// The term and the last index.
         position: (Term, Index),
         /// The brokers that the replica relies on, as they were when it fell asleep.
         relied_on: Box<[(BrokerId, Option<LiveBroker>)]>,
+        /// Whether the replica leads in the place of the preferred leader, and will be woken to give way.
+        has_put_off_return: bool,
     },
 }
 
+/// The facts about a replica that decide whether it must be woken, and how soon.
+#[derive(Clone, Copy)]
+pub(super) struct Standing {
+    pub(super) leads: bool,
+    pub(super) is_sole_voter: bool,
+    pub(super) last_appended_at_ms: i64,
+}
+
+/// Sorts replicas that wait to be woken: first those that may have no leader, and of these the one last written to.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct WakeRank {
+    /// Whether the replica has not started, and may have a leader that is going to call it.
+    pub(crate) awaits_roll_call: bool,
+    leads: bool,
+    last_appended_at_ms: Reverse<i64>,
+}
+
 impl Sleep {
-    pub(super) const WOKEN: Sleep =
-        Sleep::Awake { position: (Term(0), Index(0)), idle_ticks: 0, has_heard_leader: false };
+    pub(super) const WOKEN: Sleep = Sleep::woken(Vec::new());
+
+    const fn woken(answered: Vec<ReplicaId>) -> Sleep {
+        Sleep::Awake { has_heard_leader: false, answered, is_call_due: true }
+    }
+
+    /// See [`Replica::wake_rank`].
+    pub(super) fn wake_rank(&self, standing: Standing, pulses: &Pulses, is_fit: bool) -> Option<WakeRank> {
+        let Standing { leads, is_sole_voter, last_appended_at_ms } = standing;
+        let has_changed = |&(broker, before): &(BrokerId, Option<LiveBroker>)| match pulses.of(broker) {
+            None if !leads && planted!("follower_sleeps_through_silence") => false,
+            None if leads && planted!("deposed_leader_sleeps_on") => false,
+            Some(_) if before.is_none() && planted!("returned_follower_left_behind") => false,
+            now => now != before,
+        };
+        let is_disturbed = match self {
+            Sleep::Unstarted => true,
+            Sleep::Awake { .. } => false,
+            Sleep::Asleep { relied_on, .. } => {
+                (leads && !is_fit && !is_sole_voter) || relied_on.iter().any(has_changed)
+            }
+        };
+        is_disturbed.then_some(WakeRank {
+            awaits_roll_call: matches!(self, Sleep::Unstarted) && !is_sole_voter,
+            leads,
+            last_appended_at_ms: Reverse(last_appended_at_ms),
+        })
+    }
 }
 
 /// Falling asleep.
@@ -65,40 +113,77 @@ impl Replica {
         let can_wait = self.quorum.is_partition() && self.is_working();
         if can_wait {
             self.sleep = Sleep::Unstarted;
+            self.idle_ticks = IDLE_TICKS_MIN;
         }
         can_wait
     }
 
     /// Falls asleep or wakes up. Must be called at every tick that the replica gets. `is_fit`: this broker is fit to lead.
-    pub(crate) fn review_sleep(&mut self, pulses: &Pulses, is_fit: bool, turn: &Turn) {
-        let now = self.member.as_ref().map(|member| (member.term(), member.last_index())).unwrap_or_default();
-        let must_wake = match &mut self.sleep {
-            Sleep::Unstarted => !self.is_working(),
-            Sleep::Asleep { position, .. } => {
-                *position != now || self.is_disturbed(pulses, is_fit) || !self.is_settled(pulses, is_fit)
-            }
-            Sleep::Awake { position, idle_ticks, has_heard_leader } => {
-                *idle_ticks = if std::mem::replace(position, now) == now { *idle_ticks + 1 } else { 0 };
-                let is_idle = *idle_ticks >= IDLE_TICKS_MIN && (*has_heard_leader || self.leads_in.is_some());
-                if *idle_ticks >= IDLE_TICKS_MIN {
-                    self.store_commit(turn);
-                }
-                if is_idle
-                    && self.quorum.is_partition()
-                    && turn.image.has(SLEEP)
-                    && self.is_settled(pulses, is_fit)
-                {
-                    self.fall_asleep(now, pulses, turn);
-                }
-                false
-            }
-        };
-        if must_wake {
+    /// `may_put_off_return`: a leader may fall asleep although the preferred leader could take over.
+    pub(crate) fn review_sleep(
+        &mut self,
+        pulses: &Pulses,
+        is_fit: bool,
+        may_put_off_return: bool,
+        turn: &Turn,
+    ) {
+        if !self.is_awake() && !self.may_sleep_on(pulses, is_fit) {
             self.wake(pulses);
+        }
+        if !self.is_awake() {
+            return;
+        }
+        self.idle_ticks = self.idle_ticks.saturating_add(1);
+        if self.idle_ticks < IDLE_TICKS_MIN {
+            return;
+        }
+        self.store_commit(turn);
+        if self.quorum.is_partition()
+            && turn.image.has(SLEEP)
+            && self.call_roll(pulses)
+            && self.is_settled(pulses, is_fit)
+            && (may_put_off_return || !self.owes_return(pulses))
+        {
+            self.fall_asleep(pulses, turn);
         }
     }
 
-    fn fall_asleep(&mut self, position: (Term, Index), pulses: &Pulses, turn: &Turn) {
+    /// Returns whether the roll call is complete. A leader sends its heartbeats for that once; the regular ones repeat them.
+    fn call_roll(&mut self, pulses: &Pulses) -> bool {
+        let Sleep::Awake { has_heard_leader, answered, is_call_due } = &mut self.sleep else { return false };
+        let Some(leader) = self.member.as_mut().filter(|member| member.is_leader()) else {
+            return *has_heard_leader;
+        };
+        let is_missing = |id: &ReplicaId| !answered.contains(id) && pulses.of(id.broker()).is_some();
+        let missing = Vec::from_iter(leader.peers().iter().map(|peer| peer.replica).filter(is_missing));
+        if std::mem::take(is_call_due) {
+            leader.send_heartbeats_to(&missing);
+        }
+        missing.is_empty()
+    }
+
+    /// Whether the replica sleeps or has not started, and can stay so.
+    pub(crate) fn may_sleep_on(&self, pulses: &Pulses, is_fit: bool) -> bool {
+        match &self.sleep {
+            Sleep::Unstarted => self.is_working(),
+            Sleep::Awake { .. } => false,
+            Sleep::Asleep { position, has_put_off_return, .. } => {
+                *position == self.position()
+                    && self.wake_rank(pulses, is_fit).is_none()
+                    && self.is_settled(pulses, is_fit)
+                    && (*has_put_off_return || !self.owes_return(pulses))
+            }
+        }
+    }
+
+    /// The term and the last index.
+    fn position(&self) -> (Term, Index) {
+        self.member.as_ref().map(|member| (member.term(), member.last_index())).unwrap_or_default()
+    }
+
+    fn fall_asleep(&mut self, pulses: &Pulses, turn: &Turn) {
+        let position = self.position();
+        let has_put_off_return = self.owes_return(pulses);
         let member = self.member.as_mut().expect("a settled replica has a member");
         member.release_memory();
         self.needs_publish |= self.lag.refresh(member, turn.now.wall_ms);
@@ -108,7 +193,20 @@ impl Replica {
         let leader = member.leader().filter(|leader| *leader != self.replica);
         let others = member.peers().into_iter().map(|peer| peer.replica).chain(leader);
         let relied_on = others.map(|other| (other.broker(), pulses.of(other.broker()))).collect();
-        self.sleep = Sleep::Asleep { position, relied_on };
+        self.sleep = Sleep::Asleep { position, relied_on, has_put_off_return };
+    }
+
+    /// Whether this replica leads, and the preferred leader could take over.
+    fn owes_return(&self, pulses: &Pulses) -> bool {
+        let Some(leader) = self.member.as_ref().filter(|member| member.is_leader()) else { return false };
+        let preferred = self.desired.preferred_leader().filter(|id| leader.peer(*id).is_some());
+        let is_fit = preferred.and_then(|id| pulses.of(id.broker())).is_some_and(|live| live.is_fit);
+        is_fit && !leader.is_pinned()
+    }
+
+    /// Whether the replica sleeps, and must be woken some time to give way to the preferred leader.
+    pub(crate) fn has_put_off_return(&self) -> bool {
+        matches!(self.sleep, Sleep::Asleep { has_put_off_return: true, .. })
     }
 
     /// After a restart, only entries up to the stored commit index are known to be committed. A leader that starts from an
@@ -123,7 +221,7 @@ impl Replica {
         }
     }
 
-    fn is_working(&self) -> bool {
+    pub(super) fn is_working(&self) -> bool {
         self.lifecycle == Lifecycle::Accepted && self.shown_health() == ReplicaHealth::Sound
     }
 
@@ -149,13 +247,11 @@ impl Replica {
 
     fn are_followers_settled(&self, leader: &Member, pulses: &Pulses) -> bool {
         let is_settled = |peer: &Peer| {
-            let Some(live) = pulses.of(peer.replica.broker()) else {
+            if pulses.of(peer.replica.broker()).is_none() {
                 return has_long_been_silent(peer); // the view shows by now that it is not in sync
-            };
+            }
             let has_all = peer.matched == self.applied && peer.committed == self.applied;
-            let takes_over =
-                self.desired.preferred_leader() == Some(peer.replica) && live.is_fit && !leader.is_pinned();
-            has_all && peer.silent_ticks < IDLE_TICKS_MIN && peer.priority != Priority::Damaged && !takes_over
+            has_all && peer.silent_ticks < IDLE_TICKS_MIN && peer.priority != Priority::Damaged
         };
         let peers = leader.peers();
         let answering_count = 1 + peers.iter().filter(|peer| peer.is_active()).count();
@@ -164,37 +260,36 @@ impl Replica {
 
     /// When the replica needs its next tick, unless it gets an input before.
     pub(crate) fn alarm(&self) -> Alarm {
-        let Some(partition) = self.machine.partition().filter(|_| !self.is_awake()) else {
-            return Alarm::NOW;
-        };
-        let has_work = !self.is_quiet()
+        match self.machine.partition() {
+            Some(partition) if !self.is_awake() && !self.has_work_in_sleep() => {
+                partition.queues.alarm(partition.live_topic())
+            }
+            _ => Alarm::NOW,
+        }
+    }
+
+    /// Whether the replica needs ticks although Raft does not.
+    pub(super) fn has_work_in_sleep(&self) -> bool {
+        !self.is_quiet()
             || self.needs_publish
             || self.healing.has_damage()
             || self.is_compaction_awaited()
             || self.must_announce()
-            || partition.snapshot_backlog().is_some();
-        if has_work { Alarm::NOW } else { partition.queues.alarm(partition.live_topic()) }
+            || self.machine.partition().is_some_and(|partition| partition.snapshot_backlog().is_some())
     }
 }
 
 /// Waking up.
 impl Replica {
-    /// Whether the replica waits to be woken: it has not started, or a broker is no longer as it was.
-    pub(crate) fn is_disturbed(&self, pulses: &Pulses, is_fit: bool) -> bool {
-        let Sleep::Asleep { relied_on, .. } = &self.sleep else { return !self.is_awake() };
-        let leads = self.leads_in.is_some();
-        let has_changed = |&(broker, before): &(BrokerId, Option<LiveBroker>)| match pulses.of(broker) {
-            None if !leads && planted!("follower_sleeps_through_silence") => false,
-            None if leads && planted!("deposed_leader_sleeps_on") => false,
-            Some(_) if before.is_none() && planted!("returned_follower_left_behind") => false,
-            now => now != before,
+    /// How soon the replica should be woken, because it has not started or a broker is no longer as it was; `None`: it
+    /// need not be.
+    pub(crate) fn wake_rank(&self, pulses: &Pulses, is_fit: bool) -> Option<WakeRank> {
+        let standing = Standing {
+            leads: self.leads_in.is_some(),
+            is_sole_voter: self.is_sole_voter,
+            last_appended_at_ms: self.member.as_ref().map_or(0, Member::last_appended_at_ms),
         };
-        (leads && !is_fit && !self.is_sole_voter) || relied_on.iter().any(has_changed)
-    }
-
-    /// Sorts replicas that wait to be woken: first those that may have no leader, and of these the one last written to.
-    pub(crate) fn wake_rank(&self) -> impl Ord + use<> {
-        (self.leads_in.is_some(), Reverse(self.member.as_ref().map(Member::last_appended_at_ms)))
+        self.sleep.wake_rank(standing, pulses, is_fit)
     }
 
     /// Whether a message shows that the quorum is not idle.
@@ -215,25 +310,53 @@ impl Replica {
     }
 
     /// Notes a message that Raft is about to take.
-    pub(super) fn note_heartbeat(&mut self, message: &Message) {
-        if let (Sleep::Awake { has_heard_leader, .. }, Some(member)) = (&mut self.sleep, &self.member) {
-            *has_heard_leader |= message.kind == MessageKind::Heartbeat && message.term >= member.term();
+    pub(super) fn note_for_roll_call(&mut self, message: &Message) {
+        let is_disturbing = self.is_woken_by(message);
+        let is_current = self.member.as_ref().is_some_and(|member| message.term >= member.term());
+        let Sleep::Awake { has_heard_leader, answered, is_call_due } = &mut self.sleep else { return };
+        match message.kind {
+            MessageKind::Heartbeat if is_current => *has_heard_leader = true,
+            MessageKind::HeartbeatResponse if is_current && !answered.contains(&message.from) => {
+                answered.push(message.from);
+            }
+            _ if is_disturbing => {
+                *has_heard_leader = false;
+                answered.retain(|follower| *follower != message.from);
+                *is_call_due = true;
+            }
+            _ => {}
         }
+    }
+
+    /// Starts the replica for a leader's heartbeat. Returns false if it has started before, or this is another message.
+    pub(crate) fn start_if_called(&mut self, message: &Message) -> bool {
+        let is_called = message.kind == MessageKind::Heartbeat && matches!(self.sleep, Sleep::Unstarted);
+        if is_called {
+            self.sleep = Sleep::WOKEN;
+            self.start();
+        }
+        is_called
     }
 
     /// Lets Raft's time pass again, and tells Raft of the brokers that have gone meanwhile.
     pub(crate) fn wake(&mut self, pulses: &Pulses) {
         match std::mem::replace(&mut self.sleep, Sleep::WOKEN) {
-            Sleep::Awake { .. } => {}
+            awake @ Sleep::Awake { .. } => self.sleep = awake,
             Sleep::Unstarted => {
                 self.start();
                 self.campaign_if_preferred();
             }
             Sleep::Asleep { relied_on, .. } => {
+                // Followers on brokers that are as they were need no second roll call.
+                let is_unchanged =
+                    |id: &ReplicaId| relied_on.contains(&(id.broker(), pulses.of(id.broker())));
+                let followers = self.member.iter().flat_map(Member::peers).map(|peer| peer.replica);
+                let is_live = |id: &ReplicaId| pulses.of(id.broker()).is_some();
+                self.sleep = Sleep::woken(followers.filter(is_live).filter(is_unchanged).collect());
+
                 for (broker, before) in relied_on {
-                    if before
-                        .is_some_and(|before| pulses.of(broker).is_none_or(|now| now.seed != before.seed))
-                    {
+                    let now = pulses.of(broker);
+                    if before.is_some_and(|before| now.is_none_or(|now| now.seed != before.seed)) {
                         self.member_down(broker);
                     }
                 }

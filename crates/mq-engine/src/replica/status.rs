@@ -42,6 +42,16 @@ impl ReplicaStatus {
     pub(crate) fn is_read_only(&self) -> bool {
         self.is_sole_voter && matches!(self.health, ReplicaHealth::Lost(_))
     }
+
+    /// Whether clients may read from this replica.
+    pub(super) fn serves_reads(&self) -> bool {
+        self.serving || self.is_read_only()
+    }
+
+    /// The leader as clients are told it.
+    pub(super) fn shown_leader(&self) -> Option<ReplicaId> {
+        if self.is_read_only() { Some(self.replica) } else { self.leadership.leader }
+    }
 }
 
 impl Replica {

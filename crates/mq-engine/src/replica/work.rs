@@ -8,10 +8,17 @@ use crate::state_machine::Context;
 use crate::turn::Turn;
 use crate::{Event, PartitionView};
 use mq_raft::{Committed, Leadership, Member, MembershipChange, Priority, Role, Work};
-use mq_types::{Body, EntryMeta, QuorumId, ReplicaId};
+use mq_types::{Body, EntryKind, EntryMeta, QuorumId, ReplicaId};
 
 /// A replica that takes work from Raft more often than this in one turn is in an endless loop.
 const WORKS_PER_TURN_MAX: usize = 1_000_000;
+
+/// The parts of a view that follow from the views before it.
+#[derive(Clone, Copy)]
+pub(super) struct ViewPast {
+    pub(super) was_caught_up: bool,
+    pub(super) leader_changed_at_ms: i64,
+}
 
 impl Replica {
     /// Whether a turn without input would find nothing to do for this replica, on a broker that is fit to lead.
@@ -117,41 +124,19 @@ impl Replica {
 
     /// Publishes the view of this replica if it has changed.
     fn publish(&mut self, status: &ReplicaStatus, turn: &mut Turn) {
-        let (log_start, mut high_watermark) = (self.machine.log_start(), self.machine.high_watermark());
-        if mq_types::planted!("reads_see_uncommitted") {
-            let uncommitted = self.segments.list().last().map(|active| active.end_offset);
-            high_watermark = high_watermark.max(uncommitted.unwrap_or_default());
-        }
-        let leader = if status.is_read_only() { Some(self.replica) } else { status.leadership.leader };
-        let serving = status.serving || status.is_read_only();
-        let old = self.published.as_ref();
-        let with_same_leader = old.filter(|old| old.leader == leader);
+        let with_same_leader = self.published.as_ref().filter(|old| old.leader == status.shown_leader());
         // The lag of its followers changes in every turn of a busy leader, which therefore looks only on ticks.
-        let waits_for_tick = serving && with_same_leader.is_some_and(|old| old.serving);
+        let waits_for_tick = status.serves_reads() && with_same_leader.is_some_and(|old| old.serving);
         if let Some(member) = self.member.as_ref().filter(|_| !waits_for_tick) {
             self.lag.refresh(member, turn.now.wall_ms);
         }
-        let partition = self.machine.partition();
-        let view = PartitionView {
-            replica: self.replica,
-            leader,
-            term: status.leadership.term,
-            serving,
-            health: status.health,
-            log_start,
-            high_watermark,
-            last_stable: partition.map_or(high_watermark, Partition::last_stable),
-            outcomes: partition.map(|partition| partition.outcomes().clone()).unwrap_or_default(),
-            size_bytes: self.segments.size_bytes(),
-            caught_up: serving
-                || old.is_some_and(|old| old.caught_up)
-                || self.lag.has_caught_up(self.applied),
+        let old = self.published.as_ref();
+        let past = ViewPast {
+            was_caught_up: old.is_some_and(|old| old.caught_up),
             leader_changed_at_ms: with_same_leader.map_or(turn.now.wall_ms, |old| old.leader_changed_at_ms),
-            members: self.lag.members(),
-            log_end: self.log_end_without_leader(),
-            completeness: self.completeness(),
-            archive: partition.map(|partition| partition.archive_view(&self.segments)).unwrap_or_default(),
         };
+        let view = self.view(status, past);
+        let PartitionView { log_start, high_watermark, .. } = view;
         if old == Some(&view) {
             return;
         }
@@ -164,6 +149,35 @@ impl Replica {
         }
         self.published = Some(view.clone());
         turn.publish(self.quorum, view);
+    }
+
+    /// The view of this replica at this moment.
+    pub(super) fn view(&self, status: &ReplicaStatus, past: ViewPast) -> PartitionView {
+        let mut high_watermark = self.machine.high_watermark();
+        if mq_types::planted!("reads_see_uncommitted") {
+            let uncommitted = self.segments.list().last().map(|active| active.end_offset);
+            high_watermark = high_watermark.max(uncommitted.unwrap_or_default());
+        }
+        let serving = status.serves_reads();
+        let partition = self.machine.partition();
+        PartitionView {
+            replica: self.replica,
+            leader: status.shown_leader(),
+            term: status.leadership.term,
+            serving,
+            health: status.health,
+            log_start: self.machine.log_start(),
+            high_watermark,
+            last_stable: partition.map_or(high_watermark, Partition::last_stable),
+            outcomes: partition.map(|partition| partition.outcomes().clone()).unwrap_or_default(),
+            size_bytes: self.segments.size_bytes(),
+            caught_up: serving || past.was_caught_up || self.lag.has_caught_up(self.applied),
+            leader_changed_at_ms: past.leader_changed_at_ms,
+            members: self.lag.members(),
+            log_end: self.log_end_without_leader(),
+            completeness: self.completeness(),
+            archive: partition.map(|partition| partition.archive_view(&self.segments)).unwrap_or_default(),
+        }
     }
 
     /// Carries out one `Work` of Raft in the required order: persist, send, apply.
@@ -255,6 +269,9 @@ impl Replica {
             member.send_heartbeats();
         }
         (self.applied, self.applied_term) = (meta.index, meta.term);
+        if meta.kind != EntryKind::NoOp {
+            self.idle_ticks = 0;
+        }
         self.refill.note_applied(meta, body);
         if !self.is_stateless() {
             let status = self.status();

@@ -4,8 +4,6 @@ use crate::brokers::{Cluster, broker_options};
 use crate::producers::{QUORUM, allocate, delete_all, record, send, with_first_record};
 use crate::shell::Broker;
 use mq_engine::api::{Error, Request};
-use mq_engine::partition::ProducerTable;
-use mq_engine::queues::QueueState;
 use mq_engine::{
     Completeness, Engine, Event, OpenError, PeerMessage, Recipient, StateContent, StateMessage, controller,
 };
@@ -46,6 +44,7 @@ fn corrupt_frame(disk: &MemDisk, quorum: QuorumId, part: &[u8]) {
 pub(crate) fn restart_without_snapshot(cluster: &mut Cluster, brokers: &[usize], quorum: QuorumId) {
     for at in brokers {
         cluster.restart(*at, |disk| corrupt_snapshot(disk, quorum));
+        cluster.brokers[*at].turn();
         assert!(cluster.brokers[*at].shards[0].engine.lacks_state(quorum));
     }
 }
@@ -66,8 +65,8 @@ fn trimmed() -> Cluster {
 
 fn is_complete(cluster: &Cluster, at: usize) -> bool {
     let engine = &cluster.brokers[at].shards[0].engine;
-    engine.producer_table(QUORUM).is_some_and(ProducerTable::is_complete)
-        && engine.queue_state(QUORUM).is_some_and(QueueState::is_complete)
+    engine.producer_table(QUORUM).is_some_and(|table| table.is_complete())
+        && engine.queue_state(QUORUM).is_some_and(|state| state.is_complete())
 }
 
 fn health(cluster: &Cluster, quorum: QuorumId) -> Vec<ReplicaHealth> {
@@ -155,6 +154,7 @@ fn replicas_with_corrupt_snapshots_adopt_the_producers_of_the_third_and_store_th
         cluster.pass(500);
     }
     cluster.restart(0, |_| ());
+    cluster.brokers[0].turn();
     assert!(is_complete(&cluster, 0));
 }
 
@@ -283,6 +283,7 @@ fn a_state_that_was_served_incomplete_waits_for_no_member_after_a_restart() {
     let leader = cluster.leader(QUORUM);
     cluster.cut = [(leader + 1) % 3].into();
     cluster.restart(leader, |_| ());
+    cluster.brokers[leader].turn();
     let withholds = |cluster: &Cluster| cluster.brokers[leader].shards[0].engine.withholds_state(QUORUM);
     assert!(withholds(&cluster));
     cluster.pass(20_000);

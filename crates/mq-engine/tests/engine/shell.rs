@@ -130,6 +130,7 @@ pub(crate) fn options(broker: u32, shards: u16) -> Options {
         delivery_bound_ahead_count: 4_096,
         queue_state_bytes_max: 64 << 20,
         election_timeout_ms: mq_engine::ELECTION_TIMEOUT_MS,
+        sleep: mq_engine::SleepLimits { whole_count_max: 0, ..Default::default() },
         catch_up: mq_engine::CatchUpLimits { cached_bytes_max: 8_192, window_bytes_max: 4_096 },
     }
 }

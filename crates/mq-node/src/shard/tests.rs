@@ -52,6 +52,7 @@ fn engine() -> Engine {
         queue_state_bytes_max: 64 << 20,
         election_timeout_ms: mq_engine::ELECTION_TIMEOUT_MS,
         catch_up: mq_engine::CatchUpLimits::default(),
+        sleep: mq_engine::SleepLimits::default(),
     };
     Engine::new(options, Vec::new()).expect("there is no state to refuse")
 }

@@ -21,6 +21,13 @@ pub(super) struct Divergence {
     ahead: BTreeMap<ReplicaId, (Term, Index)>,
 }
 
+impl Divergence {
+    /// Whether no contradiction has been seen.
+    pub(super) fn is_empty(&self) -> bool {
+        self.conflict.is_none() && self.ahead.is_empty()
+    }
+}
+
 impl Member {
     /// Compares a message with the entries that are committed here. Returns whether the message must be ignored,
     /// because it is of a leader that contradicts them.

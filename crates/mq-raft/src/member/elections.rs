@@ -62,6 +62,16 @@ impl Member {
         self.node.ping();
     }
 
+    /// Like [`Member::send_heartbeats`], for these peers alone.
+    pub fn send_heartbeats_to(&mut self, peers: &[ReplicaId]) {
+        let earlier_count = self.node.raft.msgs.len();
+        self.node.ping();
+        let messages = &mut self.node.raft.msgs;
+        let mut heartbeats = messages.split_off(earlier_count);
+        heartbeats.retain(|heartbeat| peers.contains(&ReplicaId(heartbeat.to)));
+        messages.append(&mut heartbeats);
+    }
+
     /// Campaigns until a leader is known, for one election timeout. `rank`: how many other members should try first.
     pub fn campaign_early(&mut self, rank: usize) {
         self.begin_early_campaign(rank, None, None);

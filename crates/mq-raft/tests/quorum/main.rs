@@ -9,6 +9,7 @@ mod install_offers;
 mod install_snapshots;
 mod members;
 mod membership;
+mod packing;
 mod random;
 mod reading;
 mod replication;

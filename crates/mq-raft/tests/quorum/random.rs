@@ -58,6 +58,7 @@ struct Tally {
     answers: u64,
     changes: usize,
     installs: usize,
+    packed_leaders: u64,
 }
 
 struct Run {
@@ -133,6 +134,12 @@ impl Run {
             _ => self.deliver(),
         }
         self.check_answers(replica);
+        // Seldom enough for timeouts, which begin again.
+        if self.random.once_in(50) && self.world.is_up(replica) && !self.world.member(replica).has_work() {
+            self.world.member(replica).shrink_cache(1 << 20);
+            let is_leader = self.world.member(replica).is_leader();
+            self.tally.packed_leaders += u64::from(self.world.repack(replica) && is_leader);
+        }
     }
 
     fn fault(&mut self, replica: ReplicaId) {
@@ -287,6 +294,7 @@ fn run_all(moving: bool) -> Tally {
         total.answers += run.tally.answers;
         total.changes += run.tally.changes;
         total.installs += run.tally.installs;
+        total.packed_leaders += run.tally.packed_leaders;
         committed += run.world.committed.len();
         leaders += run.world.leaders.len();
     }
@@ -296,6 +304,7 @@ fn run_all(moving: bool) -> Tally {
         total.proposed, total.restarts, total.answers, total.reads, total.changes, total.installs
     );
     println!("{busy}");
+    assert!(moving || total.packed_leaders > 0, "no leader was packed");
     assert!(committed as u64 > 150 * SEEDS && leaders as u64 > 4 * SEEDS, "{busy}");
     assert!(total.restarts > 10 * SEEDS && total.answers > 10 * SEEDS, "{busy}");
     total

@@ -160,15 +160,32 @@ impl World {
 
     /// Starts a replica with what its disk has.
     pub(crate) fn start(&mut self, replica: ReplicaId) {
-        let (kind, limits) = (self.kind, self.limits);
+        self.replica(replica).runs += 1;
+        let options = self.options(replica);
         let state = self.replica(replica);
-        state.runs += 1;
-        let seed = replica.0 << 32 | state.runs;
-        let election_ticks = mq_raft::ELECTION_TICKS;
-        let options = Options { quorum: QUORUM, replica, kind, seed, election_ticks, limits, check_payload };
-        let member = Member::recover(options, &state.disk.recover(replica, kind));
+        let member = Member::recover(options, &state.disk.recover(replica, options.kind));
         state.leadership = Leadership { role: Role::Follower, leader: None, term: member.term() };
         state.member = Some(member);
+    }
+
+    fn options(&self, replica: ReplicaId) -> Options {
+        let World { kind, limits, .. } = *self;
+        let seed = replica.0 << 32 | self.replicas[&replica].runs;
+        let election_ticks = mq_raft::ELECTION_TICKS;
+        Options { quorum: QUORUM, replica, kind, seed, election_ticks, limits, check_payload }
+    }
+
+    /// Packs a member and unpacks it, if it is at rest. Returns whether it was.
+    pub(crate) fn repack(&mut self, replica: ReplicaId) -> bool {
+        let options = self.options(replica);
+        let member = self.member(replica);
+        let Some(packed) = member.pack() else { return false };
+        let seen =
+            |it: &Member| (it.is_leader(), it.leader(), it.durable_vote(), it.peers(), it.next_offset());
+        let before = seen(member);
+        *member = packed.unpack(options);
+        assert_eq!(seen(member), before);
+        true
     }
 
     pub(crate) fn restart(&mut self, replica: ReplicaId) {

@@ -6,6 +6,7 @@ use crate::world::World;
 use mq_engine::queues::QueueState;
 use mq_types::QuorumId;
 use mq_types::persist::ReplicaHealth;
+use std::borrow::Cow;
 
 impl World {
     /// Gives the judge what the workers have seen, compares the replicas, and returns the first violation.
@@ -23,14 +24,15 @@ impl World {
 
     /// Checks that replicas which have applied the same entries agree, and that only corruption hides entries.
     pub(crate) fn compare_queue_states(&self, quorum: QuorumId) -> Result<(), String> {
-        let mut complete: Vec<(_, &QueueState)> = Vec::new();
+        let mut complete: Vec<(_, Cow<'_, QueueState>)> = Vec::new();
         for broker in &self.brokers {
             let Some(process) = &broker.process else { continue };
             let works =
                 process.views.get(&quorum).is_some_and(|view| !matches!(view.health, ReplicaHealth::Lost(_)));
             let state = process.shards.iter().find_map(|shard| shard.engine.queue_state(quorum));
             let (Some(state), id) = (state.filter(|_| works), broker_id(broker.index)) else { continue };
-            let differs = |other: &&(_, &QueueState)| other.1.index() == state.index() && other.1 != state;
+            let differs =
+                |other: &&(_, Cow<'_, QueueState>)| other.1.index() == state.index() && other.1 != state;
             if !state.is_complete() {
                 if !self.config.faults.contains_key(&FaultKind::BitFlip) {
                     return Err(format!(

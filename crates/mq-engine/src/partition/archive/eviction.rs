@@ -84,7 +84,7 @@ impl Partition {
         writes: &mut Writes,
         turn: &mut Turn,
     ) {
-        let Some(tiering) = self.topic.as_ref().and_then(|topic| topic.config.tiering) else { return };
+        let Some(tiering) = self.topic.as_deref().and_then(|topic| topic.config.tiering) else { return };
         let is_busy = status.is_installing || writes.is_marking_lost() || writes.is_evicting();
         if is_busy || !turn.admission.sees_archive || self.is_list_lost() || status.withholds_state {
             return;

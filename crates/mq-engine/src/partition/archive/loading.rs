@@ -20,7 +20,7 @@ impl Partition {
         turn: &mut Turn,
     ) {
         for (id, request) in std::mem::take(&mut self.archive.loads) {
-            let is_closed = self.topic.as_ref().is_some_and(|topic| topic.is_closed);
+            let is_closed = self.topic.as_deref().is_some_and(|topic| topic.is_closed);
             let Some(builder) = builder.as_mut().filter(|_| status.serving && is_closed) else {
                 turn.reply(id, Err(turn.not_leader(status.leadership)));
                 continue;

@@ -38,6 +38,16 @@ pub(crate) struct Archive {
 }
 
 impl Archive {
+    /// Whether this is as in a new partition.
+    pub(super) fn is_unused(&self) -> bool {
+        let Archive { list, uploader, hold, inspected, loads } = self;
+        *list == ObjectList::default()
+            && uploader.is_none()
+            && hold.is_none()
+            && matches!(inspected, eviction::Inspected::Nothing)
+            && loads.is_empty()
+    }
+
     pub(super) fn has_proposals(&self) -> bool {
         !self.loads.is_empty() || self.uploader.as_ref().is_some_and(|uploader| uploader.has_proposal())
     }
@@ -105,7 +115,8 @@ impl Partition {
 
     /// Whether replicas may evict for the list, so that it must not be emptied. This broker's metadata may be stale.
     fn is_tiered(&self) -> bool {
-        self.archive.list.is_pinned || self.topic.as_ref().is_some_and(|topic| topic.config.tiering.is_some())
+        self.archive.list.is_pinned
+            || self.topic.as_deref().is_some_and(|topic| topic.config.tiering.is_some())
     }
 
     /// Whether the list is yet to be pinned before anything is evicted.
@@ -115,7 +126,7 @@ impl Partition {
 
     /// Below this offset, the log of this replica does not have the partition's records.
     fn evicted_below(&self, segments: &Segments) -> Offset {
-        let restored = self.topic.as_ref().map_or(Offset(0), |topic| topic.stored_below);
+        let restored = self.topic.as_deref().map_or(Offset(0), |topic| topic.stored_below);
         segments.start().base_offset.max(self.archive.list.evicted_below).max(restored)
     }
 

@@ -168,7 +168,7 @@ impl Partition {
         }
         self.follow_compaction(compacting, segments);
 
-        let Some(topic) = self.topic.as_ref().filter(|topic| topic.is_archived) else { return };
+        let Some(topic) = self.topic.as_deref().filter(|topic| topic.is_archived) else { return };
         let Some(mut uploader) = self.archive.uploader.take() else { return };
         let is_scheduled = turn.image.catalog.is_scheduled() && topic.config.compaction.is_none();
         let is_steady = !topic.in_trash && (topic.config.evicts() || is_scheduled);

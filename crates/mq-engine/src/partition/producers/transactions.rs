@@ -48,6 +48,11 @@ impl Transactions {
         self.oldest
     }
 
+    /// How many open and ended transactions are remembered.
+    pub(super) fn remembered_count(&self) -> usize {
+        self.open.len() + self.ended.len() + self.outcomes.aborted.len()
+    }
+
     pub(crate) fn open(&self) -> &BTreeMap<i64, Begin> {
         &self.open
     }

@@ -25,6 +25,12 @@ pub(super) struct ServedReads {
     in_flight: Vec<ServedRead>,
 }
 
+impl ServedReads {
+    pub(super) fn is_empty(&self) -> bool {
+        self.in_flight.is_empty()
+    }
+}
+
 #[derive(Debug)]
 struct ServedRead {
     id: LogReadId,

@@ -16,6 +16,8 @@ pub(super) struct Network {
     /// The broker that gets everything but appends.
     misses_appends: Option<usize>,
     raft_messages_count: usize,
+    /// The kinds of all Raft messages.
+    kinds: Vec<MessageKind>,
     pulses_count: usize,
 }
 
@@ -26,6 +28,9 @@ impl Cluster {
         let is_append = matches!(&message, PeerMessage::Raft(raft) if raft.kind == MessageKind::Append);
         if is_append && self.network.misses_appends == Some(to) {
             return;
+        }
+        if let PeerMessage::Raft(raft) = &message {
+            self.network.kinds.push(raft.kind);
         }
         if let PeerMessage::Pulse(pulse) = &mut message {
             *pulse = Pulse { shard: ShardId(0), shards: 1, ..*pulse }; // only one shard gets ticks here
@@ -45,6 +50,19 @@ impl Cluster {
         [0, 1, 2].map(|at| self.brokers[at].shards[1].engine.sleeping_count())
     }
 
+    fn kill(&mut self, at: usize) {
+        self.isolated.insert(at);
+        for other in (0..3).filter(|other| *other != at) {
+            self.tell(other, Input::PeerDown { broker: BrokerId(at as u32 + 1) });
+        }
+    }
+
+    fn restart(&mut self, at: usize) {
+        self.brokers[at].options.seed += 100;
+        self.crash(at);
+        self.isolated.remove(&at);
+    }
+
     fn in_sync(&self) -> Vec<bool> {
         self.brokers[self.leader()].views[&QUORUM].members.iter().map(|member| member.in_sync).collect()
     }
@@ -57,6 +75,28 @@ fn asleep() -> Cluster {
     cluster.produce(0, 3, Acks::Majority);
     cluster.pass(2_000);
     assert_eq!(cluster.sleeping_counts(), [1; 3]);
+    assert!(cluster.brokers.iter().all(|broker| broker.shards[1].engine.is_packed(QUORUM)));
+    cluster
+}
+
+/// So many sleeping partitions besides that of `QUORUM`.
+fn many_asleep(count: u32) -> Cluster {
+    let mut cluster = Cluster::start();
+    cluster.image.level = Level::FOURTH;
+    let partitions = &mut only_topic(&mut cluster.image).partitions;
+    for number in 1..=count {
+        let quorum = QuorumId(QUORUM.0 + 2 * u64::from(number));
+        partitions.push(PartitionInfo { id: PartitionId(number), quorum, ..partitions[0].clone() });
+    }
+    cluster.image.topics = cluster.image.topics.values().cloned().collect(); // indexes the new quorums
+    cluster.publish_image();
+    cluster.settle();
+    for partition in &mut only_topic(&mut cluster.image).partitions {
+        partition.assignment.replicas.iter_mut().for_each(|it| it.accepted_directory = Some(DIRECTORY));
+    }
+    cluster.image.revision = cluster.image.revision.next();
+    cluster.publish_image();
+    cluster.pass(6_000);
     cluster
 }
 
@@ -184,22 +224,7 @@ fn a_leader_stays_awake_while_a_follower_that_answers_lacks_an_entry() {
 
 #[test]
 fn a_busy_partition_fails_over_before_many_sleeping_ones_even_if_their_broker_is_reported_again_and_again() {
-    let mut cluster = Cluster::start();
-    cluster.image.level = Level::FOURTH;
-    let partitions = &mut only_topic(&mut cluster.image).partitions;
-    for number in 1..=520 {
-        let quorum = QuorumId(QUORUM.0 + 2 * u64::from(number));
-        partitions.push(PartitionInfo { id: PartitionId(number), quorum, ..partitions[0].clone() });
-    }
-    cluster.image.topics = cluster.image.topics.values().cloned().collect(); // indexes the new quorums
-    cluster.publish_image();
-    cluster.settle();
-    for partition in &mut only_topic(&mut cluster.image).partitions {
-        partition.assignment.replicas.iter_mut().for_each(|it| it.accepted_directory = Some(DIRECTORY));
-    }
-    cluster.image.revision = cluster.image.revision.next();
-    cluster.publish_image();
-    cluster.pass(6_000);
+    let mut cluster = many_asleep(520);
     cluster.produce(0, 1, Acks::Majority);
     cluster.pass(200);
     assert_eq!(cluster.sleeping_counts(), [520; 3]);
@@ -215,4 +240,77 @@ fn a_busy_partition_fails_over_before_many_sleeping_ones_even_if_their_broker_is
             .count()
     });
     assert_eq!(serving_counts, [1, 1, 1, 1, 513, 521]);
+}
+
+#[test]
+fn the_restart_of_a_follower_costs_each_of_many_partitions_one_heartbeat() {
+    let mut cluster = many_asleep(1_100);
+    cluster.network.kinds.clear();
+    cluster.kill(2);
+    cluster.pass(1_000);
+    assert_eq!((cluster.network.kinds.len(), cluster.in_sync()), (0, vec![true, true, false]));
+    assert_eq!(cluster.sleeping_counts()[..2], [1_101; 2]);
+
+    cluster.restart(2);
+    cluster.pass(1_000);
+    assert!(cluster.brokers[2].views.values().all(|view| view.caught_up && view.leader.is_some()));
+    assert_eq!((cluster.sleeping_counts(), cluster.in_sync()), ([1_101; 3], vec![true; 3]));
+    cluster.pass(10_000);
+    let count = |kind| cluster.network.kinds.iter().filter(|sent| **sent == kind).count();
+    assert_eq!([count(MessageKind::Heartbeat), count(MessageKind::HeartbeatResponse)], [1_101; 2]);
+    assert_eq!(cluster.network.kinds.len(), 2_202);
+}
+
+#[test]
+fn a_leader_stays_awake_until_its_roll_call_is_answered() {
+    let mut cluster = asleep();
+    cluster.tell(2, Input::Fitness { is_fit: false });
+    cluster.network.cuts.insert((0, 2));
+    cluster.pass(900);
+    assert_eq!(cluster.sleeping_counts()[0], 0);
+    cluster.network.cuts.clear();
+    cluster.pass(500);
+    assert_eq!(cluster.sleeping_counts()[0], 1);
+}
+
+#[test]
+fn many_replicas_that_nobody_calls_start_by_themselves() {
+    let mut cluster = many_asleep(520);
+    (0..3).for_each(|at| cluster.restart(at));
+    cluster.pass(2_000);
+    assert!(cluster.brokers[0].views.values().all(|view| view.serving));
+}
+
+#[test]
+fn a_broker_that_returns_is_in_sync_everywhere_before_it_leads_again() {
+    let mut cluster = many_asleep(40);
+    for at in 0..3 {
+        cluster.brokers[at].options.sleep.wakes_at_once_max = 1;
+        cluster.restart(at);
+    }
+    cluster.pass(10_000);
+    cluster.kill(0);
+    cluster.pass(10_000);
+    assert!(cluster.brokers[1].views.values().all(|view| view.serving));
+
+    cluster.restart(0);
+    let count = |cluster: &Cluster, is_counted: fn(&mq_engine::PartitionView) -> bool| {
+        cluster.brokers[0].views.values().filter(|view| is_counted(view)).count()
+    };
+    cluster.pass(4_000);
+    assert_eq!(count(&cluster, |view| view.serving), 0);
+    cluster.pass(1_000);
+    assert_eq!(count(&cluster, |view| view.caught_up), 41);
+    cluster.pass(10_000);
+    assert_eq!((count(&cluster, |view| view.serving), cluster.sleeping_counts()), (41, [41; 3]));
+}
+
+#[test]
+fn only_the_replicas_beyond_the_limit_are_packed() {
+    let mut cluster = many_asleep(9);
+    cluster.brokers[2].options.sleep.whole_count_max = 4;
+    cluster.restart(2);
+    cluster.pass(5_000);
+    let engine = &cluster.brokers[2].shards[1].engine;
+    assert_eq!(cluster.brokers[2].views.keys().filter(|quorum| engine.is_packed(**quorum)).count(), 6);
 }

@@ -120,7 +120,9 @@ fn a_partition_without_queues_misses_no_entry_when_its_whole_log_is_trimmed() {
     broker.pass(3_000);
     let stored = broker.stored(QUORUM);
     assert!(stored.snapshot.as_ref().unwrap().index < stored.start.prev_index);
-    assert!(broker.crash().shards[0].engine.queue_state(QUORUM).unwrap().is_complete());
+    let mut broker = broker.crash();
+    broker.turn();
+    assert!(broker.shards[0].engine.queue_state(QUORUM).unwrap().is_complete());
 }
 
 /// The trimmed entries may have created queues, although they have no records.
@@ -134,7 +136,8 @@ fn entries_without_records_are_missed_if_their_snapshot_is_lost() {
         (found.start.prev_index, found.start.prev_term) = (found.last_index, found.vote.term);
         (found.commit, found.tail) = (found.last_index, Vec::new());
         found.producer_replay = mq_types::persist::ProducerReplay { has_lost_snapshot, ..Default::default() };
-        let engine = mq_engine::Engine::new(broker.options.clone(), recovered).unwrap();
+        let mut engine = mq_engine::Engine::new(broker.options.clone(), recovered).unwrap();
+        engine.turn(broker.now, Vec::new());
         assert_eq!(engine.queue_state(QUORUM).unwrap().is_complete(), !has_lost_snapshot);
     }
 }
