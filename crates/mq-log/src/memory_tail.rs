@@ -6,13 +6,12 @@
 use crate::durable_log::DurableLog;
 use crate::shard_store::ShardStore;
 use crate::{Disk, DiskFile, ReadBatches};
-use bytes::Bytes;
 use mq_types::{Batch, Body, Entry, Offset, QuorumId};
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{PoisonError, RwLock};
 
-/// What keeping a batch costs besides its bytes.
+/// The memory that a kept batch takes besides its bytes.
 const OVERHEAD_BYTES: u64 = 192;
 
 /// The last batches of one log, without a gap and up to its durable end.
@@ -34,10 +33,8 @@ struct KeptBatch {
 }
 
 impl KeptBatch {
-    /// With bytes of its own. The batch may be a small part of a request's buffer, and would keep all of it.
-    fn copy_of(batch: &Batch, appended_at_ms: i64) -> KeptBatch {
-        let copy = Batch::from_parts(*batch.prefix(), Bytes::copy_from_slice(batch.rest()));
-        KeptBatch { batch: copy.expect("it was a batch"), end_offset: batch.end_offset(), appended_at_ms }
+    fn of(batch: &Batch, appended_at_ms: i64) -> KeptBatch {
+        KeptBatch { batch: batch.detached(), end_offset: batch.end_offset(), appended_at_ms }
     }
 }
 
@@ -84,7 +81,7 @@ impl MemoryTail {
     }
 }
 
-/// What the tails of a shard hold.
+/// The appends that the tails of a shard hold.
 #[derive(Debug, Default)]
 pub(crate) struct TailBudget {
     /// Oldest first. Their batches may have been dropped already.
@@ -132,7 +129,7 @@ impl<D: Disk> ShardStore<D> {
         }
 
         let copies =
-            Vec::from_iter(batches.map(|(batch, appended_at_ms)| KeptBatch::copy_of(batch, appended_at_ms)));
+            Vec::from_iter(batches.map(|(batch, appended_at_ms)| KeptBatch::of(batch, appended_at_ms)));
         let end_offset = copies.last().expect("they have a size").end_offset;
         with_tail(log, |tail| tail.batches.extend(copies));
         self.tails.appends.push_back(KeptAppend { quorum, end_offset, size_bytes });

@@ -289,12 +289,9 @@ fn decode_batch(records: Option<Records>, request_bytes: usize) -> Result<Batch>
         let message = format!("the records have format {magic}; use a client for Kafka 0.11 or later");
         return Err(Refusal::new(ErrorCode::UNSUPPORTED_FOR_MESSAGE_FORMAT, message));
     }
-    let bytes = if bytes.len() * REQUEST_TO_BATCH_RATIO_MAX < request_bytes {
-        Bytes::copy_from_slice(&bytes)
-    } else {
-        bytes
-    };
-    Batch::decode(bytes).map_err(|error| Refusal::new(ErrorCode::INVALID_RECORD, error))
+    let batch = Batch::decode(bytes).map_err(|error| Refusal::new(ErrorCode::INVALID_RECORD, error))?;
+    let is_small_part = batch.len_bytes() * REQUEST_TO_BATCH_RATIO_MAX < request_bytes;
+    Ok(if is_small_part { batch.detached() } else { batch })
 }
 
 fn refused(Refusal { code, message }: Refusal) -> PartitionProduceResponse {

@@ -50,10 +50,18 @@ const MAGIC: u8 = 2;
 ///
 /// Invariant: magic is 2, `batchLength` is right, `0 <= recordCount <= lastOffsetDelta + 1`, and the offsets of all
 /// records are below 2^63.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Eq)]
 pub struct Batch {
     prefix: [u8; PREFIX_BYTES],
     rest: Bytes,
+    /// Whether `rest` is known to be a buffer of its own. See [`Batch::detached`].
+    is_detached: bool,
+}
+
+impl PartialEq for Batch {
+    fn eq(&self, other: &Batch) -> bool {
+        self.prefix == other.prefix && self.rest == other.rest
+    }
 }
 
 /// Decoding and encoding.
@@ -84,7 +92,7 @@ impl Batch {
         if available_bytes < needed_bytes {
             return Err(BatchError::Truncated { needed_bytes, available_bytes });
         }
-        let batch = Batch { prefix, rest };
+        let batch = Batch { prefix, rest, is_detached: false };
         let needed_bytes = size_bytes_from_prefix(&batch.prefix)?;
         if needed_bytes > available_bytes {
             return Err(BatchError::Truncated { needed_bytes, available_bytes });
@@ -102,6 +110,13 @@ impl Batch {
             return Err(BatchError::BaseOffset { base_offset });
         }
         Ok(batch)
+    }
+
+    /// The same batch in a buffer of its own, so that keeping it keeps no request in memory. Copies it at most once.
+    #[must_use]
+    pub fn detached(&self) -> Batch {
+        let rest = if self.is_detached { self.rest.clone() } else { Bytes::copy_from_slice(&self.rest) };
+        Batch { prefix: self.prefix, rest, is_detached: true }
     }
 
     /// The first 21 bytes, which hold the fields that the leader sets.
@@ -303,6 +318,7 @@ impl Batch {
         change(&mut rest);
         self.prefix[17..].copy_from_slice(&crc32c(&rest).to_be_bytes());
         self.rest = rest.freeze();
+        self.is_detached = false;
     }
 }
 
