@@ -1,8 +1,8 @@
 //! Which partitions of a shard store their producer table and queues to shorten recovery, and when.
 //!
 //! A snapshot costs up to four syncs, and recovery one read for each entry after it. So snapshots go by time and
-//! entries, not by bytes, and are taken in one round, whose syncs they share. Idle partitions take none, not even at a
-//! stop.
+//! entries, not by bytes, and are taken in one round, whose syncs they share. A partition in use would soon need the next
+//! one, so it waits until it sleeps, or until recovery would read too much. None is taken for a stop.
 
 use crate::Engine;
 use crate::partition::ProducerTable;
@@ -13,6 +13,9 @@ use std::cmp::Reverse;
 /// How often a shard takes snapshots, in ticks, and how many at most.
 const INTERVAL_TICKS: u64 = 20;
 const SNAPSHOTS_AT_ONCE_MAX: usize = 128;
+/// How many entries recovery may have to read for one partition that is awake, and for all of a shard.
+const AWAKE_BACKLOG_MAX: usize = 8_192;
+const AWAKE_BACKLOGS_SUM_MAX: usize = 131_072;
 
 impl Engine {
     /// The producer table of this shard's replica of a partition.
@@ -32,15 +35,57 @@ impl Engine {
         }
         let ticked = self.schedule.ticked.iter().filter_map(|quorum| self.replicas.whole(*quorum));
         let working = ticked.filter(|replica| replica.member.is_some() && !replica.withholds_state());
-        let mut due: Vec<(usize, QuorumId)> = working
-            .filter_map(|replica| Some((replica.machine.partition()?.snapshot_backlog()?, replica.quorum)))
-            .collect();
-        due.sort_by_key(|(backlog, _)| Reverse(*backlog));
-        for (_, quorum) in due.into_iter().take(SNAPSHOTS_AT_ONCE_MAX) {
+        let backlogs = working.filter_map(|replica| {
+            let entries_count = replica.machine.partition()?.snapshot_backlog()?;
+            Some(Backlog { quorum: replica.quorum, entries_count, is_awake: replica.is_awake() })
+        });
+        for quorum in choose(backlogs.collect()) {
             let replica = self.touch(quorum).expect("it was found just now");
             let status = replica.status();
             let partition = replica.machine.partition_mut().expect("only partitions have a backlog");
             partition.take_snapshot(&status, &mut replica.writes);
         }
+    }
+}
+
+/// The entries that a snapshot of one partition would spare recovery.
+struct Backlog {
+    quorum: QuorumId,
+    entries_count: usize,
+    is_awake: bool,
+}
+
+/// The partitions that take a snapshot now.
+fn choose(mut backlogs: Vec<Backlog>) -> Vec<QuorumId> {
+    backlogs.sort_by_key(|backlog| Reverse(backlog.entries_count));
+    let mut kept_count = 0;
+    // The smallest backlogs are kept first.
+    let is_due = |backlog: &&Backlog| {
+        let fits = backlog.entries_count <= AWAKE_BACKLOG_MAX.min(AWAKE_BACKLOGS_SUM_MAX - kept_count);
+        let is_kept = backlog.is_awake && fits;
+        if is_kept {
+            kept_count += backlog.entries_count;
+        }
+        !is_kept
+    };
+    let due = Vec::from_iter(backlogs.iter().rev().filter(is_due).map(|backlog| backlog.quorum));
+    due.into_iter().rev().take(SNAPSHOTS_AT_ONCE_MAX).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn chosen(backlogs: impl IntoIterator<Item = (usize, bool)>) -> Vec<u64> {
+        let backlog =
+            |((entries_count, is_awake), at)| Backlog { quorum: QuorumId(at), entries_count, is_awake };
+        choose(backlogs.into_iter().zip(0..).map(backlog).collect()).iter().map(|quorum| quorum.0).collect()
+    }
+
+    #[test]
+    fn partitions_that_are_awake_wait_until_they_or_their_shard_have_too_many_entries() {
+        assert_eq!(chosen([(200, true), (200, false), (8_192, true), (usize::MAX, true)]), [3, 1]);
+        assert_eq!(chosen((0..17).map(|at| (8_000 + at, true))), [16]);
+        assert_eq!(chosen((0..1_000).map(|at| (200 + at, false))), Vec::from_iter((872..1_000).rev()));
     }
 }
