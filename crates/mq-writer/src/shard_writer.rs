@@ -18,7 +18,8 @@ const JOURNAL: Feature = Feature { name: "the journal", level: Level::TENTH };
 
 /// How long to wait before a full disk is tried again, and before an idle shard notes its synced indexes, in ms.
 const QUIET_MS: u64 = 1_000;
-/// A journal that has got no append for so long is removed, in ms. A new one costs a few syncs, and a lap of zeros.
+/// A journal that has got no append for so long is removed, in ms. A new one would have to write its zeros again, so each
+/// MiB that it has used adds as much.
 const JOURNAL_UNUSED_MS: u64 = 10_000;
 /// Free space is measured again after this many written bytes, or after this time in ms.
 const CHECK_BYTES: u64 = 1 << 20;
@@ -185,7 +186,8 @@ impl<D: Disk> ShardWriter<D> {
     /// A write has failed, and the process must end.
     pub fn idle(&mut self, now_ms: u64, space: &mut impl DiskSpace) -> Result<bool, PersistError> {
         self.store.close_unused_logs(now_ms)?;
-        let is_unused = self.journaled_at_ms.is_some_and(|at_ms| now_ms >= at_ms + JOURNAL_UNUSED_MS);
+        let kept_ms = JOURNAL_UNUSED_MS * (1 + (self.store.journal_len_bytes() >> 20));
+        let is_unused = self.journaled_at_ms.is_some_and(|at_ms| now_ms >= at_ms + kept_ms);
         if is_unused && self.store.retire_journal()? {
             self.journaled_at_ms = None;
         }

@@ -56,6 +56,11 @@ impl<D: Disk> ShardStore<D> {
         }
     }
 
+    /// How much of its file the journal has written so far; 0 without a journal.
+    pub fn journal_len_bytes(&self) -> u64 {
+        self.journal.open().map_or(0, Journal::len_bytes)
+    }
+
     /// Whether the journal could take all these writes, so that they need a single sync.
     pub fn fits_journal<'a>(&self, writes: impl IntoIterator<Item = &'a ReplicaWrite>) -> bool {
         let Some(journal) = self.journal.open() else { return false };

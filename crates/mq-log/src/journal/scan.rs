@@ -10,7 +10,7 @@ use crate::frame::read_u32;
 use mq_types::planted;
 use std::collections::BTreeMap;
 
-/// What a replay needs of a journal.
+/// The parts of a journal that a replay needs.
 #[derive(Debug, Default)]
 pub(super) struct Scanned {
     /// In the order in which they were written. The frames may be corrupt.
