@@ -52,6 +52,11 @@ impl Segments {
         Segments { start, size_bytes: size_of_all(&list), list }
     }
 
+    /// Frees the room for further segments.
+    pub(crate) fn release_memory(&mut self) {
+        self.list.shrink_to_fit();
+    }
+
     /// Where the log begins.
     pub(crate) fn start(&self) -> &TrimPoint {
         &self.start

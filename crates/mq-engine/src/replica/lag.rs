@@ -61,6 +61,12 @@ pub(super) struct Lag {
 }
 
 impl Lag {
+    /// Goes on from these members, for a replica that has slept. Its followers have the whole log or are silent, so the next
+    /// [`Lag::refresh`] judges them as before.
+    pub(super) fn of_members(members: Arc<[MemberView]>) -> Lag {
+        Lag { members, ..Lag::default() }
+    }
+
     pub(super) fn tick(&mut self) {
         self.ticks += 1;
     }

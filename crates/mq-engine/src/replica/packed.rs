@@ -11,13 +11,13 @@ use super::refill::Refill;
 use super::sleep::{IDLE_TICKS_MIN, Sleep, Standing, WakeRank};
 use super::work::ViewPast;
 use super::{Lifecycle, Replica};
-use crate::Options;
 use crate::controller::{Image, Topic};
 use crate::partition::PackedPartition;
 use crate::pulses::Pulses;
 use crate::segments::Segments;
 use crate::state_machine::Machine;
 use crate::writes::QuietWrites;
+use crate::{MemberView, Options};
 use mq_raft::PackedMember;
 use mq_types::{Index, QuorumId, ReplicaId, Term};
 use std::sync::Arc;
@@ -35,7 +35,7 @@ pub(crate) struct PackedReplica {
     /// The topic that has the desired members; `None`: no metadata has arrived.
     topic: Option<Arc<Topic>>,
     leadership_check: LeadershipCheck,
-    lag: Lag,
+    members: Arc<[MemberView]>,
     sleep: Sleep,
     compaction: Option<Box<Compaction>>,
     /// Together with the other fields, this gives the view that was published last.
@@ -77,7 +77,8 @@ impl Replica {
         Some(Packing { member: self.member.as_ref()?.pack()?, writes: self.writes.pack()?, topic, view_past })
     }
 
-    pub(crate) fn pack(self, packing: Packing) -> PackedReplica {
+    pub(crate) fn pack(mut self, packing: Packing) -> PackedReplica {
+        self.segments.release_memory();
         let Packing { member, writes, topic, view_past } = packing;
         let Machine::Partition(partition) = self.machine else { unreachable!("only partitions sleep") };
         PackedReplica {
@@ -91,7 +92,7 @@ impl Replica {
             recovered_end: self.recovered_end,
             topic,
             leadership_check: self.leadership_check,
-            lag: self.lag,
+            members: self.lag.members(),
             sleep: self.sleep,
             compaction: (self.compaction != Compaction::default()).then(|| Box::new(self.compaction)),
             view_past,
@@ -114,7 +115,7 @@ impl PackedReplica {
         replica.member = Some(member);
         replica.desired = desired_members(self.topic.as_deref(), quorum);
         replica.leadership_check = self.leadership_check;
-        replica.lag = self.lag;
+        replica.lag = Lag::of_members(self.members);
         replica.sleep = self.sleep;
         replica.idle_ticks = IDLE_TICKS_MIN;
         replica.compaction = self.compaction.map(|compaction| *compaction).unwrap_or_default();
