@@ -165,7 +165,7 @@ impl Authority {
     }
 
     /// Completes when `check` fails. It is called now, and after each change of the rules.
-    pub async fn until_refused(&self, check: impl Fn() -> Result<(), Error>) -> Error {
+    pub async fn until_refused<E>(&self, check: impl Fn() -> Result<(), E>) -> E {
         let mut changes = self.changes.subscribe();
         loop {
             if let Err(error) = check() {

@@ -10,6 +10,7 @@ use crate::write_plan::SegmentWrite;
 use crate::{Disk, DiskFile, Options, snapshot, sparse_index};
 use mq_types::persist::{ReplicaWrite, TrimPoint};
 use mq_types::{Index, QuorumId, SegmentNumber};
+use std::cell::LazyCell;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -139,7 +140,8 @@ impl<D: Disk> ShardStore<D> {
         roll_full_segments: bool,
         created: &mut CreatedPaths,
     ) -> Result<AllocatedWrite<D::File>, PersistError> {
-        let dir = paths::replica_dir(write.quorum, write.replica);
+        // Most writes need no path.
+        let dir = LazyCell::new(|| paths::replica_dir(write.quorum, write.replica));
         let mut allocated = AllocatedWrite {
             write: ReplicaWrite::new(write.quorum, write.replica),
             first_segment: None,
@@ -165,7 +167,7 @@ impl<D: Disk> ShardStore<D> {
             snapshot = write.snapshot.as_ref().or(create.snapshot.as_ref());
         } else {
             snapshot = write.snapshot.as_ref();
-            self.allocate_segment_writes(write, roll_full_segments, &dir, created, &mut allocated)?;
+            self.allocate_segment_writes(write, roll_full_segments, created, &mut allocated)?;
         }
         if let Some(snapshot) = snapshot
             && self.make_way_for_snapshot(write, &dir, snapshot.index)?
@@ -207,7 +209,6 @@ impl<D: Disk> ShardStore<D> {
         &mut self,
         write: &ReplicaWrite,
         roll_full_segments: bool,
-        dir: &Path,
         created: &mut CreatedPaths,
         allocated: &mut AllocatedWrite<D::File>,
     ) -> Result<(), PersistError> {
@@ -215,7 +216,7 @@ impl<D: Disk> ShardStore<D> {
             assert!(is_allowed_when_lost(write), "replica {} is lost and writes no log", write.replica);
             return Ok(());
         };
-        for segment_write in log.plan(write, roll_full_segments).map_err(failed("read", dir))? {
+        for segment_write in log.plan(write, roll_full_segments).map_err(failed("read", &log.dir))? {
             let files = match &segment_write.new_segment {
                 None if self.journal.open().is_some() && mq_types::planted!("journaled_without_space") => {
                     None
@@ -227,7 +228,7 @@ impl<D: Disk> ShardStore<D> {
                 Some(new_segment) => {
                     let first_index = new_segment.previous.index.next();
                     Some(self.create_segment_files(
-                        dir,
+                        &paths::replica_dir(write.quorum, write.replica),
                         first_index,
                         new_segment.number,
                         segment_write.bytes,

@@ -131,7 +131,7 @@ pub(crate) fn parse_state_name(name: &str) -> Option<u64> {
     (STATE_COPIES.contains(&copy) && parsed.to_string() == generation).then_some(parsed)
 }
 
-/// What the name of a journal says.
+/// The fields in the name of a journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct JournalName {
     /// The set of state files that the journal belongs to.

@@ -192,6 +192,16 @@ impl Node {
         own.flatten().or_else(watched)
     }
 
+    /// For partitions of one topic: the bounds of those that this broker serves, at a fraction of the cost of
+    /// [`Node::known_bounds`].
+    pub fn served_bounds(&self, of_topic: &[&ResolvedPartition]) -> Vec<Option<Bounds>> {
+        let is_live = |partition| routing::check_live(&self.images.current(), partition).is_ok();
+        match self.check_running().is_ok() && of_topic.first().copied().is_some_and(is_live) {
+            true => self.views.served_bounds(of_topic.iter().map(|partition| partition.quorum)),
+            false => vec![None; of_topic.len()],
+        }
+    }
+
     /// Follows the leader's bounds for the next seconds, so that [`Node::known_bounds`] has them.
     pub fn watch_bounds(&self, caller: &Caller, partition: &ResolvedPartition) {
         if self.needs_watch(caller, partition) {
@@ -222,16 +232,22 @@ impl Node {
         self.check_running().map_err(|error| (0, error))?;
         // Subscribe before reading the present state, so that no change is missed in between.
         let mut images = self.images.watch();
-        let (image, signal) = (self.images.current(), Arc::new(Notify::new()));
-        for (number, (partition, offset)) in positions.iter().enumerate() {
-            routing::check_live(&image, partition).map_err(|error| (number, error))?;
-            let has_news = |bounds: Bounds| bounds.end(caller.isolation) > *offset;
-            if !self.views.wait_for_bounds(partition.quorum, &signal, has_news) {
-                return Ok(());
-            }
+        let image = self.images.current();
+        let mut number = 0;
+        for of_topic in positions.chunk_by(|one, next| one.0.topic.id == next.0.topic.id) {
+            routing::check_live(&image, of_topic[0].0).map_err(|error| (number, error))?;
+            number += of_topic.len();
         }
         drop(image);
 
+        let signal = Arc::new(Notify::new());
+        let offsets = positions.iter().map(|(partition, offset)| (partition.quorum, *offset));
+        if !self
+            .views
+            .wait_for_bounds(offsets, &signal, |offset, bounds| bounds.end(caller.isolation) > offset)
+        {
+            return Ok(());
+        }
         tokio::select! {
             () = signal.notified() => {}
             _ = images.changed() => {}

@@ -4,11 +4,12 @@
 
 use crate::partition::Bounds;
 use crate::waiting_readers::WaitingReaders;
+use foldhash::HashMap;
 use mq_engine::PartitionView;
 use mq_log::{OsDisk, ReadBatches, Reader};
 use mq_types::{Offset, QuorumId, ReplicaId, Term};
 use parking_lot::{Mutex, RwLock};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::ops::{Bound, Range};
 use std::sync::{Arc, OnceLock};
 use tokio::sync::{Notify, watch};
@@ -17,7 +18,8 @@ use tokio::sync::{Notify, watch};
 #[derive(Default)]
 pub struct Views {
     views: RwLock<HashMap<QuorumId, Box<Watched>>>,
-    readers: RwLock<BTreeMap<QuorumId, Reader<OsDisk>>>,
+    /// Boxed, because the nodes of a tree stay half empty.
+    readers: RwLock<BTreeMap<QuorumId, Box<Reader<OsDisk>>>>,
     /// Changes when the first view of a quorum is published, and when a quorum's replica is deleted.
     quorum_changes: watch::Sender<u64>,
     /// The queues that this broker leads.
@@ -76,27 +78,39 @@ impl Views {
         WaitingReaders::default()
     }
 
-    /// Has `signal` notified when the bounds of a quorum change, or this broker stops serving it. False: it does not serve it
-    /// now, or `has_news` says that there is no need to wait.
-    pub(crate) fn wait_for_bounds(
+    /// Has `signal` notified when the bounds of one of these quorums change, or this broker stops serving it. False: it does not
+    /// serve one now, or `has_news` says of one that there is no need to wait.
+    pub(crate) fn wait_for_bounds<T>(
         &self,
-        quorum: QuorumId,
+        quorums: impl IntoIterator<Item = (QuorumId, T)>,
         signal: &Arc<Notify>,
-        has_news: impl FnOnce(Bounds) -> bool,
+        has_news: impl Fn(T, Bounds) -> bool,
     ) -> bool {
         let views = self.views.read();
-        let Some(watched) = views.get(&quorum) else { return false };
-        let view = watched.view.read();
-        let waits = view.serving && !has_news(Bounds::of(&view));
-        if waits {
-            watched.waiting.lock().add(signal);
-        }
-        waits
+        quorums.into_iter().all(|(quorum, position)| {
+            let Some(watched) = views.get(&quorum) else { return false };
+            let view = watched.view.read();
+            let waits = view.serving && !has_news(position, Bounds::of(&view));
+            if waits {
+                watched.waiting.lock().add(signal);
+            }
+            waits
+        })
+    }
+
+    /// For each of these quorums, its bounds if this broker serves it.
+    pub(crate) fn served_bounds(&self, quorums: impl IntoIterator<Item = QuorumId>) -> Vec<Option<Bounds>> {
+        let views = self.views.read();
+        let bounds = |quorum| {
+            let view = views.get(&quorum)?.view.read();
+            view.serving.then(|| Bounds::of(&view))
+        };
+        quorums.into_iter().map(bounds).collect()
     }
 
     /// Sets the reader of a quorum's log.
     pub(crate) fn set_reader(&self, quorum: QuorumId, reader: Reader<OsDisk>) {
-        self.readers.write().insert(quorum, reader);
+        self.readers.write().insert(quorum, Box::new(reader));
     }
 
     /// Removes the view and the reader of a quorum whose replica was deleted. Ends the channels of those who watch the
@@ -134,7 +148,7 @@ impl Views {
 
     /// The reader of a quorum's log.
     pub(crate) fn reader(&self, quorum: QuorumId) -> Option<Reader<OsDisk>> {
-        self.readers.read().get(&quorum).cloned()
+        self.readers.read().get(&quorum).map(|reader| Reader::clone(reader))
     }
 
     /// See [`Reader::read_tail`].

@@ -12,7 +12,7 @@ use std::ops::Range;
 
 const SECTOR_BYTES: usize = 512;
 const STAMP_BYTES: usize = 4;
-/// What a sector and a page hold between their stamps.
+/// The bytes of a sector and of a page between their stamps.
 const SECTOR_CONTENT_BYTES: usize = SECTOR_BYTES - 2 * STAMP_BYTES;
 const PAGE_CONTENT_BYTES: usize = 8 * SECTOR_CONTENT_BYTES;
 const TABLE_HEADER_BYTES: usize = 36;

@@ -8,7 +8,6 @@ use mq_engine::access::Operation::{Describe, Read};
 use mq_engine::controller::{BrokerInfo, TopicConfig};
 use mq_node::{Bounds, Fetched, FetchedRecords, FoundOffset, OffsetSpec, ResolvedPartition};
 use mq_types::{BrokerId, Offset};
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 impl BrokerSession {
@@ -120,9 +119,17 @@ impl BrokerSession {
         }
     }
 
-    /// Whether [`BrokerSession::any_readable_after`] can wait for this partition: this broker leads it, and needs no store.
-    pub fn has_at_hand(&self, partition: &ResolvedPartition) -> bool {
-        self.node().serves(partition) && !TopicConfig::is_tiered(&partition.topic.configs)
+    /// For each partition, its bounds if it is *at hand*: this broker leads it and needs no store, and the client may read it.
+    /// Far cheaper than [`BrokerSession::known_bounds`] for each. [`BrokerSession::any_readable_after`] can wait for those.
+    pub fn bounds_at_hand(&self, partitions: &[&ResolvedPartition]) -> Vec<Option<Bounds>> {
+        let mut bounds = Vec::with_capacity(partitions.len());
+        for of_topic in partitions.chunk_by(|one, next| one.topic.id == next.topic.id) {
+            match self.may_read(of_topic[0]) && !TopicConfig::is_tiered(&of_topic[0].topic.configs) {
+                true => bounds.extend(self.node().served_bounds(of_topic)),
+                false => bounds.extend(of_topic.iter().map(|_| None)),
+            }
+        }
+        bounds
     }
 
     /// As [`BrokerSession::readable_after`] for each of these, at a fraction of the cost. It has no timeout and may end early.
@@ -133,18 +140,18 @@ impl BrokerSession {
         &self,
         positions: &[(&ResolvedPartition, Offset)],
     ) -> Result<(), (usize, Error)> {
-        let number = AtomicUsize::new(0);
         let may_read = || {
-            number.store(0, Ordering::Relaxed);
+            let mut number = 0;
             for of_topic in positions.chunk_by(|one, next| one.0.topic.id == next.0.topic.id) {
-                self.permissions().authorize_topic(Read, &of_topic[0].0.topic.name)?;
-                number.fetch_add(of_topic.len(), Ordering::Relaxed);
+                let allowed = self.permissions().authorize_topic(Read, &of_topic[0].0.topic.name);
+                allowed.map_err(|error| (number, error))?;
+                number += of_topic.len();
             }
             Ok(())
         };
         tokio::select! {
             biased;
-            error = self.authority().until_refused(may_read) => Err((number.load(Ordering::Relaxed), error)),
+            refused = self.authority().until_refused(may_read) => Err(refused),
             waited = self.node().any_readable_after(&self.caller, positions) => waited,
         }
     }

@@ -51,6 +51,8 @@ struct Read {
     /// How much more the client takes.
     room_bytes: usize,
     bounds: Option<Bounds>,
+    /// See [`BrokerSession::bounds_at_hand`].
+    is_at_hand: bool,
     batches: Vec<Batch>,
     /// The broker at which the client should read instead. Nothing is read here then.
     near_follower: Option<BrokerId>,
@@ -116,6 +118,7 @@ impl<'call> Fetch<'call> {
                     next_offset,
                     room_bytes,
                     bounds: None,
+                    is_at_hand: false,
                     batches: Vec::new(),
                     near_follower: None,
                 })
@@ -171,8 +174,11 @@ impl<'call> Fetch<'call> {
     async fn read_what_is_there(&mut self) {
         let (broker, budget) = (self.broker.waiting_for_leaders(LEADERS_WAIT), &self.call.budget);
         let mut wanted_bytes = 0_usize;
-        for read in self.reads.iter_mut().flatten() {
-            read.bounds = broker.known_bounds(&read.partition);
+        let partitions = Vec::from_iter(self.reads.iter().flatten().map(|read| &read.partition));
+        let at_hand = broker.bounds_at_hand(&partitions);
+        for (read, bounds) in self.reads.iter_mut().flatten().zip(at_hand) {
+            read.is_at_hand = bounds.is_some();
+            read.bounds = bounds.or_else(|| broker.known_bounds(&read.partition));
             if read.may_have_records(broker.isolation()) {
                 wanted_bytes = wanted_bytes.saturating_add(read.room_bytes.max(1));
             }
@@ -192,6 +198,9 @@ impl<'call> Fetch<'call> {
         };
         let before_bytes = self.bytes;
         for position in 0..self.reads.len() {
+            if !self.reads[position].as_ref().is_ok_and(|read| read.may_have_records(broker.isolation())) {
+                continue;
+            }
             let left_bytes = (before_bytes + room_bytes).min(self.bytes_max).saturating_sub(self.bytes);
             if let Err(error) = self.read(&broker, position, left_bytes).await {
                 self.reads[position] = Err(code_for_consumers(error));
@@ -210,11 +219,7 @@ impl<'call> Fetch<'call> {
         position: usize,
         left_bytes: usize,
     ) -> Result<(), Error> {
-        let Some(read) =
-            self.reads[position].as_mut().ok().filter(|read| read.may_have_records(broker.isolation()))
-        else {
-            return Ok(());
-        };
+        let Ok(read) = &mut self.reads[position] else { return Ok(()) };
         let (limit_bytes, is_first) = (read.room_bytes.min(left_bytes), self.bytes == 0);
         if limit_bytes == 0 && !is_first {
             self.is_full = true;
@@ -265,9 +270,9 @@ impl<'call> Fetch<'call> {
         let mut at_hand_positions = Vec::new();
         let mut waits = FuturesUnordered::new();
         for (position, read) in self.reads.iter().enumerate() {
-            let Ok(Read { partition, next_offset, .. }) = read else { continue };
+            let Ok(Read { partition, next_offset, is_at_hand, .. }) = read else { continue };
             let offset = Offset(*next_offset as u64);
-            if broker.has_at_hand(partition) {
+            if *is_at_hand {
                 at_hand.push((partition, offset));
                 at_hand_positions.push(position);
                 continue;
