@@ -265,7 +265,9 @@ impl FaultInjector {
             FaultKind::DiskError => broker.disk.plan_error(random.scaled(1..=100)),
             FaultKind::ReadError => broker.disk.plan_read_errors(random.below(300), random.scaled(1..=20)),
             FaultKind::DiskFull => {
-                broker.disk.limit_free_space(random.below(600_000));
+                // Some disks fill up at once, before the reserve can keep records away.
+                let free_bytes_max = *random.pick(&[1, 600_000, 600_000]);
+                broker.disk.limit_free_space(random.below(free_bytes_max));
                 self.schedule_end(random.scaled(200_000..=8_000_000), Undo::EndFullDisk(index), context);
             }
             FaultKind::DiskSlow => {

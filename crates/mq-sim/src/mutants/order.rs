@@ -44,7 +44,7 @@ const HINTS: &[(Hint, &[&str])] = &[
     (Hint::Fault(FaultKind::DiskLost), &["after_a_wipe", "votes_before_accepted"]),
     (Hint::Fault(FaultKind::DiskFull), &["full_disk", "without_space"]),
     (Hint::Fault(FaultKind::DiskError), &["after_an_error", "trusts_page_cache"]),
-    (Hint::Fault(FaultKind::PowerCut), &["sync", "/journal/"]),
+    (Hint::Fault(FaultKind::PowerCut), &["sync", "/journal/", "before_checkpoint"]),
     (Hint::Fault(FaultKind::StopAtRecord), &["state_record", "stored_too_early"]),
     (Hint::Fault(FaultKind::PauseAtEffect), &["reply_before_publish"]),
     (Hint::Fault(FaultKind::FreezeOfAll), &["pause_counts"]),
