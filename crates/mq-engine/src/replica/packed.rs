@@ -8,7 +8,7 @@ use super::lag::Lag;
 use super::leadership::is_available;
 use super::membership::{DesiredMembers, LeadershipCheck};
 use super::refill::Refill;
-use super::sleep::{IDLE_TICKS_MIN, Sleep, Standing, WakeRank};
+use super::sleep::{IDLE_TICKS_MIN, Sleep, WakeFacts, WakeRank};
 use super::work::ViewPast;
 use super::{Lifecycle, Replica};
 use crate::controller::{Image, Topic};
@@ -138,12 +138,12 @@ impl PackedReplica {
 
     /// See [`Replica::wake_rank`].
     pub(crate) fn wake_rank(&self, pulses: &Pulses, is_fit: bool) -> Option<WakeRank> {
-        let standing = Standing {
+        let facts = WakeFacts {
             leads: self.leads(),
             is_sole_voter: self.is_sole_voter,
             last_appended_at_ms: self.member.last_appended_at_ms(),
         };
-        self.sleep.wake_rank(standing, pulses, is_fit)
+        self.sleep.wake_rank(facts, pulses, is_fit)
     }
 
     /// See [`Replica::has_leadership_to_hand_over`].

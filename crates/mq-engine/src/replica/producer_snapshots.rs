@@ -14,8 +14,8 @@ use std::cmp::Reverse;
 const INTERVAL_TICKS: u64 = 20;
 const SNAPSHOTS_AT_ONCE_MAX: usize = 128;
 /// How many entries recovery may have to read for one partition that is awake, and for all of a shard.
-const AWAKE_BACKLOG_MAX: usize = 8_192;
-const AWAKE_BACKLOGS_SUM_MAX: usize = 131_072;
+const AWAKE_PARTITION_ENTRIES_MAX: usize = 8_192;
+const AWAKE_SHARD_ENTRIES_MAX: usize = 131_072;
 
 impl Engine {
     /// The producer table of this shard's replica of a partition.
@@ -37,7 +37,7 @@ impl Engine {
         let working = ticked.filter(|replica| replica.member.is_some() && !replica.withholds_state());
         let backlogs = working.filter_map(|replica| {
             let entries_count = replica.machine.partition()?.snapshot_backlog()?;
-            Some(Backlog { quorum: replica.quorum, entries_count, is_awake: replica.is_awake() })
+            Some(Unsaved { quorum: replica.quorum, entries_count, is_awake: replica.is_awake() })
         });
         for quorum in choose(backlogs.collect()) {
             let replica = self.touch(quorum).expect("it was found just now");
@@ -49,19 +49,20 @@ impl Engine {
 }
 
 /// The entries that a snapshot of one partition would spare recovery.
-struct Backlog {
+struct Unsaved {
     quorum: QuorumId,
     entries_count: usize,
     is_awake: bool,
 }
 
 /// The partitions that take a snapshot now.
-fn choose(mut backlogs: Vec<Backlog>) -> Vec<QuorumId> {
+fn choose(mut backlogs: Vec<Unsaved>) -> Vec<QuorumId> {
     backlogs.sort_by_key(|backlog| Reverse(backlog.entries_count));
     let mut kept_count = 0;
     // The smallest backlogs are kept first.
-    let is_due = |backlog: &&Backlog| {
-        let fits = backlog.entries_count <= AWAKE_BACKLOG_MAX.min(AWAKE_BACKLOGS_SUM_MAX - kept_count);
+    let is_due = |backlog: &&Unsaved| {
+        let fits =
+            backlog.entries_count <= AWAKE_PARTITION_ENTRIES_MAX.min(AWAKE_SHARD_ENTRIES_MAX - kept_count);
         let is_kept = backlog.is_awake && fits;
         if is_kept {
             kept_count += backlog.entries_count;
@@ -78,7 +79,7 @@ mod tests {
 
     fn chosen(backlogs: impl IntoIterator<Item = (usize, bool)>) -> Vec<u64> {
         let backlog =
-            |((entries_count, is_awake), at)| Backlog { quorum: QuorumId(at), entries_count, is_awake };
+            |((entries_count, is_awake), at)| Unsaved { quorum: QuorumId(at), entries_count, is_awake };
         choose(backlogs.into_iter().zip(0..).map(backlog).collect()).iter().map(|quorum| quorum.0).collect()
     }
 

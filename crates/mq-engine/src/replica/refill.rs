@@ -117,12 +117,12 @@ impl Refill {
 impl Engine {
     /// Whether this shard's replica of a quorum looks for a complete state, or has no state at all.
     pub fn lacks_state(&self, quorum: QuorumId) -> bool {
-        self.replicas.whole(quorum).is_some_and(|replica| replica.lacks_state())
+        self.replicas.whole(quorum).is_some_and(Replica::lacks_state)
     }
 
     /// Whether this shard's replica of a quorum neither serves its state nor passes it on, because that is incomplete.
     pub fn withholds_state(&self, quorum: QuorumId) -> bool {
-        self.replicas.whole(quorum).is_some_and(|replica| replica.withholds_state())
+        self.replicas.whole(quorum).is_some_and(Replica::withholds_state)
     }
 }
 

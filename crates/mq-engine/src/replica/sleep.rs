@@ -55,7 +55,7 @@ pub(super) enum Sleep {
 
 /// The facts about a replica that decide whether it must be woken, and how soon.
 #[derive(Clone, Copy)]
-pub(super) struct Standing {
+pub(super) struct WakeFacts {
     pub(super) leads: bool,
     pub(super) is_sole_voter: bool,
     pub(super) last_appended_at_ms: i64,
@@ -78,8 +78,8 @@ impl Sleep {
     }
 
     /// See [`Replica::wake_rank`].
-    pub(super) fn wake_rank(&self, standing: Standing, pulses: &Pulses, is_fit: bool) -> Option<WakeRank> {
-        let Standing { leads, is_sole_voter, last_appended_at_ms } = standing;
+    pub(super) fn wake_rank(&self, facts: WakeFacts, pulses: &Pulses, is_fit: bool) -> Option<WakeRank> {
+        let WakeFacts { leads, is_sole_voter, last_appended_at_ms } = facts;
         let has_changed = |&(broker, before): &(BrokerId, Option<LiveBroker>)| match pulses.of(broker) {
             None if !leads && planted!("follower_sleeps_through_silence") => false,
             None if leads && planted!("deposed_leader_sleeps_on") => false,
@@ -284,12 +284,12 @@ impl Replica {
     /// How soon the replica should be woken, because it has not started or a broker is no longer as it was; `None`: it
     /// need not be.
     pub(crate) fn wake_rank(&self, pulses: &Pulses, is_fit: bool) -> Option<WakeRank> {
-        let standing = Standing {
+        let facts = WakeFacts {
             leads: self.leads_in.is_some(),
             is_sole_voter: self.is_sole_voter,
             last_appended_at_ms: self.member.as_ref().map_or(0, Member::last_appended_at_ms),
         };
-        self.sleep.wake_rank(standing, pulses, is_fit)
+        self.sleep.wake_rank(facts, pulses, is_fit)
     }
 
     /// Whether a message shows that the quorum is not idle.
