@@ -36,6 +36,8 @@ pub(super) enum Kind {
     Index,
     Snapshot,
     State,
+    /// The journal of a killed broker, which the next start replays. It is not in the deck, since few rounds have one.
+    Journal,
     Meta,
     Roster,
     Clock,
@@ -70,7 +72,12 @@ pub(super) struct Flip {
 
 impl Flip {
     pub(super) fn puts_at_risk(&self, broker: usize, quorum: QuorumId) -> bool {
-        self.is_risky && self.broker == broker && self.quorum == Some(quorum)
+        self.is_risky && self.broker == broker && self.may_touch(quorum)
+    }
+
+    /// Whether the flip may be in the data of this quorum. A journal has appends of all but the controller.
+    fn may_touch(&self, quorum: QuorumId) -> bool {
+        self.quorum == Some(quorum) || (self.kind == Kind::Journal && quorum != QuorumId::CONTROLLER)
     }
 
     /// Whether the flip is in a file of a replica that does not verify there.
@@ -134,6 +141,8 @@ pub(super) struct Damage {
     /// The flips in state files and small files since each broker's last start.
     until_start: Vec<Flip>,
     deck: Vec<Kind>,
+    /// Whether the last round has hit a journal. That keeps all risk to one broker, so the next round does without.
+    has_hit_journal: bool,
 }
 
 impl Damage {
@@ -150,6 +159,9 @@ impl Damage {
         let partitions: Vec<_> = quorums.iter().copied().filter(|quorum| quorum.is_partition()).collect();
         let focus = *partitions.choose(random).expect("there are partitions");
         let mut round = Round { directories, fates, flips: Vec::new() };
+        if !self.has_hit_journal {
+            self.deck.push(Kind::Journal);
+        }
         while round.flips.len() < count {
             let kind = self.deal(random);
             let is_focused = random.random_bool(0.5);
@@ -165,6 +177,7 @@ impl Damage {
             }
             round.flips.extend(flip);
         }
+        self.has_hit_journal = round.flips.iter().any(|flip| flip.kind == Kind::Journal);
         round.flips
     }
 
@@ -218,16 +231,26 @@ impl Round<'_> {
             Kind::Roster => path.join("roster"),
             Kind::Clock => path.join("clock"),
             Kind::Ballast => path.join("ballast"),
-            Kind::State => list(list(&path.join("state")).choose(random)?).choose(random)?.clone(),
+            Kind::State | Kind::Journal => {
+                let mut files = list(list(&path.join("state")).choose(random)?);
+                files.retain(|file| is_journal(file) == (kind == Kind::Journal));
+                files.choose(random)?.clone()
+            }
             Kind::LastFrameAgain => return self.draw_again(random),
             _ => return self.draw_in_replica(random, kind, broker, quorum),
         };
+        let is_risky = kind == Kind::Journal;
+        if is_risky && self.fates[broker] != Fate::IsKilledBefore {
+            return None;
+        }
         let bytes = match kind {
-            Kind::State => 0..fs::read(&file).ok()?.iter().rposition(|byte| *byte != 0)? as u64,
+            Kind::State | Kind::Journal => {
+                0..fs::read(&file).ok()?.iter().rposition(|byte| *byte != 0)? as u64
+            }
             _ => all_bytes(&file),
         };
         let position = draw_position(random, bytes)?;
-        Some(Flip { kind, broker, quorum: None, frame: None, file, position, is_risky: false, written: 0 })
+        Some(Flip { kind, broker, quorum: None, frame: None, file, position, is_risky, written: 0 })
     }
 
     fn draw_in_replica(
@@ -321,11 +344,14 @@ impl Round<'_> {
         is_second || is_needed || flip.kind == Kind::Zeros
     }
 
-    /// Whether the quorum can still heal itself with this flip added.
+    /// Whether all quorums can still heal themselves with this flip added.
     fn allows(&self, added: &Flip) -> bool {
-        let Some(quorum) = added.quorum else { return true };
-        let flips: Vec<_> =
-            self.flips.iter().chain([added]).filter(|flip| flip.quorum == Some(quorum)).collect();
+        let quorums = self.directories[added.broker].replicas.keys();
+        quorums.filter(|quorum| added.may_touch(**quorum)).all(|quorum| self.can_heal(*quorum, added))
+    }
+
+    fn can_heal(&self, quorum: QuorumId, added: &Flip) -> bool {
+        let flips: Vec<_> = self.flips.iter().chain([added]).filter(|flip| flip.may_touch(quorum)).collect();
         let is_at_risk = |broker: usize| flips.iter().any(|flip| flip.puts_at_risk(broker, quorum));
         let has_good_copy = |broker: usize, bad: &Flip| {
             let replica = self.directories[broker].replicas.get(&quorum);
@@ -340,6 +366,10 @@ impl Round<'_> {
 
 fn draw_position(random: &mut ChaCha8Rng, bytes: Range<u64>) -> Option<u64> {
     (!bytes.is_empty()).then(|| random.random_range(bytes))
+}
+
+fn is_journal(file: &Path) -> bool {
+    file.extension().is_some_and(|extension| extension == "journal")
 }
 
 fn all_bytes(file: &Path) -> Range<u64> {

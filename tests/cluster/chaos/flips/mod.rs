@@ -13,6 +13,7 @@
 //! - Of each quorum, at most one replica in a round is at risk: it restarts with damage that may make it lost, which
 //!   `Round::may_be_lost` lists. That replica counts as no copy of anything. Two lost replicas are a lost majority.
 //! - `broker.meta`, `roster` and `clock` get one flip each between two starts, since a checksum corrects one byte.
+//! - A flip in a journal puts all replicas of its broker at risk, since the test does not know whose append it hits.
 //! - The zeros after the end of a log are flipped only while the broker is stopped. A running broker may be writing an
 //!   entry there, and the test could not tell whose last copy that is.
 //!
@@ -101,7 +102,8 @@ fn flipped_bytes_heal_without_a_command() {
     let summary = scenario.summary();
     scenario.run.finish_with(assert_logs_verify);
     if flips_count >= ALL_KINDS_FLIPS_MIN {
-        assert!(damage::DECK.iter().all(|kind| scenario.flips_by_kind.contains_key(kind)), "{summary}");
+        let mut kinds = damage::DECK.iter().chain([&Kind::Journal]);
+        assert!(kinds.all(|kind| scenario.flips_by_kind.contains_key(kind)), "{summary}");
     }
     print_always(&summary);
 }
