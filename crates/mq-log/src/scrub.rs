@@ -17,8 +17,9 @@ use std::sync::{Arc, PoisonError};
 
 /// The most bytes that one step reads, unless a single entry is larger.
 const STEP_BYTES_MAX: u64 = 1 << 20;
-/// The least number of bytes that one step is charged for, since opening a file costs about as much as reading them.
-const STEP_BYTES_MIN: u64 = 64 << 10;
+/// The least number of bytes that one step is charged for, unless a second allows less. Opening a closed log and its
+/// files takes about as much processor time as reading them, which adds up on a broker with 100,000 small logs.
+const STEP_BYTES_MIN: u64 = 512 << 10;
 /// The most corrupt ranges that one step reports. The next step continues after them.
 const STEP_CORRUPT_RANGES_MAX: usize = 64;
 /// The longest delay between the start and the first pass, in ms. It keeps the scrub out of the way of a starting
@@ -120,8 +121,9 @@ impl Scrubber {
         let (_, from) = pass.log.as_mut().expect("a log that has not ended is there");
         pass.log_ended = next.is_none();
         *from = next;
-        let pause_ms =
-            read_bytes.max(STEP_BYTES_MIN).saturating_mul(1_000).div_ceil(self.options.bytes_per_second);
+        let rate = self.options.bytes_per_second;
+        let charged_bytes = read_bytes.max(STEP_BYTES_MIN.min(rate));
+        let pause_ms = charged_bytes.saturating_mul(1_000).div_ceil(rate);
         self.ready_ms = now_ms.saturating_add(pause_ms);
     }
 

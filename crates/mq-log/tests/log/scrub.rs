@@ -243,7 +243,7 @@ fn a_pass_keeps_to_the_byte_rate_and_begins_once_per_interval() {
     let quorums: Vec<_> = reads.iter().map(|read| read.1).collect();
     assert_eq!(quorums[..3], [QuorumId(0), QuorumId(1024), QuorumId(1024)]);
     // 64 MiB at 4 MiB/s, and the minimum charge for the empty log.
-    assert!((76_000..76_100).contains(&ends[0]), "{ends:?}");
+    assert!((76_100..76_200).contains(&ends[0]), "{ends:?}");
     let begins: Vec<_> = reads.iter().filter(|read| read.1 == QuorumId(0)).map(|read| read.0).collect();
     assert_eq!(begins, [60_000, 160_000, 260_000]);
     assert_eq!(ends.len(), 3);
