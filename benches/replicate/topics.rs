@@ -12,7 +12,7 @@ const CREATION_MS_MAX: f64 = 300.0;
 const CREATIONS_PER_ROUND: u32 = 6;
 const IDLE_CPU_PERCENT_MAX: f64 = 5.0;
 /// The targets for 1,000 partitions, and for up to 100,000.
-const RESIDENT_MEBIBYTES_MAX: [f64; 2] = [200.0, 700.0];
+const RESIDENT_MEBIBYTES_MAX: [f64; 2] = [200.0, 500.0];
 
 pub(crate) fn creation(run: &Run, cluster: &mut Cluster, entry: &mut Entry) -> Result<()> {
     let mut times_ms = Vec::new();
