@@ -9,9 +9,6 @@
 #[path = "../../mq-types/src/no_asserts.rs"]
 mod no_asserts;
 
-#[macro_use]
-mod protobuf;
-
 pub mod access;
 mod alarms;
 pub mod api;
@@ -44,6 +41,7 @@ mod running_clock;
 mod segments;
 pub mod shares;
 mod state_machine;
+pub mod store;
 mod ticks;
 mod turn;
 mod wake_queue;

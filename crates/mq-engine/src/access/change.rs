@@ -3,93 +3,12 @@
 //! What keeps [`Access`] consistent is checked when a change is applied. So of two changes that each remove one of the
 //! last two administrators, the second is refused.
 
-use super::{ADMIN_ROLE, Access, BUILT_IN_ROLES, CreateKey, Mode, PasswordKeys, Quota, Rule, Subject, User};
+pub use crate::store::access::access_change::Change;
+pub use crate::store::access::{AlterUser, CreateUser, Rules, SetQuota};
+
+use super::{ADMIN_ROLE, Access, BUILT_IN_ROLES, Mode, Rule, Subject, User};
 use crate::api::Error;
 use std::fmt;
-
-/// A change of [`Access`].
-#[derive(Clone, PartialEq, Eq, prost::Oneof)]
-pub enum Change {
-    /// Set the [`Mode`].
-    #[prost(enumeration = "Mode", tag = "1")]
-    SetMode(i32),
-    /// Create a user.
-    #[prost(message, boxed, tag = "2")]
-    CreateUser(Box<CreateUser>),
-    /// Change a user's password or roles.
-    #[prost(message, boxed, tag = "3")]
-    AlterUser(Box<AlterUser>),
-    /// Delete a user with its rules.
-    #[prost(string, tag = "4")]
-    DeleteUser(String),
-    /// Create a role.
-    #[prost(string, tag = "5")]
-    CreateRole(String),
-    /// Delete a role that no user has, with its rules.
-    #[prost(string, tag = "6")]
-    DeleteRole(String),
-    /// Add rules. Those that exist stay as they are.
-    #[prost(message, tag = "7")]
-    AddRules(Rules),
-    /// Remove rules, all of which must exist.
-    #[prost(message, tag = "8")]
-    RemoveRules(Rules),
-    /// Set or remove a quota.
-    #[prost(message, tag = "9")]
-    SetQuota(SetQuota),
-    /// Give a user an access key.
-    #[prost(message, boxed, tag = "10")]
-    CreateKey(Box<CreateKey>),
-    /// Delete the access key with this id.
-    #[prost(string, tag = "11")]
-    DeleteKey(String),
-}
-
-messages! {
-    /// See [`Change::CreateUser`]. The first user puts the cluster into [`Mode::Observe`].
-    pub struct CreateUser {
-        /// The user's name.
-        pub name: String = 1,
-        /// The user's password, if any.
-        pub password: Option<PasswordKeys> = 2,
-        /// The user's roles.
-        pub roles: Vec<String> = 3,
-        /// Becomes [`Access::decoy_seed`] if this is the first user.
-        pub decoy_seed: Vec<u8> = 4,
-        /// For the administrator of a broker's configuration: the mode to begin with. Nothing is done if there is a
-        /// user already, or an administrator who was deleted would come back.
-        #[prost(enumeration = "Mode", optional, tag = "5")]
-        pub initial_mode: Option<i32>,
-    }
-
-    /// See [`Change::AlterUser`].
-    pub struct AlterUser {
-        /// The user's name.
-        pub name: String = 1,
-        /// The new password.
-        pub password: Option<PasswordKeys> = 2,
-        /// Whether to leave the user without a password.
-        pub remove_password: bool = 3,
-        /// Roles to add.
-        pub grant: Vec<String> = 4,
-        /// Roles to take away.
-        pub revoke: Vec<String> = 5,
-    }
-
-    /// A list of rules.
-    pub struct Rules {
-        /// The rules.
-        pub rules: Vec<Rule> = 1,
-    }
-
-    /// See [`Change::SetQuota`].
-    pub struct SetQuota {
-        /// The user; empty: the default quota.
-        pub user: String = 1,
-        /// `None` removes the quota.
-        pub quota: Option<Quota> = 2,
-    }
-}
 
 impl Access {
     /// The state after a change.

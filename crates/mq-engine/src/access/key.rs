@@ -1,6 +1,8 @@
 //! Access keys, with which RocketMQ's clients sign their calls. Checking a signature takes the secret itself, so a key is
 //! apart from its user's password, of which only hashes are stored.
 
+pub use crate::store::access::{AccessKey, CreateKey};
+
 use super::Access;
 use crate::api::{Error, invalid};
 use crate::controller::Feature;
@@ -14,27 +16,6 @@ pub const ACCESS_KEYS: Feature = Feature { name: "an access key", level: Level::
 const USER_KEYS_MAX_COUNT: usize = 8;
 const ID_BYTES: RangeInclusive<usize> = 1..=128;
 const SECRET_BYTES: RangeInclusive<usize> = 8..=256;
-
-messages! {
-    /// An access key.
-    #[prost(skip_debug)]
-    pub struct AccessKey {
-        /// Unique in the cluster.
-        pub id: String = 1,
-        /// What calls are signed with.
-        pub secret: String = 2,
-        /// In ms since the Unix epoch.
-        pub created_at_ms: i64 = 3,
-    }
-
-    /// See [`Change::CreateKey`](super::Change::CreateKey).
-    pub struct CreateKey {
-        /// The user as whom the key logs in.
-        pub user: String = 1,
-        /// The key.
-        pub key: AccessKey = 2,
-    }
-}
 
 impl fmt::Debug for AccessKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -2,13 +2,8 @@
 //!
 //! `mq-auth` judges calls by them. Most types are their own wire format: tags are never renumbered or reused.
 
-mod change;
-mod key;
-mod rule;
-mod rule_list;
-mod validate;
-mod virtual_host;
-
+pub(crate) use crate::store::access::Access as AccessWire;
+pub use crate::store::access::{Mode, PasswordKeys, Quota, ScramKeys, User};
 pub use change::{AlterUser, Change, CreateUser, Rules, SetQuota};
 pub use key::{ACCESS_KEYS, AccessKey, CreateKey};
 pub use rule::{Operation, Resource, ResourceType, Rule, Subject, built_in_rules};
@@ -18,6 +13,13 @@ pub use virtual_host::DEFAULT_HOST;
 
 use std::collections::BTreeMap;
 use std::fmt;
+
+mod change;
+mod key;
+mod rule;
+mod rule_list;
+mod validate;
+mod virtual_host;
 
 /// The role whose users manage access. No rule gives or takes that right, so no rule can lock everybody out.
 pub const ADMIN_ROLE: &str = "admin";
@@ -44,19 +46,6 @@ pub struct Access {
     pub decoy_seed: Vec<u8>,
 }
 
-messages! {
-    /// [`Access`] in a snapshot.
-    pub(crate) struct AccessWire {
-        #[prost(enumeration = "Mode", tag = "1")]
-        mode: i32,
-        users: BTreeMap<String, User> = 2,
-        roles: Vec<String> = 3,
-        rules: Vec<Rule> = 4,
-        default_quota: Option<Quota> = 5,
-        decoy_seed: Vec<u8> = 6,
-    }
-}
-
 impl From<Access> for AccessWire {
     fn from(Access { mode, users, roles, rules, default_quota, decoy_seed }: Access) -> AccessWire {
         AccessWire { mode, users, roles, rules: rules.iter().cloned().collect(), default_quota, decoy_seed }
@@ -69,71 +58,10 @@ impl From<AccessWire> for Access {
     }
 }
 
-/// What happens to a call that no rule allows.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
-pub enum Mode {
-    /// The call is carried out.
-    Open = 0,
-    /// The call is carried out, and the audit log says that it would be refused.
-    Observe = 1,
-    /// The call is refused.
-    Enforce = 2,
-}
-
-messages! {
-    /// A user.
-    pub struct User {
-        /// `None`: the user logs in with a certificate or a token.
-        pub password: Option<PasswordKeys> = 1,
-        /// The user's roles, sorted.
-        pub roles: Vec<String> = 2,
-        /// `None`: the default quota.
-        pub quota: Option<Quota> = 3,
-        /// The user's access keys, the oldest first.
-        pub keys: Vec<AccessKey> = 4,
-    }
-
-    /// What is stored of a password.
-    pub struct PasswordKeys {
-        /// For SCRAM-SHA-256, and for checking the password itself.
-        pub sha256: ScramKeys = 1,
-        /// For SCRAM-SHA-512.
-        pub sha512: ScramKeys = 2,
-    }
-
-    /// The keys of RFC 5802, section 3, for one hash function.
-    #[prost(skip_debug)]
-    pub struct ScramKeys {
-        /// New for every password that is set.
-        pub salt: Vec<u8> = 1,
-        /// The iterations of PBKDF2.
-        pub iterations: u32 = 2,
-        /// Verifies a client.
-        pub stored_key: Vec<u8> = 3,
-        /// Proves the broker to a client.
-        pub server_key: Vec<u8> = 4,
-    }
-}
-
 /// The keys let their reader guess the password offline, so they are never printed.
 impl fmt::Debug for ScramKeys {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ScramKeys").finish_non_exhaustive()
-    }
-}
-
-messages! {
-    /// What one user may use of each broker; 0: no limit.
-    #[derive(Copy)]
-    pub struct Quota {
-        /// Bytes of records that are produced.
-        pub bytes_in_per_second: u64 = 1,
-        /// Bytes of records that are read.
-        pub bytes_out_per_second: u64 = 2,
-        /// Requests.
-        pub requests_per_second: u64 = 3,
-        /// New connections.
-        pub connections_per_second: u64 = 4,
     }
 }
 

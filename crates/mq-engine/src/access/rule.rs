@@ -1,5 +1,7 @@
 //! Rules, as in Kafka's ACLs: a subject may or may not apply an operation to a resource.
 
+pub use crate::store::access::{Operation, Resource, ResourceType, Rule};
+
 use ipnet::IpNet;
 use std::fmt;
 use std::net::IpAddr;
@@ -8,24 +10,6 @@ use std::net::IpAddr;
 pub(super) const ROLE_PREFIX: &str = "role:";
 /// The subject of a rule for everybody who is logged in.
 pub(super) const EVERYBODY: &str = "*";
-
-messages! {
-    /// Allows or denies one operation. Nothing is allowed without a rule, and a rule that denies wins.
-    #[derive(PartialOrd, Ord)]
-    pub struct Rule {
-        /// A user's name, `role:NAME` or `*`; see [`Rule::subject`].
-        pub subject: String = 1,
-        /// What the rule is about.
-        pub resource: Resource = 2,
-        /// What may or may not be done.
-        #[prost(enumeration = "Operation", tag = "3")]
-        pub operation: i32,
-        /// Whether the rule denies.
-        pub deny: bool = 4,
-        /// The IP address or network of the clients that the rule applies to; empty: all.
-        pub host: String = 5,
-    }
-}
 
 /// Whom a rule applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,61 +20,6 @@ pub enum Subject<'rule> {
     Role(&'rule str),
     /// Everybody who is logged in.
     Everybody,
-}
-
-messages! {
-    /// The cluster, or topics, groups or transactional ids by name. They need not exist.
-    #[derive(PartialOrd, Ord)]
-    pub struct Resource {
-        /// The type of the resource.
-        #[prost(enumeration = "ResourceType", tag = "1")]
-        pub kind: i32,
-        /// Empty for the cluster.
-        pub name: String = 2,
-        /// Whether all names that begin with `name` are meant.
-        pub is_prefix: bool = 3,
-    }
-}
-
-/// The types of resources.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, prost::Enumeration)]
-pub enum ResourceType {
-    /// A topic.
-    Topic = 0,
-    /// A consumer group.
-    Group = 1,
-    /// The brokers, the placement of replicas, health and metrics.
-    Cluster = 2,
-    /// The transactional id of a producer.
-    Transaction = 3,
-}
-
-/// What can be done with a resource.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, prost::Enumeration)]
-pub enum Operation {
-    /// See that it exists, with its configs and offsets. Allowed by every rule that allows to read, write, delete or
-    /// alter.
-    Describe = 0,
-    /// Read a topic's records; be a member of a group, and commit its offsets.
-    Read = 1,
-    /// Append records to a topic; use a transactional id.
-    Write = 2,
-    /// Create a topic, or restore it from the trash. On the cluster: any topic that no rule denies.
-    Create = 3,
-    /// Delete a topic, its oldest records, or a group.
-    Delete = 4,
-    /// Add partitions to a topic; seek a group or remove its members; move replicas and drain brokers.
-    Alter = 5,
-    /// Change configs. Allowed on a group by a rule that allows to alter it.
-    AlterConfigs = 6,
-    /// In rules: every operation.
-    All = 7,
-    /// See configs. Allowed to whoever may describe, unless a rule denies this alone.
-    DescribeConfigs = 8,
-    /// Get the id of an idempotent producer. Allowed to whoever may write to some topic.
-    IdempotentWrite = 9,
-    /// What Kafka's brokers ask of each other. No call needs it, since mq's brokers have a port of their own.
-    ClusterAction = 10,
 }
 
 impl Rule {

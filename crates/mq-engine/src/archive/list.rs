@@ -1,50 +1,14 @@
 //! The *object list* of a partition: replicated state that control entries change, and that is a part of its snapshots.
 
-use super::{Object, Objects, Seal};
+pub use crate::store::archive::ListChange;
+pub(crate) use crate::store::archive::Listed;
+pub(crate) use crate::store::archive::list_change::Change;
+
+use super::{Object, Objects};
+use crate::store::archive::ObjectList as ListWire;
 use mq_types::{Offset, Term, planted};
-use prost::{Message, Oneof};
+use prost::Message;
 use std::sync::Arc;
-
-messages! {
-    /// The content of a control entry that changes the object list.
-    pub struct ListChange {
-        #[prost(oneof = "Change", tags = "1, 2, 3, 4")]
-        pub(crate) change: Option<Change>,
-    }
-
-    pub(crate) struct Listed {
-        pub(crate) object: Object = 1,
-        /// The leader's log start, which may have passed the object during its upload.
-        pub(crate) log_start: u64 = 2,
-    }
-
-    /// The tags follow those of the producer table and the queues, whose bytes precede these.
-    struct ListWire {
-        finals: Vec<Object> = 30,
-        partials: Vec<Object> = 31,
-        evicted_below: u64 = 32,
-        dropped_at_ms: i64 = 33,
-        is_sealed: bool = 34,
-        was_replaced: bool = 35,
-        is_pinned: bool = 36,
-    }
-}
-
-#[derive(Clone, PartialEq, Eq, Oneof)]
-pub(crate) enum Change {
-    /// An object is in the store. It replaces one with the same offsets.
-    #[prost(message, tag = "1")]
-    Add(Listed),
-    /// The list is these final objects.
-    #[prost(message, tag = "2")]
-    Replace(Objects),
-    /// A restore has loaded the partition. Only the first such entry counts.
-    #[prost(message, tag = "3")]
-    Seal(Seal),
-    /// See [`ObjectList::is_pinned`].
-    #[prost(message, tag = "4")]
-    Pin(()),
-}
 
 /// Both kinds of objects ascend. They leave a hole only after the list was lost.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -1,59 +1,12 @@
 //! Objects as partitions list them, and the order to upload one.
 
+pub use crate::store::archive::{Object, ObjectName, Objects};
+
 use mq_types::outcomes::Outcomes;
 use mq_types::persist::TrimPoint;
 use mq_types::{Offset, QuorumId, ReplicaId};
 use std::ops::Range;
 use std::sync::Arc;
-
-messages! {
-    /// Names an object within its partition. No name is used twice, and later uploads have greater names.
-    #[derive(Copy, PartialOrd, Ord, Hash)]
-    pub struct ObjectName {
-        /// The term of the leader that has uploaded it, or [`ObjectName::RESTORED_TERM`].
-        pub term: u64 = 1,
-        /// Counts that leader's uploads.
-        pub number: u64 = 2,
-        /// Random, since the clones of a cluster go through the same terms.
-        #[prost(fixed64, tag = "3")]
-        pub salt: u64,
-    }
-
-    /// An immutable copy of the batches at some offsets of a partition.
-    #[derive(Copy)]
-    pub struct Object {
-        /// The object's name.
-        pub name: ObjectName = 1,
-        /// The first offset. It may lie inside the first batch.
-        pub base_offset: u64 = 2,
-        /// The offset after the last one. Whatever the object has beyond that does not count.
-        pub end_offset: u64 = 3,
-        /// The size of the whole object.
-        pub size_bytes: u64 = 4,
-        /// The size of the index, with which the object ends.
-        pub index_bytes: u32 = 5,
-        /// The append time of the first batch, in ms since the Unix epoch; 0: there is none.
-        pub first_appended_at_ms: i64 = 6,
-        /// The latest append time of all batches.
-        pub latest_appended_at_ms: i64 = 7,
-        /// No record has a higher timestamp.
-        pub highest_timestamp_ms: i64 = 8,
-        /// Whether it ends below the last stable offset, and flags all aborted batches. Otherwise it is *partial*, and
-        /// only backups need it.
-        pub is_final: bool = 9,
-        /// The leader epoch of the first batch.
-        pub first_epoch: u32 = 10,
-        /// The latest plausible time that the log had reached at the last batch; 0: unknown. Only the list has it. The entries
-        /// which show that a clock was wrong are in no object, and retention would take new records for old ones.
-        pub reached_ms: i64 = 11,
-    }
-
-    /// Objects in the order of their offsets.
-    pub struct Objects {
-        /// The objects.
-        pub objects: Vec<Object> = 1,
-    }
-}
 
 /// Names an object within its archive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

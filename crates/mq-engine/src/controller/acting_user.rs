@@ -3,6 +3,8 @@
 //! Each move needs that user's present rights. Otherwise a reader who is denied a topic would still get its records, as
 //! dead letters.
 
+pub use crate::store::controller::ActingUser;
+
 use super::queue_config::DEAD_LETTER_TOPIC;
 use super::{Configure, Feature, Image, QueueAction, QueueInfo};
 use crate::access::Access;
@@ -11,22 +13,6 @@ use mq_types::Level;
 
 /// [`QueueInfo::acting_user`]. An older broker would neither store nor check the user.
 const ACTING_USERS: Feature = Feature { name: "a user for a queue's dead letters", level: Level::THIRD };
-
-messages! {
-    /// What the rules need to know of a client that has gone.
-    pub struct ActingUser {
-        /// The user's name. In a change it is empty if the client has not logged in.
-        pub name: String = 1,
-        /// The client's IP address, for the rules that name a network.
-        pub ip: String = 2,
-        /// Whether the client has logged in with a token. Such a user need not be stored.
-        pub has_token: bool = 3,
-        /// The roles that the token has given.
-        pub token_roles: Vec<String> = 4,
-        /// Whether the user was deleted since. A later user of the same name is somebody else.
-        pub is_deleted: bool = 5,
-    }
-}
 
 impl ActingUser {
     /// What a queue stores of the client that has made a change. Its user may have been deleted in the meantime.

@@ -3,24 +3,13 @@
 
 use super::{Feature, Image, Options, Rejection, Reply, topic_defaults};
 use crate::api::{Error, invalid};
+pub use crate::store::controller::BrokerConfigs;
 use mq_types::{BrokerId, Level};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The size of all names and values that are set on one broker.
 const CONFIGS_BYTES_MAX: usize = 8 << 10;
-
-messages! {
-    /// The configs of a broker, or a change of them.
-    pub struct BrokerConfigs {
-        /// The broker's id; `None`: the default of all brokers.
-        pub broker: Option<u32> = 1,
-        /// Configs that are set.
-        pub set: BTreeMap<String, String> = 2,
-        /// In a change, configs to return to their default.
-        pub unset: Vec<String> = 3,
-    }
-}
 
 impl BrokerConfigs {
     /// Below this level, the image has no configs of brokers.

@@ -3,13 +3,14 @@
 //! Only the newest attempt at a backup can be committed. So the lists of each backup were taken after those of the one
 //! before, which the collector relies on.
 
-use super::damage::{DAMAGE, Damage, DamageChange, Gap, NewGaps};
-use super::restore::{ClosedQueue, ClosedTopic, FinishRestore, Restore};
+pub use crate::store::controller::archive_change::Action as ArchiveAction;
+pub use crate::store::controller::{ArchiveChange, Backup, Backups, Catalog, Forget, NewClaim, Schedule};
+
+use super::damage::DAMAGE;
 use super::{Feature, Image, LeaderView, Options, Rejection, Reply};
 use crate::api::{Error, invalid};
 use crate::fetch::RETRY_SOON_MS;
 use mq_types::name::check_topic_name;
-use prost::Oneof;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -26,98 +27,6 @@ const EVERY_MS_MIN: u64 = 1_000;
 /// How many of its newest claims a cluster remembers although it has not seen them in the store. A write may end late.
 const UNSEEN_CLAIMS_COUNT_MAX: usize = 64;
 
-messages! {
-    /// What the cluster knows of its archive.
-    pub struct Catalog {
-        /// The name of the archive's directory in the store; empty: the cluster has none.
-        pub archive_id: String = 1,
-        /// When backups are taken.
-        pub schedule: Schedule = 2,
-        /// The backups and saved lists that are kept, by ascending number.
-        pub backups: Vec<Backup> = 3,
-        /// The newest attempt, whether it is under way, committed or void.
-        pub attempt: Backup = 4,
-        /// The name of the backup that an operator waits for; empty: none.
-        pub wanted_name: String = 5,
-        /// Whether a partition waits for the next attempt to rebuild its list.
-        pub wants_lists: bool = 6,
-        /// The tokens that this cluster may have in `claims/`, the newest last.
-        pub claims: Vec<u64> = 7,
-        /// Whether the metadata may have been rolled back, so that nothing is deleted until an operator says so.
-        pub needs_claim: bool = 8,
-        /// The restore that is under way.
-        pub restore: Option<Restore> = 9,
-        /// The token of the last restore that was finished.
-        pub finished_restore: u64 = 10,
-        /// When an operator has last claimed the archive or given up backups, in ms since the Unix epoch.
-        pub claimed_at_ms: i64 = 11,
-        /// The backups that another copy of the cluster has taken into this archive, or this one before it was set back.
-        pub adopted: Vec<Backup> = 12,
-        /// The objects that are known to be missing or corrupt, by partition and offset.
-        pub damage: Vec<Damage> = 13,
-        /// What the restore that is under way, or else the last one, has gone on without.
-        pub restore_gaps: Vec<Gap> = 14,
-    }
-
-    /// When backups are taken, and for how long they are kept.
-    #[derive(Copy)]
-    pub struct Schedule {
-        /// The time from one to the next; 0: none are taken.
-        pub every_ms: u64 = 1,
-        /// How far back they reach.
-        pub keep_ms: u64 = 2,
-        /// When the schedule was set, in ms since the Unix epoch.
-        pub since_ms: i64 = 3,
-    }
-
-    /// A backup, or an attempt at one.
-    pub struct Backup {
-        /// Counts the attempts of the cluster.
-        pub number: u64 = 1,
-        /// Random, since the clones of a cluster go through the same numbers.
-        #[prost(fixed64, tag = "2")]
-        pub token: u64,
-        /// Empty: the backup expires. Otherwise it is kept until it is deleted.
-        pub name: String = 3,
-        /// It has all that was acknowledged before this time, in ms since the Unix epoch.
-        pub taken_at_ms: i64 = 4,
-        /// Whether only the lists of objects are saved, for the collector.
-        pub has_only_lists: bool = 5,
-        /// The partitions and coordinators that kept failing, and were left out; empty: the backup is complete.
-        pub lacks: String = 6,
-    }
-
-    /// See [`ArchiveAction::Adopt`].
-    pub struct Backups {
-        /// The backups, as their manifests describe them.
-        pub backups: Vec<Backup> = 1,
-    }
-
-    /// See [`ArchiveAction::Forget`].
-    pub struct Forget {
-        /// The tokens of the backups.
-        #[prost(fixed64, repeated, tag = "1")]
-        pub backups: Vec<u64>,
-        /// The tokens of the claims.
-        pub claims: Vec<u64> = 2,
-    }
-
-    /// See [`ArchiveAction::Claim`].
-    pub struct NewClaim {
-        /// The token that is about to be written.
-        pub token: u64 = 1,
-        /// The tokens that the store has.
-        pub stored: Vec<u64> = 2,
-    }
-
-    /// A change of the catalog.
-    pub struct ArchiveChange {
-        /// What to do; `None`: something that this version does not know.
-        #[prost(oneof = "ArchiveAction", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20")]
-        pub action: Option<ArchiveAction>,
-    }
-}
-
 /// Names the manifest of a backup within its archive.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct BackupId {
@@ -127,71 +36,6 @@ pub struct BackupId {
     pub token: u64,
     /// See [`Backup::has_only_lists`].
     pub has_only_lists: bool,
-}
-
-/// The kinds of changes.
-#[derive(Clone, PartialEq, Eq, Oneof)]
-pub enum ArchiveAction {
-    /// The store has the archive's identity, under the cluster's id.
-    #[prost(message, tag = "1")]
-    Open(()),
-    /// Sets the schedule.
-    #[prost(message, tag = "2")]
-    Schedule(Schedule),
-    /// Asks for a backup with this name.
-    #[prost(string, tag = "3")]
-    Want(String),
-    /// Asks for an attempt of any kind.
-    #[prost(message, tag = "4")]
-    WantLists(()),
-    /// Begins the attempt with this token, and voids all earlier ones.
-    #[prost(fixed64, tag = "5")]
-    Begin(u64),
-    /// Changes nothing. The image after it has all that was committed before.
-    #[prost(message, tag = "6")]
-    Confirm(()),
-    /// The store has the manifest of this attempt.
-    #[prost(message, tag = "7")]
-    Commit(Backup),
-    /// Drops the backups before the horizon with this number, except those that somebody relies on.
-    #[prost(uint64, tag = "8")]
-    Expire(u64),
-    /// Drops the backup with this name, or the wish for it.
-    #[prost(string, tag = "9")]
-    Delete(String),
-    /// Notes a claim before it is written.
-    #[prost(message, tag = "10")]
-    Claim(NewClaim),
-    /// An operator says that the archive is this cluster's.
-    #[prost(message, tag = "11")]
-    Claimed(()),
-    /// Begins a restore.
-    #[prost(message, tag = "12")]
-    BeginRestore(Restore),
-    /// Creates a closed topic, unless it exists.
-    #[prost(message, tag = "13")]
-    AddTopic(ClosedTopic),
-    /// Gives a closed topic a queue, unless it has it.
-    #[prost(message, boxed, tag = "14")]
-    AddQueue(Box<ClosedQueue>),
-    /// Opens all closed topics.
-    #[prost(message, tag = "15")]
-    FinishRestore(FinishRestore),
-    /// Purges all closed topics.
-    #[prost(message, tag = "16")]
-    CancelRestore(()),
-    /// Keeps backups that the archive has, and that this cluster does not know.
-    #[prost(message, tag = "17")]
-    Adopt(Backups),
-    /// Drops backups, whether or not they have names, and claims.
-    #[prost(message, tag = "18")]
-    Forget(Forget),
-    /// Adds, replaces or drops records of damage.
-    #[prost(message, tag = "19")]
-    ChangeDamage(DamageChange),
-    /// Notes offsets that the restore goes on without.
-    #[prost(message, tag = "20")]
-    AddGaps(NewGaps),
 }
 
 impl From<ArchiveAction> for ArchiveChange {

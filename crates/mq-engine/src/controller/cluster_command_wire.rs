@@ -1,93 +1,18 @@
 //! The byte format of the commands that concern brokers or the whole cluster.
 
-use super::command_wire::{Brokers, placement_from_wire, placement_to_wire};
+pub(super) use crate::store::controller::ClusterCommand as ClusterCommandWire;
+
+use super::command_wire::{placement_from_wire, placement_to_wire};
 use super::wire::{
-    AccessChangeWire, DecodeError, brokers_from_wire, brokers_to_wire, drain_from_wire, drain_to_wire,
-    topic_id,
+    DecodeError, brokers_from_wire, brokers_to_wire, drain_from_wire, drain_to_wire, topic_id,
 };
-use super::{ClusterCommand, Cut, PlannedMove};
+use super::{ClusterCommand, PlannedMove};
+use crate::store::controller::cluster_command::Kind;
+use crate::store::controller::{
+    CreateCoordinators, DrainBroker as Drain, MoveReplicas as Move, PlannedMove as PlannedMoveWire,
+    RecordCuts, SwapVoter,
+};
 use mq_types::{BrokerId, Level};
-
-messages! {
-    pub(super) struct ClusterCommandWire {
-        moves: Vec<PlannedMoveWire> = 1,
-        #[cfg_attr(
-            not(mq_next_level),
-            prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15")
-        )]
-        #[cfg_attr(
-            mq_next_level,
-            prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 100")
-        )]
-        kind: Option<Kind>,
-    }
-}
-
-#[derive(Clone, PartialEq, Eq, prost::Oneof)]
-enum Kind {
-    #[prost(message, tag = "2")]
-    Drain(Drain),
-    #[prost(uint32, tag = "3")]
-    Undrain(u32),
-    #[prost(uint32, tag = "4")]
-    Remove(u32),
-    #[prost(message, tag = "5")]
-    Move(Move),
-    #[prost(message, tag = "6")]
-    SwapVoter(SwapVoter),
-    #[prost(uint32, tag = "7")]
-    RaiseLevel(u32),
-    #[prost(uint32, tag = "8")]
-    AllocateProducerIds(u32),
-    #[prost(message, tag = "9")]
-    CreateCoordinators(CreateCoordinators),
-    #[prost(message, tag = "10")]
-    ChangeAccess(AccessChangeWire),
-    #[prost(message, tag = "11")]
-    ChangeQueues(super::QueueChange),
-    #[prost(message, tag = "12")]
-    ConfigureBroker(super::BrokerConfigs),
-    #[prost(message, tag = "13")]
-    RecordCuts(RecordCuts),
-    #[prost(message, tag = "14")]
-    RecoverPartition(super::RecoverPartition),
-    #[prost(message, tag = "15")]
-    ChangeArchive(super::ArchiveChange),
-    #[cfg(mq_next_level)]
-    #[prost(uint32, tag = "100")]
-    Greeting(u32),
-}
-
-messages! {
-    struct Drain {
-        broker: u32 = 1,
-        drain: u32 = 2,
-    }
-
-    struct Move {
-        balanced: Vec<u32> = 1,
-    }
-
-    struct CreateCoordinators {
-        placement: Vec<Brokers> = 1,
-    }
-
-    struct RecordCuts {
-        cuts: Vec<Cut> = 1,
-    }
-
-    struct SwapVoter {
-        voter: u32 = 1,
-        learner: u32 = 2,
-    }
-
-    struct PlannedMoveWire {
-        topic_id: Vec<u8> = 1,
-        partition: u32 = 2,
-        from: Vec<u32> = 3,
-        to: Vec<u32> = 4,
-    }
-}
 
 impl From<&ClusterCommand> for ClusterCommandWire {
     fn from(command: &ClusterCommand) -> ClusterCommandWire {
@@ -154,6 +79,8 @@ impl TryFrom<ClusterCommandWire> for ClusterCommand {
             }
             #[cfg(mq_next_level)]
             Kind::Greeting(broker) => ClusterCommand::Greeting(BrokerId(broker)),
+            #[cfg(not(mq_next_level))]
+            Kind::Greeting(_) => return Err(DecodeError::Missing { field: "the change of the cluster" }),
             Kind::AllocateProducerIds(count) => ClusterCommand::AllocateProducerIds { count },
             Kind::RaiseLevel(level) => ClusterCommand::RaiseLevel { level: Level(level) },
             Kind::ChangeQueues(change) if change.action.is_none() => {

@@ -2,16 +2,21 @@
 //!
 //! Decoding does not check whether a command makes sense; applying it to the image does.
 
+pub(super) use crate::store::controller::Brokers;
+
 use super::Command;
-use super::cluster_command_wire::ClusterCommandWire;
 use super::wire::{
     BrokerWire, DecodeError, FORMAT_VERSION, brokers_from_wire, brokers_to_wire, check_version, directory_id,
     health_from_wire, health_to_wire, level_from_wire, level_to_wire, topic_id,
 };
+use crate::store::controller::command::Change;
+use crate::store::controller::{
+    AcceptReplica, AddPartitions, AlterTopicConfigs, AnnounceLeader, Command as CommandWire, CreateCluster,
+    CreateTopic, JoinBroker, MembersRemoved, PurgeTopic, ReassignPartition, ReplicaHealthChanged, ReplicaRef,
+};
 use bytes::Bytes;
 use mq_types::{BrokerId, DirectoryId, Level, QuorumId, ReplicaId, Term, TopicId};
 use prost::Message;
-use std::collections::BTreeMap;
 
 impl Command {
     /// The command as the bytes of a log entry.
@@ -35,67 +40,6 @@ impl Command {
     }
 }
 
-messages! {
-    struct CommandWire {
-        version: u32 = 1,
-        #[prost(oneof = "Change", tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 30, 40")]
-        change: Option<Change>,
-        /// If not empty, the command is the [`Command::Charged`] of the change.
-        charged_to: String = 31,
-    }
-}
-
-#[derive(Clone, PartialEq, Eq, prost::Oneof)]
-enum Change {
-    #[prost(message, tag = "3")]
-    RegisterBroker(BrokerWire),
-    #[prost(message, tag = "4")]
-    CreateTopic(CreateTopic),
-    #[prost(message, tag = "5")]
-    AlterTopicConfigs(AlterTopicConfigs),
-    #[prost(message, tag = "6")]
-    AddPartitions(AddPartitions),
-    #[prost(bytes = "vec", tag = "7")]
-    DeleteTopic(Vec<u8>),
-    #[prost(bytes = "vec", tag = "8")]
-    RestoreTopic(Vec<u8>),
-    #[prost(message, tag = "9")]
-    PurgeTopic(PurgeTopic),
-    #[prost(message, tag = "10")]
-    AcceptReplica(AcceptReplica),
-    #[prost(message, tag = "11")]
-    ReplicaDeleted(ReplicaRef),
-    #[prost(message, tag = "12")]
-    CreateCluster(CreateCluster),
-    #[prost(message, tag = "13")]
-    JoinBroker(JoinBroker),
-    #[prost(message, tag = "14")]
-    ReplicaHealthChanged(ReplicaHealthChanged),
-    #[prost(message, tag = "40")]
-    ReplicaHealed(ReplicaRef),
-    #[prost(message, tag = "15")]
-    ReplaceReplica(ReplicaRef),
-    #[prost(message, tag = "16")]
-    ReassignPartition(ReassignPartition),
-    #[prost(message, tag = "17")]
-    MembersRemoved(MembersRemoved),
-    #[prost(message, tag = "30")]
-    AnnounceLeader(AnnounceLeader),
-    #[prost(message, tag = "18")]
-    RestartTrashGrace(PurgeTopic),
-    #[prost(message, tag = "19")]
-    Cluster(ClusterCommandWire),
-}
-
-messages! {
-    struct CreateCluster {
-        cluster_id: String = 1,
-        replica: u64 = 2,
-        directory: Vec<u8> = 3,
-        level: Option<u32> = 4,
-    }
-}
-
 impl CreateCluster {
     fn new(cluster_id: &str, first_replica: Option<(ReplicaId, DirectoryId)>, level: Level) -> CreateCluster {
         let (replica, directory) =
@@ -116,61 +60,6 @@ impl CreateCluster {
     }
 }
 
-messages! {
-    struct JoinBroker {
-        broker: Option<BrokerWire> = 1,
-        seed: u64 = 2,
-        replaces: Option<u64> = 3,
-    }
-
-    struct ReplicaHealthChanged {
-        quorum: u64 = 1,
-        replica: u64 = 2,
-        health: u32 = 3,
-    }
-
-    struct ReassignPartition {
-        quorum: u64 = 1,
-        brokers: Vec<u32> = 2,
-    }
-
-    struct AnnounceLeader {
-        quorum: u64 = 1,
-        term: u64 = 2,
-    }
-
-    struct MembersRemoved {
-        quorum: u64 = 1,
-        replicas: Vec<u64> = 2,
-        revivals: u64 = 3,
-    }
-
-    struct CreateTopic {
-        topic_id: Vec<u8> = 1,
-        name: String = 2,
-        configs: BTreeMap<String, String> = 3,
-        placement: Vec<Brokers> = 4,
-        replication_factor: u32 = 5,
-    }
-
-    struct AlterTopicConfigs {
-        topic_id: Vec<u8> = 1,
-        set: BTreeMap<String, String> = 2,
-        unset: Vec<String> = 3,
-    }
-
-    struct AddPartitions {
-        topic_id: Vec<u8> = 1,
-        first_partition: u32 = 2,
-        placement: Vec<Brokers> = 3,
-    }
-
-    struct PurgeTopic {
-        topic_id: Vec<u8> = 1,
-        in_trash_since_ms: Option<i64> = 2,
-    }
-}
-
 impl PurgeTopic {
     fn new(topic_id: TopicId, in_trash_since_ms: Option<i64>) -> PurgeTopic {
         PurgeTopic { topic_id: topic_id.0.to_vec(), in_trash_since_ms }
@@ -181,29 +70,9 @@ impl PurgeTopic {
     }
 }
 
-messages! {
-    struct AcceptReplica {
-        quorum: u64 = 1,
-        replica: u64 = 2,
-        directory: Vec<u8> = 3,
-    }
-
-    struct ReplicaRef {
-        quorum: u64 = 1,
-        replica: u64 = 2,
-    }
-}
-
 impl ReplicaRef {
     fn new(quorum: QuorumId, replica: ReplicaId) -> ReplicaRef {
         ReplicaRef { quorum: quorum.0, replica: replica.0 }
-    }
-}
-
-messages! {
-    /// The brokers of one partition's replicas.
-    pub(super) struct Brokers {
-        brokers: Vec<u32> = 1,
     }
 }
 

@@ -7,7 +7,7 @@ use super::plan::check_partition_count;
 use super::wire::brokers_to_wire;
 use super::{Configure, Feature, Image, LeaderView, Options, QueueInfo, Rejection, Topic, place_replicas};
 use crate::api::{Error, invalid};
-use bytes::Bytes;
+pub use crate::store::controller::AddCompanion;
 use mq_types::name::NAME_BYTES_MAX;
 use mq_types::{BrokerId, Level, TopicId};
 use std::collections::BTreeMap;
@@ -24,16 +24,6 @@ const TOPIC_CONFIGS: [(&str, &str); 3] =
     [("cleanup.policy", "acked"), ("retention.ms", "-1"), ("max.message.bytes", "1073741824")];
 /// A check-back is a delivery that nobody acknowledges, so its lock is the pause until the next one.
 const QUEUE_CONFIGS: [(&str, &str); 3] = [("attempts.max", "15"), ("backoff.ms", "0"), ("lock.ms", "30000")];
-
-messages! {
-    /// See [`QueueAction::AddCompanion`](super::QueueAction::AddCompanion).
-    pub struct AddCompanion {
-        /// The id of the topic that gets a companion.
-        pub topic_id: Bytes = 1,
-        /// The brokers of the companion's replicas. The controller's leader fills this in.
-        pub brokers: Vec<u32> = 2,
-    }
-}
 
 /// The name of the topic whose companion has this name.
 pub fn topic_of_companion(name: &str) -> Option<&str> {

@@ -2,25 +2,13 @@
 //! were cut off, so each coordinator moves its groups back to these places (`groups/leader/cuts`).
 
 use super::{Feature, Image};
+pub use crate::store::controller::Cut;
 use mq_types::{Index, Level, Offset, QuorumId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// How many cuts of one log are kept apart. Beyond that, the oldest two become one.
 const CUTS_PER_LOG_MAX_COUNT: usize = 4;
-
-messages! {
-    /// A cut of the log of a partition or a coordinator.
-    #[derive(Copy)]
-    pub struct Cut {
-        /// The log's quorum.
-        pub quorum: u64 = 1,
-        /// The offset of the first record after the cut.
-        pub next_offset: u64 = 2,
-        /// Images of a lower revision lack the cut, and all others have it. 0 in requests and commands.
-        pub revision: u64 = 3,
-    }
-}
 
 impl Cut {
     /// Below this level, the image has no cuts.

@@ -1,5 +1,7 @@
 //! What the catalog knows of objects that are missing or corrupt, and of the offsets that a restore has gone on without.
 
+pub use crate::store::controller::{Damage, DamageChange, Gap, NewGaps};
+
 use super::Feature;
 use super::catalog::{Backup, Catalog};
 use crate::api::{Error, invalid};
@@ -16,55 +18,6 @@ const PROBLEM_CHARS_MAX: usize = 200;
 
 /// How many gaps a restore may leave.
 const GAPS_COUNT_MAX: usize = 16_384;
-
-messages! {
-    /// An object that is missing or corrupt. The backups that list an object are consecutive ones.
-    pub struct Damage {
-        /// The object's partition.
-        pub quorum: u64 = 1,
-        /// The object as it was listed.
-        pub object: Object = 2,
-        /// What is wrong, with the object's key.
-        pub problem: String = 3,
-        /// The manifests up to this number have been read. Later backups may list the object.
-        pub reviewed_backup: u64 = 4,
-        /// The first of those manifests that lists the object.
-        pub first_backup: Option<u64> = 5,
-        /// No later backup lists the object; `None`: the partition may still list it.
-        pub last_backup: Option<u64> = 6,
-    }
-
-    /// See [`super::ArchiveAction::ChangeDamage`].
-    pub struct DamageChange {
-        /// Objects to record, unless they are recorded.
-        pub found: Vec<Damage> = 1,
-        /// Newer versions of records.
-        pub reviewed: Vec<Damage> = 2,
-        /// Objects that have been read whole.
-        pub mended: Vec<Damage> = 3,
-    }
-
-    /// Offsets whose records a restore could not bring back.
-    #[derive(PartialOrd, Ord)]
-    pub struct Gap {
-        /// The name of the restored topic, or of the coordinators' topic if groups are lacking.
-        pub topic: String = 1,
-        /// The partition.
-        pub partition: u32 = 2,
-        /// The first offset.
-        pub base_offset: u64 = 3,
-        /// The offset after the last one; `None`: the backup lacks the whole partition.
-        pub end_offset: Option<u64> = 4,
-    }
-
-    /// See [`super::ArchiveAction::AddGaps`].
-    pub struct NewGaps {
-        /// The restore's token.
-        pub token: u64 = 1,
-        /// The gaps, which may be recorded already.
-        pub gaps: Vec<Gap> = 2,
-    }
-}
 
 /// What a saved list says of an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

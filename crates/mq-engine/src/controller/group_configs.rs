@@ -2,6 +2,7 @@
 
 use super::{DeclaredQueue, Image, QueueConfig};
 use crate::api::{Error, invalid};
+pub use crate::store::controller::GroupConfigs;
 use mq_types::name::check_group_name;
 use std::collections::BTreeMap;
 
@@ -10,18 +11,6 @@ pub(super) const GROUPS_MAX_COUNT: usize = 10_000;
 /// The configs that a group can have. Setting them needs no right to the topics, so none of them affects a topic's
 /// producers or its other groups.
 const KEYS: [&str; 3] = ["attempts.max", "lock.ms", "start"];
-
-messages! {
-    /// The configs of a group, or a change of them.
-    pub struct GroupConfigs {
-        /// Configs that are set.
-        pub set: BTreeMap<String, String> = 1,
-        /// In a change, configs to return to their default.
-        pub unset: Vec<String> = 2,
-        /// In the image, the user whose share of the groups with configs this takes; empty: none.
-        pub charged_to: String = 15,
-    }
-}
 
 impl GroupConfigs {
     pub(super) fn check(&self, image: &Image, group: &str) -> Result<(), Error> {

@@ -2,18 +2,20 @@
 //!
 //! Equal images have equal bytes. `Image::names` is not written, since it follows from the topics.
 
+pub(super) use crate::store::controller::Topic as TopicWire;
+
 use super::topology::TopologyWire;
 use super::wire::{
     BrokerWire, DecodeError, FORMAT_VERSION, brokers_from_wire, brokers_to_wire, check_version, directory_id,
     drain_from_wire, drain_to_wire, health_from_wire, health_to_wire, level_from_wire, level_to_wire,
     topic_id,
 };
-use super::{
-    Assignment, BrokerConfigs, Cut, GroupConfigs, Image, PartitionInfo, QueueInfo, Recovery, ReplicaInfo,
-    Topic,
+use super::{Assignment, BrokerConfigs, Catalog, Image, PartitionInfo, ReplicaInfo, Topic};
+use crate::access::Access;
+use crate::store::controller::{
+    Image as ImageWire, Partition as PartitionWire, Replica as ReplicaWire,
+    ReplicasToDelete as ReplicasToDeleteWire,
 };
-use super::{Catalog, Restored};
-use crate::access::{Access, AccessWire};
 use bytes::Bytes;
 use mq_types::{BrokerId, Index, PartitionId, QuorumId, ReplicaId, Term};
 use prost::Message;
@@ -37,77 +39,6 @@ impl Image {
         let image = Image::try_from(wire)?;
         image.check()?;
         Ok(image)
-    }
-}
-
-messages! {
-    struct ImageWire {
-        version: u32 = 1,
-        revision: u64 = 2,
-        cluster_id: String = 3,
-        brokers: Vec<BrokerWire> = 4,
-        topics: Vec<TopicWire> = 5,
-        replicas_to_delete: Vec<ReplicasToDeleteWire> = 6,
-        next_quorum: u64 = 7,
-        #[prost(btree_map = "uint32, uint32", tag = "8")]
-        next_allocation: BTreeMap<u32, u32>,
-        /// The assignment of quorum 0; `quorum` is 0, which takes no space.
-        controller_assignment: Option<PartitionWire> = 9,
-        level: Option<u32> = 10,
-        #[prost(btree_map = "uint32, uint32", tag = "11")]
-        drained: BTreeMap<u32, u32>,
-        leaving: Vec<u32> = 12,
-        unbalanced: Vec<u32> = 13,
-        #[prost(bytes = "vec", repeated, tag = "14")]
-        removed_directories: Vec<Vec<u8>>,
-        next_producer_id: i64 = 15,
-        access: Option<AccessWire> = 16,
-        topology: Option<TopologyWire> = 17,
-        group_configs: BTreeMap<String, GroupConfigs> = 18,
-        broker_configs: Vec<BrokerConfigs> = 19,
-        cuts: Vec<Cut> = 20,
-        catalog: Option<Catalog> = 21,
-        #[cfg(mq_next_level)]
-        greetings: Vec<u32> = 100,
-    }
-
-    pub(super) struct TopicWire {
-        id: Vec<u8> = 1,
-        name: String = 2,
-        configs: BTreeMap<String, String> = 3,
-        replication_factor: u32 = 4,
-        /// Partitions in the order of their ids. The ids are not written.
-        partitions: Vec<PartitionWire> = 5,
-        deleted_at_ms: Option<i64> = 6,
-        queues: BTreeMap<String, QueueInfo> = 7,
-        charged_to: String = 15,
-        restored: Option<Restored> = 16,
-        /// Only in a reply. An image has them once, among the configs of brokers.
-        defaults: BTreeMap<String, String> = 17,
-    }
-
-    struct PartitionWire {
-        quorum: u64 = 1,
-        replicas: Vec<ReplicaWire> = 2,
-        removing: Vec<ReplicaWire> = 4,
-        /// Left out if it is that of the topic.
-        replication_factor: Option<u32> = 6,
-        revivals: u64 = 7,
-        announced_term: u64 = 9,
-        recovery: Option<Recovery> = 10,
-    }
-
-    struct ReplicaWire {
-        replica: u64 = 1,
-        #[prost(bytes = "vec", optional, tag = "2")]
-        accepted_directory: Option<Vec<u8>>,
-        begins_empty: bool = 3,
-        health: u32 = 4,
-    }
-
-    struct ReplicasToDeleteWire {
-        quorum: u64 = 1,
-        replicas: Vec<u64> = 2,
     }
 }
 
@@ -148,6 +79,8 @@ impl From<&Image> for ImageWire {
             drained: image.drained.iter().map(|(broker, drain)| (broker.0, drain_to_wire(*drain))).collect(),
             #[cfg(mq_next_level)]
             greetings: brokers_to_wire(&image.greetings),
+            #[cfg(not(mq_next_level))]
+            greetings: Vec::new(),
             leaving: brokers_to_wire(&image.leaving),
             unbalanced: brokers_to_wire(&image.unbalanced),
             removed_directories: image.removed_directories.iter().map(|id| id.0.to_vec()).collect(),

@@ -3,20 +3,19 @@
 //! A declaration changes nothing that exists, and a removal nothing that is missing. So each may be repeated, and the
 //! broker that has asked looks at the new image to see whether it has got what its client wanted.
 
+pub use crate::store::controller::queue_change::Action as QueueAction;
+pub use crate::store::controller::{Configure, Declare, QueueChange, QueueInfo};
+
 use super::namesakes::SHARED_TOPICS;
 use super::plan::check_partition_count;
-use super::topology::{Binding, DeclaredQueue, Exchange, Host};
+use super::topology::{DeclaredQueue, Host};
 use super::wire::{brokers_from_wire, brokers_to_wire};
-use super::{
-    ActingUser, AddCompanion, GroupConfigs, Image, LeaderView, Options, QueueConfig, Rejection, Reply, Topic,
-    place_replicas,
-};
+use super::{Image, LeaderView, Options, QueueConfig, Rejection, Reply, Topic, place_replicas};
 use crate::api::{Error, invalid};
-use bytes::Bytes;
 use mq_types::name::{check_group_name, check_topic_name};
 use mq_types::partitioner::murmur2;
 use mq_types::{BrokerId, TopicId};
-use prost::{Message, Oneof};
+use prost::Message;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -24,26 +23,6 @@ use std::sync::Arc;
 pub const QUEUES_PER_TOPIC_MAX_COUNT: usize = 4_096;
 /// What a batch has besides the body of an AMQP message, at most, in bytes.
 const MESSAGE_OVERHEAD_BYTES: u64 = 256 << 10;
-
-messages! {
-    /// A queue of a topic.
-    pub struct QueueInfo {
-        /// Unique in the cluster, and above the revision of every image that is older than the queue.
-        pub id: u64 = 1,
-        /// The configs that are set. All others have their defaults.
-        pub configs: BTreeMap<String, String> = 2,
-        /// The virtual host of a queue that an AMQP client has declared.
-        pub amqp_host: Option<String> = 3,
-        /// The queue's name in that virtual host.
-        pub amqp_name: String = 4,
-        /// Partitions with this quorum id or a higher one are newer than the queue, so it skips none of their records.
-        pub later_quorums_from: u64 = 5,
-        /// The user for whom its dead letters are passed on. `None`: that needs no rights.
-        pub acting_user: Option<ActingUser> = 6,
-        /// The user whose share of the topic's queues it takes; empty: none.
-        pub charged_to: String = 15,
-    }
-}
 
 impl QueueInfo {
     /// Tells the queue's filter from its others; 0: it has none.
@@ -63,91 +42,6 @@ pub(crate) struct QueueOfTopic {
     pub(crate) filter: Option<Arc<mq_condition::Condition>>,
     pub(crate) filter_hash: u32,
     pub(crate) later_quorums_from: mq_types::QuorumId,
-}
-
-messages! {
-    /// One change.
-    pub struct QueueChange {
-        /// The group of a queue, or the name of an AMQP queue or exchange. A binding has none.
-        pub name: String = 1,
-        /// The virtual host, for a change of the topology.
-        pub host: String = 2,
-        /// What to do; `None`: something that this version does not know.
-        #[prost(oneof = "QueueAction", tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
-        pub action: Option<QueueAction>,
-    }
-}
-
-/// The kinds of changes.
-#[derive(Clone, PartialEq, Eq, Oneof)]
-pub enum QueueAction {
-    /// Creates a queue if it is missing, and sets its configs.
-    #[prost(message, tag = "3")]
-    Configure(Configure),
-    /// Deletes the queue with this id. The topic of an AMQP queue is purged with it, unless others use that.
-    #[prost(uint64, tag = "4")]
-    Delete(u64),
-    /// Declares an AMQP queue.
-    #[prost(message, boxed, tag = "5")]
-    Declare(Box<Declare>),
-    /// Declares an exchange.
-    #[prost(message, tag = "6")]
-    DeclareExchange(Exchange),
-    /// Deletes an exchange with its bindings.
-    #[prost(message, tag = "7")]
-    DeleteExchange(()),
-    /// Adds a binding.
-    #[prost(message, tag = "8")]
-    Bind(Binding),
-    /// Removes a binding.
-    #[prost(message, tag = "9")]
-    Unbind(Binding),
-    /// Sets configs of all queues of a group, also of later ones.
-    #[prost(message, tag = "10")]
-    ConfigureGroup(GroupConfigs),
-    /// Gives a topic its companion for half messages, unless it has one.
-    #[prost(message, tag = "11")]
-    AddCompanion(AddCompanion),
-    /// Lets the topic with this id outlive its AMQP queue.
-    #[prost(bytes = "bytes", tag = "12")]
-    KeepTopic(Bytes),
-}
-
-messages! {
-    /// See [`QueueAction::Configure`].
-    pub struct Configure {
-        /// The id of the queue's topic.
-        pub topic_id: Bytes = 1,
-        /// Configs to set.
-        pub set: BTreeMap<String, String> = 2,
-        /// Configs to return to their default.
-        pub unset: Vec<String> = 3,
-        /// Leave a queue that exists as it is.
-        pub only_if_new: bool = 4,
-        /// The client. It becomes [`QueueInfo::acting_user`] if it changes `dead.letter.topic`, or with `takes_over`.
-        #[prost(message, optional, boxed, tag = "5")]
-        pub acting_user: Option<Box<ActingUser>>,
-        /// See `acting_user`.
-        pub takes_over: bool = 6,
-    }
-
-    /// See [`QueueAction::Declare`].
-    pub struct Declare {
-        /// The queue. With `has_adopted_topic` it names a topic that exists, and otherwise the id of a new one.
-        pub queue: DeclaredQueue = 1,
-        /// The name of its topic.
-        pub topic: String = 2,
-        /// The configs of the queue.
-        pub configs: BTreeMap<String, String> = 3,
-        /// The configs of a new topic.
-        pub topic_configs: BTreeMap<String, String> = 4,
-        /// The brokers of a new topic's replicas. The controller's leader fills this in.
-        pub brokers: Vec<u32> = 5,
-        /// How many replicas a new topic should have. In a request this is a wish, and 0 is none.
-        pub replication_factor: u32 = 6,
-        /// The client, if the queue has a dead-letter exchange.
-        pub acting_user: Option<ActingUser> = 7,
-    }
 }
 
 impl QueueChange {

@@ -4,6 +4,8 @@
 //! ones (`replica/takeover`), and `upkeep` adds the other replicas. The image lists those that were given up for as long
 //! as the partition exists, because their brokers may come back at any time.
 
+pub use crate::store::controller::{RecoverPartition, Recovery};
+
 use super::placement::{LeaderView, place_replicas};
 use super::{Cut, Feature, Image, Move, Rejection, Reply};
 use crate::api::{Error, invalid};
@@ -16,42 +18,9 @@ const SKIPPED_TERMS_COUNT: u64 = 100_000;
 /// How many replicas that were given up a partition remembers. Beyond that, the oldest are forgotten.
 const GIVEN_UP_MAX_COUNT: usize = 256;
 
-messages! {
-    /// What the image keeps of the recoveries of a partition.
-    pub struct Recovery {
-        /// The replica that was left after the last one.
-        pub replica: u64 = 1,
-        /// The term in which that replica becomes the only voter.
-        pub term: u64 = 2,
-        /// The replicas that were given up, by all recoveries.
-        pub given_up: Vec<u64> = 3,
-    }
-}
-
 impl Recovery {
     /// Below this level, only `mqd recover` helps a partition that has lost its majority.
     pub const FEATURE: Feature = Feature { name: "recovering one partition", level: Level::THIRD };
-}
-
-messages! {
-    /// The request for a recovery, and its command.
-    pub struct RecoverPartition {
-        /// The partition's quorum.
-        pub quorum: u64 = 1,
-        /// The replicas that the partition had when they were asked. If it has others, the command is refused.
-        pub replicas: Vec<u64> = 2,
-        /// The replica that stays; `None`: the partition begins again, empty.
-        pub survivor: Option<u64> = 3,
-        /// The broker of the new replica if there is no survivor. The controller's leader chooses it.
-        pub broker: u32 = 4,
-        /// The highest term that a replica has reported.
-        pub seen_term: u64 = 5,
-        /// The survivor's high watermark, to which groups go back. The end of its log would not do: an old leader may
-        /// yet replace what is not committed.
-        pub cut_offset: u64 = 6,
-        /// The brokers of replicas that have not answered.
-        pub silent: Vec<u32> = 7,
-    }
 }
 
 impl RecoverPartition {

@@ -2,74 +2,19 @@
 //!
 //! Decoding does not check whether a request makes sense; planning it does.
 
-use super::ArchiveChange;
-use super::command_wire::{Brokers, placement_from_wire, placement_to_wire};
+use super::command_wire::{placement_from_wire, placement_to_wire};
 use super::image_wire::TopicWire;
-use super::wire::{AccessChangeWire, DecodeError, brokers_from_wire, brokers_to_wire, topic_id};
-use super::{BrokerConfigs, Cut, Move, QueueChange, RecoverPartition, Reply, Request};
+use super::wire::{DecodeError, brokers_from_wire, brokers_to_wire, topic_id};
+use super::{Move, Reply, Request};
+use crate::store::controller::reply::Kind as ReplyKind;
+use crate::store::controller::{
+    IdRange as RangeWire, Move as MoveWire, Moves as MovesWire, Placement as PlacementWire,
+    Reply as ReplyWire, Request as RequestWire, RequestKind as Kind,
+};
 use bytes::Bytes;
 use mq_types::{BrokerId, Level, TopicId};
 use prost::Message;
-use std::collections::BTreeMap;
 use std::sync::Arc;
-
-messages! {
-    /// The fields of all requests. Each kind uses those that its [`Request`] has.
-    struct RequestWire {
-        kind: i32 = 1,
-        validate_only: bool = 2,
-        name: String = 3,
-        #[prost(bytes = "vec", optional, tag = "4")]
-        topic_id: Option<Vec<u8>>,
-        partition_count: Option<u32> = 5,
-        replication_factor: Option<u32> = 6,
-        configs: BTreeMap<String, String> = 7,
-        unset: Vec<String> = 8,
-        purge: bool = 9,
-        partition: u32 = 10,
-        brokers: Vec<u32> = 11,
-        broker: u32 = 12,
-        leaders_only: bool = 13,
-        level: Option<u32> = 14,
-        access_change: Option<AccessChangeWire> = 15,
-        queue_change: Option<QueueChange> = 16,
-        broker_configs: Option<BrokerConfigs> = 17,
-        /// If there is one, the request is the [`Request::Placed`] of what the other fields say.
-        placement: Option<PlacementWire> = 18,
-        cuts: Vec<Cut> = 19,
-        recovery: Option<RecoverPartition> = 20,
-        archive_change: Option<ArchiveChange> = 21,
-        /// If not empty, the request is the [`Request::Charged`] of what the other fields say.
-        charged_to: String = 31,
-    }
-
-    struct PlacementWire {
-        partitions: Vec<Brokers> = 1,
-    }
-}
-
-#[derive(Clone, Copy, Debug, prost::Enumeration)]
-enum Kind {
-    CreateTopic = 1,
-    AlterTopicConfigs = 2,
-    AddPartitions = 3,
-    DeleteTopic = 4,
-    ReassignPartition = 5,
-    RestoreTopic = 6,
-    DrainBroker = 7,
-    UndrainBroker = 8,
-    RemoveBroker = 9,
-    Rebalance = 10,
-    RaiseLevel = 11,
-    AllocateProducerIds = 12,
-    CreateCoordinators = 13,
-    ChangeAccess = 14,
-    ChangeQueues = 15,
-    ConfigureBroker = 16,
-    RecordCuts = 17,
-    RecoverPartition = 18,
-    ChangeArchive = 19,
-}
 
 impl Request {
     /// The request as bytes.
@@ -168,7 +113,8 @@ impl Request {
         let topic_id = wire.topic_id.as_deref().map(topic_id).transpose()?;
         let required_id = topic_id.ok_or(DecodeError::Missing { field: "the topic's id" });
         let broker = BrokerId(wire.broker);
-        Ok(match Kind::try_from(wire.kind).map_err(|_| DecodeError::Missing { field: "the request" })? {
+        Ok(match Kind::try_from(wire.kind).unwrap_or(Kind::Unspecified) {
+            Kind::Unspecified => return Err(DecodeError::Missing { field: "the request" }),
             Kind::CreateTopic => Request::CreateTopic {
                 name,
                 topic_id: required_id?,
@@ -215,47 +161,6 @@ impl Request {
             Kind::Rebalance => Request::Rebalance { validate_only },
             Kind::RaiseLevel => Request::RaiseLevel { level: wire.level.map(Level), validate_only },
         })
-    }
-}
-
-messages! {
-    struct ReplyWire {
-        #[prost(oneof = "ReplyKind", tags = "1, 2, 3, 4, 5, 6")]
-        kind: Option<ReplyKind>,
-    }
-}
-
-#[derive(Clone, PartialEq, Eq, prost::Oneof)]
-enum ReplyKind {
-    #[prost(message, boxed, tag = "1")]
-    Topic(Box<TopicWire>),
-    #[prost(message, tag = "2")]
-    Deleted(()),
-    #[prost(message, tag = "3")]
-    Moves(MovesWire),
-    #[prost(uint32, tag = "4")]
-    Level(u32),
-    #[prost(message, tag = "5")]
-    Done(()),
-    #[prost(message, tag = "6")]
-    ProducerIds(RangeWire),
-}
-
-messages! {
-    struct RangeWire {
-        start: i64 = 1,
-        end: i64 = 2,
-    }
-
-    struct MovesWire {
-        moves: Vec<MoveWire> = 1,
-    }
-
-    struct MoveWire {
-        topic: String = 1,
-        partition: u32 = 2,
-        from: Vec<u32> = 3,
-        to: Vec<u32> = 4,
     }
 }
 

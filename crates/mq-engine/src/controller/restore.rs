@@ -1,8 +1,9 @@
 //! The metadata of a restore. Its topics are *closed* while they are loaded: like those in the trash they have replicas
 //! and serve nobody, but they hold on to their names. One command opens them all, so clients see the whole backup or nothing.
 
-use super::catalog::Backup;
-use super::command_wire::{Brokers, placement_from_wire, placement_to_wire};
+pub use crate::store::controller::{ClosedQueue, ClosedTopic, FinishRestore, Restore, Restored};
+
+use super::command_wire::{placement_from_wire, placement_to_wire};
 use super::damage::{DAMAGE, NewGaps};
 use super::plan::check_partition_count;
 use super::topic_defaults::CHANGED_DEFAULTS;
@@ -10,7 +11,6 @@ use super::{
     DeclaredQueue, Image, LeaderView, Options, QueueInfo, Rejection, Topic, TopicConfig, place_replicas,
 };
 use crate::api::{Error, invalid};
-use bytes::Bytes;
 use mq_types::{BrokerId, Offset, TopicId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,63 +20,6 @@ const RETENTION_PAUSE_MS: i64 = 24 * 60 * 60 * 1_000;
 
 /// When a client should try again to create a topic that is being restored, in ms.
 const RESTORING_RETRY_MS: u32 = 1_000;
-
-messages! {
-    /// What is being restored.
-    pub struct Restore {
-        /// Random, and not 0. The ids of the new topics follow from it.
-        #[prost(fixed64, tag = "1")]
-        pub token: u64,
-        /// The archive that has the backup.
-        pub archive_id: String = 2,
-        /// The backup.
-        pub backup: Backup = 3,
-        /// The only topic to restore; empty: the whole cluster.
-        pub topic: String = 4,
-        /// The name that this topic gets.
-        pub new_name: String = 5,
-        /// Whether the restore goes on without what is damaged or lacking.
-        pub skips_damage: bool = 6,
-    }
-
-    /// What a restored topic keeps of its restore.
-    pub struct Restored {
-        /// For each partition of a tiered topic: below this offset its logs have only gaps, and objects have the records.
-        pub stored_below: Vec<u64> = 1,
-        /// In ms since the Unix epoch; `None`: the topic is closed.
-        pub opened_at_ms: Option<i64> = 2,
-        /// For each partition, the offset after the last restored record. Empty if the cluster's level was too low.
-        pub ends: Vec<u64> = 3,
-    }
-
-    /// See [`super::ArchiveAction::AddTopic`].
-    pub struct ClosedTopic {
-        token: u64 = 1,
-        topic_id: Vec<u8> = 2,
-        name: String = 3,
-        configs: BTreeMap<String, String> = 4,
-        replication_factor: u32 = 5,
-        charged_to: String = 6,
-        stored_below: Vec<u64> = 7,
-        /// The controller's leader fills this in.
-        placement: Vec<Brokers> = 8,
-        ends: Vec<u64> = 9,
-    }
-
-    /// See [`super::ArchiveAction::AddQueue`]. Each queue has a command of its own, which gives it its id.
-    pub struct ClosedQueue {
-        topic_id: Vec<u8> = 1,
-        group: String = 2,
-        info: QueueInfo = 3,
-    }
-
-    /// See [`super::ArchiveAction::FinishRestore`].
-    pub struct FinishRestore {
-        token: u64 = 1,
-        /// An image with only the users, the topology, the configs of groups and the defaults of topics.
-        saved: Bytes = 2,
-    }
-}
 
 /// The offsets that a closed topic keeps of one partition.
 #[derive(Clone, Copy, Debug, Default)]

@@ -1,8 +1,6 @@
 //! AMQP's exchanges, queues and bindings, as the image keeps them. Arguments are AMQP's tables, which only brokers read.
 
-mod bindings;
-mod stored;
-
+pub use crate::store::controller::{Binding, DeclaredQueue, Exchange};
 pub use bindings::{BindingMap, BindingSet, Bindings};
 pub use stored::ByName;
 pub(super) use stored::TopologyWire;
@@ -13,6 +11,9 @@ use prost::Message;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+mod bindings;
+mod stored;
 
 /// Everything that AMQP's clients have declared.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -30,72 +31,6 @@ pub struct Host {
     pub queues: ByName<DeclaredQueue>,
     /// The bindings.
     pub bindings: Bindings,
-}
-
-messages! {
-    /// An exchange, as it was declared.
-    pub struct Exchange {
-        /// The exchange's type, such as `direct`.
-        pub kind: String = 1,
-        /// Only compared: everything is durable.
-        pub is_durable: bool = 2,
-        /// Whether it ends with its last binding.
-        pub is_auto_delete: bool = 3,
-        /// Whether only other exchanges may publish to it.
-        pub is_internal: bool = 4,
-        /// The exchange's arguments.
-        pub arguments: Bytes = 5,
-        /// The user whose share of the topology it takes; empty: none.
-        pub charged_to: String = 15,
-    }
-
-    /// A queue, as it was declared. It is the queue of the group [`DeclaredQueue::GROUP`] on its topic.
-    pub struct DeclaredQueue {
-        /// The id of its topic.
-        pub topic_id: Bytes = 1,
-        /// Only compared: everything is durable.
-        pub is_durable: bool = 2,
-        /// Whether it ends with its last consumer.
-        pub is_auto_delete: bool = 3,
-        /// The connection of an exclusive queue.
-        #[prost(message, optional, tag = "4")]
-        pub owner: Option<crate::queues::ConsumerId>,
-        /// The queue's arguments.
-        pub arguments: Bytes = 5,
-        /// Whether the topic was there before the queue, and so outlives it.
-        pub has_adopted_topic: bool = 6,
-        /// A random number for an adopted topic, whose earlier records may claim any `user_id`. The queue's messages
-        /// carry it to show that theirs was checked. `None`: every `user_id` counts.
-        #[prost(sfixed64, optional, tag = "7")]
-        pub stamp: Option<i64>,
-        /// Whether a client of another protocol has written to the topic, which then outlives the queue.
-        pub has_foreign_records: bool = 8,
-        /// The user whose share of the topology it takes; empty: none.
-        pub charged_to: String = 15,
-    }
-}
-
-/// A binding of a queue or an exchange to an exchange. Comparisons ignore whom it is charged to.
-#[derive(Clone, Message)]
-pub struct Binding {
-    /// The exchange whose messages it takes.
-    #[prost(string, tag = "1")]
-    pub source: String,
-    /// The binding's routing key.
-    #[prost(string, tag = "2")]
-    pub key: String,
-    /// Where the messages go.
-    #[prost(string, tag = "3")]
-    pub destination: String,
-    /// Whether that is an exchange. Otherwise it is a queue.
-    #[prost(bool, tag = "4")]
-    pub is_to_exchange: bool,
-    /// The binding's arguments, sorted by name.
-    #[prost(bytes = "bytes", tag = "5")]
-    pub arguments: Bytes,
-    /// The user whose share of the topology it takes; empty: none.
-    #[prost(string, tag = "15")]
-    pub charged_to: String,
 }
 
 impl Binding {

@@ -4,6 +4,8 @@
 
 use super::{BrokerInfo, Drain, ReportedHealth, image::InvalidImage};
 use crate::access::Change;
+pub(super) use crate::store::access::AccessChange as AccessChangeWire;
+pub(super) use crate::store::controller::Broker as BrokerWire;
 use mq_types::{BrokerId, DirectoryId, Level, Levels, TopicId};
 
 /// The version of both formats. Must be raised for a change that code of this version would misread.
@@ -113,21 +115,6 @@ pub(super) fn health_from_wire(number: u32) -> Result<ReportedHealth, DecodeErro
     }
 }
 
-messages! {
-    pub(super) struct BrokerWire {
-        pub(super) broker: u32 = 1,
-        pub(super) directory: Vec<u8> = 2,
-        pub(super) grpc_endpoint: String = 3,
-        pub(super) peer_endpoint: String = 4,
-        pub(super) rack: String = 5,
-        pub(super) version: String = 6,
-        oldest_level: Option<u32> = 7,
-        newest_level: Option<u32> = 8,
-        disk_full: bool = 9,
-        kafka_endpoints: Vec<String> = 10,
-    }
-}
-
 impl BrokerWire {
     pub(super) fn new(broker: BrokerId, info: &BrokerInfo) -> BrokerWire {
         BrokerWire {
@@ -159,13 +146,6 @@ impl BrokerWire {
             kafka_endpoints: self.kafka_endpoints,
         };
         Ok((BrokerId(self.broker), info))
-    }
-}
-
-messages! {
-    pub(super) struct AccessChangeWire {
-        #[prost(oneof = "Change", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11")]
-        change: Option<Change>,
     }
 }
 

@@ -10,6 +10,8 @@
 
 use crate::archive::ListChange;
 use crate::queues::QueueCommands;
+use crate::store::partition::control::Kind as ControlKindWire;
+use crate::store::partition::{Control as ControlWire, SetLogStart as SetLogStartWire};
 use bytes::Bytes;
 use mq_types::{Body, Offset};
 use prost::Message;
@@ -37,28 +39,6 @@ pub enum ControlError {
     /// The kind is unknown: a newer version wrote the entry.
     #[error("a control entry is of a kind that this version does not know; start a newer mq")]
     UnknownControl,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct ControlWire {
-    #[prost(oneof = "ControlKindWire", tags = "1, 2, 3")]
-    kind: Option<ControlKindWire>,
-}
-
-#[derive(Clone, PartialEq, prost::Oneof)]
-enum ControlKindWire {
-    #[prost(message, tag = "1")]
-    SetLogStart(SetLogStartWire),
-    #[prost(message, tag = "2")]
-    Queues(QueueCommands),
-    #[prost(message, tag = "3")]
-    Objects(ListChange),
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct SetLogStartWire {
-    #[prost(uint64, tag = "1")]
-    offset: u64,
 }
 
 /// Refuses a peer's message if it has a control entry that cannot be applied: it does not decode, or it sets the log

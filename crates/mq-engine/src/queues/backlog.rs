@@ -3,10 +3,12 @@
 //! The last run has no end, since records that are yet to be appended are ready too. So a queue whose consumers keep up
 //! is one run, and so is one that has no consumers. Appending a batch changes nothing here.
 
+pub(super) use crate::store::queues::Status;
+pub use crate::store::queues::{Cause, Death};
+
 use super::command::Change;
 use crate::invariants::{Check, RECOUNTED_MAX_COUNT};
 use mq_types::Offset;
-use prost::Enumeration;
 use rangemap::RangeMap;
 use std::ops::Range;
 
@@ -18,58 +20,6 @@ pub(super) const ALL: Range<Offset> = Offset(0)..END;
 const RUN_BYTES: u64 = 64;
 /// What a parked record with a key counts for besides, in bytes: the leader keeps each one in the order of its key.
 const KEY_BYTES: u64 = 32;
-
-messages! {
-    /// What is known of a record that is not settled. Without a due time or a death it is ready.
-    pub(super) struct Status {
-        /// The record's priority plus 1. 0: the leader has not looked, or the queue has no priorities.
-        pub(super) priority_level: u32 = 1,
-        /// How many deliveries have failed.
-        pub(super) attempts: u32 = 2,
-        /// Whether a delivery has ended. Those that were going on when a leader failed are covered by the delivery
-        /// bound.
-        pub(super) was_delivered: bool = 3,
-        /// Until when the record is parked, in ms since the Unix epoch.
-        pub(super) due_ms: Option<i64> = 4,
-        /// The hash of a parked record's key, so that a new leader need not read the record to keep its order; or 0.
-        #[prost(fixed64, tag = "5")]
-        pub(super) key: u64,
-        #[prost(message, optional, boxed, tag = "6")]
-        pub(super) death: Option<Box<Death>>,
-        /// Whether the record has been a dead letter. Then it has no time to live, or it would die again at once.
-        pub(super) was_redriven: bool = 7,
-        /// How many deliveries have ended without failing.
-        pub(super) returns_count: u32 = 8,
-        /// Whether the record is a half message that waits to be copied to its topic. It is then never due.
-        pub(super) is_committed: bool = 9,
-    }
-
-    /// Why a record has become a dead letter.
-    #[derive(PartialOrd, Ord)]
-    pub struct Death {
-        /// A [`Cause`].
-        #[prost(enumeration = "Cause", tag = "1")]
-        pub cause: i32,
-        /// What the consumer has said.
-        pub reason: String = 2,
-        /// When, in ms since the Unix epoch.
-        pub at_ms: i64 = 3,
-    }
-}
-
-/// The kinds of deaths.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Enumeration)]
-#[repr(i32)]
-pub enum Cause {
-    /// A consumer has rejected the record.
-    Rejected = 0,
-    /// The record's last attempt has failed.
-    Exhausted = 1,
-    /// The record's time to live has passed.
-    Expired = 2,
-    /// The queue was too long.
-    Overflow = 3,
-}
 
 impl Cause {
     /// Whether the record has died of a delivery that has failed.

@@ -1,29 +1,8 @@
 //! Why records are discarded, and how many were.
 
-use super::{Cause, Totals};
-use prost::{Enumeration, Message};
+pub use crate::store::queues::{DiscardCause, Discards};
 
-/// Why a record was given up although no consumer had accepted it, and no operator had asked for that.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Enumeration)]
-#[repr(i32)]
-pub enum DiscardCause {
-    /// A consumer has rejected the record. This cause and the next three: in a queue that keeps no dead letters.
-    Rejected = 0,
-    /// The record's last attempt has failed.
-    Exhausted = 1,
-    /// The record's time to live has passed.
-    Expired = 2,
-    /// The queue was too long.
-    Overflow = 3,
-    /// The dead-letter exchange is missing, or routes the dead letter to no queue.
-    NoRoute = 4,
-    /// The dead letter would have returned to a queue in which it has died, with no rejection since.
-    Cycle = 5,
-    /// A queue to which the dead letter was routed is full, or takes no record of its size.
-    TargetRefused = 6,
-    /// The queue was full, and the publisher had asked for no confirm.
-    Refused = 7,
-}
+use super::{Cause, Totals};
 
 impl DiscardCause {
     /// All causes, by their numbers.
@@ -63,17 +42,6 @@ impl From<Cause> for DiscardCause {
             Cause::Overflow => DiscardCause::Overflow,
         }
     }
-}
-
-/// Records of a queue that a broker has discarded outside the engine.
-#[derive(Clone, Copy, PartialEq, Message)]
-pub struct Discards {
-    /// A [`DiscardCause`].
-    #[prost(enumeration = "DiscardCause", tag = "1")]
-    pub cause: i32,
-    /// How many.
-    #[prost(uint64, tag = "2")]
-    pub count: u64,
 }
 
 impl Totals {

@@ -3,8 +3,9 @@
 //! A record that holds back much of the log is appended again. It keeps its offset in all queues, and with it its place,
 //! its locks and its status: only its *location*, where it is read, is that of the copy.
 
-use super::backlog::{ALL, END, QueueBacklog, Status, Transition};
+use super::backlog::{ALL, END, QueueBacklog, Transition};
 use super::command::{Change, QueueCommand, QueueCommands};
+use crate::store::queues::{Backlog as BacklogWire, Run as RunWire, State as StateWire};
 use mq_types::persist::TrimPoint;
 use mq_types::{EntryKind, EntryMeta, Index, Offset, Term};
 use prost::Message;
@@ -313,32 +314,6 @@ impl QueueState {
         }
         state.recalled = recalled.iter().map(RunWire::offsets).collect::<Option<_>>()?;
         Some(state)
-    }
-}
-
-messages! {
-    struct StateWire {
-        backlogs: Vec<BacklogWire> = 20,
-        copies: Vec<RunWire> = 21,
-        announced: Option<QueueCommand> = 22,
-        has_missed_entries: bool = 23,
-        recalled: Vec<RunWire> = 24,
-    }
-
-    struct BacklogWire {
-        queue: u64 = 1,
-        runs: Vec<RunWire> = 2,
-        delivery_bound: u64 = 3,
-        trimmed_count: u64 = 4,
-        had_subscriber: bool = 5,
-    }
-
-    /// A run of a backlog, with its status, or one of copies, with their distance.
-    struct RunWire {
-        start: u64 = 1,
-        count: u64 = 2,
-        status: Option<Status> = 3,
-        distance: u64 = 4,
     }
 }
 

@@ -1,22 +1,11 @@
 //! The topology in a snapshot, and its size there. The size is limited, so each change keeps count of it.
 
-use super::{Binding, DeclaredQueue, Exchange, Host, Topology};
+use super::{Binding, Host, Topology};
+use crate::store::controller::Host as HostWire;
+pub(in crate::controller) use crate::store::controller::Topology as TopologyWire;
 use imbl::OrdMap;
 use prost::Message;
-use std::collections::BTreeMap;
 use std::ops::Deref;
-
-messages! {
-    pub(in crate::controller) struct TopologyWire {
-        hosts: BTreeMap<String, HostWire> = 1,
-    }
-
-    struct HostWire {
-        exchanges: BTreeMap<String, Exchange> = 1,
-        queues: BTreeMap<String, DeclaredQueue> = 2,
-        bindings: Vec<Binding> = 3,
-    }
-}
 
 /// The exchanges or the queues of a virtual host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

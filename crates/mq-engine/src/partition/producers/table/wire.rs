@@ -2,6 +2,10 @@
 
 use super::{AppendedBatch, Missed, Producer, ProducerTable};
 use crate::partition::producers::transactions::{Begin, Ended, Transactions};
+use crate::store::partition::{
+    Batch as BatchWire, Producer as ProducerWire, ProducerTable as TableWire, Transaction as TransactionWire,
+    Transactions as TransactionsWire,
+};
 use bytes::Bytes;
 use mq_types::batch::{ProducerIdentity, REMEMBERED_BATCHES_COUNT};
 use mq_types::outcomes::AbortedRange;
@@ -9,57 +13,6 @@ use mq_types::{Index, Offset, Term};
 use prost::Message;
 
 const VERSION: u32 = 1;
-
-messages! {
-    struct TableWire {
-        version: u32 = 1,
-        index: u64 = 2,
-        term: u64 = 3,
-        end_offset: u64 = 4,
-        producers: Vec<ProducerWire> = 5,
-        clock_ms: u64 = 6,
-        appended_at_ms: i64 = 7,
-        highest_expired_id: Option<i64> = 8,
-        missed_ids_below: Option<i64> = 9,
-        evicted_until_ms: u64 = 10,
-        highest_evicted_id: i64 = 11,
-        transactions: Option<TransactionsWire> = 12,
-    }
-
-    struct TransactionsWire {
-        /// With the index of the first batch.
-        open: Vec<TransactionWire> = 1,
-        /// With the number of the marker.
-        ended: Vec<TransactionWire> = 2,
-        /// With the number of offsets up to the marker.
-        aborted: Vec<TransactionWire> = 3,
-        unknown_from: u64 = 4,
-        unknown_end: u64 = 5,
-    }
-
-    struct TransactionWire {
-        producer_id: i64 = 1,
-        offset: u64 = 2,
-        with: u64 = 3,
-    }
-
-    struct ProducerWire {
-        id: i64 = 1,
-        batches: Vec<BatchWire> = 2,
-        has_wrapped: bool = 3,
-        seen_at_ms: u64 = 4,
-        first_sequence: u32 = 5,
-        /// Left out if the table's clock tells it.
-        appended_at_ms: Option<i64> = 6,
-    }
-
-    struct BatchWire {
-        epoch: u32 = 1,
-        base_sequence: u32 = 2,
-        record_count: u32 = 3,
-        base_offset: u64 = 4,
-    }
-}
 
 impl ProducerTable {
     /// The table as the bytes of a snapshot.

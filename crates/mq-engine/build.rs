@@ -1,0 +1,112 @@
+//! Generates the Rust code of stored messages from `proto/mq/store/v1`.
+//!
+//! The options here choose Rust types. Of the bytes they change one thing, which `always_write_plain_messages` explains.
+
+use protox::prost_reflect::prost_types::FileDescriptorSet;
+use protox::prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
+use std::{env, error::Error, fs, path::PathBuf};
+
+/// With their imports, these are all files but that of `mq-log`.
+const FILES: [&str; 3] =
+    ["mq/store/v1/controller_requests.proto", "mq/store/v1/group_state.proto", "mq/store/v1/partition.proto"];
+
+/// The fields that share their buffer instead of owning it.
+const SHARED_BYTES: [&str; 18] = [
+    "archive.SavedPartition.queues",
+    "archive.Seal.queues",
+    "archive.TimedBatch.batch",
+    "controller.AddCompanion.topic_id",
+    "controller.Binding.arguments",
+    "controller.Configure.topic_id",
+    "controller.DeclaredQueue.arguments",
+    "controller.DeclaredQueue.topic_id",
+    "controller.Exchange.arguments",
+    "controller.FinishRestore.saved",
+    "controller.QueueChange.keep_topic",
+    "groups.JoinedMember.metadata",
+    "groups.Member.assignment",
+    "groups.MemberAssignment.assignment",
+    "groups.MemberDescription.assignment_bytes",
+    "groups.MemberDescription.metadata",
+    "groups.Protocol.metadata",
+    "groups.Synced.assignment",
+];
+
+/// The fields that are large and rare, and would make every value of their type large.
+const BOXED: [&str; 11] = [
+    "access.AccessChange.change.alter_user",
+    "access.AccessChange.change.create_key",
+    "access.AccessChange.change.create_user",
+    "archive.Reply.reply.saved",
+    "controller.ArchiveChange.action.add_queue",
+    "controller.Configure.acting_user",
+    "controller.QueueChange.action.declare",
+    "controller.Reply.kind.topic",
+    "groups.FactField.fact.member",
+    "queues.Reply.reply.described",
+    "queues.Status.death",
+];
+
+/// The types that are sorted, by their fields in the order of the file.
+const ORDERED: [&str; 11] = [
+    "access.Resource",
+    "access.Rule",
+    "archive.ObjectName",
+    "controller.Gap",
+    "groups.Subscription",
+    "groups.TopicPartition",
+    "queues.ConsumerId",
+    "queues.Death",
+    "queues.Deferral",
+    "queues.QueueCommand.change",
+    "queues.Token",
+];
+
+/// The types with a `Debug` of their own. Those of `access` have secrets.
+const OWN_DEBUG: [&str; 3] = ["access.AccessKey", "access.ScramKeys", "groups.TopicPartition"];
+
+fn main() -> Result<(), Box<dyn Error>> {
+    let root = PathBuf::from(env::var("CARGO_MANIFEST_DIR")?).join("../../proto");
+    println!("cargo::rerun-if-changed={}", root.join("mq/store").display());
+    let mut descriptors = protox::compile(FILES, [&root])?;
+    always_write_plain_messages(&mut descriptors);
+
+    let mut config = prost_build::Config::new();
+    config.btree_map(["."]); // equal messages have equal bytes
+    config.bytes(SHARED_BYTES).skip_debug(OWN_DEBUG);
+    for field in BOXED {
+        config.boxed(field);
+    }
+    for name in ORDERED {
+        config.type_attribute(name, "#[derive(PartialOrd, Ord)]");
+    }
+
+    let requests = descriptors.file.iter().map(|file| {
+        let module = prost_build::Module::from_protobuf_package_name(file.package());
+        (module, file.clone())
+    });
+    let out = PathBuf::from(env::var("OUT_DIR")?);
+    for (module, code) in config.generate(requests.collect())? {
+        fs::write(out.join(module.to_file_name_or("_")), with_equality(&code))?;
+    }
+    Ok(())
+}
+
+/// A field that is a message and not `optional` gets no `Option`, and is written even if it is empty.
+fn always_write_plain_messages(descriptors: &mut FileDescriptorSet) {
+    let messages = descriptors.file.iter_mut().flat_map(|file| &mut file.message_type);
+    for field in messages.flat_map(|message| &mut message.field) {
+        // An `optional` field has a oneof of its own.
+        if field.r#type() == Type::Message && field.label() == Label::Optional && field.oneof_index.is_none()
+        {
+            field.set_label(Label::Required);
+        }
+    }
+}
+
+/// Makes all messages `Eq`, which prost does not do for those with a list of messages. `Binding` has its own comparison.
+fn with_equality(code: &str) -> String {
+    let binding = "#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]\npub struct Binding ";
+    code.replace("#[derive(Clone, PartialEq, ::prost::", "#[derive(Clone, PartialEq, Eq, ::prost::")
+        .replace(binding, "#[derive(Clone, ::prost::Message)]\npub struct Binding ")
+}
