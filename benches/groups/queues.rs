@@ -5,10 +5,13 @@ use bytes::Bytes;
 use mq_benches::bench::Run;
 use mq_benches::meter;
 use mq_benches::report::{Entry, Row, Target};
-use mq_engine::api::{self, Acks, Produce};
-use mq_engine::controller::{self, BrokerInfo, Configure, QueueAction, QueueChange};
-use mq_engine::queues::{self, Ack, Acknowledge, Operation, Pull, RecordInfo, Scanned, Token, Verdict};
-use mq_engine::{CatchUpLimits, Effect, Engine, Input, Now, Options, RequestId};
+use mq_engine::{CatchUpLimits, Effect, Engine, Input, Options};
+use mq_model::Now;
+use mq_model::api::{self, Acks, Produce, RequestId};
+use mq_model::controller::{self, Configure, QueueAction, QueueChange};
+use mq_model::image::BrokerInfo;
+use mq_model::queues::{self, Ack, Acknowledge, Operation, Pull, Token, Verdict};
+use mq_queues::{RecordInfo, Scanned};
 use mq_types::batch::{BatchBuilder, NewRecord, ValidateOptions, ValidatedBatch, validate};
 use mq_types::compression::Compression;
 use mq_types::{BrokerId, DirectoryId, Level, Offset, QuorumId, ShardId, TopicId};
@@ -186,7 +189,7 @@ fn record_info(location: Offset) -> RecordInfo {
 fn options() -> Options {
     let directory = DirectoryId([1; 16]);
     Options {
-        object_bytes: mq_engine::archive::OBJECT_BYTES_DEFAULT,
+        object_bytes: mq_model::archive::OBJECT_BYTES_DEFAULT,
         broker: BrokerId(1),
         directory,
         shard: ShardId(0),
@@ -195,13 +198,13 @@ fn options() -> Options {
         info: BrokerInfo { directory, ..BrokerInfo::default() },
         new_cluster_id: Some("bench".to_owned()),
         new_cluster_level: Level::FIRST,
-        controller: controller::Options::default(),
+        controller: mq_controller::Options::default(),
         retention_interval_ms: 60_000,
         segment_bytes_default: 1 << 29,
         queue_state_bytes_max: 256 << 20,
         clock_pause_ms: 3_600_000,
         clock: None,
-        groups: mq_engine::groups::Options::default(),
+        groups: mq_groups::Options::default(),
         partition_inflight_bytes_max: 1 << 20,
         delivery_bound_ahead_count: 4_096,
         election_timeout_ms: mq_engine::ELECTION_TIMEOUT_MS,

@@ -6,7 +6,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use mq_auth::{Authority, Credentials, Password, Permission, Session};
 use mq_benches::bench::Run;
 use mq_benches::report::{Entry, Row, Target};
-use mq_engine::access::{Access, Change, CreateUser, Mode, Operation, Resource, ResourceType, Rule, Rules};
+use mq_model::access::{Access, Change, CreateUser, Mode, Operation, Resource, ResourceType, Rule, Rules};
 use std::hint::black_box;
 use std::net::Ipv4Addr;
 use std::sync::Arc;

@@ -5,7 +5,7 @@ use crate::client::Client;
 use crate::refusal::unexpected;
 use crate::replies::DIRECT_REPLY_TO;
 use mq_amqp_wire::Method;
-use mq_broker::controller::Exchange;
+use mq_broker::image::Exchange;
 use mq_exchanges::refusal::Refusal;
 use mq_exchanges::{Counts, Destination, QueueDeclaration, REPLY_ADDRESS_PREFIX, VirtualHost};
 

@@ -12,8 +12,8 @@
 
 use crate::ArchiveError;
 use crate::cluster::{OPERATIONS_COUNT_MAX, each};
-use mq_engine::archive::{ObjectId, ObjectName};
-use mq_engine::controller::BackupId;
+use mq_model::archive::{ObjectId, ObjectName};
+use mq_model::image::BackupId;
 use mq_types::QuorumId;
 use mq_types::store::{Store, StoreError};
 use std::collections::BTreeMap;

@@ -12,9 +12,10 @@ use crate::leader::{Leader, Polled};
 use crate::{Archive, ArchiveError, Cluster, Manifest, Omission, damage, relist, saved};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use mq_engine::archive::SavedPartition;
-use mq_engine::controller::{ArchiveAction, Backup, BackupId, DAMAGE, Damage, Image};
-use mq_engine::groups::{Action, SavedGroups};
+use mq_model::archive::SavedPartition;
+use mq_model::controller::ArchiveAction;
+use mq_model::groups::{Action, SavedGroups};
+use mq_model::image::{Backup, BackupId, DAMAGE, Damage, Image};
 use mq_types::QuorumId;
 use std::collections::BTreeMap;
 

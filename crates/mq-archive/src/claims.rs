@@ -5,7 +5,8 @@
 
 use crate::cluster::{OPERATIONS_COUNT_MAX, each};
 use crate::{Archive, ArchiveError, Cluster};
-use mq_engine::controller::{ArchiveAction, Catalog, NewClaim};
+use mq_model::controller::{ArchiveAction, NewClaim};
+use mq_model::image::Catalog;
 use mq_types::planted;
 use std::sync::atomic::{AtomicU64, Ordering};
 

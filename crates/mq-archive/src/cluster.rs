@@ -5,9 +5,10 @@ use crate::leader::Leader;
 use crate::{ArchiveError, Status};
 use futures::future::BoxFuture;
 use futures::stream::{self, StreamExt, TryStreamExt};
-use mq_engine::api::{self, Error};
-use mq_engine::controller::{ArchiveAction, Image};
-use mq_engine::{Now, groups};
+use mq_model::api::{self, Error};
+use mq_model::controller::ArchiveAction;
+use mq_model::image::Image;
+use mq_model::{Now, groups};
 use mq_types::QuorumId;
 use std::sync::Arc;
 

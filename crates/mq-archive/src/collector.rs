@@ -10,8 +10,9 @@ use crate::archive::Listing;
 use crate::claims::Ownership;
 use crate::cluster::{Deleted, OPERATIONS_COUNT_MAX, each};
 use crate::{Archive, ArchiveError, Cluster, Manifest, damage};
-use mq_engine::archive::ObjectId;
-use mq_engine::controller::{ArchiveAction, Backup, BackupId, Image};
+use mq_model::archive::ObjectId;
+use mq_model::controller::ArchiveAction;
+use mq_model::image::{Backup, BackupId, Image};
 use mq_types::planted;
 
 /// Expires backups, looks for damage, and deletes garbage. Nothing is deleted that was needed within the last `grace_ms`.

@@ -7,8 +7,9 @@ use crate::archive::Listing;
 use crate::cluster::{CALLS_COUNT_MAX, each, partition_name};
 use crate::leader::Polled;
 use crate::{Archive, ArchiveError, Cluster, Manifest};
-use mq_engine::archive::{ObjectId, SavedPartition};
-use mq_engine::controller::{ArchiveAction, Backup, BackupId, Catalog, DAMAGE, Damage, DamageChange, Fate};
+use mq_model::archive::{ObjectId, SavedPartition};
+use mq_model::controller::{ArchiveAction, DamageChange};
+use mq_model::image::{Backup, BackupId, Catalog, DAMAGE, Damage, Fate};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How many damaged objects are downloaded in each round of the keeper, to see whether somebody has put them back.

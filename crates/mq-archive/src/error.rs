@@ -1,6 +1,6 @@
 //! Why work with an archive has failed.
 
-use mq_engine::api::Error;
+use mq_model::api::Error;
 use mq_types::store::StoreError;
 use mq_types::{Level, Levels, Offset, QuorumId};
 use std::ops::Range;

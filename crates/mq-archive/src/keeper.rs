@@ -6,7 +6,7 @@ use crate::claims::Claims;
 use crate::status::restore_job;
 use crate::{Archive, ArchiveError, Cluster, Progress, Status, backup, collector, damage, restore};
 use futures::future::{Either, join3, select};
-use mq_engine::controller::{Catalog, Image};
+use mq_model::image::{Catalog, Image};
 use mq_types::store::Store;
 use std::pin::pin;
 use std::sync::Arc;

@@ -2,11 +2,11 @@
 
 use crate::error::cause_of;
 use crate::{ArchiveError, Cluster};
-use mq_engine::api::{self, Error};
-use mq_engine::archive::{
+use mq_model::api::{self, Error};
+use mq_model::archive::{
     CutAt, Load, Object, ObjectName, Objects, Reply, Request, SavedPartition, Seal, TimedBatch,
 };
-use mq_engine::controller::BackupId;
+use mq_model::image::BackupId;
 use mq_types::{Offset, QuorumId};
 
 const RESTORE_INTERRUPTED: ArchiveError =

@@ -8,9 +8,9 @@
 use crate::object::despite_bad_downloads;
 use crate::{Archive, ArchiveError};
 use bytes::{Buf, BufMut, Bytes};
-use mq_engine::archive::{Object, SavedPartition};
-use mq_engine::controller::{Backup, BackupId, Image, Topic};
-use mq_engine::groups::SavedGroup;
+use mq_model::archive::{Object, SavedPartition};
+use mq_model::groups::SavedGroup;
+use mq_model::image::{Backup, BackupId, Image, Topic};
 use mq_types::store::StoreError;
 use mq_types::{Level, Levels, QuorumId};
 use prost::Message;

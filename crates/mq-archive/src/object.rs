@@ -17,7 +17,7 @@ pub use writer::{Built, ObjectWriter, build};
 
 use crate::ArchiveError;
 use bytes::{Buf, BufMut, Bytes};
-use mq_engine::archive::{Object, ObjectName};
+use mq_model::archive::{Object, ObjectName};
 use mq_types::batch::{Batch, next_batch};
 use mq_types::{Term, planted};
 use prost::Message;

@@ -4,8 +4,9 @@
 use crate::cluster::{OPERATIONS_COUNT_MAX, each};
 use crate::object::despite_bad_downloads;
 use crate::{Archive, ArchiveError, Cluster};
-use mq_engine::archive::{Object, ObjectId, ObjectName, SavedPartition};
-use mq_engine::controller::{Catalog, TopicConfig};
+use mq_model::archive::{Object, ObjectId, ObjectName, SavedPartition};
+use mq_model::config::TopicConfig;
+use mq_model::image::Catalog;
 use mq_types::{Offset, QuorumId};
 
 pub(crate) async fn run(

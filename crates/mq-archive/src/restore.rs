@@ -8,9 +8,10 @@ pub use plan::{RestorePlan, plan_restore};
 
 use crate::cluster::{OPERATIONS_COUNT_MAX, each};
 use crate::{Archive, ArchiveError, Cluster, Manifest, saved};
-use mq_engine::api::{self, Error};
-use mq_engine::controller::{self, ArchiveAction, Gap, Image, NewGaps, Restore, RestoredPartition, Topic};
-use mq_engine::groups::{Action, SavedGroup};
+use mq_model::api::{self, Error};
+use mq_model::controller::{self, ArchiveAction, NewGaps, RestoredPartition};
+use mq_model::groups::{Action, SavedGroup};
+use mq_model::image::{Gap, Image, Restore, Topic};
 use partition::{Loader, copied_objects};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -3,7 +3,7 @@
 use crate::object::{Block, Frame, despite_bad_downloads};
 use crate::{Archive, ArchiveError};
 use futures::stream::{self, BoxStream, StreamExt};
-use mq_engine::archive::{Object, SavedPartition};
+use mq_model::archive::{Object, SavedPartition};
 use mq_types::outcomes::{AbortedRange, Outcomes};
 use mq_types::{Offset, QuorumId};
 use std::ops::Range;

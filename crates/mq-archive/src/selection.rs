@@ -2,7 +2,7 @@
 
 use crate::cluster::{OPERATIONS_COUNT_MAX, each};
 use crate::{Archive, ArchiveError, Summary};
-use mq_engine::controller::{Backup, BackupId};
+use mq_model::image::{Backup, BackupId};
 use mq_types::store::Store;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};

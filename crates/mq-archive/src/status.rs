@@ -1,6 +1,6 @@
 //! What the controller's leader tells operators about its work. Kept in memory; the types are their own wire format.
 
-use mq_engine::controller::Catalog;
+use mq_model::image::Catalog;
 use prost::Message;
 
 /// How backups, restores and the collector stand.

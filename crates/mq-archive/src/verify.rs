@@ -3,8 +3,8 @@
 use crate::cluster::{OPERATIONS_COUNT_MAX, partition_name};
 use crate::{Archive, ArchiveError, Manifest, saved};
 use futures::stream::{self, BoxStream, StreamExt};
-use mq_engine::archive::Object;
-use mq_engine::controller::{Damage, Image};
+use mq_model::archive::Object;
+use mq_model::image::{Damage, Image};
 use mq_types::QuorumId;
 use std::sync::Arc;
 

@@ -2,7 +2,7 @@
 
 use crate::authority::Authority;
 use crate::session::{Login, Principal, Proof, Session, Token};
-use mq_engine::controller::ActingUser;
+use mq_model::image::ActingUser;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, Weak};
 

@@ -4,7 +4,7 @@
 //! which outside the default host is `HOST.NAME-CHECKSUM`. That alone would let `prod.*` match the host `prod.eu`. So
 //! such a rule is for the host with the longest `HOST.` that it begins with, and for all hosts if it begins with none.
 
-use mq_engine::access::{DEFAULT_HOST, Resource, Rule};
+use mq_model::access::{DEFAULT_HOST, Resource, Rule};
 use std::borrow::Cow;
 use std::fmt;
 

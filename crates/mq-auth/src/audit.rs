@@ -6,8 +6,8 @@
 use crate::address::network_of;
 use crate::authority::Authority;
 use crate::session::Session;
-use mq_engine::access::Mode;
-use mq_engine::api::Error;
+use mq_model::access::Mode;
+use mq_model::api::Error;
 use mq_types::ErrorReason;
 use parking_lot::Mutex;
 use std::collections::HashMap;

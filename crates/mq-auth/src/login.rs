@@ -10,7 +10,7 @@ use crate::signature::Signature;
 use crate::ticket;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use futures::future::BoxFuture;
-use mq_engine::access::{PasswordKeys, ScramKeys};
+use mq_model::access::{PasswordKeys, ScramKeys};
 use mq_tls::Certificate;
 use std::fmt;
 use std::sync::Arc;

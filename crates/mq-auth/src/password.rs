@@ -4,8 +4,8 @@
 //! up no client that is logged in.
 
 use crate::address::network_of;
-use mq_engine::access::{PasswordKeys, ScramKeys};
-use mq_engine::api::Error;
+use mq_model::access::{PasswordKeys, ScramKeys};
+use mq_model::api::Error;
 use ring::{digest, hmac, pbkdf2};
 use std::fs::File;
 use std::hash::{BuildHasher, RandomState};

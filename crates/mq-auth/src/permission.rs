@@ -1,8 +1,8 @@
 //! What a call needs to be allowed.
 
 use crate::AmqpName;
-use mq_engine::access::{Operation, Resource, ResourceType};
-use mq_engine::groups::may_fold_unicode;
+use mq_model::access::{Operation, Resource, ResourceType};
+use mq_model::pattern::may_fold_unicode;
 use regex_syntax::hir::literal::Extractor;
 use std::fmt;
 

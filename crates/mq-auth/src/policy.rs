@@ -5,7 +5,7 @@ use crate::permission::{Need, Permission};
 use crate::session::{Login, Proof, Session, Token};
 use foldhash::HashMap;
 use ipnet::IpNet;
-use mq_engine::access::{
+use mq_model::access::{
     ADMIN_ROLE, Access, AccessKey, DEFAULT_HOST, Operation, Quota, ResourceType, Rule, RuleList, Subject,
     built_in_rules,
 };

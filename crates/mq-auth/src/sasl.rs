@@ -11,7 +11,7 @@ use crate::password::Hash;
 use crate::policy::Policy;
 use crate::session::{Login, Proof, Session};
 use base64::prelude::{BASE64_STANDARD as BASE64, Engine};
-use mq_engine::access::ScramKeys;
+use mq_model::access::ScramKeys;
 use mq_tls::Certificate;
 use subtle::ConstantTimeEq;
 

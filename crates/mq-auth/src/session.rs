@@ -48,7 +48,7 @@ pub(crate) enum Proof {
     /// A ticket for the password with this salt.
     Ticket { salt: Vec<u8>, expires_at_ms: i64 },
     /// A signature by this access key.
-    Key(mq_engine::access::AccessKey),
+    Key(mq_model::access::AccessKey),
     /// A certificate of a user who exists.
     Certificate { expires_at_ms: i64 },
     /// The newest token that the client has shown. All copies of its session see a renewal.

@@ -13,8 +13,8 @@ use crate::password::Hash;
 use crate::policy::Policy;
 use crate::session::{Login, Proof, Session};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine};
-use mq_engine::access::ScramKeys;
-use mq_engine::api::{Error, invalid};
+use mq_model::access::ScramKeys;
+use mq_model::api::{Error, invalid};
 use subtle::ConstantTimeEq;
 
 pub(crate) const PREFIX: &str = "mqt1.";

@@ -6,7 +6,7 @@ use crate::session::{Login, Proof, Token};
 use arc_swap::ArcSwap;
 use jsonwebtoken::errors::{Error as TokenError, ErrorKind};
 use jsonwebtoken::{Header, Validation};
-use mq_engine::access::{check_role_name, check_user_name};
+use mq_model::access::{check_role_name, check_user_name};
 use parking_lot::Mutex;
 use serde_json::Value;
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 //! keys would take most of their time.
 
 use crate::password::{Hash, Password};
-use mq_engine::access::ScramKeys;
+use mq_model::access::ScramKeys;
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
 

@@ -16,8 +16,7 @@ use crate::totals;
 use crate::transactions::Transactions;
 use futures::future::BoxFuture;
 use mq_auth::Session;
-use mq_engine::shares::Warning;
-use mq_engine::{controller, groups};
+use mq_model::shares::Warning;
 use mq_node::health::Finding;
 use mq_node::{Metrics, Node, PeerStatus, Services};
 use mq_peer::wire::{call, response};
@@ -34,9 +33,9 @@ pub struct Settings {
     /// See [`crate::Options::retention_interval_ms`].
     pub retention_interval_ms: u64,
     /// See [`crate::Options::controller`].
-    pub controller: controller::Options,
+    pub controller: mq_controller::Options,
     /// See [`crate::Options::groups`].
-    pub groups: groups::Options,
+    pub groups: mq_groups::Options,
 }
 
 /// A running broker, for the program that runs it. Clients' calls need a session: [`Broker::with_session`].

@@ -1,9 +1,9 @@
 //! What the members of classic groups subscribe to and hold. Coordinators store that as bytes, which consumers write in
 //! Kafka's consumer protocol. Any member can send any bytes, so what does not decode is left out.
 
-use mq_engine::controller::Image;
-use mq_engine::groups::{GroupDescription, GroupKind, HeldPartition, MemberDescription, TopicPartition};
 use mq_kafka_wire::consumer_protocol::{self, Assignment, Subscription};
+use mq_model::groups::{GroupDescription, GroupKind, HeldPartition, MemberDescription, TopicPartition};
+use mq_model::image::Image;
 use mq_types::PartitionId;
 use mq_types::name::check_topic_name;
 use std::collections::BTreeSet;

@@ -7,7 +7,8 @@ mod group;
 mod quorum;
 
 use crate::survey::Survey;
-use mq_engine::controller::{Drain, PartitionInfo, Racks, Topic};
+use mq_controller::Racks;
+use mq_model::image::{Drain, PartitionInfo, Topic};
 use mq_node::REPORT_WAIT;
 use mq_node::health::{CONTROLLER, Finding, Severity, broker_subject, partition_subject};
 use mq_types::{BrokerId, FindingCode};

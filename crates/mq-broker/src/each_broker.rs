@@ -5,7 +5,7 @@ use crate::survey::Surveyor;
 use futures::TryFutureExt;
 use futures::future::{OptionFuture, join_all};
 use mq_auth::Session;
-use mq_engine::controller::Feature;
+use mq_model::Feature;
 use mq_node::REPORT_WAIT;
 use mq_node::forward::{Call, Leader};
 use mq_types::{BrokerId, Term};

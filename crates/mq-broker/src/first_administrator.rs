@@ -3,7 +3,7 @@
 use crate::api::Error;
 use crate::broker::Broker;
 use mq_auth::{Password, Session};
-use mq_engine::access::{ADMIN_ROLE, Change, CreateUser, Mode};
+use mq_model::access::{ADMIN_ROLE, Change, CreateUser, Mode};
 use mq_node::StartError;
 use mq_types::ErrorReason;
 use std::path::Path;

@@ -6,8 +6,8 @@
 use crate::survey::Surveyor;
 use futures::StreamExt;
 use mq_auth::Session;
-use mq_engine::controller::{Image, Topic};
-use mq_engine::groups::{self, GroupDescription};
+use mq_model::groups::{self, GroupDescription};
+use mq_model::image::{Image, Topic};
 use mq_node::forward::calls;
 use mq_node::{Bounds, Position, REPORT_WAIT, ResolvedPartition, Tail};
 use mq_types::Offset;
@@ -123,7 +123,7 @@ pub(crate) fn topics_of<'a>(image: &'a Image, group: &GroupDescription) -> Vec<&
     let held =
         group.members.iter().flat_map(|it| it.assignment.partitions.iter().chain(&it.assignment.revoking));
     let partitions = group.offsets.iter().map(|it| it.position.partition).chain(held.map(|it| it.partition));
-    let mut ids = Vec::from_iter(partitions.map(mq_engine::groups::TopicPartition::topic));
+    let mut ids = Vec::from_iter(partitions.map(mq_model::groups::TopicPartition::topic));
     ids.dedup();
     let topics = ids.iter().filter_map(|id| image.topics.get(id));
     let live = topics.filter(|topic| topic.deleted_at_ms.is_none()).map(|topic| (&topic.name, topic));

@@ -1,6 +1,6 @@
 //! The finding about a transaction at which the readers of a partition stop. `session/held_back` gathers its facts.
 
-use mq_engine::groups::{TransactionInfo, TransactionPhase};
+use mq_model::groups::{TransactionInfo, TransactionPhase};
 use mq_node::health::{Finding, Severity};
 use mq_node::{Bounds, ResolvedPartition};
 use mq_types::FindingCode;

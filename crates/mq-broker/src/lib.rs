@@ -47,11 +47,13 @@ pub use group_lag::{GroupStatus, Lag, PartitionLag};
 pub use history::{Metric, SERIES_PER_CALL_MAX};
 pub use mq_archive::Progress as BackupProgress;
 pub use mq_auth::Session;
-pub use mq_engine::fetch::Isolation;
+pub use mq_controller::Options as ControllerOptions;
 pub use mq_engine::partition::RESUMING_PRODUCERS;
-pub use mq_engine::{
-    ELECTION_TIMEOUT_MS, PartitionView, access, api, client, controller, groups, queues, shares,
-};
+pub use mq_engine::{ELECTION_TIMEOUT_MS, PartitionView};
+pub use mq_groups::client::membership;
+pub use mq_groups::{Options as GroupOptions, STATE_BYTES_MAX as GROUP_STATE_BYTES_MAX};
+pub use mq_model::api::Isolation;
+pub use mq_model::{Feature, access, api, config, controller, groups, image, pattern, queues, shares};
 pub use mq_node::health::{Finding, Severity, StartProgress};
 pub use mq_node::{
     Bounds, CompactionOptions, ConfiguredFiles, DataDirError, FatalError, FatalHook, Fetched, FetchedRecords,
@@ -60,8 +62,8 @@ pub use mq_node::{
     TopicPartition, WhenFull, wall_ms,
 };
 pub use mq_peer::wire::response::{QueueTotals, TopicTotals};
-pub use mq_peer::{BROKERS_MAX, Objection, RecoveryPlan};
-pub use mq_peer::{Condition, Fault};
+pub use mq_peer::{BROKERS_MAX, Condition, Fault, Objection, RecoveryPlan};
+pub use mq_queues::client::credit::PULL_BYTES_MAX;
 pub use mq_tls as tls;
 pub use open_connections::{ConnectionId, ListedConnection, PROTOCOLS};
 pub use produce::{Produce, QueuedBatch};

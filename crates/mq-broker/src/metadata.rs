@@ -2,7 +2,7 @@
 
 use crate::api::Error;
 use crate::shared_limits::charged_user;
-use mq_engine::controller::{Reply, Request};
+use mq_model::controller::{Reply, Request};
 use mq_node::Node;
 use mq_node::forward::Caller;
 

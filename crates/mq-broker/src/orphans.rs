@@ -7,10 +7,8 @@
 use crate::api::{self, Error, ProducerState};
 use crate::transactions::Transactions;
 use mq_auth::Session;
-use mq_engine::groups::{
-    Action, Marker, Producer, Reply, TransactionDescription, orphan_outcome_in_group,
-    orphan_outcome_in_partition,
-};
+use mq_groups::{orphan_outcome_in_group, orphan_outcome_in_partition};
+use mq_model::groups::{Action, Marker, Producer, Reply, TransactionDescription};
 use mq_node::forward::Caller;
 use mq_node::health::{Finding, Severity};
 use mq_node::{OffsetSpec, ResolvedPartition, wall_ms};

@@ -2,7 +2,7 @@
 //! left of a block when the process ends is never used.
 
 use crate::api::Error;
-use mq_engine::controller;
+use mq_model::controller;
 use mq_node::forward::{Caller, calls};
 use mq_node::{NO_LEADER, Node};
 use mq_types::ErrorReason;

@@ -1,7 +1,7 @@
 //! Notes in health that an operator has cut logs. A reader that comes back with an offset of its own and no epoch looks like any
 //! other, so it cannot be told that it skips records.
 
-use mq_engine::controller::Image;
+use mq_model::image::Image;
 use mq_node::health::{Finding, Severity};
 use mq_types::{FindingCode, Index};
 use parking_lot::Mutex;

@@ -4,7 +4,7 @@
 //! [`mq_engine::shares`].
 
 use crate::api::Error;
-use mq_engine::shares::{SHARES, Warning, is_near, room};
+use mq_model::shares::{SHARES, Warning, is_near, room};
 use mq_node::Node;
 use mq_node::forward::Caller;
 use mq_node::health::{Finding, Severity, broker_subject};

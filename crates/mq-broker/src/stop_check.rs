@@ -4,7 +4,7 @@
 //! and no wait would change that. So such a quorum is named, and does not hold the stop up.
 
 use crate::survey::{QuorumState, ReplicaState, Survey, wanted_voters};
-use mq_engine::controller::Topic;
+use mq_model::image::Topic;
 use mq_node::health::CONTROLLER;
 use mq_types::persist::ReplicaHealth;
 use mq_types::{BrokerId, ReplicaId};

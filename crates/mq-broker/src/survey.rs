@@ -5,10 +5,8 @@
 
 use futures::StreamExt;
 use mq_auth::Session;
-use mq_engine::PartitionView;
-use mq_engine::controller::{
-    Assignment, Drain, HasMajority, Image, PartitionInfo, ReportedHealth, Survivors,
-};
+use mq_engine::{HasMajority, PartitionView, Survivors};
+use mq_model::image::{Assignment, Drain, Image, PartitionInfo, ReportedHealth};
 use mq_node::{BrokerReport, Node, REPORT_WAIT, ReportRequest};
 use mq_types::persist::ReplicaHealth;
 use mq_types::{BrokerId, DirectoryId, QuorumId, ReplicaId, Term};

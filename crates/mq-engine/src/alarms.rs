@@ -1,31 +1,8 @@
 //! When sleeping replicas need their next tick.
 
-use crate::Now;
+use mq_model::{Alarm, Now};
 use mq_types::QuorumId;
 use std::collections::{BTreeMap, BTreeSet};
-
-/// A time on each clock; whichever comes first counts. They are kept apart because the wall clock may jump.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Alarm {
-    pub(crate) monotonic_ms: u64,
-    pub(crate) wall_ms: i64,
-}
-
-impl Alarm {
-    pub(crate) const NEVER: Alarm = Alarm { monotonic_ms: u64::MAX, wall_ms: i64::MAX };
-    pub(crate) const NOW: Alarm = Alarm { monotonic_ms: 0, ..Alarm::NEVER };
-
-    pub(crate) fn earlier(self, other: Alarm) -> Alarm {
-        Alarm {
-            monotonic_ms: self.monotonic_ms.min(other.monotonic_ms),
-            wall_ms: self.wall_ms.min(other.wall_ms),
-        }
-    }
-
-    pub(crate) fn is_due(self, now: Now) -> bool {
-        self.monotonic_ms <= now.monotonic_ms || self.wall_ms <= now.wall_ms
-    }
-}
 
 /// The alarms of a shard, at most one for each quorum.
 #[derive(Default)]

@@ -5,7 +5,7 @@
 //! correct it. A jump while the broker is down counts too: the shell stores a [`ClockNote`], with which the next
 //! process begins.
 
-use crate::Now;
+use mq_model::Now;
 
 /// A wall clock is believed if it differs from the expected time by at most this much, in ms. A broker that was down,
 /// or a machine that was suspended, for less than a day is no jump.

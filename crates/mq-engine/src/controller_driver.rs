@@ -1,16 +1,19 @@
 //! Runs the controller on the Raft log of quorum 0: plans requests, proposes and applies commands, replies to the
-//! requests, and publishes the image. What a command does is decided in `controller/`.
+//! requests, and publishes the image. What a command does is decided in `mq-controller`.
 
-use crate::api::{self, Error};
-use crate::controller::{self, Command, Controller, LeaderView, Plan, RecoverError, Request, Silence};
-use crate::fetch::RETRY_SOON_MS;
+use crate::limit_watch::Watch;
 use crate::replica::{EntryBuilder, ReplicaStatus};
-use crate::shares::Watch;
 use crate::state_machine::{AppliedEntry, Context, StateMachine};
 use crate::turn::Turn;
 use crate::writes::Writes;
-use crate::{Effect, PeerMessage, Recipient, RequestId};
+use crate::{Effect, PeerMessage, Recipient};
 use bytes::Bytes;
+use mq_controller::{
+    ClusterCommand, Command, Controller, LeaderView, Plan, RecoverError, Silence, claims, near_limits,
+};
+use mq_model::api::{self, Error, RETRY_SOON_MS, RequestId};
+use mq_model::controller::{ArchiveAction, ArchiveChange, Request};
+use mq_model::image::{Recovery, ReportedHealth};
 use mq_raft::{Kind, Limits, PayloadCheck, Peer, Role};
 use mq_types::persist::{InstallSnapshot, ReplicaHealth, Snapshot};
 use mq_types::{Body, BrokerId, EntryMeta, Index, Message, QuorumId, Term};
@@ -69,7 +72,7 @@ impl ControllerDriver {
     }
 
     /// A driver without metadata, for a replica that is still to get it.
-    pub(crate) fn empty(options: controller::Options) -> ControllerDriver {
+    pub(crate) fn empty(options: mq_controller::Options) -> ControllerDriver {
         let controller = Controller::recover(&Controller::joining_snapshot(), options);
         ControllerDriver::new(controller.expect("the first snapshot is that of an empty image"))
     }
@@ -148,12 +151,10 @@ impl ControllerDriver {
             Command::CreateTopic { placement, .. } | Command::AddPartitions { placement, .. } => {
                 placement.clone()
             }
-            Command::Cluster(crate::controller::ClusterCommand::ChangeQueues(change)) => change.placement(),
-            Command::Cluster(crate::controller::ClusterCommand::ChangeArchive(
-                crate::controller::ArchiveChange {
-                    action: Some(crate::controller::ArchiveAction::AddTopic(topic)),
-                },
-            )) => topic.placement(),
+            Command::Cluster(ClusterCommand::ChangeQueues(change)) => change.placement(),
+            Command::Cluster(ClusterCommand::ChangeArchive(ArchiveChange {
+                action: Some(ArchiveAction::AddTopic(topic)),
+            })) => topic.placement(),
             _ => Vec::new(),
         };
         if placement.is_empty() {
@@ -220,12 +221,12 @@ impl StateMachine for ControllerDriver {
                         self.to_propose.push((id, index));
                         self.view.proposed.insert(index, placement);
                         if let Command::Charged { user, command } = &command {
-                            self.view.claims.insert(index, self.controller.image().claims(user, command));
+                            self.view.claims.insert(index, claims(self.controller.image(), user, command));
                         }
                     }
                     Err(error) => turn.reply(id, Err(error)),
                 },
-                Ok(Plan::Reply(reply)) => turn.reply(id, Ok(crate::api::Reply::Controller(reply))),
+                Ok(Plan::Reply(reply)) => turn.reply(id, Ok(mq_model::api::Reply::Controller(reply))),
                 Err(error) => turn.reply(id, Err(error)),
             }
         }
@@ -275,7 +276,7 @@ impl StateMachine for ControllerDriver {
         {
             let message = match own.accepted_directory == Some(info.directory) {
                 false => PeerMessage::IdTaken { replica: own.replica },
-                true if own.health == controller::ReportedHealth::Lost => return, // the join was refused
+                true if own.health == ReportedHealth::Lost => return, // the join was refused
                 true => PeerMessage::Joined { replica: own.replica, seed },
             };
             turn.push_last(Effect::Send { to: Recipient::Broker(broker), message });
@@ -309,7 +310,7 @@ impl StateMachine for ControllerDriver {
     fn tick(&mut self, turn: &mut Turn) -> Vec<u64> {
         if self.watched_revision != self.published_revision && self.watch.is_due(turn.now.monotonic_ms) {
             self.watched_revision = self.published_revision;
-            let warnings = self.controller.image().near_limits(&turn.options.controller);
+            let warnings = near_limits(self.controller.image(), &turn.options.controller);
             self.watch.tell(QuorumId::CONTROLLER, warnings, turn);
         }
         Vec::new()
@@ -334,8 +335,7 @@ impl StateMachine for ControllerDriver {
             (self.view, self.silence, self.upkeep_inputs) = Default::default();
         }
         // With the image that it had when it stopped, a broker would take records for a replica that was given up since.
-        let may_miss_recovery =
-            !status.has_reached_leader && self.controller.image().has(controller::Recovery::FEATURE);
+        let may_miss_recovery = !status.has_reached_leader && self.controller.image().has(Recovery::FEATURE);
         self.is_current |= (status.has_applied_current_term && !may_miss_recovery && self.is_listed(status))
             || status.is_read_only();
         self.is_current |= mq_types::planted!("unlisted_replica_deleted");
@@ -370,7 +370,7 @@ fn check_payload(message: &Message) -> Result<(), String> {
 fn check_image(offered: &InstallSnapshot) -> Result<(), RecoverError> {
     let Some(data) = offered.image.clone() else { return Ok(()) };
     let snapshot = Snapshot { index: offered.start.prev_index, data };
-    Controller::recover(&snapshot, controller::Options::default()).map(drop)
+    Controller::recover(&snapshot, mq_controller::Options::default()).map(drop)
 }
 
 /// The bytes of a command; empty for entries of other kinds.

@@ -3,8 +3,11 @@
 //! The shell carries effects out in the order given, and need not hold any back. The engine itself waits for
 //! [`crate::Input::Persisted`] before it sends a message or a reply that depends on a write being durable.
 
-use crate::controller::Image;
-use crate::{ClockNote, Event, PartitionView, PeerMessage, Recipient, RequestId, api};
+use crate::{ClockNote, Event, PartitionView, PeerMessage, Recipient};
+use mq_model::api::{self, RequestId};
+use mq_model::archive::Inspection;
+use mq_model::image::Image;
+use mq_model::queues::Summary;
 use mq_types::compaction::CompactionOrder;
 use mq_types::healing::HealOrder;
 use mq_types::persist::ReplicaWrite;
@@ -78,13 +81,13 @@ pub enum Effect {
     },
     /// Read records for a queue, then report [`crate::Input::Scanned`], even if the read fails. A queue asks for one
     /// scan at a time.
-    Scan(crate::queues::Scan),
+    Scan(mq_queues::Scan),
     /// Copy batches into the store, then report [`crate::Input::Uploaded`]. The next order may follow at once, so a
     /// failure is reported after a pause.
-    Upload(Box<crate::archive::Upload>),
+    Upload(Box<mq_model::archive::Upload>),
     /// Read the index of each object, then report [`crate::Input::Inspected`], after a pause if any was not found. The shell
     /// reports damage to the partition's leader and to the catalog.
-    Inspect(Box<crate::archive::Inspection>),
+    Inspect(Box<Inspection>),
     /// The queues that this broker leads in a partition stand like this now; none: it leads them no more. The shell
     /// shows them in its metrics, passes on their dead letters, copies records that pin the log, and deletes queues
     /// that are abandoned.
@@ -92,7 +95,7 @@ pub enum Effect {
         /// The partition.
         quorum: QuorumId,
         /// One summary for each queue.
-        summaries: Vec<crate::queues::Summary>,
+        summaries: Vec<Summary>,
     },
     /// Serve reads of the quorum by this view from now on. Precedes all replies that depend on the view.
     Publish {

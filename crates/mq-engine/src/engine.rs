@@ -5,17 +5,21 @@
 
 use crate::catch_up::CatchUp;
 use crate::clock::{ClockGuard, ClockJump};
-use crate::controller::{Image, RecoverError};
 use crate::controller_driver::ControllerDriver;
 use crate::options::{Options, TICK_MS};
-use crate::queues::{Scan, Scanned};
 use crate::recovery::recover_machine;
 use crate::replica::Replica;
 use crate::replica_table::ReplicaTable;
 use crate::running_clock::RunningClock;
 use crate::ticks::Schedule;
-use crate::turn::{Admission, NO_LEADER_RETRY_MS, Turn};
-use crate::{Effect, Event, Input, Now, PeerMessage, RequestId, api, controller};
+use crate::turn::{Admission, Turn};
+use crate::{Effect, Event, Input, PeerMessage};
+use mq_controller::RecoverError;
+use mq_model::Now;
+use mq_model::api::{self, NO_LEADER_RETRY_MS, RequestId};
+use mq_model::image::Image;
+use mq_model::wire::DecodeError;
+use mq_queues::{Scan, Scanned};
 use mq_raft::Priority;
 use mq_types::persist::{RecoveredReplica, ReplicaHealth};
 use mq_types::{BrokerId, Level, Levels, QuorumId, ReplicaId, ShardId};
@@ -47,7 +51,7 @@ pub enum OpenError {
         /// The coordinator's quorum.
         quorum: QuorumId,
         /// What is wrong with the snapshot.
-        error: controller::DecodeError,
+        error: DecodeError,
     },
     /// The cluster has a level that this version does not support.
     #[error(

@@ -2,6 +2,7 @@
 //!
 //! The broker works the same if nobody reads them. There are no events for single requests, so the log stays readable.
 
+use mq_model::shares::Warning;
 use mq_types::healing::Hole;
 use mq_types::persist::LostReason;
 use mq_types::{BrokerId, Index, Offset, QuorumId, ReplicaId, SegmentNumber, Term};
@@ -178,7 +179,7 @@ pub enum Event {
         /// The controller, or a coordinator.
         quorum: QuorumId,
         /// All that are near now.
-        warnings: Vec<crate::shares::Warning>,
+        warnings: Vec<Warning>,
     },
     /// A coordinator has refused a request for lack of room. Reported at most once a minute.
     CoordinatorFull {

@@ -3,49 +3,10 @@
 //! Both shells use these rules, and read the log themselves: record bytes never pass through an engine.
 
 use crate::PartitionView;
-use crate::api::Error;
-use crate::controller::Image;
+use mq_model::api::{Error, Isolation, RETRY_SOON_MS};
+use mq_model::image::Image;
 use mq_types::persist::ReplicaHealth;
 use mq_types::{Batch, Offset, ReplicaId};
-
-/// How soon a client should try again when another broker may lead by then, in ms.
-pub const RETRY_SOON_MS: u32 = 100;
-
-/// Which records of transactions a reader gets.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Isolation {
-    /// All records, up to the high watermark.
-    #[default]
-    Uncommitted,
-    /// No records of aborted transactions, and only up to the last stable offset.
-    Committed,
-}
-
-impl Isolation {
-    /// The offset at which the reader has to stop.
-    pub fn end<T>(self, last_stable: T, high_watermark: T) -> T {
-        if self == Isolation::Committed { last_stable } else { high_watermark }
-    }
-
-    /// The batches that the reader gets of those that were read by `view`. Markers stay.
-    ///
-    /// # Errors
-    /// Corruption has hidden from this replica how the transaction of a batch has ended.
-    pub fn filter(self, view: &PartitionView, batches: Vec<Batch>) -> Result<Vec<Batch>, Error> {
-        if self == Isolation::Uncommitted {
-            return Ok(batches);
-        }
-        let kept = batches.into_iter().filter_map(|batch| match view.outcomes.is_aborted(&batch) {
-            Some(is_aborted) => (!is_aborted).then_some(Ok(batch)),
-            None => Some(Err(Error::CorruptLog {
-                offset: batch.base_offset(),
-                what: "this replica has lost the outcome of a transaction; let another one lead, or read uncommitted records"
-                    .to_owned(),
-            })),
-        });
-        kept.collect()
-    }
-}
 
 /// Where a fetch can begin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -138,3 +99,26 @@ fn out_of_range(asked: i64, log_start: Offset, high_watermark: Offset) -> Error 
 
 #[cfg(test)]
 mod tests;
+
+/// The batches that the reader gets of those that were read by `view`. Markers stay.
+///
+/// # Errors
+/// Corruption has hidden from this replica how the transaction of a batch has ended.
+pub fn visible_batches(
+    isolation: Isolation,
+    view: &PartitionView,
+    batches: Vec<Batch>,
+) -> Result<Vec<Batch>, Error> {
+    if isolation == Isolation::Uncommitted {
+        return Ok(batches);
+    }
+    let kept = batches.into_iter().filter_map(|batch| match view.outcomes.is_aborted(&batch) {
+        Some(is_aborted) => (!is_aborted).then_some(Ok(batch)),
+        None => Some(Err(Error::CorruptLog {
+            offset: batch.base_offset(),
+            what: "this replica has lost the outcome of a transaction; let another one lead, or read uncommitted records"
+                .to_owned(),
+        })),
+    });
+    kept.collect()
+}

@@ -1,25 +1,16 @@
 //! The inputs of an engine. The shell reports facts; the engine decides what follows from them.
 
+use crate::PeerMessage;
 use crate::effect::{LogReadId, WriteNumber};
-use crate::{PeerMessage, api, controller::Image};
+use mq_model::api::{self, RequestId};
+use mq_model::archive::{Object, ObjectName};
+use mq_model::image::Image;
+use mq_queues::Scan;
 use mq_types::compaction::CompactionReport;
 use mq_types::healing::{HealReport, Place};
 use mq_types::persist::LogStatus;
 use mq_types::{BrokerId, Entry, QuorumId, ReplicaId};
 use std::sync::Arc;
-
-/// The time of a turn, read by the shell.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Now {
-    /// Milliseconds since an arbitrary point; never goes back. Used for timeouts.
-    pub monotonic_ms: u64,
-    /// Milliseconds since the Unix epoch; may jump. Used only for the append times of entries, and for deletion by age.
-    pub wall_ms: i64,
-}
-
-/// Identifies a request between the shell and one engine; unique while the request is open.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct RequestId(pub u64);
 
 /// An input of an engine.
 #[derive(Debug)]
@@ -57,25 +48,25 @@ pub enum Input {
     /// The result of a [`crate::Effect::Scan`].
     Scanned {
         /// The scan.
-        scan: crate::queues::Scan,
+        scan: Scan,
         /// What it has found, or why it has failed.
-        outcome: Result<crate::queues::Scanned, String>,
+        outcome: Result<mq_queues::Scanned, String>,
     },
     /// The result of a [`crate::Effect::Inspect`].
     Inspected {
         /// The partition.
         quorum: QuorumId,
         /// Those of the objects that the store has, in their order.
-        present: Vec<crate::archive::Object>,
+        present: Vec<Object>,
     },
     /// The result of a [`crate::Effect::Upload`].
     Uploaded {
         /// The partition.
         quorum: QuorumId,
         /// The name in the order.
-        name: crate::archive::ObjectName,
+        name: ObjectName,
         /// The object that the store has now, or what has failed.
-        outcome: Result<crate::archive::Object, String>,
+        outcome: Result<Object, String>,
     },
     /// This broker has looked for the archive's identity in its store. It uploads and evicts only while that is there.
     ArchiveSeen {

@@ -9,22 +9,17 @@
 #[path = "../../mq-types/src/no_asserts.rs"]
 mod no_asserts;
 
-pub mod access;
 mod alarms;
-pub mod api;
-pub mod archive;
 mod catch_up;
-pub mod client;
 mod clock;
-pub mod controller;
 mod controller_driver;
+mod coordinator_driver;
 mod effect;
 mod engine;
 mod event;
 pub mod fetch;
-pub mod groups;
 mod input;
-mod invariants;
+mod limit_watch;
 #[cfg(mq_next_level)]
 mod next_level;
 mod options;
@@ -32,16 +27,14 @@ pub mod partition;
 mod partition_view;
 mod peer;
 mod pulses;
-pub mod queues;
 mod recovery;
 mod replica;
 mod replica_table;
 mod replicas;
 mod running_clock;
 mod segments;
-pub mod shares;
 mod state_machine;
-pub mod store;
+mod survivors;
 mod ticks;
 mod turn;
 mod wake_queue;
@@ -52,11 +45,12 @@ pub use clock::ClockNote;
 pub use effect::{Effect, LogReadId, WriteNumber};
 pub use engine::{Engine, OpenError};
 pub use event::Event;
-pub use input::{Input, Now, RequestId};
+pub use input::Input;
 pub use options::{ELECTION_TIMEOUT_MS, Options};
 pub use partition_view::{Completeness, LogEnd, MemberView, PartitionView};
 pub use peer::{
     EntryRefusal, EntryReply, EntryRequest, PeerMessage, Pulse, Recipient, StateContent, StateMessage,
     StateOffer,
 };
+pub use survivors::{Answers, GivenUp, HasMajority, Survivors};
 pub use wake_queue::SleepLimits;

@@ -4,35 +4,17 @@
 //! command for it, and all brokers store the greetings in a snapshot of a new format. The older build can read none of
 //! the three, so the test fails if one is used too early. For clients, the level adds the topic `next-level`.
 
-use crate::api::Error;
-use crate::controller::{ClusterCommand, Command, Feature, Image, Reply};
 use crate::turn::Turn;
 use crate::{Effect, Engine, Event, Input, PeerMessage, Recipient};
-use mq_types::{BrokerId, Levels, ShardId};
-
-const NEXT_LEVEL: Feature = Feature { name: "the topic \"next-level\"", level: Levels::SUPPORTED.newest };
-
-impl Image {
-    pub(crate) fn has_next_level(&self) -> bool {
-        self.has(NEXT_LEVEL)
-    }
-
-    pub(crate) fn check_next_level_topic(&self, name: &str) -> Result<(), Error> {
-        if name == "next-level" { self.require(NEXT_LEVEL) } else { Ok(()) }
-    }
-
-    pub(crate) fn add_greeting(&mut self, broker: BrokerId) -> Reply {
-        assert!(self.has_next_level(), "broker {broker} has greeted at level {}", self.level);
-        self.greetings.insert(broker);
-        Reply::Done
-    }
-}
+use mq_controller::{ClusterCommand, Command};
+use mq_model::image::Image;
+use mq_types::{BrokerId, ShardId};
 
 impl Engine {
     /// Greets until the image shows it.
     pub(crate) fn greet(&self, turn: &mut Turn) {
         let broker = self.options.broker;
-        if self.image.has_next_level() && !self.image.greetings.contains(&broker) {
+        if self.image.has(mq_model::NEXT_LEVEL) && !self.image.greetings.contains(&broker) {
             turn.push_last(Effect::Send {
                 to: Recipient::ControllerLeader,
                 message: PeerMessage::Greeting(broker),

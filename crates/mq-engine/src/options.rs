@@ -1,7 +1,7 @@
 //! How an engine is set up.
 
-use crate::controller::{self, BrokerInfo};
-use crate::{CatchUpLimits, ClockNote, SleepLimits, groups};
+use crate::{CatchUpLimits, ClockNote, SleepLimits};
+use mq_model::image::BrokerInfo;
 use mq_types::{BrokerId, DirectoryId, Level, ShardId};
 
 /// The time between two ticks of a shard that is not busy, in ms.
@@ -34,9 +34,9 @@ pub struct Options {
     /// which counts if its metadata is corrupt.
     pub new_cluster_level: Level,
     /// The controller's options (used by shard 0 only).
-    pub controller: controller::Options,
+    pub controller: mq_controller::Options,
     /// The options of the coordinators of consumer groups.
-    pub groups: groups::Options,
+    pub groups: mq_groups::Options,
     /// How often retention checks for records to delete, in ms.
     pub retention_interval_ms: u64,
     /// The size at which a segment is full, in bytes, for topics without a `segment.bytes` of their own.

@@ -2,6 +2,7 @@
 //!
 //! Quorum 0 has a view too, for its leader and its health. The controller has no records, so both offsets are 0.
 
+use mq_model::archive::ArchiveView;
 use mq_types::outcomes::Outcomes;
 use mq_types::persist::ReplicaHealth;
 use mq_types::{BrokerId, Index, Offset, ReplicaId, Term};
@@ -44,7 +45,7 @@ pub struct PartitionView {
     /// Whether the replica knows all producers, outcomes of transactions and queues. Not sent to other brokers.
     pub completeness: Completeness,
     /// The partition's objects. Not sent to other brokers.
-    pub archive: crate::archive::ArchiveView,
+    pub archive: ArchiveView,
 }
 
 /// Whether corruption or a cut has hidden a part of a partition's state from a replica.

@@ -2,8 +2,8 @@
 //!
 //! The network may lose, duplicate, reorder or delay any message: what matters is repeated by the engine that sent it.
 
-use crate::controller::Command;
 use bytes::Bytes;
+use mq_controller::Command;
 use mq_types::{BrokerId, Entry, Index, Message, Offset, QuorumId, ReplicaId, ShardId, Term};
 use std::ops::Range;
 

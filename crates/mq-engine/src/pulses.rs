@@ -2,9 +2,9 @@
 //!
 //! Every shard sends its own pulses. The pings of a connection would not do: they go on while a shard hangs in a write.
 
-use crate::controller::Feature;
 use crate::turn::Turn;
 use crate::{Effect, PeerMessage, Pulse, Recipient};
+use mq_model::Feature;
 use mq_types::{BrokerId, Level, ShardId};
 use std::collections::BTreeMap;
 

@@ -1,11 +1,14 @@
 //! Rebuilds the state machine of a replica from what recovery has found on disk.
 
-use crate::controller::{self, Command, Controller, Image};
 use crate::controller_driver::ControllerDriver;
+use crate::coordinator_driver::CoordinatorDriver;
 use crate::partition::Partition;
 use crate::replica::membership::is_sole_voter;
 use crate::state_machine::Machine;
-use crate::{OpenError, Options, groups};
+use crate::{OpenError, Options};
+use mq_controller::{Command, Controller};
+use mq_model::image::Image;
+use mq_model::wire::DecodeError;
 use mq_types::persist::{LostReason, RecoveredReplica, ReplicaHealth};
 use mq_types::{Body, EntryMeta, Index, Levels, Offset, QuorumId};
 
@@ -53,8 +56,8 @@ fn recover_coordinator(found: &RecoveredReplica) -> Result<Machine, OpenError> {
     if lacks_machine(found) && found.health == ReplicaHealth::Damaged {
         return Ok(Machine::new_coordinator()); // it gets the groups from the others
     }
-    let snapshot = found.snapshot.as_ref().ok_or(controller::DecodeError::Missing { field: "the snapshot" });
-    match snapshot.and_then(|snapshot| groups::Coordinator::recover(&snapshot.data)) {
+    let snapshot = found.snapshot.as_ref().ok_or(DecodeError::Missing { field: "the snapshot" });
+    match snapshot.and_then(|snapshot| CoordinatorDriver::recover(&snapshot.data)) {
         Ok(coordinator) => Ok(Machine::Coordinator(Box::new(coordinator))),
         Err(error) => Err(OpenError::Groups { quorum: found.quorum, error }),
     }
@@ -69,7 +72,7 @@ fn check_level(snapshot: &Image, found: &RecoveredReplica, levels: Levels) -> Re
         if let Some(Body::Command(bytes)) = &entry.body
             && let Ok(command) = Command::decode(bytes)
         {
-            _ = image.apply(&command, entry.meta.index, entry.meta.appended_at_ms);
+            _ = mq_controller::apply(&mut image, &command, entry.meta.index, entry.meta.appended_at_ms);
         }
     }
     match image.is_known() && !levels.contains(image.level) {

@@ -67,8 +67,9 @@ use crate::segments::Segments;
 use crate::state_machine::{Context, Machine};
 use crate::turn::Turn;
 use crate::writes::Writes;
-use crate::{Event, LogReadId, Options, PartitionView, controller};
+use crate::{Event, LogReadId, Options, PartitionView};
 use membership::{DesiredMembers, LeaderHandoff, LeadershipCheck, is_sole_voter};
+use mq_controller::Command;
 use mq_raft::{Member, MembershipChange, StepError};
 use mq_types::persist::{LostReason, NewReplica, RecoveredReplica, ReplicaHealth, TrimPoint};
 use mq_types::{Entry, Index, Message, QuorumId, ReplicaId, Term};
@@ -323,9 +324,9 @@ impl Replica {
     }
 
     /// The command that asks the controller to accept this replica; `None`: the replica is not waiting for that.
-    pub(crate) fn accept_command(&self, directory: mq_types::DirectoryId) -> Option<controller::Command> {
+    pub(crate) fn accept_command(&self, directory: mq_types::DirectoryId) -> Option<Command> {
         let (quorum, replica) = (self.quorum, self.replica);
-        (self.lifecycle == Lifecycle::Created).then_some(controller::Command::AcceptReplica {
+        (self.lifecycle == Lifecycle::Created).then_some(Command::AcceptReplica {
             quorum,
             replica,
             directory,

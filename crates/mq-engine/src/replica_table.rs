@@ -1,11 +1,11 @@
 //! The replicas of one shard. Those that sleep are packed, unless they are few.
 
 use crate::Options;
-use crate::controller::Image;
 use crate::partition::{PackedPartition, ProducerTable};
 use crate::pulses::Pulses;
-use crate::queues::QueueState;
 use crate::replica::{PackedReplica, Replica, WakeRank};
+use mq_model::image::Image;
+use mq_queues::QueueState;
 use mq_types::{BrokerId, QuorumId, ReplicaId};
 use std::borrow::Cow;
 use std::collections::BTreeMap;

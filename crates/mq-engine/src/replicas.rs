@@ -5,17 +5,18 @@
 //! orders it, or if it is lost and the image lists its successor on this broker; never because the image does not
 //! mention it.
 
-use crate::controller::{
-    BrokerInfo, Command, Controller, Image, PartitionInfo, QueueConfig, QueueInfo, QueueOfTopic, ReplicaInfo,
-    ReportedHealth, Topic, TopicConfig,
-};
 use crate::controller_driver::ControllerDriver;
+use crate::coordinator_driver::empty_snapshot;
 use crate::partition::{Partition, TopicState};
 use crate::replica::Replica;
 use crate::replica::membership::DesiredMembers;
 use crate::state_machine::Machine;
 use crate::turn::Turn;
-use crate::{Effect, Engine, Event, groups};
+use crate::{Effect, Engine, Event};
+use mq_controller::{Command, Controller};
+use mq_model::config::{QueueConfig, TopicConfig};
+use mq_model::image::{BrokerInfo, Image, PartitionInfo, QueueInfo, ReplicaInfo, ReportedHealth, Topic};
+use mq_queues::QueueOfTopic;
 use mq_types::persist::{LostReason, Membership, NewReplica, TrimPoint};
 use mq_types::{QuorumId, ReplicaId, ShardId};
 use std::sync::Arc;
@@ -206,7 +207,7 @@ impl Engine {
                 false => Machine::Partition(Box::new(Partition::new(log_start, base_offset))),
             };
             let (start, membership) = start_and_membership(partition, own);
-            let snapshot = quorum.is_coordinator().then(|| groups::empty_snapshot(start.prev_index));
+            let snapshot = quorum.is_coordinator().then(|| empty_snapshot(start.prev_index));
             match own.accepted_directory {
                 None => {
                     let create = NewReplica { start, membership, accepted: false, snapshot };

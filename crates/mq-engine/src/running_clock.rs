@@ -3,7 +3,7 @@
 //! While a process is paused or a disk hangs, acks and renewals wait unread. By the monotonic clock, their locks would all
 //! have expired when the shard goes on.
 
-use crate::Now;
+use mq_model::Now;
 
 /// The most that counts of the time between two turns, in ms. A shard that runs has a turn at each tick.
 const STEP_MS_MAX: u64 = 1_000;

@@ -4,14 +4,15 @@
 //! entries mean. They interact through this trait. Code outside [`Machine`] rarely needs to know which kind it
 //! has.
 
+use crate::WriteNumber;
 use crate::controller_driver::ControllerDriver;
-use crate::groups::Coordinator;
+use crate::coordinator_driver::CoordinatorDriver;
 use crate::partition::Partition;
 use crate::replica::{EntryBuilder, ReplicaStatus};
 use crate::turn::Turn;
 use crate::writes::Writes;
-use crate::{RequestId, WriteNumber, api};
 use bytes::Bytes;
+use mq_model::api::{self, RequestId};
 use mq_raft::{Kind, Limits, PayloadCheck};
 use mq_types::persist::{InstallSnapshot, Snapshot};
 use mq_types::{Body, EntryMeta, Index, Offset, QuorumId, Term};
@@ -120,7 +121,7 @@ pub(crate) enum Machine {
     /// The cluster's metadata.
     Controller(Box<ControllerDriver>),
     /// Some of the consumer groups.
-    Coordinator(Box<Coordinator>),
+    Coordinator(Box<CoordinatorDriver>),
 }
 
 impl Machine {

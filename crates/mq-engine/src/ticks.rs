@@ -2,13 +2,14 @@
 //!
 //! What concerns all replicas is spread over ticks: starting them and waking them (`wake_queue`), and retention.
 
-use crate::alarms::{Alarm, Alarms};
+use crate::Engine;
+use crate::alarms::Alarms;
 use crate::pulses::Pulses;
 use crate::recovery::recover_partition;
 use crate::replica::Replica;
 use crate::turn::Turn;
 use crate::wake_queue::{SleepLimits, WakeQueue};
-use crate::{Engine, Now};
+use mq_model::{Alarm, Now};
 use mq_raft::Priority;
 use mq_types::persist::RecoveredReplica;
 use mq_types::{BrokerId, Message, QuorumId};

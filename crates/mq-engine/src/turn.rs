@@ -5,16 +5,16 @@
 //! able to read the records that were acknowledged.
 
 use crate::catch_up::WantedRead;
-use crate::controller::{Command, Image};
 use crate::options::Options;
-use crate::{Effect, Event, Now, PartitionView, PeerMessage, Recipient, RequestId, api};
+use crate::{Effect, Event, PartitionView, PeerMessage, Recipient};
+use mq_controller::Command;
+use mq_model::Now;
+use mq_model::api::{self, NO_LEADER_RETRY_MS, RequestId};
+use mq_model::image::Image;
 use mq_types::{Message, QuorumId, ReplicaId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// How soon a client should try again while a quorum has no leader, in ms. An election may take a few seconds, but
-/// asking again costs little.
-pub(crate) const NO_LEADER_RETRY_MS: u32 = 100;
 /// How soon a client should try again after a refusal by a stopping broker, in ms: by then another broker leads.
 pub(crate) const STOPPING_RETRY_MS: u32 = 1_000;
 

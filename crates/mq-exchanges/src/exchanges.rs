@@ -5,10 +5,12 @@ use crate::host::VirtualHost;
 use crate::refusal::{ACCESS_REFUSED, NOT_FOUND, PRECONDITION_FAILED, Refusal};
 use crate::routing::{self, ALTERNATE_EXCHANGE, DELAYED, DELAYED_TYPE, KINDS, MATCH_MODES};
 use mq_amqp_wire::{Table, Value};
+use mq_broker::Feature;
 use mq_broker::access::Operation::{Create, Delete, Describe, Read, Write};
 use mq_broker::amqp::stored;
 use mq_broker::auth::Hash;
-use mq_broker::controller::{Binding, Exchange, Feature, QueueAction};
+use mq_broker::controller::QueueAction;
+use mq_broker::image::{Binding, Exchange};
 use mq_types::Level;
 
 /// Arguments of a binding that its exchange never reads only tell it from other bindings. Beyond this size, in bytes,

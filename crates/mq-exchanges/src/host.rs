@@ -13,10 +13,14 @@ use mq_amqp_wire::{Table, Value};
 use mq_auth::Permission;
 use mq_broker::access::Mode;
 use mq_broker::access::Operation::{self as Right, AlterConfigs, Create, Delete, Describe, Read, Write};
-use mq_broker::amqp::{DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY, Names, QueueType};
-use mq_broker::amqp::{needs_no_rule, new_stamp, queue_permission, stored, topic_name};
+use mq_broker::amqp::{
+    DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY, Names, QueueType, needs_no_rule, new_stamp, queue_permission,
+    stored, topic_name,
+};
 use mq_broker::api::Error;
-use mq_broker::controller::{Declare, DeclaredQueue, Image, QueueAction, QueueConfig};
+use mq_broker::config::QueueConfig;
+use mq_broker::controller::{Declare, QueueAction};
+use mq_broker::image::{DeclaredQueue, Image};
 use mq_broker::queues::{ConsumerId, Operation};
 use mq_broker::{BrokerSession, ResolvedQueue};
 use mq_types::ErrorReason;

@@ -11,7 +11,7 @@ use mq_broker::access::DEFAULT_HOST;
 use mq_broker::access::Operation::Describe;
 use mq_broker::amqp::{self, Names};
 use mq_broker::api::Error;
-use mq_broker::controller::{Exchange, Host, Image};
+use mq_broker::image::{Exchange, Host, Image};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
 use std::sync::Arc;

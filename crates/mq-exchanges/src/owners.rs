@@ -4,7 +4,8 @@
 //! queues may be deleted, but never passed over: its consumers learn of a deletion, and would not learn of a gap.
 
 use mq_broker::amqp::TrustedBroker;
-use mq_broker::controller::{DeclaredQueue, QueueAction};
+use mq_broker::controller::QueueAction;
+use mq_broker::image::DeclaredQueue;
 use mq_broker::queues::ConsumerId;
 use mq_broker::{ResolvedQueue, Session};
 use mq_types::BrokerId;

@@ -10,7 +10,7 @@ use mq_amqp_wire::{DecodeError, Properties, Value};
 use mq_broker::Receipt;
 use mq_broker::api::Error;
 use mq_broker::auth::Meter;
-use mq_broker::controller::{Exchange, Image};
+use mq_broker::image::{Exchange, Image};
 use mq_types::ErrorReason;
 use std::time::Instant;
 

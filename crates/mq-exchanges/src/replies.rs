@@ -9,9 +9,10 @@ use crate::message::Message;
 use crate::refusal::Refusal;
 use crate::routing;
 use futures::future::{Either, ready};
+use mq_broker::Feature;
 use mq_broker::amqp::{DirectReply, ReplyMessage};
 use mq_broker::auth::Meter;
-use mq_broker::controller::{Feature, Image};
+use mq_broker::image::Image;
 use mq_types::{BrokerId, Level};
 
 const DIRECT_REPLIES: Feature = Feature { name: "direct reply-to without a queue", level: Level::SECOND };

@@ -14,7 +14,7 @@ use crate::message::Message;
 use budget::Budget;
 use mq_amqp_wire::{Table, Value};
 use mq_broker::amqp::stored;
-use mq_broker::controller::{Binding, Exchange, Host};
+use mq_broker::image::{Binding, Exchange, Host};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
 use topic::KEY_BYTES_MAX;

@@ -1,7 +1,7 @@
 //! The brokers as the clients of one listener are told of them.
 
 use crate::call::Call;
-use mq_broker::controller::Image;
+use mq_broker::image::Image;
 use mq_kafka_wire::metadata::MetadataResponseBroker as Node;
 use mq_types::BrokerId;
 use mq_types::partitioner::partition_for_key;

@@ -8,9 +8,9 @@ use crate::refused_batches::RefusedBatches;
 use crate::server::{Server, WAITING_RESPONSES_BYTES_MAX};
 use bytes::{Buf, Bytes};
 use mq_broker::access::{Operation, ResourceType};
-use mq_broker::api::{Error, GroupCall};
-use mq_broker::controller::Topic;
-use mq_broker::{BrokerSession, Isolation, ResolvedPartition, TopicPartition, groups};
+use mq_broker::api::{Error, GroupCall, Isolation};
+use mq_broker::image::Topic;
+use mq_broker::{BrokerSession, ResolvedPartition, TopicPartition, groups};
 use mq_kafka_wire::{
     DecodeError, ErrorCode, Frame, Request, RequestHeader, Uuid, read_request, write_response,
 };

@@ -3,8 +3,8 @@
 use crate::partition::{ResolvedPartition, WhenFull};
 use crate::refusals::{NO_LEADER, RETRY_SOON_MS};
 use crate::replicas::Replicas;
-use mq_engine::api::{self, Error, Produced, SizeLimit};
-use mq_engine::controller::TopicConfig;
+use mq_model::api::{self, Error, Produced, SizeLimit};
+use mq_model::config::TopicConfig;
 use mq_types::batch::{
     Batch, BatchBuilder, BatchError, NewRecord, Provenance, TransactionPart, ValidateOptions, ValidatedBatch,
     validate_in,

@@ -10,10 +10,9 @@ use crate::partition::{Bounds, Fetched, FoundOffset, OffsetSpec, ResolvedPartiti
 use crate::routing;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt};
-use mq_engine::api::Error;
-use mq_engine::controller::Feature;
-use mq_engine::fetch::Isolation;
 use mq_log::ReadBatches;
+use mq_model::Feature;
+use mq_model::api::{Error, Isolation};
 use mq_types::{ErrorReason, Level, Offset, ReplicaId, Term};
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -4,9 +4,9 @@ use crate::fetch::LocalReads;
 use crate::partition::{Bounds, FoundOffset, ResolvedPartition};
 use crate::refusals::{NO_LEADER, RETRY_SOON_MS};
 use mq_engine::PartitionView;
-use mq_engine::api::Error;
-use mq_engine::fetch::{Isolation, is_readable_copy};
+use mq_engine::fetch::is_readable_copy;
 use mq_log::ReadBatches;
+use mq_model::api::{Error, Isolation};
 use mq_types::Offset;
 
 /// The record that a replica is asked to find.

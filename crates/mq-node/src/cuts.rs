@@ -2,9 +2,10 @@
 
 use crate::forward::{Caller, Router};
 use mq_auth::Session;
-use mq_engine::api::Error;
-use mq_engine::controller::{Cut, Request};
 use mq_log::{OsDisk, repair};
+use mq_model::api::Error;
+use mq_model::controller::Request;
+use mq_model::image::Cut;
 use mq_types::{Offset, QuorumId};
 use std::path::PathBuf;
 use std::sync::Arc;

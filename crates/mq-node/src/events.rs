@@ -3,7 +3,7 @@
 
 use crate::clock;
 use mq_engine::Event;
-use mq_engine::controller::Image;
+use mq_model::image::Image;
 use mq_types::{QuorumId, ReplicaId};
 
 /// Logs an event. A partition that `image` does not know (yet, or any more) is named by its quorum only.

@@ -11,9 +11,9 @@ use crate::replicas::Replicas;
 use crate::{clock, routing};
 use mq_archive::Frame;
 use mq_engine::PartitionView;
-use mq_engine::api::{self, Error, Reply};
-use mq_engine::fetch::{FetchStart, Isolation, confirmed_start, fetch_start, trimmed_error};
+use mq_engine::fetch::{FetchStart, confirmed_start, fetch_start, trimmed_error};
 use mq_log::{OsDisk, ReadBatches, ReadError, Reader};
+use mq_model::api::{self, Error, Isolation, Reply};
 use mq_types::{Batch, Offset};
 use std::ops::Range;
 use std::sync::Arc;
@@ -353,7 +353,7 @@ pub(crate) fn filter_read(
     }
     let mut times =
         Vec::from_iter(read.batches.iter().map(Batch::base_offset).zip(read.appended_at_ms)).into_iter();
-    let batches = isolation.filter(view, read.batches)?;
+    let batches = mq_engine::fetch::visible_batches(isolation, view, read.batches)?;
     let appended_at_ms = Vec::from_iter(
         batches.iter().filter_map(|batch| Some(times.find(|time| time.0 == batch.base_offset())?.1)),
     );

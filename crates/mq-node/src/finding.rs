@@ -1,6 +1,6 @@
 //! A problem that a health check has found.
 
-use mq_engine::controller::{PartitionInfo, Topic};
+use mq_model::image::{PartitionInfo, Topic};
 use mq_types::{BrokerId, FindingCode};
 
 /// How bad a finding is.

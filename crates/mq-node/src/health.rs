@@ -14,7 +14,7 @@ use crate::clock::{clock_jump_message, duration_text};
 use crate::node::Node;
 use crate::peers::PeerStatus;
 use mq_engine::PartitionView;
-use mq_engine::controller::{Image, PartitionInfo, Topic};
+use mq_model::image::{Image, PartitionInfo, Topic};
 use mq_types::{BrokerId, FindingCode, QuorumId};
 use replica::check_replica;
 

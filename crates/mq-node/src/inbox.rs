@@ -6,8 +6,9 @@
 //! few corrupt ranges of a log are reported. Messages of peers hold permits for their bytes.
 //! All other inputs are results of what the engine has asked for.
 
-use mq_engine::controller::Image;
-use mq_engine::{Input, PeerMessage, api};
+use mq_engine::{Input, PeerMessage};
+use mq_model::api;
+use mq_model::image::Image;
 use mq_types::QuorumId;
 use std::cell::Cell;
 use std::future::poll_fn;

@@ -1,6 +1,6 @@
 //! The summaries that engines publish of the queues that this broker leads.
 
-use mq_engine::queues::Summary;
+use mq_model::queues::Summary;
 use mq_types::QuorumId;
 use parking_lot::Mutex;
 use std::collections::{BTreeSet, HashMap};

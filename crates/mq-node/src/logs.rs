@@ -4,8 +4,8 @@
 
 use crate::corrupt_ranges::CorruptRanges;
 use crate::views::Views;
-use mq_engine::api::Error;
 use mq_log::{OsDisk, ReadError, Reader};
+use mq_model::api::Error;
 use mq_types::QuorumId;
 use std::sync::Arc;
 use tokio::sync::Semaphore;

@@ -1,6 +1,6 @@
 //! The limits that all users share, and that this broker's engines call near.
 
-use mq_engine::shares::Warning;
+use mq_model::shares::Warning;
 use mq_types::QuorumId;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;

@@ -13,7 +13,7 @@ use crate::node::Node;
 use crate::partition::{Bounds, Fetched, ResolvedPartition};
 use crate::routing;
 use mq_engine::PartitionView;
-use mq_engine::controller::{BrokerInfo, ReportedHealth};
+use mq_model::image::{BrokerInfo, ReportedHealth};
 use mq_peer::Contact;
 use mq_types::persist::ReplicaHealth;
 use mq_types::{BrokerId, Offset, ReplicaId};

@@ -1,7 +1,6 @@
 //! The options of a broker. The broker reads no configuration itself.
 
 use crate::data_dir::DataDirError;
-use mq_engine::{controller, groups};
 use mq_log::{OpenError, PersistError};
 use mq_types::{BrokerId, ShardId};
 use std::path::PathBuf;
@@ -40,9 +39,9 @@ pub struct Options {
     /// The version of the program.
     pub version: String,
     /// Defaults and limits for topics, and how long deleted topics stay in the trash. The fields say their defaults.
-    pub controller: controller::Options,
+    pub controller: mq_controller::Options,
     /// Timeouts and limits of consumer groups.
-    pub groups: groups::Options,
+    pub groups: mq_groups::Options,
     /// How often the lag of groups is measured for the metrics, in ms. Default 10 s.
     pub group_metrics_interval_ms: u64,
     /// How often retention is applied, in ms. Default 30 s.
@@ -149,8 +148,8 @@ impl Options {
             election_timeout_ms: mq_engine::ELECTION_TIMEOUT_MS,
             rack: String::new(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            controller: controller::Options::default(),
-            groups: groups::Options::default(),
+            controller: mq_controller::Options::default(),
+            groups: mq_groups::Options::default(),
             group_metrics_interval_ms: 10_000,
             retention_interval_ms: 30_000,
             clock_pause_ms: 24 * 60 * 60 * 1_000,

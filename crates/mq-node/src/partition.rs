@@ -1,9 +1,9 @@
 //! Partitions and offsets as callers name them, and the results of reads.
 
-use mq_engine::api::Error;
-use mq_engine::controller::Topic;
-use mq_engine::fetch::Isolation;
-use mq_engine::{PartitionView, groups};
+use mq_engine::PartitionView;
+use mq_model::api::{Error, Isolation};
+use mq_model::groups;
+use mq_model::image::Topic;
 use mq_types::batch::Batch;
 use mq_types::{Offset, PartitionId, QuorumId, Term, TopicId};
 use std::sync::Arc;

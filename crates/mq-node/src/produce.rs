@@ -12,8 +12,8 @@ use crate::partition::WhenFull;
 use crate::refusals::NO_LEADER;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use mq_engine::api::{Error, Produced};
-use mq_engine::controller::TopicConfig;
+use mq_model::api::{Error, Produced};
+use mq_model::config::TopicConfig;
 use std::sync::Arc;
 
 impl Node {

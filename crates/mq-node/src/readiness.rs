@@ -5,7 +5,7 @@
 
 use crate::node::Node;
 use mq_engine::PartitionView;
-use mq_engine::controller::Assignment;
+use mq_model::image::Assignment;
 use mq_types::persist::ReplicaHealth;
 use mq_types::{QuorumId, ReplicaId};
 use std::sync::{Arc, Weak};

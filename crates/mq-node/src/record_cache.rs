@@ -2,8 +2,8 @@
 //! is read and decompressed once.
 
 use bytes::Bytes;
-use mq_engine::api::Error;
-use mq_engine::controller::Image;
+use mq_model::api::Error;
+use mq_model::image::Image;
 use mq_types::batch::{Batch, Record, RecordHeader};
 use mq_types::{Offset, QuorumId};
 use parking_lot::Mutex;

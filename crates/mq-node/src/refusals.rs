@@ -1,12 +1,12 @@
 //! The refusals after which a caller can try again: there is no leader, or no room.
 
 use crate::partition::WhenFull;
-use mq_engine::api::Error;
+use mq_model::api::Error;
 use std::sync::Arc;
 use tokio::sync::{Semaphore, TryAcquireError};
 
 /// After how long a client should try again when the reason passes quickly, in ms.
-pub const RETRY_SOON_MS: u32 = mq_engine::fetch::RETRY_SOON_MS;
+pub const RETRY_SOON_MS: u32 = mq_model::api::RETRY_SOON_MS;
 
 /// The refusal while no leader is known, or it cannot be reached.
 pub const NO_LEADER: Error = Error::NoLeader { retry_after_ms: RETRY_SOON_MS };

@@ -5,8 +5,8 @@
 use crate::partition::{ResolvedPartition, TopicPartition};
 use crate::refusals::RETRY_SOON_MS;
 use arc_swap::ArcSwap;
-use mq_engine::api::Error;
-use mq_engine::controller::{Assignment, Image, Topic};
+use mq_model::api::Error;
+use mq_model::image::{Assignment, Image, Topic};
 use mq_types::Index;
 use std::sync::Arc;
 use tokio::sync::watch;

@@ -5,8 +5,7 @@
 
 use crate::metrics::Metrics;
 use crate::partition::{Bounds, Fetched};
-use mq_engine::api::Error;
-use mq_engine::fetch::Isolation;
+use mq_model::api::{Error, Isolation};
 use mq_types::batch::{Record, Records};
 use mq_types::{Batch, Compression, Offset, QuorumId};
 use parking_lot::Mutex;

@@ -6,7 +6,7 @@
 
 use crate::wire::{self, Consequence};
 use crate::{Hello, Roster};
-use mq_engine::controller::Image;
+use mq_model::image::Image;
 use mq_types::{BrokerId, Level, Levels, QuorumId};
 
 /// Why a broker is not let in. Each message can stand in the log of either side.

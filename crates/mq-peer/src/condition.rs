@@ -5,7 +5,7 @@
 //! process that was paused blames neither its disk nor its network.
 
 use crate::wire::Vitals;
-use mq_engine::controller::{Image, Topic};
+use mq_model::image::{Image, Topic};
 use mq_types::{BrokerId, planted};
 use std::collections::{BTreeMap, VecDeque};
 

@@ -5,7 +5,7 @@
 
 use crate::wire::Survivor;
 use crate::{Hello, Roster};
-use mq_engine::controller::Image;
+use mq_model::image::Image;
 use mq_types::BrokerId;
 use std::collections::{BTreeMap, BTreeSet};
 

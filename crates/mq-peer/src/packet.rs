@@ -5,7 +5,7 @@ mod state;
 
 use crate::wire::{self, RaftKind, message::Kind};
 use crate::{DecodeError, Frame};
-use mq_engine::controller::Command;
+use mq_controller::Command;
 use mq_engine::{PeerMessage, Pulse};
 use mq_types::compaction::CompactionBounds;
 use mq_types::message::MessageKind;

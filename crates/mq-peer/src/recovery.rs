@@ -5,7 +5,8 @@
 //! ordinary rules give the votes back, and add replicas when brokers join. The plan itself deletes no records.
 
 use crate::wire::{SurvivingReplica, Survivor};
-use mq_engine::controller::{self, Assignment, Controller, Cut, Image, ReplicaInfo, ReportedHealth, Topic};
+use mq_controller::Controller;
+use mq_model::image::{Assignment, Cut, Image, ReplicaInfo, ReportedHealth, Topic};
 use mq_types::persist::{Membership, RecoveredReplica, ReplicaHealth};
 use mq_types::{Body, BrokerId, DirectoryId, Index, Offset, QuorumId, ReplicaId, Term};
 use std::collections::{BTreeMap, BTreeSet};
@@ -95,7 +96,7 @@ impl Survivor {
 /// Commands beyond the stored commit index count too: they may have been acknowledged.
 fn newest_image(found: &RecoveredReplica) -> Option<Vec<u8>> {
     let mut controller =
-        Controller::recover(found.snapshot.as_ref()?, controller::Options::default()).ok()?;
+        Controller::recover(found.snapshot.as_ref()?, mq_controller::Options::default()).ok()?;
     for entry in &found.tail {
         if let Some(Body::Command(command)) = &entry.body {
             controller.apply(&entry.meta, command);

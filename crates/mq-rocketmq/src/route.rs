@@ -6,7 +6,7 @@ use crate::names;
 use crate::status::{Answer, Refusal, ok, require};
 use crate::wire::{self, Code, MessageType, Permission, Resource};
 use bytes::Bytes;
-use mq_broker::controller::QueueConfig;
+use mq_broker::config::QueueConfig;
 
 /// The most that a route repeats of its request.
 const REPEATED_BYTES_MAX: usize = 8 << 10;

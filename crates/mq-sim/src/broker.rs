@@ -17,9 +17,10 @@ use crate::shard::Shard;
 use crate::sometimes;
 use crate::time::Clock;
 use crate::turn::EffectFault;
-use mq_engine::controller::{BrokerInfo, Image};
-use mq_engine::{ClockNote, Engine, Input, PartitionView, RequestId, controller};
+use mq_engine::{ClockNote, Engine, Input, PartitionView};
 use mq_log::{MemDisk, OpenError, PersistError, Reader, Scrubber};
+use mq_model::api::RequestId;
+use mq_model::image::{BrokerInfo, Image};
 use mq_types::persist::ReplicaHealth;
 use mq_types::{BrokerId, DirectoryId, QuorumId, ShardId};
 use std::collections::BTreeMap;
@@ -252,12 +253,12 @@ impl Broker {
             // cluster.
             new_cluster_id: self.creates_cluster.then(|| "sim".to_owned()),
             new_cluster_level: self.config.level,
-            controller: controller::Options {
+            controller: mq_controller::Options {
                 snapshot_interval_entries: self.config.snapshot_interval_entries,
                 coordinators_count: self.config.groups.coordinators,
                 rebalance_on_join: self.config.moves,
                 trash_grace_ms: self.config.trash_grace_ms,
-                ..controller::Options::default()
+                ..mq_controller::Options::default()
             },
             retention_interval_ms: self.config.retention_interval_ms,
             segment_bytes_default: self.disk.segment_bytes(),
@@ -272,7 +273,7 @@ impl Broker {
             object_bytes: self
                 .config
                 .archive
-                .map_or(mq_engine::archive::OBJECT_BYTES_DEFAULT, |it| it.object_bytes),
+                .map_or(mq_model::archive::OBJECT_BYTES_DEFAULT, |it| it.object_bytes),
         }
     }
 

@@ -1,7 +1,7 @@
 //! Requests of clients to a broker, and the responses.
 
-use mq_engine::api::{Error, Outcome, Produce};
-use mq_engine::{controller, groups, queues};
+use mq_model::api::{Error, Outcome, Produce};
+use mq_model::{controller, groups, queues};
 use mq_types::{Batch, BrokerId, Offset, QuorumId, Term};
 
 /// A client's request.

@@ -6,8 +6,8 @@ use crate::context::{Outgoing, SimContext};
 use crate::event_queue::CallId;
 use crate::fetch::ReplyTo;
 use crate::sometimes;
-use mq_engine::api::{Acks, Error, Outcome, Produce, Reply, Request};
-use mq_engine::{Input, RequestId};
+use mq_engine::Input;
+use mq_model::api::{Acks, Error, Outcome, Produce, Reply, Request, RequestId};
 use mq_types::{QuorumId, Term};
 
 /// The users that requests to coordinators are charged to in turn, so that charges change hands. Empty: none.

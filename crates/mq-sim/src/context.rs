@@ -8,8 +8,8 @@ use crate::history::History;
 use crate::queue_judge::QueueJudge;
 use crate::run_stats::RunStats;
 use crate::transcript::Transcript;
-use mq_engine::controller::Image;
 use mq_engine::{PeerMessage, Recipient};
+use mq_model::image::Image;
 use std::sync::Arc;
 
 /// A message that leaves a broker.

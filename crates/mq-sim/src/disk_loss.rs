@@ -6,12 +6,11 @@
 
 use crate::broker::{Broker, broker_id};
 use crate::event_queue::BrokerIndex;
-use crate::flip_policy;
 use crate::history::History;
 use crate::random::Random;
 use crate::redundancy::{self, VOTERS_TO_SURVIVE_LOSS};
-use crate::sometimes;
-use mq_engine::controller::{Assignment, Image, ReportedHealth};
+use crate::{flip_policy, sometimes};
+use mq_model::image::{Assignment, Image, ReportedHealth};
 use mq_types::{BrokerId, QuorumId, ReplicaId};
 use std::collections::BTreeSet;
 use std::sync::Arc;

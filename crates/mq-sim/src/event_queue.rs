@@ -38,7 +38,7 @@ pub(crate) enum Event {
     /// The disk has the entries that an engine reads for a peer.
     PeerLogRead { broker: BrokerIndex, incarnation: Incarnation, shard: usize, log_read: Box<LogRead> },
     /// The disk has the records that a queue scans.
-    Scan { broker: BrokerIndex, incarnation: Incarnation, shard: usize, scan: Box<mq_engine::queues::Scan> },
+    Scan { broker: BrokerIndex, incarnation: Incarnation, shard: usize, scan: Box<mq_queues::Scan> },
     /// A broker deletes the files that wait to be deleted.
     DeleteFiles { broker: BrokerIndex, incarnation: Incarnation },
     /// A broker's passes of healing, and its scrubs of whole logs, go on.

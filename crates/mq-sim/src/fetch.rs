@@ -9,11 +9,11 @@ use crate::event_queue::{BrokerIndex, CallId, Event, Incarnation};
 use crate::random::Random;
 use crate::sometimes;
 use mq_engine::PartitionView;
-use mq_engine::api::{Error, Outcome, Reply, Request};
 use mq_engine::fetch::{
-    FetchStart, RETRY_SOON_MS, confirmed_start, fetch_start, follower_can_read, serving_view, trimmed_error,
+    FetchStart, confirmed_start, fetch_start, follower_can_read, serving_view, trimmed_error,
 };
 use mq_log::{ReadBatches, ReadError};
+use mq_model::api::{Error, Outcome, RETRY_SOON_MS, Reply, Request};
 use mq_types::{Batch, Offset, QuorumId, Term};
 
 /// One fetch in `WAIT_EVERY` waits for a free thread, for up to `WAIT_US_MAX` microseconds. The log may be trimmed or

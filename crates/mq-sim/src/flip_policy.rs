@@ -16,7 +16,7 @@ use crate::random::Random;
 use crate::redundancy::{self, VOTERS_TO_SURVIVE_LOSS};
 use crate::sometimes;
 use crate::stored_files::Frame;
-use mq_engine::controller::Assignment;
+use mq_model::image::Assignment;
 use mq_types::persist::ReplicaHealth;
 use mq_types::{QuorumId, ReplicaId};
 use std::collections::BTreeSet;

@@ -2,7 +2,7 @@
 
 use crate::payload;
 use crate::random::Random;
-use mq_engine::queues::{DELIVER_AT_HEADER, PRIORITY_HEADER, TTL_HEADER};
+use mq_model::queues::{DELIVER_AT_HEADER, PRIORITY_HEADER, TTL_HEADER};
 use mq_types::Offset;
 use mq_types::batch::{Record, RecordHeader, ValidatedBatch};
 use std::collections::BTreeMap;

@@ -5,7 +5,7 @@ use crate::event_queue::BrokerIndex;
 use crate::fault_kind::FaultKind;
 use crate::sometimes;
 use crate::world::World;
-use mq_engine::fetch::Isolation;
+use mq_model::api::Isolation;
 use mq_types::{Batch, Offset, QuorumId};
 use std::collections::BTreeSet;
 
@@ -72,7 +72,8 @@ impl World {
             )
             && read.next_offset > range.end
         {
-            let Ok(batches) = Isolation::Committed.filter(view, read.batches) else {
+            let Ok(batches) = mq_engine::fetch::visible_batches(Isolation::Committed, view, read.batches)
+            else {
                 if !self.config.faults.contains_key(&FaultKind::BitFlip) {
                     let text = format!("transactions: outcomes are unknown without corruption: {view:?}");
                     self.clients.transactions.books.violation.get_or_insert(text);

@@ -8,11 +8,10 @@ use crate::fetch::ReplyTo;
 use crate::random::Random;
 use crate::{payload, sometimes};
 use mq_engine::Input;
-use mq_engine::api::Error;
-use mq_engine::client::copies::CopyBatch;
-use mq_engine::fetch::Isolation;
-use mq_engine::queues::{Scan, Scanned};
 use mq_log::{MemDisk, ReadError, Reader};
+use mq_model::api::{Error, Isolation};
+use mq_queues::client::copies::CopyBatch;
+use mq_queues::{Scan, Scanned};
 use mq_types::batch::Record;
 use mq_types::{Offset, QuorumId};
 
@@ -73,7 +72,7 @@ impl Broker {
                 let mut records = Vec::new();
                 let mut batches = read.batches.into_iter().zip(read.appended_at_ms);
                 let filtered: Result<(), Error> = batches.try_for_each(|(batch, appended_at_ms)| {
-                    let kept = Isolation::Committed.filter(view, vec![batch])?;
+                    let kept = mq_engine::fetch::visible_batches(Isolation::Committed, view, vec![batch])?;
                     let found = kept
                         .iter()
                         .filter(|batch| !batch.attributes().is_control())

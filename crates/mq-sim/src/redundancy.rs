@@ -8,7 +8,7 @@ use crate::broker::{Broker, broker_id, broker_index};
 use crate::event_queue::BrokerIndex;
 use crate::flip_policy::OtherCopies;
 use crate::history::History;
-use mq_engine::controller::{Assignment, Image, ReportedHealth};
+use mq_model::image::{Assignment, Image, ReportedHealth};
 use mq_types::{QuorumId, ReplicaId};
 use std::collections::BTreeSet;
 use std::sync::Arc;

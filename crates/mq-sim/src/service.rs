@@ -10,7 +10,7 @@ use crate::lasting_fault::LastingFault;
 use crate::redundancy;
 use crate::world::World;
 use mq_engine::PartitionView;
-use mq_engine::controller::Image;
+use mq_model::image::Image;
 use mq_types::{QuorumId, ReplicaId};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,7 +1,7 @@
 //! The clocks of a broker: a monotonic clock and a wall clock. Both may run too fast or too slow, and the wall clock
 //! may be set.
 
-use mq_engine::Now;
+use mq_model::Now;
 
 /// The wall time at which every run begins, in ms since the Unix epoch.
 pub(crate) const EPOCH_WALL_MS: i64 = 1_700_000_000_000;

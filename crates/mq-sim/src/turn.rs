@@ -5,10 +5,8 @@ use crate::broker::{Broker, ExitReason};
 use crate::clients::HIDDEN_TOPICS;
 use crate::context::{Outgoing, SimContext};
 use crate::event_queue::{Event, LogRead};
-use crate::healing;
 use crate::queue_judge::Scene;
-use crate::sometimes;
-use crate::trace;
+use crate::{healing, sometimes, trace};
 use mq_checker::history::Fact;
 use mq_engine::{Effect, Input, PeerMessage, WriteNumber};
 use mq_types::persist::ReplicaWrite;
@@ -237,7 +235,7 @@ impl Broker {
     }
 }
 
-fn show_to_judges(image: &Arc<mq_engine::controller::Image>, context: &mut SimContext) {
+fn show_to_judges(image: &Arc<mq_model::image::Image>, context: &mut SimContext) {
     if image.revision >= context.newest_image.revision {
         context.newest_image = Arc::clone(image);
     }

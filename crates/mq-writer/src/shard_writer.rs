@@ -7,9 +7,10 @@
 //! released ([`crate::DiskReserve`]), so that votes, trims and deletions find room.
 
 use crate::queue::{QueuedWrite, WriteQueue};
-use mq_engine::controller::{Feature, Image};
 use mq_engine::{Input, WriteNumber};
 use mq_log::{CheckpointStep, Disk, FileChecks, FinishedStep, PersistError, Reader, RoundReport, ShardStore};
+use mq_model::Feature;
+use mq_model::image::Image;
 use mq_types::persist::ReplicaWrite;
 use mq_types::{Level, QuorumId};
 use std::collections::BTreeMap;

@@ -209,7 +209,7 @@ fn broker_options(
         election_timeout_ms: whole_ms(config.peer.election_timeout),
         rack: config.broker.rack.clone(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
-        controller: mq_broker::controller::Options {
+        controller: mq_broker::ControllerOptions {
             trash_grace_ms: whole_ms(config.retention.trash_grace),
             partitions_default_count: config.topic_defaults.partitions,
             replication_factor_default: config.topic_defaults.replication_factor,
@@ -219,7 +219,7 @@ fn broker_options(
             request_bytes_max: config.limits.request_bytes_max,
             ..defaults.controller
         },
-        groups: mq_broker::groups::Options {
+        groups: mq_broker::GroupOptions {
             session_timeout_ms: whole_ms(config.groups.session_timeout) as u32,
             transaction_timeout_ms_max: whole_ms(config.groups.transaction_timeout_max) as u32,
             rebalance_timeout_ms: whole_ms(config.groups.rebalance_timeout) as u32,

@@ -9,8 +9,12 @@ use crate::cargo::{command, output_of};
 /// Stands for a change that can affect every crate.
 const EVERYTHING: &str = "Cargo.toml";
 /// Files outside a crate's directory from which it is built, by the beginning of their path.
-const INPUTS: [(&str, &str); 3] =
-    [("proto/mq/v1", "mq-proto"), ("proto/mq/peer", "mq-peer"), ("deploy", "mqd")];
+const INPUTS: [(&str, &str); 4] = [
+    ("proto/mq/v1", "mq-proto"),
+    ("proto/mq/peer", "mq-peer"),
+    ("proto/mq/store", "mq-model"),
+    ("deploy", "mqd"),
+];
 
 /// The files with changes that are not committed; if there are none, those of the last commit.
 pub(crate) fn changed_files(metadata: &Metadata) -> Vec<String> {

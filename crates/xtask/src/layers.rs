@@ -22,25 +22,25 @@ use Imports::{Lower, Only};
 
 /// Every crate with its layer, highest first. Crates of one layer never import each other.
 const TABLE: &[(u8, &str, Imports)] = &[
-    (11, "mq-benches", Lower),
-    (10, "mq-tests", Lower),
-    (10, "mq-fuzz", Lower),
-    (10, "mq-examples", Only(&["mq-client"])),
-    (9, "mqd", Lower),
-    (8, "mq-http", Only(&["mq-broker", "mq-grpc", "mq-notation", "mq-port", "mq-types", "mq-proto"])),
-    (7, "mq-grpc", Only(&["mq-broker", "mq-exchanges", "mq-findings", "mq-port", "mq-types", "mq-proto"])),
-    (7, "mq-kafka", Only(&["mq-broker", "mq-kafka-wire", "mq-port", "mq-types"])),
-    (7, "mq-amqp", Only(&["mq-amqp-wire", "mq-broker", "mq-exchanges", "mq-port", "mq-types"])),
-    (7, "mq-rocketmq", Only(&["mq-amqp-wire", "mq-broker", "mq-port", "mq-proto", "mq-types"])),
-    (7, "mq-zmtp", Only(&["mq-broker", "mq-port", "mq-types"])),
-    (7, "mq-testkit", Only(&["mq-broker", "mq-exchanges", "mq-port", "mq-types"])),
-    (6, "mq-port", Only(&["mq-broker"])),
-    (6, "mq-exchanges", Only(&["mq-amqp-wire", "mq-auth", "mq-broker", "mq-types"])),
-    (5, "mq-broker", Lower),
-    (4, "mq-node", Lower),
-    (4, "mq-sim", Lower),
+    (13, "mq-benches", Lower),
+    (12, "mq-tests", Lower),
+    (12, "mq-fuzz", Lower),
+    (12, "mq-examples", Only(&["mq-client"])),
+    (11, "mqd", Lower),
+    (10, "mq-http", Only(&["mq-broker", "mq-grpc", "mq-notation", "mq-port", "mq-types", "mq-proto"])),
+    (9, "mq-grpc", Only(&["mq-broker", "mq-exchanges", "mq-findings", "mq-port", "mq-types", "mq-proto"])),
+    (9, "mq-kafka", Only(&["mq-broker", "mq-kafka-wire", "mq-port", "mq-types"])),
+    (9, "mq-amqp", Only(&["mq-amqp-wire", "mq-broker", "mq-exchanges", "mq-port", "mq-types"])),
+    (9, "mq-rocketmq", Only(&["mq-amqp-wire", "mq-broker", "mq-port", "mq-proto", "mq-types"])),
+    (9, "mq-zmtp", Only(&["mq-broker", "mq-port", "mq-types"])),
+    (9, "mq-testkit", Only(&["mq-broker", "mq-exchanges", "mq-port", "mq-types"])),
+    (8, "mq-port", Only(&["mq-broker"])),
+    (8, "mq-exchanges", Only(&["mq-amqp-wire", "mq-auth", "mq-broker", "mq-types"])),
+    (7, "mq-broker", Lower),
+    (6, "mq-node", Lower),
+    (6, "mq-sim", Lower),
     (
-        4,
+        6,
         "mqctl",
         Only(&[
             "mq-amqp-wire",
@@ -56,11 +56,15 @@ const TABLE: &[(u8, &str, Imports)] = &[
             "mq-proto",
         ]),
     ),
-    (3, "mq-archive", Only(&["mq-engine", "mq-log", "mq-proto", "mq-types"])),
-    (3, "mq-auth", Only(&["mq-engine", "mq-tls", "mq-types"])),
-    (3, "mq-peer", Only(&["mq-engine", "mq-types"])),
-    (3, "mq-writer", Lower),
-    (2, "mq-engine", Only(&["mq-amqp-wire", "mq-condition", "mq-kafka-wire", "mq-raft", "mq-types"])),
+    (5, "mq-peer", Only(&["mq-controller", "mq-engine", "mq-model", "mq-types"])),
+    (5, "mq-writer", Lower),
+    (4, "mq-engine", Only(&["mq-controller", "mq-groups", "mq-model", "mq-queues", "mq-raft", "mq-types"])),
+    (4, "mq-archive", Only(&["mq-log", "mq-model", "mq-proto", "mq-queues", "mq-types"])),
+    (3, "mq-auth", Only(&["mq-model", "mq-tls", "mq-types"])),
+    (3, "mq-controller", Only(&["mq-model", "mq-types"])),
+    (3, "mq-groups", Only(&["mq-kafka-wire", "mq-model", "mq-types"])),
+    (3, "mq-queues", Only(&["mq-amqp-wire", "mq-condition", "mq-model", "mq-types"])),
+    (2, "mq-model", Only(&["mq-condition", "mq-types"])),
     (1, "mq-raft", Lower),
     (1, "mq-store", Lower),
     (1, "mq-log", Lower),
@@ -82,7 +86,7 @@ const TABLE: &[(u8, &str, Imports)] = &[
 pub(crate) fn is_shell(name: &str) -> bool {
     name == "mq-auth"
         || (!["mq-sim", "mqctl"].contains(&name)
-            && entry(name).is_some_and(|(layer, _)| (4..=9).contains(&layer)))
+            && entry(name).is_some_and(|(layer, _)| (6..=11).contains(&layer)))
 }
 
 /// One of our crates and its imports among the others.

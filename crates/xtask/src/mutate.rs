@@ -10,7 +10,18 @@ use clap::Args;
 use crate::cargo::{cargo_program, has_cargo_command};
 
 /// The crates that are changed by default. The rules of replication have planted bugs instead.
-const CRATES: [&str; 7] = ["mq-log", "mq-engine", "mq-node", "mq-broker", "mq-grpc", "mq-client", "mqctl"];
+const CRATES: [&str; 10] = [
+    "mq-log",
+    "mq-controller",
+    "mq-groups",
+    "mq-queues",
+    "mq-engine",
+    "mq-node",
+    "mq-broker",
+    "mq-grpc",
+    "mq-client",
+    "mqctl",
+];
 /// The run fails if less is caught. This leaves room for changes that have no effect, which no test can catch.
 const CAUGHT_PERCENT_MIN: usize = 80;
 /// The exit codes of a complete run of cargo-mutants: all caught, some missed, some tests hung.

@@ -3,9 +3,9 @@
 //! The checksums are set here, or hardly any input would get past them.
 
 use mq_archive::{Manifest, Omission, plan_restore};
-use mq_engine::archive::{CutAt, Object, SavedPartition};
-use mq_engine::controller::{Image, Restore};
-use mq_engine::groups::SavedGroup;
+use mq_model::archive::{CutAt, Object, SavedPartition};
+use mq_model::groups::SavedGroup;
+use mq_model::image::{Image, Restore};
 use mq_types::{Levels, QuorumId};
 
 /// The magic, the version and the size of a section.

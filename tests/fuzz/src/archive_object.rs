@@ -5,8 +5,8 @@
 use bytes::{BufMut, Bytes};
 use futures::{FutureExt, StreamExt};
 use mq_archive::{Archive, Frame, MemStore, ObjectWriter, RemoteReader, Source, restored_frames};
-use mq_engine::archive::{ArchiveView, CutAt, ObjectId, ObjectName, SavedPartition};
-use mq_engine::fetch::Isolation;
+use mq_model::api::Isolation;
+use mq_model::archive::{ArchiveView, CutAt, ObjectId, ObjectName, SavedPartition};
 use mq_types::batch::{BatchBuilder, NewRecord};
 use mq_types::{Compression, Offset, QuorumId, Term};
 use std::sync::Arc;

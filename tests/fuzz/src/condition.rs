@@ -3,7 +3,7 @@
 //! An error has a position within the text. No record matches both a condition and its negation, and every list of tags
 //! matches its first one.
 
-use mq_engine::queues::Condition;
+use mq_model::queues::Condition;
 use mq_types::Offset;
 use mq_types::batch::{Record, RecordHeader};
 use mq_types::queue_header::TAG_HEADER;

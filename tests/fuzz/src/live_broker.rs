@@ -1,13 +1,12 @@
 //! A broker with its engine and its log on a disk in memory, as a shell runs them. It has one replica of a partition
 //! with three voters. The target plays the other two.
 
-use mq_engine::api::{Acks, Outcome, Produce, Request};
-use mq_engine::controller::{
-    self, Assignment, BrokerInfo, Image, PartitionInfo, ReplicaInfo, ReportedHealth, Topic,
-};
-use mq_engine::{Effect, Engine, Input, Now, Options, PartitionView, PeerMessage, RequestId, WriteNumber};
+use mq_engine::{Effect, Engine, Input, Options, PartitionView, PeerMessage, WriteNumber};
 use mq_log::disk::Crash;
 use mq_log::{MemDisk, Reader, ShardStore};
+use mq_model::Now;
+use mq_model::api::{Acks, Outcome, Produce, Request, RequestId};
+use mq_model::image::{Assignment, BrokerInfo, Image, PartitionInfo, ReplicaInfo, ReportedHealth, Topic};
 use mq_types::batch::{ValidateOptions, ValidatedBatch, validate};
 use mq_types::persist::{Membership, NewReplica, ReplicaWrite, TrimPoint, Vote};
 use mq_types::{
@@ -115,7 +114,7 @@ fn open(disk: &MemDisk) -> (ShardStore<MemDisk>, Vec<mq_types::persist::Recovere
 
 fn options() -> Options {
     Options {
-        object_bytes: mq_engine::archive::OBJECT_BYTES_DEFAULT,
+        object_bytes: mq_model::archive::OBJECT_BYTES_DEFAULT,
         broker: HERE.broker(),
         directory: DIRECTORY,
         shard: ShardId(SHARD as u16),
@@ -124,12 +123,12 @@ fn options() -> Options {
         info: BrokerInfo::default(),
         new_cluster_id: None,
         new_cluster_level: mq_types::Levels::SUPPORTED.newest,
-        controller: controller::Options::default(),
+        controller: mq_controller::Options::default(),
         retention_interval_ms: 1_000,
         segment_bytes_default: 2_000,
         clock_pause_ms: 3_600_000,
         clock: None,
-        groups: mq_engine::groups::Options::default(),
+        groups: mq_groups::Options::default(),
         partition_inflight_bytes_max: 4_096,
         delivery_bound_ahead_count: 4_096,
         queue_state_bytes_max: 64 << 20,

@@ -9,10 +9,10 @@
 use crate::input::Input;
 use crate::live_broker::{Broker, FIRST_TERM, HERE, PARTITION, PEERS, batch};
 use bytes::Bytes;
-use mq_engine::api::{Error, Outcome, Reply};
+use mq_engine::PartitionView;
 use mq_engine::partition::Control;
-use mq_engine::{PartitionView, RequestId};
 use mq_log::ReadError;
+use mq_model::api::{Error, Outcome, Reply, RequestId};
 use mq_types::message::{Message, MessageKind};
 use mq_types::persist::{InstallSnapshot, Membership, ReplicaHealth, TrimPoint};
 use mq_types::{Batch, Body, Entry, Index, Offset, QuorumId, ReplicaId, Term};

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::process::{Command, Output, Stdio};
 
-use mq_engine::controller::{ConfigDef, QueueConfig, TopicConfig, ValueType};
+use mq_model::config::{ConfigDef, QueueConfig, TopicConfig, ValueType};
 use mq_tests::process::{program, scratch};
 use mq_tests::secured::stdout;
 use toml::{Table, Value};

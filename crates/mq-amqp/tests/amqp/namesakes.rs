@@ -4,7 +4,7 @@ use crate::client::{Client, declare};
 use crate::running::start;
 use crate::user_ids::{create_topic, produce};
 use mq_amqp_wire::Method;
-use mq_broker::controller::TopicConfig;
+use mq_broker::config::TopicConfig;
 use mq_types::batch::NewRecord;
 
 async fn delete(client: &mut Client, queue: &str) {

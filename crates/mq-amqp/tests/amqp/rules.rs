@@ -133,7 +133,7 @@ async fn no_topic_exchange_or_pattern_leads_into_another_virtual_host() {
     }
     let ada = session_of(&running, "ada").await;
     set_rules(&running, "allow all topic:prod.*, allow all topic:team_a.*, allow read group:g").await;
-    let fanout = mq_broker::controller::Exchange { kind: "fanout".to_owned(), ..Default::default() };
+    let fanout = mq_broker::image::Exchange { kind: "fanout".to_owned(), ..Default::default() };
     for (host, code) in [("prod", None), ("prod.eu", Some(403))] {
         let declared = VirtualHost::open(&running.exchanges, &ada, host)
             .declare_exchange("x", Some(fanout.clone()))

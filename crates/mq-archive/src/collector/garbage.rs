@@ -8,7 +8,7 @@
 
 use crate::Manifest;
 use crate::archive::Listing;
-use mq_engine::controller::{Backup, BackupId, Catalog, Image};
+use mq_model::image::{Backup, BackupId, Catalog, Image};
 use mq_types::planted;
 use std::collections::BTreeSet;
 
@@ -52,7 +52,7 @@ pub(super) fn assert_none_listed(victims: &Listing, kept: &Manifest) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use mq_engine::archive::{Object, ObjectId, ObjectName, SavedPartition};
+    use mq_model::archive::{Object, ObjectId, ObjectName, SavedPartition};
     use mq_types::QuorumId;
 
     const LIVE: u64 = 1_024;

@@ -5,8 +5,8 @@ use crate::cluster::OPERATIONS_COUNT_MAX;
 use crate::{Archive, ArchiveError};
 use bytes::{Buf, Bytes};
 use futures::stream::{self, StreamExt};
-use mq_engine::archive::{Object, ObjectId};
-use mq_engine::controller::Damage;
+use mq_model::archive::{Object, ObjectId};
+use mq_model::image::Damage;
 use mq_types::{QuorumId, planted};
 use std::ops::Range;
 

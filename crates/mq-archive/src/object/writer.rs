@@ -3,8 +3,8 @@
 use super::{Block, Frame, Index};
 use crate::ArchiveError;
 use bytes::{BufMut, Bytes, BytesMut};
-use mq_engine::archive::{Object, ObjectName, Upload};
 use mq_log::{Disk, ReadError, Reader};
+use mq_model::archive::{Object, ObjectName, Upload};
 use mq_types::{Offset, planted};
 
 /// A block, which is what readers download, is full at this size or at a quarter of its object.

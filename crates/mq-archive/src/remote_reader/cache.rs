@@ -8,7 +8,7 @@ use crate::object::{Block, Frame};
 use futures::FutureExt;
 use futures::channel::oneshot;
 use futures::future::{BoxFuture, Shared};
-use mq_engine::archive::{ObjectId, ObjectName};
+use mq_model::archive::{ObjectId, ObjectName};
 use mq_types::QuorumId;
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{MemStore, ObjectWriter};
-use mq_engine::archive::ObjectName;
+use mq_model::archive::ObjectName;
 use mq_types::batch::{BatchBuilder, NewRecord};
 use mq_types::store::Store;
 use mq_types::{Compression, Term};

@@ -2,8 +2,9 @@
 
 use crate::cluster::partition_name;
 use crate::{Archive, ArchiveError, Manifest, saved};
-use mq_engine::controller::{Backup, Gap, Image, Restore, Topic, TopicConfig};
-use mq_engine::groups::{PartitionOffset, SavedGroup, TopicPartition};
+use mq_model::config::TopicConfig;
+use mq_model::groups::{PartitionOffset, SavedGroup, TopicPartition};
+use mq_model::image::{Backup, Gap, Image, Restore, Topic};
 use mq_types::{QuorumId, TopicId};
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::password::Password;
-use mq_engine::access::{Access, PasswordKeys, User};
+use mq_model::access::{Access, PasswordKeys, User};
 use std::sync::Arc;
 
 #[test]

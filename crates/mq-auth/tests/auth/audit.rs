@@ -2,7 +2,7 @@
 
 use crate::fixture::{Fixture, client};
 use mq_auth::AuditedChange;
-use mq_engine::access::{Change, Mode};
+use mq_model::access::{Change, Mode};
 use serde_json::{Value, json};
 use std::sync::{Arc, OnceLock};
 use tempfile::NamedTempFile;

@@ -2,7 +2,7 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use mq_auth::{Authority, Credentials, Options, Password, Permission, Session};
-use mq_engine::access::{
+use mq_model::access::{
     Access, AlterUser, Change, CreateUser, Mode, Operation, Resource, ResourceType, Rule, Rules,
 };
 use mq_types::ErrorReason;

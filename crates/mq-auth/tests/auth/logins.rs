@@ -2,7 +2,7 @@
 
 use crate::fixture::{Fixture, PASSWORD, basic, client, is_a_second_ago};
 use mq_auth::{CertificateRules, ConnectionLogins, Credentials, Options};
-use mq_engine::access::{Change, Mode};
+use mq_model::access::{Change, Mode};
 use mq_tls::Certificate;
 use mq_types::ErrorReason::{SessionExpired, Unauthenticated};
 use std::sync::Arc;

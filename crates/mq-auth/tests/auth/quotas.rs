@@ -4,7 +4,7 @@
 
 use crate::fixture::Fixture;
 use mq_auth::Meter;
-use mq_engine::access::{Change, Quota, SetQuota};
+use mq_model::access::{Change, Quota, SetQuota};
 use std::time::Duration;
 
 fn set(fixture: &mut Fixture, user: &str, bytes_in_per_second: Option<u64>) {

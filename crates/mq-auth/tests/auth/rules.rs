@@ -2,7 +2,7 @@
 
 use crate::fixture::{Fixture, PASSWORD, client, rule};
 use mq_auth::{Options, Permission, Session};
-use mq_engine::access::{Change, Mode, Operation, Rule, Rules, Subject};
+use mq_model::access::{Change, Mode, Operation, Rule, Rules, Subject};
 use mq_types::ErrorReason;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};

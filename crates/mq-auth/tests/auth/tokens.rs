@@ -4,7 +4,7 @@ use crate::fixture::{Fixture, client};
 use crate::provider::{AUDIENCE, ISSUER, SigningKey, claims, unsigned};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine};
 use mq_auth::{Credentials, OidcOptions, Options, Session};
-use mq_engine::controller::ActingUser;
+use mq_model::image::ActingUser;
 use mq_types::ErrorReason::{SessionExpired, Unauthenticated};
 use ring::hmac;
 use serde_json::{Value, json};

@@ -6,8 +6,8 @@ use super::declaration::{
 use super::names::{Names, queue_permission};
 use mq_amqp_wire::Value;
 use mq_auth::Permission;
-use mq_engine::access::Operation::{Read, Write};
-use mq_engine::controller::{DeclaredQueue, Image, Topic};
+use mq_model::access::Operation::{Read, Write};
+use mq_model::image::{DeclaredQueue, Image, Topic};
 
 /// What an AMQP queue does with its dead letters.
 pub struct DeadLetterExchange {

@@ -3,8 +3,8 @@
 use super::dead_letter_exchange::DeadLetterExchange;
 use crate::{Receipt, WhenFull};
 use futures::future::BoxFuture;
-use mq_engine::controller::Image;
-use mq_engine::queues::{ConsumerId, Death, DiscardCause};
+use mq_model::image::Image;
+use mq_model::queues::{ConsumerId, Death, DiscardCause};
 use mq_peer::wire::call::DirectReply;
 use mq_types::QuorumId;
 use mq_types::batch::Record;

@@ -3,7 +3,8 @@
 use crate::api::Error;
 use crate::metadata::change_metadata;
 use mq_auth::Session;
-use mq_engine::controller::{DeclaredQueue, QueueAction, QueueChange, Request, Topic};
+use mq_model::controller::{QueueAction, QueueChange, Request};
+use mq_model::image::{DeclaredQueue, Topic};
 use mq_node::Node;
 use mq_node::forward::Caller;
 

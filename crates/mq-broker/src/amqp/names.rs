@@ -1,8 +1,8 @@
 //! From the name of a queue in its virtual host to the name of its topic, and back.
 
 use mq_auth::{AmqpName, Authority, Need, Permission, after_host, in_topic_name};
-use mq_engine::access::{DEFAULT_HOST, Operation};
-use mq_engine::controller::{DeclaredQueue, Image};
+use mq_model::access::{DEFAULT_HOST, Operation};
+use mq_model::image::{DeclaredQueue, Image};
 use mq_types::name::check_topic_name;
 use std::borrow::Cow;
 

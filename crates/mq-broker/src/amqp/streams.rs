@@ -2,8 +2,9 @@
 
 use super::declaration::{QueueType, stored};
 use crate::api::Error;
-use mq_engine::controller::{DeclaredQueue, Image, Request, Topic};
-use mq_engine::queues::Summary;
+use mq_model::controller::Request;
+use mq_model::image::{DeclaredQueue, Image, Topic};
+use mq_model::queues::Summary;
 
 fn is_stream(queue: &DeclaredQueue) -> bool {
     QueueType::of(&stored(&queue.arguments)) == QueueType::Stream

@@ -2,8 +2,8 @@
 
 use super::arguments::{list, quoted};
 use super::metadata::topic_name;
-use mq_engine::controller::Image;
-use mq_engine::groups::{PartitionOffset, Request, TopicPartition};
+use mq_model::groups::{PartitionOffset, Request, TopicPartition};
+use mq_model::image::Image;
 
 /// What a request does to its group. `None`: the request only reads, or is the daily work of a member or a producer.
 pub(crate) fn group_change(image: &Image, request: &Request) -> Option<String> {

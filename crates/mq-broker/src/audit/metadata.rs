@@ -2,8 +2,8 @@
 
 use super::arguments::{configs, cut, list, set_and_unset};
 use super::queues::{amqp_queue, queue_change};
-use mq_engine::controller::ArchiveAction;
-use mq_engine::controller::{BrokerConfigs, Image, RecoverPartition, Request};
+use mq_model::controller::{ArchiveAction, RecoverPartition, Request};
+use mq_model::image::{BrokerConfigs, Image};
 use mq_node::partition_name;
 use mq_types::{QuorumId, ReplicaId, TopicId};
 

@@ -19,8 +19,9 @@ pub(crate) use queues::records_change;
 use crate::api::Error;
 use metadata::metadata_change;
 use mq_auth::{AuditedChange, Session};
-use mq_engine::access::Mode;
-use mq_engine::controller::{Image, Request};
+use mq_model::access::Mode;
+use mq_model::controller::Request;
+use mq_model::image::Image;
 use mq_node::Node;
 
 /// Begins the audit line of a change. An open cluster writes none, and neither does an action that is `None`.

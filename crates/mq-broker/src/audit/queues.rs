@@ -2,8 +2,9 @@
 
 use super::arguments::{amqp_arguments, configs, list, quoted, set_and_unset};
 use crate::queueing::QueuePartition;
-use mq_engine::controller::{Binding, DeclaredQueue, Image, QueueAction, QueueChange, Topic};
-use mq_engine::queues::Operation;
+use mq_model::controller::{QueueAction, QueueChange};
+use mq_model::image::{Binding, DeclaredQueue, Image, Topic};
+use mq_model::queues::Operation;
 use mq_types::TopicId;
 
 pub(super) fn queue_change(image: &Image, change: &QueueChange) -> String {

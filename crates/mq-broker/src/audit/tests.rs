@@ -4,13 +4,11 @@ use super::arguments::LIST_BYTES_MAX;
 use super::*;
 use crate::queueing::{QueuePartition, ResolvedQueue};
 use mq_amqp_wire::{Table, Value};
-use mq_engine::access::{AlterUser, Change, CreateUser, PasswordKeys, Quota, Rules, SetQuota};
-use mq_engine::controller::{
-    Binding, BrokerConfigs, Configure, Declare, DeclaredQueue, Exchange, GroupConfigs, QueueAction,
-    QueueChange, QueueInfo, RecoverPartition, Topic,
-};
-use mq_engine::groups::{self, PartitionOffset, TopicPartition};
-use mq_engine::queues::{Offsets, Operation};
+use mq_model::access::{AlterUser, Change, CreateUser, PasswordKeys, Quota, Rules, SetQuota};
+use mq_model::controller::{Configure, Declare, QueueAction, QueueChange, RecoverPartition};
+use mq_model::groups::{self, PartitionOffset, TopicPartition};
+use mq_model::image::{Binding, BrokerConfigs, DeclaredQueue, Exchange, GroupConfigs, QueueInfo, Topic};
+use mq_model::queues::{Offsets, Operation};
 use mq_node::{OffsetSpec, ResolvedPartition};
 use mq_types::{BrokerId, Level, PartitionId, QuorumId, TopicId};
 use std::collections::BTreeMap;
@@ -171,7 +169,7 @@ fn changes_of_access_show_no_password() {
         "set the quota of user anna to bytes in 1024/s, bytes out unlimited, requests 5/s, connections unlimited",
     );
     check(&access(Change::SetQuota(SetQuota { user: name(), quota: None })), "remove the quota of user anna");
-    let rule = mq_engine::access::built_in_rules().next().expect("some rules are built in");
+    let rule = mq_model::access::built_in_rules().next().expect("some rules are built in");
     let rules = Rules { rules: vec![rule.clone()] };
     check(&access(Change::AddRules(rules.clone())), &format!("add rules: {rule}"));
     check(&access(Change::RemoveRules(rules)), &format!("remove rules: {rule}"));

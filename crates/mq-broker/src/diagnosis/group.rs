@@ -2,8 +2,8 @@
 
 use super::{PARTITIONS_NAMED_MAX, merge, shorten};
 use crate::group_lag::{GroupStatus, PartitionLag};
-use mq_engine::controller::Image;
-use mq_engine::groups::{GroupDescription, GroupKind, HeldPartition, MemberDescription};
+use mq_model::groups::{GroupDescription, GroupKind, HeldPartition, MemberDescription};
+use mq_model::image::Image;
 use mq_node::health::{Finding, Severity};
 use mq_types::FindingCode;
 use std::cmp::Reverse;

@@ -5,7 +5,7 @@
 
 use super::ANY_PARTITION;
 use crate::survey::{QuorumState, ReplicaState, Survey};
-use mq_engine::controller::{Assignment, PartitionInfo, Recovery, ReportedHealth, Topic};
+use mq_model::image::{Assignment, PartitionInfo, Recovery, ReportedHealth, Topic};
 use mq_node::health::{
     CONTROLLER, Finding, RECOVER, Severity, WITHOUT_CONTROLLER, WITHOUT_COORDINATOR, partition_subject,
 };
@@ -61,7 +61,7 @@ impl Survey {
         }
         let mut findings = Vec::from_iter(unreadable_finding(&subject, &state));
         if let Some(mut finding) = self.under_replicated_finding(&subject, effect, assignment, &state) {
-            if mq_engine::controller::TopicConfig::of(topic).compaction.is_some() {
+            if mq_model::config::TopicConfig::of(topic).compaction.is_some() {
                 finding.message +=
                     "; compaction waits for all replicas, so old values stay and the log grows";
             }

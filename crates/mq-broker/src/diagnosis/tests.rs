@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::survey::MoveProgress;
-use mq_engine::controller::{Assignment, BrokerInfo, Image, ReplicaInfo, ReportedHealth};
 use mq_engine::{LogEnd, MemberView, PartitionView};
+use mq_model::image::{Assignment, BrokerInfo, Image, ReplicaInfo, ReportedHealth};
 use mq_node::BrokerReport;
 use mq_testkit::unit::{replica_on, view};
 use mq_types::persist::ReplicaHealth;

@@ -1,8 +1,8 @@
 //! The findings about transactions that need time to pass, or a partition that takes no marker.
 
 use super::*;
-use mq_engine::controller::Topic;
-use mq_engine::groups::Marker;
+use mq_model::groups::Marker;
+use mq_model::image::Topic;
 use mq_types::{Offset, QuorumId, Term, TopicId};
 
 const NOW_MS: i64 = 1_000_000;

@@ -3,7 +3,7 @@
 use super::{BrokerMetrics, gauges};
 use crate::survey;
 use mq_engine::PartitionView;
-use mq_engine::controller::{Image, PartitionInfo, Topic};
+use mq_model::image::{Image, PartitionInfo, Topic};
 use mq_node::wall_ms;
 use mq_types::persist::ReplicaHealth;
 use mq_types::{BrokerId, QuorumId};

@@ -2,8 +2,8 @@
 
 use super::{BrokerMetrics, counters, gauges};
 use crate::amqp;
-use mq_engine::controller::{DeclaredQueue, Image};
-use mq_engine::queues::{ACK_AGE_BOUNDS_MS, DiscardCause, Summary};
+use mq_model::image::{DeclaredQueue, Image};
+use mq_model::queues::{ACK_AGE_BOUNDS_MS, DiscardCause, Summary};
 use mq_node::{Views, wall_ms};
 use mq_types::TopicId;
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};

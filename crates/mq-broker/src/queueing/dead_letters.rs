@@ -7,15 +7,17 @@ use super::{Oversize, QueuePartition, Queues, Receipt, ResolvedQueue, publish};
 use crate::amqp::{DeadLetter, DeadLetterExchange, ExchangeCalls, Names, without_unchecked_user_id};
 use crate::api::Error;
 use mq_auth::{Permission, Session};
-use mq_engine::client::copies::with_new_record;
-use mq_engine::client::dead_letters::{CopyOutcomes, DeadLetters, Letter};
-use mq_engine::controller::{DeclaredQueue, Image, QueueConfig, QueueInfo, Topic};
-use mq_engine::queues::{
+use mq_model::config::QueueConfig;
+use mq_model::image::{DeclaredQueue, Image, QueueInfo, Topic};
+use mq_model::queues::{
     APPENDED_AT_HEADER, COPY_OF_HEADER, Cause, DEAD_PATH_HEADER, DELIVER_AT_HEADER, DeadPath, Death,
-    DiscardCause, RecordInfo, Selection, TTL_HEADER,
+    DiscardCause, Selection, TTL_HEADER,
 };
 use mq_node::forward::Caller;
 use mq_node::{WhenFull, wall_ms};
+use mq_queues::RecordInfo;
+use mq_queues::client::copies::with_new_record;
+use mq_queues::client::dead_letters::{CopyOutcomes, DeadLetters, Letter};
 use mq_types::batch::{Batch, Record};
 use mq_types::partitioner::partition_for_key;
 use mq_types::{Offset, TopicId};

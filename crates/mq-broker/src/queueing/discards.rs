@@ -3,8 +3,9 @@
 use super::maintenance::find_queue;
 use super::{Queues, Receipt};
 use futures::StreamExt;
-use mq_engine::controller::{DeclaredQueue, Feature};
-use mq_engine::queues::{DiscardCause, Discards, Operation};
+use mq_model::Feature;
+use mq_model::image::DeclaredQueue;
+use mq_model::queues::{DiscardCause, Discards, Operation};
 use mq_node::forward::Caller;
 use mq_types::{ErrorReason, Level, QuorumId};
 use parking_lot::Mutex;

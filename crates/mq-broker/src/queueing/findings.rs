@@ -1,8 +1,8 @@
 //! What health says of the queues that this broker leads.
 
 use super::maintenance::find_queue;
-use mq_engine::controller::Image;
-use mq_engine::queues::Summary;
+use mq_model::image::Image;
+use mq_model::queues::Summary;
 use mq_node::Node;
 use mq_node::health::{Finding, Severity};
 use mq_types::FindingCode;

@@ -4,15 +4,15 @@
 use super::{Oversize, QueuePartition, Queues, ResolvedQueue, publish};
 use crate::api::Error;
 use mq_auth::Session;
-use mq_engine::client::copies::{CopyBatch, with_new_record};
-use mq_engine::client::dead_letters::DeadLetters;
-use mq_engine::client::half;
-use mq_engine::controller::{Image, QueueAction};
-use mq_engine::queues::{
-    Item, Offsets, Operation, PEEK_ITEMS_MAX, Peek, Peeked, RecordInfo, Reply, Selection, Summary,
-};
+use mq_model::controller::QueueAction;
+use mq_model::image::Image;
+use mq_model::queues::{Item, Offsets, Operation, PEEK_ITEMS_MAX, Peek, Peeked, Reply, Selection, Summary};
 use mq_node::forward::Caller;
 use mq_node::may_need_maintenance;
+use mq_queues::RecordInfo;
+use mq_queues::client::copies::{CopyBatch, with_new_record};
+use mq_queues::client::dead_letters::DeadLetters;
+use mq_queues::client::half;
 use mq_types::batch::Record;
 use mq_types::partitioner::partition_for_key;
 use mq_types::{ErrorReason, Offset, QuorumId};

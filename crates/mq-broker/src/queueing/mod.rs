@@ -19,8 +19,8 @@ mod subscription;
 pub use dead_letter_route::{DeadLetterRoute, DeadLetterTarget};
 pub use lock_token::LockOrigin;
 pub(crate) use maintenance::Maintenance;
-pub use mq_engine::client::credit::Credit;
-pub use mq_engine::client::publisher::Oversize;
+pub use mq_queues::client::credit::Credit;
+pub use mq_queues::client::publisher::Oversize;
 pub use publisher::{Publisher, Receipt};
 pub(crate) use publisher::{check_key, publish, publish_run};
 pub use queue::{Locked, QueueDefaults, QueuePartition, ResolvedQueue};
@@ -32,8 +32,9 @@ use crate::audit::{audit_metadata_change, audited};
 use crate::metadata::change_metadata;
 use crate::producer_ids::ProducerIds;
 use futures::FutureExt;
-use mq_engine::controller::{self, QueueAction, QueueChange};
-use mq_engine::queues::{ConsumerId, LOCK_SECRETS, Operation, Pull, Pulled, Reply};
+use mq_model::controller::{self, QueueAction, QueueChange};
+use mq_model::image::QueueInfo;
+use mq_model::queues::{ConsumerId, LOCK_SECRETS, Operation, Pull, Pulled, Reply};
 use mq_node::forward::{Caller, calls};
 use mq_node::{Node, wall_ms};
 use std::sync::Arc;
@@ -122,7 +123,7 @@ impl Queues {
         let image = self.node.images.current();
         let info =
             image.topics.get(&from.queue.topic.id).and_then(|topic| topic.queues.get(&from.queue.group));
-        pull.filter_hash = info.map_or(0, controller::QueueInfo::filter_hash);
+        pull.filter_hash = info.map_or(0, QueueInfo::filter_hash);
         if pull.records_max > 0 && image.has(LOCK_SECRETS) {
             pull.secret = rand::random();
         }

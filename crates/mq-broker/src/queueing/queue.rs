@@ -1,8 +1,9 @@
 //! Queues and their locked records, as front ends name them.
 
 use crate::api::Error;
-use mq_engine::controller::{QueueConfig, Topic};
-use mq_engine::queues::{Delivery, Pulled};
+use mq_model::config::QueueConfig;
+use mq_model::image::Topic;
+use mq_model::queues::{Delivery, Pulled};
 use mq_node::ResolvedPartition;
 use std::collections::BTreeMap;
 use std::sync::Arc;

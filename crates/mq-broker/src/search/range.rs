@@ -5,7 +5,7 @@ use super::{Query, Remaining};
 use crate::api::{Error, invalid};
 use crate::{Bounds, BrokerSession, OffsetSpec, ResolvedPartition};
 use futures::stream::{StreamExt, TryStreamExt, iter};
-use mq_engine::controller::Topic;
+use mq_model::image::Topic;
 use std::ops::Range;
 use std::sync::Arc;
 

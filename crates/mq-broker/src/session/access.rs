@@ -3,10 +3,10 @@
 use super::BrokerSession;
 use crate::api::Error;
 use mq_auth::{Password, Permission};
-use mq_engine::access::{
+use mq_model::access::{
     Access, AccessKey, Change, CreateKey, Mode, Operation, PasswordKeys, Resource, Rule, check_user_name,
 };
-use mq_engine::controller::Request;
+use mq_model::controller::Request;
 use std::net::IpAddr;
 use std::sync::Arc;
 

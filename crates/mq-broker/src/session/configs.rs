@@ -4,9 +4,11 @@ use super::BrokerSession;
 use crate::Settings;
 use crate::api::{Error, invalid};
 use mq_auth::Permission;
-use mq_engine::access::Operation::{self, Describe};
-use mq_engine::controller::topic_defaults::name_of_default;
-use mq_engine::controller::{BrokerConfigs, ConfigEntry, Request, Topic, TopicConfig};
+use mq_model::access::Operation::{self, Describe};
+use mq_model::config::topic_defaults::name_of_default;
+use mq_model::config::{ConfigEntry, TopicConfig};
+use mq_model::controller::Request;
+use mq_model::image::{BrokerConfigs, Topic};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -5,8 +5,8 @@ use crate::api::Error;
 use crate::audit::{audited, group_change};
 use crate::group_lag::GroupStatus;
 use mq_auth::{AuditedChange, Permission};
-use mq_engine::access::{Operation, ResourceType};
-use mq_engine::groups::{
+use mq_model::access::{Operation, ResourceType};
+use mq_model::groups::{
     ClassicHeartbeat, ClassicLeave, Describe, Heartbeat, HeartbeatReply, Join, List, Profile, RemoveMember,
     Reply, Request, Subscription, SyncAssignment,
 };

@@ -6,10 +6,11 @@
 use crate::api::Error;
 use crate::classic_members::redact_members;
 use mq_auth::{Authority, Need, Permission, Session};
-use mq_engine::access::Operation::{self, Alter, AlterConfigs, Create, Delete, Describe, Read};
-use mq_engine::controller::{self, Image};
-use mq_engine::groups::{self, GroupDescription, PartitionOffset, Subscription};
-use mq_engine::queues::ConsumerId;
+use mq_model::access::Operation::{self, Alter, AlterConfigs, Create, Delete, Describe, Read};
+use mq_model::controller;
+use mq_model::groups::{self, GroupDescription, PartitionOffset, Subscription};
+use mq_model::image::{Image, topic_of_companion};
+use mq_model::queues::ConsumerId;
 use mq_node::{Node, TopicPartition};
 use mq_types::{ErrorReason, TopicId};
 use std::sync::Arc;
@@ -30,7 +31,7 @@ pub struct Permissions<'a> {
 fn check_companion(permission: Permission<'_>) -> Result<(), Error> {
     match permission.on_topic() {
         Some((Describe | Operation::DescribeConfigs, _)) | None => Ok(()),
-        Some((_, name)) if controller::topic_of_companion(name).is_none() => Ok(()),
+        Some((_, name)) if topic_of_companion(name).is_none() => Ok(()),
         Some(_) => Err(crate::api::invalid(
             "topic",
             "it keeps the half messages of another topic, and ends with that; only `mqctl queue` shows and changes them",

@@ -6,7 +6,7 @@ use crate::api::Error;
 use crate::queueing::{Credit, Locked, QueuePartition};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use mq_engine::queues::{PULL_WAIT_MS_MAX, Prefetch, Pull, Role};
+use mq_model::queues::{PULL_WAIT_MS_MAX, Prefetch, Pull, Role};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 

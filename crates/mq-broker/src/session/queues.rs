@@ -11,9 +11,12 @@ use crate::queueing::{
 use crate::quotas::ReadCharge;
 use futures::FutureExt;
 use mq_auth::{Meter, Need, Permission};
-use mq_engine::access::Operation::{self as Right, Alter, AlterConfigs, Delete, Describe, Read, Write};
-use mq_engine::controller::{self, Configure, DeclaredQueue, QueueAction, QueueConfig};
-use mq_engine::queues::{
+use mq_model::access::Operation as Right;
+use mq_model::access::Operation::{Alter, AlterConfigs, Delete, Describe, Read, Write};
+use mq_model::config::QueueConfig;
+use mq_model::controller::{Configure, QueueAction};
+use mq_model::image::{DeclaredQueue, GroupConfigs, topic_of_companion};
+use mq_model::queues::{
     Ack, Acknowledge, Delivery, Item, Operation, Peek, Peeked, Pull, Pulled, Reply, Role, Summary, Token,
     Tokens, Verdict,
 };
@@ -99,7 +102,7 @@ impl QueueCalls<'_> {
     ///
     /// # Errors
     /// A config is not valid for a group, or the controller has no leader.
-    pub async fn configure_group(self, group: &str, change: controller::GroupConfigs) -> Result<(), Error> {
+    pub async fn configure_group(self, group: &str, change: GroupConfigs) -> Result<(), Error> {
         self.client.require(Permission::group(AlterConfigs, group))?;
         self.change_queues(group, QueueAction::ConfigureGroup(change)).await
     }
@@ -296,7 +299,7 @@ impl QueueCalls<'_> {
 
     /// For the calls that the queue of a companion takes too.
     fn authorize_operator(self, (on_topic, topic): (Right, &str), group: (Right, &str)) -> Result<(), Error> {
-        self.authorize_queue((on_topic, controller::topic_of_companion(topic).unwrap_or(topic)), group)
+        self.authorize_queue((on_topic, topic_of_companion(topic).unwrap_or(topic)), group)
     }
 
     fn authorize_on(self, of: &QueuePartition, on_topic: Right, on_group: Right) -> Result<(), Error> {

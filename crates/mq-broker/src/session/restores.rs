@@ -2,9 +2,11 @@
 
 use super::backups::{BackupCalls, is_unknown, refused};
 use mq_archive::{ArchiveError, Found, Manifest, Purpose, RestorePlan, Selection};
-use mq_engine::api::{Error, invalid};
-use mq_engine::archive::ARCHIVE;
-use mq_engine::controller::{ArchiveAction, Backups, Catalog, Forget, Restore, TopicConfig};
+use mq_model::api::{Error, invalid};
+use mq_model::archive::ARCHIVE;
+use mq_model::config::TopicConfig;
+use mq_model::controller::{ArchiveAction, Backups, Forget};
+use mq_model::image::{Catalog, Restore};
 use mq_node::open_archive;
 use mq_types::name::check_topic_name;
 use std::collections::BTreeSet;

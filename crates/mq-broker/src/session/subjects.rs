@@ -4,7 +4,7 @@ use super::{
     AccessCalls, BrokerSession, ConfigCalls, DiagnosisCalls, GroupCalls, HalfCalls, OperationCalls,
     PublishCalls, QueueCalls, StatsCalls, TransactionCalls,
 };
-use mq_engine::access::Operation::{AlterConfigs, DescribeConfigs};
+use mq_model::access::Operation::{AlterConfigs, DescribeConfigs};
 
 impl BrokerSession {
     /// Consumer groups.

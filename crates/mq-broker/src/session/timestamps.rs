@@ -6,7 +6,7 @@
 use super::BrokerSession;
 use crate::api::Error;
 use mq_auth::Meter;
-use mq_engine::fetch::Isolation;
+use mq_model::api::Isolation;
 use mq_node::timestamp_index::{BoundedRange, UNKNOWN_MS, highest_in_header};
 use mq_node::{NO_LEADER, OffsetSpec, ResolvedPartition};
 use mq_types::Offset;

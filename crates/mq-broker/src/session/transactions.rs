@@ -7,8 +7,8 @@ use crate::held_back::unfinished_producer_id;
 use crate::produce::{Confirmed, Produce, QueuedBatch, queue_batch};
 use futures::future::join_all;
 use mq_auth::Permission;
-use mq_engine::access::Operation::{Alter, Describe, Read, Write};
-use mq_engine::groups::{
+use mq_model::access::Operation::{Alter, Describe, Read, Write};
+use mq_model::groups::{
     Action, Commit, End, Enlist, Init, Marker, Participants, Producer, Reply, StageOffsets,
     TransactionDescription, TransactionInfo, TransactionPhase,
 };

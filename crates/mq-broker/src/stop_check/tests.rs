@@ -1,8 +1,8 @@
 //! Whether a broker can stop, in states that are hard to hold still in a running cluster.
 
 use super::*;
-use mq_engine::controller::{Assignment, BrokerInfo, Image, PartitionInfo, ReplicaInfo, ReportedHealth};
 use mq_engine::{MemberView, PartitionView};
+use mq_model::image::{Assignment, BrokerInfo, Image, PartitionInfo, ReplicaInfo, ReportedHealth};
 use mq_node::BrokerReport;
 use mq_testkit::unit::{replica_on, view};
 use mq_types::{DirectoryId, PartitionId, QuorumId, TopicId};

@@ -2,7 +2,8 @@
 
 use crate::running::{self, LONG, client};
 use futures::future::join_all;
-use mq_broker::controller::{Reply, Request, Topic};
+use mq_broker::controller::{Reply, Request};
+use mq_broker::image::Topic;
 use mq_broker::{Broker, Options, StartError};
 use mq_types::{BrokerId, QuorumId};
 use std::collections::BTreeMap;

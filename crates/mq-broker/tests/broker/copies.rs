@@ -2,7 +2,8 @@
 
 use crate::cluster::{Cluster, eventually, listen};
 use crate::running::{LONG, client, metric, one, partition, read_all, request, resolved, segments, unary};
-use mq_broker::{Broker, Credit, Finding, Isolation, OffsetSpec, StartProgress};
+use mq_broker::api::Isolation;
+use mq_broker::{Broker, Credit, Finding, OffsetSpec, StartProgress};
 use mq_types::batch::{ProducerIdentity, TransactionPart};
 use mq_types::persist::ReplicaHealth;
 use mq_types::{ErrorReason, QuorumId};

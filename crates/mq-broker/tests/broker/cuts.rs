@@ -2,7 +2,8 @@
 
 use crate::running::*;
 use mq_broker::cursor::Cursor;
-use mq_engine::controller::{Cut, Request};
+use mq_model::controller::Request;
+use mq_model::image::Cut;
 use mq_types::Offset;
 
 #[tokio::test(flavor = "multi_thread")]

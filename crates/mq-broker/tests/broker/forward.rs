@@ -252,7 +252,7 @@ async fn every_broker_says_that_a_partition_is_lost_whose_only_replica_was_wiped
         let session = client(&cluster[id]);
         eventually("the loss is known", || {
             let health = session.image().topic("one")?.partitions[0].assignment.replicas[0].health;
-            (health == mq_broker::controller::ReportedHealth::Lost).then_some(())
+            (health == mq_broker::image::ReportedHealth::Lost).then_some(())
         })
         .await;
         let written = unary(&session, one("one", "a")).await.unwrap_err();

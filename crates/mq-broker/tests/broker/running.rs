@@ -1,7 +1,8 @@
 //! A broker on a directory of its own, and short forms of the requests that the tests send it.
 
 use mq_broker::api::{Acks, Error, Produced};
-use mq_broker::controller::{Reply, Request, Topic};
+use mq_broker::controller::{Reply, Request};
+use mq_broker::image::Topic;
 use mq_broker::{
     Broker, BrokerSession, Limits, Options, Produce, ResolvedPartition, Session, TopicPartition, WhenFull,
 };

@@ -1,7 +1,7 @@
 //! Tests of when the wall clock is believed, and when a note on it is stored.
 
 use super::{ClockGuard, ClockJump, ClockNote};
-use crate::Now;
+use mq_model::Now;
 
 const DAY_MS: i64 = 86_400_000;
 const START_MS: i64 = 100 * DAY_MS;

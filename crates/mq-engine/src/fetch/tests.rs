@@ -2,8 +2,8 @@
 
 use super::{FetchStart, confirmed_start, fetch_start, follower_can_read, serving_view, trimmed_error};
 use crate::PartitionView;
-use crate::api::Error;
-use crate::controller::{BrokerInfo, Image};
+use mq_model::api::Error;
+use mq_model::image::{BrokerInfo, Image};
 use mq_types::persist::ReplicaHealth;
 use mq_types::{BrokerId, Offset, ReplicaId, Term};
 

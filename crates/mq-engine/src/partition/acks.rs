@@ -5,7 +5,8 @@
 //! terms do not fall within a log. So a deposed leader learns the outcome from its successor's entries. Only if these
 //! do not arrive in time is the client told that the outcome is unknown.
 
-use crate::{RequestId, WriteNumber, api::Acks};
+use crate::WriteNumber;
+use mq_model::api::{Acks, RequestId};
 use mq_types::{EntryMeta, Index, Offset, Term};
 use std::collections::VecDeque;
 

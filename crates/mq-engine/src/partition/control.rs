@@ -8,11 +8,11 @@
 //! message SetLogStart { uint64 offset = 1; }
 //! ```
 
-use crate::archive::ListChange;
-use crate::queues::QueueCommands;
-use crate::store::partition::control::Kind as ControlKindWire;
-use crate::store::partition::{Control as ControlWire, SetLogStart as SetLogStartWire};
 use bytes::Bytes;
+use mq_model::archive::ListChange;
+use mq_model::queues::QueueCommands;
+use mq_model::store::partition::control::Kind as ControlKindWire;
+use mq_model::store::partition::{Control as ControlWire, SetLogStart as SetLogStartWire};
 use mq_types::{Body, Offset};
 use prost::Message;
 

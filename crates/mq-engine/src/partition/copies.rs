@@ -1,12 +1,12 @@
 //! Appends records again that a queue still needs, so that the old part of the log can be trimmed.
 
+use super::Partition;
 use super::acks::ProposalKind;
 use super::produce::Proposal;
-use super::{Partition, ReplicaStatus};
-use crate::api::Error;
-use crate::queues::Queues;
-use crate::replica::EntryBuilder;
+use super::queue_driver::Queues;
+use crate::replica::{EntryBuilder, ReplicaStatus};
 use crate::turn::Turn;
+use mq_model::api::Error;
 use mq_types::{Batch, Body};
 
 impl Partition {

@@ -2,13 +2,12 @@
 //! here too: their reply tells where the partition begins and ends.
 
 use super::{Control, Partition, TopicState, retention};
-use crate::RequestId;
-use crate::api::{Error, Reply};
 use crate::replica::ReplicaStatus;
 use crate::segments::Segments;
 use crate::state_machine::Context;
 use crate::turn::{STOPPING_RETRY_MS, Turn};
 use crate::writes::Writes;
+use mq_model::api::{Error, Reply, RequestId};
 use mq_types::Offset;
 
 /// How soon a client should retry after too many read indexes were requested, in ms.

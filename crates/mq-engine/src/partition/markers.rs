@@ -1,13 +1,12 @@
 //! A partition's part in transactions: which batches it takes, and the markers that end them.
 
+use super::Partition;
 use super::acks::ProposalKind;
 use super::produce::Proposal;
-use super::{Partition, ReplicaStatus};
-use crate::api::{Error, ProducerState, Reply};
-use crate::fetch::RETRY_SOON_MS;
-use crate::groups::Marker;
-use crate::replica::EntryBuilder;
+use crate::replica::{EntryBuilder, ReplicaStatus};
 use crate::turn::{STOPPING_RETRY_MS, Turn};
+use mq_model::api::{Error, ProducerState, RETRY_SOON_MS, Reply};
+use mq_model::groups::Marker;
 use mq_types::batch::{ProducerIdentity, ValidatedBatch};
 use mq_types::outcomes::Outcomes;
 use mq_types::persist::ReplicaHealth;

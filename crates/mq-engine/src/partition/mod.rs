@@ -10,30 +10,33 @@ mod markers;
 mod packed;
 mod produce;
 mod producers;
+mod queue_driver;
 pub(crate) mod reads;
 pub(crate) mod retention;
 mod snapshots;
 
+pub(crate) use archive::Compacting;
 pub use control::{Control, ControlError};
 pub(crate) use packed::PackedPartition;
 pub use producers::{ProducerTable, RESUMING_PRODUCERS};
 
-use crate::controller::{QueueOfTopic, TopicConfig};
-use crate::groups::{Marker, Producer};
-use crate::queues::Queues;
 use crate::replica::{EntryBuilder, ReplicaStatus};
 use crate::state_machine::{AppliedEntry, Context, StateMachine};
 use crate::turn::Turn;
 use crate::writes::Writes;
-use crate::{Event, RequestId, WriteNumber, api};
+use crate::{Event, WriteNumber};
 use acks::{PendingRequest, PendingRequests, ProposalKind};
-pub(crate) use archive::Compacting;
 use bytes::Bytes;
+use mq_model::api::{self, NO_LEADER_RETRY_MS, RequestId};
+use mq_model::config::TopicConfig;
+use mq_model::groups::{Marker, Producer};
+use mq_queues::QueueOfTopic;
 use mq_raft::{Kind, Limits, PayloadCheck};
 use mq_types::batch::ValidatedBatch;
 use mq_types::persist::{InstallSnapshot, RecoveredReplica, ReplicaHealth, Snapshot, Trim};
 use mq_types::{Body, EntryMeta, Index, Offset, QuorumId, Term};
 use producers::Producers;
+use queue_driver::Queues;
 use reads::ReadIndexes;
 use std::sync::Arc;
 
@@ -392,7 +395,7 @@ impl StateMachine for Partition {
         let has_moved = !turn.image.is_known() || turn.image.partition(quorum).is_some();
         let name = self.topic.as_deref().map(|topic| topic.name.clone()).unwrap_or_default();
         let refusal = match has_moved {
-            true => api::Error::NoLeader { retry_after_ms: crate::turn::NO_LEADER_RETRY_MS },
+            true => api::Error::NoLeader { retry_after_ms: NO_LEADER_RETRY_MS },
             false => api::Error::UnknownTopic { topic: name },
         };
         self.queues.abandon(quorum, turn);
@@ -434,7 +437,7 @@ impl StateMachine for Partition {
         let mut contexts = Vec::from_iter(self.queues.read_index_to_ask(true));
         if !self.reads.is_empty() {
             for id in self.reads.take_expired(turn.now.monotonic_ms) {
-                let retry_after_ms = crate::turn::NO_LEADER_RETRY_MS;
+                let retry_after_ms = NO_LEADER_RETRY_MS;
                 turn.reply(id, Err(api::Error::NoLeader { retry_after_ms }));
             }
             contexts.extend(self.reads.ask_again(turn.now.monotonic_ms));

@@ -2,12 +2,13 @@
 
 use super::archive::Archive;
 use super::producers::PackedProducers;
+use super::queue_driver::NoQueues;
 use super::reads::ReadIndexes;
 use super::{Partition, ProducerTable, TopicState, retention};
-use crate::alarms::Alarm;
-use crate::queues::{NoQueues, QueueState};
 use crate::segments::Segments;
 use crate::state_machine::StateMachine;
+use mq_model::Alarm;
+use mq_queues::QueueState;
 use mq_types::{BrokerId, Index, Offset};
 use std::borrow::Cow;
 use std::sync::Arc;

@@ -5,12 +5,14 @@
 
 use super::acks::{PendingRequest, ProposalKind};
 use super::producers::{AppendedBatch, Original};
-use super::{Control, Partition, ReplicaStatus};
-use crate::RequestId;
-use crate::api::{self, Acks, Durability, Error, Produced, Reply, SizeLimit};
-use crate::controller::{Feature, TopicConfig};
-use crate::replica::EntryBuilder;
-use crate::turn::{NO_LEADER_RETRY_MS, STOPPING_RETRY_MS, Turn};
+use super::{Control, Partition};
+use crate::replica::{EntryBuilder, ReplicaStatus};
+use crate::turn::{STOPPING_RETRY_MS, Turn};
+use mq_model::Feature;
+use mq_model::api::{
+    self, Acks, Durability, Error, NO_LEADER_RETRY_MS, Produced, Reply, RequestId, SizeLimit,
+};
+use mq_model::config::TopicConfig;
 use mq_types::persist::ReplicaHealth;
 use mq_types::{Body, Index, Level};
 use std::collections::VecDeque;
@@ -290,9 +292,9 @@ impl Partition {
     pub(super) fn reply(&self, pending: PendingRequest, status: &ReplicaStatus, turn: &mut Turn) {
         let reply = match pending.kind {
             ProposalKind::Marker => Reply::Marked,
-            ProposalKind::Loaded(end) => Reply::Archive(crate::archive::Reply::NextOffset(end.0)),
-            ProposalKind::Sealed => Reply::Archive(crate::archive::Reply::Done(())),
-            ProposalKind::Copies(count) => Reply::Queue(crate::queues::Reply::Changed(count.into())),
+            ProposalKind::Loaded(end) => Reply::Archive(mq_model::archive::Reply::NextOffset(end.0)),
+            ProposalKind::Sealed => Reply::Archive(mq_model::archive::Reply::Done(())),
+            ProposalKind::Copies(count) => Reply::Queue(mq_model::queues::Reply::Changed(count.into())),
             ProposalKind::LogStart => Reply::Deleted { log_start: self.log_start },
             ProposalKind::Records { acks, base_offset, record_count, is_duplicate } => {
                 Reply::Produced(Produced {

@@ -9,10 +9,11 @@ pub(super) use table::AppendedBatch;
 pub use table::ProducerTable;
 
 use crate::Event;
-use crate::api::Error;
-use crate::controller::{Command, Feature};
 use crate::replica::ReplicaStatus;
 use crate::turn::Turn;
+use mq_controller::Command;
+use mq_model::Feature;
+use mq_model::api::Error;
 use mq_types::batch::{Offer, ValidatedBatch};
 use mq_types::persist::{RecoveredReplica, TrimPoint};
 use mq_types::{EntryKind, EntryMeta, Level, Offset, Term};

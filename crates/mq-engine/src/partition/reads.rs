@@ -4,7 +4,7 @@
 //! All requests of a turn share one read index. Raft silently drops a read index if a message is lost, or if nothing is
 //! committed in the term yet. So the partition asks for it again, until it is confirmed or the requests time out.
 
-use crate::RequestId;
+use mq_model::api::RequestId;
 use mq_types::Index;
 use std::collections::BTreeMap;
 

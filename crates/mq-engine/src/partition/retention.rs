@@ -3,8 +3,8 @@
 //! Only whole segments are deleted. The leader proposes a new log start, and every replica trims its log to it.
 
 use crate::clock::APPEND_TIME_AHEAD_MS_MAX;
-use crate::controller::TopicConfig;
 use crate::segments::Segments;
+use mq_model::config::TopicConfig;
 use mq_types::append_times::CLOCK_SKEW_MS_MAX;
 use mq_types::{AppendTimes, Offset};
 

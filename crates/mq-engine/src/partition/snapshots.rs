@@ -3,12 +3,14 @@
 //! After a restart all are rebuilt from the snapshot, and from the headers and control entries after it. So entries may
 //! leave the log only together with a snapshot that covers them. All other snapshots only shorten recovery.
 
-use super::{Control, Partition, ProducerTable, Producers, ReplicaStatus};
-use crate::archive::ObjectList;
-use crate::queues::QueueState;
+use super::archive::ObjectList;
+use super::producers::Producers;
+use super::{Control, Partition, ProducerTable};
+use crate::replica::ReplicaStatus;
 use crate::state_machine::AppliedEntry;
 use crate::writes::Writes;
 use bytes::Bytes;
+use mq_queues::QueueState;
 use mq_types::persist::{RecoveredReplica, Snapshot};
 use mq_types::{Body, EntryKind, EntryMeta, Index, Message, Offset, Term};
 

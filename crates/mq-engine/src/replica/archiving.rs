@@ -4,7 +4,8 @@ use super::Replica;
 use crate::clock::APPEND_TIME_AHEAD_MS_MAX;
 use crate::partition::Compacting;
 use crate::turn::Turn;
-use crate::{RequestId, api, archive};
+use mq_model::api::{self, RequestId};
+use mq_model::archive;
 
 impl Replica {
     pub(crate) fn archive_request(&mut self, id: RequestId, request: archive::Request, turn: &mut Turn) {

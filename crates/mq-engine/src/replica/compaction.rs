@@ -11,10 +11,10 @@ mod plan;
 
 use super::Replica;
 use crate::Effect;
-use crate::controller::{CompactionConfig, TopicConfig};
 use crate::partition::{Partition, retention};
 use crate::turn::Turn;
 use crate::writes::Writes;
+use mq_model::config::{CompactionConfig, TopicConfig};
 use mq_raft::{Member, Priority};
 use mq_types::compaction::{CompactionBounds, CompactionOrder, CompactionReport, CompactionState};
 use mq_types::message::MessageKind;

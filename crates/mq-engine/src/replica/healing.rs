@@ -19,9 +19,11 @@ mod serving;
 pub(crate) use serving::is_read_for_healing;
 
 use super::Replica;
-use crate::controller::{Command, Feature, Image, ReportedHealth};
 use crate::turn::Turn;
 use crate::{Effect, Event};
+use mq_controller::Command;
+use mq_model::Feature;
+use mq_model::image::{Image, ReportedHealth};
 use mq_types::healing::Place;
 use mq_types::persist::{ReplicaHealth, Snapshot};
 use mq_types::{Level, ReplicaId, SegmentNumber};

@@ -11,9 +11,8 @@
 
 use super::Replica;
 use super::membership::{CAUGHT_UP_ENTRIES, DesiredMembers};
-use crate::RequestId;
-use crate::api::{Error, Reply};
 use crate::turn::Turn;
+use mq_model::api::{Error, Reply, RequestId};
 use mq_raft::{Member, Peer, Priority};
 use mq_types::persist::ReplicaHealth;
 use mq_types::{BrokerId, ReplicaId, Term};

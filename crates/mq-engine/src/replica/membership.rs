@@ -14,9 +14,9 @@ pub(super) use handoff::LeaderHandoff;
 pub(super) use leadership_check::LeadershipCheck;
 
 use super::Replica;
-use crate::controller::{Assignment, ReplicaInfo, ReportedHealth};
 use crate::turn::Turn;
 use handoff::{HandoffStep, TransferCandidate};
+use mq_model::image::{Assignment, ReplicaInfo, ReportedHealth};
 use mq_raft::{MembershipTarget, Peer};
 use mq_types::persist::Membership;
 use mq_types::{BrokerId, Index, ReplicaId};

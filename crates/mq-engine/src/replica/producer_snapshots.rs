@@ -6,6 +6,7 @@
 
 use crate::Engine;
 use crate::partition::ProducerTable;
+use mq_queues::QueueState;
 use mq_types::QuorumId;
 use std::borrow::Cow;
 use std::cmp::Reverse;
@@ -24,7 +25,7 @@ impl Engine {
     }
 
     /// The queues of this shard's replica of a partition.
-    pub fn queue_state(&self, quorum: QuorumId) -> Option<Cow<'_, crate::queues::QueueState>> {
+    pub fn queue_state(&self, quorum: QuorumId) -> Option<Cow<'_, QueueState>> {
         self.replicas.queue_state(quorum)
     }
 

@@ -18,15 +18,16 @@ mod recent;
 
 use super::Replica;
 use super::membership::all_members;
-use crate::controller::{Feature, Image, ReportedHealth};
 use crate::partition::Partition;
 use crate::recovery::lacks_machine;
 use crate::state_machine::Context;
 use crate::turn::Turn;
-use crate::{Completeness, EntryRefusal, EntryReply, EntryRequest};
 use crate::{
-    Effect, Engine, Event, LogReadId, PeerMessage, Recipient, StateContent, StateMessage, StateOffer,
+    Completeness, Effect, Engine, EntryRefusal, EntryReply, EntryRequest, Event, LogReadId, PeerMessage,
+    Recipient, StateContent, StateMessage, StateOffer,
 };
+use mq_model::Feature;
+use mq_model::image::{Image, ReportedHealth};
 use mq_raft::Member;
 use mq_types::persist::{LostReason, RecoveredReplica, Snapshot};
 use mq_types::{Body, Entry, EntryMeta, Index, Level, Offset, QuorumId, ReplicaId, Term};

@@ -15,11 +15,11 @@
 
 use super::lag::has_long_been_silent;
 use super::{Lifecycle, Replica};
-use crate::alarms::Alarm;
-use crate::controller::ReportedHealth;
 use crate::partition::Partition;
 use crate::pulses::{LiveBroker, Pulses, SLEEP};
 use crate::turn::Turn;
+use mq_model::Alarm;
+use mq_model::image::ReportedHealth;
 use mq_raft::{ELECTION_TICKS, Member, Peer, Priority};
 use mq_types::message::MessageKind;
 use mq_types::persist::ReplicaHealth;

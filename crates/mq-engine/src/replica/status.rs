@@ -1,7 +1,7 @@
 //! How a replica stands: what its state machine, the view and the controller are told.
 
 use super::Replica;
-use crate::controller::ReportedHealth;
+use mq_model::image::ReportedHealth;
 use mq_raft::{Leadership, Member, Role};
 use mq_types::persist::ReplicaHealth;
 use mq_types::{Index, QuorumId, ReplicaId};

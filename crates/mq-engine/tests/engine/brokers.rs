@@ -3,11 +3,12 @@
 
 use crate::passes::Passes;
 use crate::shell::{Broker, base_offset, options, topic_of};
-use mq_engine::api::{Acks, Outcome, Request};
-use mq_engine::controller::{self, Assignment, BrokerInfo, Image};
 use mq_engine::{Input, PeerMessage, Recipient};
 use mq_log::MemDisk;
 use mq_log::disk::Crash;
+use mq_model::api::{Acks, Outcome, Request};
+use mq_model::controller;
+use mq_model::image::{Assignment, BrokerInfo, Image};
 use mq_types::message::MessageKind;
 use mq_types::{BrokerId, DirectoryId, Level, Levels, Offset, QuorumId, TopicId};
 use std::collections::{BTreeMap, BTreeSet};

@@ -2,8 +2,9 @@
 
 use crate::brokers::{Cluster, new_topic};
 use crate::shell::topic_of;
-use mq_engine::api::Acks;
-use mq_engine::{Input, controller};
+use mq_engine::Input;
+use mq_model::api::Acks;
+use mq_model::controller;
 use mq_types::message::MessageKind;
 use mq_types::{Offset, QuorumId};
 

@@ -3,8 +3,9 @@
 
 use crate::disk::Disk;
 use crate::shell::{Broker, DAY_MS, options};
-use mq_engine::api::{Acks, Reply, Request};
-use mq_engine::{Event, Input, controller};
+use mq_engine::{Event, Input};
+use mq_model::api::{Acks, Reply, Request};
+use mq_model::controller;
 use mq_types::{Offset, QuorumId};
 
 const HOUR_MS: i64 = 60 * 60 * 1_000;

@@ -10,11 +10,10 @@ mod views;
 
 use crate::disk::Disk;
 use crate::shell::{Broker, DIRECTORY, base_offset, only_topic, options, produced};
-use mq_engine::api::{Acks, Durability, Error, Outcome, Reply, Request};
-use mq_engine::controller::{
-    Assignment, BrokerInfo, Command, Image, PartitionInfo, ReplicaInfo, ReportedHealth, Topic,
-};
-use mq_engine::{Event, Input, PeerMessage, RequestId};
+use mq_controller::Command;
+use mq_engine::{Event, Input, PeerMessage};
+use mq_model::api::{Acks, Durability, Error, Outcome, Reply, Request, RequestId};
+use mq_model::image::{Assignment, BrokerInfo, Image, PartitionInfo, ReplicaInfo, ReportedHealth, Topic};
 use mq_types::message::MessageKind;
 use mq_types::persist::{LostReason, ReplicaHealth};
 use mq_types::{BrokerId, DirectoryId, Index, Offset, PartitionId, QuorumId, ReplicaId, TopicId};
@@ -133,7 +132,8 @@ impl Cluster {
 
     /// Applies a command, as the controller does. The brokers learn of it in their next turn.
     fn decide(&mut self, command: &Command) {
-        self.image.apply(command, self.image.revision.next(), 0).expect("the command is valid");
+        let index = self.image.revision.next();
+        mq_controller::apply(&mut self.image, command, index, 0).expect("the command is valid");
         self.publish_image();
     }
 

@@ -3,9 +3,9 @@
 use crate::lost::heartbeat_beyond;
 use crate::shell::Broker;
 use bytes::Bytes;
-use mq_engine::api::Acks;
 use mq_engine::partition::Control;
 use mq_engine::{Event, PeerMessage};
+use mq_model::api::Acks;
 use mq_types::message::{Message, MessageKind};
 use mq_types::{Body, Entry, Index, Offset, QuorumId, Term};
 

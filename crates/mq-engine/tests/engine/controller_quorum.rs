@@ -4,9 +4,10 @@ use crate::brokers::{Cluster, broker_options, new_topic};
 use crate::disk::Disk;
 use crate::lost::heartbeat_beyond;
 use crate::shell::{Broker, topic_of};
-use mq_engine::api::{Error, Request};
-use mq_engine::controller::{self, Command};
+use mq_controller::Command;
 use mq_engine::{Input, PeerMessage};
+use mq_model::api::{Error, Request};
+use mq_model::controller;
 use mq_types::{BrokerId, DirectoryId, ErrorReason, Offset, QuorumId, ReplicaId};
 
 const QUORUM: QuorumId = QuorumId::CONTROLLER;

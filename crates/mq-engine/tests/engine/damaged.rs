@@ -2,11 +2,10 @@
 
 use crate::brokers::Cluster;
 use crate::shell::{Broker, produced};
-use mq_engine::api::{Acks, Reply, Request};
-use mq_engine::controller::ReportedHealth;
 use mq_engine::{Event, Input, PeerMessage};
-use mq_log::MemDisk;
-use mq_log::disk::{Disk, DiskFile};
+use mq_log::{Disk, DiskFile, MemDisk};
+use mq_model::api::{Acks, Reply, Request};
+use mq_model::image::ReportedHealth;
 use mq_types::healing::Place;
 use mq_types::message::MessageKind;
 use mq_types::persist::{LostReason, ReplicaHealth};

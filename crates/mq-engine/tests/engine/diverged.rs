@@ -2,9 +2,9 @@
 
 use crate::brokers::Cluster;
 use mq_engine::Event;
-use mq_engine::controller::Request;
 use mq_log::MemDisk;
 use mq_log::quarantine::kept_replicas;
+use mq_model::controller::Request;
 use mq_types::persist::{LostReason, ReplicaHealth};
 use mq_types::{Offset, QuorumId};
 

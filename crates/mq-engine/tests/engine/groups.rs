@@ -15,12 +15,13 @@ mod transactions;
 use crate::brokers::{Cluster, broker_options};
 use crate::disk::Disk;
 use crate::shell::Broker;
-use mq_engine::api::{self, Error};
-use mq_engine::groups::{
+use mq_groups::Options;
+use mq_model::api::{self, Error, RequestId};
+use mq_model::controller;
+use mq_model::groups::{
     Commit, Describe, FetchOffsets, GroupDescription, Heartbeat, HeartbeatReply, HeldPartition, Joined,
-    Leave, Options, Owned, PartitionOffset, Profile, Reply, Request, Seek, Subscription, TopicPartition,
+    Leave, Owned, PartitionOffset, Profile, Reply, Request, Seek, Subscription, TopicPartition,
 };
-use mq_engine::{RequestId, controller};
 use mq_types::{ErrorReason, Level, Levels, PartitionId, QuorumId, TopicId};
 use std::collections::BTreeMap;
 

@@ -3,9 +3,11 @@
 
 use crate::disk::Disk;
 use crate::shell::{Broker, base_offset, options, topic_of};
-use mq_engine::api::{Acks, Error, Reply};
-use mq_engine::controller::{Command, Image, Request};
+use mq_controller::Command;
 use mq_engine::{Event, Input, PeerMessage};
+use mq_model::api::{Acks, Error, Reply};
+use mq_model::controller::Request;
+use mq_model::image::Image;
 use mq_types::{BrokerId, Offset, QuorumId, ReplicaId, TopicId};
 
 fn delete(name: &str, purge: bool) -> Request {
@@ -81,7 +83,7 @@ fn partitions_of_all_shards_are_created_and_take_records() {
 fn a_topic_works_even_after_a_crash_at_any_write_of_its_creation() {
     for writes in 0..10 {
         let mut broker = Broker::founded(2);
-        broker.ask(mq_engine::api::Request::Controller(Request::CreateTopic {
+        broker.ask(mq_model::api::Request::Controller(Request::CreateTopic {
             name: "a".to_owned(),
             topic_id: TopicId([1; 16]),
             partition_count: Some(2),
@@ -190,7 +192,7 @@ fn a_crash_at_any_write_of_a_purge_leaves_no_replica_and_no_order_to_delete_one(
     for writes in 0..8 {
         let mut broker = Broker::founded(2);
         let quorums = broker.create_topic("a", 2, &[]);
-        broker.ask(mq_engine::api::Request::Controller(delete("a", true)));
+        broker.ask(mq_model::api::Request::Controller(delete("a", true)));
         for _ in 0..writes {
             broker.turn();
             broker.sync();
@@ -280,12 +282,12 @@ fn a_restart_from_an_old_snapshot_does_not_create_deleted_replicas_again() {
 fn a_request_to_a_replica_that_is_being_deleted_is_answered() {
     let mut broker = Broker::founded(2);
     let quorum = broker.create_topic("a", 2, &[])[1];
-    broker.ask(mq_engine::api::Request::Controller(delete("a", true)));
+    broker.ask(mq_model::api::Request::Controller(delete("a", true)));
     while !broker.shards[1].writes.iter().any(|(_, write)| write.delete) {
         broker.sync();
         broker.turn();
     }
-    let read = broker.ask(mq_engine::api::Request::ReadIndex { quorum });
+    let read = broker.ask(mq_model::api::Request::ReadIndex { quorum });
     let produce = broker.produce(quorum, 1, Acks::Majority);
     broker.turn();
     broker.settle();
@@ -306,9 +308,9 @@ fn topics_that_are_created_at_the_same_time_stay_within_the_limit_of_the_cluster
         configs: [].into(),
         validate_only: false,
     };
-    broker.ask(mq_engine::api::Request::Controller(create(1, 2)));
+    broker.ask(mq_model::api::Request::Controller(create(1, 2)));
     broker.turn();
-    broker.ask(mq_engine::api::Request::Controller(create(2, 2)));
+    broker.ask(mq_model::api::Request::Controller(create(2, 2)));
     let third = broker.control(create(3, 2));
     assert!(matches!(third, Err(Error::Overloaded { .. })), "{third:?}");
     assert_eq!(broker.image.partition_count(), 4);
@@ -345,7 +347,7 @@ fn of_two_requests_for_the_last_partition_of_the_cluster_the_second_is_refused()
             validate_only: false,
         }
     });
-    broker.ask(mq_engine::api::Request::Controller(first));
+    broker.ask(mq_model::api::Request::Controller(first));
     let second = broker.control(second);
     assert!(matches!(second, Err(Error::Overloaded { .. })), "{second:?}");
     assert_eq!(broker.image.partition_count(), 3);

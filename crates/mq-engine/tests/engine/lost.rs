@@ -2,10 +2,11 @@
 
 use crate::brokers::Cluster;
 use crate::shell::Broker;
-use mq_engine::api::{Acks, Error, Reply, Request};
-use mq_engine::controller::{Command, Image, ReportedHealth};
+use mq_controller::Command;
 use mq_engine::{Event, Input, PeerMessage};
 use mq_log::Disk;
+use mq_model::api::{Acks, Error, Reply, Request};
+use mq_model::image::{Image, ReportedHealth};
 use mq_types::message::{Message, MessageKind};
 use mq_types::persist::{LostReason, ReplicaHealth};
 use mq_types::{Body, BrokerId, DirectoryId, Index, Offset, QuorumId, ReplicaId, Term};
@@ -68,7 +69,7 @@ fn a_replica_whose_directory_is_missing_is_lost_and_not_created_again() {
     broker.settle();
     assert!(broker.replies[&id].is_err());
 
-    let purge = mq_engine::controller::Request::DeleteTopic {
+    let purge = mq_model::controller::Request::DeleteTopic {
         name: "a".to_owned(),
         topic_id: None,
         purge: true,
@@ -184,7 +185,7 @@ fn a_broker_with_a_lost_controller_still_knows_its_topics() {
     let id = broker.produce(quorum, 1, Acks::Majority);
     broker.settle();
     assert!(broker.replies[&id].is_ok(), "the partition itself is sound");
-    let create = mq_engine::controller::Request::RestoreTopic { topic_id: Default::default() };
+    let create = mq_model::controller::Request::RestoreTopic { topic_id: Default::default() };
     assert!(broker.control(create).is_err());
 }
 

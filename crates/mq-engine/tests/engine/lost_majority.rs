@@ -1,10 +1,10 @@
 //! A partition that has lost its majority is recovered or given up, while the controller works.
 
 use crate::brokers::Cluster;
-use mq_engine::api::{Acks, Outcome};
-use mq_engine::controller::{GivenUp, HasMajority, RecoverPartition, Request, Survivors};
-use mq_engine::{Event, PartitionView, PeerMessage};
+use mq_engine::{Event, GivenUp, HasMajority, PartitionView, PeerMessage, Survivors};
 use mq_log::quarantine::kept_replicas;
+use mq_model::api::{Acks, Outcome};
+use mq_model::controller::{RecoverPartition, Request};
 use mq_types::{Index, Offset, QuorumId, Term};
 
 /// The positions of brokers 4 and 5.
@@ -111,7 +111,7 @@ fn the_survivor_may_crash_at_any_step() {
         let recovery = survivors(&cluster, quorum).unwrap().request;
         let leader = cluster.leader(QuorumId::CONTROLLER);
         let request = Request::RecoverPartition { recovery, validate_only: false };
-        cluster.brokers[leader].ask(mq_engine::api::Request::Controller(request));
+        cluster.brokers[leader].ask(mq_model::api::Request::Controller(request));
         cluster.brokers[2].events.clear();
         for step in 0.. {
             assert!(step < 1_000, "the survivor does not get so far");

@@ -5,7 +5,6 @@
 
 mod brokers;
 mod catch_up;
-mod clients;
 mod clocks;
 mod cluster;
 mod control_entries;
@@ -13,7 +12,6 @@ mod controller_quorum;
 mod damaged;
 mod disk;
 mod diverged;
-mod errors;
 mod groups;
 mod healing;
 mod install_snapshots;
@@ -26,11 +24,9 @@ mod operations;
 mod passes;
 mod produce;
 mod producers;
-mod publisher;
 mod queues;
 mod real_log;
 mod refill;
 mod retention;
-mod shared_credit;
 mod shell;
 mod stale_metadata;

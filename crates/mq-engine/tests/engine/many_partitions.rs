@@ -1,8 +1,9 @@
 //! A shard with more partitions than one tick starts or trims, and with more topics than one node of a map holds.
 
 use crate::shell::{Broker, base_offset};
-use mq_engine::api::Acks;
-use mq_engine::controller::{BrokerInfo, Command, Image};
+use mq_controller::Command;
+use mq_model::api::Acks;
+use mq_model::image::{BrokerInfo, Image};
 use mq_types::{BrokerId, Offset, TopicId};
 use proptest::prelude::*;
 use std::collections::BTreeSet;
@@ -57,7 +58,8 @@ proptest! {
         for commands in turns {
             let (old, count) = (image.clone(), commands.len());
             for (kind, number) in commands {
-                let _ = image.apply(&command(kind, number), image.revision.next(), 0);
+                let index = image.revision.next();
+let _ = mq_controller::apply(&mut image, &command(kind, number), index, 0);
             }
             let ids = old.topics.keys().chain(image.topics.keys());
             let address = |image: &Image, id: &TopicId| image.topics.get(id).map(Arc::as_ptr);

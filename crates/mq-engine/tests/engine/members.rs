@@ -3,9 +3,10 @@
 use crate::brokers::{Cluster, broker_options};
 use crate::shell::Broker;
 use mq_engine::Event;
-use mq_engine::api::Request;
-use mq_engine::controller::{self, ReportedHealth};
 use mq_log::{Disk, MemDisk};
+use mq_model::api::Request;
+use mq_model::controller;
+use mq_model::image::ReportedHealth;
 use mq_types::message::MessageKind;
 use mq_types::{BrokerId, DirectoryId, Offset, QuorumId, TopicId};
 use std::collections::{BTreeMap, BTreeSet};

@@ -3,11 +3,13 @@
 use crate::brokers::{Cluster, broker_options, new_topic};
 use crate::lost::heartbeat_beyond;
 use crate::shell::{Broker, topic_of};
-use mq_engine::api::{self, Error};
-use mq_engine::controller::{BrokerInfo, Command, Request};
+use mq_controller::Command;
 use mq_engine::{Engine, Input, PeerMessage};
 use mq_log::MemDisk;
 use mq_log::disk::Crash;
+use mq_model::api::{self, Error};
+use mq_model::controller::Request;
+use mq_model::image::BrokerInfo;
 use mq_types::{BrokerId, DirectoryId, Index, Level, Levels, Offset, QuorumId, ReplicaId, TopicId};
 
 fn check_move(cluster: &mut Cluster, to: u32) -> Result<(), Error> {

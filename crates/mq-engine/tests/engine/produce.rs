@@ -2,9 +2,10 @@
 
 use crate::control_entries::append;
 use crate::shell::{Broker, base_offset, batch, produced, topic_of};
-use mq_engine::api::{Acks, Durability, Error, Produce, Reply, Request};
 use mq_engine::partition::Control;
-use mq_engine::{Input, PeerMessage, RequestId, controller};
+use mq_engine::{Input, PeerMessage};
+use mq_model::api::{Acks, Durability, Error, Produce, Reply, Request, RequestId};
+use mq_model::controller;
 use mq_types::{Body, Offset, QuorumId, TopicId};
 use std::collections::BTreeMap;
 

@@ -2,10 +2,11 @@
 
 use crate::brokers::{Cluster, broker_options};
 use crate::shell::{Broker, batch, produced};
-use mq_engine::api::{Acks, Durability, Error, Outcome, Produce, Reply, Request};
-use mq_engine::groups::{Marker, Producer};
-use mq_engine::{Event, Input, controller};
+use mq_engine::{Event, Input};
 use mq_log::{Disk, DiskFile, MemDisk};
+use mq_model::api::{Acks, Durability, Error, Outcome, Produce, Reply, Request};
+use mq_model::controller;
+use mq_model::groups::{Marker, Producer};
 use mq_types::batch::{
     BatchBuilder, NewRecord, Offer, ProducerIdentity, Provenance, ValidateOptions, validate,
 };

@@ -15,15 +15,14 @@ mod stored;
 use crate::disk::Disk;
 use crate::shell::{self, Broker};
 use bytes::Bytes;
-use mq_engine::RequestId;
-use mq_engine::api::{self, Acks, Error, Outcome, Produce};
-use mq_engine::client::holder::Holder;
-use mq_engine::controller::{self, Configure, QueueAction, QueueChange};
-use mq_engine::groups::{Marker, Producer};
-use mq_engine::queues::{
+use mq_model::api::{self, Acks, Error, Outcome, Produce, RequestId};
+use mq_model::controller::{self, Configure, QueueAction, QueueChange};
+use mq_model::groups::{Marker, Producer};
+use mq_model::queues::{
     Ack, Acknowledge, Cause, ConsumerId, DELIVER_AT_HEADER, LEASE_MS, Offsets, Operation, PRIORITY_HEADER,
     Peek, Pull, Pulled, Reply, Role, Selection, Summary, TTL_HEADER, Token, Verdict,
 };
+use mq_queues::client::holder::Holder;
 use mq_types::batch::{
     BatchBuilder, NewRecord, ProducerIdentity, TransactionPart, ValidateOptions, ValidatedBatch, validate,
     validate_in,

@@ -1,11 +1,11 @@
 //! Random runs of an engine on the real log, with power cuts: what was acknowledged survives.
 
 use crate::shell::{Broker, base_offset, options};
-use mq_engine::api::{Acks, Error, Reply, Request};
-use mq_engine::controller;
-use mq_engine::{Options, PeerMessage, RequestId};
+use mq_engine::{Options, PeerMessage};
 use mq_log::MemDisk;
 use mq_log::disk::Crash;
+use mq_model::api::{Acks, Error, Reply, Request, RequestId};
+use mq_model::controller;
 use mq_types::persist::ReplicaHealth;
 use mq_types::{Offset, QuorumId};
 use proptest::prelude::*;

@@ -3,12 +3,11 @@
 use crate::brokers::{Cluster, broker_options};
 use crate::producers::{QUORUM, allocate, delete_all, record, send, with_first_record};
 use crate::shell::Broker;
-use mq_engine::api::{Error, Request};
-use mq_engine::{
-    Completeness, Engine, Event, OpenError, PeerMessage, Recipient, StateContent, StateMessage, controller,
-};
+use mq_engine::{Completeness, Engine, Event, OpenError, PeerMessage, Recipient, StateContent, StateMessage};
 use mq_log::disk::Crash;
 use mq_log::{Disk, DiskFile, MemDisk};
+use mq_model::api::{Error, Request};
+use mq_model::controller;
 use mq_types::persist::{LostReason, ReplicaHealth};
 use mq_types::{BrokerId, DirectoryId, Level, QuorumId, ReplicaId, TopicId};
 use std::path::{Path, PathBuf};

@@ -1,9 +1,9 @@
 //! Retention, deletion on request, and the size and age of segments.
 
 use crate::shell::{Broker, DAY_MS};
-use mq_engine::api::{Acks, Error, Reply, Request};
 use mq_engine::partition::Control;
 use mq_engine::{Event, Input};
+use mq_model::api::{Acks, Error, Reply, Request};
 use mq_types::{Offset, QuorumId};
 
 /// A broker and a partition with this many batches of 100 records of 100 bytes. A segment holds six of them (64 KiB).
@@ -116,7 +116,7 @@ fn an_old_active_segment_is_closed() {
 #[test]
 fn a_topic_in_the_trash_keeps_everything() {
     let (mut broker, quorum) = with_records(10, &[("retention.ms", "1000")]);
-    let delete = mq_engine::controller::Request::DeleteTopic {
+    let delete = mq_model::controller::Request::DeleteTopic {
         name: "a".to_owned(),
         topic_id: None,
         purge: false,
@@ -211,7 +211,7 @@ fn a_deletion_that_is_only_validated_deletes_nothing() {
 fn a_changed_segment_size_reaches_the_log() {
     let (mut broker, quorum) = with_records(1, &[]);
     assert_eq!(broker.stored(quorum).segment_size_bytes_max, 65_536);
-    let altered = broker.control(mq_engine::controller::Request::AlterTopicConfigs {
+    let altered = broker.control(mq_model::controller::Request::AlterTopicConfigs {
         name: "a".to_owned(),
         set: [("segment.bytes".to_owned(), "131072".to_owned())].into(),
         unset: Vec::new(),
@@ -230,7 +230,7 @@ fn a_changed_segment_size_reaches_the_log() {
         131_072,
         "the size is set again after every restart"
     );
-    let altered = broker.control(mq_engine::controller::Request::AlterTopicConfigs {
+    let altered = broker.control(mq_model::controller::Request::AlterTopicConfigs {
         name: "a".to_owned(),
         set: Default::default(),
         unset: vec!["segment.bytes".to_owned()],

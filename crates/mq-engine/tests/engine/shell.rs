@@ -2,15 +2,14 @@
 
 use crate::disk::Disk;
 use crate::passes::Passes;
-use mq_engine::api::{self, Acks, Outcome, Produce, Request};
-use mq_engine::archive::{Object, Upload};
-use mq_engine::controller::{self, BrokerInfo, Command, Image, Topic};
-use mq_engine::fetch::Isolation;
-use mq_engine::queues::{Scan, Scanned};
-use mq_engine::{
-    Effect, Engine, Event, Input, Now, Options, PartitionView, PeerMessage, Recipient, RequestId, WriteNumber,
-};
+use mq_controller::Command;
+use mq_engine::{Effect, Engine, Event, Input, Options, PartitionView, PeerMessage, Recipient, WriteNumber};
 use mq_log::{MemDisk, OpenedShard, PersistError, ReadError, Reader, ShardStore};
+use mq_model::api::{self, Acks, Isolation, Outcome, Produce, Request, RequestId};
+use mq_model::archive::{Inspection, OBJECT_BYTES_DEFAULT, Object, ObjectName, Upload};
+use mq_model::image::{BrokerInfo, Image, Topic};
+use mq_model::{Now, controller};
+use mq_queues::{Scan, Scanned};
 use mq_types::batch::{BatchBuilder, NewRecord, ValidateOptions, ValidatedBatch, validate};
 use mq_types::compression::Compression;
 use mq_types::persist::{LogStatus, RecoveredReplica, ReplicaWrite};
@@ -32,7 +31,7 @@ pub(crate) struct Shard {
     pub(crate) writes: VecDeque<(WriteNumber, ReplicaWrite)>,
     pub(crate) inputs: Vec<Input>,
     /// The objects that the store lacks.
-    pub(crate) lost_objects: Vec<mq_engine::archive::ObjectName>,
+    pub(crate) lost_objects: Vec<ObjectName>,
     /// The inputs that come with the next tick.
     pub(crate) paused_inputs: Vec<Input>,
 }
@@ -51,7 +50,7 @@ impl Shard {
         Shard { engine, disk, log, passes: None, writes, inputs, lost_objects, paused_inputs }
     }
 
-    fn inspect(&mut self, order: &mq_engine::archive::Inspection) {
+    fn inspect(&mut self, order: &Inspection) {
         let (lost, present): (Vec<_>, _) =
             order.objects.iter().partition(|it| self.lost_objects.contains(&it.name));
         let inputs = if lost.is_empty() { &mut self.inputs } else { &mut self.paused_inputs };
@@ -102,7 +101,7 @@ pub(crate) struct Broker {
 
 pub(crate) fn options(broker: u32, shards: u16) -> Options {
     Options {
-        object_bytes: mq_engine::archive::OBJECT_BYTES_DEFAULT,
+        object_bytes: OBJECT_BYTES_DEFAULT,
         broker: BrokerId(broker),
         directory: DIRECTORY,
         shard: ShardId(0),
@@ -116,7 +115,7 @@ pub(crate) fn options(broker: u32, shards: u16) -> Options {
         },
         new_cluster_id: Some("test".to_owned()),
         new_cluster_level: mq_types::Levels::SUPPORTED.newest,
-        controller: controller::Options {
+        controller: mq_controller::Options {
             trash_grace_ms: 60_000,
             snapshot_interval_entries: 20,
             ..Default::default()
@@ -125,7 +124,7 @@ pub(crate) fn options(broker: u32, shards: u16) -> Options {
         segment_bytes_default: 1 << 29,
         clock_pause_ms: 3_600_000,
         clock: None,
-        groups: mq_engine::groups::Options::default(),
+        groups: mq_groups::Options::default(),
         partition_inflight_bytes_max: 4_096,
         delivery_bound_ahead_count: 4_096,
         queue_state_bytes_max: 64 << 20,
@@ -471,8 +470,8 @@ fn scan_entries(scan: &Scan, entries: &[Entry], view: &PartitionView) -> Scanned
     for entry in entries.iter().filter(|entry| entry.base_offset < scan.locations.end) {
         let Body::Data(batch) = &entry.body else { continue };
         if batch.end_offset() > scan.locations.start && !batch.attributes().is_control() {
-            let kept =
-                Isolation::Committed.filter(view, vec![batch.clone()]).expect("the outcomes are known");
+            let kept = mq_engine::fetch::visible_batches(Isolation::Committed, view, vec![batch.clone()])
+                .expect("the outcomes are known");
             let found = kept.iter().flat_map(|batch| batch.records(1 << 20).expect("it is valid")).flatten();
             let wanted = found.filter(|record| scan.locations.contains(&record.offset));
             records.extend(wanted.map(|record| scan.describe(&record, entry.appended_at_ms)));
@@ -481,7 +480,7 @@ fn scan_entries(scan: &Scan, entries: &[Entry], view: &PartitionView) -> Scanned
     Scanned { records, until: scan.locations.end }
 }
 
-pub(crate) fn only_topic(image: &mut Image) -> &mut mq_engine::controller::Topic {
+pub(crate) fn only_topic(image: &mut Image) -> &mut Topic {
     let id = *image.topics.keys().next().expect("one topic");
     Arc::make_mut(image.topics.get_mut(&id).expect("it was just found"))
 }

@@ -3,10 +3,10 @@
 use crate::brokers::{Cluster, broker_options, new_topic};
 use crate::lost::heartbeat_beyond;
 use crate::shell::Broker;
-use mq_engine::api::Request;
-use mq_engine::controller::Command;
+use mq_controller::Command;
 use mq_engine::{Event, Input, PeerMessage};
 use mq_log::MemDisk;
+use mq_model::api::Request;
 use mq_types::healing::Place;
 use mq_types::message::{Message, MessageKind};
 use mq_types::{BrokerId, DirectoryId, Offset, QuorumId, SegmentNumber};

@@ -16,10 +16,10 @@ mod promises;
 mod shell;
 
 use crate::shell::{Broker, options};
-use mq_engine::api::{Acks, Error, Produce, Reply, Request};
-use mq_engine::{Input, Options, RequestId};
+use mq_engine::{Input, Options};
 use mq_log::MemDisk;
 use mq_log::disk::{Crash, Fault};
+use mq_model::api::{Acks, Error, Produce, Reply, Request, RequestId};
 use mq_types::batch::{BatchBuilder, NewRecord, ValidateOptions, ValidatedBatch, validate};
 use mq_types::compression::Compression;
 use mq_types::persist::Vote;

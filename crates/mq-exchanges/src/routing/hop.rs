@@ -1,6 +1,6 @@
 //! The steps of a traced route.
 
-use mq_broker::controller::Binding;
+use mq_broker::image::Binding;
 
 /// One step of a message, from an exchange to a queue or to another exchange.
 #[derive(Clone, Debug)]

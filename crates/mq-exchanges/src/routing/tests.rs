@@ -4,7 +4,7 @@ use super::*;
 use crate::arguments::canonical;
 use futures::FutureExt;
 use mq_amqp_wire::Properties;
-use mq_broker::controller::DeclaredQueue;
+use mq_broker::image::DeclaredQueue;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 

@@ -7,7 +7,7 @@
 //! backtracks, and at worst looks at each word of each pattern once.
 
 use super::budget::{Budget, OverBudget};
-use mq_broker::controller::{BindingMap, BindingSet};
+use mq_broker::image::{BindingMap, BindingSet};
 use std::collections::BTreeMap;
 use std::ops::Bound;
 

@@ -6,7 +6,9 @@ use super::group::messages::not_negative;
 use crate::call::Call;
 use crate::status::{Answer, counted, item_error};
 use mq_broker::api::{Error, invalid};
-use mq_broker::controller::{ConfigEntry, Reply, Request as MetadataRequest, Topic};
+use mq_broker::config::ConfigEntry;
+use mq_broker::controller::{Reply, Request as MetadataRequest};
+use mq_broker::image::Topic;
 use mq_broker::{BrokerSession, OffsetSpec, TopicPartition};
 use mq_proto::v1;
 use mq_proto::v1::admin_service_server::AdminService;
@@ -256,7 +258,7 @@ pub(crate) fn pattern(given: &str) -> Result<Option<regex::bytes::Regex>, Error>
         let problem = format!("it has {} bytes; expected {PATTERN_BYTES_MAX} at most", given.len());
         return Err(invalid("name_pattern", problem));
     }
-    mq_broker::groups::compile_filter(given).map(Some).map_err(|error| {
+    mq_broker::pattern::compile_filter(given).map(Some).map_err(|error| {
         // The lines before the last draw the pattern, with an arrow under the fault.
         let error = error.to_string();
         let fault = error.lines().last().unwrap_or_default().trim_start_matches("error: ");

@@ -1,8 +1,8 @@
 //! Converts partitions, offsets and timestamps between the API and the broker.
 
-use mq_broker::api::{Error, invalid};
-use mq_broker::controller::Topic;
-use mq_broker::{BrokerSession, Isolation, OffsetSpec, ResolvedPartition, TopicPartition};
+use mq_broker::api::{Error, Isolation, invalid};
+use mq_broker::image::Topic;
+use mq_broker::{BrokerSession, OffsetSpec, ResolvedPartition, TopicPartition};
 use mq_proto::v1;
 use mq_types::TopicId;
 use mq_types::name::NAME_BYTES_MAX;

@@ -6,7 +6,7 @@ use crate::call::Call;
 use crate::status::{item_error, rejected};
 use bytes::BytesMut;
 use mq_broker::api::Error;
-use mq_broker::controller::TopicConfig;
+use mq_broker::config::TopicConfig;
 use mq_broker::cursor::Cursor;
 use mq_broker::{Bounds, BrokerSession, Fetched, OffsetSpec, ReadCharge, TopicPartition};
 use mq_port::{COPIES, ResponsePermit};

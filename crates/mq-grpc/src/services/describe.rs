@@ -1,7 +1,7 @@
 //! Converts topics, partitions, moves and findings into the messages that describe them.
 
 use super::convert::{from_ms, topic_id_bytes, topic_partition};
-use mq_broker::controller::{PartitionInfo, Topic};
+use mq_broker::image::{PartitionInfo, Topic};
 use mq_broker::{BrokerSession, Finding, MoveProgress, QuorumState, ReplicaState, Severity, Survey};
 use mq_proto::v1;
 use mq_types::{BrokerId, QuorumId};

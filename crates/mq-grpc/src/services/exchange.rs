@@ -5,7 +5,6 @@ use crate::call::Call;
 use crate::status::{Answer, bad_page_token, counted};
 use mq_broker::access::DEFAULT_HOST;
 use mq_broker::api::Error;
-use mq_broker::controller;
 use mq_exchanges::{Hop, Inspector, TracedMessage, Value, arguments_text};
 use mq_proto::v1;
 use mq_proto::v1::exchange_service_server::ExchangeService;
@@ -122,7 +121,7 @@ fn header(given: v1::RouteHeader) -> (String, Value) {
     (given.name, value)
 }
 
-fn describe(host: &str, name: &str, exchange: &controller::Exchange) -> v1::Exchange {
+fn describe(host: &str, name: &str, exchange: &mq_broker::image::Exchange) -> v1::Exchange {
     v1::Exchange {
         virtual_host: host.to_owned(),
         name: name.to_owned(),

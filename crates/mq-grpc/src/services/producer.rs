@@ -9,7 +9,7 @@ use crate::call::Call;
 use crate::status::{Answer, Failure, counted, item_error, partly_appended};
 use futures::future::join_all;
 use mq_broker::api::{Acks, Durability, Error, Produced, invalid};
-use mq_broker::controller::TopicConfig;
+use mq_broker::config::TopicConfig;
 use mq_broker::{Produce, QueuedBatch, ResolvedPartition, TopicPartition, WhenFull};
 use mq_port::Limits;
 use mq_port::grpc::time_left;

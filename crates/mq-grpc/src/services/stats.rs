@@ -13,7 +13,7 @@ use super::queue::messages::dead_letter_route;
 use crate::call::Call;
 use crate::status::{Answer, counted};
 use mq_broker::api::{Error, invalid};
-use mq_broker::controller::{DeclaredQueue, Topic};
+use mq_broker::image::{DeclaredQueue, Topic};
 use mq_broker::{GroupLags, Lag, Metric, QueueTotals, SERIES_PER_CALL_MAX, SeriesName, TopicTotals};
 use mq_proto::v1;
 use mq_proto::v1::stats_service_server::StatsService;

@@ -1,7 +1,7 @@
 //! ExchangeService: lists, pages and traced routes, and what each user may see of them.
 
 use crate::running::{Running, start};
-use mq_broker::controller::Exchange;
+use mq_broker::image::Exchange;
 use mq_exchanges::{Destination, Message, QueueDeclaration, Value, VirtualHost};
 use mq_proto::v1;
 use std::time::Instant;

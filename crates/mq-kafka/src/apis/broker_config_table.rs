@@ -6,8 +6,9 @@ use crate::brokers::{endpoints, node_id};
 use crate::call::Call;
 use crate::frames::PRODUCE_REQUEST_FACTOR;
 use mq_broker::Settings;
-pub use mq_broker::controller::topic_defaults::TOPIC_DEFAULTS;
-use mq_broker::controller::{ConfigDef, Image, TopicConfig, ValueType};
+pub use mq_broker::config::topic_defaults::TOPIC_DEFAULTS;
+use mq_broker::config::{ConfigDef, TopicConfig, ValueType};
+use mq_broker::image::Image;
 use mq_types::BrokerId;
 
 /// The bound of the configs that have the type INT in Kafka.

@@ -11,8 +11,10 @@ use super::topics::change;
 use crate::call::Call;
 use crate::refusal::{Refusal, Result};
 use mq_broker::Settings;
-use mq_broker::controller::topic_defaults::{CHANGED_DEFAULTS, has_effect};
-use mq_broker::controller::{BrokerConfigs, ConfigDef, Image, Request, TopicConfig};
+use mq_broker::config::topic_defaults::{CHANGED_DEFAULTS, has_effect};
+use mq_broker::config::{ConfigDef, TopicConfig};
+use mq_broker::controller::Request;
+use mq_broker::image::{BrokerConfigs, Image};
 use mq_kafka_wire::ErrorCode;
 use mq_kafka_wire::describe_configs::{
     DescribeConfigsResourceResult as Config, DescribeConfigsSynonym as Synonym,

@@ -1,7 +1,7 @@
 //! The values of configs as Kafka types, spells and shows them.
 
 use crate::refusal::{Refusal, Result};
-use mq_broker::controller::{ConfigDef, ValueType};
+use mq_broker::config::{ConfigDef, ValueType};
 use mq_kafka_wire::ErrorCode;
 use mq_kafka_wire::describe_configs::{
     DescribeConfigsResourceResult as Config, DescribeConfigsSynonym as Synonym,

@@ -6,7 +6,7 @@ use super::{broker_configs, group_configs, topic_configs};
 use crate::brokers::Brokers;
 use crate::call::Call;
 use crate::refusal::{Refusal, Result, status_of};
-use mq_broker::controller::Image;
+use mq_broker::image::Image;
 use mq_kafka_wire::ErrorCode;
 use mq_kafka_wire::alter_configs::{self, AlterConfigsResourceResponse as Altered};
 use mq_kafka_wire::describe_configs::{

@@ -7,8 +7,8 @@ use crate::brokers::{Brokers, node_id};
 use crate::call::Call;
 use crate::refusal::{Refusal, Result, code_of};
 use mq_broker::access::ResourceType;
-use mq_broker::controller::{self, Image, PartitionInfo, Topic};
-use mq_broker::{ReplicaState, Survey};
+use mq_broker::image::{Image, PartitionInfo, Topic};
+use mq_broker::{ReplicaState, Survey, controller};
 use mq_kafka_wire::describe_cluster::{self as cluster, DescribeClusterBroker};
 use mq_kafka_wire::describe_topic_partitions::{
     self as pages, Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,

@@ -3,7 +3,7 @@
 use crate::call::{Call, FoundPartition, isolation, partition_of};
 use crate::refusal::{Refusal, Result, code_of};
 use mq_broker::access::{Operation, ResourceType};
-use mq_broker::controller::TopicConfig;
+use mq_broker::config::TopicConfig;
 use mq_broker::{BrokerSession, FoundRecord, OffsetSpec};
 use mq_kafka_wire::ErrorCode;
 use mq_kafka_wire::delete_records::{self as delete, DeleteRecordsPartitionResult, DeleteRecordsTopicResult};

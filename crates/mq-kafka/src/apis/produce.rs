@@ -13,7 +13,8 @@ use bytes::Bytes;
 use mq_broker::access::{Operation, ResourceType};
 use mq_broker::api::{Acks, Error, Produced};
 use mq_broker::auth::Meter;
-use mq_broker::controller::{Image, TopicConfig};
+use mq_broker::config::TopicConfig;
+use mq_broker::image::Image;
 use mq_broker::{
     BrokerSession, Enlisted, OffsetSpec, Produce, QueuedBatch, RESUMING_PRODUCERS, ResolvedPartition,
     TopicPartition, WhenFull,

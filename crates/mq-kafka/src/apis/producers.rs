@@ -136,7 +136,7 @@ fn compile(pattern: &str) -> Result<Regex, regex::Error> {
     if pattern.len() > PATTERN_BYTES_MAX {
         return Err(regex::Error::CompiledTooBig(PATTERN_BYTES_MAX));
     }
-    mq_broker::groups::compile_filter(pattern)
+    mq_broker::pattern::compile_filter(pattern)
 }
 
 pub(super) async fn list_transactions(

@@ -6,7 +6,8 @@ use crate::brokers::node_id;
 use crate::call::{Call, FoundPartition, partition_of};
 use crate::refusal::{Refusal, Result, code_of, status_of};
 use mq_broker::access::{Operation, ResourceType};
-use mq_broker::controller::{Image, PartitionInfo, Request, Topic};
+use mq_broker::controller::Request;
+use mq_broker::image::{Image, PartitionInfo, Topic};
 use mq_broker::{MoveProgress, QuorumState, ResolvedPartition};
 use mq_kafka_wire::ErrorCode;
 use mq_kafka_wire::alter_partition_reassignments::{

@@ -7,7 +7,7 @@ use crate::call::Call;
 use crate::refusal::{Refusal, Result};
 use futures::future::join_all;
 use mq_broker::access::{Operation, ResourceType};
-use mq_broker::controller::QueueConfig;
+use mq_broker::config::QueueConfig;
 use mq_broker::queues::{Ack, Token, Verdict};
 use mq_broker::{BrokerSession, Locked, QueuePartition};
 use mq_kafka_wire::share_acknowledge::{AcknowledgeTopic, AcknowledgementBatch};

@@ -2,7 +2,7 @@
 
 use crate::client::{Client, batches, builder, fetch_request, produce_request, within};
 use crate::running::{Running, start, start_cluster};
-use mq_broker::Isolation;
+use mq_broker::api::Isolation;
 use mq_kafka_wire::add_partitions_to_txn::AddPartitionsToTxnTopic;
 use mq_kafka_wire::offset_fetch::OffsetFetchRequestTopic;
 use mq_kafka_wire::txn_offset_commit::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};

@@ -6,8 +6,9 @@ use crate::local::Local;
 use mq_archive::{Inspected, Verified};
 use mq_auth::Session;
 use mq_engine::Input;
-use mq_engine::archive::{Inspection, ObjectId, Request};
-use mq_engine::controller::{ArchiveAction, DAMAGE, Damage, DamageChange};
+use mq_model::archive::{Inspection, ObjectId, Request};
+use mq_model::controller::{ArchiveAction, DamageChange};
+use mq_model::image::{DAMAGE, Damage};
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -5,9 +5,9 @@ use crate::inbox::Inboxes;
 use crate::routing::Images;
 use crate::views::Views;
 use mq_archive::{Archive, ArchiveError, RemoteReader, Status};
-use mq_engine::archive::ObjectId;
-use mq_engine::controller::Damage;
 use mq_engine::{Input, PartitionView};
+use mq_model::archive::ObjectId;
+use mq_model::image::Damage;
 use mq_store::{Access, Location};
 use mq_types::store::Store;
 use parking_lot::Mutex;
@@ -54,7 +54,7 @@ impl Default for StoreOptions {
             restore_location: None,
             access: Access::default(),
             restore_credentials_file: None,
-            object_bytes: mq_engine::archive::OBJECT_BYTES_DEFAULT,
+            object_bytes: mq_model::archive::OBJECT_BYTES_DEFAULT,
             collect_interval_ms: 3_600_000,
         }
     }

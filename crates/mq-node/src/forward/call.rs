@@ -3,7 +3,7 @@
 use crate::forward::windows::Window;
 use crate::local::Local;
 use crate::partition::ResolvedPartition;
-use mq_engine::api::Error;
+use mq_model::api::Error;
 use mq_peer::wire::{call, response};
 use mq_types::{Batch, QuorumId, Term};
 use std::time::Duration;

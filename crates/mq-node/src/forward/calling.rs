@@ -12,7 +12,7 @@ use crate::peers::{Connection, FrameReader, FrameWriter, PeerError};
 use crate::refusals::{NO_LEADER, RETRY_SOON_MS};
 use futures::stream::{FuturesUnordered, Stream, StreamExt};
 use mq_auth::Session;
-use mq_engine::api::Error;
+use mq_model::api::Error;
 use mq_peer::{DecodeError, FRAME_BYTES_MAX, Frame, wire};
 use mq_types::{BrokerId, Term};
 use parking_lot::Mutex;

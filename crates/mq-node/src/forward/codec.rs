@@ -5,8 +5,8 @@ use crate::partition::{Bounds, FoundOffset, OffsetSpec, ResolvedPartition, Topic
 use crate::refusals::NO_LEADER;
 use crate::routing::resolve;
 use mq_auth::Session;
-use mq_engine::api::Error;
-use mq_engine::controller::Image;
+use mq_model::api::Error;
+use mq_model::image::Image;
 use mq_peer::wire::call::offset_spec::Spec;
 use mq_peer::wire::{call, response};
 use mq_peer::{Frame, wire};

@@ -13,7 +13,7 @@ use crate::local::Local;
 use crate::peers::{Connection, FrameReader, FrameWriter, PeerError};
 use futures::future::BoxFuture;
 use mq_auth::Session;
-use mq_engine::api::Error;
+use mq_model::api::Error;
 use mq_peer::{FRAME_BYTES_MAX, Frame, wire};
 use mq_types::{BrokerId, Term};
 use std::convert::Infallible;

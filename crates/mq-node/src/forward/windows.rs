@@ -5,7 +5,7 @@
 
 use crate::group_requests::GROUP_REQUEST_BYTES_MIN;
 use crate::refusals::RETRY_SOON_MS;
-use mq_engine::api::Error;
+use mq_model::api::Error;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 

@@ -2,8 +2,8 @@
 
 use super::{Finding, Severity};
 use crate::corrupt_ranges::{CorruptionReport, HealingObstacle};
-use mq_engine::controller::{Assignment, ReportedHealth};
 use mq_log::CorruptRange;
+use mq_model::image::{Assignment, ReportedHealth};
 use mq_types::healing::Hole;
 use mq_types::{BrokerId, FindingCode, Level, QuorumId};
 use std::path::Path;

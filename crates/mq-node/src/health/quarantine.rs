@@ -3,9 +3,9 @@
 use super::{Finding, Severity, broker_subject};
 use crate::events::partition_name;
 use crate::node::Node;
-use mq_engine::controller::Image;
 use mq_log::OsDisk;
 use mq_log::quarantine::{KeptReplica, kept_replicas};
+use mq_model::image::Image;
 use mq_types::FindingCode;
 
 /// One finding for each replica that is kept. The directory is listed every time, so that a finding ends as soon as the

@@ -3,8 +3,8 @@
 use super::damaged_replica::DamagedReplica;
 use super::{Finding, Severity, WITHOUT_CONTROLLER, WITHOUT_COORDINATOR};
 use crate::node::Node;
-use mq_engine::controller::Assignment;
 use mq_engine::{Completeness, PartitionView};
+use mq_model::image::Assignment;
 use mq_types::persist::{LostReason, ReplicaHealth};
 use mq_types::{FindingCode, QuorumId};
 

@@ -2,7 +2,7 @@
 
 use super::{Inbox, StopMode};
 use mq_engine::Input;
-use mq_engine::controller::Image;
+use mq_model::image::Image;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 

@@ -1,7 +1,7 @@
 //! The metrics of logins, rules and certificates.
 
 use crate::security::Security;
-use mq_engine::access::Mode;
+use mq_model::access::Mode;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType::{Counter, Gauge};

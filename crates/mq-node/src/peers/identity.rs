@@ -1,7 +1,7 @@
 //! Who this broker is to its peers, and its roster in memory and on the disk.
 
 use crate::data_dir::{DataDir, DataDirError};
-use mq_engine::controller::Image;
+use mq_model::image::Image;
 use mq_peer::{Hello, Roster};
 use parking_lot::Mutex;
 use std::sync::{Arc, Weak};

@@ -2,7 +2,7 @@
 
 use super::Peers;
 use super::connection::{Connection, PeerError};
-use mq_engine::access::Mode;
+use mq_model::access::Mode;
 use mq_peer::Hello;
 use mq_tls::{Accepted, Port, Stream, Trust};
 use std::io;

@@ -8,8 +8,9 @@ use crate::routing::Images;
 use crate::space::Space;
 use crate::views::Views;
 use crate::writer::WriterContext;
-use mq_engine::controller::{self, BrokerInfo};
 use mq_log::CorruptRange;
+use mq_model::controller;
+use mq_model::image::BrokerInfo;
 use mq_testkit::unit::{logged, replica_on};
 use mq_types::batch::{BatchBuilder, NewRecord, ValidateOptions, validate};
 use mq_types::{BrokerId, Compression, DirectoryId, Offset, Position, TopicId};
@@ -24,7 +25,7 @@ fn engine() -> Engine {
     let directory = DirectoryId([1; 16]);
     let [grpc_endpoint, peer_endpoint, rack, version] = [const { String::new() }; 4];
     let options = mq_engine::Options {
-        object_bytes: mq_engine::archive::OBJECT_BYTES_DEFAULT,
+        object_bytes: mq_model::archive::OBJECT_BYTES_DEFAULT,
         broker: BrokerId(1),
         directory,
         shard: ShardId(0),
@@ -46,7 +47,7 @@ fn engine() -> Engine {
         segment_bytes_default: 1 << 20,
         clock_pause_ms: 0,
         clock: None,
-        groups: mq_engine::groups::Options::default(),
+        groups: mq_groups::Options::default(),
         partition_inflight_bytes_max: 1 << 20,
         delivery_bound_ahead_count: 4_096,
         queue_state_bytes_max: 64 << 20,

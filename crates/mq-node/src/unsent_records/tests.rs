@@ -1,10 +1,9 @@
 //! Which reader gets the kept records, and which records are dropped when there are too many.
 
-use super::Source;
-use super::{FetchedRecords, KEPT_BATCHES_MAX_COUNT, READERS_MAX_COUNT, UnsentRecords};
+use super::{FetchedRecords, KEPT_BATCHES_MAX_COUNT, READERS_MAX_COUNT, Source, UnsentRecords};
 use crate::metrics::Metrics;
 use crate::partition::{Bounds, Fetched};
-use mq_engine::fetch::Isolation;
+use mq_model::api::Isolation;
 use mq_types::batch::{BatchBuilder, NewRecord};
 use mq_types::{Compression, Offset, QuorumId, Term};
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! Who is let in, and who founds a cluster.
 
-use mq_engine::controller::Image;
+use mq_model::image::Image;
 use mq_peer::wire::Consequence::{DoNotStart, Retry, Stop};
 use mq_peer::{Admission, Callers, Expulsion, Founding, Hello, Refusal, Roster, clock_skew_ms};
 use mq_types::{BrokerId, DirectoryId, Level, Levels};

@@ -1,7 +1,7 @@
 //! Messages as bytes: nothing is lost on the way, and no damage goes unnoticed.
 
 use bytes::Bytes;
-use mq_engine::controller::Command;
+use mq_controller::Command;
 use mq_engine::{
     EntryRefusal, EntryReply, EntryRequest, PeerMessage, StateContent, StateMessage, StateOffer,
 };

@@ -7,7 +7,7 @@ use crate::event_queue::{BrokerIndex, CallId, Event, Incarnation};
 use crate::fetch::ReplyTo;
 use crate::sometimes;
 use crate::world::World;
-use mq_engine::api::Request;
+use mq_model::api::Request;
 use mq_types::QuorumId;
 
 pub(super) const CALL_TIMEOUT_US: u64 = 2_000_000;

@@ -6,7 +6,9 @@ use crate::clients::MAIN;
 use crate::faults::Kill;
 use crate::sometimes;
 use crate::world::World;
-use mq_engine::controller::{ArchiveAction, Image, Schedule, TopicConfig};
+use mq_model::config::TopicConfig;
+use mq_model::controller::ArchiveAction;
+use mq_model::image::{Image, Schedule};
 
 const STEP_US: u64 = 500_000;
 /// The keeper's longest pause, late writes, and several passes of the collector.

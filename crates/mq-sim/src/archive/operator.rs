@@ -8,9 +8,11 @@ use crate::feature::Feature;
 use crate::job::JOBS;
 use crate::sometimes;
 use crate::world::World;
-use mq_engine::api;
-use mq_engine::controller::{ArchiveAction, Image, Request, Restore, Schedule, TopicConfig};
-use mq_engine::groups::{self, Commit, PartitionOffset, TopicPartition};
+use mq_model::api;
+use mq_model::config::TopicConfig;
+use mq_model::controller::{ArchiveAction, Request};
+use mq_model::groups::{self, Commit, PartitionOffset, TopicPartition};
+use mq_model::image::{Image, Restore, Schedule};
 use std::sync::Arc;
 
 /// The name of the restored topic. The other clients leave it alone.

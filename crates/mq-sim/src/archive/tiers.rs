@@ -3,8 +3,8 @@
 use super::store::at_once;
 use crate::broker::Process;
 use mq_archive::{RemoteReader, Source};
-use mq_engine::fetch::Isolation;
 use mq_log::{ReadBatches, ReadError};
+use mq_model::api::Isolation;
 use mq_types::{Offset, QuorumId};
 use std::ops::Range;
 

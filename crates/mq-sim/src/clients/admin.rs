@@ -7,7 +7,8 @@ use crate::client_api::{ClientRequest, ClientResponse};
 use crate::event_queue::Event;
 use crate::sometimes;
 use mq_checker::history::Fact;
-use mq_engine::controller::{Drain, Request};
+use mq_model::controller::Request;
+use mq_model::image::Drain;
 use mq_types::{BrokerId, Offset, QuorumId, TopicId};
 use std::collections::BTreeMap;
 

@@ -4,10 +4,9 @@ use super::{ClientIo, Clients, Purpose, history_id};
 use crate::client_api::{ClientRequest, ClientResponse, FetchError, Fetched};
 use crate::context::SimContext;
 use crate::event_queue::{BrokerIndex, CallId, Event};
-use crate::payload;
-use crate::sometimes;
+use crate::{payload, sometimes};
 use mq_checker::history::{Fact, FetchAnswer, PlacedRecord, SessionId};
-use mq_engine::api::Error;
+use mq_model::api::Error;
 use mq_types::{Offset, QuorumId};
 use std::collections::BTreeMap;
 

@@ -4,7 +4,8 @@ use crate::broker::{broker_id, broker_index};
 use crate::context::SimContext;
 use crate::event_queue::BrokerIndex;
 use mq_checker::history::Fact;
-use mq_engine::controller::{Drain, Image, TopicConfig};
+use mq_model::config::TopicConfig;
+use mq_model::image::{Drain, Image};
 use mq_types::{BrokerId, Index, QuorumId, ReplicaId, Term, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 

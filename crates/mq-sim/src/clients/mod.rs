@@ -30,8 +30,8 @@ use groups::{ClassicGroup, GroupCall, Groups, MemberFetch, Streams};
 use jobs::{JobCall, Jobs};
 use metadata::Metadata;
 use mq_checker::history::{self, Fact};
-use mq_engine::api::{Error, Reply};
-use mq_engine::controller::Image;
+use mq_model::api::{Error, Reply};
+use mq_model::image::Image;
 use mq_types::QuorumId;
 use producer::{ProduceAttempt, Producer};
 use publishers::PublisherCall;
@@ -239,8 +239,8 @@ impl Clients {
         // To give up on a request that the coordinator may still hold is one more fault, and must end with the others.
         let held_us = match &request {
             ClientRequest::Group { request, .. } if self.healed_at_us.is_some() => match &**request {
-                mq_engine::groups::Request::Heartbeat(heartbeat) => u64::from(heartbeat.max_wait_ms) * 1_000,
-                mq_engine::groups::Request::Join(_) => {
+                mq_model::groups::Request::Heartbeat(heartbeat) => u64::from(heartbeat.max_wait_ms) * 1_000,
+                mq_model::groups::Request::Join(_) => {
                     JOIN_TIMEOUT_US_MIN.saturating_sub(self.config.load.timeout_us)
                 }
                 _ => 0,

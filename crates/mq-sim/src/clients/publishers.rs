@@ -13,13 +13,13 @@ use crate::payload;
 use crate::queue_reads::read_record;
 use crate::random::Random;
 use judge::{Judge, LetterId, Serial};
-use mq_engine::api::{self, Acks, Error, Produce};
-use mq_engine::client::dead_letters::DeadLetters;
-use mq_engine::client::publisher::{
+use mq_model::api::{self, Acks, Error, Produce};
+use mq_model::controller;
+use mq_model::queues::{Item, Offsets, Operation, Peek, Reply, Selection};
+use mq_queues::client::dead_letters::DeadLetters;
+use mq_queues::client::publisher::{
     APPEND_MS_MAX, Append, Batches, FailureContext, Oversize, PartialFailure, Step,
 };
-use mq_engine::controller;
-use mq_engine::queues::{Item, Offsets, Operation, Peek, Reply, Selection};
 use mq_types::batch::{NewRecord, Record};
 use mq_types::{Offset, QuorumId, Term, TopicId};
 use std::cell::OnceCell;

@@ -5,8 +5,8 @@ use super::consumers::Greedy;
 use super::deaths::Rejection;
 use crate::job::{QueueOptions, SHARED_KEYS_COUNT};
 use crate::time::US_PER_MS_MIN;
-use mq_engine::Now;
-use mq_engine::queues::{Cause, ConsumerId, LEASE_MS, Operation, Token, Verdict};
+use mq_model::Now;
+use mq_model::queues::{Cause, ConsumerId, LEASE_MS, Operation, Token, Verdict};
 use std::collections::BTreeMap;
 
 /// For how long a consumer certainly keeps its lease after a pull, in microseconds.

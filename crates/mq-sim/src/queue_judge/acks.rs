@@ -3,7 +3,7 @@
 use super::account::{Lock, Moment};
 use super::{Pending, QueueJudge};
 use crate::sometimes;
-use mq_engine::queues::{Ack, Operation, Token, Verdict};
+use mq_model::queues::{Ack, Operation, Token, Verdict};
 
 impl QueueJudge {
     pub(super) fn acknowledged(

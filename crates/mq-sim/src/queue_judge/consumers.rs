@@ -4,7 +4,7 @@ use super::account::{LEASE_US_MIN, Moment};
 use super::{Pending, QueueJudge};
 use crate::job::{GREEDY_CREDIT, Job};
 use crate::sometimes;
-use mq_engine::queues::{Acknowledge, Cause, ConsumerId, Item, Pull, Pulled, Role, Token, Verdict};
+use mq_model::queues::{Acknowledge, Cause, ConsumerId, Item, Pull, Pulled, Role, Token, Verdict};
 
 /// A consumer whose leader knows that it has credit for all jobs.
 #[derive(Clone, Copy, Debug)]

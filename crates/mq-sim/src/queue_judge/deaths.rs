@@ -4,7 +4,7 @@ use super::QueueJudge;
 use super::account::{CAUSES, DiscardReport, Moment};
 use crate::job::QUEUES;
 use crate::sometimes;
-use mq_engine::queues::{Cause, Delivery, DiscardCause, Item, Summary};
+use mq_model::queues::{Cause, Delivery, DiscardCause, Item, Summary};
 
 /// A rejection by the holder of a valid lock.
 #[derive(Debug)]

@@ -6,8 +6,8 @@ use crate::job::Job;
 use crate::queue_reads::read_record;
 use crate::sometimes;
 use crate::time::US_PER_MS_MIN;
-use mq_engine::queues::{ConsumerId, Delivery, Item, Peek, Selection, Token};
 use mq_log::ReadError;
+use mq_model::queues::{ConsumerId, Delivery, Item, Peek, Selection, Token};
 
 /// How many of the earlier jobs of a key are looked at. Each of those has looked at the ones before it.
 const EARLIER_JOBS_COUNT: usize = 3;

@@ -2,7 +2,7 @@
 
 use super::QueueJudge;
 use super::account::Moment;
-use mq_engine::queues::{ConsumerId, Delivery, Pull, Token};
+use mq_model::queues::{ConsumerId, Delivery, Pull, Token};
 
 /// What a worker has seen or done.
 #[derive(Clone, Copy, Debug)]

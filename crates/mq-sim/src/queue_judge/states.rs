@@ -3,7 +3,7 @@
 use crate::broker::broker_id;
 use crate::fault_kind::FaultKind;
 use crate::world::World;
-use mq_engine::queues::QueueState;
+use mq_queues::QueueState;
 use mq_types::QuorumId;
 use mq_types::persist::ReplicaHealth;
 use std::borrow::Cow;

@@ -1,7 +1,7 @@
 //! The made-up traffic of `mqd demo --serve`. Its clients start again after any error, since people will delete and
 //! change things in the console.
 
-use mq_broker::controller::Exchange;
+use mq_broker::image::Exchange;
 use mq_client::v1::{self, AckAction};
 use mq_client::{Client, ConsumerOptions, Options, ProducerRecord, QueueOptions};
 use mq_exchanges::{Destination, Message, QueueDeclaration, Table, VirtualHost};

@@ -2,7 +2,8 @@
 
 use super::{UPDATE, compare_with_committed};
 use crate::config::Config;
-use mq_broker::controller::{QUEUES_PER_TOPIC_MAX_COUNT, TopicConfig};
+use mq_broker::config::TopicConfig;
+use mq_broker::image::QUEUES_PER_TOPIC_MAX_COUNT;
 use std::fmt::Write;
 
 const KIB: u64 = 1 << 10;
@@ -63,7 +64,7 @@ fn of_kafka(Config { limits, .. }: &Config) -> Vec<Row> {
 }
 
 fn of_kafka_groups(Config { groups, .. }: &Config) -> Vec<Row> {
-    let session_seconds = u64::from(mq_broker::groups::Options::default().session_timeout_ms_max / 1_000);
+    let session_seconds = u64::from(mq_broker::GroupOptions::default().session_timeout_ms_max / 1_000);
     let metadata = Bytes(mq_broker::groups::METADATA_BYTES_MAX as u64);
     let subscribed = Count(mq_broker::groups::SUBSCRIBED_TOPICS_MAX as u64);
     let transaction = Seconds(groups.transaction_timeout_max.as_secs());

@@ -16,7 +16,19 @@ const TEST_FILE_LINES_MAX: usize = 800;
 const FUNCTION_LINES_MAX: usize = 70;
 
 /// Crates that must be deterministic: they have no clock, random numbers, threads or I/O.
-const PURE: [&str; 7] = ["mq-types", "mq-log", "mq-raft", "mq-checker", "mq-engine", "mq-peer", "mq-writer"];
+const PURE: [&str; 11] = [
+    "mq-types",
+    "mq-log",
+    "mq-raft",
+    "mq-checker",
+    "mq-model",
+    "mq-controller",
+    "mq-groups",
+    "mq-queues",
+    "mq-engine",
+    "mq-peer",
+    "mq-writer",
+];
 /// The only file that may contain `unsafe`. It and the files `os_*.rs` beside it may call the operating system.
 const OS_FILE: &str = "crates/mq-log/src/disk/os.rs";
 

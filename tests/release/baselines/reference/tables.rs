@@ -1,7 +1,7 @@
 //! The pages of configs, findings, errors and Kafka's APIs.
 
-use mq_engine::controller::{ConfigDef, QueueConfig, TopicConfig, ValueType};
 use mq_kafka::broker_config_table as brokers;
+use mq_model::config::{ConfigDef, QueueConfig, TopicConfig, ValueType};
 use mq_types::{ErrorReason, FindingCode};
 use syn::{Expr, ExprLit, Item, Lit};
 

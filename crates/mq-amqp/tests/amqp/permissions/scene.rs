@@ -3,7 +3,8 @@
 use crate::client::{Client, declare};
 use crate::running::Running;
 use mq_amqp_wire::{Method, Payload};
-use mq_broker::controller::{DeclaredQueue, Request};
+use mq_broker::controller::Request;
+use mq_broker::image::DeclaredQueue;
 use mq_testkit::permissions::{Caller, Trial, USER};
 
 const ACCESS_REFUSED: u16 = 403;

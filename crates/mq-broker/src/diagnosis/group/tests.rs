@@ -1,7 +1,7 @@
 //! The findings about groups that need time to pass.
 
 use super::*;
-use mq_engine::controller::Topic;
+use mq_model::image::Topic;
 use mq_node::{Bounds, ResolvedPartition};
 use mq_types::{Offset, QuorumId, Term, TopicId};
 

@@ -3,12 +3,12 @@
 use super::{Shared, State};
 use crate::api::Error;
 use crate::queueing::{Credit, Locked, QueuePartition, ResolvedQueue};
-use mq_engine::client::consumer::{AckResult, FeedId};
-use mq_engine::client::credit::PULL_BYTES_MAX;
-use mq_engine::queues::{
+use mq_model::queues::{
     Ack, LEASE_MS, Operation, PREFETCH_CHANGES, PrefetchChange, Presence, Pull, Pulled, Role,
 };
 use mq_node::NO_LEADER;
+use mq_queues::client::consumer::{AckResult, FeedId};
+use mq_queues::client::credit::PULL_BYTES_MAX;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

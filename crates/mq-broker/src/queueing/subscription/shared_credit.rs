@@ -1,7 +1,7 @@
 //! Credit that several consumers on one broker draw on, besides their own.
 
 use super::Shared;
-use mq_engine::queues::ConsumerId;
+use mq_model::queues::ConsumerId;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};

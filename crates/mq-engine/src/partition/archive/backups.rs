@@ -4,13 +4,11 @@
 //! the leader *holds* back trims and compaction. If one goes ahead all the same, the backup is void.
 
 use super::uploads::Uploader;
-use crate::RequestId;
-use crate::api::Error;
-use crate::archive::{CutAt, LeftOut, Reply, Request, SavedPartition};
-use crate::fetch::RETRY_SOON_MS;
 use crate::partition::Partition;
 use crate::segments::Segments;
 use crate::turn::Turn;
+use mq_model::api::{Error, RETRY_SOON_MS, RequestId};
+use mq_model::archive::{CutAt, LeftOut, Reply, Request, SavedPartition};
 use mq_types::{Offset, Term, planted};
 
 /// For how long a backup holds back retention and compaction, and a client's request to delete records, in ms.

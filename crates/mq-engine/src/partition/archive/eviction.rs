@@ -4,13 +4,13 @@
 //! the objects first, and evicts only what those cover that the store has shown just now.
 
 use crate::Effect;
-use crate::archive::{Inspection, Object};
-use crate::controller::Tiering;
 use crate::partition::Partition;
 use crate::replica::ReplicaStatus;
 use crate::segments::Segments;
 use crate::turn::Turn;
 use crate::writes::Writes;
+use mq_model::archive::{Inspection, Object};
+use mq_model::config::Tiering;
 use mq_types::persist::{ReplicaHealth, SegmentInfo, Trim, TrimPoint};
 use mq_types::{Index, Offset, planted};
 use std::borrow::Cow;

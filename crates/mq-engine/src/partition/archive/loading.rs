@@ -1,13 +1,13 @@
 //! Loads a partition that is being restored. A request takes effect only at the offset that it names, so a restore can go
 //! on after any interruption, and a late request does nothing.
 
-use crate::api::{self, Error};
-use crate::archive::{Change, ListChange, Load, Reply, Request, Seal};
 use crate::partition::acks::ProposalKind;
 use crate::partition::produce::Proposal;
 use crate::partition::{Control, Partition};
 use crate::replica::{EntryBuilder, ReplicaStatus};
 use crate::turn::Turn;
+use mq_model::api::{self, Error};
+use mq_model::archive::{Change, ListChange, Load, Reply, Request, Seal};
 use mq_types::batch::Batch;
 use mq_types::{Body, Offset};
 

@@ -3,16 +3,19 @@
 
 mod backups;
 mod eviction;
+mod list;
 mod loading;
 mod outdated;
 mod uploads;
 
+pub(crate) use list::ObjectList;
+
 use super::{Control, Partition};
-use crate::RequestId;
-use crate::archive::{ArchiveView, Change, ObjectList, PINS, Request};
 use crate::replica::ReplicaStatus;
 use crate::segments::Segments;
 use crate::turn::Turn;
+use mq_model::api::RequestId;
+use mq_model::archive::{ArchiveView, Change, PINS, Request};
 use mq_types::{EntryMeta, Offset};
 use std::sync::Arc;
 
@@ -80,7 +83,7 @@ impl Partition {
             None => Err(turn.not_leader(status.leadership)),
         });
         if let Some(outcome) = outcome.transpose() {
-            turn.reply(id, outcome.map(crate::api::Reply::Archive));
+            turn.reply(id, outcome.map(mq_model::api::Reply::Archive));
         }
     }
 

@@ -6,14 +6,16 @@
 use super::Compacting;
 use super::outdated::Freshness;
 use crate::Effect;
-use crate::archive::{
-    Change, ListChange, Listed, OBJECTS_COUNT_MAX, Object, ObjectName, Objects, PINS, Upload,
-};
-use crate::controller::{ArchiveAction, ClusterCommand, Command, ReportedHealth};
 use crate::partition::{Control, Partition, TopicState};
 use crate::replica::{EntryBuilder, ReplicaStatus};
 use crate::segments::Segments;
 use crate::turn::Turn;
+use mq_controller::{ClusterCommand, Command};
+use mq_model::archive::{
+    Change, ListChange, Listed, OBJECTS_COUNT_MAX, Object, ObjectName, Objects, PINS, Upload,
+};
+use mq_model::controller::ArchiveAction;
+use mq_model::image::ReportedHealth;
 use mq_types::{Body, Index, Offset, planted};
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -1,8 +1,7 @@
 //! A leader's check of a batch's sequence number, against the producer table and the batches in flight.
 
 use super::table::{AppendedBatch, Producer, ProducerTable};
-use crate::api::Error;
-use crate::fetch::RETRY_SOON_MS;
+use mq_model::api::{Error, RETRY_SOON_MS};
 use mq_types::batch::{Offer, ProducerIdentity};
 use mq_types::{Index, Offset};
 use std::collections::{BTreeMap, VecDeque};

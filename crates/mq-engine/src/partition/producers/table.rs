@@ -7,7 +7,7 @@
 mod wire;
 
 use super::transactions::Transactions;
-use crate::api::{Error, ProducerState};
+use mq_model::api::{Error, ProducerState};
 use mq_types::batch::{ProducerIdentity, REMEMBERED_BATCHES_COUNT, TransactionPart};
 use mq_types::persist::TrimPoint;
 use mq_types::{EntryMeta, Index, Offset, Term};

@@ -1,7 +1,8 @@
 //! The answers to sequence numbers, and what the producer table forgets.
 
-use super::{AppendedBatch, Original, ProducerTable, Producers, Resume};
-use crate::api::Error;
+use super::sequences::Resume;
+use super::{AppendedBatch, Original, ProducerTable, Producers};
+use mq_model::api::Error;
 use mq_types::batch::{BatchBuilder, NewRecord, Offer, ProducerIdentity, TransactionPart};
 use mq_types::{Compression, EntryKind, EntryMeta, Index, Offset, Term};
 

@@ -1,7 +1,7 @@
 //! Tests of how long requests wait for a read index, and which confirmation counts for them.
 
 use super::ReadIndexes;
-use crate::RequestId;
+use mq_model::api::RequestId;
 use mq_types::Index;
 
 /// Requests 1 and 2, which came at 0 and at 100 ms, and wait with the contexts 1 and 2.

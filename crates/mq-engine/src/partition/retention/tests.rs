@@ -1,8 +1,8 @@
 //! Tests of the exact sizes and ages at which segments are sealed and deleted.
 
 use super::{needs_present_time, new_log_start, segment_bytes_max, should_roll};
-use crate::controller::TopicConfig;
 use crate::segments::Segments;
+use mq_model::config::TopicConfig;
 use mq_types::persist::{SegmentInfo, TrimPoint};
 use mq_types::{Index, Offset, SegmentNumber};
 

@@ -1,9 +1,9 @@
 //! When a log is due for compaction, and when its tombstones expire.
 
 use crate::clock::APPEND_TIME_AHEAD_MS_MAX;
-use crate::controller::CompactionConfig;
 use crate::partition::retention::SEGMENT_AGE_MS_MIN;
 use crate::segments::Segments;
+use mq_model::config::CompactionConfig;
 use mq_types::compaction::{CleanPart, CompactionState};
 use mq_types::persist::SegmentInfo;
 use mq_types::{AppendTimes, Index, Offset};

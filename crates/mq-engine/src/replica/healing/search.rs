@@ -11,12 +11,12 @@
 
 use super::HEALING;
 use super::fillers::{LogBegin, fillers};
-use crate::controller::ReportedHealth;
 use crate::partition::Partition;
 use crate::replica::Replica;
 use crate::replica::membership::all_members;
 use crate::turn::Turn;
 use crate::{Effect, EntryRefusal, EntryReply, EntryRequest, Event, PeerMessage, Recipient};
+use mq_model::image::ReportedHealth;
 use mq_types::healing::Hole;
 use mq_types::{Body, Entry, Offset, ReplicaId, TermHistory};
 

@@ -5,9 +5,11 @@
 //! 2. A leader gives a vote only by metadata that is newer than its election. So no later leader gives a vote to a replica
 //!    that was reported as removed, however late its broker gets the metadata.
 
-use super::{DesiredMembers, Replica, all_members};
-use crate::controller::{Command, ReportedHealth};
+use super::{DesiredMembers, all_members};
+use crate::replica::Replica;
 use crate::turn::Turn;
+use mq_controller::Command;
+use mq_model::image::ReportedHealth;
 use mq_types::{QuorumId, ReplicaId, Term};
 
 impl DesiredMembers {

@@ -2,7 +2,7 @@
 
 use super::handoff::{HandoffStep, LeaderHandoff, TransferCandidate};
 use super::{CAUGHT_UP_ENTRIES, DesiredMembers, MembershipContext, NextChange, next_target};
-use crate::controller::{Assignment, ReplicaInfo, ReportedHealth};
+use mq_model::image::{Assignment, ReplicaInfo, ReportedHealth};
 use mq_raft::{ELECTION_TICKS, MembershipTarget, Peer};
 use mq_types::persist::Membership;
 use mq_types::{BrokerId, DirectoryId, Index, ReplicaId};

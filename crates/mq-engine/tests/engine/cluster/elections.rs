@@ -3,8 +3,8 @@
 
 use super::{Cluster, QUORUM, elected};
 use crate::shell::{base_offset, produced};
-use mq_engine::api::{Acks, Durability, Error};
 use mq_engine::{Input, PeerMessage};
+use mq_model::api::{Acks, Durability, Error};
 use mq_types::message::MessageKind;
 use mq_types::{BrokerId, Message, Offset, Term};
 

@@ -2,7 +2,7 @@
 
 use super::{Cluster, QUORUM, elected};
 use mq_engine::Input;
-use mq_engine::api::{Acks, Error, Outcome, Request};
+use mq_model::api::{Acks, Error, Outcome, Request};
 use mq_types::Offset;
 
 fn set_room(cluster: &mut Cluster, brokers: &[usize], available: bool) {

@@ -2,9 +2,10 @@
 
 use super::{Cluster, QUORUM, elected};
 use crate::lost::heartbeat_beyond;
+use mq_controller::Command;
 use mq_engine::PeerMessage;
-use mq_engine::api::{Acks, Error};
-use mq_engine::controller::{Command, ReportedHealth};
+use mq_model::api::{Acks, Error};
+use mq_model::image::ReportedHealth;
 use mq_types::persist::Membership;
 use mq_types::{BrokerId, Index, ReplicaId, TopicId};
 

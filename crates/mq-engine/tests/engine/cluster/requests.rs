@@ -2,9 +2,9 @@
 
 use super::{QUORUM, elected};
 use crate::shell::batch;
+use mq_controller::Command;
 use mq_engine::Input;
-use mq_engine::api::{Acks, Error, Produce, Request};
-use mq_engine::controller::Command;
+use mq_model::api::{Acks, Error, Produce, Request};
 use mq_types::{BrokerId, Offset, TopicId};
 
 const PURGE: Command = Command::PurgeTopic { topic_id: TopicId([1; 16]), in_trash_since_ms: None };

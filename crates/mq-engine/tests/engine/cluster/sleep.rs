@@ -1,10 +1,11 @@
 //! Idle partitions sleep, and wake up when they must. Broker 1, at position 0, has the preferred leader.
 
-use super::{Cluster, QUORUM, elected, only_topic};
-use crate::shell::{DIRECTORY, base_offset};
-use mq_engine::api::{Acks, Request};
-use mq_engine::controller::{Command, PartitionInfo};
+use super::{Cluster, QUORUM, elected};
+use crate::shell::{DIRECTORY, base_offset, only_topic};
+use mq_controller::Command;
 use mq_engine::{Input, PeerMessage, Pulse, Recipient};
+use mq_model::api::{Acks, Request};
+use mq_model::image::PartitionInfo;
 use mq_types::message::MessageKind;
 use mq_types::{BrokerId, Level, Offset, PartitionId, QuorumId, ShardId, Term, TopicId};
 use std::collections::BTreeSet;

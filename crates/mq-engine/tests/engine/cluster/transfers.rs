@@ -4,8 +4,8 @@
 use super::{Cluster, QUORUM, elected};
 use crate::shell::base_offset;
 use mq_engine::Input;
-use mq_engine::api::{Acks, Error, Reply, Request};
-use mq_engine::controller::Drain;
+use mq_model::api::{Acks, Error, Reply, Request};
+use mq_model::image::Drain;
 use mq_types::message::MessageKind;
 use mq_types::{BrokerId, Offset, Term};
 

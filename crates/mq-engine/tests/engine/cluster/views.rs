@@ -2,8 +2,8 @@
 
 use super::{Cluster, QUORUM, elected};
 use crate::shell::Broker;
-use mq_engine::api::Acks;
 use mq_engine::{MemberView, PeerMessage};
+use mq_model::api::Acks;
 use mq_types::Offset;
 use mq_types::message::MessageKind;
 

@@ -2,11 +2,13 @@
 
 use super::failover::transfer_to;
 use super::offsets::delete;
-use super::*;
-use mq_engine::groups::{
-    ClassicHeartbeat, ClassicLeave, DeleteOffsets, GroupKind, Join, MemberAssignment, Protocol, RemoveMember,
-    SyncAssignment,
+use super::{Asked, Groups, QUORUM, beat, commit, join, leave, seek, *};
+use mq_groups::Options;
+use mq_model::groups::{
+    ClassicHeartbeat, ClassicLeave, DeleteOffsets, GroupKind, Join, MemberAssignment, Profile, Protocol,
+    RemoveMember, Request, SyncAssignment,
 };
+use mq_types::ErrorReason;
 
 pub(super) const REBALANCING: &str = "REBALANCE_IN_PROGRESS";
 pub(super) const DONE: &str = "Done(())";

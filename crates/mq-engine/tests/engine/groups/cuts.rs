@@ -1,12 +1,14 @@
 //! What a coordinator does when a log was cut, and how the transactions end that a cut has left open.
 
-use super::*;
-use mq_engine::controller::Cut;
-use mq_engine::groups::{
-    Action, End, Enlist, Init, Marker, Participants, Producer, StageOffsets, TransactionDescription,
-    TransactionInfo, TransactionPhase, orphan_outcome_in_group, orphan_outcome_in_partition,
+use super::{Groups, classic, partition, positions, *};
+use mq_groups::{Options, orphan_outcome_in_group, orphan_outcome_in_partition};
+use mq_model::controller;
+use mq_model::groups::{
+    Action, Commit, End, Enlist, Init, Marker, Participants, Producer, StageOffsets, TransactionDescription,
+    TransactionInfo, TransactionPhase,
 };
-use mq_types::Offset;
+use mq_model::image::Cut;
+use mq_types::{ErrorReason, Level, Offset, QuorumId};
 
 /// Reports a cut of partition 0 of "a".
 fn cut_at(next_offset: u64) -> controller::Request {

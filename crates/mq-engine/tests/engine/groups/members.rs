@@ -1,8 +1,11 @@
 //! Members come and go, and a partition never has two holders.
 
-use super::*;
+use super::{Groups, QUORUM, beat, commit, held, join, join_static, leave, *};
 use mq_engine::Input;
-use mq_engine::groups::RemoveMember;
+use mq_groups::Options;
+use mq_model::api::Error;
+use mq_model::groups::{Heartbeat, HeartbeatReply, Profile, RemoveMember, Reply, Request};
+use mq_types::{ErrorReason, Level};
 
 #[test]
 fn a_partition_moves_only_when_it_is_released_and_its_successor_learns_of_it_at_once() {

@@ -2,10 +2,12 @@
 
 use super::classic::{DONE, REBALANCING, alive, joining, quit, sync};
 use super::failover::transfer_to;
-use super::*;
+use super::{Groups, QUORUM, beat, commit, join_static, leave, shown, *};
 use bytes::Bytes;
-use mq_engine::groups::{GroupKind, Join, MemberAssignment, SyncAssignment};
+use mq_groups::Options;
 use mq_kafka_wire::consumer_protocol::{self, Assignment};
+use mq_model::groups::{GroupKind, Join, MemberAssignment, Reply, Request, SyncAssignment};
+use mq_types::Level;
 
 fn of_a(partitions: &[i32]) -> Vec<consumer_protocol::TopicPartition> {
     vec![consumer_protocol::TopicPartition { topic: "a".to_owned(), partitions: partitions.to_vec() }]

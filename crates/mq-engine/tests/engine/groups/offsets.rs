@@ -1,8 +1,10 @@
 //! Commits, seeks, undos, histories and retention.
 
-use super::*;
+use super::{Groups, beat, commit, describe, join, leave, seek};
 use crate::shell::DAY_MS;
-use mq_engine::groups::{Changes, Delete, History, List, Undo};
+use mq_groups::Options;
+use mq_model::groups::{Changes, Delete, Heartbeat, History, List, Reply, Request, Undo};
+use mq_types::ErrorReason;
 
 pub(super) fn undo(validate_only: bool) -> Request {
     Request::Undo(Undo { group: "g".to_owned(), validate_only })

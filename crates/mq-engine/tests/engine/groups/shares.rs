@@ -1,8 +1,10 @@
 //! Each user's share of a coordinator's memory, and what operators hear before it is full.
 
-use super::*;
+use super::{Groups, QUORUM, join, *};
 use mq_engine::Event;
-use mq_engine::groups::{Action, Delete, Init};
+use mq_groups::Options;
+use mq_model::groups::{Action, Commit, Delete, Heartbeat, Init, PartitionOffset, Request};
+use mq_types::{ErrorReason, Level};
 
 const STATE_BYTES: usize = 200_000;
 

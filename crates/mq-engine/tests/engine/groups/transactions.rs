@@ -1,8 +1,12 @@
 //! What the simulator does not reach of transactions: limits, and offsets that an operator must clear away.
 
 use super::offsets::delete;
-use super::*;
-use mq_engine::groups::{Action, Enlist, Init, Marker, Participants, Producer, StageOffsets};
+use super::{Groups, fetch, positions, seek, *};
+use mq_model::groups::{
+    Action, Commit, Enlist, Init, Marker, Participants, PartitionOffset, Producer, Reply, Request,
+    StageOffsets,
+};
+use mq_types::ErrorReason;
 
 fn init(id: &str, producer_id: i64) -> Request {
     Action::Init(Init { producer_id, timeout_ms: 1_000, current: None }).on(id)

@@ -1,11 +1,13 @@
 //! Corruption in tiered and restored partitions.
 
 use super::Scene;
+
 use crate::refill::restart_without_snapshot;
-use mq_engine::api::{self, Request};
-use mq_engine::archive::{self, ArchiveView, Load, Objects, TimedBatch};
-use mq_engine::controller::{self, ArchiveAction, Restore};
 use mq_engine::{Event, Input};
+use mq_model::api::{self, Request};
+use mq_model::archive::{self, ArchiveView, Load, Objects, TimedBatch};
+use mq_model::controller::{self, ArchiveAction};
+use mq_model::image::Restore;
 use mq_types::{Batch, BrokerId, Levels, Offset};
 
 impl Scene {

@@ -1,8 +1,8 @@
 //! Records that are appended again.
 
 use super::{PLAIN, QUORUM, Queue, batch};
-use mq_engine::api::Request;
-use mq_engine::queues::{APPENDED_AT_HEADER, Cause};
+use mq_model::api::Request;
+use mq_model::queues::{APPENDED_AT_HEADER, Cause};
 use mq_types::batch::NewRecord;
 
 #[test]

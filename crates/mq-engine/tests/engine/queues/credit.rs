@@ -1,12 +1,12 @@
 //! Limits spare the records for which a consumer has credit, also between two pulls; and priorities of consumers.
 
 use super::{PLAIN, Queue, batch};
-use mq_engine::api::Error;
-use mq_engine::client::holder::Holder;
-use mq_engine::queues::{
+use mq_model::api::Error;
+use mq_model::queues::{
     Cause, ConsumerId, DELIVER_AT_HEADER, Operation, Prefetch, PrefetchChange, Presence, Pull, Role, Token,
     Verdict,
 };
+use mq_queues::client::holder::Holder;
 
 pub(super) fn prefetch(records: u64) -> Prefetch {
     Prefetch { records, bytes: u64::MAX, ..Prefetch::default() }

@@ -1,6 +1,6 @@
 //! The end of a cycle of dead-letter topics.
 
-use mq_engine::queues::{Cause, DEAD_PATH_HEADER, DeadPath};
+use mq_model::queues::{Cause, DEAD_PATH_HEADER, DeadPath};
 use mq_types::Compression;
 use mq_types::batch::{BatchBuilder, NewRecord};
 

@@ -1,7 +1,7 @@
 //! What a leader counts as discarded.
 
 use super::{PLAIN, Queue};
-use mq_engine::queues::{Ack, Acknowledge, DiscardCause, Discards, Operation, TTL_HEADER, Verdict};
+use mq_model::queues::{Ack, Acknowledge, DiscardCause, Discards, Operation, TTL_HEADER, Verdict};
 
 fn discards(queue: &mut Queue) -> (u64, [u64; 8]) {
     let totals = queue.summary().totals;

@@ -2,9 +2,9 @@
 
 use super::{PLAIN, Queue};
 use bytes::Bytes;
-use mq_engine::access::{AccessKey, Change, CreateKey};
-use mq_engine::controller::{AddCompanion, Configure, QueueAction, QueueChange, Request};
-use mq_engine::queues::{DELIVER_AT_HEADER, Operation, Resolve};
+use mq_model::access::{AccessKey, Change, CreateKey};
+use mq_model::controller::{AddCompanion, Configure, QueueAction, QueueChange, Request};
+use mq_model::queues::{DELIVER_AT_HEADER, Operation, Resolve};
 use mq_types::Level;
 use mq_types::batch::NewRecord;
 

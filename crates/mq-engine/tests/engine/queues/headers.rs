@@ -1,7 +1,7 @@
 //! Headers that queues act on, with values that they cannot use.
 
 use super::{PLAIN, Queue};
-use mq_engine::queues::{DELIVER_AT_HEADER, PRIORITY_HEADER, TTL_HEADER, Verdict};
+use mq_model::queues::{DELIVER_AT_HEADER, PRIORITY_HEADER, TTL_HEADER, Verdict};
 use mq_types::batch::NewRecord;
 
 #[test]

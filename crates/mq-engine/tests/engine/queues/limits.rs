@@ -1,8 +1,8 @@
 //! What a queue does when it is too long, has too many dead letters, or too many locks.
 
 use super::{PLAIN, Queue, batch};
-use mq_engine::api::Error;
-use mq_engine::queues::{Cause, DELIVER_AT_HEADER, Offsets, Operation, Verdict};
+use mq_model::api::Error;
+use mq_model::queues::{Cause, DELIVER_AT_HEADER, Offsets, Operation, Verdict};
 use mq_types::batch::NewRecord;
 
 #[test]

@@ -3,7 +3,7 @@
 use super::credit::{offsets, prefetch};
 use super::{PLAIN, Queue};
 use mq_engine::Input;
-use mq_engine::queues::{
+use mq_model::queues::{
     Ack, Acknowledge, DELIVER_AT_HEADER, LEASE_MS, Operation, Presence, Pull, Role, Token, Verdict,
 };
 use mq_types::BrokerId;

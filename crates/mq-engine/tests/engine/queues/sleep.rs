@@ -1,7 +1,8 @@
 //! The timers of a queue whose partition sleeps. A request would make the queue look at the time, so these tests watch
 //! the log instead. So would a pass of retention, which comes at each full second.
 
-use super::{DELIVER_AT_HEADER, PLAIN, QUORUM, Queue, Role, TTL_HEADER};
+use super::{DELIVER_AT_HEADER, PLAIN, QUORUM, Queue, TTL_HEADER};
+use mq_model::queues::Role;
 
 impl Queue {
     fn assert_sleeps_and_appends_after(&mut self, ms: u64) {

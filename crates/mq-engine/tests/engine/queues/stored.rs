@@ -2,9 +2,9 @@
 
 use super::{PLAIN, QUORUM, Queue, batch};
 use crate::shell::Broker;
-use mq_engine::api::Request;
-use mq_engine::controller::QueueAction;
-use mq_engine::queues::{Offsets, Operation, PRIORITY_HEADER, Verdict};
+use mq_model::api::Request;
+use mq_model::controller::QueueAction;
+use mq_model::queues::{Offsets, Operation, PRIORITY_HEADER, Verdict};
 use mq_types::{Level, Offset};
 use std::fmt::Write;
 

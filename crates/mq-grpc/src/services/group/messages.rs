@@ -5,7 +5,7 @@ use crate::services::describe::signed;
 use crate::transport::calls::CLIENT_ID;
 use http::HeaderMap;
 use mq_broker::api::{Error, invalid};
-use mq_broker::controller::Image;
+use mq_broker::image::Image;
 use mq_broker::{BrokerSession, PartitionLag, groups};
 use mq_proto::v1;
 use mq_types::{Offset, PartitionId};

@@ -1,7 +1,7 @@
 //! The configs that are stored while the cluster may still have older brokers.
 
 use super::to_store;
-use mq_broker::controller::Image;
+use mq_broker::image::Image;
 use mq_types::Level;
 
 #[test]

@@ -4,7 +4,7 @@ use super::*;
 use crate::forward::calls::{ChangeMetadata, FindLeader};
 use crate::forward::codec::encode_response;
 use crate::options::Limits;
-use mq_engine::controller;
+use mq_model::controller;
 use mq_tls::Stream;
 use mq_types::{ErrorReason, QuorumId, TopicId};
 use tokio::net::{TcpListener, TcpStream};

@@ -6,7 +6,7 @@ use crate::forward::codec::{decode_bounds, encode_bounds, variants};
 use crate::forward::windows::Window;
 use crate::local::Local;
 use crate::partition::{Bounds, ResolvedPartition, WhenFull};
-use mq_engine::api::{Acks, Durability, Error, Produced};
+use mq_model::api::{Acks, Durability, Error, Produced};
 use mq_peer::wire::{call, response};
 use mq_types::batch::{Offer, Provenance};
 use mq_types::{Offset, Term};

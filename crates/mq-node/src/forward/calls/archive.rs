@@ -2,8 +2,8 @@
 
 use crate::forward::call::{Attached, Codec, Request};
 use crate::local::Local;
-use mq_engine::api::{self, Error};
-use mq_engine::archive;
+use mq_model::api::{self, Error};
+use mq_model::archive;
 use mq_peer::wire::call;
 use mq_types::{QuorumId, Term};
 

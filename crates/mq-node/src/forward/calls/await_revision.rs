@@ -2,7 +2,7 @@
 
 use crate::forward::call::{Attached, Codec, Request};
 use crate::local::Local;
-use mq_engine::api::Error;
+use mq_model::api::Error;
 use mq_types::{Index, QuorumId, Term};
 
 /// A shard that has taken no inputs for so many ticks is not waited for. It would delay every change in the cluster.

@@ -2,8 +2,8 @@
 
 use crate::forward::call::{Attached, Codec, Request};
 use crate::local::Local;
-use mq_engine::api::Error;
-use mq_engine::{api, controller};
+use mq_model::api::Error;
+use mq_model::{api, controller};
 use mq_peer::wire::response;
 use mq_types::{Index, QuorumId, Term};
 

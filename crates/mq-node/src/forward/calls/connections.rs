@@ -3,7 +3,7 @@
 use crate::forward::call::Request;
 use crate::local::Local;
 use crate::refusals::NO_LEADER;
-use mq_engine::api::Error;
+use mq_model::api::Error;
 use mq_peer::wire::{call, response};
 use mq_types::Term;
 

@@ -3,7 +3,7 @@
 use crate::forward::call::Request;
 use crate::forward::windows::Window;
 use crate::local::Local;
-use mq_engine::api::Error;
+use mq_model::api::Error;
 use mq_peer::wire::call;
 use mq_types::Term;
 

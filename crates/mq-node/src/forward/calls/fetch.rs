@@ -5,8 +5,7 @@ use crate::forward::codec::{decode_bounds, encode_bounds};
 use crate::forward::windows::Window;
 use crate::local::Local;
 use crate::partition::{Fetched, ResolvedPartition};
-use mq_engine::api::Error;
-use mq_engine::fetch::Isolation;
+use mq_model::api::{Error, Isolation};
 use mq_peer::wire::{call, response};
 use mq_types::{Offset, Term};
 

@@ -5,7 +5,7 @@ use crate::forward::leader::Leader;
 use crate::forward::windows::Window;
 use crate::local::Local;
 use crate::refusals::NO_LEADER;
-use mq_engine::api::Error;
+use mq_model::api::Error;
 use mq_peer::wire::response;
 use mq_types::{BrokerId, QuorumId, Term};
 

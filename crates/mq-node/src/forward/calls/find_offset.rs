@@ -4,7 +4,7 @@ use crate::forward::call::{Attached, Codec, Request};
 use crate::forward::codec::{decode_spec, encode_spec};
 use crate::local::Local;
 use crate::partition::{FoundOffset, OffsetSpec, ResolvedPartition};
-use mq_engine::api::Error;
+use mq_model::api::Error;
 use mq_peer::wire::call;
 use mq_types::Term;
 

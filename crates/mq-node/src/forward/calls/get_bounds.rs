@@ -5,7 +5,7 @@ use crate::forward::codec::{decode_bounds, encode_bounds};
 use crate::forward::windows::Window;
 use crate::local::Local;
 use crate::partition::{Bounds, ResolvedPartition};
-use mq_engine::api::Error;
+use mq_model::api::Error;
 use mq_peer::wire::{self, call};
 use mq_types::Term;
 

@@ -2,8 +2,8 @@
 
 use crate::forward::call::{Attached, Codec, Request};
 use crate::local::Local;
-use mq_engine::api::Error;
-use mq_engine::{api, groups};
+use mq_model::api::Error;
+use mq_model::{api, groups};
 use mq_peer::wire::call;
 use mq_types::{QuorumId, Term};
 

@@ -2,7 +2,7 @@
 
 use crate::forward::call::{Attached, Codec, Request};
 use crate::local::Local;
-use mq_engine::api::Error;
+use mq_model::api::Error;
 use mq_peer::wire::response;
 use mq_types::Term;
 

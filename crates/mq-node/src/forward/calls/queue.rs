@@ -5,8 +5,8 @@ use crate::forward::windows::Window;
 use crate::local::Local;
 use crate::partition::ResolvedPartition;
 use crate::queue_requests::request_bytes;
-use mq_engine::api::Error;
-use mq_engine::queues;
+use mq_model::api::Error;
+use mq_model::queues;
 use mq_types::Term;
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::partition::ResolvedPartition;
-use mq_engine::controller::Topic;
+use mq_model::image::Topic;
 use mq_peer::wire::call::{self, offset_spec::Spec, read_copy::Read};
 use mq_peer::wire::{Bounds, Position, response};
 use mq_types::{QuorumId, TopicId};

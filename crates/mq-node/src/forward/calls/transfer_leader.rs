@@ -3,7 +3,7 @@
 use crate::forward::call::{Attached, Codec, Request};
 use crate::local::Local;
 use crate::partition::ResolvedPartition;
-use mq_engine::api::{self, Error};
+use mq_model::api::{self, Error};
 use mq_peer::wire::call;
 use mq_types::{BrokerId, Term};
 

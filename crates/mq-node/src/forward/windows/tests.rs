@@ -3,7 +3,7 @@
 use super::*;
 use crate::forward::Request;
 use crate::forward::calls::Group;
-use mq_engine::groups;
+use mq_model::groups;
 use mq_types::ErrorReason;
 
 #[test]

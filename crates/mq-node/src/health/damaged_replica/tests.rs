@@ -1,7 +1,7 @@
 //! What an operator is told about a damaged replica.
 
 use super::*;
-use mq_engine::controller::ReplicaInfo;
+use mq_model::image::ReplicaInfo;
 use mq_testkit::unit::replica_on;
 use mq_types::DirectoryId;
 

@@ -8,11 +8,11 @@
 use super::{COMPANION, DecisionCall, TOPIC, Turn, record};
 use crate::client_api::ClientRequest;
 use crate::sometimes;
-use mq_engine::api::{self, Outcome};
-use mq_engine::client::credit::Credit;
-use mq_engine::client::half;
-use mq_engine::controller::UNRESOLVED_GROUP;
-use mq_engine::queues::{Offsets, Operation, Peek, Reply, Resolve, Selection};
+use mq_model::api::{self, Outcome};
+use mq_model::image::UNRESOLVED_GROUP;
+use mq_model::queues::{Offsets, Operation, Peek, Reply, Resolve, Selection};
+use mq_queues::client::credit::Credit;
+use mq_queues::client::half;
 use mq_types::Offset;
 use std::collections::BTreeMap;
 

@@ -10,12 +10,13 @@
 use super::{DecisionCall, NO_REPLY, TOPIC, TOPIC_ID, Turn, record};
 use crate::sometimes;
 use bytes::Bytes;
-use mq_engine::api::{self, Error, Outcome};
-use mq_engine::client::credit::Credit;
-use mq_engine::controller::{Configure, QueueAction, QueueConfig};
-use mq_engine::queues::{
+use mq_model::api::{self, Error, Outcome};
+use mq_model::config::QueueConfig;
+use mq_model::controller::{Configure, QueueAction};
+use mq_model::queues::{
     Ack, Acknowledge, DELIVER_AT_HEADER, Delivery, Operation, Pull, Recall, Reply, Verdict,
 };
+use mq_queues::client::credit::Credit;
 use std::collections::BTreeMap;
 use std::ops::Range;
 

@@ -11,8 +11,8 @@ use crate::event_queue::CallId;
 use crate::random::Random;
 use crate::sometimes;
 use mq_checker::history::{self, GroupFact, GroupId, MemberId};
-use mq_engine::api::Error;
-use mq_engine::groups::{
+use mq_model::api::Error;
+use mq_model::groups::{
     ClassicHeartbeat, ClassicLeave, Commit, Join, Joined, MemberAssignment, Profile, Protocol, Reply,
     Request, SyncAssignment,
 };

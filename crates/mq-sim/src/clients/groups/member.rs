@@ -8,12 +8,12 @@ use crate::context::SimContext;
 use crate::random::Random;
 use crate::sometimes;
 use mq_checker::history::{Assignment, CallId, GroupFact, GroupId, GroupPartition, MemberId};
-use mq_engine::api::Error;
-use mq_engine::client::membership::Membership;
-use mq_engine::controller::Topic;
-use mq_engine::groups::{
+use mq_groups::client::membership::Membership;
+use mq_model::api::Error;
+use mq_model::groups::{
     Commit, Heartbeat, HeldPartition, Owned, Profile, RemoveMember, Reply, Request, Subscription,
 };
+use mq_model::image::Topic;
 use mq_types::Offset;
 use std::collections::BTreeMap;
 
@@ -390,7 +390,7 @@ fn positions_in(held: &BTreeMap<GroupPartition, Held>) -> impl Iterator<Item = (
     held.iter().filter_map(|(partition, held)| Some((*partition, held.next_offset?)))
 }
 
-fn to_history(given: &mq_engine::groups::Assignment) -> Assignment {
+fn to_history(given: &mq_model::groups::Assignment) -> Assignment {
     let set = |held: &[HeldPartition]| held.iter().map(|held| from_engine(held.partition)).collect();
     Assignment { partitions: set(&given.partitions), revoking: set(&given.revoking) }
 }

@@ -11,12 +11,12 @@ use crate::event_queue::CallId;
 use crate::random::Random;
 use crate::sometimes;
 use mq_checker::history::{GroupFact, GroupId, MemberId};
-use mq_engine::api::Error;
-use mq_engine::groups::{
+use mq_kafka_wire::consumer_protocol::{self, Assignment};
+use mq_model::api::Error;
+use mq_model::groups::{
     ClassicHeartbeat, ClassicLeave, Heartbeat, Join, Joined, JoinedMember, Leave, MemberAssignment, Owned,
     Profile, Protocol, Reply, Request, Subscription, SyncAssignment, TopicPartition,
 };
-use mq_kafka_wire::consumer_protocol::{self, Assignment};
 use mq_types::{Level, PartitionId, TopicId};
 use std::collections::BTreeSet;
 

@@ -6,8 +6,9 @@ use crate::client_api::ClientRequest;
 use crate::clients::admin::AdminAction;
 use crate::clients::{ClientIo, Clients, Purpose, history_id};
 use mq_checker::history::{GroupFact, GroupId, GroupPartition};
-use mq_engine::controller::{self, Topic};
-use mq_engine::groups::{Request, Seek};
+use mq_model::controller;
+use mq_model::groups::{Request, Seek};
+use mq_model::image::Topic;
 use mq_types::Offset;
 use std::collections::BTreeMap;
 

@@ -8,7 +8,7 @@ use crate::clients::{ClientIo, Clients, Purpose};
 use crate::context::SimContext;
 use crate::sometimes;
 use mq_checker::history::{GroupFact, GroupPartition, MemberId};
-use mq_engine::api::Error;
+use mq_model::api::Error;
 use mq_types::{Offset, QuorumId};
 
 /// Members read slowly, so that records are left and the offsets of different commits differ.

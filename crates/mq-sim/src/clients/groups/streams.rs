@@ -5,7 +5,7 @@ use super::{CallKind, group_name};
 use crate::clients::{ClientIo, Clients};
 use crate::random::Random;
 use mq_checker::history::GroupId;
-use mq_engine::groups::{Heartbeat, Profile, Request, Subscription};
+use mq_model::groups::{Heartbeat, Profile, Request, Subscription};
 
 const GROUP: GroupId = GroupId(4);
 const TIMEOUT_MS: u32 = 3_600_000;

@@ -6,7 +6,7 @@ use crate::client_api::ClientRequest;
 use crate::job::Habit;
 use crate::sometimes;
 use crate::time::EPOCH_WALL_MS;
-use mq_engine::queues::{
+use mq_model::queues::{
     DiscardCause, Discards, Item, Offsets, Operation, PEEK_ITEMS_MAX, Peek, Reply, Selection, Summary,
 };
 use mq_types::Offset;

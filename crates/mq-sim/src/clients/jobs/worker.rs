@@ -5,13 +5,13 @@ use super::{DELAY_MS_MAX, JobCall, Jobs, WORKERS_COUNT};
 use crate::job::{GREEDY_CREDIT, Habit, QUEUES};
 use crate::queue_judge::Report;
 use crate::sometimes;
-use mq_engine::api::Error;
-use mq_engine::client::consumer::{Consumer, FeedId, STALL_MS};
-use mq_engine::client::credit::Credit;
-use mq_engine::queues::{
+use mq_model::api::Error;
+use mq_model::queues::{
     Ack, Acknowledge, ConsumerId, LOCK_SECRETS, Operation, PREFETCH_CHANGES, PrefetchChange, Pull, Reply,
     Role, Token, Verdict,
 };
+use mq_queues::client::consumer::{Consumer, FeedId, STALL_MS};
+use mq_queues::client::credit::Credit;
 use std::collections::BTreeSet;
 
 /// In one of so many turns a worker stalls, and in as many it leaves, or dies.

@@ -7,9 +7,9 @@ use super::{ProduceAttempt, Producer, RETRY_US};
 use crate::client_api::{ClientRequest, ClientResponse};
 use crate::clients::{ClientIo, Clients, Purpose};
 use mq_checker::history::{self, Durability, ProduceOutcome};
-use mq_engine::api::{Acks, Reply};
-use mq_engine::controller;
 use mq_engine::partition::RESUMING_PRODUCERS;
+use mq_model::api::{Acks, Reply};
+use mq_model::controller;
 use mq_types::QuorumId;
 
 /// In one of this many turns a producer asks for a new id, and in as many it raises its epoch.

@@ -10,7 +10,7 @@ use super::{ProduceAttempt, Producer};
 use crate::sometimes;
 use crate::time::US_PER_MS_MIN;
 use mq_checker::history::ProduceOutcome;
-use mq_engine::api::Produced;
+use mq_model::api::Produced;
 use mq_types::batch::Offer;
 use mq_types::persist::TrimPoint;
 use mq_types::{Offset, Term};

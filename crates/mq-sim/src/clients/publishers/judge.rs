@@ -10,9 +10,9 @@
 
 use super::Route;
 use crate::event_queue::{BrokerIndex, Incarnation};
-use mq_engine::api::Error;
-use mq_engine::client::dead_letters::Settlement;
-use mq_engine::queues::Item;
+use mq_model::api::Error;
+use mq_model::queues::Item;
+use mq_queues::client::dead_letters::Settlement;
 use mq_types::{ErrorReason, Offset};
 use std::collections::{BTreeMap, BTreeSet};
 

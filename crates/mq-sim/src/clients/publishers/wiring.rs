@@ -9,8 +9,8 @@ use crate::clients::admin::AdminAction;
 use crate::clients::{ClientIo, Clients, Purpose, leader_hint};
 use crate::event_queue::Event;
 use bytes::Bytes;
-use mq_engine::controller::{self, Configure, QueueAction, QueueChange};
-use mq_engine::queues::Operation;
+use mq_model::controller::{self, Configure, QueueAction, QueueChange};
+use mq_model::queues::Operation;
 use mq_types::{Term, TopicId};
 
 const TOPIC_IDS: [TopicId; 2] = [TopicId([21; 16]), TopicId([22; 16])];

@@ -1,7 +1,7 @@
 //! Judges transactions: all or nothing, in every partition and group, and as their producers were told.
 
 use crate::sometimes;
-use mq_engine::groups::{Marker, Offsets, SavedGroup};
+use mq_model::groups::{Marker, Offsets, SavedGroup};
 use mq_types::{Offset, QuorumId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

@@ -3,9 +3,9 @@
 
 use super::writer::{key_of, name};
 use crate::sometimes;
-use mq_engine::api::{self, Outcome};
-use mq_engine::controller::Topic;
-use mq_engine::groups::{Action, Commit, Marker, PartitionOffset, Producer, Reply, Request, StageOffsets};
+use mq_model::api::{self, Outcome};
+use mq_model::groups::{Action, Commit, Marker, PartitionOffset, Producer, Reply, Request, StageOffsets};
+use mq_model::image::Topic;
 
 /// Enough for a coordinator to forget once.
 const MARKERS_COUNT: i64 = 4_400;

@@ -3,9 +3,9 @@
 use super::{CallKind, Transactions};
 use crate::client_api::ClientRequest;
 use crate::clients::{ClientIo, Clients};
-use mq_engine::api::Error;
-use mq_engine::client::finisher::{ATTEMPT_MS_MAX, Finisher, Request};
-use mq_engine::groups::{Ending, Marker};
+use mq_groups::client::finisher::{ATTEMPT_MS_MAX, Finisher, Request};
+use mq_model::api::Error;
+use mq_model::groups::{Ending, Marker};
 use mq_types::ErrorReason;
 
 /// In one of so many turns, all attempts are dropped.

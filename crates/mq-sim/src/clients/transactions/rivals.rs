@@ -7,12 +7,12 @@
 use super::writer::key_of;
 use crate::random::Random;
 use crate::sometimes;
-use mq_engine::api::{self, Error, Outcome};
-use mq_engine::controller::Topic;
-use mq_engine::groups::{
+use mq_model::api::{self, Error, Outcome};
+use mq_model::groups::{
     Action, Commit, DeleteOffsets, FetchOffsets, Marker, Offsets, PartitionOffset, Producer, Reply, Request,
     Seek, StageOffsets,
 };
+use mq_model::image::Topic;
 use mq_types::TopicId;
 
 const RIVALS_COUNT: usize = 3;

@@ -5,12 +5,13 @@ use super::books::{TransactionKey, Written};
 use crate::client_api::ClientRequest;
 use crate::clients::Clients;
 use crate::{payload, sometimes};
-use mq_engine::api::{self, Acks, Error, Outcome, Produce};
-use mq_engine::controller::{self, Topic};
-use mq_engine::groups::{
+use mq_model::api::{self, Acks, Error, Outcome, Produce};
+use mq_model::controller;
+use mq_model::groups::{
     Action, Commit, End, Enlist, Init, Participants, PartitionOffset, Producer, Reply, StageOffsets,
     TopicPartition,
 };
+use mq_model::image::Topic;
 use mq_types::batch::ProducerIdentity;
 use mq_types::{ErrorReason, PartitionId, QuorumId};
 use std::collections::{BTreeMap, BTreeSet};

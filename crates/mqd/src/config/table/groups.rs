@@ -19,7 +19,7 @@ section! {
         millis(BROKER.groups.retention_ms.unwrap_or(0));
     /// What each of the eight coordinators may keep of groups and their offsets: about 300 bytes for each
     /// offset. Beyond this, new groups and offsets are refused.
-    state_bytes_max: Size(MIB..=mq_broker::groups::STATE_BYTES_MAX as u64) = BROKER.groups.state_bytes_max as u64;
+    state_bytes_max: Size(MIB..=mq_broker::GROUP_STATE_BYTES_MAX as u64) = BROKER.groups.state_bytes_max as u64;
     /// Members that one group may have.
     members_max: Number(1..=10_000) = BROKER.groups.members_max;
     /// Series of each mq_group_* metric on this broker. A group takes one for each of its topics.

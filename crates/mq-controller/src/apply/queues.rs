@@ -1,0 +1,157 @@
+//! Changes the queues of topics, and AMQP's topology.
+//!
+//! A declaration changes nothing that exists, and a removal nothing that is missing. So each may be repeated, and the
+//! broker that has asked looks at the new image to see whether it has got what its client wanted.
+
+use super::acting_user::{follow_acting_user, user_to_store};
+use super::amqp_topics::{adopt_topic, change_host, keep_topic, release_topic};
+use super::topics::{create_topic, live_topic_mut, purge_topic};
+use crate::rejection::Rejection;
+use mq_model::controller::{Configure, Declare, QueueAction, QueueChange, Reply};
+use mq_model::image::{
+    COMPANION_SUFFIX, DeclaredQueue, GroupConfigs, Image, QueueInfo, Topic, UNRESOLVED_GROUP, counterpart,
+};
+use mq_types::{BrokerId, TopicId};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// A half message is measured against the limit of its own topic.
+const COMPANION_TOPIC_CONFIGS: [(&str, &str); 3] =
+    [("cleanup.policy", "acked"), ("retention.ms", "-1"), ("max.message.bytes", "1073741824")];
+
+/// A check-back is a delivery that nobody acknowledges, so its lock is the pause until the next one.
+pub(crate) const COMPANION_QUEUE_CONFIGS: [(&str, &str); 3] =
+    [("attempts.max", "15"), ("backoff.ms", "0"), ("lock.ms", "30000")];
+
+pub(crate) fn change_queues(image: &mut Image, change: &QueueChange) -> Result<Reply, Rejection> {
+    let QueueChange { name, host, action } = change;
+    let id = image.revision.next().0;
+    match action {
+        None => {}
+        Some(QueueAction::Configure(configure)) => configure_queue(image, name, id, configure)?,
+        Some(QueueAction::ConfigureGroup(change)) => configure_group(image, name, change),
+        Some(QueueAction::AddCompanion(add)) => {
+            add_companion(image, add.topic(), id, &change.placement())?;
+        }
+        Some(QueueAction::Delete(id)) => delete_queue(image, name, *id)?,
+        Some(QueueAction::Declare(_)) if image.topology.queue(host, name).is_some() => {}
+        Some(QueueAction::Declare(declare)) => declare_queue(image, change, id, declare)?,
+        Some(QueueAction::KeepTopic(topic)) => keep_topic(image, TopicId::from_slice(topic)),
+        Some(QueueAction::DeclareExchange(exchange)) => {
+            change_host(image, host, |host| {
+                if !host.exchanges.contains_key(name) {
+                    host.exchanges.insert(name.clone(), exchange.clone());
+                }
+            });
+        }
+        Some(QueueAction::DeleteExchange(())) => {
+            change_host(image, host, |host| host.delete_exchange(name));
+        }
+        Some(QueueAction::Bind(binding)) => change_host(image, host, |host| host.bind(binding)),
+        Some(QueueAction::Unbind(binding)) => {
+            change_host(image, host, |host| host.unbind([binding.clone().into()]));
+        }
+    }
+    Ok(Reply::Done)
+}
+
+fn declare_queue(
+    image: &mut Image,
+    change: &QueueChange,
+    id: u64,
+    declare: &Declare,
+) -> Result<(), Rejection> {
+    let Declare { queue, topic, topic_configs, replication_factor, .. } = declare;
+    let configs = if queue.has_adopted_topic {
+        live_topic_mut(image, queue.topic())?;
+        adopt_topic(image, declare)
+    } else {
+        create_topic(image, queue.topic(), topic, topic_configs, *replication_factor, &change.placement())?;
+        declare.configs.clone()
+    };
+    let info = QueueInfo {
+        id,
+        later_quorums_from: if configs == declare.configs { 0 } else { image.next_quorum },
+        configs,
+        amqp_host: Some(change.host.clone()),
+        amqp_name: change.name.clone(),
+        acting_user: declare.acting_user.as_ref().and_then(|user| user_to_store(user, &image.access)),
+        charged_to: String::new(),
+    };
+    let queues = &mut live_topic_mut(image, queue.topic())?.queues;
+    if !queues.contains_key(DeclaredQueue::GROUP) {
+        queues.insert(DeclaredQueue::GROUP.to_owned(), info);
+        change_host(image, &change.host, |host| host.queues.insert(change.name.clone(), queue.clone()));
+    }
+    Ok(())
+}
+
+fn configure_queue(image: &mut Image, group: &str, id: u64, configure: &Configure) -> Result<(), Rejection> {
+    let later_quorums_from = image.next_quorum;
+    let Configure { topic_id, set, unset, only_if_new, .. } = configure;
+    let (configs, access) = (image.configs_of_group(group), Arc::clone(&image.access));
+    let topic = live_topic_mut(image, TopicId::from_slice(topic_id).unwrap_or(Topic::COORDINATORS_ID))?;
+    // With `only_if_new`, `set` has a consumer's defaults, and the group's configs count before those.
+    let mut new = QueueInfo { id, configs: set.clone(), later_quorums_from, ..QueueInfo::default() };
+    new.configs.extend(configs);
+    let queue = topic.queues.entry(group.to_owned()).or_insert(new);
+    if !only_if_new {
+        follow_acting_user(queue, configure, &access);
+        queue.configs.retain(|key, _| !unset.contains(key));
+        queue.configs.extend(set.clone());
+    }
+    Ok(())
+}
+
+fn delete_queue(image: &mut Image, group: &str, id: u64) -> Result<(), Rejection> {
+    let has_queue = |topic: &&Arc<Topic>| topic.queues.get(group).is_some_and(|queue| queue.id == id);
+    let Some(topic) = image.topics.values().find(has_queue).cloned() else { return Ok(()) };
+    match image.declared_queue(&topic).filter(|_| group == DeclaredQueue::GROUP) {
+        Some(declared) if declared.ends_with_topic() => drop(purge_topic(image, topic.id, None)?),
+        Some(declared) => release_topic(image, topic.id, declared.has_adopted_topic),
+        None => image.topics.change(topic.id, |topic| drop(topic.queues.remove(group))),
+    }
+    Ok(())
+}
+
+pub(crate) fn configure_group(image: &mut Image, group: &str, change: &GroupConfigs) {
+    let configs = &mut image.group_configs.entry(group.to_owned()).or_default().set;
+    change.apply_to(configs);
+    if configs.is_empty() {
+        image.group_configs.remove(group);
+    }
+    image.topics.change_each(
+        |topic| topic.queues.contains_key(group) && !topic.is_companion(),
+        |topic| {
+            topic.queues.get_mut(group).into_iter().for_each(|queue| change.apply_to(&mut queue.configs));
+        },
+    );
+}
+
+pub(crate) fn add_companion(
+    image: &mut Image,
+    topic_id: TopicId,
+    queue_id: u64,
+    placement: &[Vec<BrokerId>],
+) -> Result<(), Rejection> {
+    if image.companion(topic_id).is_some() {
+        return Ok(());
+    }
+    let topic = live_topic_mut(image, topic_id)?;
+    let (name, replication_factor) = (format!("{}{COMPANION_SUFFIX}", topic.name), topic.replication_factor);
+    create_topic(
+        image,
+        counterpart(topic_id),
+        &name,
+        &owned(COMPANION_TOPIC_CONFIGS),
+        replication_factor,
+        placement,
+    )?;
+    let queue = QueueInfo { id: queue_id, configs: owned(COMPANION_QUEUE_CONFIGS), ..QueueInfo::default() };
+    live_topic_mut(image, counterpart(topic_id))?.queues.insert(UNRESOLVED_GROUP.to_owned(), queue);
+    Ok(())
+}
+
+fn owned(configs: [(&str, &str); 3]) -> BTreeMap<String, String> {
+    configs.map(|(key, value)| (key.to_owned(), value.to_owned())).into()
+}

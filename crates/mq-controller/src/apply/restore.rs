@@ -1,0 +1,209 @@
+//! The steps of a restore, and the other changes of the archive.
+//!
+//! The topics of a restore are *closed* while they are loaded: like those in the trash they have replicas and serve nobody,
+//! but they hold on to their names. One command opens them all, so clients see the whole backup or nothing.
+
+use super::allocation::{allocate_partitions, check_placement};
+use super::amqp_topics::change_host;
+use super::topics::{check_name_free, remove_topic};
+use crate::rejection::Rejection;
+use mq_model::api::invalid;
+use mq_model::config::topic_defaults::CHANGED_DEFAULTS;
+use mq_model::controller::{
+    ArchiveAction, ArchiveChange, ClosedQueue, ClosedTopic, FinishRestore, NewGaps, Reply,
+};
+use mq_model::image::{DeclaredQueue, Image, QueueInfo, Restore, Restored, Topic};
+use mq_types::TopicId;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+pub(crate) fn change_archive(
+    image: &mut Image,
+    change: &ArchiveChange,
+    at_ms: i64,
+) -> Result<Reply, Rejection> {
+    let Some(action) = &change.action else { return Ok(Reply::Done) };
+    match action {
+        ArchiveAction::Confirm(()) => {}
+        ArchiveAction::BeginRestore(restore) => begin_restore(image, restore)?,
+        ArchiveAction::AddTopic(topic) => add_closed_topic(image, topic, at_ms)?,
+        ArchiveAction::AddQueue(queue) => add_closed_queue(image, queue)?,
+        ArchiveAction::FinishRestore(finish) => finish_restore(image, finish, at_ms)?,
+        ArchiveAction::CancelRestore(()) => cancel_restore(image)?,
+        ArchiveAction::AddGaps(gaps) => add_gaps(image, gaps)?,
+        _ => Arc::make_mut(&mut image.catalog)
+            .apply(action, &image.cluster_id, at_ms)
+            .map_err(Rejection::Archive)?,
+    }
+    Ok(Reply::Done)
+}
+
+fn closed_topics(image: &Image) -> impl Iterator<Item = &Arc<Topic>> {
+    image.catalog.restore.iter().flat_map(|_| image.topics.in_trash()).filter(|topic| topic.is_closed())
+}
+
+fn restore_with(image: &Image, token: u64) -> Result<&Restore, Rejection> {
+    image
+        .catalog
+        .restore
+        .as_ref()
+        .filter(|it| it.token == token)
+        .ok_or_else(|| refused("backup", "the restore has ended"))
+}
+
+pub(crate) fn begin_restore(image: &mut Image, restore: &Restore) -> Result<(), Rejection> {
+    if image.catalog.restore.is_some() {
+        return Err(refused(
+            "backup",
+            "another restore is under way; wait for it, or run `mqctl backup restore --cancel`",
+        ));
+    }
+    if restore.archive_id == image.catalog.archive_id && !image.catalog.keeps(restore.backup.id()) {
+        return Err(refused(
+            "backup",
+            format_args!("backup {} has expired, or was not completed", restore.backup.number),
+        ));
+    }
+    if let Some(name) = image.names.keys().next().filter(|_| restore.is_full()) {
+        let problem = format_args!(
+            "the cluster is not empty: it has topic {name:?}; restore into a new cluster, or restore single topics"
+        );
+        return Err(refused("backup", problem));
+    }
+    check_name_free(image, &restore.new_name)?;
+    let catalog = Arc::make_mut(&mut image.catalog);
+    catalog.restore = Some(restore.clone());
+    catalog.restore_gaps.clear();
+    Ok(())
+}
+
+pub(crate) fn add_gaps(image: &mut Image, new: &NewGaps) -> Result<(), Rejection> {
+    restore_with(image, new.token)?;
+    Arc::make_mut(&mut image.catalog).add_gaps(&new.gaps).map_err(Rejection::Archive)
+}
+
+pub(crate) fn add_closed_topic(image: &mut Image, closed: &ClosedTopic, at_ms: i64) -> Result<(), Rejection> {
+    restore_with(image, closed.token)?;
+    let (id, placement) = (topic_id(&closed.topic_id), closed.placement());
+    if image.topics.contains_key(&id) || id == Topic::COORDINATORS_ID {
+        return Ok(());
+    }
+    check_placement(image, &placement)?;
+    let ClosedTopic { name, configs, replication_factor, charged_to, stored_below, ends, .. } =
+        closed.clone();
+    let replication_factor = replication_factor.max(placement[0].len() as u32);
+    let partitions = allocate_partitions(image, 0, replication_factor, &placement);
+    let restored = Some(Arc::new(Restored { stored_below, opened_at_ms: None, ends }));
+    let queues = BTreeMap::new();
+    let deleted_at_ms = Some(at_ms);
+    image.topics.insert(Arc::new(Topic {
+        id,
+        name,
+        configs,
+        defaults: image.topic_defaults(),
+        replication_factor,
+        partitions,
+        deleted_at_ms,
+        queues,
+        charged_to,
+        restored,
+    }));
+    Ok(())
+}
+
+pub(crate) fn add_closed_queue(image: &mut Image, closed: &ClosedQueue) -> Result<(), Rejection> {
+    let (topic_id, id) = (topic_id(&closed.topic_id), image.revision.next().0);
+    let topic = image.topics.get_mut(&topic_id).filter(|topic| topic.is_closed());
+    let queues = &mut Arc::make_mut(topic.ok_or(Rejection::UnknownTopic { topic_id })?).queues;
+    queues.entry(closed.group.clone()).or_insert_with(|| QueueInfo { id, ..closed.info.clone() });
+    Ok(())
+}
+
+pub(crate) fn finish_restore(image: &mut Image, finish: &FinishRestore, at_ms: i64) -> Result<(), Rejection> {
+    let is_full = restore_with(image, finish.token)?.is_full();
+    let saved = Image::decode(&finish.saved).map_err(|error| refused("backup", error))?;
+    let closed = Vec::from_iter(closed_topics(image).cloned());
+    if let Some(taken) = closed.iter().find_map(|topic| image.topic(&topic.name)) {
+        return Err(Rejection::NameTaken { name: taken.name.clone(), topic_id: taken.id });
+    }
+    for topic in closed {
+        image.names.insert(topic.name.clone(), topic.id);
+        image.topics.change(topic.id, |topic| {
+            topic.deleted_at_ms = None;
+            topic.restored.iter_mut().for_each(|restored| Arc::make_mut(restored).opened_at_ms = Some(at_ms));
+        });
+        declare_again(image, &saved, &topic);
+    }
+    if is_full {
+        add_saved(image, &saved);
+    }
+    let catalog = Arc::make_mut(&mut image.catalog);
+    catalog.restore = None;
+    catalog.finished_restore = finish.token;
+    Ok(())
+}
+
+/// Makes a topic the AMQP queue that it was, with its bindings to the exchanges that exist.
+fn declare_again(image: &mut Image, saved: &Image, topic: &Topic) {
+    let Some(QueueInfo { amqp_host: Some(host), amqp_name: name, .. }) =
+        topic.queues.get(DeclaredQueue::GROUP)
+    else {
+        return;
+    };
+    let Some(queue) = saved.topology.queue(host, name).filter(|_| image.topology.queue(host, name).is_none())
+    else {
+        return image.topics.change(topic.id, |topic| drop(topic.queues.remove(DeclaredQueue::GROUP)));
+    };
+    let bindings = saved.topology.hosts[host].bindings.to_queue(name);
+    change_host(image, host, |host| {
+        host.queues
+            .insert(name.clone(), DeclaredQueue { topic_id: topic.id.0.to_vec().into(), ..queue.clone() });
+        bindings.into_iter().for_each(|binding| host.bind(&binding));
+    });
+}
+
+/// Adds all that belongs to no topic. What this cluster has stays, so its administrator is not locked out.
+fn add_saved(image: &mut Image, saved: &Image) {
+    for (name, old) in &saved.topology.hosts {
+        change_host(image, name, |host| {
+            for (name, exchange) in old.exchanges.iter() {
+                if !host.exchanges.contains_key(name) {
+                    host.exchanges.insert(name.clone(), exchange.clone());
+                }
+            }
+            old.bindings.iter().for_each(|binding| host.bind(binding));
+        });
+    }
+    for (group, configs) in &saved.group_configs {
+        image.group_configs.entry(group.clone()).or_insert_with(|| configs.clone());
+    }
+    if let Some(defaults) = saved.broker_configs.get(&None).filter(|_| image.has(CHANGED_DEFAULTS)) {
+        let own = Arc::make_mut(&mut image.broker_configs).entry(None).or_default();
+        *own = defaults.clone().into_iter().chain(std::mem::take(own)).collect();
+        image.spread_topic_defaults();
+    }
+    if !saved.access.users.is_empty() {
+        image.access = Arc::new(image.access.with_saved(&saved.access));
+    }
+}
+
+pub(crate) fn cancel_restore(image: &mut Image) -> Result<(), Rejection> {
+    if image.catalog.restore.is_none() {
+        return Err(refused("backup", "no restore is under way"));
+    }
+    for id in Vec::from_iter(closed_topics(image).map(|topic| topic.id)) {
+        remove_topic(image, id);
+    }
+    let catalog = Arc::make_mut(&mut image.catalog);
+    catalog.restore = None;
+    catalog.restore_gaps.clear();
+    Ok(())
+}
+
+pub(crate) fn topic_id(bytes: &[u8]) -> TopicId {
+    TopicId::from_slice(bytes).unwrap_or(Topic::COORDINATORS_ID)
+}
+
+fn refused(field: &'static str, problem: impl std::fmt::Display) -> Rejection {
+    Rejection::Archive(invalid(field, problem))
+}

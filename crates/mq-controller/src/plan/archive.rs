@@ -1,0 +1,79 @@
+//! Checks changes of the catalog, and places the topics of a restore.
+
+use super::partition_count::check_partition_count;
+use crate::apply::restore::topic_id;
+use crate::options::Options;
+use crate::placement::{LeaderView, place_replicas};
+use mq_model::api::{Error, invalid};
+use mq_model::controller::{ArchiveAction, ArchiveChange, ClosedTopic};
+use mq_model::image::{DAMAGE, Image, Schedule};
+use mq_model::wire::placement_to_wire;
+use mq_types::name::check_topic_name;
+
+/// How many backups a schedule may keep, and how many may have names.
+const SCHEDULED_COUNT_MAX: u64 = 20_000;
+
+const NAMED_COUNT_MAX: usize = 4_096;
+
+/// The shortest time between two scheduled backups, in ms.
+const EVERY_MS_MIN: u64 = 1_000;
+
+/// Checks what a client may get wrong, and places a new topic.
+pub(super) fn plan_archive_change(
+    mut change: ArchiveChange,
+    image: &Image,
+    view: &LeaderView,
+    options: &Options,
+) -> Result<ArchiveChange, Error> {
+    match &mut change.action {
+        None => return Err(Error::Unimplemented { what: "this change of the archive".to_owned() }),
+        Some(ArchiveAction::Schedule(schedule)) => check_schedule(*schedule)?,
+        Some(ArchiveAction::Want(name)) => {
+            if check_topic_name(name).is_err() || name.parse::<u64>().is_ok() {
+                return Err(invalid(
+                    "name",
+                    "use up to 249 letters, digits, '.', '_' and '-', and not only digits",
+                ));
+            }
+            if image.catalog.backups.iter().filter(|it| !it.name.is_empty()).count() >= NAMED_COUNT_MAX {
+                return Err(invalid(
+                    "name",
+                    format_args!("{NAMED_COUNT_MAX} backups have names; delete some"),
+                ));
+            }
+        }
+        Some(ArchiveAction::AddTopic(topic)) => plan_closed_topic(topic, image, view, options)?,
+        Some(_) => {}
+    }
+    Ok(change)
+}
+
+fn check_schedule(schedule: Schedule) -> Result<(), Error> {
+    if (1..EVERY_MS_MIN).contains(&schedule.every_ms) {
+        return Err(invalid("every", "backups are at least a second apart"));
+    }
+    match schedule.keep_ms.checked_div(schedule.every_ms).filter(|count| *count > SCHEDULED_COUNT_MAX) {
+        Some(count) => Err(invalid(
+            "keep",
+            format_args!("that would keep {count} backups; the limit is {SCHEDULED_COUNT_MAX}"),
+        )),
+        None => Ok(()),
+    }
+}
+
+fn plan_closed_topic(
+    topic: &mut ClosedTopic,
+    image: &Image,
+    view: &LeaderView,
+    options: &Options,
+) -> Result<(), Error> {
+    if !image.has(DAMAGE) {
+        topic.ends.clear();
+    }
+    if !image.topics.contains_key(&topic_id(&topic.topic_id)) {
+        let count = topic.stored_below.len() as u32;
+        check_partition_count(image, options, count, count)?;
+        topic.placement = placement_to_wire(&place_replicas(image, view, count, topic.replication_factor)?);
+    }
+    Ok(())
+}

@@ -1,0 +1,191 @@
+//! Checks changes of queues and of AMQP's topology, and places the topics that they create.
+
+use super::partition_count::check_partition_count;
+use crate::apply::queues::COMPANION_QUEUE_CONFIGS;
+use crate::options::Options;
+use crate::placement::{LeaderView, place_replicas};
+use mq_model::Feature;
+use mq_model::api::{Error, invalid};
+use mq_model::config::QueueConfig;
+use mq_model::controller::{AddCompanion, Configure, Declare, QueueAction, QueueChange};
+use mq_model::image::{
+    COMPANION_SUFFIX, DeclaredQueue, GroupConfigs, HALF_MESSAGES, Image, QUEUES_PER_TOPIC_MAX_COUNT,
+    SHARED_TOPICS, Topic, UNRESOLVED_GROUP,
+};
+use mq_model::wire::brokers_to_wire;
+use mq_types::name::{NAME_BYTES_MAX, check_group_name, check_topic_name};
+use mq_types::{Level, TopicId};
+use prost::Message;
+use std::collections::BTreeMap;
+
+/// What a batch has besides the body of an AMQP message, at most, in bytes.
+const MESSAGE_OVERHEAD_BYTES: u64 = 256 << 10;
+
+/// [`QueueInfo::acting_user`]. An older broker would neither store nor check the user.
+const ACTING_USERS: Feature = Feature { name: "a user for a queue's dead letters", level: Level::THIRD };
+
+/// How many groups may have configs.
+pub(crate) const GROUPS_MAX_COUNT: usize = 10_000;
+
+/// The configs that a group can have. Setting them needs no right to the topics, so none of them affects a topic's
+/// producers or its other groups.
+const KEYS: [&str; 3] = ["attempts.max", "lock.ms", "start"];
+
+/// Checks what a client may get wrong, and places a new topic.
+pub(super) fn plan_queue_change(
+    mut change: QueueChange,
+    image: &Image,
+    view: &LeaderView,
+    options: &Options,
+) -> Result<QueueChange, Error> {
+    let grows = matches!(
+        change.action,
+        Some(QueueAction::Declare(_) | QueueAction::DeclareExchange(_) | QueueAction::Bind(_))
+    );
+    let bytes_max = options.topology_bytes_max;
+    if grows && image.topology.size_bytes() + change.encoded_len() > bytes_max {
+        let problem =
+            format_args!("exchanges, queues and bindings may have {bytes_max} bytes in all; delete some");
+        return Err(invalid("arguments", problem));
+    }
+    change.action.iter_mut().try_for_each(|action| plan_acting_user(action, image))?;
+    match &mut change.action {
+        None => return Err(Error::Unimplemented { what: "this change of queues".to_owned() }),
+        Some(QueueAction::Configure(configure)) => check_configure(image, &change.name, configure)?,
+        Some(QueueAction::ConfigureGroup(configs)) => check_group_configs(configs, image, &change.name)?,
+        Some(QueueAction::Declare(declare)) => {
+            QueueConfig::check(&declare.configs).map_err(|error| invalid("arguments", error))?;
+            if !declare.queue.has_adopted_topic || image.has(SHARED_TOPICS) {
+                let bytes_max = (options.request_bytes_max + MESSAGE_OVERHEAD_BYTES).min(1 << 30);
+                declare.topic_configs.insert("max.message.bytes".to_owned(), bytes_max.to_string());
+            }
+            if !declare.queue.has_adopted_topic && image.topology.queue(&change.host, &change.name).is_none()
+            {
+                place_topic(image, view, options, declare)?;
+            }
+        }
+        Some(QueueAction::KeepTopic(_)) => image.require(SHARED_TOPICS)?,
+        Some(QueueAction::AddCompanion(add)) => plan_companion(add, image, view, options)?,
+        Some(_) => {}
+    }
+    Ok(change)
+}
+
+fn check_configure(image: &Image, group: &str, configure: &Configure) -> Result<(), Error> {
+    check_group_name(group).map_err(|error| invalid("group", error))?;
+    QueueConfig::features(&configure.set).try_for_each(|feature| image.require(feature))?;
+    let topic = TopicId::from_slice(&configure.topic_id).and_then(|id| image.topics.get(&id));
+    let Some(topic) = topic else { return Ok(()) }; // refused when it is applied
+    check_companion_configs(topic, group, configure)?;
+    let mut configs = match topic.queues.get(group) {
+        Some(queue) => queue.configs.clone(),
+        None if group == DeclaredQueue::GROUP => {
+            return Err(invalid(
+                "group",
+                "\"amqp\" is kept for the queues that AMQP's clients declare; use another name",
+            ));
+        }
+        None if topic.queues.len() >= QUEUES_PER_TOPIC_MAX_COUNT => {
+            let problem = format_args!("a topic may have {QUEUES_PER_TOPIC_MAX_COUNT} queues; delete one");
+            return Err(invalid("group", problem));
+        }
+        None => BTreeMap::new(),
+    };
+    for key in configure.unset.iter().filter(|key| configs.remove(*key).is_none()) {
+        QueueConfig::check_key(key).map_err(|error| invalid("unset", error))?;
+    }
+    configs.extend(configure.set.clone());
+    if QueueConfig::dead_letter_topic(&configs) == Some(&topic.name) {
+        return Err(invalid(
+            "set",
+            "dead.letter.topic names the queue's own topic, where dead letters would die again",
+        ));
+    }
+    QueueConfig::check(&configs).map_err(|error| invalid("set", error))
+}
+
+fn place_topic(
+    image: &Image,
+    view: &LeaderView,
+    options: &Options,
+    declare: &mut Declare,
+) -> Result<(), Error> {
+    check_topic_name(&declare.topic).map_err(|error| invalid("queue", error))?;
+    check_partition_count(image, options, 1, 1)?;
+    (declare.brokers, declare.replication_factor) = match declare.queue.owner {
+        Some(owner) => (vec![owner.broker], 1),
+        None => {
+            let default = options.replication_factor_default;
+            let factor = match declare.replication_factor {
+                0 => default,
+                wish => wish.min(default.max(image.brokers.len() as u32)),
+            };
+            (brokers_to_wire(&place_replicas(image, view, 1, factor)?[0]), factor)
+        }
+    };
+    Ok(())
+}
+
+/// Leaves out the user while an older broker may have to apply the change.
+fn plan_acting_user(action: &mut QueueAction, image: &Image) -> Result<(), Error> {
+    match action {
+        _ if image.has(ACTING_USERS) => {}
+        QueueAction::Configure(Configure { takes_over: true, .. }) => image.require(ACTING_USERS)?,
+        QueueAction::Configure(configure) => configure.acting_user = None,
+        QueueAction::Declare(declare) => declare.acting_user = None,
+        _ => {}
+    }
+    Ok(())
+}
+
+fn check_group_configs(change: &GroupConfigs, image: &Image, group: &str) -> Result<(), Error> {
+    check_group_name(group).map_err(|error| invalid("group", error))?;
+    if group == DeclaredQueue::GROUP {
+        return Err(invalid("group", "the queues of AMQP's clients are configured one by one"));
+    }
+    if change.unset.len() > KEYS.len()
+        || change.set.keys().chain(&change.unset).any(|key| !KEYS.contains(&key.as_str()))
+    {
+        return Err(invalid("set", format_args!("a group has only {}; name each once", KEYS.join(", "))));
+    }
+    let is_new = !change.set.is_empty() && !image.group_configs.contains_key(group);
+    if is_new && image.group_configs.len() >= GROUPS_MAX_COUNT {
+        let problem =
+            format_args!("{GROUPS_MAX_COUNT} groups may have configs; delete those of unused groups");
+        return Err(invalid("set", problem));
+    }
+    QueueConfig::check(&change.set).map_err(|error| invalid("set", error))
+}
+
+fn plan_companion(
+    add: &mut AddCompanion,
+    image: &Image,
+    view: &LeaderView,
+    options: &Options,
+) -> Result<(), Error> {
+    image.require(HALF_MESSAGES)?;
+    let without = image.topics.get(&add.topic()).filter(|topic| image.companion(topic.id).is_none());
+    let Some(topic) = without else { return Ok(()) };
+    let bytes_max = NAME_BYTES_MAX - COMPANION_SUFFIX.len();
+    if topic.name.len() > bytes_max || image.is_unlisted(topic) {
+        let problem = format!(
+            "half messages need a topic that is no exclusive queue, with a name of at most {bytes_max} bytes"
+        );
+        return Err(invalid("topic", problem));
+    }
+    check_partition_count(image, options, 1, 1)?;
+    add.brokers = brokers_to_wire(&place_replicas(image, view, 1, topic.replication_factor)?[0]);
+    Ok(())
+}
+
+/// Any other config could discard a half message, or pass it on without a commit.
+fn check_companion_configs(topic: &Topic, group: &str, configure: &Configure) -> Result<(), Error> {
+    let is_known = |key: &String| COMPANION_QUEUE_CONFIGS.iter().any(|(known, _)| key == known);
+    match !topic.is_companion() || (group == UNRESOLVED_GROUP && configure.set.keys().all(is_known)) {
+        true => Ok(()),
+        false => Err(invalid(
+            "set",
+            "half messages have one queue, \"unresolved\", with attempts.max, backoff.ms and lock.ms",
+        )),
+    }
+}

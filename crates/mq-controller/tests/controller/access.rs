@@ -1,0 +1,193 @@
+//! Changes of users, roles and rules: what is refused, and their bytes in commands, requests and snapshots.
+
+use mq_controller::{ClusterCommand, Command};
+use mq_model::access::{
+    Access, AlterUser, Change, CreateUser, Mode, Operation, PasswordKeys, Quota, Resource, ResourceType,
+    Rule, Rules, ScramKeys, SetQuota,
+};
+use mq_model::controller::Request;
+use mq_model::image::Image;
+use mq_types::ErrorReason::{self, InvalidRequest, RoleExists, UnknownRole, UnknownUser, UserExists};
+
+fn names(names: &[&str]) -> Vec<String> {
+    names.iter().map(|&name| name.to_owned()).collect()
+}
+
+fn new_user(name: &str, roles: &[&str]) -> CreateUser {
+    let keys = ScramKeys { salt: vec![1], iterations: 4_096, stored_key: vec![2], server_key: vec![3] };
+    let password = Some(PasswordKeys { sha256: keys.clone(), sha512: keys });
+    CreateUser {
+        name: name.to_owned(),
+        password,
+        roles: names(roles),
+        decoy_seed: vec![9],
+        initial_mode: None,
+    }
+}
+
+fn create(name: &str, roles: &[&str]) -> Change {
+    Change::CreateUser(new_user(name, roles).into())
+}
+
+fn revoke(name: &str, role: &str) -> Change {
+    Change::AlterUser(
+        AlterUser { name: name.to_owned(), revoke: names(&[role]), ..AlterUser::default() }.into(),
+    )
+}
+
+fn rule(subject: &str) -> Rule {
+    let resource = Resource { kind: ResourceType::Group.into(), name: "g".to_owned(), is_prefix: true };
+    Rule {
+        subject: subject.to_owned(),
+        resource,
+        operation: Operation::Read.into(),
+        deny: true,
+        host: "::1".to_owned(),
+    }
+}
+
+fn add(rule: Rule) -> Change {
+    Change::AddRules(Rules { rules: vec![rule] })
+}
+
+/// One change of each kind.
+fn changes() -> Vec<Change> {
+    let quota = Quota {
+        bytes_in_per_second: 1,
+        bytes_out_per_second: 2,
+        requests_per_second: 3,
+        connections_per_second: 4,
+    };
+    vec![
+        create("a", &["admin"]),
+        Change::CreateRole("r".to_owned()),
+        create("b", &["r", "reader"]),
+        revoke("b", "reader"),
+        Change::AddRules(Rules { rules: vec![rule("role:r"), Rule { deny: false, ..rule("b") }, rule("*")] }),
+        Change::RemoveRules(Rules { rules: vec![rule("*")] }),
+        Change::SetQuota(SetQuota { user: "a".to_owned(), quota: Some(quota) }),
+        Change::SetMode(Mode::Enforce.into()),
+        Change::DeleteUser("b".to_owned()),
+        Change::DeleteRole("r".to_owned()),
+        Change::SetMode(Mode::Open.into()),
+    ]
+}
+
+fn after(changes: &[Change]) -> Access {
+    changes.iter().fold(Access::default(), |access, change| access.changed(change).unwrap())
+}
+
+fn refusal(access: &Access, change: &Change) -> Option<ErrorReason> {
+    access.validate(change).and_then(|()| access.changed(change)).err().map(|error| error.reason())
+}
+
+#[test]
+fn the_first_user_is_an_administrator_and_makes_the_cluster_observe() {
+    for too_early in [create("a", &["reader"]), Change::SetMode(Mode::Enforce.into()), add(rule("*"))] {
+        assert_eq!(refusal(&Access::default(), &too_early), Some(InvalidRequest), "{too_early}");
+    }
+    assert_eq!(after(&changes()[..1]).mode(), Mode::Observe);
+    assert_eq!(
+        after(&[changes(), vec![create("c", &[])]].concat()).mode(),
+        Mode::Open,
+        "only the first does"
+    );
+}
+
+#[test]
+fn the_administrator_of_a_configuration_is_created_only_as_the_first_user() {
+    let initial = CreateUser { initial_mode: Some(Mode::Enforce.into()), ..new_user("admin", &["admin"]) };
+    let initial = Change::CreateUser(initial.into());
+    assert_eq!(after(std::slice::from_ref(&initial)).mode(), Mode::Enforce);
+    assert_eq!(after(&[create("a", &["admin"]), initial]), after(&[create("a", &["admin"])]));
+}
+
+#[test]
+fn of_two_changes_that_each_remove_an_administrator_the_second_is_refused_when_it_is_applied() {
+    let both = after(&[create("a", &["admin"]), create("b", &["admin"])]);
+    for second in [revoke("b", "admin"), Change::DeleteUser("b".to_owned())] {
+        assert_eq!(refusal(&both, &second), None);
+        let refused =
+            both.changed(&Change::DeleteUser("a".to_owned())).unwrap().changed(&second).unwrap_err();
+        assert!(refused.to_string().contains("this is the last administrator"), "{refused}");
+    }
+}
+
+#[test]
+fn rules_go_with_their_user_and_with_their_role() {
+    assert_eq!(
+        after(&changes()[..8]).rules,
+        [Rule { deny: false, ..rule("b") }, rule("role:r")].into_iter().collect()
+    );
+    assert_eq!(after(&changes()[..9]).rules, [rule("role:r")].into_iter().collect());
+    assert_eq!(after(&changes()).rules, [].into_iter().collect());
+}
+
+#[test]
+fn mistakes_are_refused() {
+    let access = after(&changes()[..8]);
+    let on = |kind: ResourceType, name: &str| Resource {
+        kind: kind.into(),
+        name: name.to_owned(),
+        is_prefix: false,
+    };
+    let invalid = [
+        create("", &[]),
+        create("anonymous", &[]),
+        create("role:r", &[]),
+        create("*", &[]),
+        create("line\nbreak", &[]),
+        create("oidc:with-password", &[]),
+        Change::CreateRole("two words".to_owned()),
+        Change::DeleteRole("reader".to_owned()),
+        Change::DeleteRole("r".to_owned()),
+        Change::SetMode(7),
+        Change::AddRules(Rules::default()),
+        Change::RemoveRules(Rules { rules: vec![rule("b"), rule("a")] }),
+        add(Rule { host: "10.0.0.0/33".to_owned(), ..rule("b") }),
+        add(Rule { operation: 99, ..rule("b") }),
+        add(Rule { operation: Operation::Write.into(), ..rule("b") }),
+        add(Rule { resource: on(ResourceType::Topic, "a*b"), ..rule("b") }),
+        add(Rule { resource: on(ResourceType::Topic, ""), ..rule("b") }),
+    ];
+    let others = [
+        (create("b", &[]), UserExists),
+        (create("c", &["raeder"]), UnknownRole),
+        (revoke("b", "raeder"), UnknownRole),
+        (revoke("c", "reader"), UnknownUser),
+        (add(rule("c")), UnknownUser),
+        (add(rule("role:s")), UnknownRole),
+        (Change::CreateRole("admin".to_owned()), RoleExists),
+    ];
+    for (change, reason) in invalid.map(|change| (change, InvalidRequest)).into_iter().chain(others) {
+        assert_eq!(refusal(&access, &change), Some(reason), "{change}");
+    }
+}
+
+#[test]
+fn commands_requests_and_snapshots_keep_their_bytes_and_never_print_a_key() {
+    let hex = |bytes: &[u8]| String::from_iter(bytes.iter().map(|byte| format!("{byte:02x}"))) + "\n";
+    let (mut image, mut lines) = (Image::default(), String::new());
+    for (number, change) in changes().into_iter().enumerate() {
+        let request = Request::ChangeAccess { change: change.clone(), validate_only: number == 0 };
+        assert_eq!(Request::decode(&request.encode()).unwrap(), request);
+        let command = Command::Cluster(ClusterCommand::ChangeAccess(change));
+        assert_eq!(Command::decode(&command.encode()).unwrap(), command);
+        let index = image.revision.next();
+        mq_controller::apply(&mut image, &command, index, 0).unwrap();
+        assert_eq!(Image::decode(&image.encode()).unwrap(), image);
+        assert!(!format!("{request:?} {image:?}").contains("_key"));
+        lines += &hex(&command.encode());
+        lines += &if number == 7 { hex(&image.encode()) } else { String::new() };
+    }
+    assert_eq!(lines, include_str!("../golden/access.hex"), "\n{lines}");
+}
+
+#[test]
+fn deleting_a_user_never_lifts_a_rule_that_denies() {
+    for subject in ["oidc:b", "role:r"] {
+        let holder = Change::CreateUser(CreateUser { password: None, ..new_user("oidc:b", &["r"]) }.into());
+        let access = after(&[&changes()[..2], &[holder, add(rule(subject))]].concat());
+        assert_eq!(refusal(&access, &Change::DeleteUser("oidc:b".to_owned())), Some(InvalidRequest));
+    }
+}

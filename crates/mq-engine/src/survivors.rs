@@ -1,0 +1,134 @@
+//! Decides from the replicas' own views whether a partition has lost its majority, and what is left of it.
+
+use crate::{LogEnd, PartitionView};
+use mq_model::controller::RecoverPartition;
+use mq_model::image::{Image, PartitionInfo, ReplicaInfo, ReportedHealth};
+use mq_types::persist::ReplicaHealth;
+use mq_types::{BrokerId, Offset, ReplicaId};
+use std::collections::BTreeMap;
+
+/// Why a partition needs no recovery.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum HasMajority {
+    /// A voter knows a leader.
+    #[error(
+        "the partition has a leader, on broker {0}; if that broker has just stopped, try again in a few seconds"
+    )]
+    Leader(BrokerId),
+    /// Enough voters answer to elect one.
+    #[error("{answering} of the partition's {voters} voters answer, which is enough to elect a leader")]
+    Voters {
+        /// The voters that answer and are not lost.
+        answering: usize,
+        /// All voters.
+        voters: usize,
+    },
+}
+
+/// Why a replica is given up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GivenUp {
+    /// Its broker does not answer.
+    Silent,
+    /// It is lost.
+    Lost {
+        /// The records before this offset can still be read from its files.
+        high_watermark: Offset,
+    },
+    /// It works, and has no more than the survivor.
+    Shorter,
+}
+
+/// What a recovery would make of a partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Survivors {
+    /// The request to the controller.
+    pub request: RecoverPartition,
+    /// The end of the log that stays; 0 if none does.
+    pub next_offset: Offset,
+    /// All other replicas.
+    pub given_up: Vec<(ReplicaId, GivenUp)>,
+}
+
+/// The brokers that have answered, each with its view of the partition if it has one.
+pub type Answers<'view> = BTreeMap<BrokerId, Option<&'view PartitionView>>;
+
+impl Survivors {
+    /// Chooses the replica with the longest log among those that work.
+    ///
+    /// # Errors
+    /// The partition has a leader, or can elect one.
+    pub fn choose(
+        image: &Image,
+        partition: &PartitionInfo,
+        answers: &Answers<'_>,
+    ) -> Result<Survivors, HasMajority> {
+        let assignment = &partition.assignment;
+        let listed = || assignment.replicas.iter().chain(&assignment.removing);
+        let view_of =
+            |id: ReplicaId| answers.get(&id.broker()).copied().flatten().filter(|view| view.replica == id);
+        let fate = |info: &ReplicaInfo| {
+            fate(image, info, answers.contains_key(&info.replica.broker()), view_of(info.replica))
+        };
+        let working = Vec::from_iter(listed().filter(|info| fate(info) == GivenUp::Shorter));
+        let views = Vec::from_iter(working.iter().filter_map(|info| view_of(info.replica)));
+        if let Some(leader) = views.iter().filter(|view| view.log_end.is_none()).find_map(|view| view.leader)
+        {
+            return Err(HasMajority::Leader(leader.broker()));
+        }
+        let best = longest(&views);
+        let voters = match best {
+            Some((view, _)) => Vec::from_iter(view.members.iter().filter(|it| it.voter).map(|it| it.replica)),
+            None => Vec::from_iter(assignment.ids()),
+        };
+        // A replica that was added empty has no vote until it has a log.
+        let can_vote =
+            |info: &ReplicaInfo| voters.contains(&info.replica) && (best.is_some() || !info.begins_empty);
+        let answering = working.iter().filter(|info| can_vote(info)).count();
+        if answering * 2 > voters.len() {
+            return Err(HasMajority::Voters { answering, voters: voters.len() });
+        }
+        let survivor = best.map(|(view, _)| view.replica);
+        let silent = assignment.ids().map(ReplicaId::broker).filter(|broker| !answers.contains_key(broker));
+        let request = RecoverPartition {
+            quorum: partition.quorum.0,
+            replicas: assignment.ids().map(|id| id.0).collect(),
+            survivor: survivor.map(|id| id.0),
+            broker: 0,
+            seen_term: answers.values().flatten().map(|view| view.term.0).max().unwrap_or_default(),
+            cut_offset: best.map_or(0, |(view, _)| view.high_watermark.0),
+            silent: silent.map(|broker| broker.0).collect(),
+        };
+        let given_up = listed().filter(|info| Some(info.replica) != survivor);
+        Ok(Survivors {
+            request,
+            next_offset: best.map_or(Offset(0), |(_, end)| end.next_offset),
+            given_up: given_up.map(|info| (info.replica, fate(info))).collect(),
+        })
+    }
+}
+
+/// Why a replica would be given up if it were not the survivor.
+fn fate(image: &Image, info: &ReplicaInfo, has_answered: bool, view: Option<&PartitionView>) -> GivenUp {
+    let directory = image.brokers.get(&info.replica.broker()).map(|broker| broker.directory);
+    let is_lost = match view {
+        Some(view) => matches!(view.health, ReplicaHealth::Lost(_)),
+        None => info.health == ReportedHealth::Lost,
+    };
+    if !has_answered {
+        GivenUp::Silent
+    } else if is_lost || info.accepted_directory.is_some_and(|accepted| Some(accepted) != directory) {
+        GivenUp::Lost { high_watermark: view.map_or(Offset(0), |view| view.high_watermark) }
+    } else {
+        GivenUp::Shorter
+    }
+}
+
+/// Without a majority, the log with the newest term may lack records that another replica knows to be committed.
+fn longest<'view>(views: &[&'view PartitionView]) -> Option<(&'view PartitionView, LogEnd)> {
+    let committed = views.iter().map(|view| view.high_watermark).max()?;
+    let with_log = views.iter().filter(|view| !view.members.is_empty());
+    with_log
+        .filter_map(|view| Some((*view, view.log_end?)))
+        .max_by_key(|(view, end)| (end.next_offset >= committed, *end, view.health == ReplicaHealth::Sound))
+}

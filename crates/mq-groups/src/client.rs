@@ -1,0 +1,6 @@
+//! The rules of the broker's own clients of coordinators. Each is a state machine without I/O, which both shells run.
+
+pub mod finisher;
+pub mod membership;
+#[cfg(test)]
+mod tests;

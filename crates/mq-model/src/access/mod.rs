@@ -1,0 +1,127 @@
+//! Who may do what: the users, roles, rules and quotas in the cluster's metadata, and how they are changed.
+//!
+//! `mq-auth` judges calls by them. Most types are their own wire format: tags are never renumbered or reused.
+
+pub use crate::store::access::access_change::Change;
+pub use crate::store::access::{
+    AccessKey, AlterUser, CreateKey, CreateUser, Mode, Operation, PasswordKeys, Quota, Resource,
+    ResourceType, Rule, Rules, ScramKeys, SetQuota, User,
+};
+pub use key::ACCESS_KEYS;
+pub use rule::{Subject, built_in_rules};
+pub use rule_list::RuleList;
+pub use validate::{KAFKA_OPERATIONS, check_role_name, check_user_name};
+pub use virtual_host::DEFAULT_HOST;
+
+use crate::store::access::Access as AccessWire;
+use std::collections::BTreeMap;
+use std::fmt;
+
+mod change;
+mod key;
+mod rule;
+mod rule_list;
+mod validate;
+mod virtual_host;
+
+/// The role whose users manage access. No rule gives or takes that right, so no rule can lock everybody out.
+pub const ADMIN_ROLE: &str = "admin";
+/// The roles that every cluster has.
+pub const BUILT_IN_ROLES: [&str; 4] = [ADMIN_ROLE, "operator", "reader", "writer"];
+
+/// All users, roles, rules and quotas of a cluster.
+///
+/// Once there is a user, there is an administrator. Rules and users name only users and roles that exist.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Access {
+    /// Whether rules are enforced: a [`Mode`].
+    pub mode: i32,
+    /// The users by name.
+    pub users: BTreeMap<String, User>,
+    /// The roles that are not built in, sorted.
+    pub roles: Vec<String>,
+    /// The rules that are not built in.
+    pub rules: RuleList,
+    /// The quota of each user that has none of its own.
+    pub default_quota: Option<Quota>,
+    /// Random bytes from which brokers derive salts for users that do not exist. If these salts differed between
+    /// brokers or restarts, a stranger could tell them from real ones.
+    pub decoy_seed: Vec<u8>,
+}
+
+impl From<Access> for AccessWire {
+    fn from(Access { mode, users, roles, rules, default_quota, decoy_seed }: Access) -> AccessWire {
+        AccessWire { mode, users, roles, rules: rules.iter().cloned().collect(), default_quota, decoy_seed }
+    }
+}
+
+impl From<AccessWire> for Access {
+    fn from(AccessWire { mode, users, roles, rules, default_quota, decoy_seed }: AccessWire) -> Access {
+        Access { mode, users, roles, rules: rules.into_iter().collect(), default_quota, decoy_seed }
+    }
+}
+
+/// The keys let their reader guess the password offline, so they are never printed.
+impl fmt::Debug for ScramKeys {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ScramKeys").finish_non_exhaustive()
+    }
+}
+
+impl fmt::Display for Quota {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let rate = |limit: u64| if limit == 0 { "unlimited".to_owned() } else { format!("{limit}/s") };
+        write!(
+            f,
+            "bytes in {}, bytes out {}, requests {}, connections {}",
+            rate(self.bytes_in_per_second),
+            rate(self.bytes_out_per_second),
+            rate(self.requests_per_second),
+            rate(self.connections_per_second)
+        )
+    }
+}
+
+impl Access {
+    /// The access of a backup, together with this one. Of two users with one name, this one's counts.
+    pub fn with_saved(&self, saved: &Access) -> Access {
+        let mut both = saved.clone();
+        if !self.users.is_empty() && self.mode() == Mode::Enforce {
+            both.mode = self.mode;
+        }
+        both.users.extend(self.users.clone());
+        both.roles.extend(self.roles.iter().cloned());
+        both.roles.sort_unstable();
+        both.roles.dedup();
+        self.rules.iter().for_each(|rule| both.rules.insert(rule.clone()));
+        both.default_quota = self.default_quota.or(saved.default_quota);
+        both
+    }
+
+    /// Whether rules are enforced.
+    pub fn mode(&self) -> Mode {
+        Mode::try_from(self.mode).unwrap_or_default()
+    }
+
+    /// Whether there is a role of this name.
+    pub fn has_role(&self, name: &str) -> bool {
+        BUILT_IN_ROLES.contains(&name) || self.roles.binary_search_by(|role| role.as_str().cmp(name)).is_ok()
+    }
+}
+
+impl User {
+    /// Whether the user was given this role.
+    pub fn has_role(&self, name: &str) -> bool {
+        self.roles.iter().any(|role| role == name)
+    }
+}
+
+impl fmt::Display for Mode {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Mode::Open => "open",
+            Mode::Observe => "observe",
+            Mode::Enforce => "enforce",
+        })
+    }
+}

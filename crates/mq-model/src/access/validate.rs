@@ -1,0 +1,176 @@
+//! What clients may ask for. The controller's leader checks this once, before it proposes a change.
+
+use super::rule::{EVERYBODY, ROLE_PREFIX};
+use super::virtual_host::HOST_RULES;
+use super::{Access, Change, Mode, Operation, Resource, ResourceType, Rule, Rules};
+use crate::Feature;
+use crate::api::Error;
+use crate::image::Image;
+use mq_types::Level;
+use mq_types::name::{NAME_BYTES_MAX, check_group_name, check_topic_name};
+
+/// The operations that only Kafka's ACLs need.
+pub const KAFKA_OPERATIONS: Feature = Feature { name: "a rule with this operation", level: Level::SECOND };
+
+/// Every broker keeps all users, roles and rules in memory. A change compiles all users, and the rules of its subjects.
+const USERS_MAX: usize = 10_000;
+const ROLES_MAX: usize = 1_000;
+const RULES_MAX: usize = 20_000;
+/// A check looks at each role of a user.
+const USER_ROLES_MAX: usize = 32;
+/// How many rules one change may name.
+const CHANGED_RULES_MAX: usize = 1_000;
+/// What the audit log calls clients that are no users.
+const RESERVED_NAMES: [&str; 3] = [EVERYBODY, "anonymous", "local"];
+
+/// Checks the name of a user. It may be an e-mail address or the subject of a certificate.
+///
+/// # Errors
+/// What a valid name looks like.
+pub fn check_user_name(name: &str) -> Result<(), Error> {
+    let is_plain = !name.chars().any(char::is_control) && name.trim() == name;
+    if !(1..=NAME_BYTES_MAX).contains(&name.len()) || !is_plain {
+        let rule = "without control characters, and without white space at the ends";
+        return invalid("user", format!("a user's name has 1 to {NAME_BYTES_MAX} bytes, {rule}"));
+    }
+    if RESERVED_NAMES.contains(&name) || name.starts_with(ROLE_PREFIX) {
+        return invalid(
+            "user",
+            format!("no user can be named {RESERVED_NAMES:?}, or begin with {ROLE_PREFIX:?}"),
+        );
+    }
+    Ok(())
+}
+
+/// Checks the name of a role.
+///
+/// # Errors
+/// What a valid name looks like.
+pub fn check_role_name(name: &str) -> Result<(), Error> {
+    check_topic_name(name).or_else(|_| {
+        invalid("role", format!("a role's name has 1 to {NAME_BYTES_MAX} letters, digits, '.', '_' and '-'"))
+    })
+}
+
+impl Access {
+    /// Checks names, values and limits.
+    ///
+    /// # Errors
+    /// What is wrong with the change.
+    pub fn validate(&self, change: &Change) -> Result<(), Error> {
+        match change {
+            Change::SetMode(mode) => {
+                Mode::try_from(*mode).map(drop).or_else(|_| invalid("mode", "it is unknown"))
+            }
+            Change::CreateUser(create) => {
+                check_user_name(&create.name)?;
+                check_password_user(&create.name, create.password.is_some())?;
+                check_count("roles", create.roles.len(), USER_ROLES_MAX)?;
+                check_count("users", self.users.len() + 1, USERS_MAX)
+            }
+            Change::AlterUser(alter) => {
+                check_password_user(&alter.name, alter.password.is_some())?;
+                if alter.password.is_some() && alter.remove_password {
+                    return invalid("remove_password", "a new password is given too; ask for one of the two");
+                }
+                let held = self.users.get(&alter.name).map_or(0, |user| user.roles.len());
+                check_count("roles", alter.revoke.len(), USER_ROLES_MAX)?;
+                check_count("roles", held + alter.grant.len(), USER_ROLES_MAX.max(held))
+            }
+            Change::CreateRole(name) => {
+                check_role_name(name)?;
+                check_count("roles", self.roles.len() + 1, ROLES_MAX)
+            }
+            Change::AddRules(Rules { rules }) => {
+                check_rules(rules)?;
+                check_count("rules", self.rules.count() + rules.len(), RULES_MAX)
+            }
+            Change::RemoveRules(Rules { rules }) => check_rules(rules),
+            Change::CreateKey(create) => create.key.validate(),
+            Change::DeleteKey(_) | Change::DeleteUser(_) | Change::DeleteRole(_) | Change::SetQuota(_) => {
+                Ok(())
+            }
+        }
+    }
+}
+
+impl Change {
+    /// Checks that all brokers would understand the change.
+    pub fn check_level(&self, image: &Image) -> Result<(), Error> {
+        let names_host = |rule: &Rule| rule.resource.host_and_name().is_some();
+        match self {
+            Change::AddRules(Rules { rules }) if rules.iter().any(names_host) => image.require(HOST_RULES),
+            Change::AddRules(Rules { rules }) if rules.iter().any(Rule::is_of_second_level) => {
+                image.require(KAFKA_OPERATIONS)
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Resource {
+    /// Checks that the resource can exist, and that `operation` means something for it.
+    ///
+    /// # Errors
+    /// What is wrong.
+    pub fn validate(&self, operation: Operation) -> Result<(), Error> {
+        let (kind, name) = (self.kind(), self.name.as_str());
+        if !kind.operations().contains(&operation) {
+            let known = Vec::from_iter(kind.operations().iter().map(Operation::to_string)).join(", ");
+            return invalid(
+                "operation",
+                format!("{operation} means nothing for a {kind}; there are {known}"),
+            );
+        }
+        let checked = match kind {
+            ResourceType::Cluster if name.is_empty() && !self.is_prefix => Ok(()),
+            ResourceType::Cluster => return invalid("resource", "the cluster has no name and no prefix"),
+            _ if name.is_empty() && self.is_prefix => Ok(()),
+            ResourceType::Topic if name.contains('/') => {
+                return self.check_host_and_name().or_else(|problem| invalid("resource", problem));
+            }
+            ResourceType::Topic => check_topic_name(name),
+            ResourceType::Group | ResourceType::Transaction => check_group_name(name),
+        };
+        checked.or_else(|error| invalid("resource", error.to_string()))
+    }
+}
+
+fn check_rules(rules: &[Rule]) -> Result<(), Error> {
+    if !(1..=CHANGED_RULES_MAX).contains(&rules.len()) {
+        return invalid("rules", format!("{} are given; expected 1 to {CHANGED_RULES_MAX}", rules.len()));
+    }
+    rules.iter().try_for_each(|rule| {
+        let operation = Operation::try_from(rule.operation).ok();
+        let Some(operation) = operation.filter(|_| ResourceType::is_valid(rule.resource.kind)) else {
+            return invalid("rules", "an operation or a type of resource is unknown");
+        };
+        if !rule.host.is_empty() && rule.network().is_none() {
+            let problem = "is no IP address and no network; write 10.1.2.3, 10.0.0.0/8 or fd00::/8";
+            return invalid("host", format!("{:?} {problem}", rule.host));
+        }
+        rule.resource.validate(operation)
+    })
+}
+
+/// HTTP's Basic scheme ends the name at the first colon.
+fn check_password_user(name: &str, has_password: bool) -> Result<(), Error> {
+    match has_password && name.contains(':') {
+        true => invalid(
+            "user",
+            "a user with ':' in its name can log in with a token or a certificate, not a password",
+        ),
+        false => Ok(()),
+    }
+}
+
+fn check_count(field: &'static str, count: usize, count_max: usize) -> Result<(), Error> {
+    match count <= count_max {
+        true => Ok(()),
+        false => invalid(field, format!("that would be {count}; there may be {count_max} at most")),
+    }
+}
+
+fn invalid(field: &'static str, problem: impl Into<String>) -> Result<(), Error> {
+    Err(Error::InvalidRequest { field, problem: problem.into() })
+}

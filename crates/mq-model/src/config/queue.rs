@@ -1,0 +1,169 @@
+//! The configs of queues: their types, defaults, bounds and documentation.
+
+use super::definition::ValueType::{self, Choice, Number};
+use super::definition::{ConfigDef, ConfigEntry, ConfigError, UNLIMITED, configs, truncated};
+use crate::Feature;
+use crate::queues::feature_of_filter;
+use mq_types::Level;
+use std::collections::BTreeMap;
+
+const LIMIT: ValueType = Number { default: UNLIMITED, smallest: UNLIMITED, largest: i64::MAX };
+
+// Sorted by name.
+configs! {
+    ATTEMPTS_MAX = "attempts.max": Number { default: 5, smallest: UNLIMITED, largest: i32::MAX as i64 },
+        "After so many failed deliveries a record is a dead letter. -1: never.";
+    AUTO_DELETE = "auto.delete": ValueType::FLAG,
+        "Whether the queue is deleted when its last consumer has gone.";
+    BACKOFF_MAX_MS = "backoff.max.ms": Number { default: 300_000, smallest: 0, largest: i32::MAX as i64 },
+        "The longest wait between two attempts, in milliseconds.";
+    BACKOFF_MS = "backoff.ms": Number { default: 1_000, smallest: 0, largest: i32::MAX as i64 },
+        "The wait after the first failed attempt, in milliseconds. It doubles with each further one.";
+    pub(super) DEAD_LETTER_TOPIC = "dead.letter.topic": ValueType::Topic,
+        "A topic to which dead letters are moved. Without one they stay, until they are redriven or purged.";
+    DEAD_LETTERS = "dead.letters": Choice { choices: &["keep", "discard"] },
+        "What happens to records that are rejected, expire, overflow or use up their attempts.";
+    DEAD_MAX = "dead.max": LIMIT,
+        "Delivery pauses while a partition has so many dead letters. -1: it never does.";
+    FILTER = "filter": ValueType::Condition,
+        "A condition on headers, such as TAGS = 'air' AND weight > 5. Records that do not match are settled without a delivery.";
+    IDLE_MAX_MS = "idle.max.ms": LIMIT,
+        "The queue is deleted when no consumer has used it for so long, in milliseconds. -1: never.";
+    KEY_ORDER = "key.order": Choice { choices: &["false", "true", QueueConfig::EXCEPT_AMQP] },
+        "Whether a record is delivered only when all earlier ones with its key are settled or dead. except-amqp: yes, but \
+         the routing key of an AMQP message does not count as a key.";
+    LENGTH_MAX = "length.max": LIMIT,
+        "How many records of a partition may be ready; see overflow. -1: no limit.";
+    LENGTH_MAX_BYTES = "length.max.bytes": LIMIT,
+        "How large the values of a partition's ready records may be together, in bytes; see overflow. Beyond 32,768 \
+         records this is estimated. -1: no limit.";
+    LOCK_MS = "lock.ms": Number { default: 30_000, smallest: 1, largest: i32::MAX as i64 },
+        "How long a consumer may hold a record without renewing its lock, in milliseconds.";
+    OVERFLOW = "overflow": Choice { choices: &["drop-head", "refuse"] },
+        "What a full queue does. drop-head: its oldest records die. refuse: producers get QUEUE_FULL.";
+    PRIORITY_MAX = "priority.max": Number { default: 0, smallest: 0, largest: 255 },
+        "The highest priority that counts in the header mq-priority. 0: records have no priorities.";
+    SINGLE_CONSUMER = "single.consumer": ValueType::FLAG,
+        "Whether one consumer gets all records of a partition, while the others stand by.";
+    START = "start": Choice { choices: &["earliest", "latest"] },
+        "Where a new queue begins.";
+    TTL_MS = "ttl.ms": LIMIT,
+        "A record dies if it is still ready so long after it was appended or due, in milliseconds. -1: never.";
+}
+
+/// The values in force for a queue, parsed. [`QueueConfig::describe`] says what each means; `None` is no limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the definitions above document each field")]
+pub struct QueueConfig {
+    pub attempts_max: Option<u32>,
+    pub ends_with_consumers: bool,
+    pub backoff_ms_first: i64,
+    pub backoff_ms_max: i64,
+    pub keeps_dead_letters: bool,
+    pub dead_records_max: Option<u64>,
+    pub idle_ms_max: Option<u64>,
+    pub has_key_order: bool,
+    pub orders_routing_keys: bool,
+    pub ready_records_max: Option<u64>,
+    pub bytes_max: Option<u64>,
+    pub lock_ms: u32,
+    pub refuses_overflow: bool,
+    pub highest_priority: u8,
+    pub has_single_consumer: bool,
+    pub starts_at_latest: bool,
+    pub ttl_ms: Option<i64>,
+}
+
+impl QueueConfig {
+    /// All configs of queues, sorted by name.
+    pub const DEFINITIONS: &[&ConfigDef] = CONFIGS;
+
+    /// The name of the config with a queue's filter.
+    pub const FILTER: &str = FILTER.name;
+    /// The name of the config with the topic for its dead letters.
+    pub const DEAD_LETTER_TOPIC: &str = DEAD_LETTER_TOPIC.name;
+
+    /// The value of `key.order` with which the messages of AMQP have no order.
+    pub const EXCEPT_AMQP: &str = "except-amqp";
+    /// [`QueueConfig::EXCEPT_AMQP`]. An older leader would keep no order at all.
+    pub const ORDER_EXCEPT_AMQP: Feature = Feature { name: "key.order=except-amqp", level: Level::EIGHTH };
+
+    /// What a cluster must have before a queue gets these configs, which are valid.
+    pub fn features(configs: &BTreeMap<String, String>) -> impl Iterator<Item = Feature> {
+        let filter = configs.get(FILTER.name).and_then(|text| text.parse().ok());
+        let is_except_amqp = KEY_ORDER.choice(configs) == QueueConfig::EXCEPT_AMQP;
+        filter
+            .as_ref()
+            .map(feature_of_filter)
+            .into_iter()
+            .chain(is_except_amqp.then_some(Self::ORDER_EXCEPT_AMQP))
+    }
+
+    /// Checks configs that a client wants a queue to have.
+    ///
+    /// # Errors
+    /// The first config that cannot be set.
+    pub fn check(configs: &BTreeMap<String, String>) -> Result<(), ConfigError> {
+        configs.iter().try_for_each(|(name, value)| find(name)?.check(value))?;
+        match KEY_ORDER.choice(configs) != "false" && PRIORITY_MAX.number(configs) > 0 {
+            true => Err(ConfigError::KeyOrderWithPriorities),
+            false => Ok(()),
+        }
+    }
+
+    /// Checks that there is a config of this name.
+    pub fn check_key(name: &str) -> Result<(), ConfigError> {
+        find(name).map(drop)
+    }
+
+    /// Parses a queue's configs. A value that is not valid in this version counts as not set.
+    pub fn of(configs: &BTreeMap<String, String>) -> QueueConfig {
+        let limit = |key: &ConfigDef| u64::try_from(key.number(configs)).ok();
+        let is_set = |key: &ConfigDef| key.choice(configs) == "true";
+        let has_key_order = KEY_ORDER.choice(configs) != "false";
+        QueueConfig {
+            attempts_max: ATTEMPTS_MAX.number(configs).try_into().ok(),
+            ends_with_consumers: is_set(&AUTO_DELETE),
+            backoff_ms_first: BACKOFF_MS.number(configs),
+            backoff_ms_max: BACKOFF_MAX_MS.number(configs),
+            keeps_dead_letters: DEAD_LETTERS.choice(configs) == "keep"
+                || QueueConfig::dead_letter_topic(configs).is_some(),
+            dead_records_max: limit(&DEAD_MAX).map(|max| max.max(1)),
+            idle_ms_max: limit(&IDLE_MAX_MS),
+            has_key_order,
+            orders_routing_keys: is_set(&KEY_ORDER),
+            ready_records_max: limit(&LENGTH_MAX),
+            bytes_max: limit(&LENGTH_MAX_BYTES),
+            lock_ms: LOCK_MS.number(configs) as u32,
+            refuses_overflow: OVERFLOW.choice(configs) == "refuse",
+            highest_priority: if has_key_order { 0 } else { PRIORITY_MAX.number(configs) as u8 },
+            has_single_consumer: is_set(&SINGLE_CONSUMER),
+            starts_at_latest: START.choice(configs) == "latest",
+            ttl_ms: limit(&TTL_MS).map(u64::cast_signed),
+        }
+    }
+
+    /// The topic to which a queue with these configs moves its dead letters.
+    pub fn dead_letter_topic(configs: &BTreeMap<String, String>) -> Option<&str> {
+        DEAD_LETTER_TOPIC.own_value(configs).map(String::as_str)
+    }
+
+    /// All configs of a queue with the values in force, sorted by name.
+    pub fn describe(configs: &BTreeMap<String, String>) -> Vec<ConfigEntry> {
+        CONFIGS.iter().map(|key| key.describe(configs, None)).collect()
+    }
+
+    /// How long a record waits after so many failed attempts, in ms.
+    pub fn backoff_ms(&self, attempts: u32) -> i64 {
+        (self.backoff_ms_first << attempts.saturating_sub(1).min(31)).min(self.backoff_ms_max)
+    }
+}
+
+fn find(name: &str) -> Result<&'static ConfigDef, ConfigError> {
+    let found = CONFIGS.iter().find(|key| key.name == name).copied();
+    found.ok_or_else(|| ConfigError::UnknownQueueKey { key: truncated(name) })
+}
+
+pub(super) fn config_names() -> String {
+    Vec::from_iter(CONFIGS.iter().map(|key| key.name)).join(", ")
+}

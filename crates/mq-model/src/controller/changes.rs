@@ -1,0 +1,81 @@
+//! What follows from a change alone, without the image.
+
+use super::{AddCompanion, ArchiveAction, ArchiveChange, QueueAction, QueueChange};
+use crate::Feature;
+use crate::image::{BrokerConfigs, DAMAGE, GroupConfigs, Recovery, Topic};
+use crate::wire::brokers_from_wire;
+use mq_types::{BrokerId, Level, TopicId};
+use std::collections::BTreeMap;
+
+impl BrokerConfigs {
+    /// Below this level, the image has no configs of brokers.
+    pub const FEATURE: Feature = Feature { name: "a config of a broker", level: Level::SECOND };
+
+    /// Sets and unsets these configs.
+    pub fn apply_to(&self, configs: &mut BTreeMap<String, String>) {
+        for key in &self.unset {
+            configs.remove(key);
+        }
+        configs.extend(self.set.clone());
+    }
+}
+
+impl GroupConfigs {
+    /// Sets and unsets these configs.
+    pub fn apply_to(&self, configs: &mut BTreeMap<String, String>) {
+        configs.retain(|key, _| !self.unset.contains(key));
+        configs.extend(self.set.clone());
+    }
+}
+
+impl Recovery {
+    /// Below this level, only `mqd recover` helps a partition that has lost its majority.
+    pub const FEATURE: Feature = Feature { name: "recovering one partition", level: Level::THIRD };
+}
+
+impl QueueChange {
+    /// The brokers of the partition that the change creates.
+    pub fn placement(&self) -> Vec<Vec<BrokerId>> {
+        match &self.action {
+            Some(QueueAction::Declare(it)) if !it.brokers.is_empty() => {
+                vec![brokers_from_wire(it.brokers.clone())]
+            }
+            Some(QueueAction::AddCompanion(it)) if !it.brokers.is_empty() => {
+                vec![brokers_from_wire(it.brokers.clone())]
+            }
+            _ => Vec::new(),
+        }
+    }
+}
+
+impl AddCompanion {
+    /// The topic that gets a companion.
+    pub fn topic(&self) -> TopicId {
+        TopicId::from_slice(&self.topic_id).unwrap_or(Topic::COORDINATORS_ID)
+    }
+}
+
+impl ArchiveChange {
+    /// What the cluster must have for this change.
+    pub(super) fn feature(&self) -> Feature {
+        use ArchiveAction::{AddGaps, Adopt, BeginRestore, ChangeDamage, Commit, Forget};
+        match &self.action {
+            Some(Adopt(_) | Forget(_) | ChangeDamage(_) | AddGaps(_)) => DAMAGE,
+            Some(BeginRestore(restore)) if restore.skips_damage => DAMAGE,
+            Some(Commit(backup)) if !backup.lacks.is_empty() => DAMAGE,
+            _ => crate::archive::ARCHIVE,
+        }
+    }
+}
+
+impl From<ArchiveAction> for ArchiveChange {
+    fn from(action: ArchiveAction) -> ArchiveChange {
+        ArchiveChange { action: Some(action) }
+    }
+}
+
+impl From<ArchiveAction> for super::Request {
+    fn from(action: ArchiveAction) -> super::Request {
+        super::Request::ChangeArchive { change: action.into(), validate_only: false }
+    }
+}

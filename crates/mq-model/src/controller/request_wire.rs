@@ -1,0 +1,209 @@
+//! The byte format of requests and replies, in which a broker forwards them to the controller's leader and back.
+//!
+//! Decoding does not check whether a request makes sense; planning it does.
+
+use super::{Move, Reply, Request};
+use crate::store::controller::reply::Kind as ReplyKind;
+use crate::store::controller::{
+    IdRange as RangeWire, Move as MoveWire, Moves as MovesWire, Placement as PlacementWire,
+    Reply as ReplyWire, Request as RequestWire, RequestKind as Kind, Topic as TopicWire,
+};
+use crate::wire::{
+    DecodeError, brokers_from_wire, brokers_to_wire, placement_from_wire, placement_to_wire, topic_id,
+};
+use bytes::Bytes;
+use mq_types::{BrokerId, Level, TopicId};
+use prost::Message;
+use std::sync::Arc;
+
+impl Request {
+    /// The request as bytes.
+    pub fn encode(&self) -> Bytes {
+        self.to_wire().encode_to_vec().into()
+    }
+
+    fn to_wire(&self) -> RequestWire {
+        let validate_only = self.is_validate_only();
+        let of = |kind: Kind| RequestWire { kind: kind.into(), validate_only, ..RequestWire::default() };
+        let id = |topic_id: TopicId| Some(topic_id.0.to_vec());
+        match self.clone() {
+            Request::CreateTopic { name, topic_id, partition_count, replication_factor, configs, .. } => {
+                RequestWire {
+                    name,
+                    topic_id: id(topic_id),
+                    partition_count,
+                    replication_factor,
+                    configs,
+                    ..of(Kind::CreateTopic)
+                }
+            }
+            Request::AlterTopicConfigs { name, set, unset, .. } => {
+                RequestWire { name, configs: set, unset, ..of(Kind::AlterTopicConfigs) }
+            }
+            Request::AddPartitions { name, topic_id, partition_count, .. } => {
+                let (topic_id, partition_count) = (topic_id.and_then(id), Some(partition_count));
+                RequestWire { name, topic_id, partition_count, ..of(Kind::AddPartitions) }
+            }
+            Request::DeleteTopic { name, topic_id, purge, .. } => {
+                RequestWire { name, topic_id: topic_id.and_then(id), purge, ..of(Kind::DeleteTopic) }
+            }
+            Request::ReassignPartition { topic, partition, brokers, .. } => {
+                let brokers = brokers_to_wire(&brokers);
+                RequestWire { name: topic, partition, brokers, ..of(Kind::ReassignPartition) }
+            }
+            Request::RestoreTopic { topic_id } => {
+                RequestWire { topic_id: id(topic_id), ..of(Kind::RestoreTopic) }
+            }
+            Request::RecordCuts(cuts) => RequestWire { cuts, ..of(Kind::RecordCuts) },
+            Request::RecoverPartition { recovery, .. } => {
+                RequestWire { recovery: Some(recovery), ..of(Kind::RecoverPartition) }
+            }
+            Request::CreateCoordinators => of(Kind::CreateCoordinators),
+            Request::DrainBroker { broker, leaders_only, .. } => {
+                RequestWire { broker: broker.0, leaders_only, ..of(Kind::DrainBroker) }
+            }
+            Request::UndrainBroker { broker, .. } => {
+                RequestWire { broker: broker.0, ..of(Kind::UndrainBroker) }
+            }
+            Request::RemoveBroker { broker, .. } => {
+                RequestWire { broker: broker.0, ..of(Kind::RemoveBroker) }
+            }
+            Request::AllocateProducerIds => of(Kind::AllocateProducerIds),
+            Request::ChangeAccess { change, .. } => {
+                RequestWire { access_change: Some(change.into()), ..of(Kind::ChangeAccess) }
+            }
+            Request::ChangeArchive { change, .. } => {
+                RequestWire { archive_change: Some(change), ..of(Kind::ChangeArchive) }
+            }
+            Request::ChangeQueues(change) => {
+                RequestWire { queue_change: Some(change), ..of(Kind::ChangeQueues) }
+            }
+            Request::ConfigureBroker { change, .. } => {
+                RequestWire { broker_configs: Some(change), ..of(Kind::ConfigureBroker) }
+            }
+            Request::Placed { request, placement } => {
+                let placement = PlacementWire { partitions: placement_to_wire(&placement) };
+                RequestWire { placement: Some(placement), ..request.to_wire() }
+            }
+            Request::Charged { user, request } => RequestWire { charged_to: user, ..request.to_wire() },
+            Request::Rebalance { .. } => of(Kind::Rebalance),
+            Request::RaiseLevel { level, .. } => {
+                RequestWire { level: level.map(|level| level.0), ..of(Kind::RaiseLevel) }
+            }
+        }
+    }
+
+    /// Decodes the bytes of [`Request::encode`].
+    ///
+    /// # Errors
+    /// The bytes are not a request that this version knows.
+    pub fn decode(bytes: &[u8]) -> Result<Request, DecodeError> {
+        let mut wire = RequestWire::decode(bytes)?;
+        let placement = wire.placement.take().map(|placement| placement_from_wire(placement.partitions));
+        let user = std::mem::take(&mut wire.charged_to);
+        let mut request = Request::from_wire(wire)?;
+        if let Some(placement) = placement {
+            request = Request::Placed { request: Box::new(request), placement };
+        }
+        Ok(if user.is_empty() { request } else { Request::Charged { user, request: Box::new(request) } })
+    }
+
+    fn from_wire(wire: RequestWire) -> Result<Request, DecodeError> {
+        let RequestWire { validate_only, name, partition_count, replication_factor, configs, .. } = wire;
+        let topic_id = wire.topic_id.as_deref().map(topic_id).transpose()?;
+        let required_id = topic_id.ok_or(DecodeError::Missing { field: "the topic's id" });
+        let broker = BrokerId(wire.broker);
+        Ok(match Kind::try_from(wire.kind).unwrap_or(Kind::Unspecified) {
+            Kind::Unspecified => return Err(DecodeError::Missing { field: "the request" }),
+            Kind::CreateTopic => Request::CreateTopic {
+                name,
+                topic_id: required_id?,
+                partition_count,
+                replication_factor,
+                configs,
+                validate_only,
+            },
+            Kind::AlterTopicConfigs => {
+                Request::AlterTopicConfigs { name, set: configs, unset: wire.unset, validate_only }
+            }
+            Kind::AddPartitions => {
+                let partition_count = partition_count.unwrap_or_default();
+                Request::AddPartitions { name, topic_id, partition_count, validate_only }
+            }
+            Kind::DeleteTopic => Request::DeleteTopic { name, topic_id, purge: wire.purge, validate_only },
+            Kind::ReassignPartition => {
+                let brokers = brokers_from_wire(wire.brokers);
+                Request::ReassignPartition { topic: name, partition: wire.partition, brokers, validate_only }
+            }
+            Kind::RestoreTopic => Request::RestoreTopic { topic_id: required_id? },
+            Kind::RecordCuts => Request::RecordCuts(wire.cuts),
+            Kind::RecoverPartition => {
+                Request::RecoverPartition { recovery: wire.recovery.unwrap_or_default(), validate_only }
+            }
+            Kind::CreateCoordinators => Request::CreateCoordinators,
+            Kind::DrainBroker => {
+                Request::DrainBroker { broker, leaders_only: wire.leaders_only, validate_only }
+            }
+            Kind::UndrainBroker => Request::UndrainBroker { broker, validate_only },
+            Kind::RemoveBroker => Request::RemoveBroker { broker, validate_only },
+            Kind::AllocateProducerIds => Request::AllocateProducerIds,
+            Kind::ChangeAccess => Request::ChangeAccess {
+                change: wire.access_change.unwrap_or_default().try_into()?,
+                validate_only,
+            },
+            Kind::ChangeArchive => {
+                Request::ChangeArchive { change: wire.archive_change.unwrap_or_default(), validate_only }
+            }
+            Kind::ChangeQueues => Request::ChangeQueues(wire.queue_change.unwrap_or_default()),
+            Kind::ConfigureBroker => {
+                Request::ConfigureBroker { change: wire.broker_configs.unwrap_or_default(), validate_only }
+            }
+            Kind::Rebalance => Request::Rebalance { validate_only },
+            Kind::RaiseLevel => Request::RaiseLevel { level: wire.level.map(Level), validate_only },
+        })
+    }
+}
+
+impl Reply {
+    /// The reply as bytes.
+    pub fn encode(&self) -> Bytes {
+        let to_wire = |Move { topic, partition, from, to }| MoveWire {
+            topic,
+            partition,
+            from: brokers_to_wire(&from),
+            to: brokers_to_wire(&to),
+        };
+        let kind = match self {
+            Reply::Topic(topic) => ReplyKind::Topic(Box::new(TopicWire::with_defaults(topic))),
+            Reply::Deleted => ReplyKind::Deleted(()),
+            Reply::Moves(moves) => {
+                ReplyKind::Moves(MovesWire { moves: moves.iter().cloned().map(to_wire).collect() })
+            }
+            Reply::Level(level) => ReplyKind::Level(level.0),
+            Reply::ProducerIds(ids) => ReplyKind::ProducerIds(RangeWire { start: ids.start, end: ids.end }),
+            Reply::Done => ReplyKind::Done(()),
+        };
+        ReplyWire { kind: Some(kind) }.encode_to_vec().into()
+    }
+
+    /// Decodes the bytes of [`Reply::encode`].
+    ///
+    /// # Errors
+    /// The bytes are not a reply that this version knows.
+    pub fn decode(bytes: &[u8]) -> Result<Reply, DecodeError> {
+        let from_wire = |MoveWire { topic, partition, from, to }| Move {
+            topic,
+            partition,
+            from: brokers_from_wire(from),
+            to: brokers_from_wire(to),
+        };
+        Ok(match ReplyWire::decode(bytes)?.kind.ok_or(DecodeError::Missing { field: "the reply" })? {
+            ReplyKind::Topic(topic) => Reply::Topic(Arc::new((*topic).try_into()?)),
+            ReplyKind::Deleted(()) => Reply::Deleted,
+            ReplyKind::Moves(wire) => Reply::Moves(wire.moves.into_iter().map(from_wire).collect()),
+            ReplyKind::Level(level) => Reply::Level(Level(level)),
+            ReplyKind::ProducerIds(ids) => Reply::ProducerIds(ids.start..ids.end),
+            ReplyKind::Done(()) => Reply::Done,
+        })
+    }
+}

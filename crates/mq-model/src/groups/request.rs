@@ -1,0 +1,130 @@
+//! Requests to the coordinator of a group.
+//!
+//! The types are their own wire format between brokers, and some are part of the log: tags are never renumbered or
+//! reused. The broker has translated topic names into ids and times into offsets. The coordinator checks all the rest.
+
+use super::{
+    ClassicHeartbeat, ClassicLeave, Commit, Delete, DeleteOffsets, Describe, FetchOffsets, Heartbeat,
+    History, Join, Profile, RemoveMember, Request, Seek, Subscription, SyncAssignment, TopicPartition, Undo,
+};
+use crate::store::groups::Request as Envelope;
+use crate::wire::DecodeError;
+use bytes::Bytes;
+use mq_types::{PartitionId, TopicId};
+use prost::Message;
+use std::fmt;
+
+impl Request {
+    /// The group or transactional id whose coordinator answers the request; `None`: every coordinator does.
+    pub fn group(&self) -> Option<&str> {
+        match self {
+            Request::Heartbeat(Heartbeat { group, .. })
+            | Request::Commit(Commit { group, .. })
+            | Request::FetchOffsets(FetchOffsets { group, .. })
+            | Request::Seek(Seek { group, .. })
+            | Request::Undo(Undo { group, .. })
+            | Request::History(History { group, .. })
+            | Request::Describe(Describe { group })
+            | Request::RemoveMember(RemoveMember { group, .. })
+            | Request::Delete(Delete { group, .. })
+            | Request::DeleteOffsets(DeleteOffsets { group, .. })
+            | Request::Join(Join { group, .. })
+            | Request::Sync(SyncAssignment { group, .. })
+            | Request::ClassicHeartbeat(ClassicHeartbeat { group, .. })
+            | Request::ClassicLeave(ClassicLeave { group, .. }) => Some(group),
+            Request::Transaction(asked) => (!asked.is_for_every_coordinator()).then_some(&asked.name),
+            Request::List(_) => None,
+        }
+    }
+
+    /// Whether the request changes nothing.
+    pub fn only_reads(&self) -> bool {
+        match self {
+            Request::Heartbeat(_)
+            | Request::Commit(_)
+            | Request::DeleteOffsets(_)
+            | Request::Join(_)
+            | Request::Sync(_)
+            | Request::ClassicHeartbeat(_)
+            | Request::ClassicLeave(_) => false,
+            Request::FetchOffsets(_) | Request::History(_) | Request::Describe(_) | Request::List(_) => true,
+            Request::Transaction(asked) => asked.only_reads(),
+            Request::Seek(Seek { validate_only, .. })
+            | Request::Undo(Undo { validate_only, .. })
+            | Request::RemoveMember(RemoveMember { validate_only, .. })
+            | Request::Delete(Delete { validate_only, .. }) => *validate_only,
+        }
+    }
+
+    /// Whether the request keeps a member in its group. Such a request may be held, and does no harm twice.
+    pub fn is_sign_of_life(&self) -> bool {
+        matches!(
+            self,
+            Request::Heartbeat(_) | Request::Join(_) | Request::Sync(_) | Request::ClassicHeartbeat(_)
+        )
+    }
+
+    /// The request as it is forwarded to another broker, with the user that it is charged to; empty: none.
+    pub fn to_bytes(&self, charged_to: &str) -> Bytes {
+        let mut bytes = Envelope { request: None, charged_to: charged_to.to_owned() }.encode_to_vec();
+        bytes.reserve(self.encoded_len());
+        self.encode(&mut bytes);
+        bytes.into()
+    }
+
+    /// Reads a forwarded request, and the user that it is charged to.
+    ///
+    /// # Errors
+    /// The bytes are not a request that this version knows.
+    pub fn from_bytes(bytes: &[u8]) -> Result<(Request, String), DecodeError> {
+        let Envelope { request, charged_to } = Envelope::decode(bytes)?;
+        Ok((request.ok_or(DecodeError::Missing { field: "the request" })?, charged_to))
+    }
+}
+
+impl TopicPartition {
+    /// This partition of this topic.
+    pub fn new(topic: TopicId, partition: PartitionId) -> TopicPartition {
+        let topic = u128::from_be_bytes(topic.0);
+        TopicPartition { topic_high: (topic >> 64) as u64, topic_low: topic as u64, partition: partition.0 }
+    }
+
+    /// The topic's id.
+    pub fn topic(self) -> TopicId {
+        TopicId((u128::from(self.topic_high) << 64 | u128::from(self.topic_low)).to_be_bytes())
+    }
+
+    /// The partition's number.
+    pub fn partition(self) -> PartitionId {
+        PartitionId(self.partition)
+    }
+}
+
+impl fmt::Debug for TopicPartition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.topic(), self.partition)
+    }
+}
+
+impl Profile {
+    /// Whether the member belongs to a user who is not the caller.
+    pub fn is_of_another_user(&self, caller: &str) -> bool {
+        !self.user.is_empty() && !caller.is_empty() && self.user != caller
+    }
+}
+
+impl Subscription {
+    /// The assignor of share groups. Their members consume the group's queues, so the coordinator assigns them nothing.
+    pub const SHARING: &str = "share";
+
+    /// Whether this is the subscription of a share group's member.
+    pub fn is_sharing(&self) -> bool {
+        self.assignor == Subscription::SHARING
+    }
+}
+
+/// Kafka's default for `offset.metadata.max.bytes`.
+pub const METADATA_BYTES_MAX: usize = 4_096;
+
+/// How many topics a member may subscribe to by name.
+pub const SUBSCRIBED_TOPICS_MAX: usize = 8_192;

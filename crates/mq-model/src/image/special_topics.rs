@@ -1,0 +1,89 @@
+//! The topics that are more than a client's records.
+//!
+//! - The quorums of the coordinators are the partitions of one internal topic, so they are placed, moved and replaced like
+//!   all others. That topic is not among [`Image::topics`], so nothing that reads, lists or changes topics can find it.
+//! - The *companion* of a topic is a hidden topic with one partition and one queue, in which its half messages wait. Its
+//!   name and id follow from those of its topic, and no client can create a topic with such a name.
+//! - An AMQP queue has a topic, which other protocols may use too.
+
+use super::{DeclaredQueue, Image, Topic};
+use crate::Feature;
+use mq_types::partitioner::partition_for_key;
+use mq_types::{Level, QuorumId, TopicId};
+use std::sync::Arc;
+
+/// Companions, and the decisions on their records.
+pub const HALF_MESSAGES: Feature = Feature { name: "a half message", level: Level::SIXTH };
+
+/// The group of a companion's queue.
+pub const UNRESOLVED_GROUP: &str = "unresolved";
+
+/// A topic that outlives its AMQP queue. An older broker would purge the topic, or deliver its messages again.
+pub const SHARED_TOPICS: Feature =
+    Feature { name: "sharing a topic between AMQP and other protocols", level: Level::EIGHTH };
+
+/// The names that the broker makes up. Such a queue is its client's mailbox, and its topic would never be used again.
+const SERVER_NAMED_PREFIX: &str = "amq.";
+
+impl Image {
+    /// The quorum that keeps this group, for ever; `None`: the coordinators have not been created yet.
+    pub fn coordinator_of(&self, group: &str) -> Option<QuorumId> {
+        let partitions = &self.coordinators_topic.as_ref()?.partitions;
+        Some(partitions[partition_for_key(group.as_bytes(), partitions.len() as u32).0 as usize].quorum)
+    }
+
+    /// The quorums of all coordinators.
+    pub fn coordinators(&self) -> impl Iterator<Item = QuorumId> {
+        self.coordinators_topic.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.quorum)
+    }
+
+    /// The live topic of this name, or that of the coordinators. For what operators do with replicas, not for records.
+    pub fn topic_or_coordinators(&self, name: &str) -> Option<&Arc<Topic>> {
+        if name == Topic::COORDINATORS_NAME { self.coordinators_topic.as_ref() } else { self.topic(name) }
+    }
+
+    /// The companion of this topic, if it has had half messages.
+    pub fn companion(&self, topic: TopicId) -> Option<&Arc<Topic>> {
+        self.topics.get(&counterpart(topic)).filter(|companion| companion.is_companion())
+    }
+
+    /// The topic whose companion this is.
+    pub fn accompanied_by(&self, companion: &Topic) -> Option<&Arc<Topic>> {
+        self.topics.get(&counterpart(companion.id)).filter(|_| companion.is_companion())
+    }
+
+    /// Whether this is the topic of an exclusive AMQP queue, which lists leave out.
+    pub fn is_exclusive(&self, topic: &Topic) -> bool {
+        self.declared_queue(topic).is_some_and(|queue| queue.owner.is_some())
+    }
+
+    /// Whether lists of topics and the patterns of subscriptions leave this topic out.
+    pub fn is_unlisted(&self, topic: &Topic) -> bool {
+        self.is_exclusive(topic) || topic.is_companion()
+    }
+
+    /// The AMQP queue on this topic.
+    pub fn declared_queue(&self, topic: &Topic) -> Option<&DeclaredQueue> {
+        let info = topic.queues.get(DeclaredQueue::GROUP)?;
+        self.topology.queue(info.amqp_host.as_ref()?, &info.amqp_name)
+    }
+
+    /// Whether [`QueueAction::KeepTopic`](super::QueueAction::KeepTopic) must come before another protocol writes here.
+    pub fn would_purge_foreign_records(&self, topic: &Topic) -> bool {
+        let Some(info) = topic.queues.get(DeclaredQueue::GROUP) else { return false };
+        let is_lasting =
+            |queue: &DeclaredQueue| queue.owner.is_none() && !info.amqp_name.starts_with(SERVER_NAMED_PREFIX);
+        self.has(SHARED_TOPICS)
+            && self.declared_queue(topic).is_some_and(|queue| queue.ends_with_topic() && is_lasting(queue))
+    }
+
+    /// Whether backups have this topic's records.
+    pub fn is_backed_up(&self, topic: &Topic) -> bool {
+        topic.deleted_at_ms.is_none() && !self.is_exclusive(topic)
+    }
+}
+
+/// Leads from the id of a topic to that of its companion, and back.
+pub fn counterpart(id: TopicId) -> TopicId {
+    TopicId(id.0.map(|byte| !byte))
+}

@@ -1,0 +1,52 @@
+//! Requests to the leader of a partition about one of its queues. They are their own format between brokers.
+
+use super::{Ack, Offsets, Operation, Request, Token, Verdict};
+use mq_types::Offset;
+
+/// For how long a leader keeps a consumer and its locks after its last pull has arrived, in ms.
+pub const LEASE_MS: u64 = 10_000;
+/// The longest that a pull waits for records, in ms. So a consumer that always pulls keeps its lease.
+pub const PULL_WAIT_MS_MAX: u32 = 3_000;
+/// The most records that one peek lists.
+pub const PEEK_ITEMS_MAX: u32 = 1_000;
+
+impl Operation {
+    /// Leaves the queue as idle as it is.
+    pub const DESCRIBE: Operation = Operation::Describe(false);
+    /// Counts as a use of the queue (`idle.max.ms`).
+    pub const DESCRIBE_AS_USE: Operation = Operation::Describe(true);
+
+    /// The request for the queue with this id.
+    pub fn on(self, queue: u64) -> Request {
+        Request { queue, operation: Some(self) }
+    }
+}
+
+impl Request {
+    /// Whether the request does no harm twice. A pull is not repeated: its successor says that the reply was lost.
+    pub fn is_repeatable(&self) -> bool {
+        use Operation::{Acknowledge, Describe, Peek, Recall, Resolve, Settle, WantFilter};
+        matches!(
+            self.operation,
+            Some(Acknowledge(_) | Describe(_) | Peek(_) | Settle(_) | WantFilter(_) | Recall(_) | Resolve(_))
+        )
+    }
+
+    /// Whether the leader may hold the request for seconds.
+    pub fn is_pull(&self) -> bool {
+        matches!(self.operation, Some(Operation::Pull(_)))
+    }
+}
+
+impl FromIterator<Offset> for Offsets {
+    fn from_iter<I: IntoIterator<Item = Offset>>(offsets: I) -> Offsets {
+        Offsets { offsets: offsets.into_iter().map(|offset| offset.0).collect() }
+    }
+}
+
+impl Ack {
+    /// This verdict on these deliveries, without a delay or a reason.
+    pub fn new(verdict: Verdict, tokens: Vec<Token>) -> Ack {
+        Ack { tokens, verdict: verdict.into(), ..Ack::default() }
+    }
+}

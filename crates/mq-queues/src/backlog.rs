@@ -1,0 +1,157 @@
+//! The backlog of a queue in one partition: the records that are not settled, as runs of offsets with the same status.
+//!
+//! The last run has no end, since records that are yet to be appended are ready too. So a queue whose consumers keep up
+//! is one run, and so is one that has no consumers. Appending a batch changes nothing here.
+
+use mq_model::invariants::{Check, RECOUNTED_MAX_COUNT};
+use mq_model::queues::{Change, Status};
+use mq_types::Offset;
+use rangemap::RangeMap;
+use std::ops::Range;
+
+/// Where the last run ends: beyond all offsets.
+pub(crate) const END: Offset = Offset(i64::MAX as u64);
+/// All offsets.
+pub(crate) const ALL: Range<Offset> = Offset(0)..END;
+/// What one run counts for, in bytes.
+const RUN_BYTES: u64 = 64;
+/// What a parked record with a key counts for besides, in bytes: the leader keeps each one in the order of its key.
+const KEY_BYTES: u64 = 32;
+
+/// Records whose status has changed.
+pub struct Transition {
+    pub(crate) offsets: Range<Offset>,
+    pub(crate) from: Status,
+    /// `None`: they are settled.
+    pub(crate) to: Option<Status>,
+}
+
+/// The records that a queue has not settled.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct QueueBacklog {
+    runs: RangeMap<Offset, Status>,
+    /// No record at or above this offset has been delivered.
+    pub(crate) delivery_bound: Offset,
+    /// Noted only for a queue that ends with its consumers.
+    pub(crate) had_subscriber: bool,
+    /// How many offsets were deleted from the log before they were settled.
+    pub(crate) trimmed_count: u64,
+    /// How many offsets the runs have, up to `END`.
+    count: u64,
+    parked_count: u64,
+    dead_count: u64,
+    committed_count: u64,
+    /// The reasons of dead records, and the keys of parked ones.
+    extra_bytes: u64,
+}
+
+impl QueueBacklog {
+    /// A backlog in which all records from this offset on are ready.
+    pub(crate) fn starting_at(offset: Offset) -> QueueBacklog {
+        let mut backlog = QueueBacklog::default();
+        backlog.insert(offset..END, Status::default());
+        backlog
+    }
+
+    /// `None`: the record is settled.
+    pub(crate) fn status(&self, offset: Offset) -> Option<&Status> {
+        self.runs.get(&offset)
+    }
+
+    /// The parts of the runs that lie within these offsets.
+    pub(crate) fn within(&self, offsets: Range<Offset>) -> impl Iterator<Item = (Range<Offset>, &Status)> {
+        let Range { start, end } = offsets;
+        let runs = (start < end).then(|| self.runs.overlapping(start..end)).into_iter().flatten();
+        runs.map(move |(run, status)| (run.start.max(start)..run.end.min(end), status))
+    }
+
+    /// The oldest offset that is not settled.
+    pub(crate) fn first(&self) -> Offset {
+        self.runs.first_range_value().map_or(END, |(run, _)| run.start)
+    }
+
+    /// How many offsets below `end` are not settled. No command may have named a later one.
+    pub(crate) fn count_below(&self, end: Offset) -> u64 {
+        let untouched_from = self.runs.last_range_value().map_or(END, |(run, _)| run.start);
+        self.count.saturating_sub(END - end.max(untouched_from))
+    }
+
+    pub(crate) fn parked_count(&self) -> u64 {
+        self.parked_count
+    }
+
+    pub(crate) fn dead_count(&self) -> u64 {
+        self.dead_count
+    }
+
+    pub(crate) fn committed_count(&self) -> u64 {
+        self.committed_count
+    }
+
+    pub(crate) fn runs_count(&self) -> usize {
+        self.runs.len()
+    }
+
+    /// About how much memory the backlog takes. A snapshot of it is smaller.
+    pub(crate) fn size_bytes(&self) -> u64 {
+        self.runs.len() as u64 * RUN_BYTES + self.extra_bytes
+    }
+
+    /// Adds records that were settled until now.
+    pub(crate) fn insert(&mut self, offsets: Range<Offset>, status: Status) {
+        if !offsets.is_empty() {
+            self.count_in(&offsets, &status, u64::wrapping_add);
+            self.runs.insert(offsets, status);
+        }
+    }
+
+    /// Changes the records among `offsets` that the change touches, and adds what has happened to `transitions`.
+    pub(crate) fn apply(
+        &mut self,
+        change: &Change,
+        offsets: Range<Offset>,
+        transitions: &mut Vec<Transition>,
+    ) {
+        let first_new = transitions.len();
+        let touched = self.within(offsets).filter(|(_, status)| status.is_touched_by(change));
+        transitions.extend(touched.map(|(offsets, from)| Transition {
+            offsets,
+            from: from.clone(),
+            to: from.after(change),
+        }));
+        for Transition { offsets, from, to } in &transitions[first_new..] {
+            self.count_in(offsets, from, u64::wrapping_sub);
+            match to {
+                Some(to) => self.insert(offsets.clone(), to.clone()),
+                None => self.runs.remove(offsets.clone()),
+            }
+        }
+    }
+
+    /// Asserts that the counts fit the runs.
+    pub(crate) fn assert_counts(&self, check: Check) {
+        assert!(self.parked_count + self.dead_count <= self.count, "parked and dead records are not settled");
+        if check == Check::Recount && self.runs.len() <= RECOUNTED_MAX_COUNT {
+            let mut recounted = QueueBacklog::default();
+            self.runs.iter().for_each(|(run, status)| recounted.count_in(run, status, u64::wrapping_add));
+            let counts = |it: &QueueBacklog| {
+                [it.count, it.parked_count, it.dead_count, it.committed_count, it.extra_bytes]
+            };
+            assert_eq!(counts(self), counts(&recounted), "the counts of a backlog are those of its runs");
+        }
+    }
+
+    fn count_in(&mut self, offsets: &Range<Offset>, status: &Status, add: fn(u64, u64) -> u64) {
+        let count = offsets.end - offsets.start;
+        self.count = add(self.count, count);
+        self.committed_count = add(self.committed_count, if status.is_committed { count } else { 0 });
+        if let Some(death) = &status.death {
+            self.dead_count = add(self.dead_count, count);
+            self.extra_bytes = add(self.extra_bytes, count.wrapping_mul(death.reason.len() as u64));
+        } else if status.due_ms.is_some() {
+            self.parked_count = add(self.parked_count, count);
+            self.extra_bytes =
+                add(self.extra_bytes, if status.key == 0 { 0 } else { count.wrapping_mul(KEY_BYTES) });
+        }
+    }
+}

@@ -1,0 +1,237 @@
+//! A consumer of queues, as its broker keeps it: its credit, and a *feed* for each partition.
+//!
+//! A feed has one pull on its way at a time, and one request with acks. It pulls while the consumer has credit and its
+//! client takes what was pulled. Otherwise it only keeps the consumer's lease, and names its locks to a new leader. So a
+//! client may be as slow as its locks allow.
+
+mod acks;
+
+pub use acks::AckResult;
+
+use super::credit::{Credit, PULL_BYTES_MAX};
+use super::holder::Holder;
+use acks::Acks;
+use mq_model::api::Error;
+use mq_model::queues::{ConsumerId, PULL_WAIT_MS_MAX, Prefetch, Presence, Pull, Pulled, Role};
+use mq_types::planted;
+
+/// A consumer that has not asked for records for so long is stalled, in ms. It is shorter than the time between two
+/// renewals of a lease, so the first renewal says it.
+pub const STALL_MS: u64 = 2_500;
+/// By how many records a consumer without acks may lag before limits of length and time apply to those that wait.
+const AUTO_ACK_PREFETCH: Credit = Credit { records: 65_536, ..Credit::UNLIMITED };
+/// The most records of the credit that one pull reserves.
+const RESERVED_RECORDS_MAX_COUNT: u64 = 1 << 20;
+/// How many partitions of one consumer may be asked for records at the same time.
+const TAKING_MAX_COUNT: usize = 4;
+
+/// One feed of a [`Consumer`].
+#[derive(Clone, Copy, Debug)]
+pub struct FeedId(usize);
+
+/// A consumer. A `W` waits for the result of an ack.
+#[derive(Debug)]
+pub struct Consumer<W> {
+    /// What it is to its queues.
+    pub role: Role,
+    /// See [`Presence::priority`].
+    pub priority: i32,
+    /// See [`Presence::is_finishing`].
+    pub is_finishing: bool,
+    /// See [`Pull::lock_ms`].
+    pub lock_ms: u32,
+    /// The most records that one pull asks for.
+    pub pull_records_max: u64,
+    /// Whether its records are accepted as soon as they are sent.
+    pub is_auto_ack: bool,
+    /// A limit on the records that it holds together with other consumers.
+    pub shared_records_max: Option<u64>,
+    /// Why the consumer must end.
+    pub failure: Option<Error>,
+    credit: Credit,
+    /// How often `credit` or the shared limit has changed.
+    revision: u64,
+    /// When a pull for records has last ended, or the credit has changed.
+    asked_at_ms: u64,
+    /// The records and bytes that are held, or that pulls in flight may bring.
+    used: Credit,
+    /// How many feeds have reserved credit.
+    taking_count: usize,
+    feeds: Vec<Feed<W>>,
+}
+
+#[derive(Debug)]
+struct Feed<W> {
+    holder: Holder,
+    /// The credit that is set aside for the pull in flight.
+    reserved: Option<Credit>,
+    /// Whether the latest pull has asked or waited for records, and whether the last of those has left any.
+    wants_records: bool,
+    has_more: bool,
+    /// Whether the latest pull has no reply. It may have locked records, which only the next one frees.
+    is_unanswered: bool,
+    acks: Acks<W>,
+}
+
+impl<W> Consumer<W> {
+    /// A consumer without feeds.
+    pub fn new(role: Role, credit: Credit) -> Consumer<W> {
+        Consumer {
+            role,
+            priority: 0,
+            is_finishing: false,
+            lock_ms: 0,
+            pull_records_max: u64::MAX,
+            is_auto_ack: false,
+            shared_records_max: None,
+            failure: None,
+            credit,
+            revision: 0,
+            asked_at_ms: 0,
+            used: Credit::NONE,
+            taking_count: 0,
+            feeds: Vec::with_capacity(1), // most queues have one partition
+        }
+    }
+
+    /// Adds a partition. `has_backoff`: its queue delays the records that are released.
+    pub fn add_feed(&mut self, id: ConsumerId, label: String, has_backoff: bool) -> FeedId {
+        self.feeds.push(Feed {
+            holder: Holder::new(id, label),
+            reserved: None,
+            wants_records: false,
+            has_more: true,
+            is_unanswered: false,
+            acks: Acks::new(has_backoff),
+        });
+        FeedId(self.feeds.len() - 1)
+    }
+
+    /// The locks that the consumer holds in one partition.
+    pub fn holder(&self, feed: FeedId) -> &Holder {
+        &self.feeds[feed.0].holder
+    }
+
+    /// How much the consumer may hold.
+    pub fn credit(&self) -> Credit {
+        self.credit
+    }
+
+    /// How many records are held, or may be brought by pulls in flight.
+    pub fn used_count(&self) -> u64 {
+        self.used.records
+    }
+
+    /// Changes the credit, or notes that the shared limit has changed.
+    pub fn revise_credit(&mut self, credit: Credit, now_ms: u64) {
+        self.credit = credit;
+        self.revision += 1;
+        self.asked_at_ms = now_ms;
+    }
+
+    /// What the leaders are told of the credit.
+    pub fn prefetch(&self) -> Prefetch {
+        let credit =
+            if self.is_auto_ack && self.credit != Credit::NONE { AUTO_ACK_PREFETCH } else { self.credit };
+        let records = credit.records.min(self.shared_records_max.unwrap_or(u64::MAX));
+        Prefetch { records, bytes: credit.bytes, revision: self.revision, is_stalled: false }
+    }
+
+    /// Whether a feed may ask for records. A pull could overtake records that are given back, and bring later ones.
+    pub fn has_room(&self, feed: FeedId) -> bool {
+        self.role != Role::Holder
+            && self.taking_count < TAKING_MAX_COUNT
+            && (self.feeds[feed.0].acks.returning_count == 0 || planted!("pull_overtakes_own_return"))
+            && self.credit.less(self.used) != Credit::NONE
+    }
+
+    /// A pull for records, if there is room. Its credit stays reserved until [`Consumer::free_reserved`].
+    /// `reserve_shared` takes up to so many records of the shared limit, and returns how many.
+    pub fn pull_records(&mut self, feed: FeedId, reserve_shared: impl FnOnce(u64) -> u64) -> Option<Pull> {
+        if !self.has_room(feed) {
+            return None;
+        }
+        let is_alone = self.feeds.len() == 1 && self.shared_records_max.is_none();
+        // A long poll on an empty partition would reserve credit that the others need. So poll with no credit, and pull
+        // when there are records.
+        let asks_first = !is_alone && !self.feeds[feed.0].has_more;
+        let mut credit = Credit::NONE;
+        if !asks_first {
+            let left = self.credit.less(self.used);
+            let records =
+                Some(reserve_shared(left.records.min(self.pull_records_max).min(RESERVED_RECORDS_MAX_COUNT)))
+                    .filter(|count| *count > 0)?;
+            credit = Credit { records, bytes: left.bytes.min(PULL_BYTES_MAX) };
+            assert_eq!(self.feeds[feed.0].reserved.replace(credit), None, "a feed has one pull at a time");
+            self.used.replace_part(Credit::NONE, credit);
+            self.taking_count += 1;
+        }
+        let wait_ms = if is_alone || asks_first { PULL_WAIT_MS_MAX } else { 0 };
+        Some(Pull { prefetch: Some(self.prefetch()), ..credit.pull(wait_ms, self.lock_ms) })
+    }
+
+    /// A pull for records has ended, with or without a reply.
+    pub fn free_reserved(&mut self, feed: FeedId, now_ms: u64) {
+        let Some(credit) = self.feeds[feed.0].reserved.take() else { return };
+        self.used.replace_part(credit, Credit::NONE);
+        self.taking_count -= 1;
+        self.asked_at_ms = now_ms;
+    }
+
+    /// A pull that only renews the lease, and tells the role and the prefetch. `can_take`: the client has taken all that
+    /// was pulled, and the shared limit has room.
+    pub fn pull_nothing(&self, can_take: bool, now_ms: u64) -> Pull {
+        let has_room = can_take && self.credit.less(self.used) != Credit::NONE;
+        let is_stalled = !has_room && now_ms >= self.asked_at_ms + STALL_MS;
+        let prefetch = Some(Prefetch { is_stalled, ..self.prefetch() });
+        Pull { prefetch, ..Credit::NONE.pull(0, self.lock_ms) }
+    }
+
+    /// How long a feed without room may wait, in ms: until its leader should hear of it, or a lock expires.
+    pub fn idle_ms_max(&self, feed: FeedId, now_ms: u64) -> u64 {
+        let (expiry_ms, wait_ms_max) = (self.holder(feed).next_expiry_ms(), PULL_WAIT_MS_MAX.into());
+        expiry_ms.map_or(wait_ms_max, |at_ms| at_ms.saturating_sub(now_ms).min(wait_ms_max))
+    }
+
+    /// Forgets the locks that have expired. Returns whether the feed's leader must keep hearing of the consumer.
+    pub fn needs_lease(&mut self, feed: FeedId, now_ms: u64) -> bool {
+        self.change_holder(feed, |holder| holder.expire(now_ms));
+        self.role != Role::Holder || !self.holder(feed).is_empty() || self.feeds[feed.0].is_unanswered
+    }
+
+    /// Completes a pull that is about to be sent. The reply to the one before must not be used any more.
+    pub fn sending(&mut self, feed: FeedId, pull: &Pull, is_broker_stopping: bool) -> Pull {
+        let has_lost_leader = self.failure.as_ref().is_some_and(|error| error.reason().is_transient());
+        let feed = &mut self.feeds[feed.0];
+        feed.is_unanswered = true;
+        feed.wants_records = pull.records_max > 0 || pull.wait_ms > 0;
+        let presence = Presence {
+            priority: self.priority,
+            is_interrupted: self.role == Role::Gone && (is_broker_stopping || has_lost_leader),
+            is_finishing: self.is_finishing,
+            ..feed.holder.presence(self.role)
+        };
+        Pull { presence: Some(presence), ..*pull }
+    }
+
+    /// Takes the reply to a feed's latest pull. Without this call, the next pull makes the leader take the records back.
+    pub fn pulled(&mut self, feed: FeedId, pulled: &Pulled, now_ms: u64) {
+        self.change_holder(feed, |holder| {
+            holder.expire(now_ms);
+            holder.pulled(pulled, now_ms);
+        });
+        let feed = &mut self.feeds[feed.0];
+        feed.is_unanswered = pulled.is_unknown;
+        if feed.wants_records && !pulled.is_unknown {
+            feed.has_more = pulled.has_more;
+        }
+    }
+
+    /// Changes a holder, and keeps the use of credit in step.
+    fn change_holder(&mut self, feed: FeedId, change: impl FnOnce(&mut Holder)) {
+        let holder = &mut self.feeds[feed.0].holder;
+        let before = holder.credit_used();
+        change(holder);
+        self.used.replace_part(before, holder.credit_used());
+    }
+}

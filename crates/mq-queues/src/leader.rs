@@ -1,0 +1,353 @@
+//! The queues of a partition on its leader: opens and closes them as the image says, and hands each its requests.
+//!
+//! The leader keeps no draft of the state. A record that a command names is *taken* until the command is applied, like one
+//! that is locked. So nothing is delivered by a status that could still be lost, and the next record of a key waits for
+//! the commit of the ack before it.
+
+mod acks;
+mod consumers;
+pub(crate) mod context;
+mod credit;
+mod death_times;
+mod decisions;
+mod filter;
+mod inspection;
+mod key_order;
+mod limits;
+mod lookahead;
+mod pulls;
+mod queue;
+mod scans;
+mod signatures;
+pub(crate) mod taken;
+mod tally;
+mod waiting_pulls;
+mod wishes;
+
+use super::state::Transitions;
+use super::{QueueState, Scan, Scanned};
+use crate::listing::{Listing, QueueOfTopic};
+use context::{Output, PartitionTurn, TurnContext};
+use decisions::resolve;
+use inspection::{describe, list_records, summary_of};
+use mq_model::Alarm;
+use mq_model::api::{Error, NO_LEADER_RETRY_MS, RequestId};
+use mq_model::invariants::Check;
+use mq_model::queues::{Change, Operation, QueueCommands, Reply, Request, Summary};
+use mq_types::{BrokerId, Index, Offset, Term};
+use queue::Queue;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+/// How many records of a partition may be locked, or wait for a command. With that many, nothing is delivered.
+pub(super) const LOCKS_MAX_COUNT: usize = 262_144;
+/// How often the shell is told how the queues stand, in ms.
+const SUMMARY_INTERVAL_MS: u64 = 500;
+
+/// A reply that waits for the commands that were given before it.
+struct Answer {
+    id: RequestId,
+    reply: Reply,
+    is_repeatable: bool,
+}
+
+/// The leader of a partition's queues, for one term.
+#[derive(Default)]
+pub struct Leader {
+    /// The term in which it leads.
+    pub term: Term,
+    /// The queues that the image listed when the leader last looked.
+    listed: Option<Arc<[QueueOfTopic]>>,
+    /// The listed queues that are open.
+    queues: BTreeMap<u64, Queue>,
+    /// The other listed queues, each with the offset at which it is about to begin.
+    unopened: Vec<(QueueOfTopic, Offset)>,
+    /// The entry that opens, closes or restarts queues. Until it is applied, requests for such queues wait.
+    opening: Option<Index>,
+    postponed: Vec<(RequestId, Request)>,
+    /// The recalls that are not applied yet, each with its entry.
+    recalling: BTreeMap<Offset, Index>,
+    scanned: Vec<(Scan, Result<Scanned, String>)>,
+    /// The newest entry with commands.
+    last_entry: Index,
+    answers: VecDeque<(Index, Answer)>,
+    /// When the next summaries are due; `None`: nothing has happened since the last ones.
+    summaries_due_ms: Option<u64>,
+    summaries: Vec<Summary>,
+}
+
+impl Leader {
+    /// A leader that has yet to open its queues.
+    pub fn new(term: Term) -> Leader {
+        Leader { term, ..Leader::default() }
+    }
+
+    /// Whether no request waits for a reply.
+    pub fn is_quiet(&self) -> bool {
+        let has_pulls = self.queues.values().any(|queue| !queue.pulls.is_empty());
+        self.postponed.is_empty() && self.answers.is_empty() && !has_pulls
+    }
+
+    /// Asserts that the counts which the queues keep are those of what they count.
+    pub fn recount(&self) {
+        self.queues.values().for_each(|queue| queue.assert_counts(Check::Recount));
+    }
+
+    /// Whether a queue is about to begin, at an offset that must stay in the log.
+    pub fn is_restarting(&self) -> bool {
+        self.opening.is_some()
+    }
+
+    /// Whether the leader has looked at this state of the topic.
+    pub fn has_followed(&self, topic: Listing<'_>) -> bool {
+        self.listed.as_ref().is_some_and(|listed| Arc::ptr_eq(listed, topic.queues))
+    }
+
+    /// When the leader has something to do although nothing has come.
+    pub fn alarm(&self, topic: Listing<'_>) -> Alarm {
+        if !self.has_followed(topic) {
+            return Alarm::NOW;
+        }
+        let summaries = Alarm { monotonic_ms: self.summaries_due_ms.unwrap_or(u64::MAX), ..Alarm::NEVER };
+        self.queues.values().map(Queue::alarm).fold(summaries, Alarm::earlier)
+    }
+
+    /// Takes the outcome of a scan, for the next run.
+    pub fn scanned(&mut self, scan: Scan, outcome: Result<Scanned, String>) {
+        self.scanned.push((scan, outcome));
+    }
+
+    /// Returns whether any queue has consumers, whose leases may have ended now.
+    pub fn peer_down(&mut self, broker: BrokerId) -> bool {
+        for queue in self.queues.values_mut() {
+            queue.consumers.end_leases(broker);
+            queue.taken.excuse(broker);
+        }
+        self.queues.values().any(|queue| !queue.consumers.all.is_empty())
+    }
+
+    /// Notes below which offset the records of a queue should be appended again.
+    pub fn set_pinning(&mut self, queue: u64, below: Option<Offset>) {
+        self.queues.entry(queue).and_modify(|queue| queue.pinning_below = below);
+    }
+
+    /// How many more records the fullest queue takes, and its group; `None`: no queue refuses any.
+    pub fn room(&self, state: &QueueState, next_offset: Offset) -> Option<(u64, &str)> {
+        let room = |queue: &Queue| queue.room(state.backlogs.get(&queue.id)?, next_offset);
+        let open = self.queues.values().filter_map(|queue| Some((room(queue)?, queue.name.as_str())));
+        let unopened = self.unopened.iter().filter_map(|(listed, from)| {
+            let ready_records_max =
+                listed.config.ready_records_max.filter(|_| listed.config.refuses_overflow)?;
+            Some((ready_records_max.saturating_sub(next_offset - *from), listed.name.as_str()))
+        });
+        open.chain(unopened).min()
+    }
+
+    /// Until when the room of a queue may grow, because the consumers of the last leader are yet to tell their credit.
+    pub fn room_unknown_until_ms(&self) -> Option<u64> {
+        let refusing = self.queues.values().filter(|queue| queue.config.refuses_overflow);
+        refusing.filter_map(|queue| queue.drops_from_ms).max()
+    }
+
+    /// An entry of this term was applied to the state.
+    pub fn applied(
+        &mut self,
+        state: &QueueState,
+        index: Index,
+        commands: &QueueCommands,
+        transitions: &Transitions,
+    ) {
+        if self.opening.take_if(|opening| *opening <= index).is_some() {
+            self.listed = None;
+        }
+        self.recalling.retain(|_, entry| index < *entry);
+        let restarts = commands.commands.iter().filter(|it| matches!(it.change, Some(Change::Restart(_))));
+        let restarted = BTreeSet::from_iter(restarts.map(|command| command.queue));
+        for (id, queue) in &mut self.queues {
+            let Some(backlog) = state.backlogs.get(id) else { continue };
+            if restarted.contains(id) {
+                queue.restarted(backlog);
+            }
+            queue.applied(backlog, index, transitions.get(id).map_or(&[], Vec::as_slice));
+        }
+    }
+
+    /// Handles all that has come, and returns the commands to propose.
+    pub fn run(
+        &mut self,
+        topic: Listing<'_>,
+        requests: Vec<(RequestId, Request)>,
+        turn: PartitionTurn<'_>,
+        outputs: &mut Vec<Output>,
+    ) -> Option<QueueCommands> {
+        let context = &mut TurnContext::new(self.term, turn, outputs);
+        self.follow(topic, context);
+        let taken_count: usize = self.queues.values().map(|queue| queue.taken.len()).sum();
+        context.locks_left = LOCKS_MAX_COUNT.saturating_sub(taken_count);
+        context.is_full = context.state.size_bytes() >= context.limits.state_bytes_max;
+        for (scan, outcome) in std::mem::take(&mut self.scanned) {
+            if let Some(queue) = self.queues.get_mut(&scan.queue) {
+                queue.scanned(&scan, outcome, context);
+            }
+        }
+        let mut answers = Vec::new();
+        for (id, request) in std::mem::take(&mut self.postponed).into_iter().chain(requests) {
+            let is_repeatable = request.is_repeatable();
+            match self.handle(id, request, topic, context) {
+                Ok(Some(reply)) => answers.push(Answer { id, reply, is_repeatable }),
+                Ok(None) => {}
+                Err(error) => context.outputs.push(Output::Reply(id, Err(error))),
+            }
+        }
+        self.queues.values_mut().for_each(|queue| queue.run(context));
+        let commands = std::mem::take(&mut context.commands).finish();
+        if commands.is_some() {
+            self.last_entry = context.entry;
+        }
+        self.answers.extend(answers.into_iter().map(|answer| (self.last_entry, answer)));
+        let applied =
+            if mq_types::planted!("ack_answered_before_commit") { self.last_entry } else { context.applied };
+        while let Some((_, answer)) = self.answers.pop_front_if(|(entry, _)| *entry <= applied) {
+            context.reply(answer.id, answer.reply);
+        }
+        self.summarize(context);
+        commands
+    }
+
+    /// Opens, closes and configures queues as the topic lists them.
+    fn follow(&mut self, topic: Listing<'_>, context: &mut TurnContext<'_>) {
+        if self.has_followed(topic) {
+            return;
+        }
+        self.listed = Some(Arc::clone(topic.queues));
+        let opened_here = BTreeSet::from_iter(self.unopened.drain(..).map(|(listed, _)| listed.id));
+        let listed_ids = BTreeSet::from_iter(topic.queues.iter().map(|listed| listed.id));
+        let is_listed = |id: &u64| listed_ids.contains(id);
+        for (_, queue) in
+            self.queues.extract_if(.., |id, _| !is_listed(id) || !context.state.backlogs.contains_key(id))
+        {
+            let error = Error::UnknownQueue { group: queue.name.clone(), topic: topic.name.clone() };
+            queue.abandon(&error, context.outputs);
+        }
+        // A queue's id is above the revisions of all images that are older than the queue.
+        let ended = context.state.backlogs.keys().filter(|id| !is_listed(id) && **id <= topic.revision.0);
+        let mut changes = Vec::from_iter(ended.map(|id| (*id, Change::Close(()))));
+        for listed in topic.queues.iter() {
+            match (self.queues.get_mut(&listed.id), context.state.backlogs.get(&listed.id)) {
+                (Some(queue), Some(backlog)) => queue.configure(listed, backlog),
+                (None, Some(_)) => {
+                    let queue = Queue::new(listed, !opened_here.contains(&listed.id), context);
+                    let queue = self.queues.entry(listed.id).or_insert(queue);
+                    queue.paused_until = self.recalling.values().max().copied().unwrap_or_default();
+                }
+                (_, None) => {
+                    // A replica that has missed entries may have missed the queue's opening, and must skip no record.
+                    let skips = listed.config.starts_at_latest
+                        && context.quorum < listed.later_quorums_from
+                        && context.state.is_complete();
+                    let from = if skips { context.offsets.end } else { context.offsets.start };
+                    changes.push((listed.id, Change::Open(from.0)));
+                    self.unopened.push((listed.clone(), from));
+                }
+            }
+        }
+        for (id, change) in changes {
+            context.commands.add_for_queue(id, change);
+            self.opening = Some(context.entry);
+        }
+    }
+
+    /// Returns the reply if it is to wait for the commands so far; `None` if the request is answered otherwise.
+    fn handle(
+        &mut self,
+        id: RequestId,
+        request: Request,
+        topic: Listing<'_>,
+        context: &mut TurnContext<'_>,
+    ) -> Result<Option<Reply>, Error> {
+        if self.postpones(&request, context) {
+            self.postponed.push((id, request));
+            return Ok(None);
+        }
+        if let Some(Operation::Recall(recall)) = request.operation {
+            return Ok(Some(Reply::Changed(self.recall(recall, context)?)));
+        }
+        let Some(queue) = self.queues.get_mut(&request.queue) else {
+            if topic.queues.iter().any(|listed| listed.id == request.queue) {
+                self.postponed.push((id, request));
+                return Ok(None);
+            }
+            return Err(match context.image.revision.0 < request.queue {
+                true => Error::NoLeader { retry_after_ms: NO_LEADER_RETRY_MS },
+                false => Error::UnknownQueue {
+                    group: format!("with id {}", request.queue),
+                    topic: topic.name.clone(),
+                },
+            });
+        };
+        let unknown = || Error::Unimplemented { what: "this request about a queue".to_owned() };
+        let at_once = match request.operation.ok_or_else(unknown)? {
+            Operation::Pull(pull) => return queue.pull(id, pull, context),
+            Operation::Acknowledge(acks) => {
+                return Ok(Some(Reply::Acknowledged(queue.acknowledge(&acks, context))));
+            }
+            Operation::Settle(which) => {
+                return Ok(Some(Reply::Changed(queue.cancel(&which.offsets, context)?)));
+            }
+            Operation::Redrive(which) => {
+                return Ok(Some(Reply::Changed(queue.redrive(which.offsets, context))));
+            }
+            Operation::Purge(only_dead) => return Ok(Some(Reply::Changed(queue.purge(only_dead, context)))),
+            Operation::Restart(from) => {
+                queue.restart(Offset(from), context)?;
+                self.opening = Some(context.entry);
+                return Ok(Some(Reply::Changed(0)));
+            }
+            Operation::CountDiscards(_) if mq_types::planted!("reported_discards_not_counted") => {
+                Reply::Changed(0)
+            }
+            Operation::CountDiscards(discards) => {
+                queue.totals.count_discards(discards.cause(), discards.count);
+                Reply::Changed(0)
+            }
+            Operation::Resolve(decision) => {
+                return Ok(Some(Reply::Changed(resolve(queue, decision, context)?)));
+            }
+            Operation::Recall(_) => unreachable!("a recall needs no queue"),
+            Operation::WantFilter(text) => Reply::Changed(queue.grant_filter(text, context.now_ms()).into()),
+            Operation::Describe(is_use) => Reply::Described(Box::new(describe(queue, is_use, context))),
+            Operation::SetPrefetch(change) => queue.set_prefetch(&change, context),
+            Operation::Peek(peek) => Reply::Peeked(list_records(queue, &peek, context)),
+        };
+        context.reply(id, at_once);
+        Ok(None)
+    }
+
+    /// Tells the shell how the queues stand: now and then, and at once when there are new records to pass on.
+    fn summarize(&mut self, context: &mut TurnContext<'_>) {
+        let now_ms = context.now_ms();
+        let news = self.queues.values_mut().map(|queue| std::mem::take(&mut queue.has_more_to_pass_on));
+        let is_urgent = news.fold(false, |any, has_news| any | has_news);
+        if *self.summaries_due_ms.get_or_insert(now_ms + SUMMARY_INTERVAL_MS) > now_ms && !is_urgent {
+            return;
+        }
+        self.summaries_due_ms = None;
+        let summaries = Vec::from_iter(self.queues.values().map(|queue| summary_of(queue, context)));
+        if summaries != self.summaries || is_urgent {
+            self.summaries.clone_from(&summaries);
+            context.outputs.push(Output::Summaries(summaries));
+        }
+    }
+
+    /// Refuses all requests that wait.
+    pub fn abandon(self, refusal: &Error, outputs: &mut Vec<Output>) {
+        let unknown =
+            Error::OutcomeUnknown { why: "this replica stopped leading before the change was committed" };
+        for (_, Answer { id, is_repeatable, .. }) in self.answers {
+            outputs
+                .push(Output::Reply(id, Err(if is_repeatable { refusal.clone() } else { unknown.clone() })));
+        }
+        self.postponed.into_iter().for_each(|(id, _)| outputs.push(Output::Reply(id, Err(refusal.clone()))));
+        self.queues.into_values().for_each(|queue| queue.abandon(refusal, outputs));
+    }
+}

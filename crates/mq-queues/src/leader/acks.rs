@@ -1,0 +1,226 @@
+//! Acks, and the changes that operators make: what becomes of records that were delivered, or never will be.
+//!
+//! An ack that comes after its lock has ended still counts, unless another consumer holds the record by then. So an ack
+//! may be repeated, also at the next leader. Such an ack needs a token with a valid signature, and counts only for a record
+//! that may have been delivered.
+
+use super::context::TurnContext;
+use super::queue::Queue;
+use super::taken::{Hold, Lock, Outcome, Owner, TakenRecord};
+use crate::backlog::END;
+use mq_model::Feature;
+use mq_model::api::Error;
+use mq_model::queues::{Ack, Acknowledge, Cause, Change, Deferral, Status, Token, Tokens, Verdict};
+use mq_types::{Level, Offset};
+use std::ops::Range;
+
+/// [`Delivery::returns_count`]. An older replica would not count.
+const RETURNS_COUNT: Feature = Feature { name: "the count of a record's returns", level: Level::SECOND };
+
+/// How many characters of the reason for a rejection are kept.
+const REASON_CHARS_MAX: usize = 200;
+/// When a client should try again to cancel a record while the backlog is full, in ms.
+const FULL_RETRY_MS: u32 = 5_000;
+
+impl Queue {
+    /// Carries out acks, and returns the tokens whose locks are lost.
+    pub(super) fn acknowledge(&mut self, acks: &Acknowledge, context: &mut TurnContext<'_>) -> Tokens {
+        let mut lost = Vec::new();
+        for ack in &acks.acks {
+            let reason = String::from_iter(ack.reason.chars().take(REASON_CHARS_MAX));
+            let is_lost = |token: &Token| !self.acknowledge_one(*token, ack, &reason, context);
+            lost.extend(ack.tokens.iter().copied().filter(is_lost));
+        }
+        Tokens { tokens: lost }
+    }
+
+    /// Returns whether the ack counts.
+    fn acknowledge_one(
+        &mut self,
+        token: Token,
+        ack: &Ack,
+        reason: &str,
+        context: &mut TurnContext<'_>,
+    ) -> bool {
+        let (backlog, offset, verdict) = (context.backlog(self.id), Offset(token.offset), ack.verdict());
+        let taken = self.taken.get(offset).copied();
+        let lock = match taken.as_ref().and_then(|taken| taken.lock()) {
+            Some(lock) if lock.token == token || mq_types::planted!("stale_token_settles_anothers_lock") => {
+                Some(*lock)
+            }
+            Some(lock) if mq_types::planted!("secret_not_compared") && lock.token.number == token.number => {
+                Some(*lock)
+            }
+            Some(_) => return false,
+            None if !context.is_genuine(self.id, token) => return false,
+            None if offset >= backlog.delivery_bound.max(self.inherited_bound).min(context.offsets.end) => {
+                return false;
+            }
+            None if backlog.status(offset).is_none() => return verdict != Verdict::Renew,
+            None => {
+                Some(Lock::new(token, Owner::Anonymous(None), 0)).filter(|lock| self.claim(*lock, context))
+            }
+        };
+        let status = lock.is_none().then(|| backlog.status(offset)).flatten();
+        let is_being_settled = taken.as_ref().and_then(TakenRecord::outcome) == Some(Outcome::Settled);
+        match (verdict, lock) {
+            (Verdict::Accept | Verdict::Reject, None)
+                if status.is_some_and(|status| !self.takes_late_acks(offset, status)) =>
+            {
+                return false;
+            }
+            (Verdict::Accept, _) => {
+                if let Some(known) = taken.and_then(|taken| taken.known).filter(|_| lock.is_some()) {
+                    let age_ms = context.now.wall_ms.saturating_sub(known.appended_at_ms);
+                    self.totals.count_ack(age_ms.max(0).cast_unsigned());
+                }
+                self.change(offset, Change::Settle(()), context);
+            }
+            (Verdict::Reject, None) if status.is_some_and(|status| status.death.is_some()) => {}
+            // The delivery has ended without failing, or this rejection is repeated after a redrive.
+            (Verdict::Reject, None)
+                if taken.is_none() && status.is_some_and(|it| it.attempts <= token.attempts) =>
+            {
+                return false;
+            }
+            // Dead-lettering the record would count it as discarded once more.
+            (Verdict::Reject, None) if is_being_settled => self.change(offset, Change::Settle(()), context),
+            (Verdict::Reject, _) => self.dead_letter(offset, Cause::Rejected, reason, context),
+            (Verdict::Renew, Some(lock)) => {
+                let expires_ms = context.now_ms() + u64::from(ack.delay_ms.unwrap_or(self.config.lock_ms));
+                self.hold(offset, Hold::Locked(Lock { expires_ms, is_excused: false, ..lock }), context);
+            }
+            (Verdict::Renew, None) => return false,
+            (Verdict::Release, Some(_)) if !ack.is_implied || token.term == context.term.0 => {
+                self.fail(token, ack.delay_ms, context);
+            }
+            (Verdict::Release | Verdict::Return, Some(_)) => self.give_back(offset, context),
+            (Verdict::Unsent, Some(_)) => {
+                self.put_back(offset, backlog, false);
+                self.credit.restore(1);
+            }
+            (Verdict::Release | Verdict::Return | Verdict::Unsent, None) => {}
+        }
+        true
+    }
+
+    /// Whether a worker may have a token for this record, which is not locked.
+    fn takes_late_acks(&self, offset: Offset, status: &Status) -> bool {
+        let outcome = self.taken.get(offset).and_then(TakenRecord::outcome);
+        status.was_delivered
+            || outcome.is_some_and(Outcome::takes_late_acks)
+            || (offset < self.inherited_bound && status.due_ms.is_none())
+            || mq_types::planted!("ack_without_a_delivery_counts")
+    }
+
+    pub(super) fn lock_of(&self, token: Token) -> Option<&Lock> {
+        self.taken.get(Offset(token.offset))?.lock().filter(|lock| lock.token == token)
+    }
+
+    /// Takes over a lock of an earlier leader, unless its delivery has ended or another one goes on.
+    pub(super) fn claim(&mut self, lock: Lock, context: &mut TurnContext<'_>) -> bool {
+        let Token { attempts, term, .. } = lock.token;
+        let offset = Offset(lock.token.offset);
+        let status = context.backlog(self.id).status(offset);
+        let is_free = self.taken.get(offset).is_none()
+            || self.lock_of(lock.token).is_some_and(|it| matches!(it.owner, Owner::Anonymous(_)));
+        let is_valid = is_free
+            && context.is_genuine(self.id, lock.token)
+            && term < context.term.0
+            && offset < self.inherited_bound
+            && status.is_some_and(|status| status.is_ready() && status.attempts == attempts);
+        if is_valid {
+            self.hold(offset, Hold::Locked(lock), context);
+        }
+        is_valid
+    }
+
+    /// Ends the delivery of a locked record without counting an attempt.
+    pub(super) fn give_back(&mut self, offset: Offset, context: &mut TurnContext<'_>) {
+        let counts_return = context.image.has(RETURNS_COUNT);
+        let deferral = Deferral { was_delivered: true, counts_return, ..Deferral::default() };
+        self.change(offset, Change::Defer(deferral), context);
+    }
+
+    /// Counts the delivery of a locked record as failed. It comes again after `delay_ms`, or after the queue's backoff.
+    pub(super) fn fail(&mut self, token: Token, delay_ms: Option<u32>, context: &mut TurnContext<'_>) {
+        let attempts = token.attempts.saturating_add(1);
+        if self.config.attempts_max.is_some_and(|max| attempts >= max) {
+            return self.dead_letter(Offset(token.offset), Cause::Exhausted, "", context);
+        }
+        let known = self.taken.get(Offset(token.offset)).and_then(|taken| taken.known);
+        // Without its key, a parked record could be overtaken. One that is ready and unread holds up all later ones.
+        let may_park = known.is_some() || !self.config.has_key_order;
+        let delay_ms = delay_ms.map_or_else(|| self.config.backoff_ms(attempts), i64::from);
+        let due_ms = (delay_ms > 0 && may_park).then(|| context.now.wall_ms.saturating_add(delay_ms));
+        let key = due_ms.and(known).map_or(0, |known| known.key);
+        let deferral = Deferral { due_ms, key, was_delivered: true, has_failed: true, counts_return: false };
+        self.change(Offset(token.offset), Change::Defer(deferral), context);
+    }
+
+    /// Settles records by their offsets. Returns how many were not settled.
+    pub(super) fn cancel(&mut self, offsets: &[u64], context: &mut TurnContext<'_>) -> Result<u64, Error> {
+        let (backlog, end) = (context.backlog(self.id), context.offsets.end);
+        let existing = offsets.iter().copied().map(Offset).filter(|offset| *offset < end);
+        let open = Vec::from_iter(existing.filter_map(|offset| Some((offset, backlog.status(offset)?))));
+        if context.is_full && open.iter().any(|(_, status)| status.is_ready()) {
+            let problem =
+                "the queue's backlog is full, and a ready record that is cancelled splits a run".to_owned();
+            return Err(Error::Overloaded { problem, retry_after_ms: FULL_RETRY_MS });
+        }
+        open.iter().for_each(|(offset, _)| self.change(*offset, Change::Settle(()), context));
+        Ok(open.len() as u64)
+    }
+
+    pub(super) fn redrive(&mut self, mut offsets: Vec<u64>, context: &mut TurnContext<'_>) -> u64 {
+        offsets.sort_unstable();
+        offsets.dedup();
+        let all = offsets.is_empty().then_some(Offset(0)..context.offsets.end);
+        let named = offsets.into_iter().map(Offset).filter(|offset| *offset < END).map(Offset::alone);
+        named.chain(all).map(|run| self.command(Change::Redrive(()), run, context)).sum()
+    }
+
+    pub(super) fn purge(&mut self, only_dead: bool, context: &mut TurnContext<'_>) -> u64 {
+        let (mut from, mut count) = (Offset(0), 0);
+        for (offset, taken) in self.taken.iter() {
+            match taken.hold {
+                Hold::Changing { outcome: Outcome::Ready { .. }, .. } => continue,
+                // The record may be about to be parked. It is not counted, since most such records are about to end.
+                Hold::Changing { .. } => {
+                    context.commands.add(self.id, Change::Purge(only_dead), offset.alone());
+                }
+                Hold::Locked(_) => {}
+            }
+            count += self.command(Change::Purge(only_dead), from..offset, context);
+            from = offset + 1;
+        }
+        let ahead =
+            if mq_types::planted!("purge_takes_later_records") { self.proposed_bound } else { Offset(0) };
+        count += self.command(Change::Purge(only_dead), from..context.offsets.end.max(ahead), context);
+        self.paused_until = context.entry;
+        count
+    }
+
+    /// Proposes a change without taking the records. Returns how many of them it would touch now.
+    fn command(&self, change: Change, offsets: Range<Offset>, context: &mut TurnContext<'_>) -> u64 {
+        let touched =
+            context.backlog(self.id).within(offsets.clone()).filter(|(_, it)| it.is_touched_by(&change));
+        let count = touched.map(|(run, _)| run.end - run.start).sum();
+        context.commands.add(self.id, change, offsets);
+        count
+    }
+
+    pub(super) fn restart(&mut self, from: Offset, context: &mut TurnContext<'_>) -> Result<(), Error> {
+        if self.taken.len() > 0 || self.consumers.subscribers_count > 0 {
+            return Err(Error::QueueInUse { group: self.name.clone() });
+        }
+        if !(context.offsets.start..=context.offsets.end).contains(&from) {
+            let Range { start: log_start, end: high_watermark } = context.offsets;
+            return Err(Error::OffsetOutOfRange { asked: from.0.cast_signed(), log_start, high_watermark });
+        }
+        context.commands.add_for_queue(self.id, Change::Restart(from.0));
+        self.inherited_bound = self.inherited_bound.max(self.proposed_bound.min(context.offsets.end));
+        self.paused_until = context.entry;
+        Ok(())
+    }
+}

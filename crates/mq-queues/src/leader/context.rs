@@ -1,0 +1,113 @@
+//! What the leader of a partition's queues is told in a turn, and what it asks for.
+
+use crate::backlog::QueueBacklog;
+use crate::command::CommandsBuilder;
+use crate::scan::Scan;
+use crate::state::QueueState;
+use mq_model::Now;
+use mq_model::api::{self, RequestId};
+use mq_model::image::Image;
+use mq_model::queues::{Reply, Summary};
+use mq_types::{Index, Offset, QuorumId, Term};
+use std::ops::Range;
+
+/// The limits of queues that a broker sets.
+#[derive(Clone, Copy)]
+pub struct Limits {
+    /// How large the backlogs of a partition may grow.
+    pub state_bytes_max: u64,
+    /// How far beyond the next record the delivery bound is raised.
+    pub delivery_bound_ahead_count: u64,
+}
+
+/// What a leader asks of its replica.
+pub enum Output {
+    /// Reply to a request.
+    Reply(RequestId, api::Outcome),
+    /// Read records, and report them to [`super::Leader::scanned`].
+    Scan(Scan),
+    /// Tell the broker how the queues stand.
+    Summaries(Vec<Summary>),
+}
+
+/// The partition in one turn.
+pub struct PartitionTurn<'a> {
+    /// The partition.
+    pub quorum: QuorumId,
+    /// The queues as of the last applied entry.
+    pub state: &'a QueueState,
+    /// From the log start to the last stable offset.
+    pub offsets: Range<Offset>,
+    /// The records below this offset were restored, and do not expire before this time, in ms since the Unix epoch.
+    pub restored: Option<(Offset, i64)>,
+    /// The last applied entry.
+    pub applied: Index,
+    /// The index that the commands of this turn get.
+    pub entry: Index,
+    /// The number of the newest lock. It outlives the leader, which may begin again in one term.
+    pub last_lock: &'a mut u64,
+    /// The time. Its monotonic clock stands still while the broker is paused, so that no lease ends meanwhile.
+    pub now: Now,
+    /// The time by which records expire; `None` while the wall clock is not believed.
+    pub believed_wall_ms: Option<i64>,
+    /// The cluster's metadata.
+    pub image: &'a Image,
+    /// The broker's limits.
+    pub limits: Limits,
+}
+
+/// What the queues of a partition see and share in one turn. See [`PartitionTurn`] for the fields that both have.
+pub(super) struct TurnContext<'a> {
+    pub(super) quorum: QuorumId,
+    pub(super) term: Term,
+    pub(super) state: &'a QueueState,
+    pub(super) offsets: Range<Offset>,
+    pub(super) restored: Option<(Offset, i64)>,
+    pub(super) applied: Index,
+    pub(super) entry: Index,
+    pub(super) last_lock: &'a mut u64,
+    pub(super) now: Now,
+    pub(super) believed_wall_ms: Option<i64>,
+    pub(super) image: &'a Image,
+    pub(super) limits: Limits,
+    pub(super) commands: CommandsBuilder,
+    pub(super) locks_left: usize,
+    /// Whether the backlogs have [`Limits::state_bytes_max`].
+    pub(super) is_full: bool,
+    pub(super) outputs: &'a mut Vec<Output>,
+}
+
+impl<'a> TurnContext<'a> {
+    pub(super) fn new(term: Term, turn: PartitionTurn<'a>, outputs: &'a mut Vec<Output>) -> TurnContext<'a> {
+        TurnContext {
+            quorum: turn.quorum,
+            term,
+            state: turn.state,
+            offsets: turn.offsets,
+            restored: turn.restored,
+            applied: turn.applied,
+            entry: turn.entry,
+            last_lock: turn.last_lock,
+            now: turn.now,
+            believed_wall_ms: turn.believed_wall_ms,
+            image: turn.image,
+            limits: turn.limits,
+            commands: CommandsBuilder::default(),
+            locks_left: 0,
+            is_full: false,
+            outputs,
+        }
+    }
+
+    pub(super) fn backlog(&self, queue: u64) -> &'a QueueBacklog {
+        &self.state.backlogs[&queue]
+    }
+
+    pub(super) fn now_ms(&self) -> u64 {
+        self.now.monotonic_ms
+    }
+
+    pub(super) fn reply(&mut self, id: RequestId, reply: Reply) {
+        self.outputs.push(Output::Reply(id, Ok(api::Reply::Queue(reply))));
+    }
+}

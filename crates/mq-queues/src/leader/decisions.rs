@@ -1,0 +1,108 @@
+//! What producers decide after they have appended a record: to recall a delayed one, or to resolve a half message.
+//!
+//! The answer rests on the applied state alone. So a request waits while a command is on its way that could change it.
+
+use super::Leader;
+use super::context::TurnContext;
+use super::queue::Queue;
+use super::taken::TakenRecord;
+use mq_model::api::{Error, invalid};
+use mq_model::queues::{Change, Operation, Recall, Request, Resolve};
+use mq_types::{Offset, planted};
+
+/// How many runs of recalled records a partition keeps. A queue that begins before them has as many runs.
+const RECALLED_RUNS_MAX_COUNT: usize = 500_000;
+
+impl Leader {
+    /// Whether this is a decision that must wait for a commit.
+    pub(super) fn postpones(&self, request: &Request, context: &TurnContext<'_>) -> bool {
+        match request.operation {
+            // The recall on its way may be an earlier attempt of this one, which has come in time.
+            Some(Operation::Recall(Recall { offset, .. })) => {
+                self.opening.is_some() || self.recalling.contains_key(&Offset(offset))
+            }
+            Some(Operation::Resolve(Resolve { offset, .. })) => {
+                self.queues.get(&request.queue).is_some_and(|queue| {
+                    let is_changing =
+                        queue.taken.get(Offset(offset)).and_then(TakenRecord::outcome).is_some();
+                    (is_changing || context.applied < queue.paused_until)
+                        && !planted!("half_decided_twice_at_once")
+                })
+            }
+            _ => false,
+        }
+    }
+
+    /// Returns how many records are newly recalled.
+    pub(super) fn recall(
+        &mut self,
+        Recall { offset, due_ms }: Recall,
+        context: &mut TurnContext<'_>,
+    ) -> Result<u64, Error> {
+        let (offset, state) = (Offset(offset), context.state);
+        if state.recalled.contains(&offset) {
+            return Ok(0);
+        }
+        // The clock of an earlier leader may have been ahead.
+        let was_delivered =
+            state.backlogs.values().any(|it| it.status(offset).is_some_and(|it| it.was_delivered))
+                || self
+                    .queues
+                    .values()
+                    .any(|queue| queue.taken.get(offset).and_then(TakenRecord::lock).is_some());
+        if (due_ms <= context.now.wall_ms || was_delivered) && !planted!("late_recall_succeeds") {
+            return Err(invalid(
+                "offset",
+                "it is too late to recall this record: it is due, and may have been delivered",
+            ));
+        }
+        if !context.offsets.contains(&offset) || state.location(offset) != offset {
+            let problem = "the record has left its place in the log; if queues still have it, cancel it in each of them";
+            return Err(invalid("offset", problem));
+        }
+        if state.recalled.len() >= RECALLED_RUNS_MAX_COUNT {
+            let problem = format!(
+                "the partition keeps {RECALLED_RUNS_MAX_COUNT} recalls; trim it, shorten its retention, or add partitions"
+            );
+            return Err(invalid("offset", problem));
+        }
+        // Taken in each queue, since the record may become due before the recall is committed.
+        for queue in self.queues.values_mut() {
+            if context.backlog(queue.id).status(offset).is_some() {
+                queue.change(offset, Change::Settle(()), context);
+            }
+        }
+        context.commands.add(0, Change::Recall(()), offset.alone());
+        self.recalling.insert(offset, context.entry);
+        Ok(1)
+    }
+}
+
+/// Returns 1 if this decision holds, and 0 if the half message is gone. A rollback is kept as a recall until the record
+/// is deleted, so that a later commit is refused.
+pub(super) fn resolve(
+    queue: &mut Queue,
+    Resolve { offset, is_commit }: Resolve,
+    context: &mut TurnContext<'_>,
+) -> Result<u64, Error> {
+    let offset = Offset(offset);
+    if offset >= context.offsets.end {
+        return Err(invalid("handle", "there is no such half message"));
+    }
+    if is_commit && context.state.recalled.contains(&offset) {
+        return Err(invalid("handle", "the half message is rolled back already"));
+    }
+    let Some(status) = context.backlog(queue.id).status(offset) else { return Ok(0) };
+    match (status.is_committed && !planted!("committed_half_rolled_back"), is_commit) {
+        (true, true) => {}
+        (true, false) => return Err(invalid("handle", "the half message is committed already")),
+        (false, true) => queue.change(offset, Change::Commit(()), context),
+        (false, false) => {
+            queue.change(offset, Change::Settle(()), context);
+            if context.state.recalled.len() < RECALLED_RUNS_MAX_COUNT {
+                context.commands.add(0, Change::Recall(()), offset.alone());
+            }
+        }
+    }
+    Ok(1)
+}

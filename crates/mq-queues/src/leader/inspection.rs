@@ -1,0 +1,180 @@
+//! What a leader tells about a queue: its counts and consumers, its records, and why it delivers nothing.
+
+use super::LOCKS_MAX_COUNT;
+use super::context::TurnContext;
+use super::queue::{Queue, ScanPause};
+use super::taken::{Lock, Owner};
+use mq_model::queues::{ConsumerSummary, Item, PEEK_ITEMS_MAX, Peek, Peeked, Selection, Status, Summary};
+use mq_types::Offset;
+use std::ops::Range;
+
+/// The most consumers that a description lists.
+const CONSUMERS_LISTED_MAX_COUNT: usize = 1_000;
+
+const BACKLOG_FULL: &str = "too many records are parked or dead, so no new ones are tried; redrive or purge the dead ones, or \
+    raise limits.queue_state_bytes_max";
+
+pub(super) fn summary_of(queue: &Queue, context: &TurnContext<'_>) -> Summary {
+    let (backlog, end) = (context.backlog(queue.id), context.offsets.end);
+    let oldest_taken = queue.taken.iter().find_map(|(_, taken)| taken.known);
+    let oldest = queue.lookahead.oldest().map(|head| head.known).chain(oldest_taken);
+    // The surplus of a queue that is too long is about to die.
+    let ready_records_max = queue.config.ready_records_max.filter(|_| !queue.config.refuses_overflow);
+    Summary {
+        queue: queue.id,
+        ready_count: queue.ready_count(backlog, end).min(ready_records_max.unwrap_or(u64::MAX)),
+        locked_count: queue.taken.locked_count,
+        parked_count: backlog.parked_count(),
+        dead_count: backlog.dead_count(),
+        committed_count: backlog.committed_count(),
+        wanted_filter: None,
+        trimmed_count: backlog.trimmed_count,
+        oldest_offset: backlog.first().min(end).0,
+        oldest_appended_at_ms: oldest
+            .map(|known| known.appended_at_ms)
+            .chain(queue.filter.stopped_at_ms)
+            .min(),
+        consumers: Vec::new(),
+        obstacle: limit_reached(queue, context).unwrap_or_default(),
+        inherited_committed_count: queue.inherited_committed_count,
+        totals: queue.totals.clone(),
+        is_abandoned: queue.abandoned_at_ms().is_some_and(|at_ms| at_ms <= context.now_ms()),
+        is_pinning: queue.pinning_below.is_some(),
+        subscribers_count: queue.consumers.subscribers_count,
+    }
+}
+
+pub(super) fn describe(queue: &mut Queue, is_use: bool, context: &TurnContext<'_>) -> Summary {
+    if is_use {
+        queue.used_at_ms = context.now_ms();
+        return summary_of(queue, context);
+    }
+    queue.count_held();
+    let consumers =
+        queue.consumers.all.iter().take(CONSUMERS_LISTED_MAX_COUNT).map(|(id, consumer)| ConsumerSummary {
+            label: consumer.label.clone(),
+            locked_count: consumer.held_count,
+            is_waiting: queue.pulls.oldest_of(Some(*id)).is_some(),
+        });
+    let summary = Summary { consumers: consumers.collect(), ..summary_of(queue, context) };
+    let obstacle = (summary.ready_count > 0).then(|| obstacle_of(queue, context)).flatten();
+    Summary {
+        obstacle: obstacle.unwrap_or_default(),
+        wanted_filter: queue.filter.wishes.refused(context.now_ms()),
+        ..summary
+    }
+}
+
+/// Which of the broker's own limits keeps records from consumers that wait for them. Health reports this.
+fn limit_reached(queue: &Queue, context: &TurnContext<'_>) -> Option<String> {
+    let backlog = context.backlog(queue.id);
+    if queue.pulls.is_empty() || queue.ready_count(backlog, context.offsets.end) == 0 {
+        return None;
+    }
+    let has_unread = queue.lookahead.first_unread(None) < context.offsets.end;
+    if queue.is_backlog_full(backlog, context) {
+        Some(BACKLOG_FULL.to_owned())
+    } else if queue.config.has_key_order
+        && queue.lookahead.is_held_up_by_keys()
+        && queue.is_read_far_enough
+        && has_unread
+    {
+        Some(
+            "so many records wait for earlier ones with their keys (key.order) that later keys are not looked at; use more \
+             keys or more partitions"
+                .to_owned(),
+        )
+    } else {
+        None
+    }
+}
+
+/// Why ready records are not delivered.
+fn obstacle_of(queue: &mut Queue, context: &TurnContext<'_>) -> Option<String> {
+    let backlog = context.backlog(queue.id);
+    Some(if queue.has_too_many_dead(backlog) {
+        "it has as many dead letters as dead.max allows; redrive or purge them".to_owned()
+    } else if queue.is_backlog_full(backlog, context) {
+        BACKLOG_FULL.to_owned()
+    } else if queue.is_unsorted(context) {
+        "the backlog is so long that later records wait behind it, whatever their priority; consume it, or raise \
+         limits.queue_state_bytes_max"
+            .to_owned()
+    } else if context.locks_left == 0 {
+        format!(
+            "consumers hold {LOCKS_MAX_COUNT} records of the partition; they must acknowledge some, and should ask for fewer"
+        )
+    } else if let Some(ScanPause { problem, .. }) = &queue.scan_pause {
+        format!("it cannot go on at {problem}; if that stays so, cancel this record")
+    } else if queue.pulls.is_empty() && queue.consumers.subscribers_count > 0 {
+        "its consumers have no room: they hold as many records as they asked for, or read slowly".to_owned()
+    } else if queue.pulls.is_empty() {
+        "no consumer asks for records".to_owned()
+    } else if queue.lookahead.known_count > 0 && queue.lookahead.head(context.offsets.end, |_| true).is_none()
+    {
+        queue
+            .config
+            .has_key_order
+            .then(|| "each record waits for an earlier one with its key (key.order)".to_owned())?
+    } else if queue.config.has_single_consumer {
+        "only one consumer gets records (single.consumer), and it has no room or is being replaced".to_owned()
+    } else {
+        return None;
+    })
+}
+
+pub(super) fn list_records(queue: &Queue, peek: &Peek, context: &TurnContext<'_>) -> Peeked {
+    let selection = peek.selection();
+    let end = match selection {
+        Selection::Pinning => context.offsets.end.min(queue.pinning_below.unwrap_or_default()),
+        _ => context.offsets.end,
+    };
+    let runs = context.backlog(queue.id).within(Offset(peek.from)..end);
+    let label = |lock: &Lock| match lock.owner {
+        Owner::Consumer(consumer_slot) => queue.consumers.in_slot(consumer_slot).map(|it| it.label.clone()),
+        Owner::Anonymous(_) => None,
+    };
+    let selected = runs
+        .flat_map(|(run, status)| select(queue, run, status, selection, context).map(move |at| (at, status)));
+    let items = selected.take(peek.items_max.min(PEEK_ITEMS_MAX) as usize).map(|(offset, status)| {
+        let lock = queue.taken.get(offset).and_then(|taken| taken.lock());
+        Item {
+            offset: offset.0,
+            location: context.state.location(offset).0,
+            attempts: status.attempts,
+            due_ms: status
+                .due_ms
+                .map(|due_ms| if status.is_committed { context.now.wall_ms } else { due_ms }),
+            death: status.death.as_deref().cloned(),
+            holder: lock.map(|lock| label(lock).unwrap_or_default()),
+        }
+    });
+    Peeked { items: items.collect() }
+}
+
+/// The offsets of a run that a peek lists.
+fn select<'a>(
+    queue: &'a Queue,
+    run: Range<Offset>,
+    status: &Status,
+    selection: Selection,
+    context: &'a TurnContext<'_>,
+) -> Box<dyn Iterator<Item = Offset> + 'a> {
+    let all = Offset::each(run.clone());
+    match selection {
+        Selection::All => Box::new(all),
+        Selection::Parked if status.due_ms.is_some() => Box::new(all),
+        Selection::Dead if status.death.is_some() => Box::new(all),
+        Selection::Committed if status.is_committed => Box::new(all),
+        Selection::Ready if status.is_ready() => {
+            Box::new(all.filter(|offset| queue.taken.get(*offset).is_none()))
+        }
+        Selection::Locked => Box::new(queue.taken.locked_within(run)),
+        Selection::Pinning => Box::new(all.filter(|offset| {
+            queue.pinning_below.is_some_and(|below| context.state.location(*offset) < below)
+        })),
+        Selection::Parked | Selection::Dead | Selection::Ready | Selection::Committed => {
+            Box::new(std::iter::empty())
+        }
+    }
+}

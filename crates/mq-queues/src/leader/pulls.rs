@@ -1,0 +1,434 @@
+//! Pulls: who waits for records, and who gets which.
+//!
+//! No record is delivered before a *delivery bound* above it is committed. So the next leader knows which records may have been
+//! delivered, although locks are not logged.
+
+use super::consumers::{CreditAbove, Receivers};
+use super::context::TurnContext;
+use super::credit::Moment;
+use super::limits::Later;
+use super::lookahead::{Head, Known};
+use super::queue::Queue;
+use super::taken::{Hold, Lock, Owner};
+use super::waiting_pulls::{Rank, WaitingPull};
+use crate::backlog::QueueBacklog;
+use mq_model::api::{Error, RequestId};
+use mq_model::queues::{
+    Change, ConsumerId, Delivery, PULL_WAIT_MS_MAX, Prefetch, PrefetchChange, Presence, Pull, Pulled, Reply,
+    Role, Token,
+};
+use mq_types::{BrokerId, Index, Offset};
+
+/// How long a pull may wait beyond its time for records that are about to be known, in ms.
+const PREPARATION_MS_MAX: u64 = 1_500;
+/// How many pulls without a consumer may wait. Their clients may have gone, so the oldest is answered to make room.
+const WAITING_PULLS_MAX_COUNT: usize = 4_096;
+/// The most records of one reply.
+const PULL_RECORDS_MAX_COUNT: u32 = 8_192;
+/// A full backlog with one parked or dead record for each so many of its bytes gets no more: records that were never
+/// delivered wait.
+const BYTES_PER_FAILED_MIN: u64 = 128;
+
+impl Queue {
+    /// Takes a pull. Returns its reply if that has to wait for commands: the consumer has left.
+    pub(super) fn pull(
+        &mut self,
+        id: RequestId,
+        pull: Pull,
+        context: &mut TurnContext<'_>,
+    ) -> Result<Option<Reply>, Error> {
+        self.filter.check(&pull)?;
+        let lock_ms = if pull.lock_ms == 0 { self.config.lock_ms } else { pull.lock_ms };
+        let consumer = pull.presence.as_ref().map(|presence| presence.consumer);
+        let role = pull.presence.as_ref().map(Presence::role);
+        let is_heard =
+            pull.presence.map_or(Ok(true), |it| self.renew_lease(it, pull.prefetch, lock_ms, context))?;
+        self.used_at_ms = context.now_ms();
+        if role == Some(Role::Gone) {
+            return Ok(Some(Reply::Pulled(self.nothing(context))));
+        }
+        let known = consumer.and_then(|id| self.consumers.all.get(&id));
+        let priority = known.map_or(0, |known| known.priority);
+        let is_outdated = known.zip(pull.prefetch).is_some_and(|(known, own)| known.has_replaced(&own));
+        if !is_heard || is_outdated || (pull.records_max, pull.wait_ms) == (0, 0) {
+            let pulled = Pulled { is_unknown: !is_heard, ..self.nothing(context) };
+            context.reply(id, Reply::Pulled(pulled));
+            return Ok(None);
+        }
+        if self.pulls.len() >= WAITING_PULLS_MAX_COUNT + self.consumers.all.len() {
+            self.end_pull(None, context);
+        }
+        let (records_max, prefetch) =
+            (pull.records_max.min(PULL_RECORDS_MAX_COUNT), pull.prefetch.unwrap_or_default());
+        let credit = prefetch.records.min(PULL_RECORDS_MAX_COUNT.into()).max(records_max.into());
+        match consumer {
+            Some(consumer) => self.consumers.set_asked(consumer, records_max),
+            None if records_max > 0 => self.credit.caller_came(),
+            None => {}
+        }
+        let last_return =
+            if mq_types::planted!("returned_record_overtaken") { Index(0) } else { self.last_return };
+        self.pulls.add(WaitingPull {
+            id,
+            consumer,
+            priority,
+            is_of_holder: role == Some(Role::Holder),
+            revision: prefetch.revision,
+            records_max,
+            anonymous_credit: if consumer.is_none() { credit } else { 0 },
+            bytes_max: pull.bytes_max,
+            lock_ms,
+            wants_secret: pull.secret != 0,
+            broker: pull.broker.filter(|_| consumer.is_none()).map(BrokerId),
+            deadline_ms: context.now_ms() + u64::from(pull.wait_ms.min(PULL_WAIT_MS_MAX)),
+            arrival_end: context.offsets.end,
+            last_return,
+        });
+        Ok(None)
+    }
+
+    /// Takes a consumer's sign of life. Returns false if it is late, or if the consumer must first name its locks.
+    fn renew_lease(
+        &mut self,
+        presence: Presence,
+        prefetch: Option<Prefetch>,
+        lock_ms: u32,
+        context: &mut TurnContext<'_>,
+    ) -> Result<bool, Error> {
+        let (id, role) = (presence.consumer, presence.role());
+        let last_sequence = self.consumers.all.get(&id).map(|known| known.sequence);
+        if last_sequence.map_or(presence.held.is_none(), |last| presence.sequence <= last) {
+            return Ok(false);
+        }
+        if self.consumers.excludes(id, role) {
+            return Err(Error::QueueInUse { group: self.name.clone() });
+        }
+        self.end_pull(Some(id), context);
+        let consumer = self.consumers.renew_lease(id, role, presence.priority, context.now_ms());
+        let is_reply_lost = std::mem::replace(&mut consumer.sequence, presence.sequence) > presence.answered;
+        let (owner, last_locks) =
+            (Owner::Consumer(consumer.consumer_slot), std::mem::take(&mut consumer.last_locks));
+        if last_sequence.is_none() {
+            consumer.label = presence.label;
+        }
+        for token in last_locks.into_iter().filter(|_| is_reply_lost) {
+            if self.lock_of(token).is_some() {
+                self.put_back(Offset(token.offset), context.backlog(self.id), true);
+                self.credit.restore(1);
+            }
+        }
+        for token in presence.held.into_iter().flat_map(|held| held.tokens) {
+            self.claim(Lock::new(token, owner, context.now_ms() + u64::from(lock_ms)), context);
+        }
+        self.count_held();
+        prefetch.into_iter().for_each(|prefetch| self.consumers.set_prefetch(id, prefetch));
+        if last_sequence.is_none() && presence.answered > 0 {
+            self.credit.restore(self.consumers.all[&id].credit()); // it has had this credit at an earlier leader
+        }
+        if role == Role::Gone {
+            // One that has left before this leader has heard of it may have done so for want of a leader.
+            self.remove_consumers(&[id], !presence.is_interrupted && last_sequence.is_some(), context);
+        } else if presence.is_finishing {
+            self.consumers.finish(id);
+        }
+        Ok(true)
+    }
+
+    /// Removes consumers. Their records are ready again before later ones are delivered.
+    pub(super) fn remove_consumers(
+        &mut self,
+        consumers: &[ConsumerId],
+        have_failed: bool,
+        context: &mut TurnContext<'_>,
+    ) {
+        if consumers.is_empty() {
+            return;
+        }
+        consumers.iter().for_each(|consumer| self.end_pull(Some(*consumer), context));
+        self.count_held();
+        let mut held = Vec::from_iter(consumers.iter().flat_map(|id| self.consumers.remove(*id)));
+        held.sort_unstable_by_key(|run| run.start);
+        for offset in held.into_iter().flat_map(Offset::each) {
+            let lock = self.taken.get(offset).and_then(|taken| taken.lock());
+            let token = lock.expect("a consumer's offsets are those of its locks").token;
+            match have_failed {
+                true => self.fail(token, Some(0), context),
+                false => self.give_back(offset, context),
+            }
+            self.paused_until = context.entry;
+        }
+    }
+
+    /// Answers the oldest pull of this consumer, or of none, without records.
+    pub(super) fn end_pull(&mut self, consumer: Option<ConsumerId>, context: &mut TurnContext<'_>) {
+        if let Some(rank) = self.pulls.oldest_of(consumer) {
+            self.answer(rank, self.nothing(context), context);
+        }
+    }
+
+    fn answer(&mut self, rank: Rank, pulled: Pulled, context: &mut TurnContext<'_>) {
+        let pull = self.pulls.remove(rank);
+        match pull.consumer {
+            Some(consumer) => self.consumers.set_asked(consumer, 0),
+            None if pull.records_max == 0 && pulled.has_more => {
+                self.credit.expect_caller(pull.anonymous_credit, context.now_ms());
+            }
+            None => {}
+        }
+        context.reply(pull.id, Reply::Pulled(pulled));
+    }
+
+    fn nothing(&self, context: &TurnContext<'_>) -> Pulled {
+        let ready_count = self.ready_count(context.backlog(self.id), context.offsets.end);
+        // A busy consumer of the last leader may come only with its next sign of life.
+        let is_count_known =
+            self.grace_ends_ms == 0 || context.now_ms() > self.grace_ends_ms + u64::from(PULL_WAIT_MS_MAX);
+        let subscribers_count = if is_count_known { self.consumers.subscribers_count } else { u32::MAX };
+        Pulled { ready_count, subscribers_count, ..Pulled::default() }
+    }
+
+    /// Deals the records that can be delivered among the pulls, by priority and then the oldest pull first, and answers
+    /// those that are over.
+    pub(super) fn serve_pulls(&mut self, context: &mut TurnContext<'_>) {
+        if self.pulls.is_empty() {
+            return;
+        }
+        let (backlog, now_ms) = (context.backlog(self.id), context.now_ms());
+        self.raise_delivery_bound(backlog.first(), context);
+        // The pull of a single consumer's successor has come before the records were given back.
+        let last_return = if self.config.has_single_consumer { self.last_return } else { Index(0) };
+        let is_held_back =
+            now_ms < self.grace_ends_ms || context.applied < self.paused_until.max(last_return);
+        let may_deliver = !is_held_back && !self.has_too_many_dead(backlog);
+        // The pulls to look at even if no record is left for everybody. Idle consumers are not among them.
+        let mut listed = self.pulls.overdue(now_ms);
+        if !(may_deliver && self.lookahead.available_count() > 0) && listed.is_empty() {
+            return;
+        }
+        let receivers = if may_deliver { self.receivers(now_ms) } else { Receivers::Nobody };
+        if let Receivers::Only(active) = receivers {
+            listed.extend(self.pulls.beside_single(active));
+        }
+        let (is_for_all, mut above) = (receivers == Receivers::All, CreditAbove::HIGHEST);
+        let mut next = self.pulls.priority_from(Rank::before(i32::MAX));
+        while let Some(priority) = next {
+            let mut left = self.count_for(priority, &mut above, receivers, context);
+            let share = left.div_ceil(if is_for_all { self.pulls.count_of(priority) } else { 1 });
+            let mut last = Rank::before(priority);
+            while let Some(rank) = match is_for_all && left > 0 {
+                true => self.pulls.next_after(last),
+                false => listed.range(last.later()).next().copied(),
+            } {
+                last = rank;
+                let pull = *self.pulls.get(rank);
+                let is_receiver = match receivers {
+                    Receivers::Only(active) => pull.consumer == Some(active) || pull.is_of_holder,
+                    Receivers::All => true,
+                    Receivers::Nobody => false,
+                };
+                let has_turn = left > 0 && is_receiver && pull.last_return <= context.applied;
+                let pulled = has_turn.then(|| self.deliver(&pull, share.min(left), context)).flatten();
+                if let Some(pulled) = pulled.or_else(|| self.nothing_if_over(&pull, is_held_back, context)) {
+                    // A pull that only asks comes back for records, so no more of them are woken than there are.
+                    left = left.saturating_sub((pulled.deliveries.len() as u64).max(pulled.has_more.into()));
+                    self.answer(rank, pulled, context);
+                }
+            }
+            // If this priority had no records and its credit is as it was, the lower ones have none either.
+            next = match is_for_all && last != Rank::before(priority) {
+                true => self.pulls.priority_from(Rank::behind(priority)),
+                false => listed.range(Rank::behind(priority)..).next().map(|rank| rank.priority()),
+            };
+        }
+    }
+
+    /// How many records the pulls of this priority may get: those for which consumers of higher priority have no credit.
+    fn count_for(
+        &mut self,
+        priority: i32,
+        above: &mut CreditAbove,
+        receivers: Receivers,
+        context: &TurnContext<'_>,
+    ) -> u64 {
+        let available_count = self.lookahead.available_count();
+        match receivers {
+            Receivers::Nobody => 0,
+            Receivers::Only(_) => available_count,
+            Receivers::All => {
+                self.count_held();
+                if available_count == 0 {
+                    return 0;
+                }
+                let credit = above.descend_to(priority, &self.consumers);
+                let count = match self.config.has_key_order {
+                    _ if credit == 0 || mq_types::planted!("priority_only_among_waiting_pulls") => {
+                        return available_count;
+                    }
+                    true => available_count,
+                    false => self.ready_count(context.backlog(self.id), context.offsets.end),
+                };
+                available_count.min(count.saturating_sub(credit))
+            }
+        }
+    }
+
+    /// The answer to a pull that has got no record; `None`: it waits on.
+    fn nothing_if_over(
+        &self,
+        pull: &WaitingPull,
+        is_held_back: bool,
+        context: &TurnContext<'_>,
+    ) -> Option<Pulled> {
+        let overdue_ms = context.now_ms().checked_sub(pull.deadline_ms)?;
+        let is_inconclusive = is_held_back || self.is_preparing(pull, context);
+        (!is_inconclusive || overdue_ms >= PREPARATION_MS_MAX)
+            .then(|| Pulled { is_inconclusive, ..self.nothing(context) })
+    }
+
+    /// Whether a record that was there before the pull may become deliverable by a scan or a commit.
+    fn is_preparing(&self, pull: &WaitingPull, context: &TurnContext<'_>) -> bool {
+        let is_unread = self.lookahead.first_unread(None) < pull.arrival_end && self.scan_pause.is_none();
+        (is_unread
+            && !(self.is_read_far_enough
+                && self.lookahead.known_count >= self.lookahead.depth.records as u64 / 2))
+            || self.taken.returning_count > 0
+            || self.awaits_counting(pull.arrival_end, context)
+            || (context.backlog(self.id).delivery_bound < self.proposed_bound
+                && self.lookahead.known_count > 0)
+    }
+
+    /// Locks up to `share` records for a pull. `None`: there is none for it.
+    fn deliver(&mut self, pull: &WaitingPull, share: u64, context: &mut TurnContext<'_>) -> Option<Pulled> {
+        let sorting_from = self.sorting.front().map_or(Offset::MAX, |(_, offset)| *offset);
+        if self.sorts(context) && self.lookahead.first_unread(Some(0)).min(sorting_from) < pull.arrival_end {
+            return None; // a record of higher priority may be among those that have no level yet
+        }
+        if self.awaits_counting(pull.arrival_end, context) {
+            return None;
+        }
+        let consumer = pull.consumer.and_then(|id| self.consumers.all.get(&id));
+        let owner = consumer.map_or(Owner::Anonymous(pull.broker), |it| Owner::Consumer(it.consumer_slot));
+        let expires_ms = context.now_ms() + u64::from(pull.lock_ms);
+        let (mut deliveries, mut total_bytes) = (Vec::new(), 0);
+        let mut later = None;
+        let mut next = Some(self.next_to_deliver(&mut later, context)?);
+        while let Some(Head { offset, known, .. }) = next.filter(|head| {
+            let fits =
+                deliveries.is_empty() || total_bytes + u64::from(head.known.size_bytes) <= pull.bytes_max;
+            fits && (deliveries.len() as u64) < share.min(pull.records_max.into())
+        }) {
+            let Known { size_bytes, attempts, .. } = known;
+            *context.last_lock += 1;
+            let (term, number) = (context.term.0, *context.last_lock);
+            let token = Token { term, number, offset: offset.0, attempts, secret: 0 };
+            let token = context.sign(self.id, token, pull.wants_secret);
+            let lock = Lock { size_bytes, ..Lock::new(token, owner, expires_ms) };
+            self.hold(offset, Hold::Locked(lock), context);
+            self.credit.use_one();
+            let is_redelivered = known.was_delivered || offset < self.inherited_bound;
+            self.totals.delivered += 1;
+            self.totals.redelivered += u64::from(is_redelivered);
+            total_bytes += u64::from(size_bytes);
+            let location = context.state.location(offset).0;
+            let status = known.was_delivered.then(|| context.backlog(self.id).status(offset)).flatten();
+            let returns_count = status.map_or(0, |status| status.returns_count);
+            deliveries.push(Delivery { token, location, size_bytes, is_redelivered, returns_count });
+            next = self.next_to_deliver(&mut later, context);
+        }
+        if let Some(consumer) = pull.consumer.and_then(|id| self.consumers.all.get_mut(&id)) {
+            consumer.last_locks.extend(deliveries.iter().map(|delivery| delivery.token));
+        }
+        Some(Pulled { deliveries, lock_ms: pull.lock_ms, has_more: next.is_some(), ..self.nothing(context) })
+    }
+
+    /// The record to deliver next. Records before it that should have died before there was credit do so now.
+    fn next_to_deliver(&mut self, later: &mut Later, context: &mut TurnContext<'_>) -> Option<Head> {
+        let backlog = context.backlog(self.id);
+        let takes_new = !self.is_backlog_full(backlog, context);
+        while context.locks_left > 0 {
+            let is_allowed = |known: &Known| takes_new || known.was_delivered || known.was_delayed;
+            let head = self.lookahead.head(self.readable_end(context), is_allowed)?;
+            if let Some(cause) = self.missed_death(&head, later, Moment::now(context)) {
+                self.dead_letter(head.offset, cause, "", context);
+            } else {
+                self.raise_delivery_bound(head.offset, context);
+                let is_covered = head.offset < backlog.delivery_bound;
+                return (is_covered || mq_types::planted!("mark_committed_after_delivery")).then_some(head);
+            }
+        }
+        None
+    }
+
+    /// Unread records below this offset hold up the lanes of lower priority.
+    fn readable_end(&self, context: &TurnContext<'_>) -> Offset {
+        if self.scan_pause.is_some() { Offset(0) } else { context.offsets.end }
+    }
+
+    /// Whether failures have filled the backlog, so that records are not tried for the first time.
+    pub(super) fn is_backlog_full(&self, backlog: &QueueBacklog, context: &TurnContext<'_>) -> bool {
+        let bytes_max = context.limits.state_bytes_max;
+        let is_large = backlog.parked_count() + backlog.dead_count() >= bytes_max / BYTES_PER_FAILED_MIN;
+        context.is_full && (is_large || context.state.size_bytes() >= bytes_max * 3 / 2)
+    }
+
+    pub(super) fn has_too_many_dead(&self, backlog: &QueueBacklog) -> bool {
+        self.config.dead_records_max.is_some_and(|max| backlog.dead_count() >= max)
+    }
+
+    fn raise_delivery_bound(&mut self, offset: Offset, context: &mut TurnContext<'_>) {
+        let ahead = context.limits.delivery_bound_ahead_count;
+        if offset + ahead.div_ceil(2) > self.proposed_bound {
+            self.proposed_bound = offset + ahead;
+            context.commands.add_for_queue(self.id, Change::RaiseDeliveryBound(self.proposed_bound.0));
+        }
+    }
+
+    /// Takes a consumer's new prefetch. Its waiting pull ends, since that asks for what the old one has allowed.
+    pub(super) fn set_prefetch(&mut self, change: &PrefetchChange, context: &mut TurnContext<'_>) -> Reply {
+        let PrefetchChange { consumer, prefetch } = *change;
+        let waiting = self.pulls.oldest_of(Some(consumer));
+        if waiting.is_some_and(|rank| self.pulls.get(rank).revision < prefetch.revision) {
+            self.end_pull(Some(consumer), context);
+        }
+        self.consumers.set_prefetch(consumer, prefetch);
+        Reply::Changed(0)
+    }
+
+    /// Tells the consumers which locks they have got and lost.
+    pub(super) fn count_held(&mut self) {
+        self.taken.held_changes.drain(..).for_each(|change| self.consumers.count_held(change));
+    }
+
+    pub(super) fn receivers(&mut self, now_ms: u64) -> Receivers {
+        match self.config.has_single_consumer {
+            true => self.consumers.single(now_ms >= self.grace_ends_ms),
+            false => Receivers::All,
+        }
+    }
+
+    /// Brings the free credit up to date. Credit counts only if it can get records.
+    pub(super) fn count_credit(&mut self, context: &TurnContext<'_>) {
+        let (backlog, now, now_ms) = (context.backlog(self.id), Moment::now(context), context.now_ms());
+        self.count_held();
+        self.credit.forget_late_callers(now_ms);
+        let is_paused = context.locks_left == 0
+            || self.has_too_many_dead(backlog)
+            || self.is_backlog_full(backlog, context);
+        let count = match self.receivers(now_ms) {
+            _ if is_paused => 0,
+            _ if mq_types::planted!("credit_forgotten_between_pulls") => {
+                self.pulls.iter().map(|pull| u64::from(pull.records_max)).sum()
+            }
+            Receivers::Nobody => 0,
+            Receivers::Only(active) => self.consumers.all[&active].credit(),
+            Receivers::All => {
+                self.consumers.credit() + self.pulls.anonymous_credit() + self.credit.of_expected_callers()
+            }
+        };
+        // Credit that was free while a record has waited for its key does not spare that record.
+        if self.lookahead.waits_for_keys() && self.lookahead.first_unread(None) >= now.end {
+            self.credit.set(0, now);
+        }
+        self.credit.set(count, now);
+    }
+}

@@ -1,0 +1,425 @@
+//! One queue on the leader of a partition: what it keeps beside the backlog, and how that follows the log.
+
+use super::consumers::Consumers;
+use super::context::{Output, TurnContext};
+use super::credit::FreeCredit;
+use super::death_times::DeathTimes;
+use super::filter::{Filter, UNUSED_MS_MIN};
+use super::lookahead::{Known, Lookahead};
+use super::taken::{Hold, Outcome, TakenRecords};
+use super::waiting_pulls::WaitingPulls;
+use crate::QueueOfTopic;
+use crate::backlog::{ALL, END, QueueBacklog, Transition};
+use mq_model::Alarm;
+use mq_model::api::Error;
+use mq_model::config::QueueConfig;
+use mq_model::invariants::Check;
+use mq_model::queues::{Cause, Change, Death, Deferral, LEASE_MS, Status, Totals};
+use mq_types::{Index, Offset};
+use std::collections::{BTreeSet, VecDeque};
+use std::ops::Range;
+
+/// For how long a new leader delivers nothing if its predecessor may have, in ms. Consumers name their locks meanwhile.
+const GRACE_MS: u64 = 500;
+/// For how long a new leader drops and refuses nothing if its predecessor had consumers, in ms. They tell their credit
+/// meanwhile.
+const DROP_GRACE_MS: u64 = 1_000;
+/// How many runs of parked records one turn wakes at most.
+const WAKES_PER_TURN_MAX_COUNT: usize = 16_384;
+
+/// A run of parked records. Runs are ordered by their due time.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct ParkedRun {
+    due_ms: i64,
+    start: Offset,
+    end: Offset,
+}
+
+/// The records of a key that come after a parked one, and the time at which that is due.
+struct Followers {
+    key: u64,
+    from: Offset,
+    due_ms: i64,
+}
+
+/// Why the last scan has failed or stopped, and when to scan again.
+pub(super) struct ScanPause {
+    pub(super) problem: String,
+    pub(super) until_ms: u64,
+}
+
+pub(super) struct Queue {
+    pub(super) id: u64,
+    pub(super) name: String,
+    pub(super) config: QueueConfig,
+    pub(super) filter: Filter,
+    pub(super) lookahead: Lookahead,
+    pub(super) taken: TakenRecords,
+    /// Taken records that a command changes without settling them, by the entry of the command.
+    changing: VecDeque<(Index, Offset)>,
+    /// Some of these runs may have been settled since they were parked.
+    parked: BTreeSet<ParkedRun>,
+    /// The followers of records that were just parked, which are to be parked too.
+    newly_parked: Vec<Followers>,
+    /// The followers of parked records that have ended early, which need not wait any more.
+    newly_ended: Vec<Followers>,
+    /// Entries that give records their priorities, each with the lowest of these offsets.
+    pub(super) sorting: VecDeque<(Index, Offset)>,
+    pub(super) consumers: Consumers,
+    pub(super) pulls: WaitingPulls,
+    pub(super) credit: FreeCredit,
+    /// Records below this offset may have been delivered by an earlier leader, or before a restart.
+    pub(super) inherited_bound: Offset,
+    /// The highest delivery bound that was proposed.
+    pub(super) proposed_bound: Offset,
+    pub(super) grace_ends_ms: u64,
+    pub(super) drops_from_ms: Option<u64>,
+    /// The newest entry that makes delivered records ready again.
+    pub(super) last_return: Index,
+    /// Nothing is delivered until this entry is applied, which changes what comes next.
+    pub(super) paused_until: Index,
+    pub(super) is_scanning: bool,
+    /// Whether the windows wanted no more records when they were last asked.
+    pub(super) is_read_far_enough: bool,
+    pub(super) scan_pause: Option<ScanPause>,
+    /// Records that are located below this offset should be appended again.
+    pub(super) pinning_below: Option<Offset>,
+    /// Whether there are new dead letters, or new half messages that are committed.
+    pub(super) has_more_to_pass_on: bool,
+    /// See [`crate::Summary::inherited_committed_count`].
+    pub(super) inherited_committed_count: u64,
+    death_times: DeathTimes,
+    pub(super) used_at_ms: u64,
+    /// When the queue last had a subscriber; `None`: never.
+    pub(super) subscribed_at_ms: Option<u64>,
+    pub(super) totals: Totals,
+}
+
+impl Queue {
+    pub(super) fn new(listed: &QueueOfTopic, is_inherited: bool, context: &TurnContext<'_>) -> Queue {
+        let (backlog, now_ms) = (context.backlog(listed.id), context.now_ms());
+        let delivery_bound = if context.state.is_complete() { backlog.delivery_bound } else { END };
+        let inherited_bound = if mq_types::planted!("mark_ignored") {
+            Offset(0)
+        } else {
+            delivery_bound.min(context.offsets.end)
+        };
+        let mut queue = Queue {
+            id: listed.id,
+            name: listed.name.clone(),
+            config: listed.config,
+            filter: Filter::of(listed, is_inherited, now_ms),
+            lookahead: Lookahead::default(),
+            taken: TakenRecords::default(),
+            changing: VecDeque::new(),
+            parked: BTreeSet::new(),
+            newly_parked: Vec::new(),
+            newly_ended: Vec::new(),
+            sorting: VecDeque::new(),
+            consumers: Consumers::default(),
+            pulls: WaitingPulls::default(),
+            credit: FreeCredit::default(),
+            inherited_bound,
+            proposed_bound: backlog.delivery_bound,
+            grace_ends_ms: if backlog.first() < inherited_bound { now_ms + GRACE_MS } else { 0 },
+            drops_from_ms: (delivery_bound > Offset(0)).then_some(now_ms + DROP_GRACE_MS),
+            last_return: Index(0),
+            paused_until: Index(0),
+            is_scanning: false,
+            is_read_far_enough: false,
+            scan_pause: None,
+            pinning_below: None,
+            has_more_to_pass_on: backlog.dead_count() + backlog.committed_count() > 0,
+            inherited_committed_count: backlog.committed_count(),
+            death_times: DeathTimes::default(),
+            used_at_ms: now_ms,
+            subscribed_at_ms: backlog.had_subscriber.then_some(now_ms),
+            totals: Totals::default(),
+        };
+        queue.rebuild(backlog);
+        queue
+    }
+
+    pub(super) fn configure(&mut self, listed: &QueueOfTopic, backlog: &QueueBacklog) {
+        let has_new_filter = self.filter.follow(listed);
+        if std::mem::replace(&mut self.config, listed.config) != listed.config || has_new_filter {
+            self.rebuild(backlog);
+        }
+    }
+
+    /// The backlog was replaced, and all locks have ended.
+    pub(super) fn restarted(&mut self, backlog: &QueueBacklog) {
+        self.taken.free(ALL, |_, _| {});
+        self.rebuild(backlog);
+    }
+
+    /// Forgets all that scans have told.
+    fn rebuild(&mut self, backlog: &QueueBacklog) {
+        self.lookahead = Lookahead::new(self.config.has_key_order, self.has_length_limit());
+        self.parked.clear();
+        self.filter.stopped_at_ms = None;
+        self.filter.aside.clear();
+        for offset in Vec::from_iter(self.taken.iter().map(|(offset, _)| offset)) {
+            self.taken.known_mut(offset).map(Option::take);
+        }
+        backlog.within(ALL).for_each(|(offsets, status)| self.index(offsets, status));
+        self.newly_parked.clear();
+    }
+
+    /// Notes records that have got this status.
+    fn index(&mut self, offsets: Range<Offset>, status: &Status) {
+        if status.is_ready() {
+            return self.lookahead.add_unread(status.priority_level, offsets);
+        }
+        let Some(due_ms) = status.due_ms.filter(|_| !status.is_committed) else { return };
+        self.parked.insert(ParkedRun { due_ms, start: offsets.start, end: offsets.end });
+        if let Some(keys) = self.lookahead.keys.as_mut().filter(|_| status.key != 0) {
+            self.newly_parked.push(Followers { key: status.key, from: offsets.end, due_ms });
+            Offset::each(offsets).for_each(|offset| keys.add(status.key, offset));
+        }
+    }
+
+    /// An entry was applied, with these consequences for the backlog.
+    pub(super) fn applied(&mut self, backlog: &QueueBacklog, index: Index, transitions: &[Transition]) {
+        for Transition { offsets, from, to } in transitions {
+            if from.is_ready() {
+                self.lookahead.remove(from.priority_level, offsets.clone());
+                self.filter.end_aside(offsets.clone(), &mut self.lookahead);
+            } else if let Some(keys) = self.lookahead.keys.as_mut().filter(|_| from.key != 0) {
+                Offset::each(offsets.clone()).for_each(|offset| keys.remove(from.key, offset));
+                let has_ended = to.as_ref().is_none_or(|to| to.death.is_some());
+                if let Some(due_ms) = from.due_ms.filter(|_| has_ended) {
+                    self.newly_ended.push(Followers { key: from.key, from: offsets.end, due_ms });
+                }
+            }
+            match to {
+                Some(to) => self.index(offsets.clone(), to),
+                None => self.free(offsets.clone(), |_| {}),
+            }
+            self.has_more_to_pass_on |= to.as_ref().is_some_and(|to| to.death.is_some() || to.is_committed);
+            self.filter.stopped_at_ms = None;
+        }
+        let comes_back = |Transition { from, to, .. }: &Transition| {
+            to.as_ref().is_some_and(|to| to.is_ready() && (to.was_delivered || !from.is_ready()))
+        };
+        if transitions.iter().any(comes_back) {
+            self.credit.note_old_records();
+        }
+        while let Some((entry, offset)) = self.changing.pop_front_if(|(entry, _)| *entry <= index) {
+            let hold = self.taken.get(offset).map(|taken| taken.hold);
+            if matches!(hold, Some(Hold::Changing { entry: latest, .. }) if latest == entry) {
+                self.put_back(offset, backlog, true);
+            }
+        }
+        while self.sorting.pop_front_if(|(entry, _)| *entry <= index).is_some() {}
+        if self.parked.len() > 2 * backlog.runs_count() + WAKES_PER_TURN_MAX_COUNT {
+            let due = backlog.within(ALL).filter_map(|(Range { start, end }, status)| {
+                Some(ParkedRun { due_ms: status.due_ms?, start, end })
+            });
+            self.parked = due.collect();
+        }
+    }
+
+    fn free(&mut self, offsets: Range<Offset>, mut freed: impl FnMut(Known)) {
+        let keys = &mut self.lookahead.keys;
+        self.taken.free(offsets, |offset, known| {
+            let Some(known) = known else { return };
+            keys.iter_mut().for_each(|keys| keys.remove_taken(known.key, offset));
+            freed(known);
+        });
+    }
+
+    /// Frees a taken record, which goes where its status says. Without `keeps_facts`, it is scanned again.
+    pub(super) fn put_back(&mut self, offset: Offset, backlog: &QueueBacklog, keeps_facts: bool) {
+        let mut known = None;
+        self.free(offset.alone(), |freed| known = Some(freed).filter(|_| keeps_facts));
+        let Some(status) = backlog.status(offset) else { return };
+        let known = known.filter(|_| status.is_ready() && !self.lacks_priority(status));
+        match known.map(|known| known.with(status)) {
+            Some(known) if self.lookahead.put(status.priority_level, offset, known) => {
+                self.lookahead.remove_unread(status.priority_level, offset.alone());
+            }
+            _ if status.is_ready() => self.lookahead.add_unread(status.priority_level, offset.alone()),
+            _ if status.key == 0 => {}
+            _ => self.lookahead.keys.iter_mut().for_each(|keys| keys.add(status.key, offset)),
+        }
+    }
+
+    pub(super) fn lacks_priority(&self, status: &Status) -> bool {
+        self.config.highest_priority > 0 && status.priority_level == 0
+    }
+
+    /// Takes a record that is not settled, out of its window if it is there.
+    pub(super) fn hold(&mut self, offset: Offset, hold: Hold, context: &mut TurnContext<'_>) {
+        let lookahead = &mut self.lookahead;
+        self.taken.hold(offset, hold, || {
+            context.locks_left = context.locks_left.saturating_sub(1);
+            let Some(known) = lookahead.take(context.backlog(self.id).status(offset)?.priority_level, offset)
+            else {
+                lookahead.tally.iter_mut().for_each(|tally| tally.take(offset));
+                return None;
+            };
+            lookahead.keys.iter_mut().for_each(|keys| keys.add_taken(known.key, offset));
+            Some(known)
+        });
+    }
+
+    /// Proposes a change of a record that is not settled, and takes the record until the command is applied.
+    pub(super) fn change(&mut self, offset: Offset, change: Change, context: &mut TurnContext<'_>) {
+        self.hold(offset, Hold::Changing { entry: context.entry, outcome: Outcome::of(&change) }, context);
+        if matches!(change, Change::Defer(Deferral { due_ms: None, .. })) {
+            self.last_return = context.entry;
+        }
+        if change != Change::Settle(()) {
+            self.changing.push_back((context.entry, offset));
+        } else if mq_types::planted!("key_freed_when_the_ack_arrives")
+            && let Some((known, keys)) =
+                self.taken.known_mut(offset).and_then(Option::take).zip(self.lookahead.keys.as_mut())
+        {
+            keys.remove_taken(known.key, offset);
+        }
+        context.commands.add(self.id, change, offset.alone());
+    }
+
+    /// Parks a record without a delivery.
+    pub(super) fn park(&mut self, offset: Offset, due_ms: i64, key: u64, context: &mut TurnContext<'_>) {
+        let deferral = Deferral { due_ms: Some(due_ms), key, ..Deferral::default() };
+        self.change(offset, Change::Defer(deferral), context);
+    }
+
+    /// Makes a record a dead letter, or settles it if the queue keeps none. The next summary of the queue wakes the
+    /// broker's maintenance, which passes the dead letter on.
+    pub(super) fn dead_letter(
+        &mut self,
+        offset: Offset,
+        cause: Cause,
+        reason: &str,
+        context: &mut TurnContext<'_>,
+    ) {
+        let change = if self.config.keeps_dead_letters {
+            let at_ms = self.death_times.next(offset, context.now.wall_ms);
+            Change::DeadLetter(Death { cause: cause.into(), reason: reason.to_owned(), at_ms })
+        } else {
+            self.totals.count_discards(cause.into(), 1);
+            Change::Settle(())
+        };
+        self.change(offset, change, context);
+    }
+
+    /// When time alone may give the queue something to do.
+    pub(super) fn alarm(&self) -> Alarm {
+        let is_in_use =
+            !self.pulls.is_empty() || !self.consumers.all.is_empty() || self.credit.expects_callers();
+        if is_in_use || self.scan_pause.is_some() {
+            return Alarm::NOW;
+        }
+        let wish_ends_ms = self.filter.wishes.next_expiry_ms();
+        let timeouts = [self.drops_from_ms, self.abandoned_at_ms(), self.taken.next_expiry_ms, wish_ends_ms];
+        let expiries = self.lookahead.oldest().map(|head| head.known.expires_at_ms.saturating_add(1));
+        Alarm {
+            monotonic_ms: timeouts.into_iter().flatten().min().unwrap_or(u64::MAX),
+            wall_ms: expiries.chain(self.parked.first().map(|first| first.due_ms)).min().unwrap_or(i64::MAX),
+        }
+    }
+
+    /// Does all that is due: ends leases and locks, wakes and expires records, answers pulls, and scans ahead.
+    pub(super) fn run(&mut self, context: &mut TurnContext<'_>) {
+        let (now_ms, wall_ms) = (context.now_ms(), context.now.wall_ms);
+        if self.filter.expire_wishes(now_ms) {
+            self.rebuild(context.backlog(self.id));
+        }
+        let expired = self.consumers.expired(now_ms);
+        // Brokers renew the leases, so it is the broker that has failed.
+        self.remove_consumers(&expired, mq_types::planted!("broker_failure_counts_an_attempt"), context);
+        for lock in self.taken.expired(now_ms) {
+            match lock.is_excused {
+                true => self.give_back(Offset(lock.token.offset), context),
+                false => self.fail(lock.token, None, context),
+            }
+        }
+        let mut woken_count = 0;
+        while let Some(&ParkedRun { start, end, .. }) =
+            self.parked.first().filter(|first| first.due_ms <= wall_ms)
+            && woken_count < WAKES_PER_TURN_MAX_COUNT
+        {
+            self.parked.pop_first();
+            context.commands.add(self.id, Change::Wake(wall_ms), start..end);
+            woken_count += 1;
+        }
+        self.park_followers(context);
+        self.wake_followers(context);
+        if self.consumers.subscribers_count > 0 {
+            self.used_at_ms = now_ms;
+            if self.subscribed_at_ms.replace(now_ms).is_none() && self.config.ends_with_consumers {
+                context.commands.add_for_queue(self.id, Change::Subscribe(()));
+            }
+        }
+        self.count_credit(context);
+        self.serve_pulls(context);
+        self.count_credit(context);
+        self.expire_and_drop_head(context);
+        self.scan_ahead(context);
+        context.backlog(self.id).assert_counts(Check::ALWAYS);
+        self.assert_counts(Check::ALWAYS);
+    }
+
+    pub(super) fn assert_counts(&self, check: Check) {
+        self.taken.assert_counts(check);
+        self.consumers.assert_counts(&self.taken, check);
+    }
+
+    /// Parks the records that wait in the window behind a parked one of their key. They would fill the window, and keep
+    /// all other keys out.
+    fn park_followers(&mut self, context: &mut TurnContext<'_>) {
+        for Followers { key, from, due_ms } in std::mem::take(&mut self.newly_parked) {
+            let Some(keys) = self.lookahead.keys.as_ref().filter(|_| !context.is_full) else { return };
+            let in_window = keys.from(key, from).take_while(|offset| self.lookahead.contains(0, *offset));
+            for offset in Vec::from_iter(in_window) {
+                self.park(offset, due_ms, key, context);
+            }
+        }
+    }
+
+    /// Wakes the records that were parked behind one that has ended. A scan parks those again that are delayed themselves.
+    fn wake_followers(&mut self, context: &mut TurnContext<'_>) {
+        let backlog = context.backlog(self.id);
+        for Followers { key, from, due_ms } in std::mem::take(&mut self.newly_ended) {
+            let is_follower = |offset: &Offset| {
+                backlog.status(*offset).is_some_and(|it| it.due_ms == Some(due_ms) && !it.was_delivered)
+            };
+            let later = self.lookahead.keys.iter().flat_map(|keys| keys.from(key, from));
+            for offset in later.take_while(is_follower) {
+                context.commands.add(self.id, Change::Wake(due_ms), offset.alone());
+            }
+        }
+    }
+
+    pub(super) fn abandon(self, refusal: &Error, outputs: &mut Vec<Output>) {
+        self.pulls.iter().for_each(|pull| outputs.push(Output::Reply(pull.id, Err(refusal.clone()))));
+    }
+
+    pub(super) fn is_asked(&self) -> bool {
+        !self.pulls.is_empty() || self.consumers.subscribers_count > 0
+    }
+
+    /// Whether a consumer may replace the filter by this one. Until then, what it wants is kept.
+    pub(super) fn grant_filter(&mut self, text: String, now_ms: u64) -> bool {
+        let is_unused = !self.is_asked() && now_ms >= self.used_at_ms + UNUSED_MS_MIN;
+        self.filter.wishes.ask(text, is_unused, now_ms)
+    }
+
+    /// From when on the queue is to be deleted. Consumers get a lease's time to come back from a broker that has failed.
+    pub(super) fn abandoned_at_ms(&self) -> Option<u64> {
+        let left = self.subscribed_at_ms.filter(|_| self.config.ends_with_consumers).map(|at| at + LEASE_MS);
+        let idle = self.config.idle_ms_max.map(|max| self.used_at_ms.saturating_add(max));
+        left.into_iter().chain(idle).min().filter(|_| self.consumers.subscribers_count == 0)
+    }
+}
+
+impl Known {
+    /// The same record with a newer status.
+    pub(super) fn with(self, status: &Status) -> Known {
+        let expires_at_ms = if status.was_redriven { i64::MAX } else { self.expires_at_ms };
+        Known { attempts: status.attempts, was_delivered: status.was_delivered, expires_at_ms, ..self }
+    }
+}

@@ -1,0 +1,289 @@
+//! A queue's scans: asks for them, and sorts what they find into lanes, parked records and nothing.
+
+use super::context::{Output, TurnContext};
+use super::lookahead::{Depth, Known, WINDOW_RECORDS_MIN};
+use super::queue::{Queue, ScanPause};
+use crate::{RecordInfo, Scan, Scanned};
+use mq_model::queues::{Change, Status};
+use mq_types::{Offset, planted};
+use std::ops::Range;
+use std::sync::Arc;
+
+/// How far a queue with consumers looks ahead. The shell still has these records decoded when they are delivered.
+const BUSY_DEPTH: Depth = Depth { records: 4_096, bytes: 8 << 20 };
+/// How far a queue looks that must find other keys.
+const WIDE_DEPTH: Depth = Depth { records: 65_536, bytes: u64::MAX };
+/// How far a queue without consumers looks: it only has to see when its oldest records expire.
+const IDLE_DEPTH: Depth = Depth { records: WINDOW_RECORDS_MIN, bytes: 1 << 20 };
+/// The pause after a scan that has failed or stopped, in ms.
+const SCAN_PAUSE_MS: u64 = 500;
+
+impl Queue {
+    pub(super) fn scan_ahead(&mut self, context: &mut TurnContext<'_>) {
+        let is_busy = !self.pulls.is_empty() || self.taken.len() > 0 || self.consumers.subscribers_count > 0;
+        self.lookahead.depth = match is_busy {
+            true if self.config.has_key_order => WIDE_DEPTH,
+            false if !self.drops_head() => IDLE_DEPTH,
+            _ => BUSY_DEPTH,
+        };
+        let is_paused = self.scan_pause.as_ref().is_some_and(|pause| context.now_ms() < pause.until_ms);
+        self.is_read_far_enough = false;
+        if self.may_filter() {
+            self.filter.stopped_at_ms = None;
+        }
+        if self.is_scanning || is_paused || self.filter.stopped_at_ms.is_some() || context.locks_left == 0 {
+            return;
+        }
+        let wanted = self.lookahead.wanted(context.offsets.end, self.sorts(context));
+        self.is_read_far_enough = wanted.is_none();
+        // Otherwise new records that need their priorities could put off the count for ever, and with it the deliveries.
+        let is_count_awaited = self.awaits_counting(context.offsets.end, context);
+        let wanted =
+            wanted.filter(|wanted| !is_count_awaited || wanted.start <= self.lookahead.first_uncounted());
+        let uncounted =
+            || self.lookahead.uncounted(context.offsets.end).filter(|_| self.needs_counting(context));
+        let Some(wanted) = wanted.or_else(uncounted) else {
+            self.scan_pause = None;
+            return;
+        };
+        let location = context.state.location(wanted.start);
+        let same_until = context.state.consecutive_until(wanted.start);
+        let distance = location - wanted.start;
+        if location < context.offsets.start {
+            // The queue was opened at a log start that an entry on its way has raised.
+            let deleted = wanted.start..same_until.min(Offset(context.offsets.start.0 - distance));
+            for (priority_level, run) in self.lookahead.unread_within(&deleted) {
+                self.lookahead.remove_unread(priority_level, run.clone());
+                self.skip(run, context);
+            }
+            return;
+        }
+        let locations = location..wanted.end.min(same_until) + distance;
+        let scan = Scan {
+            quorum: context.quorum,
+            queue: self.id,
+            locations,
+            distance,
+            filter: self.filter.condition.clone(),
+            wishes: Arc::clone(&self.filter.wishes.conditions),
+        };
+        context.outputs.push(Output::Scan(scan));
+        self.is_scanning = true;
+    }
+
+    /// Whether new records get their priorities now. With a full backlog they wait behind all that have one.
+    pub(super) fn sorts(&self, context: &TurnContext<'_>) -> bool {
+        self.config.highest_priority > 0 && !context.is_full
+    }
+
+    /// Whether records wait for their priorities until the backlog has room.
+    pub(super) fn is_unsorted(&self, context: &TurnContext<'_>) -> bool {
+        let first = self.lookahead.first_of(0);
+        self.config.highest_priority > 0 && context.is_full && first < context.offsets.end
+    }
+
+    /// Takes the outcome of a scan, which an earlier leader may have asked for: committed records never change.
+    pub(super) fn scanned(
+        &mut self,
+        scan: &Scan,
+        outcome: Result<Scanned, String>,
+        context: &mut TurnContext<'_>,
+    ) {
+        self.is_scanning = false;
+        self.scan_pause = None;
+        if scan.filter != self.filter.condition && !mq_types::planted!("scan_by_the_former_filter_counts") {
+            return;
+        }
+        if scan.filter.is_some() && scan.wishes != self.filter.wishes.conditions {
+            return;
+        }
+        let outcome = outcome.and_then(|Scanned { records, until }| {
+            let offsets = scan.offset_at(scan.locations.start)..scan.offset_at(until.min(scan.locations.end));
+            if offsets.is_empty() {
+                return Err("nothing could be read".to_owned());
+            }
+            let mut unread = self.lookahead.unread_within(&offsets).into_iter();
+            unread.try_for_each(|(priority_level, run)| {
+                self.read_run(priority_level, run, &records, scan, context)
+            })
+        });
+        self.scan_pause = outcome.err().map(|problem| ScanPause {
+            problem: format!("offset {}: {problem}", self.lookahead.first_unread(None)),
+            until_ms: context.now_ms() + SCAN_PAUSE_MS,
+        });
+    }
+
+    /// Reads unread records of one lane, as far as its window has room. A limit on the length counts the others.
+    fn read_run(
+        &mut self,
+        priority_level: u32,
+        run: Range<Offset>,
+        records: &[RecordInfo],
+        scan: &Scan,
+        context: &mut TurnContext<'_>,
+    ) -> Result<(), String> {
+        let position =
+            |offset: Offset| records.partition_point(|info| info.location < offset + scan.distance);
+        // The offsets from `placed.start` to `placed.end` are read, and not yet removed from the unread ones.
+        let (mut placed, mut outcome) = (run.start..run.start, Ok(()));
+        let mut has_room =
+            self.lookahead.tally.is_none() || self.lookahead.first_unread(Some(priority_level)) >= run.start;
+        'reading: for (offsets, status) in context.backlog(self.id).within(run.clone()) {
+            let has_taken = self.taken.overlaps(offsets.clone());
+            for info in &records[position(offsets.start)..position(offsets.end)] {
+                let offset = scan.offset_at(info.location);
+                self.skip(placed.end..offset, context);
+                placed.end = offset;
+                if is_filtered(info, context) && !self.may_filter() {
+                    self.filter.stopped_at_ms = Some(info.first_appended_at_ms(offset));
+                    break 'reading;
+                }
+                let is_placed = match self.read_record(offset, status, info, has_taken, context) {
+                    Ok(None) => true,
+                    Ok(Some(known)) => has_room && self.lookahead.put(status.priority_level, offset, known),
+                    Err(problem) => {
+                        outcome = Err(problem);
+                        break 'reading;
+                    }
+                };
+                match &mut self.lookahead.tally {
+                    None if is_placed => {}
+                    None => break 'reading,
+                    Some(tally) if is_placed => tally.uncount(offset, info.value_bytes),
+                    Some(tally) => {
+                        tally.count(offset, info.value_bytes);
+                        self.lookahead.remove_unread(priority_level, placed.clone());
+                        placed.start = offset + 1;
+                        has_room = false;
+                    }
+                }
+                placed.end = offset + 1;
+            }
+            self.skip(placed.end..offsets.end, context);
+            placed.end = offsets.end;
+        }
+        self.lookahead.remove_unread(priority_level, placed);
+        outcome
+    }
+
+    /// Settles offsets without a record: markers, aborted records, and those that compaction has removed.
+    fn skip(&mut self, offsets: Range<Offset>, context: &mut TurnContext<'_>) {
+        if !offsets.is_empty() {
+            context.commands.add(self.id, Change::Settle(()), offsets);
+            // The next leader may not have compacted these records, and would deliver them after newer ones of their keys.
+            if self.config.has_key_order {
+                self.paused_until = context.entry;
+            }
+        }
+    }
+
+    /// Returns what is known of the record if it belongs into its window; `None`: it is taken.
+    fn read_record(
+        &mut self,
+        offset: Offset,
+        status: &Status,
+        info: &RecordInfo,
+        may_be_taken: bool,
+        context: &mut TurnContext<'_>,
+    ) -> Result<Option<Known>, String> {
+        if info.has_invalid_header {
+            self.totals.count_invalid_header(offset);
+        }
+        let mut known = self.known(offset, info, status);
+        if let Some((_, until_ms)) = context.restored.filter(|(end, _)| offset < *end) {
+            known.expires_at_ms = known.expires_at_ms.max(until_ms);
+        }
+        if may_be_taken && self.taken.get(offset).is_some() {
+            self.note_taken(offset, known);
+            return Ok(None);
+        }
+        if is_filtered(info, context) && self.filter_out(offset, known.key, status, info, context)? {
+            return Ok(None);
+        }
+        let before = self.lookahead.keys.as_ref().and_then(|keys| keys.before(known.key, offset));
+        let parked_behind = before.and_then(|before| context.backlog(self.id).status(before)?.due_ms);
+        let own_due_ms = info.due_ms.filter(|due_ms| *due_ms > context.now.wall_ms);
+        let own_due_ms = own_due_ms
+            .filter(|_| !mq_types::planted!("delay_ignored_by_new_leader") || offset >= self.inherited_bound);
+        if own_due_ms.is_some() && context.is_full {
+            return Err("a record is not due, and no more can be parked".to_owned());
+        }
+        let due_ms = own_due_ms.max(parked_behind.filter(|_| !context.is_full));
+        let is_sorted = self.lacks_priority(status) && self.sorts(context);
+        if is_sorted {
+            let priority_level = u32::from(info.priority.min(self.config.highest_priority)) + 1;
+            self.change(offset, Change::SetPriority(priority_level), context);
+            if self.sorting.back().is_none_or(|(entry, _)| *entry < context.entry) {
+                self.sorting.push_back((context.entry, offset));
+            }
+        }
+        if let Some(due_ms) = due_ms {
+            self.park(offset, due_ms, known.key, context);
+        } else if !is_sorted {
+            return Ok(Some(known));
+        }
+        self.note_taken(offset, known);
+        Ok(None)
+    }
+
+    fn note_taken(&mut self, offset: Offset, known: Known) {
+        if let Some(place @ None) = self.taken.known_mut(offset) {
+            *place = Some(known);
+            self.lookahead.keys.iter_mut().for_each(|keys| keys.add_taken(known.key, offset));
+        }
+    }
+
+    fn known(&self, offset: Offset, info: &RecordInfo, status: &Status) -> Known {
+        let ttl_ms = self.config.ttl_ms.into_iter().chain(info.ttl_ms).min().filter(|_| !status.was_redriven);
+        let appended_at_ms = info.first_appended_at_ms(offset);
+        let waits_since_ms = appended_at_ms.max(info.due_ms.unwrap_or(i64::MIN));
+        let is_ordered =
+            self.config.has_key_order && (self.config.orders_routing_keys || !info.has_routing_key);
+        Known {
+            size_bytes: info.size_bytes,
+            value_bytes: info.value_bytes,
+            key: if is_ordered { info.key } else { 0 },
+            appended_at_ms,
+            expires_at_ms: ttl_ms.map_or(i64::MAX, |ttl_ms| waits_since_ms.saturating_add(ttl_ms)),
+            attempts: status.attempts,
+            was_delivered: status.was_delivered,
+            was_delayed: info.due_ms.is_some(),
+        }
+    }
+
+    /// Limits of length and age hold without consumers too, and must not count what does not match.
+    fn may_filter(&self) -> bool {
+        self.is_asked()
+            || self.has_length_limit()
+            || self.config.ttl_ms.is_some()
+            || planted!("filter_works_unasked")
+    }
+
+    /// Settles a record that does not match or sets it aside, and returns true. A record that was tried under an earlier
+    /// filter is seen through to its end.
+    fn filter_out(
+        &mut self,
+        offset: Offset,
+        key: u64,
+        status: &Status,
+        info: &RecordInfo,
+        context: &mut TurnContext<'_>,
+    ) -> Result<bool, String> {
+        if (status.was_delivered || status.was_redriven) && !planted!("new_filter_drops_retries") {
+            return Ok(false);
+        }
+        if info.is_wished && !planted!("filter_settles_what_is_wished") {
+            return self.filter.set_aside(offset, key, &mut self.lookahead).map(|()| true);
+        }
+        // Taken, since a change of the configs makes the leader read all other ready records again.
+        self.change(offset, Change::Settle(()), context);
+        self.totals.filtered += 1;
+        Ok(true)
+    }
+}
+
+/// Whether the filter keeps a record from the queue's consumers. A delayed one is parked, and judged when it is due.
+fn is_filtered(info: &RecordInfo, context: &TurnContext<'_>) -> bool {
+    let is_due = info.due_ms.is_none_or(|due_ms| due_ms <= context.now.wall_ms);
+    info.is_unwanted && (is_due || mq_types::planted!("filter_judges_before_it_is_due"))
+}

@@ -1,0 +1,38 @@
+//! The secret of a lock token is a signature of its other fields. A late ack names a lock that the leader no longer knows, or
+//! never knew; without the signature, anybody could settle a record with a token that no delivery has had.
+
+use super::context::TurnContext;
+use mq_model::Feature;
+use mq_model::queues::Token;
+use mq_types::{Level, planted};
+use std::hash::Hasher;
+
+/// Below this level, a token may be from a leader of an older version, which has not signed it.
+const SIGNED_TOKENS: Feature = Feature { name: "refusing made-up lock tokens", level: Level::NINTH };
+
+impl TurnContext<'_> {
+    /// Gives a new token its secret. `wants_secret`: the pull is from a broker that can pass one on.
+    pub(super) fn sign(&self, queue: u64, token: Token, wants_secret: bool) -> Token {
+        let has_secret = wants_secret || self.image.has(SIGNED_TOKENS);
+        Token { secret: if has_secret { self.signature(queue, token) } else { 0 }, ..token }
+    }
+
+    /// Whether a leader of this queue can have made the token.
+    pub(super) fn is_genuine(&self, queue: u64, token: Token) -> bool {
+        !self.image.has(SIGNED_TOKENS)
+            || token.secret == self.signature(queue, token)
+            || planted!("ack_without_a_delivery_counts")
+    }
+
+    /// The key is the cluster's random seed, which it gets with its first user. Before that, everybody may do everything.
+    #[expect(deprecated, reason = "its successor takes no key, and may change between versions of Rust")]
+    fn signature(&self, queue: u64, token: Token) -> u64 {
+        let seed = &self.image.access.decoy_seed;
+        let key = seed.first_chunk().map_or(0, |key| u128::from_le_bytes(*key));
+        let mut hasher = std::hash::SipHasher::new_with_keys(key as u64, (key >> 64) as u64);
+        for field in [self.quorum.0, queue, token.term, token.number, token.offset, token.attempts.into()] {
+            hasher.write(&field.to_le_bytes());
+        }
+        hasher.finish().max(1) // 0 stands for no secret
+    }
+}

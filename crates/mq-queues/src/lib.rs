@@ -1,0 +1,39 @@
+//! Queues: a group consumes a topic by record instead of by position. Each record is locked by one consumer, and
+//! acknowledged alone.
+//!
+//! ```text
+//! parked --due--> ready --pull--> locked --accept--> settled
+//!   ^              ^  ^              |  '--reject, attempts used up--> dead --redrive--.
+//!   '--backoff-----'--|--release, lock expired, consumer gone                          |
+//!                     '----------------------------------------------------------------'
+//! ```
+//!
+//! The image says which queues a topic has. What has become of each record is part of its partition's state machine,
+//! and changes by *commands* in the partition's log. Locks are only in the leader's memory.
+//!
+//! - `backlog` and `state` are what every replica keeps, and `command` is how the leader changes that.
+//! - `leader` has the rules. `leader/queue` expires locks and leases, `leader/pulls` delivers, and `leader/acks` settles.
+//! - Both shells read records ahead of their delivery by `scan`.
+//!
+//! Nothing here knows Raft. The engine proposes the commands, and confirms the leadership before a pull is served.
+
+#[cfg(mq_planted)]
+#[macro_use]
+#[path = "../../mq-types/src/no_asserts.rs"]
+mod no_asserts;
+
+mod backlog;
+pub mod client;
+mod command;
+mod leader;
+mod listing;
+mod scan;
+mod state;
+
+pub use backlog::Transition;
+pub use command::announce_copies;
+pub use leader::Leader;
+pub use leader::context::{Limits, Output, PartitionTurn};
+pub use listing::{Listing, QueueOfTopic};
+pub use scan::{RecordInfo, Scan, Scanned};
+pub use state::{QueueState, Transitions};

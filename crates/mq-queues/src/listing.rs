@@ -1,0 +1,33 @@
+//! The queues of a topic, as the metadata lists them.
+
+use mq_model::config::QueueConfig;
+use mq_types::Index;
+use std::sync::Arc;
+
+/// A queue as the partitions of its topic need it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct QueueOfTopic {
+    /// See [`mq_model::image::QueueInfo::id`].
+    pub id: u64,
+    /// The queue's group.
+    pub name: String,
+    /// The queue's configs.
+    pub config: QueueConfig,
+    /// `None`: it takes all records.
+    pub filter: Option<Arc<mq_condition::Condition>>,
+    /// See [`mq_model::image::QueueInfo::filter_hash`].
+    pub filter_hash: u32,
+    /// See [`mq_model::image::QueueInfo::later_quorums_from`].
+    pub later_quorums_from: mq_types::QuorumId,
+}
+
+/// The queues of one topic.
+#[derive(Clone, Copy)]
+pub struct Listing<'a> {
+    /// The topic's name.
+    pub name: &'a String,
+    /// The queues. Each change of the topic makes a new list.
+    pub queues: &'a Arc<[QueueOfTopic]>,
+    /// The revision of the image that lists them.
+    pub revision: Index,
+}

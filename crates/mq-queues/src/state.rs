@@ -1,0 +1,358 @@
+//! What every replica of a partition keeps of its queues, and the format of that in the partition's snapshots.
+//!
+//! A record that holds back much of the log is appended again. It keeps its offset in all queues, and with it its place,
+//! its locks and its status: only its *location*, where it is read, is that of the copy.
+
+use super::backlog::{ALL, END, QueueBacklog, Transition};
+use mq_model::invariants::Check;
+use mq_model::queues::{Change, QueueCommand, QueueCommands};
+use mq_model::store::queues::{Backlog as BacklogWire, Run as RunWire, State as StateWire};
+use mq_types::persist::TrimPoint;
+use mq_types::{EntryKind, EntryMeta, Index, Offset, Term};
+use prost::Message;
+use rangemap::{RangeMap, RangeSet};
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+/// What an entry has changed, by the id of the queue.
+pub type Transitions = BTreeMap<u64, Vec<Transition>>;
+
+/// The queues of a partition, as of one entry.
+#[derive(Clone, Debug, PartialEq)]
+pub struct QueueState {
+    /// The last entry that the state covers. After an install snapshot, the log may not have reached it yet.
+    index: Index,
+    term: Term,
+    pub(crate) backlogs: BTreeMap<u64, QueueBacklog>,
+    /// For records that were appended again: how far behind each its newest copy is.
+    copies: RangeMap<Offset, u64>,
+    /// The locations of recalled records and of their copies, until they are trimmed.
+    pub(crate) recalled: RangeSet<Offset>,
+    /// The command that announces copies, if it was in the last entry.
+    announced: Option<QueueCommand>,
+    /// Whether corruption has hidden entries from this replica. Records that they have settled come again.
+    pub(crate) has_missed_entries: bool,
+}
+
+impl Default for QueueState {
+    fn default() -> QueueState {
+        let TrimPoint { prev_index: index, prev_term: term, .. } = TrimPoint::INITIAL;
+        let (backlogs, copies, recalled) = Default::default();
+        QueueState { index, term, backlogs, copies, recalled, announced: None, has_missed_entries: false }
+    }
+}
+
+impl QueueState {
+    /// A partition without queues, as of this entry.
+    pub fn empty_as_of(index: Index, term: Term) -> QueueState {
+        QueueState { index, term, ..QueueState::default() }
+    }
+
+    /// Whether the state has seen all entries. Complete states are equal if they cover the same entries.
+    pub fn is_complete(&self) -> bool {
+        !self.has_missed_entries
+    }
+
+    /// The last entry that the state covers.
+    pub fn index(&self) -> Index {
+        self.index
+    }
+
+    /// The term of the last entry that the state covers.
+    pub fn term(&self) -> Term {
+        self.term
+    }
+
+    /// The offset at which a record is read.
+    pub(crate) fn location(&self, offset: Offset) -> Offset {
+        offset + self.copies.get(&offset).copied().unwrap_or(0)
+    }
+
+    /// The first later record whose location is not as far ahead of its offset as that of this record.
+    pub(crate) fn consecutive_until(&self, offset: Offset) -> Offset {
+        let next = self.copies.overlapping(offset..END).next();
+        next.map_or(END, |(run, _)| if run.contains(&offset) { run.end } else { run.start })
+    }
+
+    /// The lowest location of a record that this queue has not settled.
+    pub(crate) fn oldest_location(&self, backlog: &QueueBacklog) -> Offset {
+        let original = backlog.within(ALL).find_map(|(run, _)| self.copies.gaps(&run).next());
+        let copies = self.copies.iter().filter_map(|(run, distance)| {
+            backlog.within(run.clone()).next().map(|(needed, _)| needed.start + *distance)
+        });
+        copies.chain(original.map(|run| run.start)).min().unwrap_or(END)
+    }
+
+    /// Whether there are no queues, and no recalls for later ones.
+    pub fn is_empty(&self) -> bool {
+        self.backlogs.is_empty() && self.recalled.is_empty()
+    }
+
+    /// About how much memory the backlogs take.
+    pub fn size_bytes(&self) -> u64 {
+        self.backlogs.values().map(QueueBacklog::size_bytes).sum()
+    }
+
+    /// Whether the state has this entry already.
+    pub fn covers(&self, meta: &EntryMeta) -> bool {
+        // The terms do not fit if an operator has given up entries that the state covers and the log had not reached.
+        (meta.index < self.index && meta.term <= self.term)
+            || (meta.index, meta.term) == (self.index, self.term)
+    }
+
+    /// Replaces all queues by those of [`QueueState::renumbered`].
+    pub fn load(&mut self, saved: &[u8]) {
+        let QueueState { backlogs, copies, recalled, .. } =
+            QueueState::decode(saved, self.index, self.term).unwrap_or_default();
+        (self.backlogs, self.copies, self.recalled) = (backlogs, copies, recalled);
+    }
+
+    /// The queues of a backup under new ids, without those that get none; `None`: the bytes are no queues. Any record
+    /// below `end` may have been delivered since they were saved.
+    pub fn renumbered(saved: &[u8], new_ids: &BTreeMap<u64, u64>, end: Offset) -> Option<Vec<u8>> {
+        let mut state = QueueState::decode(saved, Index(0), Term(0))?;
+        let renumber = |(id, mut backlog): (u64, QueueBacklog)| {
+            backlog.delivery_bound = backlog.delivery_bound.max(end);
+            backlog.had_subscriber = false; // or the queue would end before its consumers are back
+            Some((*new_ids.get(&id)?, backlog))
+        };
+        state.backlogs = state.backlogs.into_iter().filter_map(renumber).collect();
+        Some(state.encode())
+    }
+
+    /// Goes on to an entry. Returns `None` if the state covers it already, and otherwise what the entry has changed so
+    /// far. Its commands or its log start are to be applied next.
+    pub fn advance(&mut self, meta: &EntryMeta) -> Option<Transitions> {
+        let is_covered = self.covers(meta);
+        if is_covered && !mq_types::planted!("queue_state_ahead_applied_twice") {
+            return None;
+        }
+        let continues = meta.index == self.index.next();
+        if meta.index <= self.index && !is_covered {
+            self.backlogs.clear(); // they have settled offsets that new records will get
+            self.copies.clear();
+            self.recalled.clear();
+        }
+        self.has_missed_entries |= !continues && !is_covered;
+        let announced = self.announced.take().filter(|_| continues && meta.term == self.term);
+        (self.index, self.term) = (meta.index, meta.term);
+        let mut transitions = Transitions::new();
+        if let Some(command) = announced.filter(|_| meta.kind == EntryKind::Data) {
+            self.apply_copies(&command, meta.base_offset..meta.end_offset(), &mut transitions);
+        }
+        Some(transitions)
+    }
+
+    /// The state of a snapshot, for a log that begins here. Without queues, a trim takes no snapshot for entries that
+    /// have no records: they have changed nothing, and are not missed.
+    pub fn trimmed_to(mut self, start: TrimPoint) -> QueueState {
+        if self.is_empty() && self.index < start.prev_index {
+            (self.index, self.term, self.announced) = (start.prev_index, start.prev_term, None);
+        }
+        self
+    }
+
+    /// Goes on to an entry that cannot be read, unless the state covers it.
+    pub fn reach(&mut self, index: Index, term: Term) {
+        if self.index < index {
+            (self.index, self.term, self.announced, self.has_missed_entries) = (index, term, None, true);
+        }
+    }
+
+    fn apply_copies(
+        &mut self,
+        announced: &QueueCommand,
+        batch: Range<Offset>,
+        transitions: &mut Transitions,
+    ) {
+        let mut location = batch.start;
+        for run in announced.runs().filter(|run| !run.is_empty() && run.end <= batch.start) {
+            let count = (run.end - run.start).min(batch.end - location);
+            if count > 0 {
+                self.copies.insert(run.start..run.start + count, location - run.start);
+                let is_recalled = |at: &u64| self.recalled.contains(&(run.start + *at));
+                for at in Vec::from_iter((0..count).filter(is_recalled)) {
+                    self.recalled.insert((location + at).alone());
+                }
+                location = location + count;
+            }
+        }
+        for (queue, backlog) in &mut self.backlogs {
+            backlog.apply(&Change::Settle(()), batch.start..location, transitions.entry(*queue).or_default());
+        }
+    }
+
+    /// Applies the commands of an entry. `end`: the offset of the next record, which no command may touch.
+    pub fn apply(&mut self, commands: &QueueCommands, end: Offset, transitions: &mut Transitions) {
+        for command in &commands.commands {
+            let Some(change) = &command.change else { continue };
+            match (change, self.backlogs.get_mut(&command.queue)) {
+                (Change::Copy(()), _) if mq_types::planted!("original_settled_before_its_copy") => {
+                    for (queue, backlog) in &mut self.backlogs {
+                        let changed = transitions.entry(*queue).or_default();
+                        command.runs().for_each(|run| backlog.apply(&Change::Settle(()), run, changed));
+                    }
+                    self.announced = Some(command.clone());
+                }
+                (Change::Copy(()), _) => self.announced = Some(command.clone()),
+                (Change::Recall(()), _) => {
+                    let offsets = command.runs().flat_map(|run| Offset::each(run.start..run.end.min(end)));
+                    offsets.for_each(|offset| self.recall(offset, transitions));
+                }
+                (Change::Open(from), None) => self.open(command.queue, end.min(Offset(*from)), Offset(0)),
+                (Change::Restart(from), Some(&mut QueueBacklog { delivery_bound, .. })) => {
+                    self.open(command.queue, end.min(Offset(*from)), delivery_bound);
+                }
+                (Change::Close(()), _) => drop(self.backlogs.remove(&command.queue)),
+                (Change::Subscribe(()), Some(backlog)) => backlog.had_subscriber = true,
+                (Change::RaiseDeliveryBound(delivery_bound), Some(backlog)) => {
+                    backlog.delivery_bound = backlog.delivery_bound.max(Offset(*delivery_bound));
+                }
+                (_, Some(backlog)) => {
+                    let changed = transitions.entry(command.queue).or_default();
+                    let end = if mq_types::planted!("purge_takes_later_records") { END } else { end };
+                    command
+                        .runs()
+                        .for_each(|run| backlog.apply(change, run.start..run.end.min(end), changed));
+                }
+                (_, None) => {}
+            }
+        }
+    }
+
+    /// A copy may have been appended since the leader has allowed the recall.
+    fn recall(&mut self, offset: Offset, transitions: &mut Transitions) {
+        for location in [offset, self.location(offset)] {
+            self.recalled.insert(location.alone());
+            for (queue, backlog) in &mut self.backlogs {
+                backlog.apply(&Change::Settle(()), location.alone(), transitions.entry(*queue).or_default());
+            }
+        }
+    }
+
+    fn open(&mut self, queue: u64, from: Offset, delivery_bound: Offset) {
+        let mut backlog = QueueBacklog::starting_at(from);
+        backlog.delivery_bound = delivery_bound;
+        for (run, distance) in self.copies.overlapping(from..END) {
+            let copies = run.start.max(from) + *distance..run.end + *distance;
+            backlog.apply(&Change::Settle(()), copies, &mut Vec::new());
+        }
+        for run in
+            self.recalled.overlapping(from..END).filter(|_| !mq_types::planted!("later_queue_ignores_recall"))
+        {
+            backlog.apply(&Change::Settle(()), run.clone(), &mut Vec::new());
+        }
+        self.backlogs.insert(queue, backlog);
+    }
+
+    /// Settles the records that are deleted by a new log start.
+    pub fn trim(&mut self, log_start: Offset, transitions: &mut Transitions) {
+        if log_start > Offset(0) {
+            self.recalled.remove(Offset(0)..log_start);
+        }
+        let kept_from = |distance: u64| Offset(log_start.0.saturating_sub(distance));
+        let deleted = self.copies.iter().map(|(run, distance)| run.start..run.end.min(kept_from(*distance)));
+        for run in Vec::from_iter(deleted.filter(|run| !run.is_empty())) {
+            self.copies.remove(run);
+        }
+        for (queue, backlog) in &mut self.backlogs {
+            let changed = transitions.entry(*queue).or_default();
+            let below = backlog.first().min(log_start)..log_start;
+            for run in self.copies.gaps(&below) {
+                backlog.apply(&Change::Settle(()), run, changed);
+            }
+            backlog.trimmed_count += changed.iter().map(|it| it.offsets.end - it.offsets.start).sum::<u64>();
+        }
+    }
+
+    /// The bytes to append to those of the producer table, which covers the same entries. Both are Protobuf messages
+    /// with different fields, so each decoder skips the other's. A partition without queues adds nothing.
+    pub fn encode(&self) -> Vec<u8> {
+        let backlogs = self.backlogs.iter().map(|(queue, backlog)| {
+            let runs = backlog.within(ALL);
+            let runs =
+                runs.filter(|(_, it)| it.due_ms.is_none() || !mq_types::planted!("snapshot_without_parked"));
+            let runs = runs.map(|(run, status)| RunWire { status: Some(status.clone()), ..run_of(&run) });
+            BacklogWire {
+                queue: *queue,
+                runs: runs.collect(),
+                delivery_bound: backlog.delivery_bound.0,
+                had_subscriber: backlog.had_subscriber,
+                trimmed_count: backlog.trimmed_count,
+            }
+        });
+        let copies = self.copies.iter().map(|(run, distance)| RunWire { distance: *distance, ..run_of(run) });
+        let recalled = self.recalled.iter().filter(|_| !mq_types::planted!("snapshot_without_recalls"));
+        let wire = StateWire {
+            recalled: recalled.map(run_of).collect(),
+            backlogs: backlogs.collect(),
+            copies: copies.collect(),
+            announced: self.announced.clone(),
+            has_missed_entries: self.has_missed_entries,
+        };
+        wire.encode_to_vec()
+    }
+
+    /// Decodes a snapshot as of this entry; `None` if this version cannot have written it.
+    pub fn decode(bytes: &[u8], index: Index, term: Term) -> Option<QueueState> {
+        let StateWire { backlogs, copies, announced, has_missed_entries, recalled } =
+            StateWire::decode(bytes).ok()?;
+        let mut state = QueueState { index, term, announced, has_missed_entries, ..QueueState::default() };
+        for BacklogWire { queue, runs, delivery_bound, trimmed_count, had_subscriber } in backlogs {
+            let (mut backlog, mut end) = (QueueBacklog::default(), Offset(0));
+            backlog.delivery_bound = Offset(delivery_bound);
+            backlog.trimmed_count = trimmed_count.min(END.0);
+            backlog.had_subscriber = had_subscriber;
+            for run in runs {
+                let offsets = offsets_of(&run).filter(|offsets| offsets.start >= end)?;
+                end = offsets.end;
+                backlog.insert(offsets, run.status?);
+            }
+            state.backlogs.insert(queue, backlog);
+        }
+        for run in copies {
+            state.copies.insert(offsets_of(&run).filter(|it| run.distance <= END - it.end)?, run.distance);
+        }
+        state.recalled = recalled.iter().map(offsets_of).collect::<Option<_>>()?;
+        Some(state)
+    }
+
+    /// The queues that are open.
+    pub fn queue_ids(&self) -> impl Iterator<Item = u64> {
+        self.backlogs.keys().copied()
+    }
+
+    /// Whether the queue with this id is open.
+    pub fn is_open(&self, queue: u64) -> bool {
+        self.backlogs.contains_key(&queue)
+    }
+
+    /// How many runs of recalled records there are.
+    pub fn recalled_runs_count(&self) -> usize {
+        self.recalled.len()
+    }
+
+    /// The most records below `end` that one queue has not settled.
+    pub fn longest_backlog_count(&self, end: Offset) -> u64 {
+        self.backlogs.values().map(|backlog| backlog.count_below(end)).max().unwrap_or(0)
+    }
+
+    /// Each queue, with the lowest offset that it still needs of the log.
+    pub fn oldest_locations(&self) -> impl Iterator<Item = (u64, Offset)> {
+        self.backlogs.iter().map(|(queue, backlog)| (*queue, self.oldest_location(backlog)))
+    }
+
+    /// Asserts that the counts which the backlogs keep are those of what they count.
+    pub fn recount(&self) {
+        self.backlogs.values().for_each(|backlog| backlog.assert_counts(Check::Recount));
+    }
+}
+
+fn run_of(run: &Range<Offset>) -> RunWire {
+    RunWire { start: run.start.0, count: run.end - run.start, status: None, distance: 0 }
+}
+
+fn offsets_of(run: &RunWire) -> Option<Range<Offset>> {
+    let end = run.start.checked_add(run.count).filter(|end| run.count > 0 && *end <= END.0)?;
+    Some(Offset(run.start)..Offset(end))
+}
