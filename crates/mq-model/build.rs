@@ -6,7 +6,7 @@ use protox::prost_reflect::prost_types::FileDescriptorSet;
 use protox::prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 use std::{env, error::Error, fs, path::PathBuf};
 
-/// With their imports, these are all files but that of `mq-log`.
+/// With their imports, these are all files.
 const FILES: [&str; 3] =
     ["mq/store/v1/controller_requests.proto", "mq/store/v1/group_state.proto", "mq/store/v1/partition.proto"];
 

@@ -1,5 +1,5 @@
 //! Finds and ends the transactions that no coordinator is going to end, in the partitions and groups that this broker
-//! leads. `mq-engine/groups/orphans` has the rules.
+//! leads. `mq-groups/orphans` has the rules.
 //!
 //! Nothing is stored for this. Whatever stays open for a whole round is checked against all coordinators, since a
 //! partition knows only the producer id, and not the transactional id that chooses the coordinator.

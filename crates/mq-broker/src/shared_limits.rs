@@ -1,7 +1,7 @@
 //! The limits that all users share, as this broker sees them: those that its engines call near, and its connections.
 //!
 //! The log says once that a limit is near, and health says so for as long as it is. The rule for each user's share is in
-//! [`mq_engine::shares`].
+//! [`mq_model::shares`].
 
 use crate::api::Error;
 use mq_model::shares::{SHARES, Warning, is_near, room};

@@ -2,7 +2,7 @@
 //! command before anything is proposed.
 //!
 //! Commands that are proposed but not applied yet are not visible here. If two of them conflict, the second is refused
-//! when it is applied. `controller_driver` counts their partitions against the limit of the cluster.
+//! when it is applied. The engine's driver counts their partitions against the limit of the cluster.
 
 mod archive;
 pub(crate) mod cluster;

@@ -3,45 +3,17 @@
 //! Entries that are read from the log count against one *window*, from the start of the read until the follower has
 //! acknowledged them. So a follower is sent its backlog as fast as it writes it, and no faster. Partitions take turns.
 
+use crate::log_reads::{APPEND_BYTES_MIN, WantedRead, is_read_for_healing};
+use crate::options::CatchUpLimits;
 use crate::replica::Replica;
-use crate::replica::healing::is_read_for_healing;
 use crate::replica_table::ReplicaTable;
 use crate::turn::Turn;
 use crate::{Effect, LogReadId};
-use mq_raft::LogRead;
 use mq_types::{Entry, Index, QuorumId, ReplicaId};
 use std::collections::{BTreeMap, VecDeque};
 
 /// Entries that are not acknowledged after this time were probably lost, and leave the window, in ms.
 const LOST_AFTER_MS: u64 = 5_000;
-/// The least that an append counts for, in bytes. Limits the number of appends that each turn looks at.
-pub(crate) const APPEND_BYTES_MIN: usize = 64 << 10;
-
-/// The memory that a broker spends on followers that lag. Each shard gets an equal part. The sum should fit into the
-/// outbox for one peer, since all of it may be for the same broker.
-#[derive(Clone, Copy, Debug)]
-pub struct CatchUpLimits {
-    /// Applied entries that leaders keep in memory because a follower lacks them, in bytes.
-    pub cached_bytes_max: usize,
-    /// Entries that are read from logs and not acknowledged yet, in bytes. A shard may exceed its part by one append.
-    pub window_bytes_max: usize,
-}
-
-impl Default for CatchUpLimits {
-    fn default() -> CatchUpLimits {
-        CatchUpLimits { cached_bytes_max: 32 << 20, window_bytes_max: 24 << 20 }
-    }
-}
-
-/// A log read for a follower that lags, or for a damaged replica.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct WantedRead {
-    pub(crate) quorum: QuorumId,
-    pub(crate) replica: ReplicaId,
-    pub(crate) read: LogRead,
-    /// Whether the read goes ahead of others, because clients wait for it.
-    pub(crate) is_urgent: bool,
-}
 
 /// Entries that were read and sent.
 struct Sent {

@@ -7,22 +7,21 @@ use crate::catch_up::CatchUp;
 use crate::clock::{ClockGuard, ClockJump};
 use crate::controller_driver::ControllerDriver;
 use crate::options::{Options, TICK_MS};
-use crate::recovery::recover_machine;
+use crate::recovery::{OpenError, recover_machine};
 use crate::replica::Replica;
 use crate::replica_table::ReplicaTable;
 use crate::running_clock::RunningClock;
 use crate::ticks::Schedule;
 use crate::turn::{Admission, Turn};
 use crate::{Effect, Event, Input, PeerMessage};
-use mq_controller::RecoverError;
 use mq_model::Now;
 use mq_model::api::{self, NO_LEADER_RETRY_MS, RequestId};
 use mq_model::image::Image;
-use mq_model::wire::DecodeError;
 use mq_queues::{Scan, Scanned};
 use mq_raft::Priority;
+use mq_types::healing::HealReport;
 use mq_types::persist::{RecoveredReplica, ReplicaHealth};
-use mq_types::{BrokerId, Level, Levels, QuorumId, ReplicaId, ShardId};
+use mq_types::{BrokerId, QuorumId, ReplicaId, ShardId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -31,39 +30,6 @@ const COMMAND_REPEAT_MS: u64 = 1_000;
 /// For how many ticks after its start a broker repeats its request to join at each tick. The first requests are often
 /// lost: the connections, or the cluster itself, are only just being made.
 const EAGER_JOIN_TICKS: u64 = 20;
-
-/// The engine cannot know whether the data directory has the last copy of a partition.
-const MOVE_AWAY: &str = "Only if other brokers serve all its partitions, you can instead move the data directory \
-                         away, keep it, and start again";
-
-/// Why an engine cannot continue from what recovery found. The broker must not start.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum OpenError {
-    /// The controller's only voter has no snapshot. Its log alone does not hold the whole metadata.
-    #[error("quorum 0 has no snapshot (`mqctl log verify` names it): put it back. {MOVE_AWAY}")]
-    NoImage,
-    /// The snapshot cannot be read.
-    #[error("{0}; start a newer mq if a newer one wrote it. {MOVE_AWAY}")]
-    Image(#[from] RecoverError),
-    /// The snapshot of a coordinator cannot be read.
-    #[error("the groups of quorum {quorum} cannot be read: {error}; start a newer mq. {MOVE_AWAY}")]
-    Groups {
-        /// The coordinator's quorum.
-        quorum: QuorumId,
-        /// What is wrong with the snapshot.
-        error: DecodeError,
-    },
-    /// The cluster has a level that this version does not support.
-    #[error(
-        "the cluster has level {level}, and this version supports {levels}; run a version that supports level {level}"
-    )]
-    Level {
-        /// The cluster's level.
-        level: Level,
-        /// The levels that this version supports.
-        levels: Levels,
-    },
-}
 
 /// The engine of one shard, with all replicas of that shard.
 pub struct Engine {
@@ -278,7 +244,7 @@ impl Engine {
             Input::Scanned { scan, outcome } => self.scanned(scan, outcome),
             Input::Damaged { quorum, replica, place } => {
                 if let Some(replica) = self.touch(quorum).filter(|here| here.id() == replica) {
-                    replica.damage_found(place);
+                    replica.heal_with(turn, |healing, context| healing.damage_found(place, context));
                 }
             }
             Input::Verified { quorum, replica, is_complete } => {
@@ -366,12 +332,12 @@ impl Engine {
             }
             PeerMessage::EntryRequest(request) => {
                 if let Some(replica) = self.touch(request.quorum) {
-                    replica.entries_requested(request, turn);
+                    replica.heal_with(turn, |healing, context| healing.entries_requested(request, context));
                 }
             }
             PeerMessage::EntryReply(reply) => {
                 if let Some(replica) = self.touch(reply.quorum) {
-                    replica.entries_received(reply, turn);
+                    replica.heal_with(turn, |healing, context| healing.entries_received(reply, context));
                 }
             }
         }
@@ -441,5 +407,22 @@ impl Engine {
 
     fn controller(&mut self) -> Option<&mut ControllerDriver> {
         self.touch(QuorumId::CONTROLLER)?.machine_mut().controller_mut()
+    }
+
+    /// Takes the progress of a pass. A pass whose replica has been deleted must not wait for entries for ever.
+    fn healing_reported(
+        &mut self,
+        quorum: QuorumId,
+        replica: ReplicaId,
+        report: HealReport,
+        turn: &mut Turn,
+    ) {
+        match (self.touch(quorum).filter(|here| here.id() == replica), report) {
+            (Some(here), report) => {
+                here.heal_with(turn, |healing, context| healing.pass_reported(report, context));
+            }
+            (None, HealReport::Needs(_)) => turn.push(Effect::Supply { quorum, replica, entries: None }),
+            (None, _) => {}
+        }
     }
 }

@@ -1,6 +1,6 @@
 //! How an engine is set up.
 
-use crate::{CatchUpLimits, ClockNote, SleepLimits};
+use crate::ClockNote;
 use mq_model::image::BrokerInfo;
 use mq_types::{BrokerId, DirectoryId, Level, ShardId};
 
@@ -63,5 +63,36 @@ pub struct Options {
 impl Options {
     pub(crate) fn election_ticks(&self) -> usize {
         self.election_timeout_ms.div_ceil(TICK_MS) as usize
+    }
+}
+
+/// The memory that a broker spends on followers that lag. Each shard gets an equal part. The sum should fit into the
+/// outbox for one peer, since all of it may be for the same broker.
+#[derive(Clone, Copy, Debug)]
+pub struct CatchUpLimits {
+    /// Applied entries that leaders keep in memory because a follower lacks them, in bytes.
+    pub cached_bytes_max: usize,
+    /// Entries that are read from logs and not acknowledged yet, in bytes. A shard may exceed its part by one append.
+    pub window_bytes_max: usize,
+}
+
+impl Default for CatchUpLimits {
+    fn default() -> CatchUpLimits {
+        CatchUpLimits { cached_bytes_max: 32 << 20, window_bytes_max: 24 << 20 }
+    }
+}
+
+/// How a shard treats very many sleeping replicas.
+#[derive(Clone, Copy, Debug)]
+pub struct SleepLimits {
+    /// How many replicas sleep as they are. Further ones are packed.
+    pub whole_count_max: usize,
+    /// How many replicas are started or woken at one tick.
+    pub wakes_at_once_max: usize,
+}
+
+impl Default for SleepLimits {
+    fn default() -> SleepLimits {
+        SleepLimits { whole_count_max: 1_024, wakes_at_once_max: 512 }
     }
 }

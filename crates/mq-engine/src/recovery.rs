@@ -1,16 +1,49 @@
 //! Rebuilds the state machine of a replica from what recovery has found on disk.
 
+use crate::Options;
 use crate::controller_driver::ControllerDriver;
 use crate::coordinator_driver::CoordinatorDriver;
+use crate::machine::Machine;
 use crate::partition::Partition;
-use crate::replica::membership::is_sole_voter;
-use crate::state_machine::Machine;
-use crate::{OpenError, Options};
-use mq_controller::{Command, Controller};
+use crate::replica::is_sole_voter;
+use mq_controller::{Command, Controller, RecoverError};
 use mq_model::image::Image;
 use mq_model::wire::DecodeError;
 use mq_types::persist::{LostReason, RecoveredReplica, ReplicaHealth};
-use mq_types::{Body, EntryMeta, Index, Levels, Offset, QuorumId};
+use mq_types::{Body, EntryMeta, Index, Level, Levels, Offset, QuorumId};
+
+/// The engine cannot know whether the data directory has the last copy of a partition.
+const MOVE_AWAY: &str = "Only if other brokers serve all its partitions, you can instead move the data directory \
+                         away, keep it, and start again";
+
+/// Why an engine cannot continue from what recovery found. The broker must not start.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum OpenError {
+    /// The controller's only voter has no snapshot. Its log alone does not hold the whole metadata.
+    #[error("quorum 0 has no snapshot (`mqctl log verify` names it): put it back. {MOVE_AWAY}")]
+    NoImage,
+    /// The snapshot cannot be read.
+    #[error("{0}; start a newer mq if a newer one wrote it. {MOVE_AWAY}")]
+    Image(#[from] RecoverError),
+    /// The snapshot of a coordinator cannot be read.
+    #[error("the groups of quorum {quorum} cannot be read: {error}; start a newer mq. {MOVE_AWAY}")]
+    Groups {
+        /// The coordinator's quorum.
+        quorum: QuorumId,
+        /// What is wrong with the snapshot.
+        error: DecodeError,
+    },
+    /// The cluster has a level that this version does not support.
+    #[error(
+        "the cluster has level {level}, and this version supports {levels}; run a version that supports level {level}"
+    )]
+    Level {
+        /// The cluster's level.
+        level: Level,
+        /// The levels that this version supports.
+        levels: Levels,
+    },
+}
 
 /// The state machine of a recovered replica of a partition.
 pub(crate) fn recover_partition(found: &RecoveredReplica) -> Machine {

@@ -38,17 +38,17 @@
 //! The replica acts on a new state only once the state is durable. Otherwise a restart would forget a promise made to
 //! peers. `durable.rs` has all transitions that follow a durable write.
 
-mod archiving;
 mod compaction;
+mod core;
+mod desired_members;
 mod durable;
 mod entry_builder;
-pub(crate) mod healing;
+mod healing;
 mod lag;
 mod leadership;
-pub(crate) mod membership;
+mod membership;
 mod packed;
-mod producer_snapshots;
-mod quarantine;
+mod parts;
 mod refill;
 mod sleep;
 mod stall_detector;
@@ -56,87 +56,54 @@ mod status;
 mod takeover;
 mod work;
 
+pub(crate) use desired_members::{DesiredMembers, is_sole_voter};
 pub(crate) use entry_builder::EntryBuilder;
-pub(crate) use leadership::PREFERRED_UP_TICKS;
+
 pub(crate) use packed::PackedReplica;
-pub(crate) use sleep::WakeRank;
 pub(crate) use status::ReplicaStatus;
 
+use self::core::{Core, Lifecycle};
+use crate::log_reads::is_read_for_healing;
+use crate::machine::Machine;
 use crate::recovery::lacks_machine;
 use crate::segments::Segments;
-use crate::state_machine::{Context, Machine};
+use crate::state_machine::Context;
 use crate::turn::Turn;
 use crate::writes::Writes;
 use crate::{Event, LogReadId, Options, PartitionView};
-use membership::{DesiredMembers, LeaderHandoff, LeadershipCheck, is_sole_voter};
+use compaction::Compaction;
+use healing::Healing;
+use lag::Lag;
+use leadership::Succession;
+use membership::Reconciler;
 use mq_controller::Command;
-use mq_raft::{Member, MembershipChange, StepError};
+use mq_model::image::ReportedHealth;
+use mq_raft::{Leadership, Member, Role, StepError};
 use mq_types::persist::{LostReason, NewReplica, RecoveredReplica, ReplicaHealth, TrimPoint};
-use mq_types::{Entry, Index, Message, QuorumId, ReplicaId, Term};
-use stall_detector::StallDetector;
-
-/// The state of a replica's life; the module's doc has the transitions.
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum Lifecycle {
-    /// The first write is in flight.
-    Creating(Box<NewReplica>),
-    /// The replica is on disk and waits for the controller to accept it.
-    Created,
-    /// The controller's acceptance is being written.
-    Accepting,
-    /// The replica is a working member of its quorum.
-    Accepted,
-    /// The log or the vote is uncertain, so the replica neither votes nor acknowledges.
-    Lost,
-    /// The deletion is being written.
-    Deleting,
-    /// The deletion is durable. The files may still be on their way out.
-    Deleted,
-}
+use mq_types::{BrokerId, Entry, Index, Message, QuorumId, ReplicaId, Term};
+use refill::Refill;
+use sleep::Sleep;
 
 /// One replica of one quorum.
 pub(crate) struct Replica {
-    quorum: QuorumId,
-    replica: ReplicaId,
+    core: Core,
     seed: u64,
     election_ticks: usize,
-    lifecycle: Lifecycle,
-    health: ReplicaHealth,
     /// False for a replica that the metadata lists but whose directory is missing.
     is_on_disk: bool,
-    is_sole_voter: bool,
-    /// The Raft member; `None` while the replica is being created, and once it is lost or is being deleted.
-    member: Option<Member>,
-    writes: Writes,
-    segments: Segments,
-    applied: Index,
-    applied_term: Term,
     /// Term and last index at start-up. Entries up to this index may have been applied before the restart, so the
     /// replica serves no reads until it has applied that index again, or a newer term has begun. The index falls
     /// when a new leader overwrites entries.
     recovered_end: (Term, Index),
     /// The term in which this replica leads; `None`: it does not lead.
     leads_in: Option<Term>,
-    /// The replicas that the controller has assigned to this quorum, and which of them should vote.
-    desired: DesiredMembers,
-    /// Ticks since the desired members last changed.
-    ticks_since_desired_changed: usize,
-    /// Progress of the leadership transfer that precedes the removal of a leader.
-    handoff: LeaderHandoff,
-    leadership_check: LeadershipCheck,
-    /// A committed membership change whose record is being written. The change takes effect once that is durable.
-    membership_write: Option<Box<MembershipChange>>,
-    succession: leadership::Succession,
-    /// Notices that the followers make no progress because the leader cannot read entries that they lack.
-    stall_detector: StallDetector,
-    lag: lag::Lag,
-    sleep: sleep::Sleep,
-    /// For how many ticks no entry was applied, except no-ops.
-    idle_ticks: usize,
-    compaction: compaction::Compaction,
-    healing: healing::Healing,
-    machine: Machine,
-    refill: refill::Refill,
+    succession: Succession,
+    reconciler: Reconciler,
+    lag: Lag,
+    sleep: Sleep,
+    compaction: Compaction,
+    healing: Healing,
+    refill: Refill,
     /// The view that was published last.
     published: Option<PartitionView>,
     /// Whether anything has happened since the view was last published and requests were last answered.
@@ -155,9 +122,9 @@ impl Replica {
     ) -> Replica {
         let segments = Segments::new(create.start, Vec::new());
         let mut made = Replica::bare(quorum, replica, options, segments, create.start.prev_index, machine);
-        made.is_sole_voter = is_sole_voter(&create.membership, replica);
-        made.writes.next_write().create = Some(create.clone());
-        made.lifecycle = Lifecycle::Creating(Box::new(create));
+        made.core.is_sole_voter = is_sole_voter(&create.membership, replica);
+        made.core.writes.next_write().create = Some(create.clone());
+        made.core.lifecycle = Lifecycle::Creating(Box::new(create));
         made
     }
 
@@ -166,25 +133,25 @@ impl Replica {
         let segments = Segments::new(found.start, found.segments.clone());
         let commit = found.commit.max(found.start.prev_index);
         let mut replica = Replica::bare(found.quorum, found.replica, options, segments, commit, machine);
-        replica.health = found.health;
+        replica.core.health = found.health;
         replica.compaction.state = found.compaction;
         replica.recovered_end = (found.vote.term, found.last_index);
-        replica.is_sole_voter = is_sole_voter(&found.membership, found.replica);
-        replica.lifecycle = match found.health {
+        replica.core.is_sole_voter = is_sole_voter(&found.membership, found.replica);
+        replica.core.lifecycle = match found.health {
             // Recovery leaves deleted replicas out, so none gets here.
             ReplicaHealth::Lost(_) | ReplicaHealth::Deleted => Lifecycle::Lost,
             ReplicaHealth::Sound | ReplicaHealth::Damaged if found.accepted => Lifecycle::Accepted,
             ReplicaHealth::Sound | ReplicaHealth::Damaged => Lifecycle::Created,
         };
-        if replica.lifecycle != Lifecycle::Lost {
+        if replica.core.lifecycle != Lifecycle::Lost {
             let member = replica.recover_member(found);
-            replica.applied = member.applied_index();
+            replica.core.applied = member.applied_index();
             // If a snapshot covers the whole log, no entry is applied after the restart that would tell the term.
-            replica.applied_term = found.term_history.term(replica.applied).unwrap_or_default();
-            replica.member = Some(member);
-            replica.check_recovered_state(found);
+            replica.core.applied_term = found.term_history.term(replica.core.applied).unwrap_or_default();
+            replica.core.member = Some(member);
+            replica.refill.check_recovered_state(&replica.core, found);
         }
-        replica.healing = healing::Healing::recovered(found.health, found.producer_replay.has_corrupt_frame);
+        replica.healing = Healing::recovered(found.health, found.producer_replay.has_corrupt_frame);
         replica
     }
 
@@ -199,8 +166,8 @@ impl Replica {
         let segments = Segments::new(TrimPoint::INITIAL, Vec::new());
         let mut missing =
             Replica::bare(quorum, replica, options, segments, TrimPoint::INITIAL.prev_index, machine);
-        missing.health = ReplicaHealth::Lost(LostReason::AcceptedElsewhere);
-        missing.lifecycle = Lifecycle::Lost;
+        missing.core.health = ReplicaHealth::Lost(LostReason::AcceptedElsewhere);
+        missing.core.lifecycle = Lifecycle::Lost;
         missing.is_on_disk = false;
         missing
     }
@@ -213,44 +180,44 @@ impl Replica {
         commit: Index,
         machine: Machine,
     ) -> Replica {
-        Replica {
+        let core = Core {
             quorum,
             replica,
-            seed: options.seed,
-            election_ticks: options.election_ticks(),
             lifecycle: Lifecycle::Created,
             health: ReplicaHealth::Sound,
-            is_on_disk: true,
             is_sole_voter: false,
             member: None,
             writes: Writes::new(quorum, replica, commit),
             segments,
             applied: commit,
             applied_term: Term(0),
+            desired: DesiredMembers::default(),
+            membership_write: None,
+            machine,
+        };
+        Replica {
+            core,
+            seed: options.seed,
+            election_ticks: options.election_ticks(),
+            is_on_disk: true,
             recovered_end: (Term(0), commit),
             leads_in: None,
-            desired: DesiredMembers::default(),
-            ticks_since_desired_changed: 0,
-            handoff: LeaderHandoff::NotBegun,
-            leadership_check: LeadershipCheck::default(),
-            membership_write: None,
-            succession: leadership::Succession::default(),
-            stall_detector: StallDetector::default(),
-            lag: lag::Lag::default(),
-            sleep: sleep::Sleep::WOKEN,
-            idle_ticks: 0,
-            compaction: Default::default(),
-            healing: healing::Healing::default(),
-            machine,
-            refill: refill::Refill::NotNeeded,
+            succession: Succession::default(),
+            reconciler: Reconciler::default(),
+            lag: Lag::default(),
+            sleep: Sleep::AWAKE,
+            compaction: Compaction::default(),
+            healing: Healing::default(),
+            refill: Refill::NotNeeded,
             published: None,
             needs_publish: true,
         }
     }
 
     fn raft_options(&self) -> mq_raft::Options {
-        let (kind, limits, check_payload) = self.machine.raft_options();
-        let Replica { quorum, replica, seed, election_ticks, .. } = *self;
+        let (kind, limits, check_payload) = self.core.machine.raft_options();
+        let Core { quorum, replica, .. } = self.core;
+        let Replica { seed, election_ticks, .. } = *self;
         mq_raft::Options { quorum, replica, kind, seed, election_ticks, limits, check_payload }
     }
 
@@ -266,14 +233,91 @@ impl Replica {
 
 /// Status.
 impl Replica {
+    /// Role, term and progress at this moment.
+    pub(crate) fn status(&self) -> ReplicaStatus {
+        let leadership = self.core.member.as_ref().map_or_else(Leadership::default, |member| Leadership {
+            role: if member.is_leader() { Role::Leader } else { Role::Follower },
+            leader: member.leader(),
+            term: member.term(),
+        });
+        let (start_term, start_last_index) = self.recovered_end;
+        let has_reapplied = leadership.term > start_term || self.core.applied >= start_last_index;
+        let knows_committed = (self.core.applied_term == leadership.term && has_reapplied)
+            || mq_types::planted!("serves_before_its_term_commits");
+        let has_applied_current_term = self.core.member.is_some() && knows_committed;
+        let withholds_state = self.withholds_state();
+        ReplicaStatus {
+            quorum: self.core.quorum,
+            replica: self.core.replica,
+            leadership,
+            has_applied_current_term,
+            has_reached_leader: leadership.role == Role::Leader
+                || self.lag.has_reached_leader(leadership.term, self.core.applied),
+            serving: has_applied_current_term && leadership.role == Role::Leader && !withholds_state,
+            applied: self.core.applied,
+            health: self.shown_health(),
+            withholds_state,
+            lacks_state: self.lacks_state(),
+            is_rebuilding: self.refill.is_rebuilding(),
+            is_sole_voter: self.core.is_sole_voter,
+            is_installing: self.core.member.as_ref().is_some_and(Member::is_installing),
+        }
+    }
+
+    /// The durable health, except that a replica counts as damaged while it lacks its state.
+    fn shown_health(&self) -> ReplicaHealth {
+        match self.core.health {
+            ReplicaHealth::Sound if self.lacks_state() => ReplicaHealth::Damaged,
+            health => health,
+        }
+    }
+
+    /// The replica's health as reported to the controller.
+    pub(crate) fn reported_health(&self) -> ReportedHealth {
+        match self.shown_health() {
+            ReplicaHealth::Sound | ReplicaHealth::Deleted => ReportedHealth::Sound,
+            ReplicaHealth::Damaged => ReportedHealth::Damaged,
+            ReplicaHealth::Lost(_) => ReportedHealth::Lost,
+        }
+    }
+
+    /// Whether the replica looks for a complete state, or has no state at all.
+    pub(crate) fn lacks_state(&self) -> bool {
+        self.refill.lacks_state(&self.core)
+    }
+
+    /// Whether the replica must not serve its state, pass it on, or store it.
+    pub(crate) fn withholds_state(&self) -> bool {
+        self.refill.withholds_state(&self.core)
+    }
+
+    fn is_working(&self) -> bool {
+        self.core.lifecycle == Lifecycle::Accepted && self.shown_health() == ReplicaHealth::Sound
+    }
+
+    /// Whether the replica takes part in its quorum.
+    pub(crate) fn has_member(&self) -> bool {
+        self.core.member.is_some()
+    }
+
+    /// Whether this replica has leadership that it could still give away, or is giving it away now.
+    pub(crate) fn has_leadership_to_hand_over(&self) -> bool {
+        self.core.has_leadership_to_hand_over()
+    }
+
+    /// Whether messages of this replica are dropped without an answer.
+    pub(crate) fn distrusts(&self, sender: ReplicaId) -> bool {
+        self.core.distrusts(sender)
+    }
+
     /// The replica's id.
     pub(crate) fn id(&self) -> ReplicaId {
-        self.replica
+        self.core.replica
     }
 
     /// The state machine, if it is that of a partition.
     pub(crate) fn partition(&self) -> Option<&crate::partition::Partition> {
-        self.machine.partition()
+        self.core.machine.partition()
     }
 
     /// The state machine.
@@ -284,49 +328,49 @@ impl Replica {
     /// The state machine, and the replica's writes, which many methods of the state machine add to.
     pub(crate) fn machine_and_writes(&mut self) -> (&mut Machine, &mut Writes) {
         self.needs_publish = true;
-        (&mut self.machine, &mut self.writes)
+        (&mut self.core.machine, &mut self.core.writes)
     }
 
     /// The Raft member; `None` while the replica is being created, and once it is lost or is being deleted.
     pub(crate) fn member_mut(&mut self) -> Option<&mut Member> {
-        self.member.as_mut()
+        self.core.member.as_mut()
     }
 
     /// The quorum that this replica is a member of.
     pub(crate) fn quorum(&self) -> QuorumId {
-        self.quorum
+        self.core.quorum
     }
 
     /// Whether the replica is lost.
     pub(crate) fn is_lost(&self) -> bool {
-        self.lifecycle == Lifecycle::Lost
+        self.core.lifecycle == Lifecycle::Lost
     }
 
     /// Whether this data directory holds no vote and no acknowledgement of the replica, so that deleting the replica
     /// breaks no promise: the controller has not accepted it, or has accepted it for another directory.
     pub(crate) fn has_no_promises(&self) -> bool {
-        self.lifecycle == Lifecycle::Created
-            || self.health == ReplicaHealth::Lost(LostReason::AcceptedElsewhere)
+        self.core.lifecycle == Lifecycle::Created
+            || self.core.health == ReplicaHealth::Lost(LostReason::AcceptedElsewhere)
     }
 
     /// Whether the deletion is durable.
     pub(crate) fn is_deleted(&self) -> bool {
-        self.lifecycle == Lifecycle::Deleted
+        self.core.lifecycle == Lifecycle::Deleted
     }
 
     pub(crate) fn recount(&self) {
-        self.machine.recount();
+        self.core.machine.recount();
     }
 
     /// Whether no request waits for a reply and no write is in flight.
     pub(crate) fn is_quiet(&self) -> bool {
-        self.machine.is_quiet() && self.writes.is_quiet() && self.succession.is_quiet()
+        self.core.machine.is_quiet() && self.core.writes.is_quiet() && self.succession.is_quiet()
     }
 
     /// The command that asks the controller to accept this replica; `None`: the replica is not waiting for that.
     pub(crate) fn accept_command(&self, directory: mq_types::DirectoryId) -> Option<Command> {
-        let (quorum, replica) = (self.quorum, self.replica);
-        (self.lifecycle == Lifecycle::Created).then_some(Command::AcceptReplica {
+        let (quorum, replica) = (self.core.quorum, self.core.replica);
+        (self.core.lifecycle == Lifecycle::Created).then_some(Command::AcceptReplica {
             quorum,
             replica,
             directory,
@@ -341,43 +385,44 @@ impl Replica {
     /// A replica that is being created is never accepted: its broker asks the controller only once the creation is
     /// durable.
     pub(crate) fn accepted(&mut self) {
-        if self.lifecycle == Lifecycle::Created {
-            self.lifecycle = Lifecycle::Accepting;
-            self.writes.next_write().accept = true;
+        if self.core.lifecycle == Lifecycle::Created {
+            self.core.lifecycle = Lifecycle::Accepting;
+            self.core.writes.next_write().accept = true;
         }
     }
 
     /// Marks the replica as lost, which takes effect once the mark is durable. A replica that is still being created
     /// can be lost too: the controller may have accepted it for the disk that the broker had before.
     pub(crate) fn mark_lost(&mut self, reason: LostReason) {
-        let is_gone = matches!(self.lifecycle, Lifecycle::Lost | Lifecycle::Deleting | Lifecycle::Deleted);
-        if !is_gone && !self.writes.is_marking_lost() {
-            self.writes.next_write().health = Some(ReplicaHealth::Lost(reason));
+        let is_gone =
+            matches!(self.core.lifecycle, Lifecycle::Lost | Lifecycle::Deleting | Lifecycle::Deleted);
+        if !is_gone && !self.core.writes.is_marking_lost() {
+            self.core.writes.next_write().health = Some(ReplicaHealth::Lost(reason));
         }
     }
 
     /// Deletes the replica from this broker for good.
     pub(crate) fn delete(&mut self, turn: &mut Turn) {
-        if matches!(self.lifecycle, Lifecycle::Deleting | Lifecycle::Deleted | Lifecycle::Creating(_)) {
+        if matches!(self.core.lifecycle, Lifecycle::Deleting | Lifecycle::Deleted | Lifecycle::Creating(_)) {
             return; // `Engine::handle` tries again once the first write of a new replica is durable
         }
         self.drop_member();
-        self.machine.abandon(self.quorum, turn);
+        self.core.machine.abandon(self.core.quorum, turn);
         if self.is_on_disk {
-            self.lifecycle = Lifecycle::Deleting;
-            self.writes.delete();
-            self.quarantine_if_unique(turn);
+            self.core.lifecycle = Lifecycle::Deleting;
+            self.core.writes.delete();
+            self.core.quarantine_if_unique(turn);
         } else {
-            self.lifecycle = Lifecycle::Deleted;
+            self.core.lifecycle = Lifecycle::Deleted;
         }
     }
 
     /// Drops the Raft member of a lost or deleted replica, so that it sends no more messages. The quorum lists the
     /// replica until its leader changes the members.
     fn drop_member(&mut self) {
-        self.member = None;
-        self.lag = lag::Lag::default();
-        self.writes.drop_messages();
+        self.core.member = None;
+        self.lag = Lag::default();
+        self.core.writes.drop_messages();
         self.needs_publish = true;
     }
 }
@@ -389,7 +434,7 @@ impl Replica {
     pub(crate) fn start(&mut self) {
         self.needs_publish = true;
         if let (Lifecycle::Accepted, true, Some(member)) =
-            (&self.lifecycle, self.is_sole_voter, &mut self.member)
+            (&self.core.lifecycle, self.core.is_sole_voter, &mut self.core.member)
         {
             member.campaign();
         }
@@ -397,32 +442,36 @@ impl Replica {
 
     /// About 100 ms have passed, and before them `missed_ticks` in which the shard was busy.
     pub(crate) fn tick(&mut self, missed_ticks: usize, turn: &mut Turn) {
-        self.expire_deposed_requests(turn);
+        self.succession.expire_deposed_requests(&mut self.core, turn);
         let (serving, is_awake) = (self.status().serving, self.is_awake());
-        self.machine.partition_mut().into_iter().for_each(|partition| partition.check_queues(serving, turn));
-        let Some(member) = &mut self.member else { return };
+        self.core
+            .machine
+            .partition_mut()
+            .into_iter()
+            .for_each(|partition| partition.check_queues(serving, turn));
+        let Some(member) = &mut self.core.member else { return };
         if is_awake {
-            self.ticks_since_desired_changed = self.ticks_since_desired_changed.saturating_add(1);
+            self.reconciler.tick();
             member.missed_ticks(missed_ticks);
             member.tick();
             self.lag.tick();
         }
         self.needs_publish |= member.is_leader() && self.lag.refresh(member, turn.now.wall_ms);
-        for context in self.machine.tick(turn) {
+        for context in self.core.machine.tick(turn) {
             member.read_index(context);
         }
     }
 
     /// Takes a message from another member of the quorum.
     pub(crate) fn step(&mut self, mut message: Message, turn: &mut Turn) {
-        let (quorum, from) = (self.quorum, message.from);
+        let (quorum, from) = (self.core.quorum, message.from);
         if let Some(offered) = &mut message.snapshot {
             // A leader that lags behind may offer a lower log start than this replica's. Deleted records must not
             // return.
-            offered.start.log_start = offered.start.log_start.max(self.machine.log_start());
+            offered.start.log_start = offered.start.log_start.max(self.core.machine.log_start());
         }
-        self.note_for_roll_call(&message);
-        let Some(member) = &mut self.member else { return };
+        self.sleep.note_for_roll_call(&self.core, &message);
+        let Some(member) = &mut self.core.member else { return };
         self.lag.heard(&message, member.term());
         self.compaction.heard(&message, member);
         let offered_log_start = message.snapshot.as_ref().map(|offered| offered.start.log_start);
@@ -437,8 +486,8 @@ impl Replica {
             turn.event(Event::MessageRefused { quorum, from, problem: error.to_string() });
         } else if let Some(log_start) = offered_log_start.filter(|_| turn.admission.disk_full) {
             let status = self.status();
-            if let Some(partition) = self.machine.partition_mut() {
-                let mut context = Context { status: &status, writes: &mut self.writes, turn };
+            if let Some(partition) = self.core.machine.partition_mut() {
+                let mut context = Context { status: &status, writes: &mut self.core.writes, turn };
                 partition.follow_log_start(log_start, &mut context);
             }
         }
@@ -449,28 +498,39 @@ impl Replica {
         if read == refill::REBUILD_READ {
             return self.refill.log_read(entries.as_deref());
         }
-        if healing::is_read_for_healing(read) {
-            return self.served_read_done(read, entries, turn);
+        if is_read_for_healing(read) {
+            return self.heal_with(turn, |healing, context| healing.served_read_done(read, entries, context));
         }
         if entries.is_none() {
-            self.stall_detector.read_failed();
+            self.reconciler.stall_detector.read_failed();
         }
-        if let Some(member) = &mut self.member {
+        if let Some(member) = &mut self.core.member {
             member.log_read(mq_raft::LogReadId(read.0), entries.ok_or(mq_raft::LogReadFailed));
         }
     }
 
     /// Applies retention. `wall_ms`: the time by which age is judged; `None` while the clock is not believed.
     pub(crate) fn apply_retention(&mut self, wall_ms: Option<i64>) {
-        if let Machine::Coordinator(coordinator) = &mut self.machine {
+        if let Machine::Coordinator(coordinator) = &mut self.core.machine {
             return coordinator.apply_retention(wall_ms);
         }
         let status = self.status();
-        if let (Some(partition), Some(member)) = (self.machine.partition_mut(), &self.member)
+        if let (Some(partition), Some(member)) = (self.core.machine.partition_mut(), &self.core.member)
             && !status.is_installing
         {
-            let is_at_rest = self.writes.is_quiet() && member.last_index() == self.applied;
-            partition.apply_retention(wall_ms, is_at_rest, &status, &self.segments, &mut self.writes);
+            let is_at_rest = self.core.writes.is_quiet() && member.last_index() == self.core.applied;
+            partition.apply_retention(
+                wall_ms,
+                is_at_rest,
+                &status,
+                &self.core.segments,
+                &mut self.core.writes,
+            );
         }
+    }
+
+    /// Messages to this broker were lost.
+    pub(crate) fn unreachable(&mut self, broker: BrokerId) {
+        self.core.unreachable(broker);
     }
 }

@@ -3,7 +3,8 @@
 use crate::Options;
 use crate::partition::{PackedPartition, ProducerTable};
 use crate::pulses::Pulses;
-use crate::replica::{PackedReplica, Replica, WakeRank};
+use crate::replica::{PackedReplica, Replica};
+use crate::wake_queue::WakeRank;
 use mq_model::image::Image;
 use mq_queues::QueueState;
 use mq_types::{BrokerId, QuorumId, ReplicaId};

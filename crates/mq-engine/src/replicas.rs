@@ -7,18 +7,18 @@
 
 use crate::controller_driver::ControllerDriver;
 use crate::coordinator_driver::empty_snapshot;
-use crate::partition::{Partition, TopicState};
-use crate::replica::Replica;
-use crate::replica::membership::DesiredMembers;
-use crate::state_machine::Machine;
+use crate::machine::Machine;
+use crate::partition::{Partition, ProducerTable, TopicState};
+use crate::replica::{DesiredMembers, Replica};
 use crate::turn::Turn;
 use crate::{Effect, Engine, Event};
 use mq_controller::{Command, Controller};
 use mq_model::config::{QueueConfig, TopicConfig};
 use mq_model::image::{BrokerInfo, Image, PartitionInfo, QueueInfo, ReplicaInfo, ReportedHealth, Topic};
-use mq_queues::QueueOfTopic;
+use mq_queues::{QueueOfTopic, QueueState};
 use mq_types::persist::{LostReason, Membership, NewReplica, TrimPoint};
 use mq_types::{QuorumId, ReplicaId, ShardId};
+use std::borrow::Cow;
 use std::sync::Arc;
 
 impl Engine {
@@ -373,6 +373,26 @@ impl Engine {
 
     fn is_of_this_shard(&self, quorum: QuorumId) -> bool {
         quorum.shard(self.options.shards) == self.options.shard
+    }
+
+    /// The producer table of this shard's replica of a partition.
+    pub fn producer_table(&self, quorum: QuorumId) -> Option<Cow<'_, ProducerTable>> {
+        self.replicas.producer_table(quorum)
+    }
+
+    /// The queues of this shard's replica of a partition.
+    pub fn queue_state(&self, quorum: QuorumId) -> Option<Cow<'_, QueueState>> {
+        self.replicas.queue_state(quorum)
+    }
+
+    /// Whether this shard's replica of a quorum looks for a complete state, or has no state at all.
+    pub fn lacks_state(&self, quorum: QuorumId) -> bool {
+        self.replicas.whole(quorum).is_some_and(Replica::lacks_state)
+    }
+
+    /// Whether this shard's replica of a quorum neither serves its state nor passes it on, because that is incomplete.
+    pub fn withholds_state(&self, quorum: QuorumId) -> bool {
+        self.replicas.whole(quorum).is_some_and(Replica::withholds_state)
     }
 }
 

@@ -1,13 +1,9 @@
 //! The state machine that a replica applies its log to: a partition's records, the cluster's metadata, or groups.
 //!
 //! A [`crate::replica::Replica`] knows Raft, the disk and the members of its quorum; a [`StateMachine`] knows what the
-//! entries mean. They interact through this trait. Code outside [`Machine`] rarely needs to know which kind it
-//! has.
+//! entries mean. They interact through this trait. A replica rarely needs to know which kind it has.
 
 use crate::WriteNumber;
-use crate::controller_driver::ControllerDriver;
-use crate::coordinator_driver::CoordinatorDriver;
-use crate::partition::Partition;
 use crate::replica::{EntryBuilder, ReplicaStatus};
 use crate::turn::Turn;
 use crate::writes::Writes;
@@ -16,7 +12,6 @@ use mq_model::api::{self, RequestId};
 use mq_raft::{Kind, Limits, PayloadCheck};
 use mq_types::persist::{InstallSnapshot, Snapshot};
 use mq_types::{Body, EntryMeta, Index, Offset, QuorumId, Term};
-use std::ops::{Deref, DerefMut};
 
 /// A committed entry, as [`StateMachine::apply`] gets it.
 pub(crate) type AppliedEntry = (EntryMeta, Option<Body>);
@@ -112,64 +107,4 @@ pub(crate) trait StateMachine {
 
     /// Raft has confirmed the read index with this context: reads that see all entries up to `index` are linearizable.
     fn read_index_confirmed(&mut self, _context: u64, _index: Index) {}
-}
-
-/// The state machine of one replica.
-pub(crate) enum Machine {
-    /// A partition's records.
-    Partition(Box<Partition>),
-    /// The cluster's metadata.
-    Controller(Box<ControllerDriver>),
-    /// Some of the consumer groups.
-    Coordinator(Box<CoordinatorDriver>),
-}
-
-impl Machine {
-    /// The partition, if this is one.
-    pub(crate) fn partition(&self) -> Option<&Partition> {
-        if let Machine::Partition(partition) = self { Some(partition) } else { None }
-    }
-
-    /// A coordinator without groups.
-    pub(crate) fn new_coordinator() -> Machine {
-        Machine::Coordinator(Box::default())
-    }
-
-    /// The partition; `None` for other quorums.
-    pub(crate) fn partition_mut(&mut self) -> Option<&mut Partition> {
-        match self {
-            Machine::Partition(partition) => Some(partition),
-            Machine::Controller(_) | Machine::Coordinator(_) => None,
-        }
-    }
-
-    /// The controller; `None` for other quorums.
-    pub(crate) fn controller_mut(&mut self) -> Option<&mut ControllerDriver> {
-        match self {
-            Machine::Controller(controller) => Some(controller),
-            Machine::Partition(_) | Machine::Coordinator(_) => None,
-        }
-    }
-}
-
-impl Deref for Machine {
-    type Target = dyn StateMachine;
-
-    fn deref(&self) -> &Self::Target {
-        match self {
-            Machine::Partition(partition) => &**partition,
-            Machine::Controller(controller) => &**controller,
-            Machine::Coordinator(coordinator) => &**coordinator,
-        }
-    }
-}
-
-impl DerefMut for Machine {
-    fn deref_mut(&mut self) -> &mut Self::Target {
-        match self {
-            Machine::Partition(partition) => &mut **partition,
-            Machine::Controller(controller) => &mut **controller,
-            Machine::Coordinator(coordinator) => &mut **coordinator,
-        }
-    }
 }

@@ -4,11 +4,13 @@
 
 use crate::Engine;
 use crate::alarms::Alarms;
+use crate::options::SleepLimits;
 use crate::pulses::Pulses;
 use crate::recovery::recover_partition;
 use crate::replica::Replica;
+use crate::snapshot_schedule::{SNAPSHOT_INTERVAL_TICKS, Unsaved, choose_snapshots};
 use crate::turn::Turn;
-use crate::wake_queue::{SleepLimits, WakeQueue};
+use crate::wake_queue::WakeQueue;
 use mq_model::{Alarm, Now};
 use mq_raft::Priority;
 use mq_types::persist::RecoveredReplica;
@@ -286,5 +288,21 @@ impl Engine {
         }
         self.touched.insert(message.quorum);
         Some(replica)
+    }
+
+    /// Takes snapshots of the partitions for which recovery would read most, if this is the tick for it.
+    pub(crate) fn snapshot_producers(&mut self, tick_count: u64) {
+        if !tick_count.is_multiple_of(SNAPSHOT_INTERVAL_TICKS) {
+            return;
+        }
+        let ticked = self.schedule.ticked.iter().filter_map(|quorum| self.replicas.whole(*quorum));
+        let working = ticked.filter(|replica| replica.has_member() && !replica.withholds_state());
+        let backlogs = working.filter_map(|replica| {
+            let entries_count = replica.partition()?.snapshot_backlog()?;
+            Some(Unsaved { quorum: replica.quorum(), entries_count, is_awake: replica.is_awake() })
+        });
+        for quorum in choose_snapshots(backlogs.collect()) {
+            self.touch(quorum).expect("it was found just now").take_snapshot();
+        }
     }
 }

@@ -4,7 +4,7 @@
 //! and the views, then replies, and last commands to the controller and events. A client that has its reply must be
 //! able to read the records that were acknowledged.
 
-use crate::catch_up::WantedRead;
+use crate::log_reads::WantedRead;
 use crate::options::Options;
 use crate::{Effect, Event, PartitionView, PeerMessage, Recipient};
 use mq_controller::Command;

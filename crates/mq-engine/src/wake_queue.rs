@@ -3,8 +3,9 @@
 //! Tens of thousands of elections at once would hold up the partitions that are in use. A replica that gets a request or a
 //! message does not wait here.
 
-use crate::replica::{PREFERRED_UP_TICKS, WakeRank};
+use crate::options::SleepLimits;
 use mq_types::QuorumId;
+use std::cmp::Reverse;
 use std::collections::{BTreeSet, VecDeque};
 
 /// When a broker is down and many replicas sleep, none is woken for so many ticks. Otherwise each step in the election of a
@@ -14,19 +15,17 @@ const HEAD_START_TICKS: usize = 5;
 /// get so long that those which are awake hardly get their work done, and never sleep again.
 const CROWDED_RATIO: usize = 8;
 
-/// How a shard treats very many sleeping replicas.
-#[derive(Clone, Copy, Debug)]
-pub struct SleepLimits {
-    /// How many replicas sleep as they are. Further ones are packed.
-    pub whole_count_max: usize,
-    /// How many replicas are started or woken at one tick.
-    pub wakes_at_once_max: usize,
-}
+/// For how many ticks in a row the preferred leader must be up before leadership returns to it. A broker that crashes
+/// at every start must not get any.
+pub(crate) const PREFERRED_UP_TICKS: usize = 20;
 
-impl Default for SleepLimits {
-    fn default() -> SleepLimits {
-        SleepLimits { whole_count_max: 1_024, wakes_at_once_max: 512 }
-    }
+/// Sorts replicas that wait to be woken: first those that may have no leader, and of these the one last written to.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct WakeRank {
+    /// Whether the replica has not started, and may have a leader that is going to call it.
+    pub(crate) awaits_roll_call: bool,
+    pub(crate) leads: bool,
+    pub(crate) last_appended_at_ms: Reverse<i64>,
 }
 
 /// The replicas that wait to be woken.

@@ -23,8 +23,8 @@ pub use broker::{BrokerInfo, Drain};
 pub use catalog::{BackupId, DAMAGE, Fate};
 pub use invariants::InvalidImage;
 pub use queue::QUEUES_PER_TOPIC_MAX_COUNT;
-pub use special_topics::{HALF_MESSAGES, SHARED_TOPICS, UNRESOLVED_GROUP, counterpart};
-pub use topic::{COMPANION_SUFFIX, PartitionInfo, Topic, topic_of_companion};
+pub use special_topics::{HALF_MESSAGES, UNRESOLVED_GROUP, counterpart};
+pub use topic::{COMPANION_SUFFIX, PartitionInfo, SHARED_TOPICS, Topic, topic_of_companion};
 pub use topics::{AssignedCounts, Topics};
 pub use topology::{BindingMap, BindingSet, Bindings, ByName, Host, Topology};
 

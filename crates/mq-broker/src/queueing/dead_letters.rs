@@ -1,6 +1,6 @@
 //! Passes dead letters on: to their queue's dead-letter topic, or to the queues that its dead-letter exchange finds.
 //!
-//! [`mq_engine::client::dead_letters`] says which of them are settled, and when.
+//! [`mq_queues::client::dead_letters`] says which of them are settled, and when.
 
 use super::maintenance::{DEAD_LETTERS_WAIT, Maintenance, find_queue};
 use super::{Oversize, QueuePartition, Queues, Receipt, ResolvedQueue, publish};

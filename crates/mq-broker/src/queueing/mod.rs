@@ -1,4 +1,4 @@
-//! The shell's part in queues. The rules are in `mq-engine/queues`.
+//! The shell's part in queues. The rules are in `mq-queues`.
 //!
 //! The leader of a partition only locks offsets. The broker that a consumer is connected to reads the records like any
 //! other reader, so no record passes through an engine, and no reply of a leader is large.

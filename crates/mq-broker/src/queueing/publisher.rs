@@ -1,7 +1,7 @@
 //! Appends the records that come one by one: the messages of AMQP, RocketMQ and ZeroMQ, and dead letters.
 //!
 //! Each partition has a *sender*, which all connections share. Its task carries out the steps of
-//! [`mq_engine::client::publisher`], which has the rules.
+//! [`mq_queues::client::publisher`], which has the rules.
 
 use super::Queues;
 use super::dead_letters::dead_letter_refused;

@@ -1,6 +1,6 @@
 //! The calls about half messages. All of them need the right to write to the topic, and none on its companion.
 //!
-//! [`mq_engine::client::half`] has the rules.
+//! [`mq_queues::client::half`] has the rules.
 
 use super::BrokerSession;
 use crate::amqp::{check_user_ids, keep_topic};

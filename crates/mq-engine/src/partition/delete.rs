@@ -1,6 +1,7 @@
 //! Deletes records from the beginning of a partition, on request and by retention. Requests for a read index are taken
 //! here too: their reply tells where the partition begins and ends.
 
+use super::archive::Eviction;
 use super::{Control, Partition, TopicState, retention};
 use crate::replica::ReplicaStatus;
 use crate::segments::Segments;
@@ -9,6 +10,8 @@ use crate::turn::{STOPPING_RETRY_MS, Turn};
 use crate::writes::Writes;
 use mq_model::api::{Error, Reply, RequestId};
 use mq_types::Offset;
+use mq_types::persist::Trim;
+use mq_types::planted;
 
 /// How soon a client should retry after too many read indexes were requested, in ms.
 const OVERLOADED_RETRY_MS: u32 = 100;
@@ -30,7 +33,7 @@ impl Partition {
                 turn.reply(id, Ok(Reply::Deleted { log_start: offset.max(self.log_start) }));
             }
             Ok(offset) => {
-                self.shorten_hold(turn);
+                self.archive.shorten_hold(turn);
                 self.controls.push((Some(id), Control::SetLogStart { offset }));
             }
         }
@@ -121,8 +124,10 @@ impl Partition {
             return;
         }
         let (start, end) = (self.log_start, self.high_watermark);
-        let (whole, judged_at_ms) =
-            (self.both_tiers(segments), wall_ms.filter(|now| Some(*now) > keeps_all_until_ms));
+        let (whole, judged_at_ms) = (
+            self.archive.both_tiers(&self.local_log(), segments),
+            wall_ms.filter(|now| Some(*now) > keeps_all_until_ms),
+        );
         let new_start = retention::new_log_start(&whole, start, end, &config, judged_at_ms);
         // A restored copy that takes no new records is there to be looked at, with those that were settled.
         let is_restored_copy = judged_at_ms.is_none() && keeps_all_until_ms.is_some() && end <= restored_end;
@@ -133,6 +138,35 @@ impl Partition {
         }
         if wall_ms.is_some_and(|now| retention::needs_present_time(segments, now)) {
             self.note_time(status);
+        }
+    }
+
+    /// Evicts the segments that the archive no longer wants here.
+    pub(crate) fn evict(
+        &mut self,
+        status: &ReplicaStatus,
+        segments: &Segments,
+        writes: &mut Writes,
+        turn: &mut Turn,
+    ) {
+        let (archive, log) = self.archive_and_log();
+        match archive.plan_eviction(&log, status, segments, writes, turn) {
+            Some(Eviction::Below(end)) => self.evict_below(end, status, writes),
+            Some(Eviction::Roll) => writes.next_write().roll = true,
+            None => {}
+        }
+    }
+
+    fn evict_below(&mut self, end: Offset, status: &ReplicaStatus, writes: &mut Writes) {
+        self.archive.list.evicted_below = self.archive.list.evicted_below.max(end);
+        if !planted!("eviction_before_snapshot") {
+            self.take_snapshot(status, writes);
+        }
+        // As with a trim, segments that are not applied yet may hold orders, and must stay.
+        writes.hold_commit_until_next(status.applied.next());
+        writes.next_write().evict = Some(end);
+        if planted!("eviction_raises_log_start") {
+            writes.trim(Trim::Offset(end));
         }
     }
 }

@@ -4,7 +4,7 @@
 pub(crate) mod acks;
 mod archive;
 pub mod control;
-mod copies;
+
 mod delete;
 mod markers;
 mod packed;
@@ -14,23 +14,26 @@ mod queue_driver;
 pub(crate) mod reads;
 pub(crate) mod retention;
 mod snapshots;
+mod topic_state;
 
 pub(crate) use archive::Compacting;
 pub use control::{Control, ControlError};
 pub(crate) use packed::PackedPartition;
 pub use producers::{ProducerTable, RESUMING_PRODUCERS};
+pub(crate) use topic_state::TopicState;
 
 use crate::replica::{EntryBuilder, ReplicaStatus};
+use crate::segments::Segments;
 use crate::state_machine::{AppliedEntry, Context, StateMachine};
 use crate::turn::Turn;
 use crate::writes::Writes;
 use crate::{Event, WriteNumber};
 use acks::{PendingRequest, PendingRequests, ProposalKind};
+use archive::LocalLog;
 use bytes::Bytes;
 use mq_model::api::{self, NO_LEADER_RETRY_MS, RequestId};
-use mq_model::config::TopicConfig;
+use mq_model::archive::Request as ArchiveRequest;
 use mq_model::groups::{Marker, Producer};
-use mq_queues::QueueOfTopic;
 use mq_raft::{Kind, Limits, PayloadCheck};
 use mq_types::batch::ValidatedBatch;
 use mq_types::persist::{InstallSnapshot, RecoveredReplica, ReplicaHealth, Snapshot, Trim};
@@ -39,33 +42,6 @@ use producers::Producers;
 use queue_driver::Queues;
 use reads::ReadIndexes;
 use std::sync::Arc;
-
-/// The name, state and configuration of a partition's topic.
-#[derive(Clone, Debug)]
-pub(crate) struct TopicState {
-    /// The topic's name.
-    pub(crate) name: String,
-    /// Whether the topic is in the trash. Its partitions then refuse records, and keep those that they have.
-    pub(crate) in_trash: bool,
-    /// The topic's configuration.
-    pub(crate) config: TopicConfig,
-    /// The topic's queues.
-    pub(crate) queues: Arc<[QueueOfTopic]>,
-    /// The revision of the image that all this is from.
-    pub(crate) revision: Index,
-    /// The size at which a segment is full, in bytes.
-    pub(crate) segment_bytes: u64,
-    /// Whether the topic is being restored. It then counts as in the trash.
-    pub(crate) is_closed: bool,
-    /// Whether the topic's records may be uploaded.
-    pub(crate) is_archived: bool,
-    /// See [`crate::controller::Restored::stored_below`].
-    pub(crate) stored_below: Offset,
-    /// The offset after the last restored record.
-    pub(crate) restored_end: Offset,
-    /// Until when nothing is deleted by age, in ms since the Unix epoch.
-    pub(crate) keeps_all_until_ms: Option<i64>,
-}
 
 /// The state of a partition on one of its replicas.
 #[derive(Default)]
@@ -89,7 +65,7 @@ pub(crate) struct Partition {
     in_flight: produce::InFlight,
     pub(crate) producers: Producers,
     pub(crate) queues: Queues,
-    archive: archive::Archive,
+    pub(crate) archive: archive::Archive,
     /// Whether this leader has appended an entry with the time that the wall clock should show, since the clock was
     /// set back. See [`Partition::note_set_back`].
     has_noted_set_back: bool,
@@ -194,7 +170,8 @@ impl Partition {
         let ready =
             if status.is_read_only() { self.reads.take_all() } else { self.reads.take_ready(status.applied) };
         for id in ready {
-            if let Some(reply) = self.confirmed_reply(id, status.leadership.term) {
+            let (archive, log) = self.archive_and_log();
+            if let Some(reply) = archive.confirmed_reply(&log, id, status.leadership.term) {
                 turn.reply(id, Ok(api::Reply::Archive(reply)));
                 continue;
             }
@@ -208,6 +185,55 @@ impl Partition {
             for id in self.reads.take_all() {
                 turn.reply(id, Err(turn.not_leader(status.leadership)));
             }
+        }
+    }
+
+    /// What the archive sees of this partition.
+    pub(crate) fn local_log(&self) -> LocalLog<'_> {
+        LocalLog {
+            topic: self.topic.as_deref(),
+            log_start: self.log_start,
+            last_stable: self.last_stable(),
+            high_watermark: self.high_watermark,
+            transactions: self.producers.transactions(),
+            queues: self.queues.state(),
+        }
+    }
+
+    /// The archive, to change it, beside what it sees.
+    pub(crate) fn archive_and_log(&mut self) -> (&mut archive::Archive, LocalLog<'_>) {
+        let log = LocalLog {
+            topic: self.topic.as_deref(),
+            log_start: self.log_start,
+            last_stable: self.last_stable(),
+            high_watermark: self.high_watermark,
+            transactions: self.producers.transactions(),
+            queues: self.queues.state(),
+        };
+        (&mut self.archive, log)
+    }
+
+    /// Takes a request of a backup or a restore.
+    pub(crate) fn archive_request(
+        &mut self,
+        id: RequestId,
+        request: ArchiveRequest,
+        compacting: Compacting,
+        status: &ReplicaStatus,
+        segments: &Segments,
+        turn: &mut Turn,
+    ) {
+        if matches!(request, ArchiveRequest::Load(_) | ArchiveRequest::Seal(_)) {
+            return self.archive.loads.push((id, request));
+        }
+        let health = self.check_health(status);
+        let (archive, log) = self.archive_and_log();
+        archive.follow_leadership(status, turn);
+        archive.follow_compaction(&log, compacting, segments);
+        match health.and_then(|()| archive.request(&log, id, request, status, segments, turn)) {
+            Ok(Some(reply)) => turn.reply(id, Ok(api::Reply::Archive(reply))),
+            Ok(None) => self.read_index(id, turn),
+            Err(error) => turn.reply(id, Err(error)),
         }
     }
 }

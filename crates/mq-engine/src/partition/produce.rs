@@ -4,17 +4,19 @@
 //! when the request arrived.
 
 use super::acks::{PendingRequest, ProposalKind};
+use super::archive::build_load;
 use super::producers::{AppendedBatch, Original};
+use super::queue_driver::Queues;
 use super::{Control, Partition};
 use crate::replica::{EntryBuilder, ReplicaStatus};
 use crate::turn::{STOPPING_RETRY_MS, Turn};
-use mq_model::Feature;
 use mq_model::api::{
     self, Acks, Durability, Error, NO_LEADER_RETRY_MS, Produced, Reply, RequestId, SizeLimit,
 };
 use mq_model::config::TopicConfig;
+use mq_model::{Feature, archive};
 use mq_types::persist::ReplicaHealth;
-use mq_types::{Body, Index, Level};
+use mq_types::{Batch, Body, Index, Level};
 use std::collections::VecDeque;
 
 /// See [`mq_types::batch::ValidatedBatch::exceeds_first_level`].
@@ -102,7 +104,7 @@ impl Partition {
         self.build_markers(status, builder, turn);
         self.build_copies(status, builder, turn);
         self.build_loads(status, builder, turn);
-        self.build_list_change(status, builder, turn);
+        self.archive.build_list_change(self.log_start, status, builder, turn);
         for (id, control) in std::mem::take(&mut self.controls) {
             let Some(builder) = builder else {
                 if let Some(id) = id {
@@ -110,7 +112,7 @@ impl Partition {
                 }
                 continue;
             };
-            if self.is_held(turn)
+            if self.archive.is_held(turn)
                 && matches!(control, Control::SetLogStart { offset } if offset > self.log_start)
             {
                 self.controls.extend(id.map(|_| (id, control))); // retention comes again by itself
@@ -313,6 +315,59 @@ impl Partition {
             }
         };
         turn.reply(pending.id, Ok(reply));
+    }
+
+    /// Builds two entries for each request of this turn: one that names the originals, and the batch. If only the first
+    /// is committed, nothing has happened.
+    fn build_copies(&mut self, status: &ReplicaStatus, builder: &mut Option<EntryBuilder>, turn: &mut Turn) {
+        for (id, originals, batch) in std::mem::take(&mut self.copies) {
+            let batch = batch.into_batch();
+            let admitted = self.check_serving(status, turn).and_then(|()| {
+                let builder = builder.as_mut().ok_or_else(|| turn.not_leader(status.leadership))?;
+                self.check_copies(&originals, &batch)?;
+                (!turn.admission.disk_full && builder.has_majority_with_room())
+                    .then_some(builder)
+                    .ok_or(Error::DiskFull)
+            });
+            match admitted {
+                Ok(builder) => {
+                    let (size_bytes, kind) = (batch.len_bytes(), ProposalKind::Copies(batch.span()));
+                    builder.push(Body::Control(Queues::announce_copies(&originals).encode()));
+                    let index = builder.push(Body::Data(batch));
+                    self.proposals.push(Proposal { id: Some(id), index, size_bytes, kind });
+                }
+                Err(error) => turn.reply(id, Err(error)),
+            }
+        }
+    }
+
+    fn check_copies(&self, originals: &[u64], batch: &Batch) -> Result<(), Error> {
+        let fits = originals.len() == batch.span() as usize
+            && originals.is_sorted_by(|earlier, later| earlier < later)
+            && originals.last().is_some_and(|last| *last < self.high_watermark.0)
+            && batch.producer().is_none();
+        fits.then_some(()).ok_or(Error::Internal { what: "copies of records do not match their originals" })
+    }
+
+    /// Builds entries from the requests of this turn, or refuses them.
+    fn build_loads(&mut self, status: &ReplicaStatus, builder: &mut Option<EntryBuilder>, turn: &mut Turn) {
+        for (id, request) in std::mem::take(&mut self.archive.loads) {
+            let is_closed = self.topic.as_deref().is_some_and(|topic| topic.is_closed);
+            let Some(builder) = builder.as_mut().filter(|_| status.serving && is_closed) else {
+                turn.reply(id, Err(turn.not_leader(status.leadership)));
+                continue;
+            };
+            match build_load(request, builder, turn.admission.disk_full).transpose() {
+                Some(Ok(kind)) => {
+                    let index = builder.next_index().previous();
+                    self.proposals.push(Proposal { id: Some(id), index, size_bytes: 0, kind });
+                }
+                Some(Err(error)) => turn.reply(id, Err(error)),
+                None => {
+                    turn.reply(id, Ok(Reply::Archive(archive::Reply::NextOffset(builder.next_offset().0))));
+                }
+            }
+        }
     }
 }
 

@@ -8,6 +8,8 @@ pub(super) use sequences::Original;
 pub(super) use table::AppendedBatch;
 pub use table::ProducerTable;
 
+pub(crate) use transactions::Transactions;
+
 use crate::Event;
 use crate::replica::ReplicaStatus;
 use crate::turn::Turn;
@@ -18,7 +20,6 @@ use mq_types::batch::{Offer, ValidatedBatch};
 use mq_types::persist::{RecoveredReplica, TrimPoint};
 use mq_types::{EntryKind, EntryMeta, Level, Offset, Term};
 use sequences::{Resume, SequencesInFlight};
-use transactions::Transactions;
 
 /// A leader of level 1 takes all records before a producer's last one for stored, also those that it has resumed after.
 pub const RESUMING_PRODUCERS: Feature =

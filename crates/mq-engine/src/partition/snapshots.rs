@@ -10,6 +10,7 @@ use crate::replica::ReplicaStatus;
 use crate::state_machine::AppliedEntry;
 use crate::writes::Writes;
 use bytes::Bytes;
+use mq_model::archive::Change;
 use mq_queues::QueueState;
 use mq_types::persist::{RecoveredReplica, Snapshot};
 use mq_types::{Body, EntryKind, EntryMeta, Index, Message, Offset, Term};
@@ -162,6 +163,28 @@ impl Partition {
         partition.queues.restore(queues);
         partition.restore_list(snapshot);
         partition
+    }
+
+    /// Applies a committed entry to the list. The queues must not have it yet: their state tells which entries both cover.
+    fn apply_to_list(&mut self, meta: &EntryMeta, control: Option<&Control>) {
+        let (state, list) = (self.queues.state(), &mut self.archive.list);
+        if state.covers(meta) {
+            return;
+        }
+        if meta.index != state.index().next() {
+            list.jump(meta.base_offset);
+        }
+        match control {
+            Some(Control::SetLogStart { offset }) => list.trim(*offset),
+            Some(Control::Objects(entry)) => {
+                let change = entry.change.as_ref().expect("unknown changes do not decode");
+                if let (Change::Seal(seal), false) = (change, list.is_sealed) {
+                    self.queues.load(&seal.queues);
+                }
+                list.apply(change, meta.term);
+            }
+            Some(Control::Queues(_)) | None => {}
+        }
     }
 }
 

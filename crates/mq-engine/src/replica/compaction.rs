@@ -9,7 +9,9 @@
 
 mod plan;
 
-use super::Replica;
+use super::ReplicaStatus;
+use super::core::Core;
+use super::membership::reports::knows_all_logs;
 use crate::Effect;
 use crate::partition::{Partition, retention};
 use crate::turn::Turn;
@@ -18,7 +20,7 @@ use mq_model::config::{CompactionConfig, TopicConfig};
 use mq_raft::{Member, Priority};
 use mq_types::compaction::{CompactionBounds, CompactionOrder, CompactionReport, CompactionState};
 use mq_types::message::MessageKind;
-use mq_types::{Message, Offset, ReplicaId, Term};
+use mq_types::{Index, Message, Offset, ReplicaId, Term};
 use plan::{Plan, Planner};
 use std::collections::BTreeMap;
 
@@ -27,6 +29,16 @@ const RETRY_MS_MIN: u64 = 1_000;
 const RETRY_MS_MAX: u64 = 3_600_000;
 /// Segments are merged up to this size, unless the topic's segments are smaller. A pass needs as much free space.
 const MERGED_BYTES_MAX: u64 = 128 << 20;
+
+/// What compaction must know of the other parts of its replica.
+pub(super) struct Around<'a> {
+    pub(super) status: &'a ReplicaStatus,
+    pub(super) is_awake: bool,
+    /// Whether healing is rewriting a segment.
+    pub(super) is_healing: bool,
+    /// The index before the first damaged segment; `None`: no segment is damaged.
+    pub(super) undamaged_through: Option<Index>,
+}
 
 /// The compaction of one replica.
 #[derive(Debug, Default, PartialEq)]
@@ -112,92 +124,100 @@ impl Compaction {
         }
         self.raise_bounds(bounds);
     }
-}
 
-impl Replica {
     /// Whether healing may be waiting for a pass of this replica, or for the bounds of this leader. Compaction is then
     /// planned at every tick.
-    pub(crate) fn is_compaction_awaited(&self) -> bool {
+    pub(super) fn is_awaited(&self, core: &Core) -> bool {
         let has_damaged_member = |member: &Member| {
             let mut priorities =
                 member.peers().into_iter().map(|peer| peer.priority).chain([member.priority()]);
             member.is_leader() && priorities.any(|priority| priority == Priority::Damaged)
         };
-        self.compaction.awaited_end > self.compaction.state.clean.end_offset
-            || (self.compaction.is_enabled && self.member.as_ref().is_some_and(has_damaged_member))
+        self.awaited_end > self.state.clean.end_offset
+            || (self.is_enabled && core.member.as_ref().is_some_and(has_damaged_member))
     }
 
     /// Seals the active segment or orders a pass, if that is due. `wall_ms`: the time by which age is judged; `None`
     /// while the clock is not believed.
-    pub(crate) fn plan_compaction(&mut self, wall_ms: Option<i64>, turn: &mut Turn) {
-        let topic = self.machine.partition().and_then(Partition::live_topic);
+    pub(super) fn plan(
+        &mut self,
+        core: &mut Core,
+        around: &Around<'_>,
+        wall_ms: Option<i64>,
+        turn: &mut Turn,
+    ) {
+        let topic = core.machine.partition().and_then(Partition::live_topic);
         let compacted =
             topic.and_then(|topic| Some((topic.config.compaction?, topic.config, topic.segment_bytes)));
-        self.compaction.is_enabled = compacted.is_some();
+        self.is_enabled = compacted.is_some();
         if compacted.is_none() {
-            self.compaction.followers.clear(); // they may fall back meanwhile
+            self.followers.clear(); // they may fall back meanwhile
         }
-        let (Some((config, topic, segment_bytes)), Some(member)) = (compacted, &self.member) else { return };
-        if self.knows_all_logs() {
-            self.compaction
-                .collect_bounds(member, self.machine.partition().map_or(Offset(0), |it| it.expiry_max(turn)));
-            self.exchange_bounds();
+        let (Some((config, topic, segment_bytes)), Some(member)) = (compacted, &core.member) else { return };
+        if knows_all_logs(core, around.status) {
+            self.collect_bounds(
+                member,
+                core.machine.partition().map_or(Offset(0), |it| it.archive.expiry_max(turn)),
+            );
+            // A sleeping leader has no regular heartbeats to carry the bounds, so it sends one. That wakes nobody.
+            if let Some(member) = core.member.as_mut().filter(|_| !around.is_awake) {
+                member.send_heartbeats();
+            }
         }
-        let (status, compaction) = (self.status(), &mut self.compaction);
-        if status.is_installing || status.withholds_state || self.writes.is_marking_lost() {
+        let status = around.status;
+        if status.is_installing || status.withholds_state || core.writes.is_marking_lost() {
             return;
         }
-        let state = wall_ms.map_or(compaction.state, |now| plan::expire(compaction.state, &config, now));
-        if std::mem::replace(&mut compaction.state, state) != state {
-            self.writes.next_write().compaction = Some(state);
+        let state = wall_ms.map_or(self.state, |now| plan::expire(self.state, &config, now));
+        if std::mem::replace(&mut self.state, state) != state {
+            core.writes.next_write().compaction = Some(state);
         }
-        let is_busy = compaction.is_running || self.healing.has_pass() || self.writes.is_swapping();
-        if is_busy || turn.now.monotonic_ms < compaction.retry_at_ms {
+        let is_busy = self.is_running || around.is_healing || core.writes.is_swapping();
+        if is_busy || turn.now.monotonic_ms < self.retry_at_ms {
             return;
         }
-        self.order_pass(config, &topic, segment_bytes, wall_ms, turn);
+        self.order_pass(core, around, (config, &topic, segment_bytes), wall_ms, turn);
     }
 
     fn order_pass(
         &mut self,
-        config: CompactionConfig,
-        topic: &TopicConfig,
-        segment_bytes: u64,
+        core: &mut Core,
+        around: &Around<'_>,
+        (config, topic, segment_bytes): (CompactionConfig, &TopicConfig, u64),
         wall_ms: Option<i64>,
         turn: &mut Turn,
     ) {
-        let (status, state, compaction) = (self.status(), self.compaction.state, &mut self.compaction);
+        let state = self.state;
         // The last record stays even if it is a tombstone, so a reader that goes by the offsets of records reaches the
         // high watermark.
-        let last_offset = Offset(self.machine.high_watermark().0.saturating_sub(1));
-        let tombstones_below = compaction.bounds.expired_below.min(state.expired_below).min(last_offset);
+        let last_offset = Offset(core.machine.high_watermark().0.saturating_sub(1));
+        let tombstones_below = self.bounds.expired_below.min(state.expired_below).min(last_offset);
         // Recovery does not apply compacted entries again, so their effects must be durable.
-        let index_max =
-            compaction.bounds.replicated.min(self.applied).min(self.writes.next_commit(self.applied));
+        let index_max = self.bounds.replicated.min(core.applied).min(core.writes.next_commit(core.applied));
         // A pass would fail at a corrupt frame.
-        let index_max = index_max.min(self.healing.undamaged_through(&self.segments).unwrap_or(index_max));
-        let partition = self.machine.partition_mut().expect("only partitions have topics");
+        let index_max = index_max.min(around.undamaged_through.unwrap_or(index_max));
+        let partition = core.machine.partition_mut().expect("only partitions have topics");
         partition.producers.forget_aborted(tombstones_below);
         // The records of an open transaction may yet be aborted, and then must not have replaced any.
         let open = partition.producers.transactions().oldest_open();
         let open = open.filter(|_| !mq_types::planted!("open_transactions_compacted"));
         let index_max = open.map_or(index_max, |begin| index_max.min(begin.index.previous()));
-        let (clean, awaited_end) = (state.clean, compaction.awaited_end);
+        let (clean, awaited_end) = (state.clean, self.awaited_end);
         let planner = Planner { config, clean, awaited_end, index_max, tombstones_below, wall_ms };
-        match planner.plan(&self.segments) {
-            Plan::Roll if !self.writes.is_rolling() && !turn.admission.disk_full => {
-                self.writes.next_write().roll = true;
+        match planner.plan(&core.segments) {
+            Plan::Roll if !core.writes.is_rolling() && !turn.admission.disk_full => {
+                core.writes.next_write().roll = true;
             }
             Plan::Roll | Plan::Wait => {}
-            Plan::Pass { .. } if partition.is_compaction_held(turn) => {}
+            Plan::Pass { .. } if partition.archive.is_compaction_held(turn) => {}
             Plan::Pass { through, end_offset } => {
-                partition.void_hold();
+                partition.archive.void_hold();
                 // Writes become durable in order, so the producer table is stored before the first swap.
-                partition.ensure_snapshot(end_offset, &status, &mut self.writes);
-                compaction.is_running = true;
+                partition.ensure_snapshot(end_offset, around.status, &mut core.writes);
+                self.is_running = true;
                 turn.push(Effect::Compact(CompactionOrder {
-                    quorum: self.quorum,
-                    replica: self.replica,
+                    quorum: core.quorum,
+                    replica: core.replica,
                     dirty_from: state.clean.end_offset,
                     through,
                     tombstones_below,
@@ -210,37 +230,30 @@ impl Replica {
         }
     }
 
-    /// A sleeping leader has no regular heartbeats to carry the bounds, so it sends one. That wakes nobody.
-    fn exchange_bounds(&mut self) {
-        if !self.is_awake()
-            && let Some(member) = &mut self.member
-        {
-            member.send_heartbeats();
-        }
-    }
-
     /// Takes the progress of the pass that this replica has ordered.
-    pub(crate) fn compaction_reported(&mut self, report: CompactionReport, turn: &Turn) {
-        if self.member.is_none() {
+    pub(super) fn pass_reported(&mut self, core: &mut Core, report: CompactionReport, turn: &Turn) {
+        if core.member.is_none() {
             return; // the replica is lost, or is being deleted
         }
-        self.needs_publish = true; // uploads wait for the pass
-        let compaction = &mut self.compaction;
+
         match report {
             // An earlier swap that this overwrites is void: the pass goes on without it only if its segments are gone.
             CompactionReport::Rewritten(swap) => {
-                self.writes.next_write().swap = Some(swap);
-                self.machine.partition_mut().into_iter().for_each(Partition::outdate_objects);
+                core.writes.next_write().swap = Some(swap);
+                core.machine
+                    .partition_mut()
+                    .into_iter()
+                    .for_each(|partition| partition.archive.outdate_objects());
             }
             CompactionReport::Finished(clean) => {
-                (compaction.is_running, compaction.retry_pause_ms) = (false, 0);
-                compaction.state.clean = clean;
-                self.writes.next_write().compaction = Some(compaction.state);
+                (self.is_running, self.retry_pause_ms) = (false, 0);
+                self.state.clean = clean;
+                core.writes.next_write().compaction = Some(self.state);
             }
             CompactionReport::Failed => {
-                compaction.is_running = false;
-                compaction.retry_pause_ms = (2 * compaction.retry_pause_ms).clamp(RETRY_MS_MIN, RETRY_MS_MAX);
-                compaction.retry_at_ms = turn.now.monotonic_ms + compaction.retry_pause_ms;
+                self.is_running = false;
+                self.retry_pause_ms = (2 * self.retry_pause_ms).clamp(RETRY_MS_MIN, RETRY_MS_MAX);
+                self.retry_at_ms = turn.now.monotonic_ms + self.retry_pause_ms;
             }
         }
     }

@@ -3,7 +3,7 @@
 //! Under load a follower may never have the newest committed entry. So it is measured against a [`Checkpoint`]: what was
 //! committed a while ago. Time is counted in ticks, so that a leader that was paused does not blame its followers.
 
-use super::membership::all_members;
+use super::desired_members::all_members;
 use crate::MemberView;
 use mq_raft::{Member, Peer};
 use mq_types::message::MessageKind;

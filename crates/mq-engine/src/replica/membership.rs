@@ -8,63 +8,25 @@
 
 mod handoff;
 mod leadership_check;
-mod reports;
+pub(super) mod reports;
 
-pub(super) use handoff::LeaderHandoff;
 pub(super) use leadership_check::LeadershipCheck;
 
-use super::Replica;
+use super::DesiredMembers;
+use super::core::Core;
+use super::desired_members::all_members;
+use super::stall_detector::StallDetector;
 use crate::turn::Turn;
-use handoff::{HandoffStep, TransferCandidate};
-use mq_model::image::{Assignment, ReplicaInfo, ReportedHealth};
+use handoff::{HandoffStep, LeaderHandoff, TransferCandidate};
+use mq_model::image::{ReplicaInfo, ReportedHealth};
 use mq_raft::{MembershipTarget, Peer};
 use mq_types::persist::Membership;
-use mq_types::{BrokerId, Index, ReplicaId};
+use mq_types::{Index, ReplicaId};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 /// A replica has caught up if it lacks at most this many committed entries: these are on their way to it.
 pub(super) const CAUGHT_UP_ENTRIES: u64 = 64;
-
-/// The assignment of a quorum, and which of its replicas should vote.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct DesiredMembers {
-    /// The assigned replicas, and those that are being removed.
-    pub(crate) assignment: Assignment,
-    /// The members that should vote; all others are learners.
-    pub(crate) voters: BTreeSet<ReplicaId>,
-}
-
-impl DesiredMembers {
-    /// The desired members of a partition, where all replicas vote.
-    pub(crate) fn all_voting(assignment: &Assignment) -> DesiredMembers {
-        let voters = assignment.replicas.iter().map(|info| info.replica).collect();
-        DesiredMembers { assignment: assignment.clone(), voters }
-    }
-
-    /// Whether this replica cannot become a member for now, because it is lost, or because its broker has to delete an
-    /// older replica of the quorum first. The change does not wait for such a replica.
-    fn is_blocked(&self, replica: ReplicaId) -> bool {
-        let Some(info) = self.assignment.get(replica) else { return true };
-        let is_before = |old: &ReplicaInfo| old.replica.broker() == replica.broker();
-        let has_predecessor = self.assignment.removing.iter().any(is_before);
-        info.health == ReportedHealth::Lost || (info.accepted_directory.is_none() && has_predecessor)
-    }
-
-    /// Whether a leader of these members has nothing to change and nothing to report, as is true of nearly all leaders.
-    pub(super) fn is_reached(&self, current: &Membership) -> bool {
-        let Membership { voters, learners, voters_outgoing, .. } = current;
-        learners.is_empty()
-            && voters_outgoing.is_empty()
-            && voters.len() == self.assignment.replicas.len()
-            && voters.iter().all(|id| self.voters.contains(id))
-            && !self.may_lead_to_deletion()
-    }
-
-    fn can_join(info: &ReplicaInfo) -> bool {
-        info.accepted_directory.is_some() && info.health != ReportedHealth::Lost
-    }
-}
 
 /// The state of the quorum, as its leader sees it, from which the next membership change follows.
 pub(crate) struct MembershipContext<'a> {
@@ -231,85 +193,6 @@ fn next_target(desired: &DesiredMembers, context: &MembershipContext<'_>) -> Opt
     (target.voters != voters || target.learners != learners).then_some(target)
 }
 
-impl Replica {
-    /// Takes the members that the controller has decided on for this quorum.
-    pub(crate) fn set_desired_members(&mut self, desired: DesiredMembers) {
-        if let Some(member) = &mut self.member
-            && self.desired.preferred_leader() != desired.preferred_leader()
-        {
-            member.set_pinned(false);
-        }
-        if self.desired != desired {
-            self.desired = desired;
-            self.ticks_since_desired_changed = 0;
-            self.handoff = LeaderHandoff::NotBegun;
-            self.leadership_check.assignment_changed();
-        }
-    }
-
-    /// Proposes the next membership change, if this replica leads and no other change is under way.
-    pub(crate) fn reconcile(&mut self, turn: &mut Turn) {
-        let is_serving = self.leads_in.is_some() && self.status().serving;
-        let Some(member) = self.member.as_mut().filter(|member| member.is_leader()) else { return };
-        if is_serving && self.desired.is_reached(member.membership()) {
-            return;
-        }
-        let (peers, now_ms) = (member.peers(), turn.now.monotonic_ms);
-        if !is_serving {
-            let voters = &member.membership().voters;
-            if self.stall_detector.is_stuck(member.term(), voters, &peers, now_ms) {
-                // No follower can catch up, so leadership cannot be transferred. But a follower that wins an election
-                // has all committed entries, so let the followers campaign, one after the other.
-                let candidates = candidates(&self.desired.assignment.replicas, voters, &peers);
-                if let Some(candidate) = self.stall_detector.next_candidate(&candidates, now_ms) {
-                    member.trigger_election(candidate);
-                }
-            }
-            return;
-        }
-        if self.desired.may_lead_to_deletion() && !self.leadership_check.is_confirmed() {
-            member.read_index(self.leadership_check.next_context());
-        }
-        if member.is_membership_pending() || self.membership_write.is_some() {
-            return;
-        }
-        let current = member.membership();
-        let unlisted = all_members(current).filter(|id| !self.desired.assignment.lists(*id));
-        let added_again = unlisted.filter(|id| turn.image.was_removed(self.quorum, *id)).collect();
-        let context = MembershipContext {
-            current,
-            own: self.replica,
-            peers: &peers,
-            commit: member.commit(),
-            ticks_since_desired_changed: self.ticks_since_desired_changed,
-            added_again: &added_again,
-            is_metadata_fresh: self.desired.is_newer_than_election(self.quorum, member.term()),
-        };
-        if let Some(step) = NextChange::next(&self.desired, &context) {
-            let handoff_step = match step.keeps_vote(self.replica, context.current) {
-                true => HandoffStep::Proceed,
-                false => self.handoff.next(step.transfer_candidate(&self.desired, &context), now_ms),
-            };
-            match (handoff_step, step) {
-                (HandoffStep::TransferTo(candidate), _) => member.transfer_leader(candidate),
-                (HandoffStep::Wait, _) => {}
-                // Raft refuses a change only if this replica no longer leads, or is transferring leadership. Then the
-                // next leader or a later tick makes the change.
-                (HandoffStep::Proceed, NextChange::LeaveJoint) => _ = member.leave_joint(),
-                (HandoffStep::Proceed, NextChange::Change(target)) => _ = member.propose_membership(&target),
-            }
-        }
-    }
-
-    /// Messages to this broker were lost. Raft sends its replicas one append at a time until they answer.
-    pub(crate) fn unreachable(&mut self, broker: BrokerId) {
-        let Some(member) = &mut self.member else { return };
-        for peer in member.peers().into_iter().filter(|peer| peer.replica.broker() == broker) {
-            member.unreachable(peer.replica);
-        }
-    }
-}
-
 /// The sound voters that answer, the one that lacks the fewest entries first. Voters that lack equally many keep the
 /// order of `replicas`.
 fn candidates(replicas: &[ReplicaInfo], voters: &[ReplicaId], peers: &[Peer]) -> Vec<ReplicaId> {
@@ -322,14 +205,90 @@ fn candidates(replicas: &[ReplicaInfo], voters: &[ReplicaId], peers: &[Peer]) ->
     candidates.into_iter().map(|peer| peer.replica).collect()
 }
 
-pub(super) fn all_members(membership: &Membership) -> impl Iterator<Item = ReplicaId> {
-    let Membership { voters, learners, voters_outgoing, learners_next, .. } = membership;
-    [voters, learners, voters_outgoing, learners_next].into_iter().flatten().copied()
+/// What a leader remembers while it changes the members.
+#[derive(Default)]
+pub(super) struct Reconciler {
+    /// Ticks since the desired members last changed.
+    ticks_since_desired_changed: usize,
+    /// Progress of the leadership transfer that precedes the removal of a leader.
+    handoff: LeaderHandoff,
+    pub(super) leadership_check: LeadershipCheck,
+    /// Notices that the followers make no progress because the leader cannot read entries that they lack.
+    pub(super) stall_detector: StallDetector,
 }
 
-/// Whether this replica is the only voter.
-pub(crate) fn is_sole_voter(membership: &Membership, replica: ReplicaId) -> bool {
-    membership.voters == [replica] && membership.voters_outgoing.is_empty()
+impl Reconciler {
+    pub(super) fn tick(&mut self) {
+        self.ticks_since_desired_changed = self.ticks_since_desired_changed.saturating_add(1);
+    }
+
+    /// Takes the members that the controller has decided on for this quorum.
+    pub(super) fn set_desired_members(&mut self, core: &mut Core, desired: DesiredMembers) {
+        if let Some(member) = &mut core.member
+            && core.desired.preferred_leader() != desired.preferred_leader()
+        {
+            member.set_pinned(false);
+        }
+        if core.desired != desired {
+            core.desired = desired;
+            self.ticks_since_desired_changed = 0;
+            self.handoff = LeaderHandoff::NotBegun;
+            self.leadership_check.assignment_changed();
+        }
+    }
+
+    /// Proposes the next membership change, if this replica leads and no other change is under way.
+    pub(super) fn reconcile(&mut self, core: &mut Core, is_serving: bool, turn: &Turn) {
+        let Some(member) = core.member.as_mut().filter(|member| member.is_leader()) else { return };
+        if is_serving && core.desired.is_reached(member.membership()) {
+            return;
+        }
+        let (peers, now_ms) = (member.peers(), turn.now.monotonic_ms);
+        if !is_serving {
+            let voters = &member.membership().voters;
+            if self.stall_detector.is_stuck(member.term(), voters, &peers, now_ms) {
+                // No follower can catch up, so leadership cannot be transferred. But a follower that wins an election
+                // has all committed entries, so let the followers campaign, one after the other.
+                let candidates = candidates(&core.desired.assignment.replicas, voters, &peers);
+                if let Some(candidate) = self.stall_detector.next_candidate(&candidates, now_ms) {
+                    member.trigger_election(candidate);
+                }
+            }
+            return;
+        }
+        if core.desired.may_lead_to_deletion() && !self.leadership_check.is_confirmed() {
+            member.read_index(self.leadership_check.next_context());
+        }
+        if member.is_membership_pending() || core.membership_write.is_some() {
+            return;
+        }
+        let current = member.membership();
+        let unlisted = all_members(current).filter(|id| !core.desired.assignment.lists(*id));
+        let added_again = unlisted.filter(|id| turn.image.was_removed(core.quorum, *id)).collect();
+        let context = MembershipContext {
+            current,
+            own: core.replica,
+            peers: &peers,
+            commit: member.commit(),
+            ticks_since_desired_changed: self.ticks_since_desired_changed,
+            added_again: &added_again,
+            is_metadata_fresh: core.desired.is_newer_than_election(core.quorum, member.term()),
+        };
+        if let Some(step) = NextChange::next(&core.desired, &context) {
+            let handoff_step = match step.keeps_vote(core.replica, context.current) {
+                true => HandoffStep::Proceed,
+                false => self.handoff.next(step.transfer_candidate(&core.desired, &context), now_ms),
+            };
+            match (handoff_step, step) {
+                (HandoffStep::TransferTo(candidate), _) => member.transfer_leader(candidate),
+                (HandoffStep::Wait, _) => {}
+                // Raft refuses a change only if this replica no longer leads, or is transferring leadership. Then the
+                // next leader or a later tick makes the change.
+                (HandoffStep::Proceed, NextChange::LeaveJoint) => _ = member.leave_joint(),
+                (HandoffStep::Proceed, NextChange::Change(target)) => _ = member.propose_membership(&target),
+            }
+        }
+    }
 }
 
 #[cfg(test)]

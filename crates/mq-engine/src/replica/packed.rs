@@ -4,17 +4,18 @@
 //! input wakes it. A replica with any work in progress is not packed.
 
 use super::compaction::Compaction;
+use super::core::{Lifecycle, is_available};
 use super::lag::Lag;
-use super::leadership::is_available;
-use super::membership::{DesiredMembers, LeadershipCheck};
+use super::membership::LeadershipCheck;
 use super::refill::Refill;
-use super::sleep::{IDLE_TICKS_MIN, Sleep, WakeFacts, WakeRank};
+use super::sleep::{Sleep, WakeFacts};
 use super::work::ViewPast;
-use super::{Lifecycle, Replica};
+use super::{DesiredMembers, Replica};
+use crate::machine::Machine;
 use crate::partition::PackedPartition;
 use crate::pulses::Pulses;
 use crate::segments::Segments;
-use crate::state_machine::Machine;
+use crate::wake_queue::WakeRank;
 use crate::writes::QuietWrites;
 use crate::{MemberView, Options};
 use mq_model::image::{Image, Topic};
@@ -58,7 +59,7 @@ impl Replica {
             && !self.has_work_in_sleep()
             && self.healing.is_idle()
             && matches!(self.refill, Refill::NotNeeded)
-            && self.membership_write.is_none();
+            && self.core.membership_write.is_none();
         if !is_at_rest {
             return None;
         }
@@ -70,28 +71,33 @@ impl Replica {
         if self.view(&self.status(), view_past) != *published {
             return None;
         }
-        let topic = image.partition(self.quorum).map(|(topic, _)| Arc::clone(topic));
-        if desired_members(topic.as_deref(), self.quorum) != self.desired {
+        let topic = image.partition(self.core.quorum).map(|(topic, _)| Arc::clone(topic));
+        if desired_members(topic.as_deref(), self.core.quorum) != self.core.desired {
             return None;
         }
-        Some(Packing { member: self.member.as_ref()?.pack()?, writes: self.writes.pack()?, topic, view_past })
+        Some(Packing {
+            member: self.core.member.as_ref()?.pack()?,
+            writes: self.core.writes.pack()?,
+            topic,
+            view_past,
+        })
     }
 
     pub(crate) fn pack(mut self, packing: Packing) -> PackedReplica {
-        self.segments.release_memory();
+        self.core.segments.release_memory();
         let Packing { member, writes, topic, view_past } = packing;
-        let Machine::Partition(partition) = self.machine else { unreachable!("only partitions sleep") };
+        let Machine::Partition(partition) = self.core.machine else { unreachable!("only partitions sleep") };
         PackedReplica {
-            replica: self.replica,
+            replica: self.core.replica,
             partition: PackedPartition::new(partition),
             member,
-            is_sole_voter: self.is_sole_voter,
+            is_sole_voter: self.core.is_sole_voter,
             writes,
-            segments: self.segments,
-            applied_term: self.applied_term,
+            segments: self.core.segments,
+            applied_term: self.core.applied_term,
             recovered_end: self.recovered_end,
             topic,
-            leadership_check: self.leadership_check,
+            leadership_check: self.reconciler.leadership_check,
             members: self.lag.members(),
             sleep: self.sleep,
             compaction: (self.compaction != Compaction::default()).then(|| Box::new(self.compaction)),
@@ -105,19 +111,18 @@ impl PackedReplica {
         let machine = Machine::Partition(self.partition.unpack());
         let mut replica = Replica::bare(quorum, self.replica, options, self.segments, Index(0), machine);
         let member = self.member.unpack(replica.raft_options());
-        replica.lifecycle = Lifecycle::Accepted;
-        replica.is_sole_voter = self.is_sole_voter;
-        replica.writes = self.writes.unpack(quorum, self.replica);
-        replica.applied = member.applied_index();
-        replica.applied_term = self.applied_term;
+        replica.core.lifecycle = Lifecycle::Accepted;
+        replica.core.is_sole_voter = self.is_sole_voter;
+        replica.core.writes = self.writes.unpack(quorum, self.replica);
+        replica.core.applied = member.applied_index();
+        replica.core.applied_term = self.applied_term;
         replica.recovered_end = self.recovered_end;
         replica.leads_in = member.is_leader().then(|| member.term());
-        replica.member = Some(member);
-        replica.desired = desired_members(self.topic.as_deref(), quorum);
-        replica.leadership_check = self.leadership_check;
+        replica.core.member = Some(member);
+        replica.core.desired = desired_members(self.topic.as_deref(), quorum);
+        replica.reconciler.leadership_check = self.leadership_check;
         replica.lag = Lag::of_members(self.members);
-        replica.sleep = self.sleep;
-        replica.idle_ticks = IDLE_TICKS_MIN;
+        replica.sleep = self.sleep.unpacked();
         replica.compaction = self.compaction.map(|compaction| *compaction).unwrap_or_default();
 
         replica.published = Some(replica.view(&replica.status(), self.view_past));

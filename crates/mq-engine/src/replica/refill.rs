@@ -16,20 +16,20 @@
 mod rebuild;
 mod recent;
 
-use super::Replica;
-use super::membership::all_members;
+use super::core::Core;
+use super::desired_members::all_members;
 use crate::partition::Partition;
 use crate::recovery::lacks_machine;
-use crate::state_machine::Context;
+use crate::state_machine::AppliedEntry;
 use crate::turn::Turn;
 use crate::{
-    Completeness, Effect, Engine, EntryRefusal, EntryReply, EntryRequest, Event, LogReadId, PeerMessage,
-    Recipient, StateContent, StateMessage, StateOffer,
+    Completeness, Effect, EntryRefusal, EntryReply, EntryRequest, Event, LogReadId, PeerMessage, Recipient,
+    StateContent, StateMessage, StateOffer,
 };
 use mq_model::Feature;
 use mq_model::image::{Image, ReportedHealth};
 use mq_raft::Member;
-use mq_types::persist::{LostReason, RecoveredReplica, Snapshot};
+use mq_types::persist::{RecoveredReplica, Snapshot};
 use mq_types::{Body, Entry, EntryMeta, Index, Level, Offset, QuorumId, ReplicaId, Term};
 use rebuild::{Rebuild, Source};
 use recent::RecentEntries;
@@ -52,6 +52,25 @@ pub(super) enum Refill {
     Searching(Box<Search>),
     /// No member has a complete state, or the cluster's level does not allow asking.
     GivenUp,
+}
+
+/// What follows from the review of a search.
+pub(super) enum SearchStep {
+    /// Nothing can be done now.
+    Wait,
+    /// Adopt the state on offer, if there is one, and ask the next member.
+    GoOn,
+    /// The search has ended without a state.
+    GivenUp,
+}
+
+/// A complete state that the replica is to take.
+pub(super) struct Adoption {
+    /// The replica that it is from.
+    pub(super) from: ReplicaId,
+    pub(super) state: Snapshot,
+    /// The entries that this replica has applied since.
+    pub(super) later: Vec<AppliedEntry>,
 }
 
 /// The search for a complete state.
@@ -113,39 +132,95 @@ impl Refill {
             search.rebuild.take_if(|rebuild| !rebuild.take_read(entries));
         }
     }
-}
 
-impl Engine {
-    /// Whether this shard's replica of a quorum looks for a complete state, or has no state at all.
-    pub fn lacks_state(&self, quorum: QuorumId) -> bool {
-        self.replicas.whole(quorum).is_some_and(Replica::lacks_state)
-    }
-
-    /// Whether this shard's replica of a quorum neither serves its state nor passes it on, because that is incomplete.
-    pub fn withholds_state(&self, quorum: QuorumId) -> bool {
-        self.replicas.whole(quorum).is_some_and(Replica::withholds_state)
-    }
-}
-
-/// Noticing that the state is incomplete.
-impl Replica {
     /// Whether the replica looks for a complete state, or has no state at all.
-    pub(crate) fn lacks_state(&self) -> bool {
-        matches!(self.refill, Refill::Searching(_)) || self.is_stateless()
+    pub(super) fn lacks_state(&self, core: &Core) -> bool {
+        self.is_searching() || self.is_stateless(core)
     }
 
     /// Whether the replica must not serve its state, pass it on, or store it.
-    pub(super) fn withholds_state(&self) -> bool {
-        matches!(&self.refill, Refill::Searching(search) if search.is_withheld) || self.is_stateless()
+    pub(super) fn withholds_state(&self, core: &Core) -> bool {
+        matches!(self, Refill::Searching(search) if search.is_withheld) || self.is_stateless(core)
+    }
+
+    pub(super) fn is_searching(&self) -> bool {
+        matches!(self, Refill::Searching(_))
     }
 
     pub(super) fn is_rebuilding(&self) -> bool {
-        matches!(&self.refill, Refill::Searching(search) if search.rebuild.is_some())
+        matches!(self, Refill::Searching(search) if search.rebuild.is_some())
+    }
+
+    /// Whether the state machine is an empty stand-in, which must get no entries.
+    pub(super) fn is_stateless(&self, core: &Core) -> bool {
+        !matches!(self, Refill::NotNeeded) && !core.quorum.is_partition()
+    }
+
+    /// Decides whether the search goes on, and takes the next step of the rebuild.
+    pub(super) fn review(&mut self, core: &Core, turn: &mut Turn) -> SearchStep {
+        let Refill::Searching(search) = self else { return SearchStep::Wait };
+        let Some(member) = &core.member else {
+            *self = Refill::GivenUp;
+            return SearchStep::Wait;
+        };
+        if member.is_installing() || core.writes.is_marking_lost() {
+            return SearchStep::Wait;
+        }
+
+        let others = other_members(member, core.replica);
+        if let Some(partition) = core.machine.partition().filter(|_| search.is_withheld) {
+            // What a leader has served already is not made worse by serving it again.
+            let may_help = |id: &ReplicaId| {
+                !partition.was_served_incomplete() && !is_written_off(&turn.image, core.quorum, *id)
+            };
+            let candidates = Vec::from_iter(others.iter().copied().filter(may_help));
+            search.update_withholding(&candidates, member, turn.now.monotonic_ms);
+        }
+
+        let have_all_refused = search.offer.is_none()
+            && search.rebuild.is_none()
+            && others.iter().all(|id| search.refused.contains(id));
+        let level = known_level(core.quorum, turn);
+        if others.is_empty() || have_all_refused || level.is_some_and(|level| level < REFILL.level) {
+            *self = Refill::GivenUp;
+            return SearchStep::GivenUp;
+        }
+        if level.is_none() {
+            return SearchStep::Wait;
+        }
+        self.continue_rebuild(core, &others, turn);
+        SearchStep::GoOn
+    }
+
+    /// The state on offer, once the replica has applied all that this one covers.
+    pub(super) fn take_offer(&mut self, core: &Core) -> Option<Adoption> {
+        let (Refill::Searching(search), Some(member)) = (self, &core.member) else { return None };
+        // The sender has forgotten the aborted transactions below its log start, so their records must be gone here too.
+        let log_start = core.machine.log_start();
+        let is_reached = |(_, offer): &mut (ReplicaId, StateOffer)| {
+            offer.index <= core.applied && offer.log_start <= log_start
+        };
+        let (from, offer) = search.offer.take_if(is_reached)?;
+        let later = search.recent.since(offer.index)?.to_vec();
+
+        // The terms differ if an operator has given up entries that the sender has.
+        if member.term_history().term(offer.index).is_some_and(|term| term != offer.term) {
+            search.refused.insert(from);
+            return None;
+        }
+        Some(Adoption { from, state: Snapshot { index: offer.index, data: offer.data }, later })
+    }
+
+    /// The state machine had no use for the state of this replica.
+    pub(super) fn reject(&mut self, from: ReplicaId) {
+        if let Refill::Searching(search) = self {
+            search.refused.insert(from);
+        }
     }
 
     /// What the view says of a partition's state.
-    pub(super) fn completeness(&self) -> Completeness {
-        match (&self.refill, self.quorum.is_partition()) {
+    pub(super) fn completeness(&self, core: &Core) -> Completeness {
+        match (self, core.quorum.is_partition()) {
             (Refill::NotNeeded, _) | (_, false) => Completeness::Complete,
             (Refill::Searching(search), true) if search.is_withheld => {
                 Completeness::Withheld { awaited: search.awaited.map(ReplicaId::broker) }
@@ -154,112 +229,55 @@ impl Replica {
         }
     }
 
-    /// Whether the state machine is an empty stand-in, which must get no entries.
-    pub(super) fn is_stateless(&self) -> bool {
-        !matches!(self.refill, Refill::NotNeeded) && !self.quorum.is_partition()
-    }
-
     /// Begins the search if recovery has not found the whole state of a replica that is not lost.
-    pub(super) fn check_recovered_state(&mut self, found: &RecoveredReplica) {
-        if self.quorum.is_partition() {
-            self.check_state(|| Rebuild::of(found));
+    pub(super) fn check_recovered_state(&mut self, core: &Core, found: &RecoveredReplica) {
+        if core.quorum.is_partition() {
+            self.search_if_incomplete(core, || Rebuild::of(found));
         } else if lacks_machine(found) {
-            self.refill = Refill::searching(self.applied, Rebuild::of(found));
+            *self = Refill::searching(core.applied, Rebuild::of(found));
         }
     }
 
-    /// An install snapshot has replaced the state by the leader's, which may be incomplete too.
-    pub(super) fn check_installed_state(&mut self) {
-        self.refill = Refill::NotNeeded;
-        self.check_state(|| None);
+    /// Begins the search if the state of a partition has turned out to be incomplete.
+    pub(super) fn check_state(&mut self, core: &Core) {
+        self.search_if_incomplete(core, || None);
     }
 
-    fn check_state(&mut self, rebuild: impl FnOnce() -> Option<Rebuild>) {
-        if let (Refill::NotNeeded, Some(partition)) = (&self.refill, self.machine.partition())
+    fn search_if_incomplete(&mut self, core: &Core, rebuild: impl FnOnce() -> Option<Rebuild>) {
+        if let (Refill::NotNeeded, Some(partition)) = (&*self, core.machine.partition())
             && !partition.has_complete_state()
             && !mq_types::planted!("incomplete_state_taken_as_complete")
         {
             // The entries that an install snapshot covers beyond the log may come compacted, without their producers.
-            self.refill = Refill::searching(self.applied.max(partition.state_index()), rebuild());
-        }
-    }
-}
-
-/// The search.
-impl Replica {
-    /// Does what is due: adopts a state, asks for one, or gives up. Must be called at every tick while the replica lacks
-    /// its state, and after entries were applied.
-    pub(super) fn refill_state(&mut self, turn: &mut Turn) {
-        self.check_state(|| None);
-        let Refill::Searching(search) = &mut self.refill else { return };
-        let Some(member) = &self.member else {
-            self.refill = Refill::GivenUp;
-            return;
-        };
-        if member.is_installing() || self.writes.is_marking_lost() {
-            return;
-        }
-        let mut others = Vec::from_iter(all_members(member.membership()).filter(|id| *id != self.replica));
-        others.sort_by_key(|id| (Some(*id) == member.leader(), *id));
-        others.dedup();
-        if let Some(partition) = self.machine.partition().filter(|_| search.is_withheld) {
-            // What a leader has served already is not made worse by serving it again.
-            let may_help = |id: &ReplicaId| {
-                !partition.was_served_incomplete() && !is_written_off(&turn.image, self.quorum, *id)
-            };
-            let candidates = Vec::from_iter(others.iter().copied().filter(may_help));
-            let awaited_before = search.awaited;
-            search.update_withholding(&candidates, member, turn.now.monotonic_ms);
-            self.needs_publish |= !search.is_withheld || search.awaited != awaited_before;
-        }
-        let have_all_refused = search.offer.is_none()
-            && search.rebuild.is_none()
-            && others.iter().all(|id| search.refused.contains(id));
-        let level = known_level(self.quorum, turn);
-        if others.is_empty() || have_all_refused || level.is_some_and(|level| level < REFILL.level) {
-            return self.give_up_refill(turn);
-        }
-        if level.is_some() {
-            self.continue_rebuild(&others, turn);
-            self.adopt_offer(turn);
-            self.ask_next(others, turn);
+            *self = Refill::searching(core.applied.max(partition.state_index()), rebuild());
         }
     }
 
-    fn give_up_refill(&mut self, turn: &mut Turn) {
-        self.refill = Refill::GivenUp;
-        self.needs_publish = true;
-        turn.event(Event::StateGivenUp { quorum: self.quorum, replica: self.replica });
-        if self.is_stateless() {
-            self.mark_lost(LostReason::BadSnapshot);
-        }
-    }
-
-    /// `others`: the other members, the best source last.
-    fn ask_next(&mut self, others: Vec<ReplicaId>, turn: &mut Turn) {
-        let (Refill::Searching(search), Some(member)) = (&mut self.refill, &self.member) else { return };
+    /// Asks the next member for its state, if that is due.
+    pub(super) fn ask_next(&mut self, core: &Core, turn: &mut Turn) {
+        let (Refill::Searching(search), Some(member)) = (&mut *self, &core.member) else { return };
         let now_ms = turn.now.monotonic_ms;
         match search.next_ask_ms {
             Some(next_ms) if now_ms < next_ms => return,
             Some(_) => {}
-            None => turn.event(Event::StateIncomplete { quorum: self.quorum, replica: self.replica }),
+            None => turn.event(Event::StateIncomplete { quorum: core.quorum, replica: core.replica }),
         }
         let interval_ms = if search.offer.is_some() { ASK_WITH_OFFER_INTERVAL_MS } else { ASK_INTERVAL_MS };
         search.next_ask_ms = Some(now_ms + interval_ms);
         if search.unasked.is_empty() {
-            search.unasked = others;
+            search.unasked = other_members(member, core.replica);
             search.refused.clear();
         }
         let Some(to) = search.unasked.pop() else { return };
         let (index_min, start) = (search.recent.index_before(), member.start());
         let request =
             StateContent::Request { index_min, prev_index: start.prev_index, prev_term: start.prev_term };
-        self.send_state_message(to, request, turn);
+        send_state_message(core, to, request, turn);
     }
 
-    fn continue_rebuild(&mut self, others: &[ReplicaId], turn: &mut Turn) {
-        let (Refill::Searching(search), Some(member)) = (&mut self.refill, &self.member) else { return };
-        let (quorum, replica, index_min) = (self.quorum, self.replica, search.recent.index_before());
+    fn continue_rebuild(&mut self, core: &Core, others: &[ReplicaId], turn: &mut Turn) {
+        let (Refill::Searching(search), Some(member)) = (&mut *self, &core.member) else { return };
+        let (quorum, replica, index_min) = (core.quorum, core.replica, search.recent.index_before());
         if let Some(rebuild) = search.rebuild.take_if(|rebuild| rebuild.index() >= index_min) {
             search.offer = rebuild.finish(&mut search.recent).map(|offer| (replica, offer));
         }
@@ -287,50 +305,16 @@ impl Replica {
         }
     }
 
-    /// Replaces the state by the one on offer, once the replica has applied all that this one covers.
-    fn adopt_offer(&mut self, turn: &mut Turn) {
-        let status = self.status();
-        let (Refill::Searching(search), Some(member)) = (&mut self.refill, &mut self.member) else { return };
-        // The sender has forgotten the aborted transactions below its log start, so their records must be gone here too.
-        let log_start = self.machine.log_start();
-        let is_reached = |(_, offer): &mut (ReplicaId, StateOffer)| {
-            offer.index <= status.applied && offer.log_start <= log_start
-        };
-        let Some((from, offer)) = search.offer.take_if(is_reached) else { return };
-        let Some(later) = search.recent.since(offer.index) else { return };
-        // The terms differ if an operator has given up entries that the sender has.
-        let is_of_this_log = member.term_history().term(offer.index).is_none_or(|term| term == offer.term);
-        let state = Snapshot { index: offer.index, data: offer.data };
-        let mut context = Context { status: &status, writes: &mut self.writes, turn };
-        if !is_of_this_log || !self.machine.adopt_state(&state, later, &mut context) {
-            search.refused.insert(from);
-            return;
-        }
-        if !self.quorum.is_partition() {
-            let data = self.machine.encode_state(status.applied).expect("the state is as of the last entry");
-            let snapshot = Snapshot { index: status.applied, data };
-            // Without a snapshot Raft keeps no applied entries, so later it could not tell where this one ends.
-            member.image_snapshot_stored(snapshot.clone());
-            self.writes.replace_log_with(snapshot);
-        }
-        self.refill = Refill::NotNeeded;
-        self.needs_publish = true;
-        turn.event(Event::StateRefilled { quorum: self.quorum, replica: self.replica, from });
-    }
-}
-
-/// Messages.
-impl Replica {
     /// Takes another member's request for this replica's state, or its answer to such a request.
-    pub(crate) fn state_message(&mut self, message: StateMessage, turn: &mut Turn) {
+    pub(super) fn state_message(&mut self, core: &Core, message: StateMessage, turn: &mut Turn) {
         let StateMessage { from, content, .. } = message;
         if let StateContent::Request { index_min, prev_index, prev_term } = content {
-            if let Some(answer) = self.answer(from, index_min, (prev_index, prev_term)) {
-                self.send_state_message(from, answer, turn);
+            if let Some(answer) = self.answer(core, from, index_min, (prev_index, prev_term)) {
+                send_state_message(core, from, answer, turn);
             }
             return;
         }
-        let (Refill::Searching(search), Some(member)) = (&mut self.refill, &self.member) else { return };
+        let (Refill::Searching(search), Some(member)) = (&mut *self, &core.member) else { return };
         if all_members(member.membership()).all(|id| id != from) {
             return;
         }
@@ -345,8 +329,8 @@ impl Replica {
     }
 
     /// Takes a member's reply to the request for commands that a rebuild cannot read.
-    pub(crate) fn rebuild_entries(&mut self, reply: EntryReply) {
-        let (Refill::Searching(search), Some(member)) = (&mut self.refill, &self.member) else { return };
+    pub(super) fn rebuild_entries(&mut self, core: &Core, reply: EntryReply) {
+        let (Refill::Searching(search), Some(member)) = (&mut *self, &core.member) else { return };
         let index_max = search.recent.index_before();
         let awaited = search.rebuild.as_mut().filter(|rebuild| rebuild.index().next() == reply.first_index);
         let Some(rebuild) = awaited else { return };
@@ -364,35 +348,35 @@ impl Replica {
 
     /// The answer to a request; `None`: this replica may be able to help later. `start`: index and term of the entry before
     /// the asker's log.
-    fn answer(&self, asker: ReplicaId, index_min: Index, start: (Index, Term)) -> Option<StateContent> {
-        let Some(member) = &self.member else { return Some(StateContent::Refusal) };
+    fn answer(
+        &self,
+        core: &Core,
+        asker: ReplicaId,
+        index_min: Index,
+        start: (Index, Term),
+    ) -> Option<StateContent> {
+        let Some(member) = &core.member else { return Some(StateContent::Refusal) };
         let is_complete =
-            !self.is_stateless() && self.machine.partition().is_none_or(Partition::has_complete_state);
-        let offers_any = self.quorum.is_partition() && mq_types::planted!("incomplete_state_offered");
+            !self.is_stateless(core) && core.machine.partition().is_none_or(Partition::has_complete_state);
+        let offers_any = core.quorum.is_partition() && mq_types::planted!("incomplete_state_offered");
         if !is_complete && !offers_any {
-            let may_get_one = matches!(&self.refill, Refill::Searching(search)
+            let may_get_one = matches!(self, Refill::Searching(search)
                 if search.rebuild.is_some() || search.offer.is_some());
             return (!may_get_one).then_some(StateContent::Refusal);
         }
-        if self.applied < index_min {
+        if core.applied < index_min {
             // A leader that has trimmed what this replica lacks can only replace this state by its own.
             let has_start =
                 start.0 <= member.last_index() && member.term_history().term(start.0) == Some(start.1);
-            let needs_install = self.applied < start.0 && !has_start;
+            let needs_install = core.applied < start.0 && !has_start;
             return (needs_install && member.leader() == Some(asker)).then_some(StateContent::Refusal);
         }
         Some(StateContent::Offer(StateOffer {
-            index: self.applied,
-            term: self.applied_term,
-            log_start: self.machine.log_start(),
-            data: self.machine.encode_state(self.applied)?,
+            index: core.applied,
+            term: core.applied_term,
+            log_start: core.machine.log_start(),
+            data: core.machine.encode_state(core.applied)?,
         }))
-    }
-
-    fn send_state_message(&self, to: ReplicaId, content: StateContent, turn: &mut Turn) {
-        let message =
-            PeerMessage::State(StateMessage { quorum: self.quorum, from: self.replica, to, content });
-        turn.push(Effect::Send { to: Recipient::Broker(to.broker()), message });
     }
 }
 
@@ -415,4 +399,17 @@ fn is_written_off(image: &Image, quorum: QuorumId, member: ReplicaId) -> bool {
     image.leaving.contains(&member.broker())
         || info.health == ReportedHealth::Lost
         || info.accepted_directory.is_some_and(|accepted| Some(accepted) != directory)
+}
+
+fn send_state_message(core: &Core, to: ReplicaId, content: StateContent, turn: &mut Turn) {
+    let message = PeerMessage::State(StateMessage { quorum: core.quorum, from: core.replica, to, content });
+    turn.push(Effect::Send { to: Recipient::Broker(to.broker()), message });
+}
+
+/// The other members, the best source last.
+fn other_members(member: &Member, own: ReplicaId) -> Vec<ReplicaId> {
+    let mut others = Vec::from_iter(all_members(member.membership()).filter(|id| *id != own));
+    others.sort_by_key(|id| (Some(*id) == member.leader(), *id));
+    others.dedup();
+    others
 }

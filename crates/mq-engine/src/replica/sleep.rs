@@ -13,26 +13,46 @@
 //! that returns costs an idle partition one heartbeat, and an election a few. The members need not agree on sleep, though: a
 //! follower that stays awake asks for pre-votes, and the leader wakes up.
 
+use super::ReplicaStatus;
+use super::core::Core;
 use super::lag::has_long_been_silent;
-use super::{Lifecycle, Replica};
-use crate::partition::Partition;
-use crate::pulses::{LiveBroker, Pulses, SLEEP};
-use crate::turn::Turn;
-use mq_model::Alarm;
+use crate::pulses::{LiveBroker, Pulses};
+use crate::wake_queue::WakeRank;
 use mq_model::image::ReportedHealth;
 use mq_raft::{ELECTION_TICKS, Member, Peer, Priority};
 use mq_types::message::MessageKind;
-use mq_types::persist::ReplicaHealth;
 use mq_types::{BrokerId, Index, Message, ReplicaId, Term, planted};
 use std::cmp::Reverse;
 
 /// After how many ticks without a new entry a replica may sleep. The no-op of an election does not count.
-pub(super) const IDLE_TICKS_MIN: usize = 10;
+const IDLE_TICKS_MIN: usize = 10;
 const _: () =
     assert!(IDLE_TICKS_MIN < ELECTION_TICKS, "a follower sleeps before it misses its sleeping leader");
 
+/// The sleep of one replica.
+pub(super) struct Sleep {
+    phase: Phase,
+    /// For how many ticks no entry was applied, except no-ops.
+    idle_ticks: usize,
+}
+
+/// The state of a roll call.
+pub(super) struct RollCall {
+    /// The followers that the leader is to send a heartbeat to now. The regular heartbeats repeat it.
+    pub(super) to_call: Option<Vec<ReplicaId>>,
+    pub(super) is_complete: bool,
+}
+
+/// What a replica must do that has been woken.
+pub(super) enum Woken {
+    /// Start: it has not run since recovery.
+    Start,
+    /// Tell Raft of these brokers, which have gone meanwhile.
+    Resume(Vec<BrokerId>),
+}
+
 /// Whether Raft's time passes for a replica.
-pub(super) enum Sleep {
+enum Phase {
     /// Recovery has found the replica, which waits for its turn to start.
     Unstarted,
     Awake {
@@ -61,259 +81,61 @@ pub(super) struct WakeFacts {
     pub(super) last_appended_at_ms: i64,
 }
 
-/// Sorts replicas that wait to be woken: first those that may have no leader, and of these the one last written to.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct WakeRank {
-    /// Whether the replica has not started, and may have a leader that is going to call it.
-    pub(crate) awaits_roll_call: bool,
-    leads: bool,
-    last_appended_at_ms: Reverse<i64>,
+impl Phase {
+    const fn woken(answered: Vec<ReplicaId>) -> Phase {
+        Phase::Awake { has_heard_leader: false, answered, is_call_due: true }
+    }
 }
 
 impl Sleep {
-    pub(super) const WOKEN: Sleep = Sleep::woken(Vec::new());
+    pub(super) const AWAKE: Sleep = Sleep { phase: Phase::woken(Vec::new()), idle_ticks: 0 };
+    /// A recovered replica that waits until it is woken.
+    pub(super) const UNSTARTED: Sleep = Sleep { phase: Phase::Unstarted, idle_ticks: IDLE_TICKS_MIN };
 
-    const fn woken(answered: Vec<ReplicaId>) -> Sleep {
-        Sleep::Awake { has_heard_leader: false, answered, is_call_due: true }
+    /// The same sleep for a replica that has been packed, and so was idle.
+    pub(super) fn unpacked(self) -> Sleep {
+        Sleep { idle_ticks: IDLE_TICKS_MIN, ..self }
     }
 
-    /// See [`Replica::wake_rank`].
-    pub(super) fn wake_rank(&self, facts: WakeFacts, pulses: &Pulses, is_fit: bool) -> Option<WakeRank> {
-        let WakeFacts { leads, is_sole_voter, last_appended_at_ms } = facts;
-        let has_changed = |&(broker, before): &(BrokerId, Option<LiveBroker>)| match pulses.of(broker) {
-            None if !leads && planted!("follower_sleeps_through_silence") => false,
-            None if leads && planted!("deposed_leader_sleeps_on") => false,
-            Some(_) if before.is_none() && planted!("returned_follower_left_behind") => false,
-            now => now != before,
-        };
-        let is_disturbed = match self {
-            Sleep::Unstarted => true,
-            Sleep::Awake { .. } => false,
-            Sleep::Asleep { relied_on, .. } => {
-                (leads && !is_fit && !is_sole_voter) || relied_on.iter().any(has_changed)
-            }
-        };
-        is_disturbed.then_some(WakeRank {
-            awaits_roll_call: matches!(self, Sleep::Unstarted) && !is_sole_voter,
-            leads,
-            last_appended_at_ms: Reverse(last_appended_at_ms),
-        })
-    }
-}
-
-/// Falling asleep.
-impl Replica {
     /// Whether Raft's time passes for this replica.
-    pub(crate) fn is_awake(&self) -> bool {
-        matches!(self.sleep, Sleep::Awake { .. })
-    }
-
-    /// Lets a recovered replica wait until it is woken. Returns false for one that must start at once.
-    pub(crate) fn postpone_start(&mut self) -> bool {
-        let can_wait = self.quorum.is_partition() && self.is_working();
-        if can_wait {
-            self.sleep = Sleep::Unstarted;
-            self.idle_ticks = IDLE_TICKS_MIN;
-        }
-        can_wait
-    }
-
-    /// Falls asleep or wakes up. Must be called at every tick that the replica gets. `is_fit`: this broker is fit to lead.
-    /// `may_put_off_return`: a leader may fall asleep although the preferred leader could take over.
-    pub(crate) fn review_sleep(
-        &mut self,
-        pulses: &Pulses,
-        is_fit: bool,
-        may_put_off_return: bool,
-        turn: &Turn,
-    ) {
-        if !self.is_awake() && !self.may_sleep_on(pulses, is_fit) {
-            self.wake(pulses);
-        }
-        if !self.is_awake() {
-            return;
-        }
-        self.idle_ticks = self.idle_ticks.saturating_add(1);
-        if self.idle_ticks < IDLE_TICKS_MIN {
-            return;
-        }
-        self.store_commit(turn);
-        if self.quorum.is_partition()
-            && turn.image.has(SLEEP)
-            && self.call_roll(pulses)
-            && self.is_settled(pulses, is_fit)
-            && (may_put_off_return || !self.owes_return(pulses))
-        {
-            self.fall_asleep(pulses, turn);
-        }
-    }
-
-    /// Returns whether the roll call is complete. A leader sends its heartbeats for that once; the regular ones repeat them.
-    fn call_roll(&mut self, pulses: &Pulses) -> bool {
-        let Sleep::Awake { has_heard_leader, answered, is_call_due } = &mut self.sleep else { return false };
-        let Some(leader) = self.member.as_mut().filter(|member| member.is_leader()) else {
-            return *has_heard_leader;
-        };
-        let is_missing = |id: &ReplicaId| !answered.contains(id) && pulses.of(id.broker()).is_some();
-        let missing = Vec::from_iter(leader.peers().iter().map(|peer| peer.replica).filter(is_missing));
-        if std::mem::take(is_call_due) {
-            leader.send_heartbeats_to(&missing);
-        }
-        missing.is_empty()
-    }
-
-    /// Whether the replica sleeps or has not started, and can stay so.
-    pub(crate) fn may_sleep_on(&self, pulses: &Pulses, is_fit: bool) -> bool {
-        match &self.sleep {
-            Sleep::Unstarted => self.is_working(),
-            Sleep::Awake { .. } => false,
-            Sleep::Asleep { position, has_put_off_return, .. } => {
-                *position == self.position()
-                    && self.wake_rank(pulses, is_fit).is_none()
-                    && self.is_settled(pulses, is_fit)
-                    && (*has_put_off_return || !self.owes_return(pulses))
-            }
-        }
-    }
-
-    /// The term and the last index.
-    fn position(&self) -> (Term, Index) {
-        self.member.as_ref().map(|member| (member.term(), member.last_index())).unwrap_or_default()
-    }
-
-    fn fall_asleep(&mut self, pulses: &Pulses, turn: &Turn) {
-        let position = self.position();
-        let has_put_off_return = self.owes_return(pulses);
-        let member = self.member.as_mut().expect("a settled replica has a member");
-        member.release_memory();
-        self.needs_publish |= self.lag.refresh(member, turn.now.wall_ms);
-        self.lag.release_memory();
-        self.writes.release_memory();
-        self.machine.partition_mut().into_iter().for_each(Partition::release_memory);
-        let leader = member.leader().filter(|leader| *leader != self.replica);
-        let others = member.peers().into_iter().map(|peer| peer.replica).chain(leader);
-        let relied_on = others.map(|other| (other.broker(), pulses.of(other.broker()))).collect();
-        self.sleep = Sleep::Asleep { position, relied_on, has_put_off_return };
-    }
-
-    /// Whether this replica leads, and the preferred leader could take over.
-    fn owes_return(&self, pulses: &Pulses) -> bool {
-        let Some(leader) = self.member.as_ref().filter(|member| member.is_leader()) else { return false };
-        let preferred = self.desired.preferred_leader().filter(|id| leader.peer(*id).is_some());
-        let is_fit = preferred.and_then(|id| pulses.of(id.broker())).is_some_and(|live| live.is_fit);
-        is_fit && !leader.is_pinned()
+    pub(super) fn is_awake(&self) -> bool {
+        matches!(self.phase, Phase::Awake { .. })
     }
 
     /// Whether the replica sleeps, and must be woken some time to give way to the preferred leader.
-    pub(crate) fn has_put_off_return(&self) -> bool {
-        matches!(self.sleep, Sleep::Asleep { has_put_off_return: true, .. })
+    pub(super) fn has_put_off_return(&self) -> bool {
+        matches!(self.phase, Phase::Asleep { has_put_off_return: true, .. })
     }
 
-    /// After a restart, only entries up to the stored commit index are known to be committed. A leader that starts from an
-    /// old copy of its disk could overwrite later ones, and nothing would show that acknowledged records were lost.
-    pub(super) fn store_commit(&mut self, turn: &Turn) {
-        if self.is_working()
-            && self.writes.is_quiet()
-            && !self.status().is_installing
-            && !turn.admission.disk_full
-        {
-            self.writes.store_commit(self.applied);
-        }
+    /// An entry other than a no-op was applied.
+    pub(super) fn note_activity(&mut self) {
+        self.idle_ticks = 0;
     }
 
-    pub(super) fn is_working(&self) -> bool {
-        self.lifecycle == Lifecycle::Accepted && self.shown_health() == ReplicaHealth::Sound
+    /// Counts a tick of a replica that is awake. Returns whether it has been idle for long enough to sleep.
+    pub(super) fn count_tick(&mut self) -> bool {
+        self.idle_ticks = self.idle_ticks.saturating_add(1);
+        self.idle_ticks >= IDLE_TICKS_MIN
     }
 
-    /// Whether Raft has nothing to do for this replica, as long as the brokers stay as they are.
-    fn is_settled(&self, pulses: &Pulses, is_fit: bool) -> bool {
-        let Some(member) = self.member.as_ref().filter(|_| self.is_working()) else { return false };
-        let is_at_rest = member.last_index() == self.applied
-            && !member.is_transferring()
-            && self.desired.is_reached(member.membership())
-            && self.desired.assignment.replicas.iter().all(|info| info.health == ReportedHealth::Sound);
-        match member.leader().filter(|_| is_at_rest) {
-            None => false,
-            Some(leader) if leader != self.replica => {
-                pulses.of(leader.broker()).is_some_and(|live| live.is_fit)
-            }
-            Some(_) => {
-                (is_fit || self.is_sole_voter)
-                    && self.status().serving
-                    && self.are_followers_settled(member, pulses)
-            }
-        }
-    }
-
-    fn are_followers_settled(&self, leader: &Member, pulses: &Pulses) -> bool {
-        let is_settled = |peer: &Peer| {
-            if pulses.of(peer.replica.broker()).is_none() {
-                return has_long_been_silent(peer); // the view shows by now that it is not in sync
-            }
-            let has_all = peer.matched == self.applied && peer.committed == self.applied;
-            has_all && peer.silent_ticks < IDLE_TICKS_MIN && peer.priority != Priority::Damaged
+    /// Takes the next step of the roll call.
+    pub(super) fn call_roll(&mut self, core: &Core, pulses: &Pulses) -> RollCall {
+        let Phase::Awake { has_heard_leader, answered, is_call_due } = &mut self.phase else {
+            return RollCall { to_call: None, is_complete: false };
         };
-        let peers = leader.peers();
-        let answering_count = 1 + peers.iter().filter(|peer| peer.is_active()).count();
-        2 * answering_count > 1 + peers.len() && peers.iter().all(is_settled)
-    }
-
-    /// When the replica needs its next tick, unless it gets an input before.
-    pub(crate) fn alarm(&self) -> Alarm {
-        match self.machine.partition() {
-            Some(partition) if !self.is_awake() && !self.has_work_in_sleep() => {
-                partition.queues.alarm(partition.live_topic())
-            }
-            _ => Alarm::NOW,
-        }
-    }
-
-    /// Whether the replica needs ticks although Raft does not.
-    pub(super) fn has_work_in_sleep(&self) -> bool {
-        !self.is_quiet()
-            || self.needs_publish
-            || self.healing.has_damage()
-            || self.is_compaction_awaited()
-            || self.must_announce()
-            || self.machine.partition().is_some_and(|partition| partition.snapshot_backlog().is_some())
-    }
-}
-
-/// Waking up.
-impl Replica {
-    /// How soon the replica should be woken, because it has not started or a broker is no longer as it was; `None`: it
-    /// need not be.
-    pub(crate) fn wake_rank(&self, pulses: &Pulses, is_fit: bool) -> Option<WakeRank> {
-        let facts = WakeFacts {
-            leads: self.leads_in.is_some(),
-            is_sole_voter: self.is_sole_voter,
-            last_appended_at_ms: self.member.as_ref().map_or(0, Member::last_appended_at_ms),
+        let Some(leader) = core.leader() else {
+            return RollCall { to_call: None, is_complete: *has_heard_leader };
         };
-        self.sleep.wake_rank(facts, pulses, is_fit)
-    }
-
-    /// Whether a message shows that the quorum is not idle.
-    pub(crate) fn is_woken_by(&self, message: &Message) -> bool {
-        use MessageKind::{Heartbeat, HeartbeatResponse, PreVote, ReadIndex, ReadIndexResponse};
-        let Some(member) = &self.member else { return false };
-        match message.kind {
-            Heartbeat | HeartbeatResponse | ReadIndex | ReadIndexResponse => false,
-            // A member that is cut off from the leader alone asks for ever. If that woke the other followers, they would
-            // miss their sleeping leader too, and depose it. So they listen only to a member that knows more.
-            PreVote if !member.is_leader() => {
-                member.leader() == Some(message.from)
-                    || message.term.0 > member.term().0 + 1
-                    || message.index > member.last_index()
-            }
-            _ => true,
-        }
+        let is_missing = |id: &ReplicaId| !answered.contains(id) && pulses.of(id.broker()).is_some();
+        let missing = Vec::from_iter(leader.peers().iter().map(|peer| peer.replica).filter(is_missing));
+        RollCall { is_complete: missing.is_empty(), to_call: std::mem::take(is_call_due).then_some(missing) }
     }
 
     /// Notes a message that Raft is about to take.
-    pub(super) fn note_for_roll_call(&mut self, message: &Message) {
-        let is_disturbing = self.is_woken_by(message);
-        let is_current = self.member.as_ref().is_some_and(|member| message.term >= member.term());
-        let Sleep::Awake { has_heard_leader, answered, is_call_due } = &mut self.sleep else { return };
+    pub(super) fn note_for_roll_call(&mut self, core: &Core, message: &Message) {
+        let is_disturbing = is_woken_by(core, message);
+        let is_current = core.member.as_ref().is_some_and(|member| message.term >= member.term());
+        let Phase::Awake { has_heard_leader, answered, is_call_due } = &mut self.phase else { return };
         match message.kind {
             MessageKind::Heartbeat if is_current => *has_heard_leader = true,
             MessageKind::HeartbeatResponse if is_current && !answered.contains(&message.from) => {
@@ -328,39 +150,152 @@ impl Replica {
         }
     }
 
-    /// Starts the replica for a leader's heartbeat. Returns false if it has started before, or this is another message.
-    pub(crate) fn start_if_called(&mut self, message: &Message) -> bool {
-        let is_called = message.kind == MessageKind::Heartbeat && matches!(self.sleep, Sleep::Unstarted);
+    /// Lets Raft's time stand still, for as long as the brokers stay as they are now.
+    pub(super) fn fall_asleep(&mut self, core: &Core, pulses: &Pulses) {
+        let member = core.member.as_ref().expect("a settled replica has a member");
+        let leader = member.leader().filter(|leader| *leader != core.replica);
+        let others = member.peers().into_iter().map(|peer| peer.replica).chain(leader);
+        self.phase = Phase::Asleep {
+            position: position_of(core),
+            relied_on: others.map(|other| (other.broker(), pulses.of(other.broker()))).collect(),
+            has_put_off_return: owes_return(core, pulses),
+        };
+    }
+
+    /// Whether the replica sleeps or has not started, and can stay so.
+    pub(super) fn may_go_on(
+        &self,
+        core: &Core,
+        status: &ReplicaStatus,
+        facts: WakeFacts,
+        pulses: &Pulses,
+        is_fit: bool,
+    ) -> bool {
+        match &self.phase {
+            Phase::Unstarted => core.is_working(status),
+            Phase::Awake { .. } => false,
+            Phase::Asleep { position, has_put_off_return, .. } => {
+                *position == position_of(core)
+                    && self.wake_rank(facts, pulses, is_fit).is_none()
+                    && is_settled(core, status, pulses, is_fit)
+                    && (*has_put_off_return || !owes_return(core, pulses))
+            }
+        }
+    }
+
+    /// How soon the replica should be woken, because it has not started or a broker is no longer as it was; `None`: it
+    /// need not be.
+    pub(super) fn wake_rank(&self, facts: WakeFacts, pulses: &Pulses, is_fit: bool) -> Option<WakeRank> {
+        let WakeFacts { leads, is_sole_voter, last_appended_at_ms } = facts;
+        let has_changed = |&(broker, before): &(BrokerId, Option<LiveBroker>)| match pulses.of(broker) {
+            None if !leads && planted!("follower_sleeps_through_silence") => false,
+            None if leads && planted!("deposed_leader_sleeps_on") => false,
+            Some(_) if before.is_none() && planted!("returned_follower_left_behind") => false,
+            now => now != before,
+        };
+        let is_disturbed = match &self.phase {
+            Phase::Unstarted => true,
+            Phase::Awake { .. } => false,
+            Phase::Asleep { relied_on, .. } => {
+                (leads && !is_fit && !is_sole_voter) || relied_on.iter().any(has_changed)
+            }
+        };
+        is_disturbed.then_some(WakeRank {
+            awaits_roll_call: matches!(self.phase, Phase::Unstarted) && !is_sole_voter,
+            leads,
+            last_appended_at_ms: Reverse(last_appended_at_ms),
+        })
+    }
+
+    /// Wakes a replica that has not started, if this message is a leader's heartbeat. Returns whether it must start.
+    pub(super) fn answer_call(&mut self, message: &Message) -> bool {
+        let is_called = message.kind == MessageKind::Heartbeat && matches!(self.phase, Phase::Unstarted);
         if is_called {
-            self.sleep = Sleep::WOKEN;
-            self.start();
+            self.phase = Phase::woken(Vec::new());
         }
         is_called
     }
 
-    /// Lets Raft's time pass again, and tells Raft of the brokers that have gone meanwhile.
-    pub(crate) fn wake(&mut self, pulses: &Pulses) {
-        match std::mem::replace(&mut self.sleep, Sleep::WOKEN) {
-            awake @ Sleep::Awake { .. } => self.sleep = awake,
-            Sleep::Unstarted => {
-                self.start();
-                self.campaign_if_preferred();
-            }
-            Sleep::Asleep { relied_on, .. } => {
+    /// Lets Raft's time pass again; `None`: the replica was awake.
+    pub(super) fn wake(&mut self, core: &Core, pulses: &Pulses) -> Option<Woken> {
+        let (answered, woken) = match &self.phase {
+            Phase::Awake { .. } => return None,
+            Phase::Unstarted => (Vec::new(), Woken::Start),
+            Phase::Asleep { relied_on, .. } => {
                 // Followers on brokers that are as they were need no second roll call.
+                let is_live = |id: &ReplicaId| pulses.of(id.broker()).is_some();
                 let is_unchanged =
                     |id: &ReplicaId| relied_on.contains(&(id.broker(), pulses.of(id.broker())));
-                let followers = self.member.iter().flat_map(Member::peers).map(|peer| peer.replica);
-                let is_live = |id: &ReplicaId| pulses.of(id.broker()).is_some();
-                self.sleep = Sleep::woken(followers.filter(is_live).filter(is_unchanged).collect());
+                let followers = core.member.iter().flat_map(Member::peers).map(|peer| peer.replica);
+                let answered = followers.filter(is_live).filter(is_unchanged).collect();
 
-                for (broker, before) in relied_on {
-                    let now = pulses.of(broker);
-                    if before.is_some_and(|before| now.is_none_or(|now| now.seed != before.seed)) {
-                        self.member_down(broker);
-                    }
-                }
+                let has_gone = |(broker, before): &&(BrokerId, Option<LiveBroker>)| {
+                    before.is_some_and(|before| pulses.of(*broker).is_none_or(|now| now.seed != before.seed))
+                };
+                let gone = relied_on.iter().filter(has_gone).map(|(broker, _)| *broker);
+                (answered, Woken::Resume(gone.collect()))
             }
+        };
+        self.phase = Phase::woken(answered);
+        Some(woken)
+    }
+}
+
+/// The term and the last index.
+fn position_of(core: &Core) -> (Term, Index) {
+    core.member.as_ref().map(|member| (member.term(), member.last_index())).unwrap_or_default()
+}
+
+/// Whether this replica leads, and the preferred leader could take over.
+pub(super) fn owes_return(core: &Core, pulses: &Pulses) -> bool {
+    let Some(leader) = core.member.as_ref().filter(|member| member.is_leader()) else { return false };
+    let preferred = core.desired.preferred_leader().filter(|id| leader.peer(*id).is_some());
+    let is_fit = preferred.and_then(|id| pulses.of(id.broker())).is_some_and(|live| live.is_fit);
+    is_fit && !leader.is_pinned()
+}
+
+/// Whether Raft has nothing to do for this replica, as long as the brokers stay as they are.
+pub(super) fn is_settled(core: &Core, status: &ReplicaStatus, pulses: &Pulses, is_fit: bool) -> bool {
+    let Some(member) = core.member.as_ref().filter(|_| core.is_working(status)) else { return false };
+    let is_at_rest = member.last_index() == core.applied
+        && !member.is_transferring()
+        && core.desired.is_reached(member.membership())
+        && core.desired.assignment.replicas.iter().all(|info| info.health == ReportedHealth::Sound);
+    match member.leader().filter(|_| is_at_rest) {
+        None => false,
+        Some(leader) if leader != core.replica => pulses.of(leader.broker()).is_some_and(|live| live.is_fit),
+        Some(_) => {
+            (is_fit || core.is_sole_voter) && status.serving && are_followers_settled(core, member, pulses)
         }
+    }
+}
+
+fn are_followers_settled(core: &Core, leader: &Member, pulses: &Pulses) -> bool {
+    let is_settled = |peer: &Peer| {
+        if pulses.of(peer.replica.broker()).is_none() {
+            return has_long_been_silent(peer); // the view shows by now that it is not in sync
+        }
+        let has_all = peer.matched == core.applied && peer.committed == core.applied;
+        has_all && peer.silent_ticks < IDLE_TICKS_MIN && peer.priority != Priority::Damaged
+    };
+    let peers = leader.peers();
+    let answering_count = 1 + peers.iter().filter(|peer| peer.is_active()).count();
+    2 * answering_count > 1 + peers.len() && peers.iter().all(is_settled)
+}
+
+/// Whether a message shows that the quorum is not idle.
+pub(super) fn is_woken_by(core: &Core, message: &Message) -> bool {
+    use MessageKind::{Heartbeat, HeartbeatResponse, PreVote, ReadIndex, ReadIndexResponse};
+    let Some(member) = &core.member else { return false };
+    match message.kind {
+        Heartbeat | HeartbeatResponse | ReadIndex | ReadIndexResponse => false,
+        // A member that is cut off from the leader alone asks for ever. If that woke the other followers, they would
+        // miss their sleeping leader too, and depose it. So they listen only to a member that knows more.
+        PreVote if !member.is_leader() => {
+            member.leader() == Some(message.from)
+                || message.term.0 > member.term().0 + 1
+                || message.index > member.last_index()
+        }
+        _ => true,
     }
 }

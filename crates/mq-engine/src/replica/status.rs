@@ -1,8 +1,6 @@
 //! How a replica stands: what its state machine, the view and the controller are told.
 
-use super::Replica;
-use mq_model::image::ReportedHealth;
-use mq_raft::{Leadership, Member, Role};
+use mq_raft::Leadership;
 use mq_types::persist::ReplicaHealth;
 use mq_types::{Index, QuorumId, ReplicaId};
 
@@ -28,6 +26,8 @@ pub(crate) struct ReplicaStatus {
     pub(crate) health: ReplicaHealth,
     /// Whether the state is incomplete, and must not be served, passed on or stored while the replica looks for a better one.
     pub(crate) withholds_state: bool,
+    /// Whether the replica looks for a complete state, or has no state at all.
+    pub(crate) lacks_state: bool,
     /// Whether the replica is rebuilding its state from its own log, and so needs all entries of that.
     pub(crate) is_rebuilding: bool,
     /// Whether no other replica has a vote.
@@ -51,54 +51,5 @@ impl ReplicaStatus {
     /// The leader as clients are told it.
     pub(super) fn shown_leader(&self) -> Option<ReplicaId> {
         if self.is_read_only() { Some(self.replica) } else { self.leadership.leader }
-    }
-}
-
-impl Replica {
-    /// Role, term and progress at this moment.
-    pub(crate) fn status(&self) -> ReplicaStatus {
-        let leadership = self.member.as_ref().map_or_else(Leadership::default, |member| Leadership {
-            role: if member.is_leader() { Role::Leader } else { Role::Follower },
-            leader: member.leader(),
-            term: member.term(),
-        });
-        let (start_term, start_last_index) = self.recovered_end;
-        let has_reapplied = leadership.term > start_term || self.applied >= start_last_index;
-        let knows_committed = (self.applied_term == leadership.term && has_reapplied)
-            || mq_types::planted!("serves_before_its_term_commits");
-        let has_applied_current_term = self.member.is_some() && knows_committed;
-        let withholds_state = self.withholds_state();
-        ReplicaStatus {
-            quorum: self.quorum,
-            replica: self.replica,
-            leadership,
-            has_applied_current_term,
-            has_reached_leader: leadership.role == Role::Leader
-                || self.lag.has_reached_leader(leadership.term, self.applied),
-            serving: has_applied_current_term && leadership.role == Role::Leader && !withholds_state,
-            applied: self.applied,
-            health: self.shown_health(),
-            withholds_state,
-            is_rebuilding: self.is_rebuilding(),
-            is_sole_voter: self.is_sole_voter,
-            is_installing: self.member.as_ref().is_some_and(Member::is_installing),
-        }
-    }
-
-    /// The durable health, except that a replica counts as damaged while it lacks its state.
-    pub(super) fn shown_health(&self) -> ReplicaHealth {
-        match self.health {
-            ReplicaHealth::Sound if self.lacks_state() => ReplicaHealth::Damaged,
-            health => health,
-        }
-    }
-
-    /// The replica's health as reported to the controller.
-    pub(crate) fn reported_health(&self) -> ReportedHealth {
-        match self.shown_health() {
-            ReplicaHealth::Sound | ReplicaHealth::Deleted => ReportedHealth::Sound,
-            ReplicaHealth::Damaged => ReportedHealth::Damaged,
-            ReplicaHealth::Lost(_) => ReportedHealth::Lost,
-        }
     }
 }

@@ -1,18 +1,18 @@
-//! What replicas do when an operator has given up a majority (`controller/recovery`).
+//! What replicas do when an operator has given up a majority.
 //!
 //! The replicas that were given up may come back, and elect a leader among themselves in any term. That leader takes no
 //! records, because a broker that starts gets no older metadata than the controller's leader has, and deletes the
 //! replica by it. The replica that was left ignores such a leader, also before it has any metadata after a restart.
 
-use super::Replica;
-use super::membership::all_members;
+use super::core::Core;
+use super::desired_members::all_members;
 use crate::turn::Turn;
 use crate::{Event, LogEnd};
 use mq_types::{QuorumId, ReplicaId};
 
-impl Replica {
+impl Core {
     /// Whether messages of this replica are dropped without an answer, which would tell it the new term.
-    pub(crate) fn distrusts(&self, sender: ReplicaId) -> bool {
+    pub(super) fn distrusts(&self, sender: ReplicaId) -> bool {
         let assignment = &self.desired.assignment;
         if self.quorum == QuorumId::CONTROLLER || !assignment.replicas.is_empty() {
             return assignment.has_given_up(sender);

@@ -4,7 +4,6 @@
 //! the facts before them are committed.
 
 use super::refusals::unknown_member;
-use super::room::Payer;
 use crate::options::{Options, STATE_BYTES_MAX};
 use crate::state::State;
 use crate::state::group::{Group, MemberState};
@@ -30,6 +29,17 @@ const ENTRY_BYTES: usize = 256 << 10;
 
 /// The memory that an answer is charged with, besides its encoded size.
 const ANSWER_BYTES: usize = 256;
+
+/// The user of the request that is being judged.
+#[derive(Default)]
+pub(crate) struct Payer {
+    /// Empty: none.
+    pub(crate) user: String,
+    /// The request's group or transactional id, unless the user is charged for it already.
+    pub(crate) new_name: Option<String>,
+    /// The memory of `new_name` before the request.
+    pub(crate) new_bytes: usize,
+}
 
 /// The reply to a request, if the draft comes true.
 pub struct Answer {

@@ -3,11 +3,12 @@
 use super::draft::Draft;
 use super::membership::Membership;
 use super::membership::classic::check_classic_commit;
-use super::queries::describe_group;
+use super::membership::sessions::member_with_epoch;
+use super::queries::{describe_group, unstable_partitions};
 use super::refusals::{busy_with_patterns, fenced, mismatch};
-use super::staging::{drop_staged, supersede_staged, unstable_partitions};
+use super::staging::{drop_staged, supersede_staged};
 use crate::state::classic_consumer::classic_subscription;
-use crate::state::group::{Group, MemberState};
+use crate::state::group::Group;
 use crate::state::places::Places;
 use mq_model::api::{Error, invalid};
 use mq_model::groups::facts::{Fact, NewOffsets, Partitions};
@@ -156,19 +157,6 @@ fn topics_in_use(draft: &Draft, membership: &Membership, group: &Group) -> Optio
         topics.extend(names.iter().filter_map(|name| draft.image.names.get(name)));
     }
     Some(topics)
-}
-
-pub(crate) fn member_with_epoch<'a>(
-    draft: &'a Draft,
-    group: &str,
-    id: &str,
-    epoch: i32,
-) -> Result<&'a MemberState, Error> {
-    let state = draft.member(group, id)?;
-    if !state.member.has_had(epoch) {
-        return Err(fenced(state, format!("epoch {epoch} is not of its present session; join again")));
-    }
-    Ok(state)
 }
 
 /// Checks that the member has held the partitions without a break since this epoch. To demand its newest epoch

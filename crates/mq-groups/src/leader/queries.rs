@@ -2,9 +2,8 @@
 
 use super::draft::Draft;
 use super::membership::Membership;
+use super::membership::sessions::member_with_epoch;
 use super::membership::sessions::{interval_ms, silent_ms_of};
-use super::offsets::member_with_epoch;
-use super::staging::unstable_partitions;
 use crate::state::group::{Group, MemberState, Phase};
 use mq_model::api::Error;
 use mq_model::groups::facts::{Place, Step};
@@ -175,4 +174,10 @@ fn committed(place: &Place) -> Option<CommittedOffset> {
 
 fn page_size(asked: u32) -> usize {
     if asked == 0 { PAGE_ITEMS_MAX } else { PAGE_ITEMS_MAX.min(asked as usize) }
+}
+
+/// The partitions whose offsets a transaction may still change.
+pub(crate) fn unstable_partitions(draft: &Draft, group: &str) -> BTreeSet<TopicPartition> {
+    let staged = draft.state.transactions.staged_in(group).flat_map(|staged| &staged.offsets);
+    staged.map(|offset| offset.partition).collect()
 }

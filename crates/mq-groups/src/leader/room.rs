@@ -4,7 +4,7 @@
 //! counts as one more holder. For new groups, members and offsets, a holder must leave free a third of what it holds:
 //! that is for its assignments, and for other users. A user's assignments follow the rule in [`crate::shares`].
 
-use super::draft::Draft;
+use super::draft::{Draft, Payer};
 use super::refusals::FULL_RETRY_MS;
 use super::transactions::{IDLE_MS_MIN, IDS_MAX_COUNT, unused_ids};
 use crate::state::group::GROUP_BYTES;
@@ -18,17 +18,6 @@ use mq_types::QuorumId;
 /// How many bytes a holder may have for each that it leaves free, when it adds groups, members or offsets.
 const HELD_PER_FREE: usize = 3;
 const ADVICE: &str = "delete groups that are no longer used (`mqctl group delete`)";
-
-/// The user of the request that is being judged.
-#[derive(Default)]
-pub(crate) struct Payer {
-    /// Empty: none.
-    user: String,
-    /// The request's group or transactional id, unless the user is charged for it already.
-    new_name: Option<String>,
-    /// The memory of `new_name` before the request.
-    new_bytes: usize,
-}
 
 impl Draft {
     pub(crate) fn begin_charge(&mut self, user: String, request: &Request) {

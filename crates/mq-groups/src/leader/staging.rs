@@ -163,12 +163,6 @@ pub(crate) fn drop_staged(draft: &mut Draft, group: &str) {
     }
 }
 
-/// The partitions whose offsets a transaction may still change.
-pub(crate) fn unstable_partitions(draft: &Draft, group: &str) -> BTreeSet<TopicPartition> {
-    let staged = draft.state.transactions.staged_in(group).flat_map(|staged| &staged.offsets);
-    staged.map(|offset| offset.partition).collect()
-}
-
 fn staged_of<'a>(draft: &'a Draft, group: &str, producer_id: i64) -> Option<&'a Staged> {
     draft.state.transactions.staged.get(&(group.to_owned(), producer_id)).map(|staged| &**staged)
 }

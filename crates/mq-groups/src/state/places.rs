@@ -104,7 +104,7 @@ impl Places {
         is_seek: bool,
         last_step: &mut u64,
     ) {
-        let entry = self.by_partition.entry(partition).and_modify(|old| self.size_bytes -= place_bytes(&old));
+        let entry = self.by_partition.entry(partition).and_modify(|old| self.size_bytes -= place_bytes(old));
         let place = entry.or_insert_with(|| Place { partition, ..Place::default() });
         let old = std::mem::replace(&mut place.position, position);
         place.committed_at_ms = cause.at_ms;
@@ -115,7 +115,7 @@ impl Places {
             let step = Step { number: *last_step, from, to, member, began_at_ms, ended_at_ms, is_seek };
             add_step(place, step, cause.steps_max as usize);
         }
-        self.size_bytes += place_bytes(&place);
+        self.size_bytes += place_bytes(place);
         if is_seek {
             self.keep_for_undo(Replaced { partition, position: old });
         }

@@ -103,7 +103,7 @@ impl Transactions {
     /// The memory of the transactional id with this name, and of what is staged in the group with this name.
     pub(crate) fn size_bytes_of(&self, name: &str) -> usize {
         let staged = self.staged.range((name.to_owned(), i64::MIN)..=(name.to_owned(), i64::MAX));
-        let offsets_bytes: usize = staged.map(|(_, staged)| staged_bytes(&staged, name)).sum();
+        let offsets_bytes: usize = staged.map(|(_, staged)| staged_bytes(staged, name)).sum();
         offsets_bytes + self.by_id.get(name).map_or(0, |transaction| transaction.size_bytes(name))
     }
 

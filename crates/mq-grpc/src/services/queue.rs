@@ -77,7 +77,7 @@ async fn peek(call: &Call, request: v1::PeekRequest) -> Answer<v1::PeekResponse>
     drop(request); // no budget counts it while the call waits
     call.broker.wait_for_quota(Meter::BytesOut).await;
     let bytes_max = call.stream_bytes_max();
-    within_budget(call, bytes_max * COPIES, || read_items(&call.broker, &of, asked.clone(), bytes_max)).await
+    within_budget(call, bytes_max * COPIES, || read_items(&call.broker, &of, asked, bytes_max)).await
 }
 
 async fn cancel(call: &Call, request: v1::CancelRequest) -> Answer<v1::CancelResponse> {

@@ -1,5 +1,5 @@
 //! The places at which operators have cut logs, by a recovery or by `mqctl log repair`. New records get the offsets that
-//! were cut off, so each coordinator moves its groups back to these places (`groups/leader/cuts`).
+//! were cut off, so each coordinator moves its groups back to these places (`mq-groups/leader/cuts`).
 
 use super::{Cut, Image};
 use crate::Feature;

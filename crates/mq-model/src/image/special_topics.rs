@@ -6,7 +6,7 @@
 //!   name and id follow from those of its topic, and no client can create a topic with such a name.
 //! - An AMQP queue has a topic, which other protocols may use too.
 
-use super::{DeclaredQueue, Image, Topic};
+use super::{DeclaredQueue, Image, SHARED_TOPICS, Topic};
 use crate::Feature;
 use mq_types::partitioner::partition_for_key;
 use mq_types::{Level, QuorumId, TopicId};
@@ -17,10 +17,6 @@ pub const HALF_MESSAGES: Feature = Feature { name: "a half message", level: Leve
 
 /// The group of a companion's queue.
 pub const UNRESOLVED_GROUP: &str = "unresolved";
-
-/// A topic that outlives its AMQP queue. An older broker would purge the topic, or deliver its messages again.
-pub const SHARED_TOPICS: Feature =
-    Feature { name: "sharing a topic between AMQP and other protocols", level: Level::EIGHTH };
 
 /// The names that the broker makes up. Such a queue is its client's mailbox, and its topic would never be used again.
 const SERVER_NAMED_PREFIX: &str = "amq.";

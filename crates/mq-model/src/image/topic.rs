@@ -1,7 +1,8 @@
 //! A topic and its partitions.
 
 use super::Assignment;
-use mq_types::{Offset, PartitionId, QuorumId, ReplicaId, TopicId};
+use crate::feature::Feature;
+use mq_types::{Level, Offset, PartitionId, QuorumId, ReplicaId, TopicId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -10,6 +11,10 @@ const RETENTION_PAUSE_MS: i64 = 24 * 60 * 60 * 1_000;
 
 /// What the name of a companion has after that of its topic.
 pub const COMPANION_SUFFIX: &str = "~half";
+
+/// A topic that outlives its AMQP queue. An older broker would purge the topic, or deliver its messages again.
+pub const SHARED_TOPICS: Feature =
+    Feature { name: "sharing a topic between AMQP and other protocols", level: Level::EIGHTH };
 
 /// A topic, live or in the trash.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,4 +1,4 @@
-//! Runs the brokers' own publishers, and their passing on of dead letters: the machines of `mq_engine::client`.
+//! Runs the brokers' own publishers, and their passing on of dead letters: the machines of `mq_queues::client`.
 //!
 //! Each broker publishes to two topics. The queue of the first drops its head, and its dead letters go to the partitions
 //! of the second, whose queue is often full. A broker's machines end with its process. `judge` holds the promises.

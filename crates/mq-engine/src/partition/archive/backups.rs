@@ -4,7 +4,7 @@
 //! the leader *holds* back trims and compaction. If one goes ahead all the same, the backup is void.
 
 use super::uploads::Uploader;
-use crate::partition::Partition;
+use super::{Archive, LocalLog};
 use crate::segments::Segments;
 use crate::turn::Turn;
 use mq_model::api::{Error, RETRY_SOON_MS, RequestId};
@@ -51,57 +51,55 @@ fn failed(problem: impl Into<String>) -> Error {
     Error::Overloaded { problem: problem.into(), retry_after_ms: RETRY_SOON_MS }
 }
 
-impl Partition {
+impl Archive {
     /// The reply to a request; `None`: it comes with a read index.
     pub(super) fn backup_step(
         &mut self,
+        log: &LocalLog<'_>,
         id: RequestId,
         request: Request,
         segments: &Segments,
-        turn: &mut Turn,
+        turn: &Turn,
     ) -> Result<Option<Reply>, Error> {
         match request {
-            Request::CatchUp(()) | Request::List(()) if self.is_list_lost() => {
+            Request::CatchUp(()) | Request::List(()) if self.is_list_lost(log) => {
                 return Ok(Some(Reply::ListLost(())));
             }
-            Request::List(()) if self.archive.list.is_empty() => return Ok(Some(self.listed())),
+            Request::List(()) if self.list.is_empty() => return Ok(Some(self.listed(log))),
             // A deposed leader may list objects that its successor has dropped, and that are deleted by now.
             Request::List(()) => {
                 self.uploader().list_requests.add(id);
-                self.read_index(id, turn);
                 return Ok(None);
             }
             Request::CatchUp(()) => {
                 self.uploader().want(turn);
                 // A partition that is written to all the time never has nothing to upload.
-                let waiting_bytes = self.waiting_bytes(self.last_stable(), segments);
+                let waiting_bytes = self.waiting_bytes(log, log.last_stable, segments);
                 if waiting_bytes >= 2 * turn.options.object_bytes || self.uploader().is_repairing() {
                     return self.waiting(waiting_bytes, turn).map(Some);
                 }
             }
-            Request::Note(backup) if self.archive.hold.as_ref().is_some_and(|hold| hold.backup >= backup) => {
-            }
+            Request::Note(backup) if self.hold.as_ref().is_some_and(|hold| hold.backup >= backup) => {}
             Request::Note(backup) => {
                 let until_ms = turn.now.monotonic_ms + HOLD_MS_MAX;
-                let saved = self.note();
-                self.archive.hold =
+                let saved = self.note(log);
+                self.hold =
                     Some(Box::new(Hold { backup, until_ms, cut_request: None, is_saving: false, saved }));
             }
             Request::Cut(backup) => {
-                self.hold_of(backup)?.cut_request = Some(id);
-                self.read_index(id, turn);
+                self.hold_of(log, backup)?.cut_request = Some(id);
                 return Ok(None);
             }
-            Request::Save(backup) => return self.save(backup, segments, turn).map(Some),
-            Request::Release(backup) => drop(self.archive.hold.take_if(|hold| hold.backup <= backup)),
-            Request::Relist(found) if self.is_list_lost() => {
-                let mut finals = self.archive.list.completed_by(found.objects, self.evicted_below(segments));
-                finals.retain(|object| object.end_offset > self.log_start.0);
+            Request::Save(backup) => return self.save(log, backup, segments, turn).map(Some),
+            Request::Release(backup) => drop(self.hold.take_if(|hold| hold.backup <= backup)),
+            Request::Relist(found) if self.is_list_lost(log) => {
+                let mut finals = self.list.completed_by(found.objects, self.evicted_below(log, segments));
+                finals.retain(|object| object.end_offset > log.log_start.0);
                 self.uploader().replace_list(finals);
             }
             Request::Relist(_) => {}
             Request::Distrust(name) => {
-                let listed = self.archive.list.objects().find(|object| object.name == name).copied();
+                let listed = self.list.objects().find(|object| object.name == name).copied();
                 listed.into_iter().for_each(|object| self.uploader().distrust(object));
             }
             Request::Load(_) | Request::Seal(_) => return Err(Error::MISROUTED),
@@ -109,67 +107,77 @@ impl Partition {
         Ok(Some(Reply::Done(())))
     }
 
-    fn note(&self) -> SavedPartition {
-        let (log_start, noted_end) = (self.log_start.0, self.high_watermark.0);
+    fn note(&self, log: &LocalLog<'_>) -> SavedPartition {
+        let (log_start, noted_end) = (log.log_start.0, log.high_watermark.0);
         SavedPartition {
             log_start,
             noted_end,
-            queues: self.queues.encode().into(),
+            queues: log.queues.encode().into(),
             ..SavedPartition::default()
         }
     }
 
     /// The reply to a request whose read index is confirmed and applied; `None`: it is not the archive's.
-    pub(in crate::partition) fn confirmed_reply(&mut self, id: RequestId, term: Term) -> Option<Reply> {
-        if self.archive.uploader.as_mut().is_some_and(|uploader| uploader.list_requests.remove(id)) {
-            return Some(self.listed());
+    pub(crate) fn confirmed_reply(&mut self, log: &LocalLog<'_>, id: RequestId, term: Term) -> Option<Reply> {
+        if self.uploader.as_mut().is_some_and(|uploader| uploader.list_requests.remove(id)) {
+            return Some(self.listed(log));
         }
-        self.cut(id, term)
+        self.cut(log, id, term)
     }
 
-    fn listed(&mut self) -> Reply {
-        if self.is_list_lost() { Reply::ListLost(()) } else { self.with_list(SavedPartition::default()) }
+    fn listed(&mut self, log: &LocalLog<'_>) -> Reply {
+        if self.is_list_lost(log) {
+            Reply::ListLost(())
+        } else {
+            self.with_list(log, SavedPartition::default())
+        }
     }
 
-    fn cut(&mut self, id: RequestId, term: Term) -> Option<Reply> {
-        let mut hold = self.archive.hold.take_if(|hold| hold.cut_request == Some(id))?;
+    fn cut(&mut self, log: &LocalLog<'_>, id: RequestId, term: Term) -> Option<Reply> {
+        let mut hold = self.hold.take_if(|hold| hold.cut_request == Some(id))?;
         if hold.saved.cut.is_none() {
             if planted!("queues_noted_at_the_cut") {
-                hold.saved = self.note();
+                hold.saved = self.note(log);
             }
-            let end_offset = self.high_watermark.0;
-            let open = self.producers.transactions().open().iter();
+            let end_offset = log.high_watermark.0;
+            let open = log.transactions.open().iter();
             let open = open.map(|(&producer_id, begin)| LeftOut {
                 producer_id,
                 first_offset: begin.offset.0,
                 end_offset,
             });
             let unflagged =
-                self.outcomes().aborted.iter().filter(|it| it.end_offset > self.archive.list.final_end());
+                log.transactions.outcomes.aborted.iter().filter(|it| it.end_offset > self.list.final_end());
             let aborted = unflagged.map(|it| LeftOut {
                 producer_id: it.producer_id,
                 first_offset: it.first_offset.0,
                 end_offset: it.end_offset.0,
             });
             hold.saved.left_out = open.chain(aborted).collect();
-            hold.saved.cut = Some(CutAt { term: term.0, end_offset, last_stable: self.last_stable().0 });
+            hold.saved.cut = Some(CutAt { term: term.0, end_offset, last_stable: log.last_stable.0 });
         }
-        self.archive.hold.insert(hold).saved.cut.map(Reply::Cut)
+        self.hold.insert(hold).saved.cut.map(Reply::Cut)
     }
 
-    fn save(&mut self, backup: u64, segments: &Segments, turn: &Turn) -> Result<Reply, Error> {
-        self.hold_of(backup)?.is_saving = true;
+    fn save(
+        &mut self,
+        log: &LocalLog<'_>,
+        backup: u64,
+        segments: &Segments,
+        turn: &Turn,
+    ) -> Result<Reply, Error> {
+        self.hold_of(log, backup)?.is_saving = true;
         self.uploader().want(turn);
         let end = self
             .cut_to_upload()
-            .filter(|_| !self.is_list_lost())
+            .filter(|_| !self.is_list_lost(log))
             .ok_or_else(|| failed("the cut is forgotten"))?;
-        let is_covered = self.archive.list.end().max(self.local_start(segments)) >= end;
+        let is_covered = self.list.end().max(self.local_start(log, segments)) >= end;
         if !is_covered || self.uploader().is_repairing() {
-            return self.waiting(self.waiting_bytes(end, segments), turn);
+            return self.waiting(self.waiting_bytes(log, end, segments), turn);
         }
-        let hold = self.archive.hold.take().expect("it was found just now");
-        Ok(self.with_list(hold.saved))
+        let hold = self.hold.take().expect("it was found just now");
+        Ok(self.with_list(log, hold.saved))
     }
 
     fn waiting(&mut self, waiting_bytes: u64, turn: &Turn) -> Result<Reply, Error> {
@@ -186,48 +194,47 @@ impl Partition {
         }
     }
 
-    fn with_list(&mut self, saved: SavedPartition) -> Reply {
-        let (objects, log_start) = (self.archive.list.objects().copied().collect(), self.log_start.0);
+    fn with_list(&mut self, log: &LocalLog<'_>, saved: SavedPartition) -> Reply {
+        let (objects, log_start) = (self.list.objects().copied().collect(), log.log_start.0);
         Reply::Saved(Box::new(SavedPartition { objects, log_start, floor: self.uploader().floor(), ..saved }))
     }
 
     fn uploader(&mut self) -> &mut Uploader {
-        self.archive.uploader.as_mut().expect("only a leader that serves takes these requests")
+        self.uploader.as_mut().expect("only a leader that serves takes these requests")
     }
 
-    fn hold_of(&mut self, backup: u64) -> Result<&mut Hold, Error> {
-        let is_intact = |hold: &&mut Hold| hold.backup == backup && hold.saved.log_start == self.log_start.0;
-        let hold = self.archive.hold.as_deref_mut().filter(is_intact);
+    fn hold_of(&mut self, log: &LocalLog<'_>, backup: u64) -> Result<&mut Hold, Error> {
+        let is_intact = |hold: &&mut Hold| hold.backup == backup && hold.saved.log_start == log.log_start.0;
+        let hold = self.hold.as_deref_mut().filter(is_intact);
         hold.ok_or_else(|| failed("the leader has changed during the backup, or has had to delete records"))
     }
 
     /// The offset up to which a backup waits for objects. Uploads begin only when commits of transactions go on again.
     pub(super) fn cut_to_upload(&self) -> Option<Offset> {
-        Some(Offset(self.archive.hold.as_ref().filter(|hold| hold.is_saving)?.saved.cut?.end_offset))
+        Some(Offset(self.hold.as_ref().filter(|hold| hold.is_saving)?.saved.cut?.end_offset))
     }
 
     /// Whether trims and compaction must wait for a backup.
     pub(crate) fn is_held(&self, turn: &Turn) -> bool {
         !turn.admission.disk_full
-            && self.archive.hold.as_ref().is_some_and(|hold| turn.now.monotonic_ms < hold.until_ms)
+            && self.hold.as_ref().is_some_and(|hold| turn.now.monotonic_ms < hold.until_ms)
     }
 
     /// Whether a pass of compaction must wait for a backup.
     pub(crate) fn is_compaction_held(&self, turn: &Turn) -> bool {
-        let is_awaited =
-            self.archive.uploader.as_ref().is_some_and(|it| turn.now.monotonic_ms < it.awaited_until_ms);
+        let is_awaited = self.uploader.as_ref().is_some_and(|it| turn.now.monotonic_ms < it.awaited_until_ms);
         self.is_held(turn) || (is_awaited && !turn.admission.disk_full)
     }
 
     /// A client waits to delete records.
-    pub(in crate::partition) fn shorten_hold(&mut self, turn: &Turn) {
-        if let Some(hold) = &mut self.archive.hold {
+    pub(crate) fn shorten_hold(&mut self, turn: &Turn) {
+        if let Some(hold) = &mut self.hold {
             hold.until_ms = hold.until_ms.min(turn.now.monotonic_ms + DELETION_WAIT_MS_MAX);
         }
     }
 
     /// Compaction begins, and may replace records below the cut by later ones.
     pub(crate) fn void_hold(&mut self) {
-        self.archive.hold = None;
+        self.hold = None;
     }
 }

@@ -3,15 +3,15 @@
 //! An object may have been lost since its upload, and the segment may be the last copy. So a replica has the shell *inspect*
 //! the objects first, and evicts only what those cover that the store has shown just now.
 
+use super::{Archive, LocalLog};
 use crate::Effect;
-use crate::partition::Partition;
 use crate::replica::ReplicaStatus;
 use crate::segments::Segments;
 use crate::turn::Turn;
 use crate::writes::Writes;
 use mq_model::archive::{Inspection, Object};
 use mq_model::config::Tiering;
-use mq_types::persist::{ReplicaHealth, SegmentInfo, Trim, TrimPoint};
+use mq_types::persist::{ReplicaHealth, SegmentInfo, TrimPoint};
 use mq_types::{Index, Offset, planted};
 use std::borrow::Cow;
 
@@ -29,6 +29,14 @@ pub(super) enum Inspected {
         /// On the monotonic clock.
         until_ms: u64,
     },
+}
+
+/// What a replica is to do with its segments.
+pub(crate) enum Eviction {
+    /// Delete those below this offset.
+    Below(Offset),
+    /// Seal the active one, so that it can be deleted next.
+    Roll,
 }
 
 /// The ends of the oldest segments that the local retention no longer keeps. `None` keeps nothing.
@@ -74,43 +82,48 @@ fn evictable_end(
     ends.iter().copied().rfind(|end| start < *end && *end <= covered)
 }
 
-impl Partition {
-    /// Evicts what the topic's local retention no longer keeps. A full disk keeps nothing, and neither does a damaged
+impl Archive {
+    /// Decides to evict what the topic's local retention no longer keeps. A full disk keeps nothing, and neither does a damaged
     /// replica, whose peers may have evicted the entries that would heal it.
-    pub(crate) fn evict(
+    pub(crate) fn plan_eviction(
         &mut self,
+        log: &LocalLog<'_>,
         status: &ReplicaStatus,
         segments: &Segments,
-        writes: &mut Writes,
+        writes: &Writes,
         turn: &mut Turn,
-    ) {
-        let Some(tiering) = self.topic.as_deref().and_then(|topic| topic.config.tiering) else { return };
+    ) -> Option<Eviction> {
+        let tiering = log.topic?.config.tiering?;
         let is_busy = status.is_installing || writes.is_marking_lost() || writes.is_evicting();
-        if is_busy || !turn.admission.sees_archive || self.is_list_lost() || status.withholds_state {
-            return;
+        if is_busy || !turn.admission.sees_archive || self.is_list_lost(log) || status.withholds_state {
+            return None;
         }
         if self.awaits_pin(turn) {
-            return;
+            return None;
         }
 
         let keeps_nothing = turn.admission.disk_full || status.health == ReplicaHealth::Damaged;
         let kept = if keeps_nothing { None } else { Some(tiering) };
         let ends =
             unwanted_ends(segments.list(), kept, writes.next_commit(status.applied), turn.believed_wall_ms);
-        let start = segments.start().base_offset.max(self.log_start);
+        let start = segments.start().base_offset.max(log.log_start);
 
         if planted!("eviction_before_commit") && self.is_uploading() {
-            let end = ends.iter().copied().rfind(|end| start < *end && *end <= self.last_stable());
-            return end.into_iter().for_each(|end| self.evict_below(end, status, writes));
+            return ends
+                .into_iter()
+                .rfind(|end| start < *end && *end <= log.last_stable)
+                .map(Eviction::Below);
         }
         if let Some(end) = self.inspect(&ends, start, status, turn) {
-            self.evict_below(end, status, writes);
+            Some(Eviction::Below(end))
         } else if turn.admission.disk_full
             && let [active] = segments.list()
-            && (start.plus(1)..=self.archive.list.covered_from(start)).contains(&active.end_offset)
+            && (start.plus(1)..=self.list.covered_from(start)).contains(&active.end_offset)
             && !writes.is_rolling()
         {
-            writes.next_write().roll = true;
+            Some(Eviction::Roll)
+        } else {
+            None
         }
     }
 
@@ -122,14 +135,13 @@ impl Partition {
         status: &ReplicaStatus,
         turn: &mut Turn,
     ) -> Option<Offset> {
-        let archive = &mut self.archive;
-        let listed = archive.list.finals_from(start);
+        let listed = self.list.finals_from(start);
         let is_trusted = |object: &Object| {
-            let is_replaced = archive.uploader.as_ref().is_some_and(|uploader| uploader.distrusts(object));
+            let is_replaced = self.uploader.as_ref().is_some_and(|uploader| uploader.distrusts(object));
             !is_replaced && !turn.image.catalog.is_damaged(object.id(status.quorum))
         };
 
-        match std::mem::replace(&mut archive.inspected, Inspected::Awaited) {
+        match std::mem::replace(&mut self.inspected, Inspected::Awaited) {
             Inspected::Awaited => return None,
             Inspected::Present { objects, until_ms } if turn.now.monotonic_ms < until_ms => {
                 let is_present = |object: &Object| {
@@ -137,7 +149,7 @@ impl Partition {
                     at.is_ok_and(|at| objects[at] == *object)
                 };
                 if let Some(end) = evictable_end(ends, start, listed, |it| is_trusted(it) && is_present(it)) {
-                    archive.inspected = Inspected::Nothing;
+                    self.inspected = Inspected::Nothing;
                     return Some(end);
                 }
             }
@@ -145,7 +157,7 @@ impl Partition {
         }
 
         let Some(end) = evictable_end(ends, start, listed, is_trusted) else {
-            archive.inspected = Inspected::Nothing;
+            self.inspected = Inspected::Nothing;
             return None;
         };
         let objects = listed.iter().take_while(|object| object.base_offset < end.0).copied().collect();
@@ -155,28 +167,14 @@ impl Partition {
 
     /// Takes the result of an inspection: the objects that the store has, in the order of their offsets.
     pub(crate) fn inspected(&mut self, objects: Vec<Object>, turn: &Turn) {
-        self.archive.inspected =
-            Inspected::Present { objects, until_ms: turn.now.monotonic_ms + INSPECTED_MS_MAX };
-    }
-
-    fn evict_below(&mut self, end: Offset, status: &ReplicaStatus, writes: &mut Writes) {
-        self.archive.list.evicted_below = self.archive.list.evicted_below.max(end);
-        if !planted!("eviction_before_snapshot") {
-            self.take_snapshot(status, writes);
-        }
-        // As with a trim, segments that are not applied yet may hold orders, and must stay.
-        writes.hold_commit_until_next(status.applied.next());
-        writes.next_write().evict = Some(end);
-        if planted!("eviction_raises_log_start") {
-            writes.trim(Trim::Offset(end));
-        }
+        self.inspected = Inspected::Present { objects, until_ms: turn.now.monotonic_ms + INSPECTED_MS_MAX };
     }
 
     /// The whole partition as retention sees it: the objects that stand for evicted records, and then the segments. Each
     /// offset counts once.
-    pub(in crate::partition) fn both_tiers<'a>(&self, segments: &'a Segments) -> Cow<'a, Segments> {
-        let (list, boundary) = (&self.archive.list, self.evicted_below(segments));
-        let Some(first) = segments.list().first().filter(|_| boundary > self.log_start) else {
+    pub(crate) fn both_tiers<'a>(&self, log: &LocalLog<'_>, segments: &'a Segments) -> Cow<'a, Segments> {
+        let (list, boundary) = (&self.list, self.evicted_below(log, segments));
+        let Some(first) = segments.list().first().filter(|_| boundary > log.log_start) else {
             return Cow::Borrowed(segments);
         };
         let as_segment = |object: &Object| {

@@ -8,15 +8,19 @@ mod loading;
 mod outdated;
 mod uploads;
 
+pub(super) use eviction::Eviction;
 pub(crate) use list::ObjectList;
+pub(super) use loading::build_load;
 
-use super::{Control, Partition};
+use super::TopicState;
+use super::producers::Transactions;
 use crate::replica::ReplicaStatus;
 use crate::segments::Segments;
 use crate::turn::Turn;
-use mq_model::api::RequestId;
-use mq_model::archive::{ArchiveView, Change, PINS, Request};
-use mq_types::{EntryMeta, Offset};
+use mq_model::api::{Error, RequestId};
+use mq_model::archive::{ArchiveView, PINS, Reply, Request};
+use mq_queues::QueueState;
+use mq_types::Offset;
 use std::sync::Arc;
 
 /// How far compaction has come in this replica's log.
@@ -28,6 +32,17 @@ pub(crate) struct Compacting {
     pub(crate) is_rewriting: bool,
 }
 
+/// What the archive sees of its partition.
+#[derive(Clone, Copy)]
+pub(crate) struct LocalLog<'a> {
+    pub(super) topic: Option<&'a TopicState>,
+    pub(super) log_start: Offset,
+    pub(super) last_stable: Offset,
+    pub(super) high_watermark: Offset,
+    pub(super) transactions: &'a Transactions,
+    pub(super) queues: &'a QueueState,
+}
+
 /// What one replica keeps for the archive.
 #[derive(Default)]
 pub(crate) struct Archive {
@@ -37,7 +52,7 @@ pub(crate) struct Archive {
     hold: Option<Box<backups::Hold>>,
     inspected: eviction::Inspected,
     /// The requests of a restore to propose in this turn.
-    loads: Vec<(RequestId, Request)>,
+    pub(super) loads: Vec<(RequestId, Request)>,
 }
 
 impl Archive {
@@ -60,87 +75,52 @@ impl Archive {
         (self.uploader, self.hold) = (None, None);
         self.loads.drain(..).map(|(id, _)| id)
     }
-}
 
-impl Partition {
-    /// Takes a request of a backup or a restore.
-    pub(crate) fn archive_request(
+    /// Takes a request of a backup or a restore. Returns its reply; `None`: it comes with a read index.
+    pub(super) fn request(
         &mut self,
+        log: &LocalLog<'_>,
         id: RequestId,
         request: Request,
-        compacting: Compacting,
         status: &ReplicaStatus,
         segments: &Segments,
-        turn: &mut Turn,
-    ) {
-        if matches!(request, Request::Load(_) | Request::Seal(_)) {
-            return self.archive.loads.push((id, request));
-        }
-        self.follow_leadership(status, turn);
-        self.follow_compaction(compacting, segments);
-        let outcome = self.check_health(status).and_then(|()| match self.archive.uploader {
-            Some(_) => self.backup_step(id, request, segments, turn),
+        turn: &Turn,
+    ) -> Result<Option<Reply>, Error> {
+        match self.uploader {
+            Some(_) => self.backup_step(log, id, request, segments, turn),
             None => Err(turn.not_leader(status.leadership)),
-        });
-        if let Some(outcome) = outcome.transpose() {
-            turn.reply(id, outcome.map(mq_model::api::Reply::Archive));
-        }
-    }
-
-    /// Applies a committed entry to the list. The queues must not have it yet: their state tells which entries both cover.
-    pub(super) fn apply_to_list(&mut self, meta: &EntryMeta, control: Option<&Control>) {
-        let (state, list) = (self.queues.state(), &mut self.archive.list);
-        if state.covers(meta) {
-            return;
-        }
-        if meta.index != state.index().next() {
-            list.jump(meta.base_offset);
-        }
-        match control {
-            Some(Control::SetLogStart { offset }) => list.trim(*offset),
-            Some(Control::Objects(entry)) => {
-                let change = entry.change.as_ref().expect("unknown changes do not decode");
-                if let (Change::Seal(seal), false) = (change, list.is_sealed) {
-                    self.queues.load(&seal.queues);
-                }
-                list.apply(change, meta.term);
-            }
-            Some(Control::Queues(_)) | None => {}
         }
     }
 
     /// Whether the list may lack objects. It must then not be saved, or the collector would delete them.
-    fn is_list_lost(&self) -> bool {
-        !self.queues.state().is_complete()
-            && !self.archive.list.was_replaced
-            && !mq_types::planted!("incomplete_list_saved")
+    fn is_list_lost(&self, log: &LocalLog<'_>) -> bool {
+        !log.queues.is_complete() && !self.list.was_replaced && !mq_types::planted!("incomplete_list_saved")
     }
 
     /// Whether replicas may evict for the list, so that it must not be emptied. This broker's metadata may be stale.
-    fn is_tiered(&self) -> bool {
-        self.archive.list.is_pinned
-            || self.topic.as_deref().is_some_and(|topic| topic.config.tiering.is_some())
+    fn is_tiered(&self, log: &LocalLog<'_>) -> bool {
+        self.list.is_pinned || log.topic.is_some_and(|topic| topic.config.tiering.is_some())
     }
 
     /// Whether the list is yet to be pinned before anything is evicted.
     fn awaits_pin(&self, turn: &Turn) -> bool {
-        turn.image.has(PINS) && !self.archive.list.is_pinned
+        turn.image.has(PINS) && !self.list.is_pinned
     }
 
     /// Below this offset, the log of this replica does not have the partition's records.
-    fn evicted_below(&self, segments: &Segments) -> Offset {
-        let restored = self.topic.as_deref().map_or(Offset(0), |topic| topic.stored_below);
-        segments.start().base_offset.max(self.archive.list.evicted_below).max(restored)
+    fn evicted_below(&self, log: &LocalLog<'_>, segments: &Segments) -> Offset {
+        let restored = log.topic.map_or(Offset(0), |topic| topic.stored_below);
+        segments.start().base_offset.max(self.list.evicted_below).max(restored)
     }
 
-    pub(crate) fn archive_view(&self, segments: &Segments) -> ArchiveView {
-        let uploader = self.archive.uploader.as_deref();
+    pub(crate) fn view(&self, log: &LocalLog<'_>, segments: &Segments) -> ArchiveView {
+        let uploader = self.uploader.as_deref();
         ArchiveView {
-            finals: Arc::clone(&self.archive.list.finals),
-            evicted_below: Some(self.evicted_below(segments))
-                .filter(|end| *end > self.log_start)
+            finals: Arc::clone(&self.list.finals),
+            evicted_below: Some(self.evicted_below(log, segments))
+                .filter(|end| *end > log.log_start)
                 .unwrap_or_default(),
-            listed_end: self.archive.list.end(),
+            listed_end: self.list.end(),
             waiting_bytes: uploader.map_or(0, |uploader| uploader.waiting_bytes),
             problem: uploader.and_then(|uploader| uploader.problem.clone()),
         }

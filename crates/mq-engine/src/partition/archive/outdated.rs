@@ -4,8 +4,7 @@
 //! compacted earlier, needs its list: its objects are replaced one by one. Each replica compacts by itself, so a new leader
 //! cannot tell from which log an object was made. It takes all objects of the compacted offsets for outdated.
 
-use super::Compacting;
-use crate::partition::Partition;
+use super::{Archive, Compacting, LocalLog};
 use crate::segments::Segments;
 use crate::turn::Turn;
 use mq_types::{Offset, planted};
@@ -24,20 +23,25 @@ pub(super) enum Freshness {
     Fresh,
 }
 
-impl Partition {
+impl Archive {
     /// A pass has rewritten segments.
     pub(crate) fn outdate_objects(&mut self) {
-        if let Some(uploader) = &mut self.archive.uploader {
+        if let Some(uploader) = &mut self.uploader {
             uploader.freshness = Freshness::Unknown;
         }
     }
 
     /// Finds out which objects are outdated.
-    pub(super) fn follow_compaction(&mut self, compacting: Compacting, segments: &Segments) {
-        let local_start = self.local_start(segments);
-        let is_tiered = self.is_tiered();
-        let list = &self.archive.list;
-        let (Some(uploader), Some(topic)) = (&mut self.archive.uploader, &self.topic) else { return };
+    pub(crate) fn follow_compaction(
+        &mut self,
+        log: &LocalLog<'_>,
+        compacting: Compacting,
+        segments: &Segments,
+    ) {
+        let local_start = self.local_start(log, segments);
+        let is_tiered = self.is_tiered(log);
+        let list = &self.list;
+        let (Some(uploader), Some(topic)) = (&mut self.uploader, log.topic) else { return };
         let is_compacted = topic.config.compaction.is_some();
 
         if compacting.is_rewriting && (is_compacted || uploader.freshness != Freshness::Fresh) {
@@ -66,9 +70,9 @@ impl Partition {
 
     /// The offset up to which this leader may let tombstones expire. While an object may have a value, its tombstone stays.
     pub(crate) fn expiry_max(&self, turn: &Turn) -> Offset {
-        let is_safe = match &self.archive.uploader {
+        let is_safe = match &self.uploader {
             Some(uploader) => {
-                uploader.freshness == Freshness::Fresh || (self.archive.list.is_empty() && uploader.is_idle())
+                uploader.freshness == Freshness::Fresh || (self.list.is_empty() && uploader.is_idle())
             }
             None => !turn.image.catalog.is_open(),
         };

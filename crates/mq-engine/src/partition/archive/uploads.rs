@@ -3,10 +3,10 @@
 //! A tiered topic uploads as it is written, and so do all topics but compacted ones while backups are scheduled. Otherwise only
 //! a backup's requests cause uploads.
 
-use super::Compacting;
 use super::outdated::Freshness;
+use super::{Archive, Compacting, LocalLog};
 use crate::Effect;
-use crate::partition::{Control, Partition, TopicState};
+use crate::partition::{Control, TopicState};
 use crate::replica::{EntryBuilder, ReplicaStatus};
 use crate::segments::Segments;
 use crate::turn::Turn;
@@ -144,62 +144,76 @@ enum Plan {
     Again(Object),
 }
 
-impl Partition {
-    pub(super) fn follow_leadership(&mut self, status: &ReplicaStatus, turn: &Turn) {
+fn ask_for_list(uploader: &mut Uploader, turn: &mut Turn) -> Plan {
+    if turn.now.monotonic_ms >= uploader.next_relist_ms {
+        uploader.next_relist_ms = turn.now.monotonic_ms + RELIST_INTERVAL_MS;
+        turn.command(Command::Cluster(ClusterCommand::ChangeArchive(ArchiveAction::WantLists(()).into())));
+    }
+    Plan::Stuck("corruption has hidden the list of objects, which is being rebuilt from the store")
+}
+
+impl Archive {
+    pub(crate) fn follow_leadership(&mut self, status: &ReplicaStatus, turn: &Turn) {
         let term = (status.serving && turn.image.catalog.is_open()).then_some(status.leadership.term.0);
-        if self.archive.uploader.as_ref().map(|uploader| uploader.name.term) != term {
+        if self.uploader.as_ref().map(|uploader| uploader.name.term) != term {
             let name = |term| ObjectName { term, number: 0, salt: turn.options.seed };
-            self.archive.uploader =
-                term.map(|term| Box::new(Uploader { name: name(term), ..Uploader::default() }));
-            self.archive.hold = None;
+            self.uploader = term.map(|term| Box::new(Uploader { name: name(term), ..Uploader::default() }));
+            self.hold = None;
         }
     }
 
     /// Orders the next upload, if one is due.
     pub(crate) fn plan_upload(
         &mut self,
+        log: &LocalLog<'_>,
         compacting: Compacting,
         status: &ReplicaStatus,
         segments: &Segments,
         turn: &mut Turn,
     ) {
         self.follow_leadership(status, turn);
-        let Some(uploader) = &mut self.archive.uploader else { return };
+        let Some(uploader) = &mut self.uploader else { return };
         if matches!(uploader.phase, Phase::Committing(index) if index <= status.applied) {
             uploader.end_upload();
         }
-        self.follow_compaction(compacting, segments);
+        self.follow_compaction(log, compacting, segments);
 
-        let Some(topic) = self.topic.as_deref().filter(|topic| topic.is_archived) else { return };
-        let Some(mut uploader) = self.archive.uploader.take() else { return };
+        let Some(topic) = log.topic.filter(|topic| topic.is_archived) else { return };
+        let Some(mut uploader) = self.uploader.take() else { return };
         let is_scheduled = turn.image.catalog.is_scheduled() && topic.config.compaction.is_none();
         let is_steady = !topic.in_trash && (topic.config.evicts() || is_scheduled);
         uploader.waiting_bytes =
-            if is_steady { self.waiting_bytes(self.high_watermark, segments) } else { 0 };
+            if is_steady { self.waiting_bytes(log, log.high_watermark, segments) } else { 0 };
         if topic.config.evicts() {
-            uploader.early.update(self.last_stable(), status, turn);
+            uploader.early.update(log.last_stable, status, turn);
         }
 
         if uploader.is_idle() {
             let is_asked =
                 turn.now.monotonic_ms < uploader.wanted_until_ms && turn.image.catalog.expects_backup();
             let is_wanted = is_steady || is_asked;
-            let plan = match self.plan_repair(&mut uploader, segments, turn) {
+            let plan = match self.plan_repair(log, &mut uploader, segments, turn) {
                 Some(plan) => plan,
-                None if self.is_list_needless(turn) => Plan::Clear,
-                None if self.is_pin_due(turn) => Plan::Pin,
-                None if is_wanted => self.plan_next(topic, uploader.early.end, segments, turn),
+                None if self.is_list_needless(log, turn) => Plan::Clear,
+                None if self.is_pin_due(log, turn) => Plan::Pin,
+                None if is_wanted => self.plan_next(log, topic, uploader.early.end, segments, turn),
                 None => Plan::Rest,
             };
-            self.carry_out(&plan, &mut uploader, status, turn);
+            self.carry_out(log, &plan, &mut uploader, status, turn);
         }
-        self.archive.uploader = Some(uploader);
+        self.uploader = Some(uploader);
     }
 
     /// What must happen before the list can grow. Only a tiered topic needs its list; any other begins a new one.
-    fn plan_repair(&self, uploader: &mut Uploader, segments: &Segments, turn: &mut Turn) -> Option<Plan> {
-        let is_tiered = self.is_tiered();
-        if self.is_list_lost() {
+    fn plan_repair(
+        &self,
+        log: &LocalLog<'_>,
+        uploader: &mut Uploader,
+        segments: &Segments,
+        turn: &mut Turn,
+    ) -> Option<Plan> {
+        let is_tiered = self.is_tiered(log);
+        if self.is_list_lost(log) {
             return Some(if is_tiered { ask_for_list(uploader, turn) } else { Plan::Clear });
         }
         match uploader.freshness {
@@ -209,12 +223,12 @@ impl Partition {
         }
 
         while let Some((_, &object)) = uploader.distrusted.first_key_value() {
-            if self.archive.list.objects().any(|listed| *listed == object) {
+            if self.list.objects().any(|listed| *listed == object) {
                 if !is_tiered {
                     return Some(Plan::Clear);
                 }
-                let wanted_from = object.offsets().start.max(self.log_start);
-                if (self.local_start(segments)..object.offsets().end).contains(&wanted_from) {
+                let wanted_from = object.offsets().start.max(log.log_start);
+                if (self.local_start(log, segments)..object.offsets().end).contains(&wanted_from) {
                     return Some(Plan::Again(object));
                 }
             }
@@ -225,24 +239,28 @@ impl Partition {
 
     /// Whether no backup is kept or coming. The list would then keep a second copy of the log in the store for nothing.
     /// Without pins it stays, since a follower may know of tiering before this leader does.
-    fn is_list_needless(&self, turn: &Turn) -> bool {
+    fn is_list_needless(&self, log: &LocalLog<'_>, turn: &Turn) -> bool {
         let catalog = &turn.image.catalog;
-        let is_in_use = self.is_tiered() || catalog.expects_backup() || self.is_held(turn);
-        !self.archive.list.is_empty() && !is_in_use && catalog.last_backup().is_none() && turn.image.has(PINS)
+        let is_in_use = self.is_tiered(log) || catalog.expects_backup() || self.is_held(turn);
+        !self.list.is_empty() && !is_in_use && catalog.last_backup().is_none() && turn.image.has(PINS)
     }
 
-    fn is_pin_due(&self, turn: &Turn) -> bool {
-        self.is_tiered() && self.awaits_pin(turn) && !self.archive.list.finals.is_empty()
+    fn is_pin_due(&self, log: &LocalLog<'_>, turn: &Turn) -> bool {
+        self.is_tiered(log) && self.awaits_pin(turn) && !self.list.finals.is_empty()
     }
 
-    fn plan_next(&self, topic: &TopicState, early_end: Offset, segments: &Segments, turn: &Turn) -> Plan {
-        let list = &self.archive.list;
-        let stable = if planted!("final_object_passes_last_stable") {
-            self.high_watermark
-        } else {
-            self.last_stable()
-        };
-        let unlisted = list.final_end().max(self.local_start(segments))..stable;
+    fn plan_next(
+        &self,
+        log: &LocalLog<'_>,
+        topic: &TopicState,
+        early_end: Offset,
+        segments: &Segments,
+        turn: &Turn,
+    ) -> Plan {
+        let list = &self.list;
+        let stable =
+            if planted!("final_object_passes_last_stable") { log.high_watermark } else { log.last_stable };
+        let unlisted = list.final_end().max(self.local_start(log, segments))..stable;
 
         // A sealed segment can be evicted as soon as it is covered.
         let covers_segment =
@@ -263,7 +281,14 @@ impl Partition {
         }
     }
 
-    fn carry_out(&self, plan: &Plan, uploader: &mut Uploader, status: &ReplicaStatus, turn: &mut Turn) {
+    fn carry_out(
+        &self,
+        log: &LocalLog<'_>,
+        plan: &Plan,
+        uploader: &mut Uploader,
+        status: &ReplicaStatus,
+        turn: &mut Turn,
+    ) {
         let (offsets, is_final, size_bytes_max) = match plan {
             Plan::Rest => {
                 uploader.problem = None;
@@ -289,10 +314,10 @@ impl Partition {
                 replica,
                 name: uploader.name,
                 offsets,
-                log_start: self.log_start,
+                log_start: log.log_start,
                 size_bytes_max,
                 is_final,
-                outcomes: self.outcomes().clone(),
+                outcomes: log.transactions.outcomes.clone(),
             };
             turn.push(Effect::Upload(Box::new(upload)));
             uploader.phase = Phase::Uploading;
@@ -301,7 +326,7 @@ impl Partition {
 
     /// Takes the result of an upload.
     pub(crate) fn uploaded(&mut self, name: ObjectName, outcome: Result<Object, String>) {
-        let Some(uploader) = self.archive.uploader.as_mut().filter(|uploader| uploader.name == name) else {
+        let Some(uploader) = self.uploader.as_mut().filter(|uploader| uploader.name == name) else {
             return;
         };
         assert!(uploader.phase == Phase::Uploading, "each upload has one result");
@@ -313,17 +338,18 @@ impl Partition {
     }
 
     /// Adds the change of the list to the entries of this turn.
-    pub(in crate::partition) fn build_list_change(
+    pub(crate) fn build_list_change(
         &mut self,
+        log_start: Offset,
         status: &ReplicaStatus,
         builder: &mut Option<EntryBuilder>,
         turn: &Turn,
     ) {
         self.follow_leadership(status, turn);
-        let (Some(uploader), Some(builder)) = (&mut self.archive.uploader, builder) else { return };
+        let (Some(uploader), Some(builder)) = (&mut self.uploader, builder) else { return };
         let Phase::Proposing(change) = &mut uploader.phase else { return };
         if let Change::Add(listed) = change {
-            listed.log_start = self.log_start.0;
+            listed.log_start = log_start.0;
         }
         let entry = Control::Objects(ListChange { change: Some(change.clone()) });
         // With the present time, the entry would make the records before it look younger to retention.
@@ -332,24 +358,16 @@ impl Partition {
     }
 
     /// The first offset that can be uploaded from this replica.
-    pub(super) fn local_start(&self, segments: &Segments) -> Offset {
-        self.log_start.max(self.evicted_below(segments))
+    pub(super) fn local_start(&self, log: &LocalLog<'_>, segments: &Segments) -> Offset {
+        log.log_start.max(self.evicted_below(log, segments))
     }
 
     /// About how many bytes below `end` no object covers.
-    pub(super) fn waiting_bytes(&self, end: Offset, segments: &Segments) -> u64 {
-        segments.bytes_within(&(self.archive.list.end().max(self.log_start)..end))
+    pub(super) fn waiting_bytes(&self, log: &LocalLog<'_>, end: Offset, segments: &Segments) -> u64 {
+        segments.bytes_within(&(self.list.end().max(log.log_start)..end))
     }
 
     pub(super) fn is_uploading(&self) -> bool {
-        self.archive.uploader.as_ref().is_some_and(|uploader| uploader.phase != Phase::Idle)
+        self.uploader.as_ref().is_some_and(|uploader| uploader.phase != Phase::Idle)
     }
-}
-
-fn ask_for_list(uploader: &mut Uploader, turn: &mut Turn) -> Plan {
-    if turn.now.monotonic_ms >= uploader.next_relist_ms {
-        uploader.next_relist_ms = turn.now.monotonic_ms + RELIST_INTERVAL_MS;
-        turn.command(Command::Cluster(ClusterCommand::ChangeArchive(ArchiveAction::WantLists(()).into())));
-    }
-    Plan::Stuck("corruption has hidden the list of objects, which is being rebuilt from the store")
 }

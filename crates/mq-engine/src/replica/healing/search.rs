@@ -9,12 +9,11 @@
 //! 3. If the source has emptied one of them, a snapshot covers it first. An emptied entry does not name its producer,
 //!    so recovery could not rebuild the producer table from it.
 
-use super::HEALING;
 use super::fillers::{LogBegin, fillers};
+use super::{HEALING, Healing, HealingTurn, Order};
 use crate::partition::Partition;
-use crate::replica::Replica;
-use crate::replica::membership::all_members;
-use crate::turn::Turn;
+use crate::replica::core::Core;
+use crate::replica::desired_members::all_members;
 use crate::{Effect, EntryRefusal, EntryReply, EntryRequest, Event, PeerMessage, Recipient};
 use mq_model::image::ReportedHealth;
 use mq_types::healing::Hole;
@@ -38,41 +37,41 @@ pub(super) struct Search {
     trimmed: Option<LogBegin>,
 }
 
-impl Replica {
+impl Healing {
     /// Begins the task's search.
-    pub(super) fn begin_search(&mut self, hole: Hole, turn: &mut Turn) {
-        let mut unasked = self.sources();
-        let is_undecided = !unasked.is_empty() && !turn.image.has(HEALING);
+    pub(super) fn begin_search(&mut self, hole: Hole, context: &mut HealingTurn<'_>) {
+        let mut unasked = self.sources(context.core);
+        let is_undecided = !unasked.is_empty() && !context.turn.image.has(HEALING);
         if is_undecided {
             unasked.clear();
         }
         let timeout_ms = REPLY_TIMEOUT_MS_MIN + self.search_pause_ms();
-        let task = self.healing.task.as_mut().expect("a search belongs to a task");
+        let task = self.task.as_mut().expect("a search belongs to a task");
         task.search = Some(Search { hole, unasked, asked: None, timeout_ms, is_undecided, trimmed: None });
-        self.continue_search(turn);
+        self.continue_search(context);
     }
 
     /// The other members, and the replicas that the controller may make members again; the most promising last.
-    fn sources(&self) -> Vec<ReplicaId> {
-        let assignment = &self.desired.assignment;
-        let members = self.member.iter().flat_map(|member| all_members(member.membership()));
-        let mut sources = Vec::from_iter(members.chain(assignment.ids()).filter(|id| *id != self.replica));
+    fn sources(&self, core: &Core) -> Vec<ReplicaId> {
+        let assignment = &core.desired.assignment;
+        let members = core.member.iter().flat_map(|member| all_members(member.membership()));
+        let mut sources = Vec::from_iter(members.chain(assignment.ids()).filter(|id| *id != core.replica));
         sources.sort_unstable_by_key(|id| {
             let is_sound = assignment.get(*id).is_some_and(|info| info.health == ReportedHealth::Sound);
-            (self.healing.last_source == Some(*id), is_sound, *id)
+            (self.last_source == Some(*id), is_sound, *id)
         });
         sources.dedup();
         sources
     }
 
     /// Asks the next member or ends the search, unless a reply is still awaited.
-    pub(super) fn continue_search(&mut self, turn: &mut Turn) {
-        let Some(task) = &mut self.healing.task else { return };
+    pub(super) fn continue_search(&mut self, context: &mut HealingTurn<'_>) {
+        let Some(task) = &mut self.task else { return };
         let Some(search) = &mut task.search else { return };
-        if self.member.is_none() || !self.healing.segments.contains_key(&task.segment) {
-            return self.end_search(None, turn);
+        if context.core.member.is_none() || !self.segments.contains_key(&task.segment) {
+            return self.end_search(None, context);
         }
-        let now_ms = turn.now.monotonic_ms;
+        let now_ms = context.turn.now.monotonic_ms;
         if search.asked.is_some_and(|(_, deadline_ms)| now_ms < deadline_ms) {
             return;
         }
@@ -82,31 +81,32 @@ impl Replica {
         match search.asked {
             Some((to, _)) => {
                 let request = EntryRequest {
-                    quorum: self.quorum,
-                    from: self.replica,
+                    quorum: context.core.quorum,
+                    from: context.core.replica,
                     to,
                     first_index: hole.from,
                     end_index: hole.until,
-                    clean_end: self.clean_end_min(&hole),
+                    clean_end: clean_end_min(&hole, context),
                 };
                 let message = PeerMessage::EntryRequest(request);
-                turn.push(Effect::Send { to: Recipient::Broker(to.broker()), message });
+                context.turn.push(Effect::Send { to: Recipient::Broker(to.broker()), message });
             }
-            None if search.is_undecided => self.end_search(None, turn),
-            None => self.end_search_without_copy(hole, trimmed, turn),
+            None if search.is_undecided => self.end_search(None, context),
+            None => self.end_search_without_copy(hole, trimmed, context),
         }
     }
 
     /// Takes a member's reply. Entries are welcome after their timeout too.
-    pub(crate) fn entries_received(&mut self, reply: EntryReply, turn: &mut Turn) {
+    pub(crate) fn entries_received(&mut self, reply: EntryReply, context: &mut HealingTurn<'_>) {
         let Some(hole) = self.search().map(|search| search.hole) else { return };
-        if (reply.to, reply.first_index) != (self.replica, hole.from) {
+        if (reply.to, reply.first_index) != (context.core.replica, hole.from) {
             return;
         }
-        let refusal = match reply.entries.and_then(|entries| self.accept(entries, &hole, reply.clean_end)) {
+        let refusal = match reply.entries.and_then(|entries| accept(entries, &hole, reply.clean_end, context))
+        {
             Ok(entries) => {
-                self.healing.last_source = Some(reply.from);
-                return self.end_search(Some(entries), turn);
+                self.last_source = Some(reply.from);
+                return self.end_search(Some(entries), context);
             }
             Err(refusal) => refusal,
         };
@@ -125,76 +125,45 @@ impl Replica {
     }
 
     fn search(&mut self) -> Option<&mut Search> {
-        self.healing.task.as_mut()?.search.as_mut()
-    }
-
-    /// Checks the entries of a source that is compacted up to `clean_end`, and prepares for their return to the log.
-    fn accept(
-        &mut self,
-        entries: Vec<Entry>,
-        hole: &Hole,
-        clean_end: Offset,
-    ) -> Result<Vec<Entry>, EntryRefusal> {
-        let member = self.member.as_ref().ok_or(EntryRefusal::NotYet)?;
-        if !fits(&entries, hole, member.term_history()) {
-            return Err(EntryRefusal::Unreadable);
-        }
-        let is_emptied = |entry: &Entry| matches!(&entry.body, Body::Data(batch) if batch.is_emptied());
-        let has_emptied = entries.iter().any(is_emptied);
-        if clean_end < self.clean_end_min(hole) || (has_emptied && self.lacks_state()) {
-            return Err(EntryRefusal::NotYet);
-        }
-        let status = self.status();
-        if let Some(partition) = self.machine.partition_mut().filter(|_| has_emptied) {
-            partition.ensure_snapshot(hole.end_offset, &status, &mut self.writes);
-        }
-        // No source catches up while the topic is not compacted, so this replica falls back instead.
-        if !self.is_compacted() && hole.base_offset < self.compaction.state.clean.end_offset {
-            self.compaction.fall_back_to(clean_end, &mut self.writes);
-        }
-        Ok(entries)
-    }
-
-    /// How far a source of this hole's entries must be compacted.
-    fn clean_end_min(&self, hole: &Hole) -> Offset {
-        let clean_end = self.compaction.state.clean.end_offset;
-        let is_clean = self.is_compacted() && hole.base_offset < clean_end;
-        match is_clean && !mq_types::planted!("healing_takes_less_compacted_entries") {
-            true => clean_end,
-            false => Offset(0),
-        }
-    }
-
-    fn is_compacted(&self) -> bool {
-        let topic = self.machine.partition().and_then(Partition::live_topic);
-        topic.is_some_and(|topic| topic.config.compaction.is_some())
+        self.task.as_mut()?.search.as_mut()
     }
 
     /// Ends a search in which every member has shown that it neither has the hole's first entry nor needs it.
-    fn end_search_without_copy(&mut self, hole: Hole, trimmed: Option<LogBegin>, turn: &mut Turn) {
-        let terms = self.member.as_ref().expect("a replica without a member does not search").term_history();
-        let entries = match fillers(&hole, trimmed, self.segments.start().log_start, terms) {
-            Some(_) if self.lacks_state() => None,
+    fn end_search_without_copy(
+        &mut self,
+        hole: Hole,
+        trimmed: Option<LogBegin>,
+        context: &mut HealingTurn<'_>,
+    ) {
+        let terms =
+            context.core.member.as_ref().expect("a replica without a member does not search").term_history();
+        let entries = match fillers(&hole, trimmed, context.core.segments.start().log_start, terms) {
+            Some(_) if context.status.lacks_state => None,
             Some(entries) => {
                 // Recovery would take the fillers for the real entries, and not notice what it has missed.
-                self.replace_snapshot();
+                context.orders.push(Order::ReplaceSnapshot);
                 Some(entries)
             }
             None if trimmed.is_some() => None, // this replica has yet to learn of the new log start
             None => {
-                self.report_no_good_copy(hole, turn);
+                self.report_no_good_copy(hole, context);
                 None
             }
         };
-        self.end_search(entries, turn);
+        self.end_search(entries, context);
     }
 
-    fn report_no_good_copy(&mut self, hole: Hole, turn: &mut Turn) {
-        if let Some(segment) = self.healing.task.as_ref().map(|task| task.segment)
-            && let Some(damaged) = self.healing.segments.get_mut(&segment)
+    fn report_no_good_copy(&mut self, hole: Hole, context: &mut HealingTurn<'_>) {
+        if let Some(segment) = self.task.as_ref().map(|task| task.segment)
+            && let Some(damaged) = self.segments.get_mut(&segment)
             && damaged.reported_index.replace(hole.from) != Some(hole.from)
         {
-            turn.event(Event::NoGoodCopy { quorum: self.quorum, replica: self.replica, segment, hole });
+            context.turn.event(Event::NoGoodCopy {
+                quorum: context.core.quorum,
+                replica: context.core.replica,
+                segment,
+                hole,
+            });
         }
     }
 }
@@ -214,4 +183,45 @@ fn fits(entries: &[Entry], hole: &Hole, terms: &TermHistory) -> bool {
     }
     let is_inside = hole.from < index && index < hole.until && offset <= hole.end_offset;
     is_inside || (index, offset) == (hole.until, hole.end_offset)
+}
+
+/// Checks the entries of a source that is compacted up to `clean_end`, and prepares for their return to the log.
+fn accept(
+    entries: Vec<Entry>,
+    hole: &Hole,
+    clean_end: Offset,
+    context: &mut HealingTurn<'_>,
+) -> Result<Vec<Entry>, EntryRefusal> {
+    let member = context.core.member.as_ref().ok_or(EntryRefusal::NotYet)?;
+    if !fits(&entries, hole, member.term_history()) {
+        return Err(EntryRefusal::Unreadable);
+    }
+    let is_emptied = |entry: &Entry| matches!(&entry.body, Body::Data(batch) if batch.is_emptied());
+    let has_emptied = entries.iter().any(is_emptied);
+    if clean_end < clean_end_min(hole, context) || (has_emptied && context.status.lacks_state) {
+        return Err(EntryRefusal::NotYet);
+    }
+    if has_emptied {
+        context.orders.push(Order::CoverBySnapshot(hole.end_offset));
+    }
+    // No source catches up while the topic is not compacted, so this replica falls back instead.
+    if !is_compacted(context.core) && hole.base_offset < context.clean_end {
+        context.orders.push(Order::DirtyFrom(clean_end));
+    }
+    Ok(entries)
+}
+
+/// How far a source of this hole's entries must be compacted.
+fn clean_end_min(hole: &Hole, context: &HealingTurn<'_>) -> Offset {
+    let clean_end = context.clean_end;
+    let is_clean = is_compacted(context.core) && hole.base_offset < clean_end;
+    match is_clean && !mq_types::planted!("healing_takes_less_compacted_entries") {
+        true => clean_end,
+        false => Offset(0),
+    }
+}
+
+fn is_compacted(core: &Core) -> bool {
+    let topic = core.machine.partition().and_then(Partition::live_topic);
+    topic.is_some_and(|topic| topic.config.compaction.is_some())
 }

@@ -10,9 +10,10 @@ use mq_types::ReplicaId;
 const WAIT_MS: u64 = 2_000;
 
 /// The progress of the leadership transfer that precedes the removal of a leader.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum LeaderHandoff {
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum LeaderHandoff {
     /// The leader has not tried to transfer leadership.
+    #[default]
     NotBegun,
     /// The leader waits for a candidate to catch up.
     Waiting {

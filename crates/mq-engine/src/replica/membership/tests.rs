@@ -1,7 +1,8 @@
 //! Tests of the next membership change, and of the leadership transfer before it.
 
 use super::handoff::{HandoffStep, LeaderHandoff, TransferCandidate};
-use super::{CAUGHT_UP_ENTRIES, DesiredMembers, MembershipContext, NextChange, next_target};
+use super::{CAUGHT_UP_ENTRIES, MembershipContext, NextChange, next_target};
+use crate::replica::DesiredMembers;
 use mq_model::image::{Assignment, ReplicaInfo, ReportedHealth};
 use mq_raft::{ELECTION_TICKS, MembershipTarget, Peer};
 use mq_types::persist::Membership;

@@ -156,7 +156,7 @@ pub(crate) fn admit_classic(
         return Err(mismatch(name, "none of the protocols is supported by all its members"));
     }
     check_member_limits(draft, group, old.is_none())?;
-    let growth_bytes = member_bytes(&member).saturating_sub(old.map_or(0, member_bytes));
+    let growth_bytes = member_bytes(member).saturating_sub(old.map_or(0, member_bytes));
     admit_classic_bytes(draft, group, growth_bytes)?;
     match old {
         None => draft.admit(name, growth_bytes),

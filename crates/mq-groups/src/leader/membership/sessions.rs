@@ -140,3 +140,16 @@ pub(crate) fn note_heard(draft: &Draft, membership: &mut Membership, group: &str
 pub(crate) fn silent_ms_of(draft: &Draft, membership: &Membership, group: &str, id: &str) -> u64 {
     draft.clock_ms - membership.sessions.0[group][id].heard_ms.unwrap_or(0)
 }
+
+pub(crate) fn member_with_epoch<'a>(
+    draft: &'a Draft,
+    group: &str,
+    id: &str,
+    epoch: i32,
+) -> Result<&'a MemberState, Error> {
+    let state = draft.member(group, id)?;
+    if !state.member.has_had(epoch) {
+        return Err(fenced(state, format!("epoch {epoch} is not of its present session; join again")));
+    }
+    Ok(state)
+}

@@ -1,6 +1,6 @@
 //! Members fetch the records of their partitions, and deliver them as long as their [`Membership`] has a lease.
 //!
-//! [`Membership`]: mq_engine::client::membership::Membership
+//! [`Membership`]: mq_groups::client::membership::Membership
 
 use super::record;
 use crate::client_api::{ClientRequest, ClientResponse, FetchError};

@@ -42,7 +42,7 @@ pub(super) struct Worker {
     is_anonymous: bool,
     /// Whether its client never takes a job.
     is_stalled: bool,
-    /// The [`Presence::sequence`](mq_engine::queues::Presence::sequence) of its last pull.
+    /// The [`Presence::sequence`](mq_model::queues::Presence::sequence) of its last pull.
     sequence: u64,
     is_pulling: bool,
     is_acknowledging: bool,

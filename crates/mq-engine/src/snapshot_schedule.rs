@@ -4,60 +4,25 @@
 //! entries, not by bytes, and are taken in one round, whose syncs they share. A partition in use would soon need the next
 //! one, so it waits until it sleeps, or until recovery would read too much. None is taken for a stop.
 
-use crate::Engine;
-use crate::partition::ProducerTable;
-use mq_queues::QueueState;
 use mq_types::QuorumId;
-use std::borrow::Cow;
 use std::cmp::Reverse;
 
 /// How often a shard takes snapshots, in ticks, and how many at most.
-const INTERVAL_TICKS: u64 = 20;
+pub(crate) const SNAPSHOT_INTERVAL_TICKS: u64 = 20;
 const SNAPSHOTS_AT_ONCE_MAX: usize = 128;
 /// How many entries recovery may have to read for one partition that is awake, and for all of a shard.
 const AWAKE_PARTITION_ENTRIES_MAX: usize = 8_192;
 const AWAKE_SHARD_ENTRIES_MAX: usize = 131_072;
 
-impl Engine {
-    /// The producer table of this shard's replica of a partition.
-    pub fn producer_table(&self, quorum: QuorumId) -> Option<Cow<'_, ProducerTable>> {
-        self.replicas.producer_table(quorum)
-    }
-
-    /// The queues of this shard's replica of a partition.
-    pub fn queue_state(&self, quorum: QuorumId) -> Option<Cow<'_, QueueState>> {
-        self.replicas.queue_state(quorum)
-    }
-
-    /// Takes snapshots of the partitions for which recovery would read most, if this is the tick for it.
-    pub(crate) fn snapshot_producers(&mut self, tick_count: u64) {
-        if !tick_count.is_multiple_of(INTERVAL_TICKS) {
-            return;
-        }
-        let ticked = self.schedule.ticked.iter().filter_map(|quorum| self.replicas.whole(*quorum));
-        let working = ticked.filter(|replica| replica.member.is_some() && !replica.withholds_state());
-        let backlogs = working.filter_map(|replica| {
-            let entries_count = replica.machine.partition()?.snapshot_backlog()?;
-            Some(Unsaved { quorum: replica.quorum, entries_count, is_awake: replica.is_awake() })
-        });
-        for quorum in choose(backlogs.collect()) {
-            let replica = self.touch(quorum).expect("it was found just now");
-            let status = replica.status();
-            let partition = replica.machine.partition_mut().expect("only partitions have a backlog");
-            partition.take_snapshot(&status, &mut replica.writes);
-        }
-    }
-}
-
 /// The entries that a snapshot of one partition would spare recovery.
-struct Unsaved {
-    quorum: QuorumId,
-    entries_count: usize,
-    is_awake: bool,
+pub(crate) struct Unsaved {
+    pub(crate) quorum: QuorumId,
+    pub(crate) entries_count: usize,
+    pub(crate) is_awake: bool,
 }
 
 /// The partitions that take a snapshot now.
-fn choose(mut backlogs: Vec<Unsaved>) -> Vec<QuorumId> {
+pub(crate) fn choose_snapshots(mut backlogs: Vec<Unsaved>) -> Vec<QuorumId> {
     backlogs.sort_by_key(|backlog| Reverse(backlog.entries_count));
     let mut kept_count = 0;
     // The smallest backlogs are kept first.
@@ -81,7 +46,10 @@ mod tests {
     fn chosen(backlogs: impl IntoIterator<Item = (usize, bool)>) -> Vec<u64> {
         let backlog =
             |((entries_count, is_awake), at)| Unsaved { quorum: QuorumId(at), entries_count, is_awake };
-        choose(backlogs.into_iter().zip(0..).map(backlog).collect()).iter().map(|quorum| quorum.0).collect()
+        choose_snapshots(backlogs.into_iter().zip(0..).map(backlog).collect())
+            .iter()
+            .map(|quorum| quorum.0)
+            .collect()
     }
 
     #[test]
