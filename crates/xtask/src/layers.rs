@@ -82,11 +82,10 @@ const TABLE: &[(u8, &str, Imports)] = &[
     (0, "xtask", Lower),
 ];
 
-/// Whether a crate is part of the shell that is shipped, from `mq-auth` up to `mqd`.
-pub(crate) fn is_shell(name: &str) -> bool {
-    name == "mq-auth"
-        || (!["mq-sim", "mqctl"].contains(&name)
-            && entry(name).is_some_and(|(layer, _)| (6..=11).contains(&layer)))
+/// Whether the rules on shape hold for a crate: the model, the state machines, the engine, and the shell that is shipped.
+pub(crate) fn has_shape_rules(name: &str) -> bool {
+    let is_exempt = ["mq-archive", "mq-peer", "mq-writer", "mq-sim", "mqctl"].contains(&name);
+    !is_exempt && entry(name).is_some_and(|(layer, _)| (2..=11).contains(&layer))
 }
 
 /// One of our crates and its imports among the others.

@@ -70,7 +70,7 @@ pub fn run(metadata: &Metadata) -> Result<Vec<Finding>> {
     for package in &crates {
         let text = read(&root.join(&package.manifest))?;
         findings.extend(manifest::check(&package.manifest, &text));
-        if layers::is_shell(&package.name) {
+        if layers::has_shape_rules(&package.name) {
             findings.extend(check_source_dir(root, &package.manifest.replace("Cargo.toml", "src"))?);
         }
     }

@@ -44,12 +44,18 @@ fn a_file_must_open_by_saying_what_it_is_for() {
 }
 
 #[test]
-fn a_file_has_500_lines_at_most_and_a_test_file_800() {
-    let lines = |count: usize| "\n".repeat(count - 1); // the header is one more
+fn a_file_has_500_lines_of_code_at_most_and_a_test_file_800() {
+    let lines = |count: usize| "use std::fmt;\n".repeat(count);
     quiet(SHELL, &lines(500));
-    fires(SHELL, &lines(501), "file-length file", 501);
+    fires(SHELL, &lines(501), "file-length file", 502); // the header is one more
     quiet(TEST, &lines(800));
-    fires(TEST, &lines(801), "file-length file", 801);
+    fires(TEST, &lines(801), "file-length file", 802);
+}
+
+#[test]
+fn blank_lines_and_comments_count_for_no_limit() {
+    let body = "    // Why.\n    step();\n\n".repeat(68);
+    quiet(SHELL, &format!("fn fits() {{\n{body}}}\n").repeat(7));
 }
 
 #[test]

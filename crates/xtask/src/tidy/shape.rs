@@ -1,4 +1,4 @@
-//! The rules for the files of one crate of the shell: no type is spread over many of them, and few import each other
+//! The rules for the files of one crate: no type is spread over many of them, and few import each other
 //! in a circle. Otherwise none of those files could be read, or moved, without the others.
 
 use std::collections::{BTreeMap, BTreeSet};

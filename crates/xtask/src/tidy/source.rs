@@ -66,7 +66,7 @@ pub fn check(path: &str, text: &str) -> Vec<Finding> {
             }
             let test_lines =
                 mentions.iter().filter(|mention| mention.in_test).map(|mention| mention.line).collect();
-            ItemChecks { file: &mut file, test_lines }.visit_file(&tree);
+            ItemChecks { file: &mut file, text, test_lines }.visit_file(&tree);
         }
         Err((line, error)) => file.find("parse", line, "file", format!("not Rust as tidy knows it: {error}")),
     }
@@ -99,12 +99,13 @@ impl File<'_> {
     }
 
     fn check_length(&mut self, text: &str) {
-        let lines = text.lines().count();
+        let lines = code_lines_count(text.lines());
         let lines_max = if self.is_test { TEST_FILE_LINES_MAX } else { FILE_LINES_MAX };
         if lines > lines_max {
-            let message =
-                format!("the file has {lines} lines, {lines_max} at most; a file holds one noun: split it");
-            self.find("file-length", lines, "file", message);
+            let message = format!(
+                "the file has {lines} lines of code, {lines_max} at most; a file holds one noun: split it"
+            );
+            self.find("file-length", text.lines().count(), "file", message);
         }
     }
 
@@ -161,9 +162,15 @@ fn is_within(path: &str, module: &str) -> bool {
     inside && path.contains("::")
 }
 
+/// Blank lines and comments do not count, so that nobody gains by squeezing code or by leaving out a reason.
+fn code_lines_count<'text>(lines: impl Iterator<Item = &'text str>) -> usize {
+    lines.map(str::trim).filter(|line| !line.is_empty() && !line.starts_with("//")).count()
+}
+
 /// Checks declarations in the syntax tree: functions, types, constants and fields.
 struct ItemChecks<'a, 'b> {
     file: &'a mut File<'b>,
+    text: &'a str,
     test_lines: Vec<usize>,
 }
 
@@ -175,11 +182,11 @@ impl ItemChecks<'_, '_> {
     fn check_function(&mut self, signature: &Signature, body: &Block) {
         let first = signature.ident.span().start().line;
         let last = body.brace_token.span.close().end().line;
-        let lines = last - first + 1;
+        let lines = code_lines_count(self.text.lines().take(last).skip(first - 1));
         if lines > FUNCTION_LINES_MAX && !self.is_test(first) {
             let name = signature.ident.to_string();
             let message = format!(
-                "{name}() has {lines} lines, {FUNCTION_LINES_MAX} at most; keep its ifs and move straight work out"
+                "{name}() has {lines} lines of code, {FUNCTION_LINES_MAX} at most; keep its ifs and move straight work out"
             );
             self.file.find("function-length", first, &name, message);
         }

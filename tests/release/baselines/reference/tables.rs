@@ -10,8 +10,7 @@ use super::{Page, code_list};
 
 #[test]
 fn the_configs_of_topics_are_on_their_page() {
-    let mut page =
-        Page::new("topic-configs", "Topic configs", "`crates/mq-engine/src/controller/topic_config.rs`");
+    let mut page = Page::new("topic-configs", "Topic configs", "`crates/mq-model/src/config/topic.rs`");
     page.text(
         "Set a config with `mqctl topic create TOPIC --config KEY=VALUE` or `mqctl topic alter TOPIC --set KEY=VALUE`. \
          `mqctl topic describe TOPIC` shows the values in force.",
@@ -25,7 +24,8 @@ fn the_configs_of_topics_are_on_their_page() {
 
 #[test]
 fn kafkas_configs_are_on_their_page() {
-    let source = "`crates/mq-engine/src/controller/kept_config.rs` and\n`crates/mq-kafka/src/apis/broker_config_table.rs`";
+    let source =
+        "`crates/mq-model/src/config/kept.rs` and\n`crates/mq-kafka/src/apis/broker_config_table.rs`";
     let mut page = Page::new("kafka-configs", "Kafka's configs", source);
     page.text(
         "Each config of Kafka 4.3 is *honoured*; or *kept*: checked, stored and shown, but without effect; or *refused*, \
@@ -78,8 +78,7 @@ fn sorted(rows: impl Iterator<Item = [String; 3]>) -> impl Iterator<Item = [Stri
 
 #[test]
 fn the_configs_of_queues_are_on_their_page() {
-    let mut page =
-        Page::new("queue-configs", "Queue configs", "`crates/mq-engine/src/controller/queue_config.rs`");
+    let mut page = Page::new("queue-configs", "Queue configs", "`crates/mq-model/src/config/queue.rs`");
     page.text(
         "Set a config with `mqctl queue alter TOPIC GROUP --set KEY=VALUE`. `mqctl queue describe TOPIC GROUP` shows the \
          values in force. `key.order` and `priority.max` exclude each other.",
