@@ -37,9 +37,9 @@ pub enum Command {
         broker: BrokerId,
         /// The addresses and the data directory.
         info: BrokerInfo,
-        /// The seed of the broker's present run ([`crate::Options::seed`]), which the reply repeats.
+        /// The seed of the broker's present run (the engine's `Options::seed`), which the reply repeats.
         seed: u64,
-        /// The replica that [`crate::PeerMessage::IdTaken`] has named. The replica of another directory is replaced
+        /// The replica that the peer message `IdTaken` has named. The replica of another directory is replaced
         /// only if it is this one. Otherwise a late request from a disk that is gone would throw its successor out.
         replaces: Option<ReplicaId>,
     },
@@ -151,7 +151,7 @@ pub enum Command {
         quorum: QuorumId,
         /// The replicas that are no longer members.
         replicas: Vec<ReplicaId>,
-        /// [`super::Assignment::revivals`] in the leader's metadata. If it differs, the command is refused.
+        /// [`mq_model::image::Assignment::revivals`] in the leader's metadata. If it differs, the command is refused.
         revivals: u64,
     },
     /// The leader of a partition wants to give a replica a vote. An image that shows the leader's term is newer than its
@@ -171,7 +171,7 @@ pub enum Command {
     },
     /// Change brokers, or the cluster as a whole.
     Cluster(ClusterCommand),
-    /// Apply a command, and charge what it creates to a user. Needs [`crate::shares::SHARES`].
+    /// Apply a command, and charge what it creates to a user. Needs [`mq_model::shares::SHARES`].
     Charged {
         /// The user; not empty.
         user: String,

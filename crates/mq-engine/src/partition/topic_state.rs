@@ -24,7 +24,7 @@ pub(crate) struct TopicState {
     pub(crate) is_closed: bool,
     /// Whether the topic's records may be uploaded.
     pub(crate) is_archived: bool,
-    /// See [`crate::controller::Restored::stored_below`].
+    /// See [`mq_model::image::Restored::stored_below`].
     pub(crate) stored_below: Offset,
     /// The offset after the last restored record.
     pub(crate) restored_end: Offset,

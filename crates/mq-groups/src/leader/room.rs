@@ -2,7 +2,7 @@
 //!
 //! A group or a transactional id is charged to the last user whose request made it grow. All that is charged to no user
 //! counts as one more holder. For new groups, members and offsets, a holder must leave free a third of what it holds:
-//! that is for its assignments, and for other users. A user's assignments follow the rule in [`crate::shares`].
+//! that is for its assignments, and for other users. A user's assignments follow the rule in [`mq_model::shares`].
 
 use super::draft::{Draft, Payer};
 use super::refusals::FULL_RETRY_MS;

@@ -101,7 +101,7 @@ pub enum Request {
     RecordCuts(Vec<Cut>),
     /// Let a partition go on that has lost its majority. The reply has one move, to the broker of the replica that is left.
     RecoverPartition {
-        /// What [`super::Survivors::choose`] has found.
+        /// What the engine's `Survivors::choose` has found.
         recovery: super::RecoverPartition,
         /// Only check the request.
         validate_only: bool,

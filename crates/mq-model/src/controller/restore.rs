@@ -10,9 +10,9 @@ use std::sync::Arc;
 /// The offsets that a closed topic keeps of one partition.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RestoredPartition {
-    /// See [`Restored::stored_below`].
+    /// See [`crate::image::Restored::stored_below`].
     pub stored_below: u64,
-    /// See [`Restored::ends`].
+    /// See [`crate::image::Restored::ends`].
     pub end_offset: u64,
 }
 

@@ -18,7 +18,7 @@ pub struct Assignment {
     /// The replicas that are being removed and may still be members. Their `accepted_directory` is kept: the quorum may need
     /// the vote of such a replica to remove it, and the replica votes only once its broker knows that it was accepted.
     pub removing: Vec<ReplicaInfo>,
-    /// The term of the last [`super::Command::AnnounceLeader`]; 0: there was none.
+    /// The term of the last command `AnnounceLeader`; 0: there was none.
     pub announced_term: Term,
     /// How often a replica that was being removed has been assigned again. Such a replica may have become a voter
     /// again, so no earlier report of its removal may count.

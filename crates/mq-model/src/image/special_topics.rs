@@ -64,7 +64,7 @@ impl Image {
         self.topology.queue(info.amqp_host.as_ref()?, &info.amqp_name)
     }
 
-    /// Whether [`QueueAction::KeepTopic`](super::QueueAction::KeepTopic) must come before another protocol writes here.
+    /// Whether [`crate::controller::QueueAction::KeepTopic`] must come before another protocol writes here.
     pub fn would_purge_foreign_records(&self, topic: &Topic) -> bool {
         let Some(info) = topic.queues.get(DeclaredQueue::GROUP) else { return false };
         let is_lasting =

@@ -25,7 +25,7 @@ pub struct Topic {
     pub name: String,
     /// The configs that are set on the topic. All others have their defaults.
     pub configs: BTreeMap<String, String>,
-    /// [`Image::topic_defaults`]. They are not stored with the topic.
+    /// [`super::Image::topic_defaults`]. They are not stored with the topic.
     pub defaults: Arc<BTreeMap<String, String>>,
     /// How many replicas a new partition of the topic should have.
     pub replication_factor: u32,
@@ -78,13 +78,13 @@ impl Topic {
         self.restored.as_ref().is_some_and(|restored| restored.opened_at_ms.is_none())
     }
 
-    /// See [`Restored::stored_below`].
+    /// See [`super::Restored::stored_below`].
     pub fn stored_below(&self, partition: u32) -> Offset {
         let offset = self.restored.as_ref().and_then(|it| it.stored_below.get(partition as usize));
         Offset(offset.copied().unwrap_or(0))
     }
 
-    /// See [`Restored::ends`].
+    /// See [`super::Restored::ends`].
     pub fn restored_end(&self, partition: u32) -> Offset {
         let offset = self.restored.as_ref().and_then(|it| it.ends.get(partition as usize));
         Offset(offset.copied().unwrap_or(0))

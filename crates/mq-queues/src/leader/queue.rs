@@ -86,7 +86,7 @@ pub(super) struct Queue {
     pub(super) pinning_below: Option<Offset>,
     /// Whether there are new dead letters, or new half messages that are committed.
     pub(super) has_more_to_pass_on: bool,
-    /// See [`crate::Summary::inherited_committed_count`].
+    /// See [`mq_model::queues::Summary::inherited_committed_count`].
     pub(super) inherited_committed_count: u64,
     death_times: DeathTimes,
     pub(super) used_at_ms: u64,

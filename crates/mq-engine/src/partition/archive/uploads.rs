@@ -80,7 +80,7 @@ impl Uploader {
         self.distrusted.contains_key(&object.name) || self.freshness != Freshness::Fresh
     }
 
-    /// See [`crate::archive::SavedPartition::floor`].
+    /// See [`mq_model::archive::SavedPartition::floor`].
     pub(super) fn floor(&self) -> ObjectName {
         let is_skipped = planted!("floor_ignores_upload_in_flight") && self.phase != Phase::Idle;
         ObjectName { number: self.name.number + u64::from(is_skipped), salt: 0, ..self.name }
