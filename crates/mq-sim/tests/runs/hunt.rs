@@ -1,7 +1,7 @@
 //! What the hunt for planted bugs counts as a find. Each test scripts which runs fail.
 
 use mq_sim::Scenario;
-use mq_sim::mutants::{Hunt, Table, hunt_with};
+use mq_sim::mutants::{Hunt, Row, Table, hunt_with};
 use mq_sim::runner::{Failure, Plan};
 use parking_lot::Mutex;
 use std::ops::Range;
@@ -31,14 +31,19 @@ fn hunt(seeds: Range<u64>, fails: fn(Run) -> bool) -> (Table, Vec<Run>) {
     (table, runs.into_inner())
 }
 
+/// Rows are sorted by file, so their order changes when a bug's code moves.
+fn row<'a>(table: &'a Table, bug: &str) -> &'a Row {
+    table.rows.iter().find(|row| row.bug == bug).unwrap()
+}
+
 #[test]
 fn a_run_that_fails_without_its_bug_is_a_violation_and_no_find() {
     let (table, _) =
         hunt(0..10, |run| run.seed == 3 && (run.bug.is_some() || run.scenario == Scenario::Queues));
 
-    let hunts = Vec::from_iter(table.rows.iter().map(|row| row.hunt));
-    assert_eq!(hunts, [Hunt::Violation, Hunt::Violation, Hunt::Found]);
-    assert_eq!(table.rows[0].account.as_deref(), Some("C1: with None"));
+    let hunts = BUGS.map(|bug| row(&table, bug).hunt);
+    assert_eq!(hunts, [Hunt::Found, Hunt::Violation, Hunt::Violation]);
+    assert_eq!(row(&table, "attempts_reset").account.as_deref(), Some("C1: with None"));
     assert_eq!(table.violations, 1);
     assert!(table.text().contains("VIOLATION without the bug"));
     assert!(!table.is_good());
@@ -55,7 +60,7 @@ fn each_run_that_finds_bugs_is_repeated_once_without_them() {
     assert_eq!(controls, [(Scenario::Swarm, 3), (Scenario::Queues, 3)]);
 
     let replay = "--mutants --mutant attempts_reset --seeds 3..4 --scenario queues";
-    assert_eq!(table.rows[0].replay.as_deref(), Some(replay));
+    assert_eq!(row(&table, "attempts_reset").replay.as_deref(), Some(replay));
 }
 
 #[test]
