@@ -4,7 +4,7 @@
 //! shard's thread only moves files to the directory `deleting/`, and the shell calls [`delete_step`] on another thread
 //! until nothing is left. The directory is the queue: after a crash, the next process deletes the rest.
 
-use crate::paths::{self, ReplicaFile};
+use crate::format::paths::{self, ReplicaFile};
 use crate::{Disk, DiskFile};
 use mq_types::{QuorumId, ReplicaId};
 use std::io;

@@ -12,12 +12,14 @@
 //! over the old one. A crash leaves every segment whole in one of the two formats, and the file `converting` makes the
 //! next start do the rest. The programs of format 1 refuse a directory in which a log has a converted segment.
 
-use crate::frame::{ChecksumSeed, FrameHeader, FrameKind, HEADER_BYTES, MAGIC, MAGIC_AT, read_u32};
-use crate::paths::{self, ReplicaFile};
+use crate::format::frame::{ChecksumSeed, FrameHeader, FrameKind, HEADER_BYTES, MAGIC, MAGIC_AT, read_u32};
+use crate::format::paths::{self, ReplicaFile};
+use crate::format::segment_header::{BadSegmentHeader, SegmentHeader};
+use crate::format::snapshot;
+use crate::recovery::replica_recovery;
+use crate::recovery::state_recovery::{self, FoundState, Purpose};
 use crate::recovery::{self, io_failed, sync};
-use crate::segment_header::{BadSegmentHeader, SegmentHeader};
-use crate::state_recovery::{self, FoundState, Purpose};
-use crate::{Disk, DiskFile, OpenError, OpenedShard, Options, deletion, replica_recovery, snapshot};
+use crate::{Disk, DiskFile, OpenError, OpenedShard, Options, deletion};
 use mq_types::persist::{ReplicaHealth, Snapshot};
 use mq_types::{EntryKind, batch};
 use prost::Message;

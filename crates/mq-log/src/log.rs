@@ -3,18 +3,22 @@
 //! A write is first planned, which changes nothing, and then carried out segment by segment. `round` decides when
 //! files are synced, and when old ones are deleted.
 
-use crate::active_segment::ActiveSegment;
-use crate::appender::WriteHints;
-use crate::durable_log::DurableLog;
-use crate::frame::{ChecksumSeed, FrameHeader, HEADER_BYTES};
+pub(crate) mod active_segment;
+pub(crate) mod closed_log;
+pub(crate) mod segment;
+
+use crate::format::frame::{ChecksumSeed, FrameHeader, HEADER_BYTES};
+use crate::format::paths;
+use crate::format::segment_header::SegmentHeader;
+use crate::format::sparse_index;
+use crate::format::state_record::SegmentState;
 use crate::journal::{Journal, SegmentId, Unwritten};
-use crate::paths;
-use crate::segment::{self, Segment, SegmentEnd, Target};
-use crate::segment_header::SegmentHeader;
-use crate::sparse_index;
-use crate::state_record::SegmentState;
-use crate::walk::Step;
-use crate::write_plan::{NewSegment, Planner, PrevEntry, SegmentWrite, frame_bytes};
+use crate::log::active_segment::ActiveSegment;
+use crate::log::segment::{Segment, SegmentEnd, Target};
+use crate::read::durable_log::DurableLog;
+use crate::read::walk::Step;
+use crate::write::appender::WriteHints;
+use crate::write::write_plan::{NewSegment, Planner, PrevEntry, SegmentWrite, frame_bytes};
 use crate::{Disk, DiskFile, Options};
 use mq_types::compaction::SegmentSwap;
 use mq_types::persist::{LogStatus, ReplicaWrite, SegmentInfo, Trim, TrimPoint};

@@ -1,7 +1,8 @@
 //! Whole replicas in `quarantine/`: those that were deleted while they may have had the last copy of records. Only an
 //! operator removes them.
 
-use crate::{Disk, paths};
+use crate::Disk;
+use crate::format::paths;
 use mq_types::{QuorumId, ReplicaId};
 use std::io;
 use std::path::{Path, PathBuf};

@@ -28,20 +28,30 @@
 //! A crash during recovery does no harm: no record lists a new segment before step 8 is done, and the old state files
 //! stay until then.
 
-use crate::cached_tail::CachedTail;
-use crate::closed_log::OpenLogs;
+pub(crate) mod header_recovery;
+pub(crate) mod log_recovery;
+pub(crate) mod replica_recovery;
+pub(crate) mod replica_tail;
+pub(crate) mod state_recovery;
+pub(crate) mod torn_end;
+pub(crate) mod torn_write;
+pub(crate) mod walk_start;
+
 use crate::disk::{DirEntry, Disk};
+use crate::format::paths;
+use crate::format::salts::Salts;
+use crate::format::state_record::{StateBlock, StateFileSet};
 use crate::journal::{JournalUse, Redo};
-use crate::memory_tail::TailBudget;
+use crate::log::closed_log::OpenLogs;
+use crate::read::memory_tail::TailBudget;
+use crate::recovery::replica_recovery::{ReopenedReplica, recover};
+use crate::recovery::state_recovery::{FoundState, Purpose};
 use crate::repair::state::give_up_uncertain;
-use crate::replica_recovery::{ReopenedReplica, recover};
-use crate::salts::Salts;
 use crate::shard_store::{Replica, ShardStore};
 use crate::state_log::{StateIoError, StateLog};
-use crate::state_record::{StateBlock, StateFileSet};
-use crate::state_recovery::{FoundState, Purpose};
-use crate::sync_plan::syncs_at_once;
-use crate::{Options, deletion, paths, state_recovery};
+use crate::write::cached_tail::CachedTail;
+use crate::write::sync_plan::syncs_at_once;
+use crate::{Options, deletion};
 use mq_types::persist::{RecoveredReplica, ReplicaHealth};
 use mq_types::{Index, QuorumId, ReplicaId, ShardId};
 use std::collections::{BTreeMap, BTreeSet};

@@ -2,17 +2,19 @@
 //!
 //! `round` says what a round does and in which order, `recovery` how a store is opened.
 
-use crate::allocate::{failed, is_allowed_when_lost, is_full};
-use crate::cached_tail::CachedTail;
-use crate::closed_log::{LogSlot, OpenLogs};
-use crate::durable_log::DurableLog;
+use crate::format::paths;
+use crate::format::salts::Salts;
+use crate::format::state_record::{JournalMark, ReplicaState, StateBlock, StateFileSet, SyncedIndex};
 use crate::journal::JournalUse;
-use crate::memory_tail::TailBudget;
-use crate::reader::Reader;
-use crate::salts::Salts;
+use crate::log::closed_log::{LogSlot, OpenLogs};
+use crate::read::durable_log::DurableLog;
+use crate::read::memory_tail::TailBudget;
+use crate::read::reader::Reader;
 use crate::state_log::{StateIoError, StateLog};
-use crate::state_record::{JournalMark, ReplicaState, StateBlock, StateFileSet, SyncedIndex};
-use crate::{Disk, Options, merge, paths};
+use crate::write::allocate::{failed, is_allowed_when_lost, is_full};
+use crate::write::cached_tail::CachedTail;
+use crate::write::merge;
+use crate::{Disk, Options};
 use mq_types::persist::ReplicaWrite;
 use mq_types::persist::{LogStatus, Membership, ReplicaHealth, Vote};
 use mq_types::{QuorumId, ReplicaId, ShardId, Term};
@@ -280,7 +282,7 @@ impl<D: Disk> ShardStore<D> {
             if let Some(log) = self.replicas.get_mut(&quorum).and_then(|replica| replica.log.open_mut()) {
                 log.active
                     .write_points()
-                    .map_err(crate::allocate::failed("write to the index in", &log.dir))?;
+                    .map_err(crate::write::allocate::failed("write to the index in", &log.dir))?;
             }
         }
         Ok(())

@@ -20,10 +20,10 @@
 //! Older files are deleted only once their successors are durable, so a crash leaves a complete set at any time.
 
 use crate::disk::{Disk, DiskFile};
-use crate::frame::{read_u32, read_u64};
-use crate::paths;
-use crate::state_record::{StateBlock, StateFileSet};
-use crate::torn_write;
+use crate::format::frame::{read_u32, read_u64};
+use crate::format::paths;
+use crate::format::state_record::{StateBlock, StateFileSet};
+use crate::recovery::torn_write;
 use mq_types::ShardId;
 use std::io::{self, IoSlice};
 use std::path::PathBuf;

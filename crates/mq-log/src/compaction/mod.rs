@@ -17,7 +17,7 @@ mod key_map;
 pub(crate) mod output;
 mod pass;
 
-use crate::salts::Salts;
+use crate::format::salts::Salts;
 use crate::{Disk, ReadError, Reader};
 use mq_types::compaction::{CompactionOrder, CompactionReport};
 use mq_types::{BatchError, Offset};

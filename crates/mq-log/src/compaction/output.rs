@@ -1,11 +1,11 @@
 //! Writes a compacted or healed segment and its sparse index. The files count once a state record lists them; until
 //! then, the next start removes them.
 
-use crate::frame::{ChecksumSeed, FrameHeader, FrameKind};
-use crate::gap::Gap;
-use crate::segment::{self, REBUILD_INTERVAL_BYTES, Segment};
-use crate::segment_header::SegmentHeader;
-use crate::sparse_index::{self, Point};
+use crate::format::frame::{ChecksumSeed, FrameHeader, FrameKind};
+use crate::format::gap::Gap;
+use crate::format::segment_header::SegmentHeader;
+use crate::format::sparse_index::{self, Point};
+use crate::log::segment::{self, REBUILD_INTERVAL_BYTES, Segment};
 use crate::{Disk, DiskFile};
 use mq_types::compaction::{CompactionOrder, SegmentSwap};
 use mq_types::{Body, Entry};

@@ -3,12 +3,12 @@
 use super::key_map::KeyMap;
 use super::output::Output;
 use super::{CompactionError, CompactionStep, CompactorOptions};
-use crate::gap::Gap;
-use crate::reader::Cursor;
-use crate::salts::Salts;
-use crate::segment::Segment;
-use crate::segment_header::SegmentHeader;
-use crate::walk::{Depth, Frame, Walker};
+use crate::format::gap::Gap;
+use crate::format::salts::Salts;
+use crate::format::segment_header::SegmentHeader;
+use crate::log::segment::Segment;
+use crate::read::reader::Cursor;
+use crate::read::walk::{Depth, Frame, Walker};
 use crate::{CorruptRange, Disk, DiskFile, ReadError, Reader};
 use mq_types::batch::RecordRef;
 use mq_types::compaction::{CleanPart, CompactionOrder, CompactionReport};

@@ -2,11 +2,11 @@
 
 use super::HealingError;
 use crate::compaction::output::Output;
-use crate::frame::FrameHeader;
-use crate::gap::Gap;
-use crate::segment::Segment;
-use crate::segment_header::SegmentHeader;
-use crate::walk::{Depth, Frame, Step, Walker};
+use crate::format::frame::FrameHeader;
+use crate::format::gap::Gap;
+use crate::format::segment_header::SegmentHeader;
+use crate::log::segment::Segment;
+use crate::read::walk::{Depth, Frame, Step, Walker};
 use crate::{Disk, DiskFile, ReadError, Reader};
 use mq_types::healing::Hole;
 use mq_types::{Body, Entry, Index, Offset, SegmentNumber, Term, TermHistory};

@@ -6,12 +6,12 @@
 mod segment_check;
 
 use crate::disk::Disk;
+use crate::format::paths::{self, ReplicaFile};
+use crate::format::snapshot;
+use crate::format::state_record::ReplicaState;
 use crate::journal::Redo;
-use crate::paths::{self, ReplicaFile};
+use crate::recovery::state_recovery::{self, FoundState, Purpose};
 use crate::recovery::{OpenError, replica_directories};
-use crate::snapshot;
-use crate::state_record::ReplicaState;
-use crate::state_recovery::{self, FoundState, Purpose};
 use mq_types::batch::BatchError;
 use mq_types::persist::{Membership, ReplicaHealth, TrimPoint, Vote};
 use mq_types::{EntryMeta, Index, Offset, Position, QuorumId, ReplicaId, SegmentNumber, Term};

@@ -2,12 +2,12 @@
 
 use super::{Finding, Inspection, Item, Problem, problem_of};
 use crate::disk::{Disk, DiskFile};
-use crate::frame::{ChecksumSeed, FrameHeader, HEADER_BYTES};
-use crate::paths::ReplicaFile;
-use crate::segment_header::{self, BadSegmentHeader, SegmentHeader};
-use crate::sparse_index::{self, POINT_BYTES, Point};
-use crate::torn_end::scan_tail;
-use crate::walk::{Depth, Frame, Step, Walker};
+use crate::format::frame::{ChecksumSeed, FrameHeader, HEADER_BYTES};
+use crate::format::paths::ReplicaFile;
+use crate::format::segment_header::{self, BadSegmentHeader, SegmentHeader};
+use crate::format::sparse_index::{self, POINT_BYTES, Point};
+use crate::read::walk::{Depth, Frame, Step, Walker};
+use crate::recovery::torn_end::scan_tail;
 use mq_types::{Body, Index, Position, QuorumId, ReplicaId};
 use std::collections::BTreeMap;
 use std::io;

@@ -19,7 +19,7 @@
 //! ```
 
 use crate::disk::DIRECT_BLOCK_BYTES;
-use crate::frame::{read_u32, read_u64};
+use crate::format::frame::{read_u32, read_u64};
 use bytes::Bytes;
 use mq_types::{Index, QuorumId, ReplicaId, SegmentNumber};
 

@@ -4,8 +4,8 @@
 //! wait for much.
 
 use super::{Journal, SegmentId, Unwritten};
-use crate::allocate::failed;
 use crate::shard_store::{PersistError, ShardStore};
+use crate::write::allocate::failed;
 use crate::{Disk, DiskFile};
 use mq_types::planted;
 use std::collections::BTreeMap;

@@ -5,13 +5,13 @@
 
 use super::Journal;
 use super::block::{PAGE_BYTES, Ring};
-use crate::allocate::{AllocatedWrite, failed, full_or_failed};
-use crate::paths::{self, JournalName};
+use crate::format::paths::{self, JournalName};
+use crate::format::state_record::{JournalMark, StateBlock};
 use crate::shard_store::{PersistError, ShardStore};
-use crate::state_change::has_only_entries;
-use crate::state_record::{JournalMark, StateBlock};
-use crate::sync_plan::SyncPlan;
-use crate::write_plan::frame_bytes;
+use crate::write::allocate::{AllocatedWrite, failed, full_or_failed};
+use crate::write::state_change::has_only_entries;
+use crate::write::sync_plan::SyncPlan;
+use crate::write::write_plan::frame_bytes;
 use crate::{Disk, DiskFile};
 use mq_types::QuorumId;
 use mq_types::persist::ReplicaWrite;

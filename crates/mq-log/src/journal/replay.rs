@@ -9,11 +9,13 @@
 use super::block::{Append, Ring, SegmentId};
 use super::replayed_disk::{Patch, ReplayedDisk};
 use super::scan::{Scanned, scan};
-use crate::paths::{self, JournalName};
+use crate::format::paths::{self, JournalName};
+use crate::log::segment;
+use crate::recovery::header_recovery;
+use crate::recovery::state_recovery::{FoundState, Purpose};
 use crate::recovery::{OpenError, io_failed};
-use crate::state_recovery::{FoundState, Purpose};
-use crate::sync_plan::SyncPlan;
-use crate::{Disk, DiskFile, header_recovery, segment};
+use crate::write::sync_plan::SyncPlan;
+use crate::{Disk, DiskFile};
 use mq_types::persist::{LostReason, ReplicaHealth};
 use mq_types::{QuorumId, ShardId, planted};
 use std::collections::BTreeMap;

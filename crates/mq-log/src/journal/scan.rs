@@ -6,7 +6,7 @@ use super::block::{
     self, Append, COUNT_BYTES, PAGE_CONTENT_BYTES, Ring, SECTOR_BYTES, SECTORS_PER_PAGE, Stamp,
     TABLE_HEADER_BYTES, Table,
 };
-use crate::frame::read_u32;
+use crate::format::frame::read_u32;
 use mq_types::planted;
 use std::collections::BTreeMap;
 

@@ -20,13 +20,14 @@ pub(crate) mod state;
 
 pub use notes::{CUTS_DIRECTORY, forget_cuts, note_cuts, noted_cuts};
 
+use crate::Options;
 use crate::disk::Disk;
+use crate::format::paths;
+use crate::format::state_record::ReplicaState;
 use crate::journal::{Redo, ReplayedDisk};
+use crate::recovery::replica_recovery::examine;
+use crate::recovery::state_recovery::{self, FoundState, Purpose};
 use crate::recovery::{OpenError, open_state, prepare, replica_directories};
-use crate::replica_recovery::examine;
-use crate::state_record::ReplicaState;
-use crate::state_recovery::{self, FoundState, Purpose};
-use crate::{Options, paths};
 use cut::CutPoint;
 use mq_types::persist::{LostReason, ReplicaHealth};
 use mq_types::{Index, Offset, Position, QuorumId, ReplicaId, Term};
@@ -320,7 +321,7 @@ fn replay<D: Disk>(disk: &D, state: &mut FoundState, purpose: Purpose) -> Result
 fn plan_replica<D: Disk>(
     disk: &D,
     state: &ReplicaState,
-    recorded: crate::state_recovery::Recorded,
+    recorded: crate::recovery::state_recovery::Recorded,
     options: &Options,
 ) -> Result<Option<ReplicaPlan>, OpenError> {
     let examined = examine(disk, state.clone(), recorded, options, Purpose::Inspection)?;

@@ -1,0 +1,336 @@
+//! Recovery step 2: reading the state files of all shards.
+
+use crate::disk::{Disk, DiskFile};
+use crate::format::paths::{self, JournalName};
+use crate::format::state_record::{JournalMark, ReplicaState, StateBlock, StateFileSet};
+use crate::recovery::{OpenError, io_failed};
+use crate::state_log::{self, StateContent, StateReadError};
+use mq_types::persist::ReplicaHealth;
+use mq_types::{Index, QuorumId, ReplicaId, SegmentNumber, ShardId};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// The contents of all state files that count.
+#[derive(Debug, Default)]
+pub(crate) struct FoundState {
+    /// The newest state record of every replica.
+    pub(crate) replicas: BTreeMap<(QuorumId, ReplicaId), ReplicaState>,
+    /// The highest indexes that were recorded for every segment.
+    pub(crate) synced_indexes: BTreeMap<(QuorumId, ReplicaId, SegmentNumber), Recorded>,
+    /// All journals that there are.
+    pub(crate) journals: Vec<(ShardId, JournalName)>,
+    /// The salts of the journals that there must be.
+    pub(crate) open_journals: BTreeMap<ShardId, u64>,
+    /// The paths of all state files and journals.
+    pub(crate) files: Vec<PathBuf>,
+    /// The state files that are corrupt in both copies, and of which a repair has read the rest; and unreadable journals.
+    pub(crate) bad_files: Vec<PathBuf>,
+    /// The directories of the state files.
+    pub(crate) directories: Vec<PathBuf>,
+    /// The files and positions at which a copy is corrupt, and the block could be read all the same.
+    pub(crate) bad_copies: Vec<(PathBuf, u64)>,
+    /// Torn ends of state files: the file, the end of its last valid block, and the number of bytes after it.
+    pub(crate) torn: Vec<(PathBuf, u64, u64)>,
+    /// The highest generation of any state file.
+    pub(crate) highest_generation: u64,
+    /// The highest number of any set.
+    pub(crate) highest_set_number: u64,
+    /// The number of the set that counts; 0 if there is none.
+    pub(crate) set: u64,
+    /// The number of shards in the set that counts; 0 if there is none.
+    pub(crate) shards: u16,
+}
+
+/// What the state files say of a replica's newest segment.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Recorded {
+    /// The last index that is known to be durable.
+    pub(crate) synced: Option<Index>,
+    /// The last index that is known to be committed.
+    pub(crate) commit: Index,
+}
+
+impl FoundState {
+    pub(crate) fn recorded_of(&self, record: &ReplicaState) -> Recorded {
+        let newest = record.segments.last().expect("a record lists at least one segment").number;
+        if mq_types::planted!("synced_index_of_older_segment_used") {
+            let ids = (record.quorum, record.replica);
+            let of_any =
+                self.synced_indexes.iter().filter(|((quorum, replica, _), _)| (*quorum, *replica) == ids);
+            return of_any.map(|(_, recorded)| *recorded).max().unwrap_or_default();
+        }
+        self.synced_indexes.get(&(record.quorum, record.replica, newest)).copied().unwrap_or_default()
+    }
+}
+
+/// Why the files are read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// Recovery: everything is synced before it is read.
+    Recovery,
+    /// Recovery of a log that was synced, and dropped from the page cache, together with all others.
+    RecoveryOfSynced,
+    /// Inspection: nothing on the disk is changed.
+    Inspection,
+}
+
+/// A state file that may belong to the newest set.
+struct Candidate {
+    shard: ShardId,
+    generation: u64,
+    content: Result<StateContent, StateReadError>,
+}
+
+impl Candidate {
+    /// The error for a file that is corrupt where its contents were durable; `None` for other files.
+    fn unknown_state(&self) -> Option<OpenError> {
+        match self.content {
+            Err(StateReadError::Unknown { position, .. }) => {
+                let files = paths::state_files(self.shard, self.generation);
+                Some(OpenError::StateUnknown { files, position })
+            }
+            _ => None,
+        }
+    }
+
+    /// The set that the first block names, even if later blocks cannot be read.
+    fn file_set(&self) -> Option<StateFileSet> {
+        match &self.content {
+            Ok(content) => content.blocks.first().and_then(|block| block.file_set),
+            Err(StateReadError::Unknown { file_set, .. }) => *file_set,
+            Err(StateReadError::Newer { .. }) => None,
+        }
+    }
+}
+
+/// Reads all state files. `replicas_present` is the number of replicas' directories.
+pub(crate) fn read<D: Disk>(
+    disk: &D,
+    replicas_present: usize,
+    purpose: Purpose,
+) -> Result<FoundState, OpenError> {
+    let mut found = FoundState::default();
+    let mut candidates = Vec::new();
+    for (shard, generation) in list(disk, &mut found, purpose)? {
+        let [a, b] = read_copies(disk, shard, generation, purpose)?;
+        let content = state_log::read(shard, generation, [&a, &b]);
+        if let Err(StateReadError::Newer { version }) = content {
+            let file = paths::state_files(shard, generation)[0].clone();
+            return Err(OpenError::NewerFormat { file, version, known: state_log::VERSION });
+        }
+        found.highest_generation = found.highest_generation.max(generation);
+        candidates.push(Candidate { shard, generation, content });
+    }
+    match newest_complete_set(&candidates, &mut found) {
+        Some(set) => collect(&candidates, &set, &mut found)?,
+        // Without replicas nothing can have been promised: the first open of the directory was interrupted.
+        None if replicas_present == 0 => {}
+        None => {
+            let unknown = candidates.iter().rev().find_map(Candidate::unknown_state);
+            return Err(unknown.unwrap_or_else(|| OpenError::StateMissing {
+                quorums: PathBuf::from(paths::QUORUMS),
+                state: PathBuf::from(paths::STATE),
+                replicas: replicas_present,
+            }));
+        }
+    }
+    Ok(found)
+}
+
+/// The readable part of a state that [`read`] refuses as unknown.
+#[derive(Debug)]
+pub(crate) struct Salvaged {
+    /// The contents of all valid blocks. If they name several replicas of a quorum, only the one written last is
+    /// kept.
+    pub(crate) found: FoundState,
+    /// The files that are corrupt in both copies at the same position.
+    pub(crate) bad_files: Vec<[PathBuf; 2]>,
+    /// Replicas whose newest record may have been lost in a corrupt range.
+    pub(crate) uncertain: BTreeSet<(QuorumId, ReplicaId)>,
+    /// Replicas with records in the corrupt files. More of their logs may have been durable than their synced index
+    /// says.
+    pub(crate) touched: BTreeSet<(QuorumId, ReplicaId)>,
+}
+
+/// Reads the valid blocks of corrupt state files. Returns `None` if no complete set has a readable first block in
+/// each file. Without the first blocks, which list all replicas, nothing can be said.
+pub(crate) fn salvage<D: Disk>(disk: &D, purpose: Purpose) -> Result<Option<Salvaged>, OpenError> {
+    let mut found = FoundState::default();
+    let mut candidates = Vec::new();
+    for (shard, generation) in list(disk, &mut found, purpose)? {
+        let [a, b] = read_copies(disk, shard, generation, purpose)?;
+        found.highest_generation = found.highest_generation.max(generation);
+        let content = state_log::read(shard, generation, [&a, &b]);
+        candidates.push(Candidate { shard, generation, content });
+    }
+    let Some(set) = newest_complete_set(&candidates, &mut found) else { return Ok(None) };
+    let mut salvaged =
+        Salvaged { found, bad_files: Vec::new(), uncertain: BTreeSet::new(), touched: BTreeSet::new() };
+    let mut latest = BTreeMap::new();
+    for at in set {
+        let Candidate { shard, generation, content } = &candidates[at];
+        let [a, b] = read_copies(disk, *shard, *generation, purpose)?;
+        let salvage = state_log::salvage(*shard, *generation, [&a, &b]);
+        let is_bad = content.is_err();
+        if is_bad {
+            let files = paths::state_files(*shard, *generation);
+            let there = files.iter().filter(|file| salvaged.found.files.contains(file)).cloned();
+            salvaged.found.bad_files.extend(there);
+            salvaged.bad_files.push(files);
+        }
+        for (number, block) in salvage.blocks.iter().enumerate() {
+            add_block(*shard, block, &mut salvaged.found);
+            for record in &block.records {
+                let ids = (record.quorum, record.replica);
+                latest.insert(record.quorum, record.replica);
+                if is_bad {
+                    salvaged.touched.insert(ids);
+                }
+                match is_bad && number < salvage.before_last_hole {
+                    true => salvaged.uncertain.insert(ids),
+                    false => salvaged.uncertain.remove(&ids),
+                };
+            }
+        }
+    }
+    salvaged.found.replicas.retain(|ids, _| latest.get(&ids.0) == Some(&ids.1));
+    Ok(Some(salvaged))
+}
+
+fn read_copies<D: Disk>(
+    disk: &D,
+    shard: ShardId,
+    generation: u64,
+    purpose: Purpose,
+) -> Result<[Vec<u8>; 2], OpenError> {
+    let [a, b] = paths::state_files(shard, generation);
+    Ok([read_file(disk, &a, purpose)?, read_file(disk, &b, purpose)?])
+}
+
+/// All state files, by shard and generation.
+fn list<D: Disk>(
+    disk: &D,
+    found: &mut FoundState,
+    purpose: Purpose,
+) -> Result<Vec<(ShardId, u64)>, OpenError> {
+    let sync = |directory: &Path| match purpose {
+        Purpose::Recovery => disk.sync_dir(directory).map_err(io_failed("sync", directory)),
+        Purpose::RecoveryOfSynced | Purpose::Inspection => Ok(()),
+    };
+    let state = Path::new(paths::STATE);
+    sync(state)?;
+    let mut files = Vec::new();
+    let shards = match disk.list(state) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        other => other.map_err(io_failed("list", state))?,
+    };
+    for entry in shards {
+        let Some(shard) = entry.name.parse().ok().map(ShardId).filter(|_| entry.is_dir) else { continue };
+        let dir = paths::state_dir(shard);
+        sync(&dir)?;
+        for entry in disk.list(&dir).map_err(io_failed("list", &dir))? {
+            if let Some(generation) = paths::parse_state_name(&entry.name) {
+                found.files.push(dir.join(&entry.name));
+                files.push((shard, generation));
+            } else if let Some(name) = JournalName::parse(&entry.name) {
+                found.files.push(dir.join(&entry.name));
+                found.journals.push((shard, name));
+            }
+        }
+        found.directories.push(dir);
+    }
+    files.sort_unstable();
+    files.dedup();
+    Ok(files)
+}
+
+/// The contents of a file; empty if the file does not exist. For recovery, the file is synced and read from the disk
+/// itself.
+fn read_file<D: Disk>(disk: &D, path: &Path, purpose: Purpose) -> Result<Vec<u8>, OpenError> {
+    let file = match disk.open(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        other => other.map_err(io_failed("open", path))?,
+    };
+    if purpose == Purpose::Recovery {
+        file.sync_data().map_err(io_failed("sync", path))?;
+        file.drop_cached(0..u64::MAX).map_err(io_failed("drop the cache of", path))?;
+    }
+    file.read_at(0, usize::MAX).map_err(io_failed("read", path))
+}
+
+/// The newest complete set, as the numbers of its files in `candidates`.
+fn newest_complete_set(candidates: &[Candidate], found: &mut FoundState) -> Option<Vec<usize>> {
+    let mut sets: Vec<StateFileSet> = candidates.iter().filter_map(Candidate::file_set).collect();
+    sets.sort_by_key(|file_set| std::cmp::Reverse(file_set.number));
+    found.highest_set_number = sets.first().map_or(0, |file_set| file_set.number);
+    let (file_set, set) =
+        sets.iter().find_map(|file_set| Some((file_set, complete_set(candidates, file_set)?)))?;
+    (found.set, found.shards) = (file_set.number, file_set.shards);
+    Some(set)
+}
+
+/// The newest file of every shard in this set, by its number in `candidates`; `None` if a shard has none.
+fn complete_set(candidates: &[Candidate], file_set: &StateFileSet) -> Option<Vec<usize>> {
+    let newest = |shard: u16| {
+        let of_shard = candidates.iter().enumerate().filter(|(_, candidate)| {
+            candidate.shard == ShardId(shard) && candidate.file_set().is_some_and(|other| other == *file_set)
+        });
+        of_shard.max_by_key(|(_, candidate)| candidate.generation).map(|(at, _)| at)
+    };
+    (0..file_set.shards).map(newest).collect()
+}
+
+/// Collects the newest records and the synced indexes of a set.
+fn collect(candidates: &[Candidate], set: &[usize], found: &mut FoundState) -> Result<(), OpenError> {
+    for &at in set {
+        let candidate = &candidates[at];
+        let content = match &candidate.content {
+            Ok(content) => content,
+            Err(_) => match candidate.unknown_state() {
+                Some(error) => return Err(error),
+                None => continue,
+            },
+        };
+        let files = paths::state_files(candidate.shard, candidate.generation);
+        found.bad_copies.extend(content.bad_copies.iter().map(|(copy, at)| (files[*copy].clone(), *at)));
+        if content.torn_bytes > 0 {
+            found.torn.push((files[0].clone(), content.end, content.torn_bytes));
+        }
+        for block in &content.blocks {
+            add_block(candidate.shard, block, found);
+        }
+    }
+    check_one_each(found)
+}
+
+/// Checks that no quorum has two replicas here, not counting deleted ones.
+fn check_one_each(state: &FoundState) -> Result<(), OpenError> {
+    let mut living = BTreeMap::new();
+    for record in state.replicas.values().filter(|record| record.health != ReplicaHealth::Deleted) {
+        if let Some(other) = living.insert(record.quorum, record.replica) {
+            return Err(OpenError::TwoReplicas { quorum: record.quorum, replicas: [other, record.replica] });
+        }
+    }
+    Ok(())
+}
+
+fn add_block(shard: ShardId, block: &StateBlock, found: &mut FoundState) {
+    match block.journal {
+        Some(JournalMark::Open { salt }) => _ = found.open_journals.insert(shard, salt),
+        Some(JournalMark::Closed) => _ = found.open_journals.remove(&shard),
+        None => {}
+    }
+    for record in &block.records {
+        let key = (record.quorum, record.replica);
+        if found.replicas.get(&key).is_none_or(|known| known.version < record.version) {
+            found.replicas.insert(key, record.clone());
+        }
+    }
+    for synced_index in &block.synced_indexes {
+        let key = (synced_index.quorum, synced_index.replica, synced_index.segment);
+        let known = found.synced_indexes.entry(key).or_default();
+        known.synced = known.synced.max(Some(synced_index.index));
+        known.commit = known.commit.max(synced_index.commit);
+    }
+}
