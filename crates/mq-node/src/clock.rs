@@ -8,7 +8,7 @@
 //! 16 expected i64, ms since the Unix epoch   24 shown i64, ms since the Unix epoch     32 steady u64, ms
 //! ```
 
-use crate::flipped_byte::{self, checksum};
+use crate::data_dir::flipped_byte::{self, checksum};
 use mq_engine::ClockNote;
 use parking_lot::Mutex;
 use std::fs::{File, OpenOptions};

@@ -13,14 +13,17 @@
 //! quorum 0 is created, and with 1 once quorum 0 is durable. So a directory that has lost its quorum 0 is never taken
 //! for a new one. A broker that joins a cluster writes 1 at once.
 
+pub(crate) mod cuts;
+pub(crate) mod flipped_byte;
 mod foreign_files;
 mod logs;
+pub(crate) mod lost_majority;
 mod small_files;
 
 pub use foreign_files::ConfiguredFiles;
 
 use crate::clock::{self, Clock};
-use crate::flipped_byte::checksum;
+use crate::data_dir::flipped_byte::checksum;
 use bytes::Bytes;
 use mq_peer::Roster;
 use mq_types::{BrokerId, DirectoryId, Level, Levels};

@@ -2,12 +2,15 @@
 //!
 //! Nothing here asks another broker or repairs anything. `diagnosis` in `mq-broker` has the problems of the whole cluster.
 
+pub(crate) mod condition;
 mod damaged_replica;
+pub(crate) mod finding;
 mod quarantine;
+pub(crate) mod readiness;
 mod replica;
 mod starting;
 
-pub use crate::finding::{Finding, Severity, broker_subject, partition_subject};
+pub use crate::health::finding::{Finding, Severity, broker_subject, partition_subject};
 pub use starting::StartProgress;
 
 use crate::clock::{clock_jump_message, duration_text};
@@ -53,7 +56,7 @@ pub fn of_broker(node: &Node) -> Vec<Finding> {
     let (broker, image) = (node.meta.broker_id, node.images.current());
     let full = match node.metrics.is_disk_full(node.inboxes.len()) {
         true => Some(disk_full_finding(broker, node.metrics.disk_ballast_bytes.get())),
-        false => crate::space::nearly_full_finding(broker, &node.metrics),
+        false => crate::upkeep::space::nearly_full_finding(broker, &node.metrics),
     };
     let jump = Some(node.clock.note()).filter(|note| !note.is_believed()).map(|note| {
         let message =
@@ -64,7 +67,7 @@ pub fn of_broker(node: &Node) -> Vec<Finding> {
     let peers = node.peers.statuses().into_iter().filter(|peer| image.brokers.contains_key(&peer.broker));
     let controller =
         check_replica(node, QuorumId::CONTROLLER, &image.controller_assignment, || CONTROLLER.to_owned());
-    let own = [crate::condition::finding(node), full, check_open_files(node), jump, skew, controller]
+    let own = [crate::health::condition::finding(node), full, check_open_files(node), jump, skew, controller]
         .into_iter()
         .flatten();
     own.chain(check_file_system(node))

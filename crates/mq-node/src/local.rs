@@ -1,15 +1,15 @@
 //! Everything that this broker can do without calling another one, and so all that it does for the calls of others.
 
 use crate::archive::Stores;
-use crate::corrupt_ranges::CorruptRanges;
-use crate::fetch::LocalReads;
-use crate::finding::Finding;
-use crate::group_requests::GroupRequests;
-use crate::logs::Logs;
-use crate::queue_requests::QueueRequests;
+use crate::health::finding::Finding;
+use crate::reads::fetch::LocalReads;
+use crate::reads::logs::Logs;
 use crate::refusals::semaphore;
 use crate::replicas::Replicas;
-use crate::tails::Tails;
+use crate::replicas::group_requests::GroupRequests;
+use crate::replicas::queue_requests::QueueRequests;
+use crate::replicas::tails::Tails;
+use crate::upkeep::corrupt_ranges::CorruptRanges;
 use mq_engine::PartitionView;
 use mq_log::{Disk, OsDisk};
 use mq_model::api::Error;

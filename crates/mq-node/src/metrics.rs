@@ -4,7 +4,7 @@ mod open_files;
 pub(crate) mod peers;
 pub(crate) mod security;
 
-use crate::traffic::Traffic;
+use crate::replicas::traffic::Traffic;
 use mq_log::compaction::CompactionStep;
 use mq_log::healing::HealingStep;
 use mq_types::compaction::CompactionReport;

@@ -5,11 +5,11 @@
 //! Pipelined batches keep their order when the leader changes. Each is routed to the leader of a term, and is appended
 //! in that term or not at all. Later batches never get an earlier term, and those of one term take the same way.
 
-use crate::append::Append;
 use crate::forward::{Caller, is_not_leading};
 use crate::node::Node;
 use crate::partition::WhenFull;
 use crate::refusals::NO_LEADER;
+use crate::replicas::append::Append;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use mq_model::api::{Error, Produced};

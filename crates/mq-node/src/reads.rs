@@ -5,13 +5,24 @@
 //! behind: a reader would stop before records that were acknowledged, or get records whose deletion was. `near_reads` has
 //! the two exceptions.
 
-use crate::copies::is_unreadable;
+pub(crate) mod copies;
+pub(crate) mod copy_reads;
+pub(crate) mod fetch;
+pub(crate) mod logs;
+pub(crate) mod near_reads;
+pub(crate) mod record_cache;
+pub(crate) mod records;
+pub(crate) mod scans;
+pub mod timestamp_index;
+pub(crate) mod unsent_records;
+
 use crate::forward::{Caller, calls, is_not_leading};
-use crate::near_reads::{self, FOLLOWER_WAIT_MAX};
 use crate::node::Node;
 use crate::partition::{Bounds, Fetched, FoundOffset, OffsetSpec, ResolvedPartition};
+use crate::reads::copies::is_unreadable;
+use crate::reads::near_reads::FOLLOWER_WAIT_MAX;
+use crate::reads::unsent_records::FetchedRecords;
 use crate::routing;
-use crate::unsent_records::FetchedRecords;
 use futures::future::BoxFuture;
 use mq_engine::PartitionView;
 use mq_engine::fetch::follower_can_read;

@@ -1,12 +1,22 @@
 //! This broker's replicas as all other threads and tasks see them: what their engines publish, and the way into their inboxes.
 
-use crate::inbox::{ClientRequest, Inboxes, Permits};
+pub(crate) mod append;
+pub(crate) mod group_requests;
+pub(crate) mod led_queues;
+pub(crate) mod near_limits;
+pub(crate) mod queue_requests;
+pub(crate) mod tails;
+pub(crate) mod traffic;
+pub(crate) mod views;
+pub(crate) mod waiting_readers;
+
 use crate::metrics::Metrics;
 use crate::options::Limits;
 use crate::partition::{ResolvedPartition, WhenFull};
 use crate::refusals::{NO_LEADER, acquire};
+use crate::replicas::views::Views;
 use crate::routing::{self, Images};
-use crate::views::Views;
+use crate::shards::inbox::{ClientRequest, Inboxes, Permits};
 use mq_engine::PartitionView;
 use mq_engine::fetch::serving_view;
 use mq_model::api::{self, Error};

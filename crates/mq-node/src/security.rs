@@ -1,7 +1,7 @@
 //! What keeps strangers out of a broker: its authority and its certificates, with their upkeep and their problems.
 
 use crate::clock::wall_ms;
-use crate::finding::{Finding, Severity, broker_subject};
+use crate::health::finding::{Finding, Severity, broker_subject};
 use crate::options::{Options, StartError};
 use mq_auth::Authority;
 use mq_model::access::Mode;

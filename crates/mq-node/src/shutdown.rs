@@ -1,9 +1,9 @@
 //! Stops a broker: hands over its leaderships, refuses new requests, finishes those in flight, closes the logs and ends
 //! all threads.
 
-use crate::inbox::StopMode;
 use crate::node::{Node, Thread};
 use crate::options::StopError;
+use crate::shards::inbox::StopMode;
 use std::time::{Duration, Instant};
 
 /// How long other brokers may take to become the leaders. The rest elect one when this broker has gone.

@@ -3,12 +3,12 @@
 
 use crate::archive::{self, ArchiveMetrics, Stores};
 use crate::clock::Clock;
-use crate::compaction::Compaction;
+use crate::data_dir::cuts;
 use crate::data_dir::{DataDir, Meta};
 use crate::forward::{Forwarding, Router};
-use crate::healing::Healing;
+use crate::health;
 use crate::health::StartProgress;
-use crate::inbox::Inboxes;
+use crate::health::{condition, readiness};
 use crate::local::{Local, Services};
 use crate::metrics::Metrics;
 use crate::metrics::peers::PeerMetrics;
@@ -16,18 +16,22 @@ use crate::metrics::security::SecurityMetrics;
 use crate::node::{Node, Thread};
 use crate::options::{Options, StartError};
 use crate::peers::{Identity, Peers};
-use crate::read_pacer::ReadPacer;
+use crate::reads::scans::ScanReader;
+use crate::reads::unsent_records::UnsentRecords;
 use crate::refusals::semaphore;
 use crate::replicas::Replicas;
+use crate::replicas::views::Views;
 use crate::routing::Images;
-use crate::scans::ScanReader;
 use crate::security::Security;
-use crate::shard::{PendingRequests, Shard};
-use crate::space::Space;
-use crate::unsent_records::UnsentRecords;
-use crate::views::Views;
-use crate::writer::{Writer, WriterContext};
-use crate::{condition, cuts, deletion, health, readiness, scrub, ticker};
+use crate::shards::inbox::Inboxes;
+use crate::shards::read_pacer::ReadPacer;
+use crate::shards::shard::{PendingRequests, Shard};
+use crate::shards::ticker;
+use crate::shards::writer::{Writer, WriterContext};
+use crate::upkeep::compaction::Compaction;
+use crate::upkeep::healing::Healing;
+use crate::upkeep::space::Space;
+use crate::upkeep::{deletion, scrub};
 use mq_engine::{ClockNote, Engine};
 use mq_log::{OpenedShard, OsDisk, PersistError};
 use mq_model::image::{BrokerInfo, Image};
@@ -322,7 +326,9 @@ fn start_threads(
 }
 
 fn start_tasks(options: &Options, node: &Node, disk: OsDisk, writers: WriterContext) {
-    tokio::spawn(node.ended.clone().run_until_cancelled_owned(crate::unused_files::run(disk.clone())));
+    tokio::spawn(
+        node.ended.clone().run_until_cancelled_owned(crate::shards::unused_files::run(disk.clone())),
+    );
     tokio::spawn(deletion::run(disk, writers.files_to_delete, node.ended.clone()));
     // Nobody could take over from a single broker, so it waits for a hung disk.
     let if_hung = (!options.seeds.is_empty()).then(|| Arc::clone(&options.fatal));

@@ -48,7 +48,7 @@ pub(super) async fn report_damage(router: &Router) {
     let found = image.catalog.new_damage(&noted);
     for damage in &found {
         tracing::error!(
-            partition = crate::events::partition_name(&image, damage.quorum()),
+            partition = crate::shards::events::partition_name(&image, damage.quorum()),
             "{}",
             damage.problem
         );

@@ -2,9 +2,9 @@
 
 use super::stores::Stores;
 use crate::clock::wall_ms;
-use crate::finding::{Finding, Severity, broker_subject};
+use crate::health::finding::{Finding, Severity, broker_subject};
 use crate::node::Node;
-use crate::views::Views;
+use crate::replicas::views::Views;
 use bytesize::ByteSize;
 use mq_archive::Status;
 use mq_model::archive::Object;

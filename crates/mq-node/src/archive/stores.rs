@@ -1,9 +1,9 @@
 //! The stores of this broker, and what it knows of their state.
 
 use super::watched::{Failures, OwnDisk, Watched};
-use crate::inbox::Inboxes;
+use crate::replicas::views::Views;
 use crate::routing::Images;
-use crate::views::Views;
+use crate::shards::inbox::Inboxes;
 use mq_archive::{Archive, ArchiveError, RemoteReader, Status};
 use mq_engine::{Input, PartitionView};
 use mq_model::archive::ObjectId;
@@ -202,7 +202,7 @@ impl Stores {
             views.select(|_, view| view.archive.waiting_bytes > 0 || view.archive.problem.is_some());
         let of_upload = uploading.iter().find_map(|(quorum, view)| {
             let problem = view.archive.problem.as_ref()?;
-            Some(format!("{}: {problem}", crate::events::partition_name(&image, *quorum)?))
+            Some(format!("{}: {problem}", crate::shards::events::partition_name(&image, *quorum)?))
         });
         let problem =
             self.seen.lock().clone().and_then(Result::err).or(of_upload).or_else(|| self.failures.recent());

@@ -3,7 +3,7 @@
 use super::{DataDir, DataDirError};
 use crate::clock;
 use crate::options::StartError;
-use crate::space::Space;
+use crate::upkeep::space::Space;
 use mq_engine::ClockNote;
 use mq_log::format_1::{self, ConvertError, Progress};
 use mq_log::{OpenError, OpenedShard, OsDisk};

@@ -1,7 +1,7 @@
 //! Files that are read and written as a whole, such as `broker.meta` and `roster`.
 
 use super::{DataDirError, failed, sync_directory};
-use crate::flipped_byte;
+use crate::data_dir::flipped_byte;
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::Path;

@@ -41,8 +41,8 @@ pub use tails::Tails;
 pub use transfer_leader::TransferLeader;
 
 use super::call::{Attached, Call, Codec, Receiver, WireReply, WireRequest};
-use crate::append::Append;
 use crate::local::ReportRequest;
+use crate::replicas::append::Append;
 use mq_peer::wire::call::{Connections, DirectReply, History, Totals};
 
 /// Implements [`Call`] and `dispatch` from rows of `type: request => reply`, which name variants in `forward.proto`.

@@ -3,8 +3,8 @@
 //! The caller waits for room before it sends, so the serving broker can always read on. Each kind of call has a window
 //! of its own: batches that wait for the leader's memory, or long polls, hold up nothing else.
 
-use crate::group_requests::GROUP_REQUEST_BYTES_MIN;
 use crate::refusals::RETRY_SOON_MS;
+use crate::replicas::group_requests::GROUP_REQUEST_BYTES_MIN;
 use mq_model::api::Error;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};

@@ -1,7 +1,7 @@
 //! The finding about a damaged replica of this broker: what is corrupt, and whether it heals by itself.
 
 use super::{Finding, Severity};
-use crate::corrupt_ranges::{CorruptionReport, HealingObstacle};
+use crate::upkeep::corrupt_ranges::{CorruptionReport, HealingObstacle};
 use mq_log::CorruptRange;
 use mq_model::image::{Assignment, ReportedHealth};
 use mq_types::healing::Hole;

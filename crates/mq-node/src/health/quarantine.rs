@@ -1,8 +1,8 @@
 //! The findings about whole replicas in this broker's `quarantine/`.
 
 use super::{Finding, Severity, broker_subject};
-use crate::events::partition_name;
 use crate::node::Node;
+use crate::shards::events::partition_name;
 use mq_log::OsDisk;
 use mq_log::quarantine::{KeptReplica, kept_replicas};
 use mq_model::image::Image;

@@ -2,8 +2,8 @@
 
 use super::{Finding, RECOVER, Severity, broker_subject};
 use crate::peers::{PeerStatus, Peers};
+use crate::replicas::views::Views;
 use crate::routing::Images;
-use crate::views::Views;
 use mq_types::persist::ReplicaHealth;
 use mq_types::{BrokerId, FindingCode, QuorumId};
 use std::sync::{Arc, Weak};

@@ -23,9 +23,9 @@ pub(crate) use inquiry::inquire;
 pub use link::PeerStatus;
 
 use crate::forward::Router;
-use crate::inbox::Inboxes;
 use crate::routing::Images;
 use crate::security::Security;
+use crate::shards::inbox::Inboxes;
 use complaints::Complaints;
 use link::Link;
 use mq_engine::{Input, PeerMessage, Recipient};

@@ -1,11 +1,11 @@
 //! A batch for the leader of its partition.
 
-use crate::append::{Append, deadline_after};
 use crate::forward::call::{Attached, Codec, Request};
 use crate::forward::codec::{decode_bounds, encode_bounds, variants};
 use crate::forward::windows::Window;
 use crate::local::Local;
 use crate::partition::{Bounds, ResolvedPartition, WhenFull};
+use crate::replicas::append::{Append, deadline_after};
 use mq_model::api::{Acks, Durability, Error, Produced};
 use mq_peer::wire::{call, response};
 use mq_types::batch::{Offer, Provenance};

@@ -2,8 +2,8 @@
 
 use crate::forward::call::{Attached, Codec, Request};
 use crate::forward::windows::Window;
-use crate::group_requests::group_request_bytes;
 use crate::local::Local;
+use crate::replicas::group_requests::group_request_bytes;
 use mq_model::api::Error;
 use mq_model::groups;
 use mq_peer::wire::call;
@@ -33,7 +33,7 @@ impl Request for Group {
     }
 
     fn is_repeatable(&self) -> bool {
-        crate::group_requests::is_repeatable(&self.request)
+        crate::replicas::group_requests::is_repeatable(&self.request)
     }
 
     fn quorum(&self) -> QuorumId {

@@ -4,7 +4,7 @@ use crate::forward::call::{Attached, Codec, Request};
 use crate::forward::windows::Window;
 use crate::local::Local;
 use crate::partition::ResolvedPartition;
-use crate::queue_requests::request_bytes;
+use crate::replicas::queue_requests::request_bytes;
 use mq_model::api::Error;
 use mq_model::queues;
 use mq_types::Term;

@@ -1,12 +1,12 @@
 //! Reads or searches any replica, whether it leads or not.
 
-use crate::copy_reads::CopySearch;
 use crate::forward::call::{Attached, Codec, Request};
 use crate::forward::calls::fetch::Fetch;
 use crate::forward::codec::{decode_bounds, encode_bounds};
 use crate::forward::windows::Window;
 use crate::local::Local;
 use crate::partition::{Bounds, FoundOffset, ResolvedPartition};
+use crate::reads::copy_reads::CopySearch;
 use mq_log::ReadBatches;
 use mq_model::api::Error;
 use mq_peer::wire::call::read_copy::Read;

@@ -1,9 +1,9 @@
 //! Asks a broker about its replicas and problems.
 
-use crate::finding::{Finding, Severity};
 use crate::forward::call::{Attached, Codec, Request};
 use crate::forward::codec::{decode_bounds, encode_bounds, variants};
 use crate::forward::windows::Window;
+use crate::health::finding::{Finding, Severity};
 use crate::local::{BrokerReport, Local, ReportRequest};
 use crate::partition::Bounds;
 use mq_engine::{LogEnd, MemberView, PartitionView};

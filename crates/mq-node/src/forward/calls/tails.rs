@@ -3,7 +3,7 @@
 use crate::forward::call::{Attached, Codec, Request};
 use crate::forward::codec::{decode_bounds, encode_bounds};
 use crate::local::Local;
-use crate::tails::{Position, Tail};
+use crate::replicas::tails::{Position, Tail};
 use mq_model::api::Error;
 use mq_peer::wire::{self, call, response};
 use mq_types::{Offset, QuorumId, Term};

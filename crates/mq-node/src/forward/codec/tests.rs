@@ -1,7 +1,7 @@
 //! What a healthy cluster does not send: reports of problems, and calls that the receiver cannot carry out.
 
 use super::*;
-use crate::finding::{Finding, Severity};
+use crate::health::finding::{Finding, Severity};
 use crate::local::{BrokerReport, ReportRequest};
 use mq_engine::{MemberView, PartitionView};
 use mq_testkit::unit::{replica_on, view};

@@ -2,10 +2,10 @@
 //!
 //! [`mq_writer`] has the rules for rounds and for a full disk.
 
-use crate::checkpoints::Checkpoints;
 use crate::metrics::Metrics;
-use crate::space::Space;
-use crate::views::Views;
+use crate::replicas::views::Views;
+use crate::shards::checkpoints::Checkpoints;
+use crate::upkeep::space::Space;
 use mq_engine::{Input, WriteNumber};
 use mq_log::{OsDisk, PersistError, ShardStore};
 use mq_model::image::Image;

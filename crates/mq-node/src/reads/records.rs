@@ -3,9 +3,9 @@
 use crate::forward::Caller;
 use crate::node::Node;
 use crate::partition::ResolvedPartition;
-use crate::record_cache::Span;
+use crate::reads::record_cache::Span;
+use crate::reads::scans::read_bytes;
 use crate::refusals::RETRY_SOON_MS;
-use crate::scans::read_bytes;
 use mq_model::api::{Error, Isolation};
 use mq_types::Offset;
 use mq_types::batch::Record;

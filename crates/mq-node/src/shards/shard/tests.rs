@@ -1,13 +1,13 @@
 //! A shard that the test drives turn by turn: what holds between a turn and its round, stops, and log reads.
 
 use super::*;
-use crate::inbox::Inboxes;
 use crate::metrics::Metrics;
 use crate::options::Limits;
+use crate::replicas::views::Views;
 use crate::routing::Images;
-use crate::space::Space;
-use crate::views::Views;
-use crate::writer::WriterContext;
+use crate::shards::inbox::Inboxes;
+use crate::shards::writer::WriterContext;
+use crate::upkeep::space::Space;
 use mq_log::CorruptRange;
 use mq_model::controller;
 use mq_model::image::BrokerInfo;
@@ -104,11 +104,11 @@ fn shard() -> (TempDir, Shard) {
         ),
         security,
         compaction_orders: std::sync::mpsc::sync_channel(1).0,
-        healing_jobs: crate::healing::job_queue().0,
+        healing_jobs: crate::upkeep::healing::job_queue().0,
         read_pacer: Arc::new(ReadPacer::new(1)),
         writer: Writer::new(ShardId(0), store, context),
         fatal: Arc::new(|error| panic!("{error}")),
-        scans: Arc::new(crate::scans::ScanReader { router, cache: Default::default() }),
+        scans: Arc::new(crate::reads::scans::ScanReader { router, cache: Default::default() }),
         corrupt_ranges: Arc::clone(&local.corrupt_ranges),
         replicas: Arc::clone(&local.replicas),
         clock: Arc::new(Clock::open(directory.path(), true, 0).expect("it is writable")),

@@ -1,7 +1,7 @@
 //! Tells every shard at regular intervals that time has passed, and ends the broker if a shard hangs while clients wait for it.
 
-use crate::inbox::{Inbox, Inboxes};
 use crate::options::{FatalError, FatalHook};
+use crate::shards::inbox::{Inbox, Inboxes};
 use mq_peer::Condition;
 use mq_types::ShardId;
 use std::sync::Arc;

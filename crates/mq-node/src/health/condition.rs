@@ -2,9 +2,9 @@
 //!
 //! Nothing here waits for the disk or for a shard, since these may be what hangs.
 
-use crate::finding::{Finding, Severity, broker_subject};
+use crate::health::finding::{Finding, Severity, broker_subject};
 use crate::node::Node;
-use crate::ticker;
+use crate::shards::ticker;
 use mq_engine::Input;
 use mq_peer::{Condition, Fault, LOOK_INTERVAL_MS, Monitor, has_working_partition};
 use mq_types::FindingCode;

@@ -2,8 +2,8 @@
 //!
 //! A read runs on the blocking pool and holds a permit. Whoever meets a corrupt range, the engine hears of it.
 
-use crate::corrupt_ranges::CorruptRanges;
-use crate::views::Views;
+use crate::replicas::views::Views;
+use crate::upkeep::corrupt_ranges::CorruptRanges;
 use mq_log::{OsDisk, ReadError, Reader};
 use mq_model::api::Error;
 use mq_types::QuorumId;

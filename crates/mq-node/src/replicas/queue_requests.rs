@@ -1,9 +1,9 @@
 //! Admits requests to the queues of the partitions that this broker leads.
 
-use crate::inbox::Permits;
 use crate::partition::ResolvedPartition;
 use crate::refusals::{RETRY_SOON_MS, semaphore};
 use crate::replicas::Replicas;
+use crate::shards::inbox::Permits;
 use mq_model::api::{self, Error};
 use mq_model::queues::{Operation, Pull, Reply, Request};
 use prost::Message;

@@ -1,16 +1,17 @@
 //! The thread of a shard, which gives the engine all waiting inputs in one turn, and carries out the effects in order.
 
 use crate::clock::{self, Clock};
-use crate::corrupt_ranges::CorruptRanges;
-use crate::healing::HealingJob;
-use crate::inbox::{ClientRequest, CloseOnDrop, Inbox, InboxContents, Permits, StopMode};
 use crate::options::{FatalError, FatalHook};
 use crate::peers::Peers;
-use crate::read_pacer::ReadPacer;
 use crate::replicas::Replicas;
 use crate::security::Security;
-use crate::writer::Writer;
-use crate::{compaction, events};
+use crate::shards::events;
+use crate::shards::inbox::{ClientRequest, CloseOnDrop, Inbox, InboxContents, Permits, StopMode};
+use crate::shards::read_pacer::ReadPacer;
+use crate::shards::writer::Writer;
+use crate::upkeep::compaction;
+use crate::upkeep::corrupt_ranges::CorruptRanges;
+use crate::upkeep::healing::HealingJob;
 use mq_engine::{Effect, Engine, Event, Input, LogReadId};
 use mq_log::{OsDisk, PersistError, ReadError, Reader};
 use mq_model::Now;
@@ -36,7 +37,7 @@ pub(crate) struct Shard {
     pub(crate) healing_jobs: Sender<HealingJob>,
     /// Called when the disk has failed.
     pub(crate) fatal: FatalHook,
-    pub(crate) scans: Arc<crate::scans::ScanReader>,
+    pub(crate) scans: Arc<crate::reads::scans::ScanReader>,
     pub(crate) replicas: Arc<Replicas>,
     pub(crate) corrupt_ranges: Arc<CorruptRanges>,
     pub(crate) clock: Arc<Clock>,

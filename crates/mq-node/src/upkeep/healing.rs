@@ -3,10 +3,10 @@
 //! The thread copies one segment at a time, in the order in which the engines ask for it. A pass that waits for entries or for
 //! its swap is set aside meanwhile. Logs are verified while no pass has work to do.
 
-use crate::corrupt_ranges::{CorruptRanges, HealingObstacle};
-use crate::events;
 use crate::local::Local;
 use crate::replicas::Replicas;
+use crate::shards::events;
+use crate::upkeep::corrupt_ranges::{CorruptRanges, HealingObstacle};
 use mq_engine::Input;
 use mq_log::compaction::SWAP_WAIT_MS_MAX;
 use mq_log::healing::{HealingOptions, HealingPass, HealingState};

@@ -1,8 +1,8 @@
 //! What lies after some offsets of the partitions that this broker leads, for the lag of groups.
 
 use crate::clock;
-use crate::logs::Logs;
 use crate::partition::Bounds;
+use crate::reads::logs::Logs;
 use mq_types::{Offset, QuorumId};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, HashMap};

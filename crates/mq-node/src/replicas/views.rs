@@ -3,7 +3,7 @@
 //! Engines publish views, and writers add the readers of new logs.
 
 use crate::partition::Bounds;
-use crate::waiting_readers::WaitingReaders;
+use crate::replicas::waiting_readers::WaitingReaders;
 use foldhash::HashMap;
 use mq_engine::PartitionView;
 use mq_log::{OsDisk, ReadBatches, Reader};
@@ -23,11 +23,11 @@ pub struct Views {
     /// Changes when the first view of a quorum is published, and when a quorum's replica is deleted.
     quorum_changes: watch::Sender<u64>,
     /// The queues that this broker leads.
-    pub queues: crate::led_queues::LedQueues,
+    pub queues: crate::replicas::led_queues::LedQueues,
     /// The shared limits that are near.
-    pub near_limits: crate::near_limits::NearLimits,
+    pub near_limits: crate::replicas::near_limits::NearLimits,
     /// Where the replicas have which of their producers' timestamps.
-    pub timestamps: crate::timestamp_index::TimestampIndexes,
+    pub timestamps: crate::reads::timestamp_index::TimestampIndexes,
 }
 
 /// The view of one quorum, and who waits for it to change. The other fields are changed and made under the lock of `view`,

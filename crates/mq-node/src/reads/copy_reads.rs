@@ -1,7 +1,7 @@
 //! Answers another replica's reader from this broker's log, and asks nobody. `copies` is the side that asks.
 
-use crate::fetch::LocalReads;
 use crate::partition::{Bounds, FoundOffset, ResolvedPartition};
+use crate::reads::fetch::LocalReads;
 use crate::refusals::{NO_LEADER, RETRY_SOON_MS};
 use mq_engine::PartitionView;
 use mq_engine::fetch::is_readable_copy;

@@ -4,8 +4,8 @@
 //! The engine decides what a corrupt range means for its replica, and makes the decision durable. The ranges themselves
 //! are kept in memory only, for the health check, until their file has left the log.
 
-use crate::events;
 use crate::replicas::Replicas;
+use crate::shards::events;
 use mq_engine::{Event, Input};
 use mq_log::{CorruptRange, OsDisk, Reader};
 use mq_types::healing::{Hole, Place};

@@ -5,8 +5,8 @@
 //! which this broker does not know yet.
 
 use crate::archive::{Stores, stored_below};
-use crate::logs::Logs;
 use crate::partition::{Bounds, Fetched, FoundOffset, OffsetSpec, ResolvedPartition};
+use crate::reads::logs::Logs;
 use crate::replicas::Replicas;
 use crate::{clock, routing};
 use mq_archive::Frame;

@@ -4,9 +4,9 @@
 //! own log and asks nobody, so a read cannot go round in circles. A replica gives only what both it and the leader know to be
 //! committed.
 
-use crate::copy_reads::{CopySearch, check_within};
 use crate::forward::{Call, Caller, Leader, Router, calls};
 use crate::partition::{Bounds, Fetched, FoundOffset, OffsetSpec, ResolvedPartition};
+use crate::reads::copy_reads::{CopySearch, check_within};
 use crate::routing;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt};

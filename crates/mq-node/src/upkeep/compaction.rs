@@ -3,12 +3,12 @@
 //! After each step it rests for a multiple of the time that the step took. So it takes a fixed share of one processor
 //! and of the disk's time, and slows down by itself when these are busy.
 
-use crate::corrupt_ranges::CorruptRanges;
-use crate::events;
-use crate::inbox::Inboxes;
 use crate::local::Local;
 use crate::options::Options;
 use crate::replicas::Replicas;
+use crate::shards::events;
+use crate::shards::inbox::Inboxes;
+use crate::upkeep::corrupt_ranges::CorruptRanges;
 use mq_engine::Input;
 use mq_log::compaction::{CompactionError, Compactor, CompactorOptions};
 use mq_log::{OsDisk, ReadError};

@@ -2,7 +2,7 @@
 //!
 //! [`mq_writer`] decides what to do when the disk is full. This module only locks, logs and warns.
 
-use crate::finding::{Finding, Severity, broker_subject};
+use crate::health::finding::{Finding, Severity, broker_subject};
 use crate::metrics::Metrics;
 use crate::options::Limits;
 use mq_log::OsDisk;

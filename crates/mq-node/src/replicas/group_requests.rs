@@ -1,9 +1,9 @@
 //! Admits requests to this broker's replicas of the coordinators.
 
-use crate::inbox::Permits;
 use crate::partition::WhenFull;
 use crate::refusals::{NO_LEADER, acquire, semaphore};
 use crate::replicas::Replicas;
+use crate::shards::inbox::Permits;
 use mq_model::api::{self, Error};
 use mq_model::groups;
 use mq_types::{QuorumId, Term};

@@ -1,13 +1,13 @@
 //! Reads and decodes records for the leaders of queues.
 
-use crate::copies::is_unreadable;
-use crate::fetch::filter_read;
 use crate::forward::{Caller, Router};
-use crate::inbox::Inbox;
-use crate::logs::Logs;
 use crate::partition::{Bounds, ResolvedPartition};
-use crate::record_cache::{RecordCache, Span};
+use crate::reads::copies::is_unreadable;
+use crate::reads::fetch::filter_read;
+use crate::reads::logs::Logs;
+use crate::reads::record_cache::{RecordCache, Span};
 use crate::refusals::NO_LEADER;
+use crate::shards::inbox::Inbox;
 use mq_auth::Session;
 use mq_engine::Input;
 use mq_log::ReadBatches;
