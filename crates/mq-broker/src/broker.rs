@@ -2,18 +2,18 @@
 //!
 //! Clients call the broker through a [`BrokerSession`](crate::BrokerSession).
 
-use crate::coordinators::Coordinators;
-use crate::health::{self};
-use crate::history::History;
-use crate::metrics::Measured;
-use crate::open_connections::{ListedConnection, OpenConnections};
-use crate::producer_ids::ProducerIds;
+use crate::clients::open_connections::{ListedConnection, OpenConnections};
+use crate::clients::shared_limits::{Connections, WatchedLimits};
+use crate::coordination::coordinators::Coordinators;
+use crate::coordination::producer_ids::ProducerIds;
+use crate::coordination::transactions::Transactions;
+use crate::diagnosis::health::{self};
+use crate::diagnosis::survey::Surveyor;
+use crate::figures::history::History;
+use crate::figures::metrics::Measured;
+use crate::figures::totals;
 use crate::queueing::Queues;
-use crate::shared_limits::{Connections, WatchedLimits};
 use crate::shutdown::EndOnDrop;
-use crate::survey::Surveyor;
-use crate::totals;
-use crate::transactions::Transactions;
 use futures::future::BoxFuture;
 use mq_auth::Session;
 use mq_model::shares::Warning;
@@ -63,8 +63,8 @@ pub(crate) struct Parts {
     pub(crate) connections: Connections,
     pub(crate) open_connections: OpenConnections,
     pub(crate) watched_limits: WatchedLimits,
-    pub(crate) refused_clients: crate::refused_clients::RefusedClients,
-    pub(crate) recent_cuts: crate::recent_cuts::RecentCuts,
+    pub(crate) refused_clients: crate::clients::refused_clients::RefusedClients,
+    pub(crate) recent_cuts: crate::diagnosis::recent_cuts::RecentCuts,
 }
 
 impl Broker {

@@ -4,9 +4,14 @@
 //! `health` those that only a broker itself can see. `group` explains a consumer group.
 
 mod group;
+pub(crate) mod health;
+pub(crate) mod held_back;
 mod quorum;
+pub(crate) mod recent_cuts;
+pub(crate) mod stop_check;
+pub(crate) mod survey;
 
-use crate::survey::Survey;
+use crate::diagnosis::survey::Survey;
 use mq_controller::Racks;
 use mq_model::image::{Drain, PartitionInfo, Topic};
 use mq_node::REPORT_WAIT;

@@ -1,7 +1,7 @@
 //! Asks each broker for its part of an answer, and names those whose part is missing.
 
 use crate::api::Error;
-use crate::survey::Surveyor;
+use crate::diagnosis::survey::Surveyor;
 use futures::TryFutureExt;
 use futures::future::{OptionFuture, join_all};
 use mq_auth::Session;

@@ -3,48 +3,37 @@
 //! Reading order:
 //! 1. `session`: what a client can call, and the permission that each call needs. [`cursor`] and [`search`] are for readers.
 //! 2. `broker` (the parts), `start` and `shutdown`.
-//! 3. The parts: `coordinators`, `transactions` with `orphans`, `producer_ids`, `queueing` with [`amqp`], and `survey`
-//!    with `group_lag` and `diagnosis`. `history` and `totals` are for overviews.
+//! 3. The parts: `coordination` (groups and transactions), `queueing` with [`amqp`], `clients`, `diagnosis`, `figures`.
 //!
 //! The shards, the disk and the other brokers are in `mq-node`, and the rules in `mq-engine`.
 
 pub mod amqp;
 mod audit;
 mod broker;
-mod classic_members;
-mod coordinators;
+mod clients;
+mod coordination;
 pub mod cursor;
 mod diagnosis;
 mod each_broker;
+mod figures;
 mod first_administrator;
-mod group_lag;
-mod health;
-mod held_back;
-mod history;
 mod metadata;
-mod metrics;
-mod open_connections;
-mod orphans;
 mod produce;
-mod producer_ids;
 mod queueing;
-mod quotas;
-mod recent_cuts;
-mod refused_clients;
 pub mod search;
 mod session;
-mod shared_limits;
 mod shutdown;
 mod start;
-mod stop_check;
-mod survey;
-mod totals;
-mod transactions;
 
 pub use broker::{Broker, Settings};
+pub use clients::open_connections::{ConnectionId, ListedConnection, PROTOCOLS};
+pub use clients::quotas::ReadCharge;
+pub use clients::shared_limits::{Connections, CountedConnection};
+pub use coordination::group_lag::{GroupStatus, Lag, PartitionLag};
+pub use diagnosis::stop_check::{AffectedQuorum, AffectedQuorums, StopCheck};
+pub use diagnosis::survey::{BrokerState, MoveProgress, QuorumState, ReplicaState, Survey};
 pub use each_broker::Answers;
-pub use group_lag::{GroupStatus, Lag, PartitionLag};
-pub use history::{Metric, SERIES_PER_CALL_MAX};
+pub use figures::history::{Metric, SERIES_PER_CALL_MAX};
 pub use mq_archive::Progress as BackupProgress;
 pub use mq_auth::Session;
 pub use mq_controller::Options as ControllerOptions;
@@ -65,13 +54,11 @@ pub use mq_peer::wire::response::{QueueTotals, TopicTotals};
 pub use mq_peer::{BROKERS_MAX, Condition, Fault, Objection, RecoveryPlan};
 pub use mq_queues::client::credit::PULL_BYTES_MAX;
 pub use mq_tls as tls;
-pub use open_connections::{ConnectionId, ListedConnection, PROTOCOLS};
 pub use produce::{Produce, QueuedBatch};
 pub use queueing::{
     Credit, DeadLetterRoute, DeadLetterTarget, LockOrigin, Locked, Oversize, QueueDefaults, QueuePartition,
     Receipt, ResolvedQueue, SharedCredit, SubscribeOptions, Subscription,
 };
-pub use quotas::ReadCharge;
 pub use session::{
     AccessCalls, BackupCalls, BackupsOverview, BegunRestore, BrokerSession, ClientConnection, ConfigCalls,
     ConnectionFilter, DiagnosisCalls, DiskUse, Enlisted, FoundRecord, GroupCalls, GroupLags, HalfCalls,
@@ -79,9 +66,6 @@ pub use session::{
     RecoveredPartition, RecoveryOptions, RestoreRequest, Samples, SelectedConnections, SeriesName,
     StatsCalls, TopicDiskUse, TransactionCalls, Watcher,
 };
-pub use shared_limits::{Connections, CountedConnection};
-pub use stop_check::{AffectedQuorum, AffectedQuorums, StopCheck};
-pub use survey::{BrokerState, MoveProgress, QuorumState, ReplicaState, Survey};
 
 /// Logins and quotas. `Permission` is left out on purpose: a front end cannot name one, and so checks none.
 pub mod auth {

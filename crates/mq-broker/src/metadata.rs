@@ -1,7 +1,7 @@
 //! Changes of the cluster metadata: what the broker checks and charges before the node takes them to the controller.
 
 use crate::api::Error;
-use crate::shared_limits::charged_user;
+use crate::clients::shared_limits::charged_user;
 use mq_model::controller::{Reply, Request};
 use mq_node::Node;
 use mq_node::forward::Caller;

@@ -3,7 +3,7 @@
 use crate::amqp::{check_user_ids, keep_topic};
 use crate::api;
 use crate::api::{Error, Produced};
-use crate::quotas;
+use crate::clients::quotas;
 use futures::future::BoxFuture;
 use mq_auth::{Meter, Session};
 use mq_node::forward::Caller;
@@ -55,7 +55,7 @@ impl QueuedBatch {
     pub async fn outcome(self) -> Result<Produced, Error> {
         self.outcome
             .await
-            .inspect_err(|error| crate::metrics::count_error(&self.session, &self.metrics, error))
+            .inspect_err(|error| crate::figures::metrics::count_error(&self.session, &self.metrics, error))
     }
 }
 

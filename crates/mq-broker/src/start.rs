@@ -1,15 +1,15 @@
 //! Starts a broker: its node, and then the tasks that run on top of it.
 
 use crate::broker::{Broker, Parts, Settings};
-use crate::coordinators::Coordinators;
+use crate::coordination::coordinators::Coordinators;
+use crate::coordination::producer_ids::ProducerIds;
+use crate::coordination::transactions::Transactions;
+use crate::diagnosis::survey::Surveyor;
+use crate::figures::history::History;
+use crate::figures::metrics::{BrokerMetrics, Measured};
 use crate::first_administrator::create_first_administrator;
-use crate::history::History;
-use crate::metrics::{BrokerMetrics, Measured};
-use crate::producer_ids::ProducerIds;
 use crate::queueing::{Maintenance, Queues};
 use crate::shutdown::EndOnDrop;
-use crate::survey::Surveyor;
-use crate::transactions::Transactions;
 use futures::future::BoxFuture;
 use mq_node::health::StartProgress;
 use mq_node::routing::Images;
@@ -97,7 +97,7 @@ async fn start(
         open_connections: Default::default(),
         watched_limits: Default::default(),
         refused_clients: Default::default(),
-        recent_cuts: crate::recent_cuts::RecentCuts::new(&starting.node.images.current()),
+        recent_cuts: crate::diagnosis::recent_cuts::RecentCuts::new(&starting.node.images.current()),
     });
     start_tasks(&options, &parts);
     let broker = Broker { end: Arc::new(EndOnDrop(node())), parts };

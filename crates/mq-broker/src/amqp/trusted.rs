@@ -105,7 +105,7 @@ impl TrustedBroker {
 
     /// Charges a client's quota. A message counts once, however many queues get a copy of it.
     pub fn charge(&self, client: &Session, meter: Meter, size_bytes: usize) {
-        crate::quotas::charge(&self.queues.node, client, meter, size_bytes);
+        crate::clients::quotas::charge(&self.queues.node, client, meter, size_bytes);
     }
 
     /// Queues a record for a partition, behind all earlier ones. Call [`Publisher::wait_for_room`] before.

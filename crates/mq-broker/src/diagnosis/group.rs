@@ -1,7 +1,7 @@
 //! Why a consumer group makes no progress.
 
 use super::{PARTITIONS_NAMED_MAX, merge, shorten};
-use crate::group_lag::{GroupStatus, PartitionLag};
+use crate::coordination::group_lag::{GroupStatus, PartitionLag};
 use mq_model::groups::{GroupDescription, GroupKind, HeldPartition, MemberDescription};
 use mq_model::image::Image;
 use mq_node::health::{Finding, Severity};

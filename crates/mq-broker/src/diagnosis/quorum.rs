@@ -4,7 +4,7 @@
 //! Otherwise they could not be merged. A command in an advice has [`ANY_PARTITION`] for that reason.
 
 use super::ANY_PARTITION;
-use crate::survey::{QuorumState, ReplicaState, Survey};
+use crate::diagnosis::survey::{QuorumState, ReplicaState, Survey};
 use mq_model::image::{Assignment, PartitionInfo, Recovery, ReportedHealth, Topic};
 use mq_node::health::{
     CONTROLLER, Finding, RECOVER, Severity, WITHOUT_CONTROLLER, WITHOUT_COORDINATOR, partition_subject,

@@ -1,7 +1,7 @@
 //! What is concluded from the reports of three brokers, in states that are hard to hold still in a running cluster.
 
 use super::*;
-use crate::survey::MoveProgress;
+use crate::diagnosis::survey::MoveProgress;
 use mq_engine::{LogEnd, MemberView, PartitionView};
 use mq_model::image::{Assignment, BrokerInfo, Image, ReplicaInfo, ReportedHealth};
 use mq_node::BrokerReport;

@@ -137,7 +137,7 @@ impl Queues {
     /// Counts records as read and as written by a queue's user. Returns the pause that is due.
     pub(super) fn charge_move(&self, user: Option<&ActingUser>, size_bytes: usize) -> Duration {
         let Some(session) = user.map(Session::acting_for) else { return Duration::ZERO };
-        let charge = |meter| crate::quotas::charge(&self.node, &session, meter, size_bytes);
+        let charge = |meter| crate::clients::quotas::charge(&self.node, &session, meter, size_bytes);
         charge(Meter::BytesOut).max(charge(Meter::BytesIn))
     }
 

@@ -2,8 +2,8 @@
 
 use super::BrokerSession;
 use crate::api::Error;
-use crate::stop_check::StopCheck;
-use crate::survey::{BrokerState, Survey};
+use crate::diagnosis::stop_check::StopCheck;
+use crate::diagnosis::survey::{BrokerState, Survey};
 use mq_auth::Permission;
 use mq_model::access::Operation::Describe;
 use mq_model::image::Image;
@@ -94,7 +94,7 @@ impl DiagnosisCalls<'_> {
 
     /// The same as [`crate::Broker::health`], for a client that may describe the cluster.
     pub fn broker_health(self) -> Vec<Finding> {
-        self.client.permissions().hide_exclusive_in(crate::health::check(&self.client.parts))
+        self.client.permissions().hide_exclusive_in(crate::diagnosis::health::check(&self.client.parts))
     }
 
     /// Why a partition is stuck or at risk, since when, and what to do. Empty if it is neither.

@@ -3,7 +3,7 @@
 use super::BrokerSession;
 use crate::api::Error;
 use crate::audit::{audited, group_change};
-use crate::group_lag::GroupStatus;
+use crate::coordination::group_lag::GroupStatus;
 use mq_auth::{AuditedChange, Permission};
 use mq_model::access::{Operation, ResourceType};
 use mq_model::groups::{

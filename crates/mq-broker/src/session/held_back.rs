@@ -5,9 +5,9 @@
 
 use super::DiagnosisCalls;
 use crate::api::Error;
-use crate::group_lag::{GroupStatus, PartitionLag};
-use crate::held_back::{HeldBack, Holder, SHORT_MS, unfinished_producer_id};
-use crate::survey::Survey;
+use crate::coordination::group_lag::{GroupStatus, PartitionLag};
+use crate::diagnosis::held_back::{HeldBack, Holder, SHORT_MS, unfinished_producer_id};
+use crate::diagnosis::survey::Survey;
 use futures::future::join_all;
 use mq_auth::Permission;
 use mq_model::access::Operation::Describe;

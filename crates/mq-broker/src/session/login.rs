@@ -2,7 +2,7 @@
 
 use super::BrokerSession;
 use crate::api::Error;
-use crate::quotas::{self, ReadCharge};
+use crate::clients::quotas::{self, ReadCharge};
 use mq_auth::{Meter, Session};
 use std::time::Duration;
 

@@ -4,7 +4,7 @@
 //! otherwise the kind of the error would tell whether there is such a topic.
 
 use crate::api::Error;
-use crate::classic_members::redact_members;
+use crate::coordination::classic_members::redact_members;
 use mq_auth::{Authority, Need, Permission, Session};
 use mq_model::access::Operation::{self, Alter, AlterConfigs, Create, Delete, Describe, Read};
 use mq_model::controller;

@@ -5,10 +5,10 @@
 use super::BrokerSession;
 use crate::api::Error;
 use crate::audit::{audited, records_change};
+use crate::clients::quotas::ReadCharge;
 use crate::queueing::{
     DeadLetterRoute, Locked, QueuePartition, ResolvedQueue, SubscribeOptions, Subscription,
 };
-use crate::quotas::ReadCharge;
 use futures::FutureExt;
 use mq_auth::{Meter, Need, Permission};
 use mq_model::access::Operation as Right;

@@ -2,7 +2,7 @@
 
 use super::BrokerSession;
 use crate::api::Error;
-use crate::quotas::ReadCharge;
+use crate::clients::quotas::ReadCharge;
 use mq_auth::{Meter, Permission};
 use mq_model::access::Operation::{Describe, Read};
 use mq_model::config::TopicConfig;

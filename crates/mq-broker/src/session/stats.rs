@@ -3,9 +3,9 @@
 
 use super::BrokerSession;
 use crate::api::{Error, invalid};
+use crate::coordination::group_lag::{GroupStatus, Lag, topics_of};
 use crate::each_broker::Answers;
-use crate::group_lag::{GroupStatus, Lag, topics_of};
-use crate::history::{Key, Metric, Resolution, STEP_COUNT};
+use crate::figures::history::{Key, Metric, Resolution, STEP_COUNT};
 use crate::queueing::ResolvedQueue;
 use mq_auth::Permission;
 use mq_model::Feature;

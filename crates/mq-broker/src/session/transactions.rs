@@ -3,7 +3,7 @@
 use super::BrokerSession;
 use crate::api::{self, Error, ProducerState};
 use crate::audit::{self, audited};
-use crate::held_back::unfinished_producer_id;
+use crate::diagnosis::held_back::unfinished_producer_id;
 use crate::produce::{Confirmed, Produce, QueuedBatch, queue_batch};
 use futures::future::join_all;
 use mq_auth::Permission;

@@ -3,7 +3,7 @@
 //! Each broker is asked once for all offsets, and answers for the partitions that it leads. The log is read only for an
 //! offset that lags, and only the first time.
 
-use crate::survey::Surveyor;
+use crate::diagnosis::survey::Surveyor;
 use futures::StreamExt;
 use mq_auth::Session;
 use mq_model::groups::{self, GroupDescription};

@@ -1,7 +1,7 @@
 //! The gauges of partitions and of their replication. They are read from the views when the metrics are encoded.
 
 use super::{BrokerMetrics, gauges};
-use crate::survey;
+use crate::diagnosis::survey;
 use mq_engine::PartitionView;
 use mq_model::image::{Image, PartitionInfo, Topic};
 use mq_node::wall_ms;

@@ -15,7 +15,11 @@ pub(crate) fn check(parts: &Parts) -> Vec<Finding> {
 pub(crate) fn own_findings(parts: &Parts) -> Vec<Finding> {
     let image = parts.node.images.current();
     let mut all = of_broker(&parts.node);
-    all.extend(crate::shared_limits::findings(&parts.node, &parts.connections, &parts.watched_limits));
+    all.extend(crate::clients::shared_limits::findings(
+        &parts.node,
+        &parts.connections,
+        &parts.watched_limits,
+    ));
     let subject = broker_subject(parts.node.meta.broker_id);
     all.extend(parts.refused_clients.findings(&subject, std::time::Instant::now(), mq_node::wall_ms()));
     all.extend(of_replicas(&parts.node, &image));

@@ -5,7 +5,7 @@
 //! partition knows only the producer id, and not the transactional id that chooses the coordinator.
 
 use crate::api::{self, Error, ProducerState};
-use crate::transactions::Transactions;
+use crate::coordination::transactions::Transactions;
 use mq_auth::Session;
 use mq_groups::{orphan_outcome_in_group, orphan_outcome_in_partition};
 use mq_model::groups::{Action, Marker, Producer, Reply, TransactionDescription};

@@ -11,8 +11,8 @@ pub use metric::Metric;
 pub(crate) use store::{Key, Resolution, STEP_COUNT};
 
 use self::store::{Sample, Store};
-use crate::metrics::Measured;
-use crate::totals;
+use crate::figures::metrics::Measured;
+use crate::figures::totals;
 use mq_node::{Node, wall_ms};
 use mq_peer::wire::{call, response};
 use mq_types::TopicId;

@@ -2,9 +2,9 @@
 //! the background, and a scrape never waits.
 
 use super::{counters, gauges};
-use crate::classic_members::decode_members;
-use crate::group_lag::{GroupStatus, Lag, PartitionLag};
-use crate::survey::Surveyor;
+use crate::coordination::classic_members::decode_members;
+use crate::coordination::group_lag::{GroupStatus, Lag, PartitionLag};
+use crate::diagnosis::survey::Surveyor;
 use arc_swap::ArcSwap;
 use mq_auth::Session;
 use mq_model::groups::{self, GroupPage};

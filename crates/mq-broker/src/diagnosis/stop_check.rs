@@ -3,7 +3,7 @@
 //! What is not known counts against the stop. A quorum that is meant to have one or two voters stops with any of them,
 //! and no wait would change that. So such a quorum is named, and does not hold the stop up.
 
-use crate::survey::{QuorumState, ReplicaState, Survey, wanted_voters};
+use crate::diagnosis::survey::{QuorumState, ReplicaState, Survey, wanted_voters};
 use mq_model::image::Topic;
 use mq_node::health::CONTROLLER;
 use mq_types::persist::ReplicaHealth;

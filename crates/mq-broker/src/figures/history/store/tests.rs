@@ -1,7 +1,7 @@
 //! Gaps, coarse steps, a full store, and its file.
 
 use super::*;
-use crate::history::file;
+use crate::figures::history::file;
 
 /// The last fine step of a coarse one.
 const START: u64 = 1_000 * FINE_PER_COARSE;

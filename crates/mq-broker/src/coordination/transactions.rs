@@ -4,7 +4,7 @@
 //! leader of the coordinator does.
 
 use crate::api::Error;
-use crate::coordinators::Coordinators;
+use crate::coordination::coordinators::Coordinators;
 use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
@@ -27,7 +27,7 @@ const ATTEMPTS_MAX_COUNT: usize = 2;
 pub(crate) struct Transactions {
     pub(crate) node: Arc<Node>,
     pub(crate) coordinators: Arc<Coordinators>,
-    pub(crate) guessed_aborts: crate::orphans::GuessedAborts,
+    pub(crate) guessed_aborts: crate::coordination::orphans::GuessedAborts,
 }
 
 impl Transactions {

@@ -1,7 +1,7 @@
 //! This broker's part of the lists of topics and queues: sums over the partitions that it leads.
 
-use crate::history::Metric;
-use crate::metrics::queues::led_queues;
+use crate::figures::history::Metric;
+use crate::figures::metrics::queues::led_queues;
 use mq_engine::PartitionView;
 use mq_node::Node;
 use mq_peer::wire::response::{QueueTotals, TopicTotals};

@@ -5,9 +5,9 @@
 //! copy that is still on its way to an old leader cannot overtake the client's next request.
 
 use crate::api::Error;
-use crate::classic_members::decode_members;
+use crate::clients::shared_limits::charged_user;
+use crate::coordination::classic_members::decode_members;
 use crate::metadata::change_metadata;
-use crate::shared_limits::charged_user;
 use futures::future::try_join_all;
 use mq_model::controller;
 use mq_model::groups::{self, GroupPage};
