@@ -16,7 +16,7 @@ pub use crate::store::queues::{
     Verdict,
 };
 pub use dead_path::{DEAD_PATH_HEADER, DeadPath};
-pub use mq_condition::{Condition, TEXT_BYTES_MAX as FILTER_BYTES_MAX};
+pub use mq_queue_filter::{Condition, TEXT_BYTES_MAX as FILTER_BYTES_MAX};
 pub use mq_types::queue_header::{DELIVER_AT_HEADER, PRIORITY_HEADER, TTL_HEADER};
 pub use reply::ACK_AGE_BOUNDS_MS;
 pub use request::{LEASE_MS, PEEK_ITEMS_MAX, PULL_WAIT_MS_MAX};

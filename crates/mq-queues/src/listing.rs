@@ -14,7 +14,7 @@ pub struct QueueOfTopic {
     /// The queue's configs.
     pub config: QueueConfig,
     /// `None`: it takes all records.
-    pub filter: Option<Arc<mq_condition::Condition>>,
+    pub filter: Option<Arc<mq_queue_filter::Condition>>,
     /// See [`mq_model::image::QueueInfo::filter_hash`].
     pub filter_hash: u32,
     /// See [`mq_model::image::QueueInfo::later_quorums_from`].

@@ -2,8 +2,8 @@
 //! of records never enter the engine.
 
 use mq_amqp_wire::packed::AMQP_HEADER;
-use mq_condition::Condition;
 use mq_model::queues::{APPENDED_AT_HEADER, COPY_OF_HEADER};
+use mq_queue_filter::Condition;
 use mq_types::batch::Record;
 use mq_types::queue_header::{self, DELIVER_AT_HEADER, PRIORITY_HEADER, TTL_HEADER};
 use mq_types::{Offset, QuorumId, partitioner};

@@ -2,8 +2,8 @@
 //!
 //! Nothing may panic. A line of a batch that was read is a JSON object, and a filter and its negation never agree.
 
-use mq_filter::Filter;
 use mq_notation::json_record::Line;
+use mq_search_filter::Filter;
 use mq_types::Offset;
 use mq_types::batch::{Record, RecordHeader};
 

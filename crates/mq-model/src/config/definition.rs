@@ -1,6 +1,6 @@
 //! How a config of topics or queues is defined, checked and read.
 
-use mq_condition::{Condition, InvalidCondition};
+use mq_queue_filter::{Condition, InvalidCondition};
 use mq_types::name::{NameError, check_topic_name};
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;

@@ -7,9 +7,9 @@
 use super::lookahead::Lookahead;
 use super::wishes::Wishes;
 use crate::QueueOfTopic;
-use mq_condition::Condition;
 use mq_model::api::{Error, NO_LEADER_RETRY_MS};
 use mq_model::queues::{Pull, Role};
+use mq_queue_filter::Condition;
 use mq_types::{Offset, planted};
 use std::collections::BTreeMap;
 use std::ops::Range;

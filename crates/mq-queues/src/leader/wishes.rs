@@ -1,6 +1,6 @@
 //! The other filters that consumers of a queue wait for, and which of these consumers may replace the queue's.
 
-use mq_condition::Condition;
+use mq_queue_filter::Condition;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
