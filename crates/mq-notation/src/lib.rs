@@ -1,5 +1,6 @@
-//! Records, offsets and times as people and scripts write them, the same for `mqctl` and the HTTP API.
+//! Text that `mqctl` and the broker's APIs must write alike: records, offsets, times, and the findings about a queue.
 
 pub mod json_record;
 pub mod offset_range;
+pub mod queue_findings;
 pub mod time;

@@ -146,8 +146,9 @@ async fn describe_queue(call: &Call, request: v1::DescribeQueueRequest) -> Answe
 async fn explain_queue(call: &Call, request: v1::ExplainQueueRequest) -> Answer<v1::ExplainQueueResponse> {
     let v1::ExplainQueueRequest { topic, group } = request;
     let held_back = v1::ExplainHeldBackRequest { topic: topic.clone(), ..Default::default() };
-    let mut findings =
-        mq_findings::of_queue(&describe_queue(call, v1::DescribeQueueRequest { topic, group }).await?);
+    let mut findings = mq_notation::queue_findings::of_queue(
+        &describe_queue(call, v1::DescribeQueueRequest { topic, group }).await?,
+    );
     findings.extend(explain_held_back(call, held_back).await?.findings);
     findings.sort_by_key(|finding| finding.severity() != v1::Severity::Error);
     Ok(v1::ExplainQueueResponse { findings })

@@ -19,7 +19,8 @@ use crate::{
 
 pub(super) async fn run(session: &Session, args: OneQueue) -> anyhow::Result<Exit> {
     let described = find_described(session, &args).await?;
-    let mut all = Vec::from_iter(mq_findings::of_queue(&described).into_iter().map(Finding::from));
+    let mut all =
+        Vec::from_iter(mq_notation::queue_findings::of_queue(&described).into_iter().map(Finding::from));
     let found = Description::from(described);
     let (topic, group) = (&found.summary.topic, &found.summary.group);
     // Brokers of older versions do not know this call.
