@@ -13,7 +13,6 @@ use crate::backup::Roster;
 use crate::cluster::{CALLS_COUNT_MAX, each};
 use crate::error::cause_of;
 use crate::{ArchiveError, Cluster};
-use futures::future::try_join;
 use mq_model::api::{self, Error};
 use mq_model::archive::CutAt;
 use mq_model::controller::ArchiveAction;
@@ -87,19 +86,13 @@ impl Steps<'_> {
 
     /// Steps 2 to 4.
     async fn while_held(&self, noted: &Image, hold_ms: u64) -> Result<(BackupPoint, Terms), ArchiveError> {
-        let (terms, mut groups) = if planted!("groups_saved_before_commits_are_held") {
-            try_join(self.hold_all(noted, hold_ms), self.save_all_groups()).await?
-        } else {
-            (self.hold_all(noted, hold_ms).await?, self.save_all_groups().await?)
-        };
+        let terms = self.hold_all(noted, hold_ms).await?;
+        let groups = self.save_all_groups().await?;
         let image = self.confirm_image(noted).await?;
 
         let confirm = |quorum| self.cluster.leader(quorum).confirm_end(self.backup);
         let ends = self.roster.each(backed_up(&image), confirm).await?;
         let ends = ends.into_iter().filter_map(|(quorum, end)| Some((quorum, end?))).collect();
-        if planted!("groups_saved_after_the_cut") {
-            groups = self.save_all_groups().await?;
-        }
         Ok((BackupPoint { image, groups, ends }, terms))
     }
 

@@ -338,7 +338,6 @@ impl StateMachine for ControllerDriver {
         let may_miss_recovery = !status.has_reached_leader && self.controller.image().has(Recovery::FEATURE);
         self.is_current |= (status.has_applied_current_term && !may_miss_recovery && self.is_listed(status))
             || status.is_read_only();
-        self.is_current |= mq_types::planted!("unlisted_replica_deleted");
         let image = self.controller.image();
         if self.is_current && self.published_revision != Some(image.revision) {
             self.published_revision = Some(image.revision);

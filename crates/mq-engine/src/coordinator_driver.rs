@@ -14,8 +14,8 @@ use bytes::Bytes;
 use mq_groups::{Answer, Decisions, Leader, State};
 use mq_model::Now;
 use mq_model::api::{self, Error, NO_LEADER_RETRY_MS, RETRY_SOON_MS, RequestId};
+use mq_model::groups::Request;
 use mq_model::groups::facts::Command;
-use mq_model::groups::{Reply, Request};
 use mq_model::wire::DecodeError;
 use mq_raft::{Kind, Limits, PayloadCheck};
 use mq_types::persist::{InstallSnapshot, ReplicaHealth, Snapshot};
@@ -141,9 +141,6 @@ impl CoordinatorDriver {
         }
         self.pending.retain(|pending| !pending.answers.is_empty());
         self.retention_due_ms = None;
-        if mq_types::planted!("draft_outlives_leadership") {
-            self.committed = leader.draft().clone();
-        }
     }
 
     fn fail_pending(&mut self, error: &Error, turn: &mut Turn) {
@@ -246,19 +243,9 @@ impl StateMachine for CoordinatorDriver {
         self.report_limits(status.quorum, turn);
         // Raft silently drops a read index whose messages are lost, so each tick asks again.
         let may_ask = is_tick_due || !decided.is_empty();
-        for Decisions { entry, mut answers, size_bytes } in decided {
-            if mq_types::planted!("epoch_answered_before_commit") && entry.is_some() {
-                send(
-                    answers.extract_if(.., |answer| matches!(answer.outcome, Ok(Reply::Heartbeat(_)))),
-                    turn,
-                );
-            }
+        for Decisions { entry, answers, size_bytes } in decided {
             let proof = match entry {
                 Some(entry) => Proof::Entry(builder.push(Body::Command(entry))),
-                None if mq_types::planted!("deposed_coordinator_answers") => {
-                    send(answers, turn);
-                    continue;
-                }
                 None => Proof::ReadIndex(self.asked_context + 1),
             };
             self.pending.push_back(Pending { term: status.leadership.term, proof, answers, size_bytes });

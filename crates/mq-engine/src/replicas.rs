@@ -186,7 +186,6 @@ impl Engine {
         match partition.assignment.accepted_directory(replica.id()) {
             None => {}
             Some(accepted_directory) if accepted_directory == directory => replica.accepted(),
-            Some(_) if mq_types::planted!("id_used_again_after_a_wipe") => replica.accepted(),
             Some(_) => replica.mark_lost(LostReason::AcceptedElsewhere),
         }
         let serving = replica.status().serving;
@@ -211,10 +210,6 @@ impl Engine {
             match own.accepted_directory {
                 None => {
                     let create = NewReplica { start, membership, accepted: false, snapshot };
-                    self.create_replica(quorum, own.replica, create, machine);
-                }
-                Some(_) if mq_types::planted!("id_used_again_after_a_wipe") => {
-                    let create = NewReplica { start, membership, accepted: true, snapshot };
                     self.create_replica(quorum, own.replica, create, machine);
                 }
                 Some(_) => {
@@ -246,11 +241,7 @@ impl Engine {
     fn delete_orphans(&mut self, turn: &mut Turn) {
         let image = Arc::clone(&self.image);
         let next = image.next_allocation.get(&self.options.broker).copied().unwrap_or_default();
-        let may_delete = |here: &&Replica| {
-            let is_absence_enough =
-                mq_types::planted!("unlisted_replica_deleted") && here.quorum() != QuorumId::CONTROLLER;
-            is_absence_enough || here.has_no_promises() && here.id().allocation() < next
-        };
+        let may_delete = |here: &&Replica| here.has_no_promises() && here.id().allocation() < next;
         let is_orphan = |here: &&Replica| may_delete(here) && !image.mentions(here.quorum(), here.id());
         // A replica without promises does not sleep.
         let awake =

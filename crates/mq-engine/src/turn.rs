@@ -148,11 +148,6 @@ impl Turn {
             keep_last_views(&mut self.published);
         }
         let mut effects = self.effects;
-        if mq_types::planted!("reply_before_publish") {
-            effects.extend(self.replies);
-            effects.extend(self.images.into_iter().chain(self.published).chain(self.last_effects));
-            return effects;
-        }
         effects.extend(self.images);
         effects.extend(self.published);
         effects.extend(self.replies);

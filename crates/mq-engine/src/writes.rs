@@ -174,9 +174,6 @@ impl Writes {
 
     /// The commit index that the next write stores. The effects of all entries up to this index are durable.
     pub(crate) fn next_commit(&self, applied: Index) -> Index {
-        if mq_types::planted!("commit_index_stored_too_early") {
-            return self.commit.max(applied);
-        }
         let durable_to =
             self.commit_barriers.front().map_or(applied, |oldest| applied.min(oldest.0.previous()));
         self.commit.max(durable_to)

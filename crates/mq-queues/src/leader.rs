@@ -303,9 +303,6 @@ impl Leader {
                 self.opening = Some(context.entry);
                 return Ok(Some(Reply::Changed(0)));
             }
-            Operation::CountDiscards(_) if mq_types::planted!("reported_discards_not_counted") => {
-                Reply::Changed(0)
-            }
             Operation::CountDiscards(discards) => {
                 queue.totals.count_discards(discards.cause(), discards.count);
                 Reply::Changed(0)

@@ -128,10 +128,7 @@ impl RecordInfo {
 
     /// The headers to set on a copy of the record that queues know by this offset.
     pub fn headers_of_copy(&self, offset: Offset) -> [(&'static str, String); 2] {
-        let appended_at_ms = match mq_types::planted!("second_copy_dated_by_the_first") {
-            true => self.appended_at_ms,
-            false => self.first_appended_at_ms(offset),
-        };
+        let appended_at_ms = self.first_appended_at_ms(offset);
         [(COPY_OF_HEADER, offset.to_string()), (APPENDED_AT_HEADER, appended_at_ms.to_string())]
     }
 }

@@ -187,13 +187,6 @@ impl QueueState {
         for command in &commands.commands {
             let Some(change) = &command.change else { continue };
             match (change, self.backlogs.get_mut(&command.queue)) {
-                (Change::Copy(()), _) if mq_types::planted!("original_settled_before_its_copy") => {
-                    for (queue, backlog) in &mut self.backlogs {
-                        let changed = transitions.entry(*queue).or_default();
-                        command.runs().for_each(|run| backlog.apply(&Change::Settle(()), run, changed));
-                    }
-                    self.announced = Some(command.clone());
-                }
                 (Change::Copy(()), _) => self.announced = Some(command.clone()),
                 (Change::Recall(()), _) => {
                     let offsets = command.runs().flat_map(|run| Offset::each(run.start..run.end.min(end)));

@@ -204,9 +204,6 @@ impl Member {
         self.defer_second_membership_change(&mut message);
         self.note_transfer(&message);
         self.overrule_priority(&mut message);
-        if mq_types::planted!("no_term_guard") && message.term < self.term() && message.term > Term(0) {
-            message.term = self.term();
-        }
         let is_challenged = self.is_leader() && message.kind == MessageKind::Vote;
         let offered = message.snapshot.clone();
         self.node.step(convert::message_to_raft(message)).expect("the `raft` crate refuses only proposals");
@@ -457,10 +454,7 @@ fn raft_config(options: &Options, applied: Index, damaged: bool) -> raft::Config
         pre_vote: true,
         check_quorum: true,
         // Lease-based reads would be wrong if clocks drift.
-        read_only_option: match mq_types::planted!("read_index_by_lease") {
-            true => ReadOnlyOption::LeaseBased,
-            false => ReadOnlyOption::Safe,
-        },
+        read_only_option: ReadOnlyOption::Safe,
         skip_bcast_commit: options.kind == Kind::Records || options.quorum.is_coordinator(),
         // Batched appends grow without a bound.
         batch_append: false,

@@ -1,18 +1,20 @@
 //! Hunts planted bugs, to show which bugs the simulator finds, and after how many seeds.
 //!
 //! The planted bugs exist only in a separate build (`--cfg mq_planted`). Asserts are disabled there, so that a bug
-//! must be found by its effects. The sources below `crates` are searched for planted bugs, so no list can omit one.
+//! must be found by its effects. The `sources` are searched for planted bugs, so no list can omit one.
 //! One thread hunts one bug, seed by seed, which makes the table reproducible.
 //!
 //! A run may fail for another reason than the planted bug. So a failure counts as a find only if its *control* passes:
 //! the same scenario and seed without the bug. A control that fails is a violation, and fails the hunt.
 
 mod order;
+mod sources;
 
 use crate::run_config::Scenario;
 use crate::runner::{self, Failure, Plan};
 use parking_lot::Mutex;
 use serde::Serialize;
+use sources::planted;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fmt::Write;
@@ -28,8 +30,6 @@ use std::{env, fs, io};
 /// Whether this build contains the planted bugs.
 pub const ARE_BUILT_IN: bool = cfg!(mq_planted);
 
-/// The source text before the name of a planted bug.
-const PLANTED: &str = "planted!(\"";
 /// How much of a failure's description the table shows, in characters.
 const ACCOUNT_CHARS_MAX: usize = 140;
 
@@ -121,8 +121,11 @@ fn build() -> io::Result<PathBuf> {
         fs::write(&wrapper, script)?;
         fs::set_permissions(&wrapper, fs::Permissions::from_mode(0o755))?;
     }
+    let source = planted.join("source");
+    sources::copy_patched(&target, &source)?;
+
     let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    cargo.args(["build", "--profile", "search", "-p", "mq-sim"]).current_dir(workspace());
+    cargo.args(["build", "--profile", "search", "-p", "mq-sim"]).current_dir(source);
     cargo.env("RUSTC_WORKSPACE_WRAPPER", wrapper);
     cargo.env("CARGO_TARGET_DIR", &planted).env("CARGO_BUILD_BUILD_DIR", &target);
     let built = cargo.status()?;
@@ -272,44 +275,6 @@ fn switch_on(bug: Option<&'static str>) {
 /// This build has no bugs to switch on.
 #[cfg(not(mq_planted))]
 fn switch_on(_: Option<&'static str>) {}
-
-/// All planted bugs in the sources: the name of each, and the files that contain it.
-fn planted() -> BTreeMap<String, Vec<String>> {
-    let mut files = Vec::new();
-    list_sources(&workspace().join("crates"), &mut files);
-    files.sort();
-    let mut planted: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for path in files {
-        let text = fs::read_to_string(&path).unwrap_or_default();
-        let file = path.strip_prefix(workspace()).unwrap_or(&path).display().to_string();
-        for line in text.lines().filter(|line| !line.trim_start().starts_with("//")) {
-            let names = line.split(PLANTED).skip(1).filter_map(|after| after.split_once('"'));
-            for (name, _) in names.filter(|(name, _)| !name.is_empty()) {
-                let places = planted.entry(name.to_owned()).or_default();
-                if !places.contains(&file) {
-                    places.push(file.clone());
-                }
-            }
-        }
-    }
-    planted
-}
-
-/// Lists the source files below a directory, without following links.
-fn list_sources(dir: &Path, files: &mut Vec<PathBuf>) {
-    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-    for (path, kind) in entries.filter_map(|entry| Some((entry.path(), entry.file_type().ok()?))) {
-        if kind.is_dir() && !path.ends_with("target") && !path.ends_with("tests") {
-            list_sources(&path, files);
-        } else if kind.is_file() && path.extension().is_some_and(|extension| extension == "rs") {
-            files.push(path);
-        }
-    }
-}
-
-fn workspace() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
-}
 
 impl Row {
     fn ended_by(self, hunt: Hunt, failure: Failure) -> Row {

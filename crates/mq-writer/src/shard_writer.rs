@@ -166,10 +166,6 @@ impl<D: Disk> ShardWriter<D> {
                     done.add(round, report);
                     return Ok(Vec::new());
                 }
-                Err(PersistError::DiskFull { .. }) if mq_types::planted!("full_disk_acknowledged") => {
-                    done.add(round, RoundReport::default());
-                    return Ok(Vec::new());
-                }
                 Err(PersistError::DiskFull { .. }) if space.release_ballast() => {
                     self.store.set_allocates_ahead(false);
                 }

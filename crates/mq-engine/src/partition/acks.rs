@@ -84,11 +84,6 @@ impl PendingRequests {
         while let Some(pending) = self.sync.pop_front_if(|pending| pending.index <= last_index) {
             released.push(pending);
         }
-        if mq_types::planted!("ack_when_the_leader_has_it") {
-            while let Some(pending) = self.commit.pop_front_if(|pending| pending.index <= last_index) {
-                released.push(pending);
-            }
-        }
         released
     }
 

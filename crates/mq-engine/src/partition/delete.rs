@@ -10,7 +10,6 @@ use crate::turn::{STOPPING_RETRY_MS, Turn};
 use crate::writes::Writes;
 use mq_model::api::{Error, Reply, RequestId};
 use mq_types::Offset;
-use mq_types::persist::Trim;
 use mq_types::planted;
 
 /// How soon a client should retry after too many read indexes were requested, in ms.
@@ -165,8 +164,5 @@ impl Partition {
         // As with a trim, segments that are not applied yet may hold orders, and must stay.
         writes.hold_commit_until_next(status.applied.next());
         writes.next_write().evict = Some(end);
-        if planted!("eviction_raises_log_start") {
-            writes.trim(Trim::Offset(end));
-        }
     }
 }

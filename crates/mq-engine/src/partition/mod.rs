@@ -364,10 +364,6 @@ impl StateMachine for Partition {
         self.restore_queues(snapshot.image.as_deref());
         self.restore_list(snapshot.image.as_deref());
         let start = snapshot.start;
-        if mq_types::planted!("install_snapshot_ignores_log_start") {
-            self.high_watermark = self.high_watermark.max(start.base_offset);
-            return;
-        }
         self.log_start = self.log_start.max(start.log_start);
         self.high_watermark = self.high_watermark.max(start.base_offset).max(self.log_start);
     }
@@ -397,11 +393,6 @@ impl StateMachine for Partition {
             self.reply(pending, status, turn);
         }
         if status.leadership.role != mq_raft::Role::Leader {
-            if mq_types::planted!("unknown_outcome_called_failure") {
-                for pending in self.pending_requests.abandoned(None) {
-                    turn.reply(pending.id, Err(turn.not_leader(status.leadership)));
-                }
-            }
             self.pending_requests.deposed();
             self.in_flight.clear();
             self.has_noted_set_back = false;
@@ -472,12 +463,7 @@ impl StateMachine for Partition {
     }
 
     fn read_index_to_ask(&mut self, now_ms: u64) -> Option<u64> {
-        let context = self.reads.ask(now_ms);
-        if let Some(context) = context.filter(|_| mq_types::planted!("read_index_unconfirmed")) {
-            self.reads.confirm(context, Index(0));
-            return self.queues.read_index_to_ask(false);
-        }
-        context.or_else(|| self.queues.read_index_to_ask(false))
+        self.reads.ask(now_ms).or_else(|| self.queues.read_index_to_ask(false))
     }
 
     fn read_index_confirmed(&mut self, context: u64, index: Index) {

@@ -171,9 +171,6 @@ impl Partition {
             // The log may hold batches of this producer that are not in the table yet.
             return check_in_flight(in_flight_bytes, size_bytes, turn).map(|()| Verdict::Wait);
         }
-        if mq_types::planted!("condition_before_duplicate") {
-            check_condition(produce, builder)?;
-        }
         self.check_transaction(&produce.batch)?;
         // A duplicate is stored already, so none of the later refusals would be true of it.
         let (appended_at_ms, now_ms) = (builder.appended_at_ms(), turn.now.monotonic_ms);

@@ -155,11 +155,7 @@ impl Replica {
 
     /// The view of this replica at this moment.
     pub(super) fn view(&self, status: &ReplicaStatus, past: ViewPast) -> PartitionView {
-        let mut high_watermark = self.core.machine.high_watermark();
-        if mq_types::planted!("reads_see_uncommitted") {
-            let uncommitted = self.core.segments.list().last().map(|active| active.end_offset);
-            high_watermark = high_watermark.max(uncommitted.unwrap_or_default());
-        }
+        let high_watermark = self.core.machine.high_watermark();
         let serving = status.serves_reads();
         let partition = self.core.machine.partition();
         PartitionView {
@@ -230,13 +226,8 @@ impl Replica {
                 self.core.membership_write.is_none(),
                 "one change of the members takes effect after the other"
             );
-            if !mq_types::planted!("members_change_unrecorded") {
-                self.core.writes.change_members(change.membership.clone());
-            }
+            self.core.writes.change_members(change.membership.clone());
             self.core.membership_write = Some(Box::new(change));
-            if mq_types::planted!("members_change_unrecorded") {
-                self.members_changed(turn);
-            }
         }
         if let Some(leadership) = work.leadership {
             self.leadership_changed(leadership, turn);

@@ -31,17 +31,7 @@ pub(crate) fn fetch_offsets(draft: &Draft, fetch: &FetchOffsets) -> Result<Offse
     if fetch.partitions.is_empty() {
         return Ok(Offsets { offsets: places.values().filter_map(committed).collect(), unstable });
     }
-    let find = |partition: &TopicPartition| {
-        if mq_types::planted!("offsets_by_name") && !places.contains_key(partition) {
-            let name = |key: TopicPartition| {
-                (draft.image.topics.get(&key.topic()).map(|topic| &topic.name), key.partition())
-            };
-            let mut found = committed(places.values().find(|old| name(old.partition) == name(*partition))?)?;
-            found.position.partition = *partition;
-            return Some(found);
-        }
-        committed(places.get(partition)?)
-    };
+    let find = |partition: &TopicPartition| committed(places.get(partition)?);
     Ok(Offsets {
         offsets: BTreeSet::from_iter(&fetch.partitions).into_iter().filter_map(find).collect(),
         unstable,

@@ -188,10 +188,7 @@ impl Group {
     /// The facts that build this group from nothing.
     pub(crate) fn facts(&self) -> impl Iterator<Item = Fact> {
         let members = self.members.values().map(|state| Fact::Member(state.member.clone()));
-        let mut held: Vec<Holding> = self.holdings.values().cloned().collect();
-        if mq_types::planted!("revoking_left_out_of_snapshot") {
-            held.retain(|holding| holding.revoked_epoch.is_none());
-        }
+        let held: Vec<Holding> = self.holdings.values().cloned().collect();
         let subscribed = self.first_subscribed.iter();
         let subscribed = subscribed
             .map(|(key, &next_quorum)| Fact::Subscribed(FirstSubscribed { key: key.clone(), next_quorum }));

@@ -81,11 +81,7 @@ impl Transactions {
     pub(crate) fn facts(&self) -> impl Iterator<Item = (&str, Vec<Fact>)> {
         let ids = self.by_id.iter().map(|(id, transaction)| {
             let Transaction { info, partitions, groups, .. } = Transaction::clone(transaction);
-            let mut all =
-                Participants { partitions: Vec::from_iter(partitions), groups: Vec::from_iter(groups) };
-            if mq_types::planted!("participants_left_out_of_snapshot") {
-                all.partitions.clear();
-            }
+            let all = Participants { partitions: Vec::from_iter(partitions), groups: Vec::from_iter(groups) };
             (id.as_str(), vec![Fact::Transaction(info), Fact::Enlisted(all)])
         });
         let staged = self.staged.iter();

@@ -76,10 +76,6 @@ pub(crate) fn find_hole<F: DiskFile>(active: &ActiveSegment<F>, durable: Index) 
         Some(hole) => Some(hole),
         None => hole_between_frames(active, durable)?,
     };
-    if mq_types::planted!("term_of_corrupt_frame_guessed") {
-        let guess = |hole: Hole| Hole { last: FrameHeader { term: active.last.term, ..hole.last }, ..hole };
-        return Ok(hole.map(guess));
-    }
     Ok(hole)
 }
 

@@ -316,7 +316,6 @@ impl EndWalk {
             None => walk_from(active.frames_at, Some(active.before_first)),
         };
         active.next_point_at = from.map_or(active.frames_at, |point| point.position + index_interval_bytes);
-        let mut before_last = (active.last, active.position);
         let ending = loop {
             let (last, end_position) = match walker.step()? {
                 Step::End => break Ending::Clean,
@@ -354,15 +353,10 @@ impl EndWalk {
                     (hole.last, hole.end_position)
                 }
             };
-            before_last = (active.last, active.position);
             active.last = last;
             active.position = end_position;
             active.allocated = end_position;
         };
-        if mq_types::planted!("tail_entry_dropped_on_open") {
-            (active.last, active.position) = before_last;
-            self.term_history.cut(active.last.index.next());
-        }
         Ok(ending)
     }
 

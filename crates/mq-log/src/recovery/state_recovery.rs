@@ -54,12 +54,6 @@ pub(crate) struct Recorded {
 impl FoundState {
     pub(crate) fn recorded_of(&self, record: &ReplicaState) -> Recorded {
         let newest = record.segments.last().expect("a record lists at least one segment").number;
-        if mq_types::planted!("synced_index_of_older_segment_used") {
-            let ids = (record.quorum, record.replica);
-            let of_any =
-                self.synced_indexes.iter().filter(|((quorum, replica, _), _)| (*quorum, *replica) == ids);
-            return of_any.map(|(_, recorded)| *recorded).max().unwrap_or_default();
-        }
         self.synced_indexes.get(&(record.quorum, record.replica, newest)).copied().unwrap_or_default()
     }
 }

@@ -219,9 +219,6 @@ impl<D: Disk> ShardStore<D> {
         };
         for segment_write in log.plan(write, roll_full_segments).map_err(failed("read", &log.dir))? {
             let files = match &segment_write.new_segment {
-                None if self.journal.open().is_some() && mq_types::planted!("journaled_without_space") => {
-                    None
-                }
                 None => {
                     self.allocate_active(write.quorum, segment_write.bytes)?;
                     None

@@ -90,20 +90,12 @@ impl<D: Disk> ShardStore<D> {
             pending.to_sync.add_file(journal.path.clone(), journal.file.clone());
         }
         let to_sync = std::mem::replace(&mut pending.to_sync, SyncPlan::new());
-        let mut late = None;
-        if mq_types::planted!("state_record_before_its_files") {
-            late = Some(to_sync);
-        } else {
-            report.file_system_syncs += u32::from(to_sync.syncs_file_system(&self.disk));
-            report.syncs += to_sync.run(&self.disk)?;
-        }
+        report.file_system_syncs += u32::from(to_sync.syncs_file_system(&self.disk));
+        report.syncs += to_sync.run(&self.disk)?;
 
         let mut records = Vec::new();
         for write in &writes {
             records.extend(self.next_state_record(write, &mut pending));
-        }
-        if mq_types::planted!("files_deleted_before_state_record") {
-            pending.unlisted.drain(..).for_each(|(path, _)| drop(self.disk.unlink(&path)));
         }
         if !records.is_empty() {
             let synced_indexes = self.take_synced_indexes();
@@ -115,9 +107,6 @@ impl<D: Disk> ShardStore<D> {
                 let replica = self.replicas.get_mut(&record.quorum).expect("its record was just made");
                 replica.state = record;
             }
-        }
-        if let Some(late) = late {
-            late.run(&self.disk)?;
         }
         for write in &writes {
             self.extend_tail(write.quorum, &write.entries, pending.changed.contains(&write.quorum));

@@ -81,11 +81,7 @@ impl<F: DiskFile> SyncPlan<F> {
             if mq_types::planted!("no_sync") {
                 continue;
             }
-            let mut synced = file.sync_data();
-            if mq_types::planted!("sync_tried_again_after_an_error") {
-                synced = synced.or_else(|_| file.sync_data());
-            }
-            synced.map_err(|source| SyncError { path: path.into(), source })?;
+            file.sync_data().map_err(|source| SyncError { path: path.into(), source })?;
         }
         for path in self.directories {
             if mq_types::planted!("no_directory_sync") {

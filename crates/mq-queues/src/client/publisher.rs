@@ -167,10 +167,7 @@ impl<R: Clone + Default> Batches<R> {
             self.producer = ended.producer;
         }
         self.is_sending = !self.waiting.is_empty();
-        let next = match planted!("publisher_sends_newest_batch_first") {
-            true => self.waiting.pop_back()?,
-            false => self.waiting.pop_front()?,
-        };
+        let next = self.waiting.pop_front()?;
         self.next_capacity_bytes = (next.size_bytes() * 5 / 4).min(BATCH_BYTES);
         Some(QueuedBatch { producer: self.producer.take(), ..next })
     }
@@ -223,7 +220,6 @@ impl Append {
     pub fn failed(&mut self, error: Error, context: FailureContext) -> Step {
         let (reason, now_ms) = (error.reason(), context.now_ms);
         if reason == ErrorReason::OutcomeUnknown {
-            self.producer.take_if(|_| planted!("publisher_repeats_under_a_new_id"));
             self.doubt = Some(error.clone());
         }
         if reason == ErrorReason::DiskFull && !context.is_stopping {
@@ -249,7 +245,9 @@ impl Append {
     fn give_up(&mut self, mut error: Error, now_ms: u64) -> Step {
         if let Some(doubt) = self.doubt.take() {
             // The batch may still arrive, and the next one with its sequence would pass for its retry.
-            self.producer.take_if(|_| !planted!("publisher_reuses_sequence_of_abandoned_batch"));
+            if !planted!("publisher_reuses_sequence_of_abandoned_batch") {
+                self.producer = None;
+            }
             // A leader looks for the earlier attempt before it calls a queue full. Other refusals say nothing about it.
             let is_final = matches!(error.reason(), ErrorReason::QueueFull | ErrorReason::UnknownTopic);
             if !is_final && !planted!("publisher_calls_doubt_a_refusal") {

@@ -48,9 +48,6 @@ impl Queue {
             Some(lock) if lock.token == token || mq_types::planted!("stale_token_settles_anothers_lock") => {
                 Some(*lock)
             }
-            Some(lock) if mq_types::planted!("secret_not_compared") && lock.token.number == token.number => {
-                Some(*lock)
-            }
             Some(_) => return false,
             None if !context.is_genuine(self.id, token) => return false,
             None if offset >= backlog.delivery_bound.max(self.inherited_bound).min(context.offsets.end) => {

@@ -108,7 +108,6 @@ impl Queue {
                 && bytes - self.lookahead.first_bytes(credit) >= max
         };
         match self.config.bytes_max.is_some_and(is_full) {
-            true if mq_types::planted!("credit_makes_no_room_in_bytes") => Some(0),
             true => Some(credit.saturating_sub(ready_count)),
             false => self.config.ready_records_max.map(|max| (max + credit).saturating_sub(ready_count)),
         }

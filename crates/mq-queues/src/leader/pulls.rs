@@ -416,9 +416,6 @@ impl Queue {
             || self.is_backlog_full(backlog, context);
         let count = match self.receivers(now_ms) {
             _ if is_paused => 0,
-            _ if mq_types::planted!("credit_forgotten_between_pulls") => {
-                self.pulls.iter().map(|pull| u64::from(pull.records_max)).sum()
-            }
             Receivers::Nobody => 0,
             Receivers::Only(active) => self.consumers.all[&active].credit(),
             Receivers::All => {

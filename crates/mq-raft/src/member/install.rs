@@ -61,10 +61,7 @@ impl Member {
         assert_eq!(ready.snapshot().get_metadata().index, install.snapshot.start.prev_index.0);
         assert!(self.writes_in_flight.is_empty(), "a snapshot was accepted while a write was in flight");
         install.number = Some(ready.number());
-        let mut snapshot = install.snapshot.clone();
-        if mq_types::planted!("install_snapshot_ignores_members") {
-            snapshot.membership = self.node.store().membership().clone();
-        }
+        let snapshot = install.snapshot.clone();
         let index = snapshot.start.prev_index;
         assert!(
             index >= self.delivered,

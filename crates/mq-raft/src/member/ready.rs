@@ -59,11 +59,7 @@ impl Member {
         if new_vote.is_some() || install.is_some() || !entries.is_empty() {
             self.written_vote = vote;
             self.writes_in_flight.push_back(WriteInFlight { number, vote: new_vote });
-            let mut vote = new_vote;
-            if mq_types::planted!("vote_not_persisted") {
-                vote = vote.map(|vote| Vote { voted_for: None, ..vote });
-            }
-            work.persist = Some(Persist { number, vote, install, entries });
+            work.persist = Some(Persist { number, vote: new_vote, install, entries });
         }
         let mut messages = self.outgoing_messages(messages);
         messages.iter_mut().for_each(|message| self.mark_for_transfer(message));

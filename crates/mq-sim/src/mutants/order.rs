@@ -25,17 +25,17 @@ enum Hint {
 
 /// Each hint is for the bugs whose name or file contains one of its texts.
 const HINTS: &[(Hint, &[&str])] = &[
-    (Hint::Feature(Feature::Groups), &["/groups/", "/client/membership"]),
+    (Hint::Feature(Feature::Groups), &["mq-groups/", "/coordinator_driver"]),
     (Hint::Feature(Feature::ClassicGroup), &["/classic"]),
     (Hint::Feature(Feature::MigratingGroup), &["/migration", "/mixed"]),
     (
         Hint::Feature(Feature::Transactions),
-        &["transactions", "marker", "abort", "/staging", "/cut.rs", "last_stable", "lapsed_hold"],
+        &["transactions", "marker", "abort", "/staging", "/backup_point", "last_stable", "lapsed_hold"],
     ),
     (Hint::Feature(Feature::Queues), &["/client/holder", "queues_noted", "trim_above"]),
     (Hint::Feature(Feature::Publishers), &["/publisher", "/dead_letters"]),
     (Hint::Feature(Feature::Compaction), &["compact", "tombstone", "records_removed"]),
-    (Hint::Feature(Feature::Tiers), &["/eviction", "without_objects", "incomplete_list"]),
+    (Hint::Feature(Feature::Tiers), &["eviction", "without_objects", "incomplete_list"]),
     (
         Hint::Feature(Feature::Moves),
         &["voter", "_members", "members_change", "membership_applied", "broker_removed"],
@@ -50,12 +50,12 @@ const HINTS: &[(Hint, &[&str])] = &[
     (Hint::Fault(FaultKind::FreezeOfAll), &["pause_counts"]),
     (Hint::Fault(FaultKind::Isolate), &["by_lease"]),
     (Hint::Fault(FaultKind::FalseAlarm), &["by_lease"]),
-    (Hint::Fault(FaultKind::DeposeCoordinator), &["/groups/coordinator"]),
+    (Hint::Fault(FaultKind::DeposeCoordinator), &["/coordinator_driver"]),
     (
         Hint::Jobs(|jobs| jobs.habit == Some(Habit::GiveBack)),
         &["own_return", "returned_record", "secret_not", "without_a_delivery"],
     ),
-    (Hint::Jobs(|jobs| jobs.habit == Some(Habit::PutOff)), &["/queues/scan.rs", "before_its_copy"]),
+    (Hint::Jobs(|jobs| jobs.habit == Some(Habit::PutOff)), &["mq-queues/src/scan.rs", "before_its_copy"]),
     (Hint::Jobs(|jobs| jobs.habit == Some(Habit::RejectBackwards)), &["/death_times"]),
     (Hint::Jobs(|jobs| jobs.habit == Some(Habit::Finish)), &["/leader/consumers", "reported_discards"]),
     (Hint::Jobs(|jobs| jobs.has_purges), &["purge_takes_later"]),
@@ -77,7 +77,7 @@ const HINTS: &[(Hint, &[&str])] = &[
     (Hint::Run(|run| run.trims), &["install_snapshot", "replicas_trim"]),
     (Hint::Run(|run| run.damages_all_replicas), &["incomplete_state"]),
     (Hint::Run(|run| run.level == Levels::SUPPORTED.newest), &["sleep", "resume", "discards"]),
-    (Hint::Run(|run| !run.has_wrong_clocks()), &["recall", "delay_ignored", "/queues/scan.rs"]),
+    (Hint::Run(|run| !run.has_wrong_clocks()), &["recall", "delay_ignored", "mq-queues/src/scan.rs"]),
     (Hint::Run(RunConfig::are_clocks_believed), &["/collector", "floor_ignores", "tombstone"]),
 ];
 
@@ -98,8 +98,10 @@ pub(super) fn scenario_for(bug: &str, planted_in: &[String]) -> Scenario {
     let is_in = |part: &str| planted_in.iter().any(|file| file.contains(part));
     let of_corruption = ["healing", "damage", "incomplete_state", "corrupt", "lost_state"];
     let of_decisions = ["filter", "recall", "recalls", "half", "access"];
+    let is_of_queues =
+        is_in("/queues/") || is_in("/queue_driver") || is_in("mq-queues/") && !is_in("/client/");
 
-    if is_in("archive/") || is_in("/backups") || bug.ends_with("objects") {
+    if is_in("archive/") || is_in("/backups") || bug.starts_with("eviction") || bug.ends_with("objects") {
         Scenario::Archive
     } else if is_in("mq-peer/src/condition") || bug.starts_with("unfit") {
         Scenario::Liveness
@@ -107,7 +109,7 @@ pub(super) fn scenario_for(bug: &str, planted_in: &[String]) -> Scenario {
         Scenario::Corruption
     } else if bug.split('_').any(|word| of_decisions.contains(&word)) {
         Scenario::Decisions
-    } else if is_in("/queues/") || is_in("/client/consumer") {
+    } else if is_of_queues || is_in("/client/consumer") {
         Scenario::Queues
     } else {
         Scenario::Swarm
@@ -139,4 +141,19 @@ pub(super) fn seeds_for(
         sorted.sort_by_cached_key(&rank);
         sorted
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::mutants::planted;
+
+    #[test]
+    fn every_hint_names_a_bug_or_a_file_that_has_one() {
+        let bugs = Vec::from_iter(planted().iter().map(|(bug, files)| format!("{bug} {}", files.join(" "))));
+
+        let texts = HINTS.iter().flat_map(|(_, texts)| *texts);
+        let unused = Vec::from_iter(texts.filter(|text| !bugs.iter().any(|bug| bug.contains(*text))));
+        assert!(unused.is_empty(), "a bug or a file was renamed: {unused:?}");
+    }
 }

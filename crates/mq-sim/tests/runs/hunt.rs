@@ -33,7 +33,7 @@ fn hunt(seeds: Range<u64>, fails: fn(Run) -> bool) -> (Table, Vec<Run>) {
 
 /// Rows are sorted by file, so their order changes when a bug's code moves.
 fn row<'a>(table: &'a Table, bug: &str) -> &'a Row {
-    table.rows.iter().find(|row| row.bug == bug).unwrap()
+    table.rows.iter().find(|row| row.bug == bug).expect("each bug has a row")
 }
 
 #[test]

@@ -9,7 +9,7 @@ use crate::segments::Segments;
 use crate::turn::Turn;
 use mq_model::api::{Error, RETRY_SOON_MS, RequestId};
 use mq_model::archive::{CutAt, LeftOut, Reply, Request, SavedPartition};
-use mq_types::{Offset, Term, planted};
+use mq_types::{Offset, Term};
 
 /// For how long a backup holds back retention and compaction, and a client's request to delete records, in ms.
 const HOLD_MS_MAX: u64 = 120_000;
@@ -136,9 +136,6 @@ impl Archive {
     fn cut(&mut self, log: &LocalLog<'_>, id: RequestId, term: Term) -> Option<Reply> {
         let mut hold = self.hold.take_if(|hold| hold.cut_request == Some(id))?;
         if hold.saved.cut.is_none() {
-            if planted!("queues_noted_at_the_cut") {
-                hold.saved = self.note(log);
-            }
             let end_offset = log.high_watermark.0;
             let open = log.transactions.open().iter();
             let open = open.map(|(&producer_id, begin)| LeftOut {

@@ -108,12 +108,6 @@ impl Archive {
             unwanted_ends(segments.list(), kept, writes.next_commit(status.applied), turn.believed_wall_ms);
         let start = segments.start().base_offset.max(log.log_start);
 
-        if planted!("eviction_before_commit") && self.is_uploading() {
-            return ends
-                .into_iter()
-                .rfind(|end| start < *end && *end <= log.last_stable)
-                .map(Eviction::Below);
-        }
         if let Some(end) = self.inspect(&ends, start, status, turn) {
             Some(Eviction::Below(end))
         } else if turn.admission.disk_full

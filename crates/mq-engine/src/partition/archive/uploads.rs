@@ -366,8 +366,4 @@ impl Archive {
     pub(super) fn waiting_bytes(&self, log: &LocalLog<'_>, end: Offset, segments: &Segments) -> u64 {
         segments.bytes_within(&(self.list.end().max(log.log_start)..end))
     }
-
-    pub(super) fn is_uploading(&self) -> bool {
-        self.uploader.as_ref().is_some_and(|uploader| uploader.phase != Phase::Idle)
-    }
 }

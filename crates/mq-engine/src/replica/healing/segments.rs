@@ -175,9 +175,6 @@ impl Healing {
         });
         if self.segments.len() < before_count {
             context.orders.push(Order::ResumeCompaction);
-            if mq_types::planted!("sound_with_damage_left") {
-                self.segments.clear();
-            }
         }
     }
 }

@@ -79,10 +79,7 @@ impl Healing {
         if request.first_index > member.last_index() && has_effects_of(context.core, request) {
             return Err(EntryRefusal::Unreadable);
         }
-        let last_index = match mq_types::planted!("healing_takes_uncommitted_entries") {
-            true => member.last_index(),
-            false => context.core.applied,
-        };
+        let last_index = context.core.applied;
         if request.first_index > last_index || self.served.in_flight.len() >= READS_MAX {
             return Err(EntryRefusal::NotYet);
         }

@@ -122,9 +122,6 @@ pub(crate) fn joining_member(draft: &Draft, join: &Join, old: Option<&Member>) -
     if member.id != join.member {
         member.id.clone_from(&join.member);
         member.joined_at_ms = draft.wall_ms;
-        if mq_types::planted!("static_member_loses_assignment") {
-            member.assignment.clear();
-        }
     }
     if member.protocols != join.protocols {
         let own = |given: &Protocol| Protocol { name: given.name.clone(), metadata: copy(&given.metadata) };

@@ -134,9 +134,6 @@ fn holdings_of_classic(draft: &Draft, name: &str, group: &Group) -> Result<Vec<H
             };
         }
     }
-    if mq_types::planted!("upgrade_forgets_assignments") {
-        assigned.clear();
-    }
     Ok(assigned.into_values().chain(owned.into_values()).collect())
 }
 

@@ -197,9 +197,6 @@ impl Plan<'_> {
         if old.target() == target && stays == old.revoked_epoch.is_none() || !self.admit_move() {
             return;
         }
-        if stays && mq_types::planted!("given_back_partition_lost") {
-            return self.moves.freed.push(old.partition);
-        }
         let mut new = old.clone();
         new.successor = if stays { String::new() } else { target.to_owned() };
         new.revoked_epoch = (!stays).then(|| old.revoked_epoch.unwrap_or(self.moves.epoch));
