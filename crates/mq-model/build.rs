@@ -6,15 +6,20 @@ use protox::prost_reflect::prost_types::FileDescriptorSet;
 use protox::prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 use std::{env, error::Error, fs, path::PathBuf};
 
-/// With their imports, these are all files.
-const FILES: [&str; 3] =
-    ["mq/store/v1/controller_requests.proto", "mq/store/v1/group_state.proto", "mq/store/v1/partition.proto"];
+/// With their imports, these are all files but `state_file.proto`, which is `mq-log`'s.
+const FILES: [&str; 4] = [
+    "mq/store/v1/backup.proto",
+    "mq/store/v1/controller_requests.proto",
+    "mq/store/v1/group_state.proto",
+    "mq/store/v1/partition.proto",
+];
 
 /// The fields that share their buffer instead of owning it.
-const SHARED_BYTES: [&str; 18] = [
+const SHARED_BYTES: [&str; 19] = [
     "archive.SavedPartition.queues",
     "archive.Seal.queues",
     "archive.TimedBatch.batch",
+    "backup.Content.image",
     "controller.AddCompanion.topic_id",
     "controller.Binding.arguments",
     "controller.Configure.topic_id",

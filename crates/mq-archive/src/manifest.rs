@@ -4,6 +4,8 @@
 //! manifest = section(summary) section(content)
 //! section  = "mqbk", version u32, size u32, Protobuf, CRC-32 of all that u32
 //! ```
+//!
+//! The messages are in `proto/mq/store/v1/backup.proto`.
 
 use crate::object::despite_bad_downloads;
 use crate::{Archive, ArchiveError};
@@ -11,6 +13,7 @@ use bytes::{Buf, BufMut, Bytes};
 use mq_model::archive::{Object, SavedPartition};
 use mq_model::groups::SavedGroup;
 use mq_model::image::{Backup, BackupId, Image, Topic};
+use mq_model::store::backup::{Content, Omission, Summary};
 use mq_types::store::StoreError;
 use mq_types::{Level, Levels, QuorumId};
 use prost::Message;
@@ -23,52 +26,6 @@ const HEADER_BYTES: usize = 12;
 
 /// The summary of any version ends within so many bytes, so a list of backups reads no more.
 const SUMMARY_BYTES_MAX: u64 = 1_024;
-
-/// A backup in figures.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct Summary {
-    /// The backup as the catalog has it.
-    #[prost(message, required, tag = "1")]
-    pub backup: Backup,
-    /// The level of its cluster.
-    #[prost(uint32, tag = "2")]
-    pub level: u32,
-    /// How many topics it can restore.
-    #[prost(uint32, tag = "3")]
-    pub topics_count: u32,
-    /// How many partitions these have.
-    #[prost(uint32, tag = "4")]
-    pub partitions_count: u32,
-    /// How many groups it has.
-    #[prost(uint32, tag = "5")]
-    pub groups_count: u32,
-    /// The size of the objects that a restore reads. Backups share most of them.
-    #[prost(uint64, tag = "6")]
-    pub size_bytes: u64,
-}
-
-#[derive(Message)]
-struct Content {
-    #[prost(bytes = "bytes", tag = "1")]
-    image: Bytes,
-    #[prost(message, repeated, tag = "2")]
-    groups: Vec<SavedGroup>,
-    #[prost(message, repeated, tag = "3")]
-    partitions: Vec<SavedPartition>,
-    #[prost(message, repeated, tag = "4")]
-    omissions: Vec<Omission>,
-}
-
-/// A partition or a coordinator that a backup lacks, because it kept failing.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct Omission {
-    /// The partition's or the coordinator's quorum.
-    #[prost(uint64, tag = "1")]
-    pub quorum: u64,
-    /// The quorum's name and its error.
-    #[prost(string, tag = "2")]
-    pub why: String,
-}
 
 /// A backup, or only the lists of all partitions.
 #[derive(Default)]

@@ -4,13 +4,14 @@
 //! object  = block* index trailer
 //! block   = frame+
 //! frame   = appended_at_ms i64, is_aborted u8, batch
-//! index   = Protobuf: the offsets of the object, and the end, size and CRC-32 of each block
+//! index   = ObjectIndex (Protobuf): the offsets of the object, and the end, size and CRC-32 of each block
 //! trailer = size of the index u32, version u32, CRC-32 of the index and these two u32, "mqob"
 //! ```
 
 mod transfer;
 mod writer;
 
+pub(crate) use mq_model::store::backup::Block;
 pub use transfer::Inspected;
 pub(crate) use transfer::despite_bad_downloads;
 pub use writer::{Built, ObjectWriter, build};
@@ -18,6 +19,7 @@ pub use writer::{Built, ObjectWriter, build};
 use crate::ArchiveError;
 use bytes::{Buf, BufMut, Bytes};
 use mq_model::archive::{Object, ObjectName};
+use mq_model::store::backup::ObjectIndex;
 use mq_types::batch::{Batch, next_batch};
 use mq_types::{Term, planted};
 use prost::Message;
@@ -46,33 +48,16 @@ impl Frame {
     }
 }
 
-#[derive(Clone, PartialEq, Message)]
+/// The index of an object. See [`ObjectIndex`].
+#[derive(Clone)]
 pub(crate) struct Index {
-    /// Without the name and the sizes, so that a copy under another name is the same bytes.
-    #[prost(message, required, tag = "1")]
     object: Object,
-    #[prost(message, repeated, tag = "2")]
     pub(crate) blocks: Vec<Block>,
-}
-
-#[derive(Clone, Copy, PartialEq, Message)]
-pub(crate) struct Block {
-    #[prost(uint64, tag = "1")]
-    pub(crate) position: u64,
-    #[prost(uint32, tag = "2")]
-    pub(crate) size_bytes: u32,
-    #[prost(fixed32, tag = "3")]
-    checksum: u32,
-    #[prost(uint64, tag = "4")]
-    pub(crate) end_offset: u64,
-    /// Of this block and those before it.
-    #[prost(int64, tag = "5")]
-    pub(crate) latest_appended_at_ms: i64,
 }
 
 impl Index {
     fn with_trailer(&self) -> Bytes {
-        let mut bytes = self.encode_to_vec();
+        let mut bytes = ObjectIndex { object: self.object, blocks: self.blocks.clone() }.encode_to_vec();
         bytes.put_u32(bytes.len() as u32);
         bytes.put_u32(VERSION);
         bytes.put_u32(crc32fast::hash(&bytes));
@@ -93,7 +78,8 @@ impl Index {
         if version != VERSION {
             return Err(ArchiveError::NewerFormat { key: key.to_owned(), found: version, known: VERSION });
         }
-        Index::decode(index).map_err(|_| corrupt())
+        let ObjectIndex { object, blocks } = ObjectIndex::decode(index).map_err(|_| corrupt())?;
+        Ok(Index { object, blocks })
     }
 
     /// The same as [`Index::open`], and refuses the index of another object than the listed one.
@@ -117,40 +103,38 @@ impl Index {
     }
 }
 
-impl Block {
-    pub(crate) fn bytes(&self) -> Range<u64> {
-        self.position..self.position.saturating_add(self.size_bytes.into())
-    }
+pub(crate) fn block_range(block: &Block) -> Range<u64> {
+    block.position..block.position.saturating_add(block.size_bytes.into())
+}
 
-    fn check(&self, bytes: &[u8], key: &str) -> Result<(), ArchiveError> {
-        let is_intact = bytes.len() == self.size_bytes as usize && crc32fast::hash(bytes) == self.checksum;
-        if is_intact || planted!("block_not_verified") { Ok(()) } else { Err(ArchiveError::corrupt(key)) }
-    }
+fn check_block(block: &Block, bytes: &[u8], key: &str) -> Result<(), ArchiveError> {
+    let is_intact = bytes.len() == block.size_bytes as usize && crc32fast::hash(bytes) == block.checksum;
+    if is_intact || planted!("block_not_verified") { Ok(()) } else { Err(ArchiveError::corrupt(key)) }
+}
 
-    /// The frames of this block, as far as the object is listed.
-    pub(crate) fn frames(
-        &self,
-        listed: &Object,
-        mut bytes: Bytes,
-        key: &str,
-    ) -> Result<Vec<Frame>, ArchiveError> {
-        self.check(&bytes, key)?;
-        let mut frames = Vec::new();
-        while bytes.len() >= FRAME_HEADER_BYTES {
-            let appended_at_ms = bytes.get_i64();
-            let is_aborted = bytes.get_u8() != 0;
-            let Ok(Some(mut batch)) = next_batch(&mut bytes) else { return Err(ArchiveError::corrupt(key)) };
+/// The frames of a block, as far as the object is listed.
+pub(crate) fn block_frames(
+    block: &Block,
+    listed: &Object,
+    mut bytes: Bytes,
+    key: &str,
+) -> Result<Vec<Frame>, ArchiveError> {
+    check_block(block, &bytes, key)?;
+    let mut frames = Vec::new();
+    while bytes.len() >= FRAME_HEADER_BYTES {
+        let appended_at_ms = bytes.get_i64();
+        let is_aborted = bytes.get_u8() != 0;
+        let Ok(Some(mut batch)) = next_batch(&mut bytes) else { return Err(ArchiveError::corrupt(key)) };
 
-            // Kafka's clients ignore a leader whose epoch is below that of a batch which they have read.
-            if listed.name.term == ObjectName::RESTORED_TERM {
-                batch.stamp(batch.base_offset(), Term(ObjectName::RESTORED_TERM));
-            }
-            if batch.end_offset().0 <= listed.end_offset {
-                frames.push(Frame { batch, appended_at_ms, is_aborted });
-            }
+        // Kafka's clients ignore a leader whose epoch is below that of a batch which they have read.
+        if listed.name.term == ObjectName::RESTORED_TERM {
+            batch.stamp(batch.base_offset(), Term(ObjectName::RESTORED_TERM));
         }
-        Ok(frames)
+        if batch.end_offset().0 <= listed.end_offset {
+            frames.push(Frame { batch, appended_at_ms, is_aborted });
+        }
     }
+    Ok(frames)
 }
 
 pub(crate) fn index_range(object: &Object) -> Range<u64> {

@@ -9,7 +9,7 @@ mod cache;
 
 pub use cache::ReaderId;
 
-use crate::object::{Block, Frame, Index, index_range};
+use crate::object::{Block, Frame, Index, block_frames, block_range, index_range};
 use crate::{Archive, ArchiveError};
 use cache::{BYTES_MAX, Cache, Download, Holder, Key, Part};
 use futures::FutureExt;
@@ -312,12 +312,14 @@ impl<'a> Source<'a> {
     /// Begins to download a block, or with `None` the index.
     fn download(self, object: Object, block: Option<Block>) -> Download {
         let key = self.archive.object_key(self.quorum, object.name);
-        let bytes =
-            self.archive.store.get(&key, Some(block.map_or(index_range(&object), |block| block.bytes())));
+        let bytes = self
+            .archive
+            .store
+            .get(&key, Some(block.map_or(index_range(&object), |block| block_range(&block))));
         let decoded = async move {
             let mut part = Part::default();
             match block {
-                Some(block) => part.frames = block.frames(&object, bytes.await?, &key)?,
+                Some(block) => part.frames = block_frames(&block, &object, bytes.await?, &key)?,
                 None => part.blocks = Index::of(&object, &bytes.await?, &key)?.blocks,
             }
             Ok(Arc::new(part))

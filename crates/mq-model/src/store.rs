@@ -12,6 +12,10 @@ pub mod archive {
     include!(concat!(env!("OUT_DIR"), "/mq.store.v1.archive.rs"));
 }
 
+pub mod backup {
+    include!(concat!(env!("OUT_DIR"), "/mq.store.v1.backup.rs"));
+}
+
 pub mod controller {
     include!(concat!(env!("OUT_DIR"), "/mq.store.v1.controller.rs"));
 }

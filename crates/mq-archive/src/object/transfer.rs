@@ -1,6 +1,9 @@
 //! Uploads and downloads objects, and checks them on both ways.
 
-use super::{Block, Built, Frame, Index, ObjectWriter, TRAILER_BYTES, index_range};
+use super::{
+    Block, Built, Frame, Index, ObjectWriter, TRAILER_BYTES, block_frames, block_range, check_block,
+    index_range,
+};
 use crate::cluster::OPERATIONS_COUNT_MAX;
 use crate::{Archive, ArchiveError};
 use bytes::{Buf, Bytes};
@@ -99,8 +102,8 @@ impl Archive {
         block: Block,
     ) -> impl Future<Output = Result<Vec<Frame>, ArchiveError>> + use<> {
         let key = self.object_key(quorum, object.name);
-        let bytes = self.store.get(&key, Some(block.bytes()));
-        async move { block.frames(&object, bytes.await?, &key) }
+        let bytes = self.store.get(&key, Some(block_range(&block)));
+        async move { block_frames(&block, &object, bytes.await?, &key) }
     }
 
     /// Downloads a whole object, and verifies it.
@@ -111,7 +114,7 @@ impl Archive {
             |range: Range<u64>| bytes.get(range.start as usize..range.end as usize).unwrap_or_default();
 
         for block in Index::of(&object, part(index_range(&object)), &key)?.blocks {
-            block.check(part(block.bytes()), &key)?;
+            check_block(&block, part(block_range(&block)), &key)?;
         }
         Ok(Built { object, parts: vec![bytes] })
     }
@@ -147,8 +150,8 @@ impl Archive {
     }
 
     async fn checked_block(&self, key: &str, block: Block) -> Result<Bytes, ArchiveError> {
-        let bytes = self.store.get(key, Some(block.bytes())).await?;
-        block.check(&bytes, key)?;
+        let bytes = self.store.get(key, Some(block_range(&block))).await?;
+        check_block(&block, &bytes, key)?;
         Ok(bytes)
     }
 
