@@ -24,7 +24,8 @@ pub(crate) fn keep_topic(image: &mut Image, id: Option<TopicId>) {
 
 /// Prepares a topic that exists for a queue. Returns the queue's configs.
 pub(crate) fn adopt_topic(image: &mut Image, declare: &Declare) -> BTreeMap<String, String> {
-    let (id, mut configs) = (declare.queue.topic(), declare.configs.clone());
+    let id = declare.queue.topic();
+    let mut configs = declare.configs.clone();
     let is_free = |topic: &&std::sync::Arc<Topic>| !topic.queues.contains_key(DeclaredQueue::GROUP);
     let Some(topic) = image.topics.get(&id).filter(is_free) else { return configs };
     if TopicConfig::starts_amqp_at_latest(topic) {

@@ -173,7 +173,8 @@ pub(crate) fn swap_voter(image: &mut Image, voter: BrokerId, learner: BrokerId) 
         let at = replicas.iter().position(|info| info.replica.broker() == broker);
         at.ok_or(Rejection::UnknownBroker { broker })
     };
-    let (voter_at, learner_at) = (position(voter)?, position(learner)?);
+    let voter_at = position(voter)?;
+    let learner_at = position(learner)?;
     if voter_at < learner_at {
         replicas.swap(voter_at, learner_at);
         image.controller_assignment.reassign(replicas);

@@ -89,7 +89,8 @@ fn declare_queue(
 fn configure_queue(image: &mut Image, group: &str, id: u64, configure: &Configure) -> Result<(), Rejection> {
     let later_quorums_from = image.next_quorum;
     let Configure { topic_id, set, unset, only_if_new, .. } = configure;
-    let (configs, access) = (image.configs_of_group(group), Arc::clone(&image.access));
+    let configs = image.configs_of_group(group);
+    let access = Arc::clone(&image.access);
     let topic = live_topic_mut(image, TopicId::from_slice(topic_id).unwrap_or(Topic::COORDINATORS_ID))?;
     // With `only_if_new`, `set` has a consumer's defaults, and the group's configs count before those.
     let mut new = QueueInfo { id, configs: set.clone(), later_quorums_from, ..QueueInfo::default() };
@@ -106,7 +107,9 @@ fn configure_queue(image: &mut Image, group: &str, id: u64, configure: &Configur
 fn delete_queue(image: &mut Image, group: &str, id: u64) -> Result<(), Rejection> {
     let has_queue = |topic: &&Arc<Topic>| topic.queues.get(group).is_some_and(|queue| queue.id == id);
     let Some(topic) = image.topics.values().find(has_queue).cloned() else { return Ok(()) };
-    match image.declared_queue(&topic).filter(|_| group == DeclaredQueue::GROUP) {
+
+    let declared = if group == DeclaredQueue::GROUP { image.declared_queue(&topic) } else { None };
+    match declared {
         Some(declared) if declared.ends_with_topic() => drop(purge_topic(image, topic.id, None)?),
         Some(declared) => release_topic(image, topic.id, declared.has_adopted_topic),
         None => image.topics.change(topic.id, |topic| drop(topic.queues.remove(group))),
