@@ -9,9 +9,10 @@ use crate::cargo::{command, output_of};
 /// Stands for a change that can affect every crate.
 const EVERYTHING: &str = "Cargo.toml";
 /// Files outside a crate's directory from which it is built, by the beginning of their path.
-const INPUTS: [(&str, &str); 4] = [
+const INPUTS: [(&str, &str); 5] = [
     ("proto/mq/v1", "mq-proto"),
     ("proto/mq/peer", "mq-peer"),
+    ("proto/mq/store/v1/state_file.proto", "mq-log"),
     ("proto/mq/store", "mq-model"),
     ("deploy", "mqd"),
 ];

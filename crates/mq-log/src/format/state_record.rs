@@ -1,18 +1,17 @@
 //! The state record of a replica: everything that must be durable besides its log, such as term, vote, members and
 //! the list of segments. Besides records, state files hold synced indexes, which tell how much of a log was durable.
 //!
-//! Both are prost messages in the blocks of `state_log`. Every record holds the whole state, so only the one with
+//! Both are Protobuf messages in the blocks of `state_log`. Every record holds the whole state, so only the one with
 //! the highest version counts.
 
 mod compaction;
 mod journal_mark;
+mod stored;
 
 pub(crate) use journal_mark::JournalMark;
 
 use crate::log::segment::SegmentEnd;
 use crate::state_log;
-use compaction::CompactionMessage;
-use journal_mark::JournalMessage;
 use mq_types::compaction::CompactionState;
 use mq_types::persist::{LostReason, Membership, ReplicaHealth, TrimPoint, Vote};
 use mq_types::{Index, Offset, QuorumId, ReplicaId, SegmentNumber, Term};
@@ -152,22 +151,22 @@ impl StateBlock {
         payload
     }
 
-    fn message(&self) -> BlockMessage {
-        BlockMessage {
+    fn message(&self) -> stored::Block {
+        stored::Block {
             file_set: self
                 .file_set
-                .map(|file_set| FileSetMessage { shards: file_set.shards.into(), set: file_set.number }),
-            records: self.records.iter().map(RecordMessage::from).collect(),
-            synced_indexes: self.synced_indexes.iter().map(SyncedIndexMessage::from).collect(),
+                .map(|file_set| stored::FileSet { shards: file_set.shards.into(), set: file_set.number }),
+            records: self.records.iter().map(stored::Record::from).collect(),
+            synced_indexes: self.synced_indexes.iter().map(stored::SyncedIndex::from).collect(),
             journal: self.journal.map(Into::into),
         }
     }
 
     /// Decodes a block; `None` if [`StateBlock::encode`] cannot have written these bytes.
     pub(crate) fn decode(payload: &[u8]) -> Option<StateBlock> {
-        let message = BlockMessage::decode(payload).ok()?;
+        let message = stored::Block::decode(payload).ok()?;
         let file_set = match message.file_set {
-            Some(FileSetMessage { shards, set }) if shards > 0 && set < u64::MAX => {
+            Some(stored::FileSet { shards, set }) if shards > 0 && set < u64::MAX => {
                 Some(StateFileSet { shards: shards.try_into().ok()?, number: set })
             }
             Some(_) => return None,
@@ -175,144 +174,15 @@ impl StateBlock {
         };
         Some(StateBlock {
             file_set,
-            records: message.records.into_iter().map(RecordMessage::into_state).collect::<Option<_>>()?,
+            records: message.records.into_iter().map(stored::Record::into_state).collect::<Option<_>>()?,
             synced_indexes: message
                 .synced_indexes
                 .into_iter()
-                .map(SyncedIndexMessage::into_synced_index)
+                .map(stored::SyncedIndex::into_synced_index)
                 .collect(),
             journal: message.journal.map(Into::into),
         })
     }
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct BlockMessage {
-    #[prost(message, optional, tag = "1")]
-    file_set: Option<FileSetMessage>,
-    #[prost(message, repeated, tag = "2")]
-    records: Vec<RecordMessage>,
-    #[prost(message, repeated, tag = "3")]
-    synced_indexes: Vec<SyncedIndexMessage>,
-    #[prost(message, optional, tag = "4")]
-    journal: Option<JournalMessage>,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct FileSetMessage {
-    #[prost(uint32, tag = "1")]
-    shards: u32,
-    #[prost(uint64, tag = "2")]
-    set: u64,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct RecordMessage {
-    #[prost(uint64, tag = "1")]
-    quorum: u64,
-    #[prost(uint64, tag = "2")]
-    replica: u64,
-    #[prost(uint64, tag = "3")]
-    version: u64,
-    #[prost(uint64, tag = "4")]
-    term: u64,
-    /// 0 means no vote, since no replica has that id.
-    #[prost(uint64, tag = "5")]
-    voted_for: u64,
-    #[prost(bool, tag = "6")]
-    accepted: bool,
-    #[prost(uint32, tag = "7")]
-    health: u32,
-    #[prost(message, required, tag = "8")]
-    start: StartMessage,
-    #[prost(message, required, tag = "9")]
-    membership: MembershipMessage,
-    #[prost(message, repeated, tag = "10")]
-    segments: Vec<SegmentMessage>,
-    #[prost(uint64, optional, tag = "11")]
-    snapshot_index: Option<u64>,
-    #[prost(bool, tag = "12")]
-    members_are_ahead: bool,
-    /// With the health of a replica that is shorter than acknowledged: it has diverged. Versions of level 2 would refuse
-    /// a new health, and ignore this field.
-    #[prost(bool, tag = "16")]
-    is_diverged: bool,
-    #[prost(bool, tag = "17")]
-    is_quarantined: bool,
-    #[prost(message, optional, tag = "15")]
-    compaction: Option<CompactionMessage>,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct StartMessage {
-    #[prost(uint64, tag = "1")]
-    prev_index: u64,
-    #[prost(uint64, tag = "2")]
-    prev_term: u64,
-    #[prost(uint64, tag = "3")]
-    base_offset: u64,
-    #[prost(uint64, tag = "4")]
-    log_start: u64,
-    #[prost(int64, tag = "5")]
-    prev_appended_at_ms: i64,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct MembershipMessage {
-    #[prost(uint64, tag = "1")]
-    conf_index: u64,
-    #[prost(uint64, repeated, tag = "2")]
-    voters: Vec<u64>,
-    #[prost(uint64, repeated, tag = "3")]
-    learners: Vec<u64>,
-    #[prost(uint64, repeated, tag = "4")]
-    voters_outgoing: Vec<u64>,
-    #[prost(uint64, repeated, tag = "5")]
-    learners_next: Vec<u64>,
-    #[prost(bool, tag = "6")]
-    auto_leave: bool,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct SegmentMessage {
-    #[prost(uint64, tag = "1")]
-    number: u64,
-    #[prost(uint64, tag = "2")]
-    first_index: u64,
-    #[prost(uint64, tag = "3")]
-    prev_term: u64,
-    #[prost(uint64, tag = "4")]
-    base_offset: u64,
-    #[prost(message, optional, tag = "5")]
-    end: Option<EndMessage>,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct EndMessage {
-    #[prost(uint64, tag = "1")]
-    position: u64,
-    #[prost(uint64, tag = "2")]
-    last_index: u64,
-    #[prost(uint64, tag = "3")]
-    end_offset: u64,
-    #[prost(sint64, optional, tag = "4")]
-    first_appended_at_ms: Option<i64>,
-    #[prost(sint64, optional, tag = "5")]
-    last_appended_at_ms: Option<i64>,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct SyncedIndexMessage {
-    #[prost(uint64, tag = "1")]
-    quorum: u64,
-    #[prost(uint64, tag = "2")]
-    replica: u64,
-    #[prost(uint64, tag = "3")]
-    number: u64,
-    #[prost(uint64, tag = "4")]
-    synced: u64,
-    #[prost(uint64, tag = "5")]
-    commit: u64,
 }
 
 /// The number of a health in state files. These numbers never change.
@@ -354,10 +224,10 @@ fn to_replicas(numbers: Vec<u64>) -> Vec<ReplicaId> {
     numbers.into_iter().map(ReplicaId).collect()
 }
 
-impl From<&ReplicaState> for RecordMessage {
-    fn from(state: &ReplicaState) -> RecordMessage {
+impl From<&ReplicaState> for stored::Record {
+    fn from(state: &ReplicaState) -> stored::Record {
         let membership = &state.membership;
-        RecordMessage {
+        stored::Record {
             quorum: state.quorum.0,
             replica: state.replica.0,
             version: state.version,
@@ -365,22 +235,22 @@ impl From<&ReplicaState> for RecordMessage {
             voted_for: state.vote.voted_for.map_or(0, |replica| replica.0),
             accepted: state.accepted,
             health: health_number(state.health),
-            start: StartMessage {
+            start: Some(stored::Start {
                 prev_index: state.start.prev_index.0,
                 prev_term: state.start.prev_term.0,
                 prev_appended_at_ms: state.start.prev_appended_at_ms,
                 base_offset: state.start.base_offset.0,
                 log_start: state.start.log_start.0,
-            },
-            membership: MembershipMessage {
+            }),
+            membership: Some(stored::Membership {
                 conf_index: membership.conf_index.0,
                 voters: to_numbers(&membership.voters),
                 learners: to_numbers(&membership.learners),
                 voters_outgoing: to_numbers(&membership.voters_outgoing),
                 learners_next: to_numbers(&membership.learners_next),
                 auto_leave: membership.auto_leave,
-            },
-            segments: state.segments.iter().map(SegmentMessage::from).collect(),
+            }),
+            segments: state.segments.iter().map(stored::Segment::from).collect(),
             snapshot_index: state.snapshot_index.map(|index| index.0),
             members_are_ahead: state.members_are_ahead,
             is_diverged: state.health == ReplicaHealth::Lost(LostReason::Diverged),
@@ -390,8 +260,11 @@ impl From<&ReplicaState> for RecordMessage {
     }
 }
 
-impl RecordMessage {
+impl stored::Record {
     fn into_state(self) -> Option<ReplicaState> {
+        let start = self.start.unwrap_or_default();
+        let membership = self.membership.unwrap_or_default();
+
         let state = ReplicaState {
             quorum: QuorumId(self.quorum),
             replica: ReplicaId(self.replica),
@@ -403,21 +276,21 @@ impl RecordMessage {
             accepted: self.accepted,
             health: health_from_number(self.health, self.is_diverged)?,
             start: TrimPoint {
-                prev_index: Index(self.start.prev_index),
-                prev_term: Term(self.start.prev_term),
-                prev_appended_at_ms: self.start.prev_appended_at_ms,
-                base_offset: Offset(self.start.base_offset),
-                log_start: Offset(self.start.log_start),
+                prev_index: Index(start.prev_index),
+                prev_term: Term(start.prev_term),
+                prev_appended_at_ms: start.prev_appended_at_ms,
+                base_offset: Offset(start.base_offset),
+                log_start: Offset(start.log_start),
             },
             membership: Membership {
-                conf_index: Index(self.membership.conf_index),
-                voters: to_replicas(self.membership.voters),
-                learners: to_replicas(self.membership.learners),
-                voters_outgoing: to_replicas(self.membership.voters_outgoing),
-                learners_next: to_replicas(self.membership.learners_next),
-                auto_leave: self.membership.auto_leave,
+                conf_index: Index(membership.conf_index),
+                voters: to_replicas(membership.voters),
+                learners: to_replicas(membership.learners),
+                voters_outgoing: to_replicas(membership.voters_outgoing),
+                learners_next: to_replicas(membership.learners_next),
+                auto_leave: membership.auto_leave,
             },
-            segments: self.segments.into_iter().map(SegmentMessage::into_state).collect(),
+            segments: self.segments.into_iter().map(stored::Segment::into_state).collect(),
             snapshot_index: self.snapshot_index.map(Index),
             members_are_ahead: self.members_are_ahead,
             is_quarantined: self.is_quarantined,
@@ -427,14 +300,14 @@ impl RecordMessage {
     }
 }
 
-impl From<&SegmentState> for SegmentMessage {
-    fn from(segment: &SegmentState) -> SegmentMessage {
-        SegmentMessage {
+impl From<&SegmentState> for stored::Segment {
+    fn from(segment: &SegmentState) -> stored::Segment {
+        stored::Segment {
             number: segment.number.0,
             first_index: segment.first_index.0,
             prev_term: segment.prev_term.0,
             base_offset: segment.base_offset.0,
-            end: segment.end.map(|end| EndMessage {
+            end: segment.end.map(|end| stored::SegmentEnd {
                 position: end.position,
                 last_index: end.last_index.0,
                 end_offset: end.end_offset.0,
@@ -445,7 +318,7 @@ impl From<&SegmentState> for SegmentMessage {
     }
 }
 
-impl SegmentMessage {
+impl stored::Segment {
     fn into_state(self) -> SegmentState {
         SegmentState {
             number: SegmentNumber(self.number),
@@ -463,9 +336,9 @@ impl SegmentMessage {
     }
 }
 
-impl From<&SyncedIndex> for SyncedIndexMessage {
-    fn from(synced_index: &SyncedIndex) -> SyncedIndexMessage {
-        SyncedIndexMessage {
+impl From<&SyncedIndex> for stored::SyncedIndex {
+    fn from(synced_index: &SyncedIndex) -> stored::SyncedIndex {
+        stored::SyncedIndex {
             quorum: synced_index.quorum.0,
             replica: synced_index.replica.0,
             number: synced_index.segment.0,
@@ -475,7 +348,7 @@ impl From<&SyncedIndex> for SyncedIndexMessage {
     }
 }
 
-impl SyncedIndexMessage {
+impl stored::SyncedIndex {
     fn into_synced_index(self) -> SyncedIndex {
         SyncedIndex {
             quorum: QuorumId(self.quorum),

@@ -1,25 +1,12 @@
 //! The part of a state record that says how far the log is compacted.
 
+use super::stored;
 use mq_types::Offset;
 use mq_types::compaction::{CleanPart, CompactionState};
 
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct CompactionMessage {
-    #[prost(uint64, tag = "1")]
-    clean_end_offset: u64,
-    #[prost(uint64, optional, tag = "2")]
-    first_tombstone: Option<u64>,
-    #[prost(uint64, tag = "3")]
-    expired_below: u64,
-    #[prost(uint64, optional, tag = "4")]
-    expiring_below: Option<u64>,
-    #[prost(int64, tag = "5")]
-    expiring_since_ms: i64,
-}
-
-impl From<CompactionState> for CompactionMessage {
-    fn from(state: CompactionState) -> CompactionMessage {
-        CompactionMessage {
+impl From<CompactionState> for stored::Compaction {
+    fn from(state: CompactionState) -> stored::Compaction {
+        stored::Compaction {
             clean_end_offset: state.clean.end_offset.0,
             first_tombstone: state.clean.first_tombstone.map(|offset| offset.0),
             expired_below: state.expired_below.0,
@@ -29,8 +16,8 @@ impl From<CompactionState> for CompactionMessage {
     }
 }
 
-impl From<CompactionMessage> for CompactionState {
-    fn from(message: CompactionMessage) -> CompactionState {
+impl From<stored::Compaction> for CompactionState {
+    fn from(message: stored::Compaction) -> CompactionState {
         CompactionState {
             clean: CleanPart {
                 end_offset: Offset(message.clean_end_offset),

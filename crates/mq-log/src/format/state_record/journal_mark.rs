@@ -1,5 +1,7 @@
 //! The part of a state file that says whether its shard has a journal.
 
+use super::stored;
+
 /// The last mark in a state file counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum JournalMark {
@@ -7,24 +9,17 @@ pub(crate) enum JournalMark {
     Closed,
 }
 
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct JournalMessage {
-    /// Absent: the journal is closed.
-    #[prost(fixed64, optional, tag = "1")]
-    salt: Option<u64>,
-}
-
-impl From<JournalMark> for JournalMessage {
-    fn from(mark: JournalMark) -> JournalMessage {
+impl From<JournalMark> for stored::JournalMark {
+    fn from(mark: JournalMark) -> stored::JournalMark {
         match mark {
-            JournalMark::Open { salt } => JournalMessage { salt: Some(salt) },
-            JournalMark::Closed => JournalMessage { salt: None },
+            JournalMark::Open { salt } => stored::JournalMark { salt: Some(salt) },
+            JournalMark::Closed => stored::JournalMark { salt: None },
         }
     }
 }
 
-impl From<JournalMessage> for JournalMark {
-    fn from(message: JournalMessage) -> JournalMark {
+impl From<stored::JournalMark> for JournalMark {
+    fn from(message: stored::JournalMark) -> JournalMark {
         message.salt.map_or(JournalMark::Closed, |salt| JournalMark::Open { salt })
     }
 }
