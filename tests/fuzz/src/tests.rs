@@ -7,7 +7,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 /// The limits of a corpus in the repository, in bytes and in files.
 const CORPUS_BYTES_MAX: usize = 1 << 20;
-const CORPUS_FILES_MAX: usize = 400;
+const CORPUS_FILES_MAX: usize = 200;
 
 fn check(target: &Target, name: &str, input: &[u8]) {
     let outcome = catch_unwind(AssertUnwindSafe(|| (target.check)(input)));
