@@ -6,8 +6,6 @@
 #[allow(missing_docs, reason = "a flattened field has the doc of its type")]
 pub mod cli;
 pub mod commands;
-pub mod endpoint;
-mod examples;
 pub mod exit;
 pub mod input_format;
 pub mod json;
@@ -21,13 +19,12 @@ pub mod record_format;
 pub mod rule;
 pub mod session;
 mod starting;
-pub mod suggest;
 mod table;
 mod target;
 pub mod text_input;
-pub mod units;
 
 pub use mq_notation::{offset_range, time};
+pub use mqctl_args::{endpoint, suggest, units};
 
 use std::{io, process::ExitCode};
 

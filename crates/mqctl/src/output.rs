@@ -9,26 +9,16 @@ use std::{
 };
 
 use anyhow::Context;
-use clap::ValueEnum;
+
 use indicatif::{ProgressBar, ProgressStyle};
 use mq_types::printable::{printable, printable_except, printable_json};
 use serde::Serialize;
 use tokio::{io::Interest, net::unix::pipe};
 
+pub use mqctl_args::OutputFormat;
+
 /// The error when writing to stdout fails, as on a full disk. A closed pipe is not treated as an error.
 pub(crate) const NOT_PRINTED: &str = "could not write to stdout";
-
-/// Output formats.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
-pub enum OutputFormat {
-    /// A table of the most important columns
-    #[default]
-    Table,
-    /// A table of all columns
-    Wide,
-    /// JSON with a stable structure
-    Json,
-}
 
 /// Prints results to stdout in the chosen format.
 #[derive(Clone, Copy, Debug)]

@@ -4,10 +4,7 @@
 use mq_client::v1::Header;
 use mq_types::queue_header::{DELIVER_AT_HEADER, PRIORITY_HEADER, TTL_HEADER, number};
 
-use crate::{time::parse_ms, units::duration_ms};
-
-/// A time in 2001. A number that means an earlier one is a delay, or a date without its dashes.
-const EARLIEST_DUE_MS: i64 = 1_000_000_000_000;
+use crate::units::{due_ms, duration_ms};
 
 /// Rewrites the value of a header that queues act on to the number that they read. Leaves other headers alone.
 ///
@@ -24,16 +21,6 @@ pub fn normalize(header: &mut Header) -> Result<(), String> {
     let parsed = parse(text.trim()).map_err(|advice| format!("{}={text:?}: {advice}", header.key))?;
     header.value = Some(parsed.to_string().into());
     Ok(())
-}
-
-/// Parses the time at which a record is due to ms since the Unix epoch. 0 means at once.
-///
-/// # Errors
-/// The text is no time, or a number so small that it was meant as a delay.
-pub fn due_ms(text: &str) -> Result<i64, &'static str> {
-    parse_ms(text)
-        .filter(|ms| *ms == 0 || *ms >= EARLIEST_DUE_MS)
-        .ok_or("write a time, such as 2026-01-31T12:00:00Z or a number since 1970; for a delay use --delay")
 }
 
 fn ttl_ms(text: &str) -> Result<i64, &'static str> {

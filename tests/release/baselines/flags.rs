@@ -23,7 +23,9 @@ fn the_flags_keep_their_baseline() {
     add_command(&mut facts, "mqctl", &mqctl::cli::Cli::command());
     facts.extend(mqctl::session::SETTINGS.map(|setting| format!("mqctl -X {setting}")));
     let mut variables = Variables(&mut facts);
-    for file in rust_files(&in_repository("crates/mqctl/src")) {
+    for file in
+        ["crates/mqctl/src", "crates/mqctl-args/src"].iter().flat_map(|dir| rust_files(&in_repository(dir)))
+    {
         variables.visit_file(&parse_rust(&file));
     }
     Baseline::named("flags").check_or(&facts, |fact| requires_less(&facts, fact));

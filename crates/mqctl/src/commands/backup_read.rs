@@ -20,16 +20,6 @@ use std::time::{Duration, Instant};
 /// How often progress is printed where stderr is no terminal.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
-impl From<Which> for v1::BackupSelector {
-    fn from(Which { backup, at, archive }: Which) -> v1::BackupSelector {
-        v1::BackupSelector {
-            backup: backup.unwrap_or_default(),
-            at_ms: at,
-            archive_id: archive.unwrap_or_default(),
-        }
-    }
-}
-
 pub(super) fn describe(backup: &v1::Backup) -> String {
     let name = if backup.name.is_empty() { backup.number.to_string() } else { backup.name.clone() };
     format!("backup {name} of {}", time_text(Some(backup.taken_at_ms)))

@@ -2,9 +2,9 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use clap::ValueEnum;
 use mq_kafka_wire::{ErrorCode, sasl_authenticate, sasl_handshake};
 use mq_tls::Connector;
+use mqctl_args::mirror::Mechanism;
 
 use super::{
     KafkaError,
@@ -12,20 +12,6 @@ use super::{
     scram::{self, Hash, Scram},
 };
 use crate::text_input::read_secret;
-
-/// How a password is shown to Kafka.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
-pub enum Mechanism {
-    /// SCRAM with SHA-512
-    #[default]
-    #[value(name = "scram-sha-512")]
-    ScramSha512,
-    /// SCRAM with SHA-256
-    #[value(name = "scram-sha-256")]
-    ScramSha256,
-    /// The password itself, which only TLS protects
-    Plain,
-}
 
 /// What protects the connections to a cluster.
 pub(crate) struct Security {

@@ -8,7 +8,7 @@ mod groups;
 mod login;
 mod scram;
 
-use std::{cell::RefCell, collections::BTreeMap, ops::Range, str::FromStr, time::Duration};
+use std::{cell::RefCell, collections::BTreeMap, ops::Range, time::Duration};
 
 use mq_kafka_wire::{
     ErrorCode, Request, Uuid, describe_configs, fetch, list_offsets, metadata,
@@ -16,13 +16,14 @@ use mq_kafka_wire::{
 };
 use tokio::time::Instant;
 
+pub use self::chunk::Chunk;
 use self::connection::Connection;
-pub use self::{chunk::Chunk, login::Mechanism};
 pub(crate) use self::{
     groups::Groups,
     login::{Login, Security},
 };
-use crate::{endpoint::endpoint, suggest::nearest};
+use crate::cli::mirror::Bootstrap;
+use crate::suggest::nearest;
 
 /// For how long a call is repeated after its first failure. Kafka takes less to replace a leader that has died.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -37,27 +38,6 @@ const READ_COMMITTED: i8 = 1;
 const RESOURCE_TOPIC: i8 = 2;
 /// The source of a config that is set on the topic itself.
 const CONFIG_SOURCE_TOPIC: i8 = 1;
-
-/// The addresses at which a cluster is first asked for its brokers: `kafka://HOST:PORT,HOST:PORT`.
-#[derive(Clone, Debug)]
-pub struct Bootstrap(Vec<String>);
-
-impl Bootstrap {
-    pub(crate) fn addresses(&self) -> &[String] {
-        &self.0
-    }
-}
-
-impl FromStr for Bootstrap {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Bootstrap, String> {
-        let is_address = |address: &str| endpoint(address).is_ok_and(|parsed| parsed == address);
-        let list = text.strip_prefix("kafka://").filter(|list| list.split(',').all(is_address));
-        let list = list.ok_or("write kafka://HOST:PORT[,HOST:PORT]; for TLS, add --from-tls or --from-ca")?;
-        Ok(Bootstrap(list.split(',').map(str::to_owned).collect()))
-    }
-}
 
 /// Why a call has failed.
 #[derive(Debug, thiserror::Error)]
@@ -115,7 +95,7 @@ impl Kafka {
     /// Asks the first address that answers for the cluster's metadata.
     pub(crate) async fn connect(bootstrap: &Bootstrap, security: Security) -> Result<Kafka, KafkaError> {
         let kafka = Kafka {
-            bootstrap: bootstrap.0.clone(),
+            bootstrap: bootstrap.addresses().to_vec(),
             security,
             metadata: RefCell::default(),
             idle: RefCell::default(),

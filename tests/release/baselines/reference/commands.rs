@@ -8,7 +8,7 @@ use super::{Page, code_list};
 fn the_commands_of_mqctl_are_on_their_page() {
     let mut root = mqctl::cli::Cli::command().disable_help_subcommand(true);
     root.build();
-    let mut page = Page::new("mqctl", "mqctl", "`crates/mqctl/src/cli.rs`, as `mqctl --help` is");
+    let mut page = Page::new("mqctl", "mqctl", "`crates/mqctl-args`, as `mqctl --help` is");
     page.text(
         "Results go to stdout, messages to stderr. The exit code is 0 for success, 1 for an error, 2 for invalid \
          arguments, and 10 if a broker, the cluster or a log is not healthy. With `-o json`, an error is printed as an \

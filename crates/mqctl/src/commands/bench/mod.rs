@@ -33,8 +33,6 @@ use crate::{
     suggest::nearest,
 };
 
-/// How long a bench takes if neither a duration nor a number of records is given.
-const DURATION_DEFAULT: Duration = Duration::from_secs(10);
 /// How long the end of a bench waits for outstanding acks, beyond the time after which the client gives up a record.
 const ANSWER_GRACE: Duration = Duration::from_secs(5);
 /// How long to wait for outstanding acks after ctrl-C.
@@ -47,13 +45,6 @@ pub(super) async fn run(session: &Session, command: Bench) -> anyhow::Result<Exi
         Bench::Consume(args) => consume::run(session, args).await,
         Bench::EndToEnd(args) => e2e::run(session, args).await,
         Bench::Queue(args) => queue::run(session, args).await,
-    }
-}
-
-impl BenchLoad {
-    /// How long to send records; `None`: until the requested number is sent.
-    fn duration(&self) -> Option<Duration> {
-        self.duration.or(self.records.is_none().then_some(DURATION_DEFAULT))
     }
 }
 

@@ -10,9 +10,8 @@
 use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::cli::bench::Payload;
+pub use crate::cli::bench::RECORD_BYTES_MIN;
 
-/// The size of the head, in bytes. No value is shorter.
-pub const RECORD_BYTES_MIN: usize = 40;
 const MAGIC: [u8; 4] = *b"mqb1";
 /// The size of the head without the check, in bytes.
 const CHECKED_BYTES: usize = RECORD_BYTES_MIN - 8;

@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use crate::{offset_range::OffsetRange, output::OutputFormat};
+use crate::{OffsetRange, OutputFormat};
 
 /// `search`.
 #[derive(Debug, Args)]

@@ -2,10 +2,12 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, ValueHint};
+use std::str::FromStr;
+
+use clap::{Args, ValueEnum, ValueHint};
 
 use super::OutputArgs;
-use crate::kafka::{Bootstrap, Mechanism};
+use crate::endpoint::endpoint;
 
 /// `mirror`.
 #[derive(Debug, Args)]
@@ -51,4 +53,40 @@ pub struct Mirror {
     pub dry_run: bool,
     #[command(flatten)]
     pub output: OutputArgs,
+}
+
+/// The addresses at which a cluster is first asked for its brokers: `kafka://HOST:PORT,HOST:PORT`.
+#[derive(Clone, Debug)]
+pub struct Bootstrap(Vec<String>);
+
+impl Bootstrap {
+    /// Each as `host:port`.
+    pub fn addresses(&self) -> &[String] {
+        &self.0
+    }
+}
+
+impl FromStr for Bootstrap {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Bootstrap, String> {
+        let is_address = |address: &str| endpoint(address).is_ok_and(|parsed| parsed == address);
+        let list = text.strip_prefix("kafka://").filter(|list| list.split(',').all(is_address));
+        let list = list.ok_or("write kafka://HOST:PORT[,HOST:PORT]; for TLS, add --from-tls or --from-ca")?;
+        Ok(Bootstrap(list.split(',').map(str::to_owned).collect()))
+    }
+}
+
+/// How a password is shown to Kafka.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub enum Mechanism {
+    /// SCRAM with SHA-512
+    #[default]
+    #[value(name = "scram-sha-512")]
+    ScramSha512,
+    /// SCRAM with SHA-256
+    #[value(name = "scram-sha-256")]
+    ScramSha256,
+    /// The password itself, which only TLS protects
+    Plain,
 }

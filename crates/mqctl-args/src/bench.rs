@@ -6,7 +6,12 @@ use bytesize::ByteSize;
 use clap::{Args, Subcommand, ValueEnum};
 
 use super::{Acks, Codec, OutputArgs};
-use crate::{commands::bench::payload::RECORD_BYTES_MIN, examples, offset_range::OffsetBound};
+use crate::{OffsetBound, examples};
+
+/// The size of the head with which a bench begins each value, in bytes. No value is shorter.
+pub const RECORD_BYTES_MIN: usize = 40;
+/// How long a bench takes if neither a duration nor a number of records is given.
+const DURATION_DEFAULT: Duration = Duration::from_secs(10);
 
 /// The most connections that one bench opens.
 const CONNECTIONS_MAX: i64 = 256;
@@ -191,4 +196,11 @@ fn size(text: &str, least: u64, most: u64, because: &str) -> Result<usize, Strin
         return Err(format!("write {least} to {most}: {because}"));
     }
     usize::try_from(size.as_u64()).map_err(|_| "too large for this machine".to_owned())
+}
+
+impl BenchLoad {
+    /// How long to send records; `None`: until the requested number is sent.
+    pub fn duration(&self) -> Option<Duration> {
+        self.duration.or(self.records.is_none().then_some(DURATION_DEFAULT))
+    }
 }

@@ -154,7 +154,7 @@ Examples:
   mqctl healthcheck --timeout 1s -o json
   mqctl healthcheck --brokers 10.0.0.7:9650";
 
-pub(crate) const ROOT: &str = "\
+pub const ROOT: &str = "\
 Examples:
   mqctl topic create orders --partitions 3
   echo hello | mqctl produce orders

@@ -5,6 +5,7 @@ use super::access::Change;
 use crate::examples::backup::{CLAIM, CREATE, ENABLE, GAPS, LIST, REPLACE, RESTORE, VERIFY};
 use crate::units::duration_ms;
 use clap::{Args, Subcommand, ValueHint};
+use mq_client::v1;
 use std::path::PathBuf;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -170,4 +171,14 @@ fn time_ms(text: &str) -> Result<i64, &'static str> {
         None => mq_notation::time::parse_ms(text),
     };
     time_ms.ok_or("expected a time such as @-1h or @2026-03-01T12:00:00")
+}
+
+impl From<Which> for v1::BackupSelector {
+    fn from(Which { backup, at, archive }: Which) -> v1::BackupSelector {
+        v1::BackupSelector {
+            backup: backup.unwrap_or_default(),
+            at_ms: at,
+            archive_id: archive.unwrap_or_default(),
+        }
+    }
 }

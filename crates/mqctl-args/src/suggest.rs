@@ -15,11 +15,7 @@ pub fn nearest<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) ->
 }
 
 /// The hint for a name that does not exist: the most similar of `names`, or else the command that lists them.
-pub(crate) fn name_hint<'a>(
-    name: &str,
-    names: impl IntoIterator<Item = &'a String>,
-    command: &str,
-) -> String {
+pub fn name_hint<'a>(name: &str, names: impl IntoIterator<Item = &'a String>, command: &str) -> String {
     match nearest(name, names.into_iter().map(String::as_str)) {
         Some(near) => format!("did you mean {near:?}?"),
         None => format!("mqctl {command} shows those that exist"),

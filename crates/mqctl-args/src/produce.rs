@@ -5,7 +5,7 @@ use std::{path::PathBuf, time::Duration};
 use clap::{Args, ValueEnum, ValueHint};
 
 use super::{OutputArgs, key_value};
-use crate::queue_headers::due_ms;
+use crate::units::due_ms;
 
 /// `produce`.
 #[derive(Debug, Args)]

@@ -4,7 +4,7 @@ use clap::{Args, Subcommand};
 use mq_client::v1::TopicPartition;
 
 use super::{OutputArgs, cluster::topic_partition};
-use crate::{examples, offset_range::OffsetBound};
+use crate::{OffsetBound, examples};
 
 /// Consumer groups.
 #[derive(Debug, Subcommand)]

@@ -1,6 +1,10 @@
 //! Durations and sizes with a unit, where a broker takes a number of milliseconds or bytes.
 
 use bytesize::ByteSize;
+use mq_notation::time::parse_ms;
+
+/// A time in 2001. A number that means an earlier one is a delay, or a date without its dashes.
+const EARLIEST_DUE_MS: i64 = 1_000_000_000_000;
 
 /// Parses a duration such as `7d` or `1h 30m`. A fraction of a millisecond is refused: rounded to 0, a retention would
 /// delete everything.
@@ -24,4 +28,14 @@ pub fn config_value(key: &str, value: &str) -> String {
         _ => None,
     };
     number.map_or_else(|| value.to_owned(), |number| number.to_string())
+}
+
+/// Parses the time at which a record is due to ms since the Unix epoch. 0 means at once.
+///
+/// # Errors
+/// The text is no time, or a number so small that it was meant as a delay.
+pub fn due_ms(text: &str) -> Result<i64, &'static str> {
+    parse_ms(text)
+        .filter(|ms| *ms == 0 || *ms >= EARLIEST_DUE_MS)
+        .ok_or("write a time, such as 2026-01-31T12:00:00Z or a number since 1970; for a delay use --delay")
 }

@@ -1,0 +1,444 @@
+//! The commands of `mqctl`, with their flags and the parsers of their values. Doc comments are the help texts, and
+//! `examples` has the examples below them. What the commands do is in the crate `mqctl`.
+//!
+//! This is a crate of its own because the code that clap derives is large. It runs once, so it is not optimised.
+
+#![allow(missing_docs, reason = "a flattened field has the doc of its type")]
+
+pub mod access;
+pub mod backup;
+pub mod bench;
+pub mod cluster;
+pub mod connection;
+pub mod debug;
+pub mod endpoint;
+pub mod examples;
+pub mod exchange;
+pub mod group;
+pub mod rule;
+pub mod suggest;
+pub mod units;
+
+pub mod half;
+pub mod key;
+pub mod log;
+pub mod mirror;
+mod produce;
+pub mod queue;
+pub mod search;
+pub mod stats;
+pub mod transaction;
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand, ValueEnum};
+use clap_complete::Shell;
+use mq_notation::offset_range::{OffsetBound, OffsetRange};
+
+pub use self::produce::{Acks, Codec, Produce};
+use crate::units::config_value;
+
+/// Output formats.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub enum OutputFormat {
+    /// A table of the most important columns
+    #[default]
+    Table,
+    /// A table of all columns
+    Wide,
+    /// JSON with a stable structure
+    Json,
+}
+
+/// The output format, given after the command.
+#[derive(Clone, Copy, Debug, Args)]
+pub struct OutputArgs {
+    /// The output format
+    #[arg(short = 'o', long = "output", id = "leaf_output", value_name = "FORMAT", value_enum)]
+    pub format: Option<OutputFormat>,
+}
+
+/// The commands.
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    /// Create, list, describe, change and delete topics
+    #[command(subcommand, after_help = examples::TOPIC)]
+    Topic(Topic),
+    /// Send records from stdin, arguments or a file
+    #[command(after_help = examples::PRODUCE)]
+    Produce(Produce),
+    /// Print records
+    #[command(after_help = examples::CONSUME)]
+    Consume(Consume),
+    /// Let the broker find the records that match a filter
+    #[command(after_help = examples::search::SEARCH)]
+    Search(search::Search),
+    /// Rank topics, groups and queues by size, rate or lag; show the last hour or day
+    #[command(subcommand, after_help = examples::stats::STATS)]
+    Stats(stats::Stats),
+    /// Show consumer groups and their lag; set their offsets
+    #[command(subcommand, after_help = examples::GROUP)]
+    Group(group::Group),
+    /// Show queues and their records; redrive, cancel and purge records
+    #[command(subcommand, after_help = examples::queue::QUEUE)]
+    Queue(queue::Queue),
+    /// Show the transactions of Kafka's producers; abort one that holds readers back
+    #[command(subcommand, after_help = examples::transaction::TRANSACTION)]
+    Transaction(transaction::Transaction),
+    /// Store a record that nobody gets until it is committed; list, commit or roll back such half messages
+    #[command(subcommand, after_help = examples::transaction::HALF)]
+    Half(half::Half),
+    /// Show AMQP's exchanges and their bindings; trace the route of a message
+    #[command(subcommand, after_help = examples::exchange::EXCHANGE)]
+    Exchange(exchange::Exchange),
+    /// Take, list, verify and restore backups
+    #[command(subcommand, after_help = examples::backup::BACKUP)]
+    Backup(backup::Backup),
+    /// Settle which cluster an archive in the store belongs to
+    #[command(subcommand, after_help = examples::backup::CLAIM)]
+    Store(backup::Store),
+    /// List the connections of clients on all ports; close them
+    #[command(subcommand, after_help = examples::connection::CONNECTION)]
+    Connection(connection::ClientConnection),
+    /// Show the cluster and its health; drain, remove and rebalance brokers
+    #[command(subcommand, after_help = examples::CLUSTER)]
+    Cluster(cluster::Cluster),
+    /// List partitions; move their replicas and their leadership
+    #[command(subcommand, after_help = examples::PARTITION)]
+    Partition(cluster::Partition),
+    /// Say why a partition, a group or a queue is stuck, since when, and what to do
+    #[command(subcommand, after_help = examples::EXPLAIN)]
+    Explain(cluster::Explain),
+    /// Collect the state of the cluster for somebody who looks into a problem
+    #[command(subcommand, after_help = examples::DEBUG_BUNDLE)]
+    Debug(debug::Debugging),
+    /// Show who you are; let the cluster observe or enforce its rules
+    #[command(subcommand, after_help = examples::access::AUTH)]
+    Auth(access::Auth),
+    /// Create, list, change and delete users
+    #[command(subcommand, after_help = examples::access::USER)]
+    User(access::User),
+    /// Create, list and delete the access keys with which RocketMQ's clients log in
+    #[command(subcommand, after_help = examples::access::KEY)]
+    Key(key::Key),
+    /// Create, list and delete roles
+    #[command(subcommand, after_help = examples::access::ROLE)]
+    Role(access::Role),
+    /// Allow and deny; list rules, and ask which one decides
+    #[command(subcommand, after_help = examples::access::ACL)]
+    Acl(access::Acl),
+    /// Limit what a user may use of each broker
+    #[command(subcommand, after_help = examples::access::QUOTA)]
+    Quota(access::Quota),
+    /// Remember brokers, certificates and a login under a name
+    #[command(subcommand, after_help = examples::access::PROFILE)]
+    Profile(access::Profile),
+    /// Copy topics and the offsets of groups from a Kafka cluster
+    #[command(after_help = examples::MIRROR)]
+    Mirror(mirror::Mirror),
+    /// Read, check and repair the logs of a stopped broker
+    #[command(subcommand, after_help = examples::LOG)]
+    Log(log::Log),
+    /// Measure throughput and latency
+    #[command(subcommand, after_help = examples::BENCH)]
+    Bench(bench::Bench),
+    /// Generate certificates, shell completion scripts or man pages
+    #[command(subcommand, after_help = examples::GENERATE)]
+    Generate(Generate),
+    /// Check that each broker in --brokers is ready: exit code 0 if so, else 10
+    #[command(after_help = examples::HEALTHCHECK)]
+    Healthcheck {
+        /// How long to wait for an answer
+        #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = mq_notation::time::parse_duration)]
+        timeout: std::time::Duration,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
+    /// Print the version
+    #[command(after_help = examples::VERSION)]
+    Version(OutputArgs),
+}
+
+/// Create, list, describe, change and delete topics.
+#[derive(Debug, Subcommand)]
+pub enum Topic {
+    /// Create topics
+    #[command(after_help = examples::TOPIC_CREATE)]
+    Create(TopicCreate),
+    /// List topics
+    #[command(after_help = examples::TOPIC_LIST)]
+    List {
+        /// Only topics whose whole name matches this expression (RE2)
+        #[arg(long, value_name = "REGEX")]
+        pattern: Option<String>,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
+    /// Show topics with their partitions and configs
+    #[command(after_help = examples::TOPIC_DESCRIBE)]
+    Describe {
+        /// Names of the topics
+        #[arg(required = true, value_name = "TOPIC")]
+        topics: Vec<String>,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
+    /// Change configs, or add partitions
+    #[command(after_help = examples::TOPIC_ALTER)]
+    Alter(TopicAlter),
+    /// Show or change the configs that hold for each topic that does not set them
+    #[command(after_help = examples::TOPIC_DEFAULTS)]
+    Defaults(TopicDefaults),
+    /// Delete topics, either to the trash or for good
+    #[command(after_help = examples::TOPIC_DELETE)]
+    Delete(TopicDelete),
+    /// Delete the oldest records, up to an offset
+    #[command(after_help = examples::TOPIC_TRIM)]
+    Trim(TopicTrim),
+    /// List, restore and purge deleted topics
+    #[command(subcommand, after_help = examples::TRASH)]
+    Trash(Trash),
+}
+
+/// `topic create`.
+#[derive(Debug, Args)]
+pub struct TopicCreate {
+    /// Names of the topics
+    #[arg(required = true, value_name = "TOPIC")]
+    pub topics: Vec<String>,
+    /// Partitions of each topic [default: as the broker is configured]
+    #[arg(short, long, value_name = "COUNT", value_parser = clap::value_parser!(i32).range(1..))]
+    pub partitions: Option<i32>,
+    /// Replicas of each partition [default: as the broker is configured]
+    #[arg(short, long, value_name = "COUNT", value_parser = clap::value_parser!(i32).range(1..))]
+    pub replication_factor: Option<i32>,
+    /// Set a topic config, e.g. retention.ms=7d or retention.bytes=1GB
+    #[arg(short, long = "config", visible_alias = "set", value_name = "KEY=VALUE", value_parser = config)]
+    pub configs: Vec<(String, String)>,
+    /// Leave a topic that exists already as it is, instead of failing
+    #[arg(long)]
+    pub if_not_exists: bool,
+    /// Only check whether the topics could be created
+    #[arg(long)]
+    pub dry_run: bool,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+/// `topic alter`.
+#[derive(Debug, Args)]
+#[command(group = clap::ArgGroup::new("change").args(["set", "unset", "partitions"]).required(true).multiple(true))]
+pub struct TopicAlter {
+    /// Name of the topic
+    pub topic: String,
+    /// Set a topic config, e.g. retention.ms=7d or retention.bytes=1GB
+    #[arg(long, visible_alias = "config", value_name = "KEY=VALUE", value_parser = config)]
+    pub set: Vec<(String, String)>,
+    /// Reset a topic config to its default
+    #[arg(long, value_name = "KEY")]
+    pub unset: Vec<String>,
+    /// Add partitions up to this total; from then on keys map to other partitions
+    #[arg(short, long, value_name = "COUNT", value_parser = clap::value_parser!(i32).range(1..))]
+    pub partitions: Option<i32>,
+    /// Only check whether the change would be accepted
+    #[arg(long)]
+    pub dry_run: bool,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+/// `topic defaults`.
+#[derive(Debug, Args)]
+pub struct TopicDefaults {
+    /// Set a default, e.g. retention.ms=30d; it holds for existing topics too
+    #[arg(long, value_name = "KEY=VALUE", value_parser = config)]
+    pub set: Vec<(String, String)>,
+    /// Return to the built-in default
+    #[arg(long, value_name = "KEY")]
+    pub unset: Vec<String>,
+    /// Only check whether the change would be accepted
+    #[arg(long)]
+    pub dry_run: bool,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+/// `topic delete`.
+#[derive(Debug, Args)]
+pub struct TopicDelete {
+    /// Names of the topics
+    #[arg(required = true, value_name = "TOPIC")]
+    pub topics: Vec<String>,
+    /// Delete for good instead of moving to the trash
+    #[arg(long)]
+    pub purge: bool,
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    pub yes: bool,
+    /// Only check whether the topics could be deleted
+    #[arg(long)]
+    pub dry_run: bool,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+/// `topic trim`.
+#[derive(Debug, Args)]
+pub struct TopicTrim {
+    /// Name of the topic
+    pub topic: String,
+    /// The first record to keep: an offset, end, -N (keep the last N records), or @TIME (time of appending, written as
+    /// for consume -o)
+    #[arg(long, value_name = "OFFSET", allow_hyphen_values = true)]
+    pub to: OffsetBound,
+    /// Only these partitions
+    #[arg(short, long = "partition", value_name = "N", value_delimiter = ',', allow_negative_numbers = true,
+        value_parser = clap::value_parser!(i32).range(0..))]
+    pub partitions: Vec<i32>,
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    pub yes: bool,
+    /// Only check whether the records could be deleted
+    #[arg(long)]
+    pub dry_run: bool,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+/// List, restore and purge deleted topics.
+#[derive(Debug, Subcommand)]
+pub enum Trash {
+    /// List deleted topics that can still be restored
+    #[command(after_help = examples::TRASH_LIST)]
+    List(OutputArgs),
+    /// Restore a deleted topic
+    #[command(after_help = examples::TRASH_RESTORE)]
+    Restore {
+        /// Name or id of the topic
+        topic: String,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
+    /// Remove a deleted topic for good, now
+    #[command(after_help = examples::TRASH_PURGE)]
+    Purge(TrashPurge),
+}
+
+/// `topic trash purge`.
+#[derive(Debug, Args)]
+pub struct TrashPurge {
+    /// Name or id of the topic
+    pub topic: String,
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    pub yes: bool,
+    /// Only check whether the topic could be removed
+    #[arg(long)]
+    pub dry_run: bool,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+/// `consume`.
+#[derive(Debug, Args)]
+pub struct Consume {
+    /// Topics to read
+    #[arg(required_unless_present = "pattern", value_name = "TOPIC")]
+    pub topics: Vec<String>,
+    /// Where to begin: start, end, N, -N (the last N of each partition) or @TIME. FROM:TO also stops, at the present
+    /// end at the latest. @TIME is the time of appending: @-1h, @2026-01-31 or @2026-01-31T12:00 (local time),
+    /// @2026-01-31T12:00:00Z, @1769860800 (s or ms since 1970)
+    #[arg(short, long, value_name = "OFFSET", default_value = "start", allow_hyphen_values = true)]
+    pub offset: OffsetRange,
+    /// Stop after this many records
+    #[arg(short = 'n', long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
+    pub count: Option<u64>,
+    /// Only these partitions
+    #[arg(short, long = "partition", value_name = "N", value_delimiter = ',', allow_negative_numbers = true,
+        value_parser = clap::value_parser!(i32).range(0..))]
+    pub partitions: Vec<i32>,
+    /// How records are printed; json prints one object per line
+    #[arg(short = 'f', long = "format", value_name = "FORMAT", default_value = "%v\\n")]
+    pub format: String,
+    /// Wait for new records; the default unless the offset is a range FROM:TO
+    #[arg(long)]
+    pub follow: bool,
+    /// json means the same as -f json; the short form -o is taken by the offset
+    #[arg(long = "output", id = "leaf_output", value_name = "FORMAT", value_enum)]
+    pub output: Option<OutputFormat>,
+    /// Take records from this group's queue, which is created if need be: each goes to one of its consumers. Records
+    /// are accepted after they were written to stdout: to take only a few, use -n, not `| head`
+    #[arg(long, value_name = "GROUP", conflicts_with_all = ["group", "offset", "partitions"])]
+    pub queue: Option<String>,
+    #[command(flatten)]
+    pub member: Member,
+}
+
+/// The options of `consume` for a member of a group.
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Consumer group")]
+#[group(conflicts_with = "partitions")]
+pub struct Member {
+    /// Share the partitions with the other members of this group, and continue at its committed offsets; -o applies
+    /// only where it has none. Records are committed after they were written to stdout, even if nobody reads them
+    /// there: to take only a few, use -n, not `| head`
+    #[arg(short, long)]
+    pub group: Option<String>,
+    /// Also read all topics whose whole name matches, now or later
+    #[arg(long, value_name = "REGEX", requires = "group", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub pattern: Option<String>,
+    /// For how long the member keeps its partitions without a connection [default: the broker's]
+    #[arg(long, value_name = "DURATION", requires = "group", value_parser = mq_notation::time::parse_duration)]
+    pub session_timeout: Option<std::time::Duration>,
+    /// Be a static member, which keeps its partitions if it is restarted within the session timeout
+    #[arg(long, value_name = "ID", requires = "group")]
+    pub instance_id: Option<String>,
+    /// Where to continue if the group's offset no longer exists [default: fail]
+    #[arg(long, value_name = "WHERE", requires = "group", value_enum)]
+    pub out_of_range: Option<OutOfRange>,
+}
+
+/// What a member does about an offset that is out of range.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub enum OutOfRange {
+    Fail,
+    #[value(alias = "earliest")]
+    Start,
+    #[value(alias = "latest")]
+    End,
+}
+
+/// Files for other tools.
+#[derive(Debug, Subcommand)]
+pub enum Generate {
+    /// Make a CA, certificates for the brokers in --brokers and for clients, and a first password
+    #[command(after_help = examples::access::CERTS)]
+    Certs(access::GenerateCerts),
+    /// Print a completion script for a shell
+    #[command(after_help = examples::COMPLETION)]
+    Completion {
+        /// The shell
+        shell: Shell,
+    },
+    /// Write a man page for each command
+    #[command(after_help = examples::MAN)]
+    Man {
+        /// The directory for the pages
+        dir: PathBuf,
+    },
+}
+
+/// Parses `key=value`. The value may be empty, or contain more equals signs.
+pub fn key_value(text: &str) -> Result<(String, String), String> {
+    match text.split_once('=') {
+        Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
+        _ => Err("write key=value".to_owned()),
+    }
+}
+
+/// Parses a config of a topic or queue, whose value may have a unit.
+fn config(text: &str) -> Result<(String, String), String> {
+    let (key, value) = key_value(text)?;
+    let value = config_value(&key, &value);
+    Ok((key, value))
+}
