@@ -27,6 +27,9 @@ const FILES: [&str; 14] = [
     "mq/v1/transaction_service.proto",
 ];
 
+/// The types that may gain members after their release.
+const NON_EXHAUSTIVE: [&str; 3] = ["ReceiveRequest.action", "ReceiveResponse", "ReceiveStart"];
+
 fn main() -> Result<(), Box<dyn Error>> {
     let root = PathBuf::from(env::var("CARGO_MANIFEST_DIR")?).join("../../proto");
     println!("cargo::rerun-if-changed={}", root.join("mq/v1").display());
@@ -37,6 +40,9 @@ fn main() -> Result<(), Box<dyn Error>> {
 
     let mut config = prost_build::Config::new();
     config.enable_type_names(); // the codec finds the schema of a request by its name
+    for name in NON_EXHAUSTIVE {
+        config.type_attribute(format!(".mq.v1.{name}"), "#[non_exhaustive]");
+    }
     tonic_prost_build::configure()
         .bytes(".") // decoded keys and values share the buffer of the request
         .btree_map(".") // equal messages have equal bytes

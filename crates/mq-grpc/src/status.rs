@@ -69,7 +69,7 @@ pub(crate) fn counted(error: Error) -> Failure {
 
 /// The status for an error that the broker has counted already.
 pub fn status(error: &Error) -> Status {
-    build(error, None)
+    build(item_error(error), None)
 }
 
 /// The status of a request that this front end rejects without asking the broker. The rejection is counted among the
@@ -89,7 +89,7 @@ pub(crate) fn rejected(broker: &BrokerSession, error: Error) -> Error {
 /// are too large for trailers.
 pub(crate) fn partly_appended(error: &Error, response: &v1::ProduceResponse) -> Status {
     let fits = response.encoded_len() <= RESPONSE_BYTES_MAX;
-    build(error, fits.then(|| any("mq.v1.ProduceResponse", response)))
+    build(item_error(error), fits.then(|| any("mq.v1.ProduceResponse", response)))
 }
 
 /// The failure of a call that ends because the broker stops. The client should try again, here or on another broker.
@@ -125,24 +125,37 @@ pub(crate) fn item_error(error: &Error) -> v1::ItemError {
     }
 }
 
-fn build(error: &Error, detail: Option<prost_types::Any>) -> Status {
-    let reason = error.reason();
+/// The status of a stream that ends with the error of one item. The error is counted already.
+pub(crate) fn item_status(error: v1::ItemError) -> Status {
+    build(error, None)
+}
+
+fn build(error: v1::ItemError, detail: Option<prost_types::Any>) -> Status {
+    let v1::ItemError { reason, message, metadata, retry_after_ms, .. } = error;
+    let reason = ErrorReason::ALL.iter().copied().find(|known| i32::from(known.number()) == reason);
+    let reason = reason.expect("the error was made by `item_error`");
+    let retry_after_ms = retry_after_ms.unsigned_abs();
+
     let info = pb::ErrorInfo {
         reason: reason.name().to_owned(),
         domain: DOMAIN.to_owned(),
-        metadata: metadata(error).collect(),
+        metadata: metadata.into_iter().collect(),
     };
     let mut details = vec![any("google.rpc.ErrorInfo", &info)];
     if reason.retriable() {
-        let delay = std::time::Duration::from_millis(u64::from(error.retry_after_ms()));
+        let delay = std::time::Duration::from_millis(retry_after_ms.into());
         let retry = pb::RetryInfo { retry_delay: prost_types::Duration::try_from(delay).ok() };
         details.push(any("google.rpc.RetryInfo", &retry));
     }
     details.extend(detail);
     let code = grpc_code(reason);
-    let message = message(error);
     let rich = pb::Status { code: code as i32, message: message.clone(), details };
-    Status::with_details_and_metadata(code, message, rich.encode_to_vec().into(), trailers(error))
+    Status::with_details_and_metadata(
+        code,
+        message,
+        rich.encode_to_vec().into(),
+        trailers(reason, retry_after_ms),
+    )
 }
 
 fn message(error: &Error) -> String {
@@ -167,13 +180,12 @@ fn any(name: &str, message: &impl Message) -> prost_types::Any {
     prost_types::Any { type_url: format!("type.googleapis.com/{name}"), value: message.encode_to_vec() }
 }
 
-fn trailers(error: &Error) -> MetadataMap {
-    let reason = error.reason();
+fn trailers(reason: ErrorReason, retry_after_ms: u32) -> MetadataMap {
     let mut trailers = MetadataMap::new();
     trailers.insert(REASON, tonic::metadata::MetadataValue::from_static(reason.name()));
     trailers
         .insert("mq-retriable", (if reason.retriable() { "true" } else { "false" }).parse().expect("ASCII"));
-    trailers.insert("mq-retry-after-ms", error.retry_after_ms().into());
+    trailers.insert("mq-retry-after-ms", retry_after_ms.into());
     trailers
 }
 
@@ -200,7 +212,7 @@ pub(crate) fn add_reason<Body>(
         _ => return response,
     };
     broker.count_rejection(&error);
-    headers.extend(trailers(&error).into_headers());
+    headers.extend(trailers(error.reason(), error.retry_after_ms()).into_headers());
     response
 }
 

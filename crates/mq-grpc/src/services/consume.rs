@@ -7,7 +7,10 @@
 mod membership;
 mod outbox;
 mod partitions;
+mod receive;
 mod round;
+
+pub(super) use self::receive::receive;
 
 use self::membership::{Membership, subscription};
 use self::outbox::{Outbox, Response};
@@ -28,7 +31,7 @@ use mq_proto::v1::consume_request::Action;
 use mq_proto::v1::consume_response::Event;
 use std::pin::pin;
 use std::time::Duration;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tonic::Streaming;
 
@@ -71,6 +74,16 @@ enum Phase {
     Stopping,
 }
 
+/// Who sends the requests of a stream.
+enum Driven {
+    ByClient,
+    /// For a client of Receive. No later stream can continue as this member, so it leaves when its stream breaks.
+    ByBroker {
+        /// The size of the next response, in bytes.
+        read_bytes_max: watch::Receiver<usize>,
+    },
+}
+
 /// Serves one stream until its member leaves or is fenced, the client cancels the call, or the broker stops.
 pub(super) async fn consume(
     call: &Call,
@@ -79,7 +92,7 @@ pub(super) async fn consume(
 ) -> Answer<Responses<v1::ConsumeResponse>> {
     let requests = PacedRequests::new(requests);
     Ok(stream_with_permits(call, |responses| {
-        serve(call.clone().for_reading(), requests, client_id, responses)
+        serve(call.clone().for_reading(), requests, client_id, responses, Driven::ByClient)
     }))
 }
 
@@ -88,9 +101,15 @@ async fn serve(
     requests: PacedRequests<v1::ConsumeRequest>,
     client_id: String,
     responses: mpsc::Sender<Response>,
+    driven: Driven,
 ) -> Answer<()> {
     let opened = call.until_stopping(Stream::open(call.clone(), requests, client_id, responses));
-    let (mut stream, readers) = opened.await?;
+    let (mut stream, mut readers) = opened.await?;
+    if let Driven::ByBroker { read_bytes_max } = driven {
+        stream.membership.leave_when_dropped();
+        readers.limit_reads(read_bytes_max);
+    }
+
     if let Some(ended) = call.shared.stopping.run_until_cancelled(stream.run(readers)).await {
         return ended;
     }

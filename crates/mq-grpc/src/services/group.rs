@@ -4,7 +4,7 @@ pub(crate) mod budget;
 pub(super) mod messages;
 
 use super::admin::{page_size, pattern};
-use super::consume::consume;
+use super::consume::{consume, receive};
 use super::convert::{offset_spec, partition};
 use super::describe::broker_id;
 use super::response_stream::Responses;
@@ -36,6 +36,7 @@ pub(crate) struct Group;
 service! {
     impl GroupService for Group, ConsumeStream of v1::ConsumeResponse;
     consume(Streaming<v1::ConsumeRequest>, client_id) -> Responses<v1::ConsumeResponse>;
+    receive(Streaming<v1::ReceiveRequest>, client_id) -> Responses<v1::ReceiveResponse>;
     group_heartbeat(v1::GroupHeartbeatRequest, client_id, time_left) -> v1::GroupHeartbeatResponse;
     commit_offsets(v1::CommitOffsetsRequest) -> v1::CommitOffsetsResponse;
     fetch_offsets(v1::FetchOffsetsRequest) -> v1::FetchOffsetsResponse;

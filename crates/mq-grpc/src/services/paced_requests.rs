@@ -4,18 +4,19 @@
 //! whenever it has something else to do, and the user's other calls would overtake it for ever.
 
 use crate::status::{Answer, unreadable};
+use futures::stream::{BoxStream, Stream, StreamExt};
 use mq_broker::BrokerSession;
 use tokio::time::{Instant, sleep_until};
-use tonic::Streaming;
+use tonic::Status;
 
 pub(super) struct PacedRequests<T> {
-    requests: Streaming<T>,
+    requests: BoxStream<'static, Result<T, Status>>,
     paused_until: Option<Instant>,
 }
 
 impl<T> PacedRequests<T> {
-    pub(super) fn new(requests: Streaming<T>) -> PacedRequests<T> {
-        PacedRequests { requests, paused_until: None }
+    pub(super) fn new(requests: impl Stream<Item = Result<T, Status>> + Send + 'static) -> PacedRequests<T> {
+        PacedRequests { requests: requests.boxed(), paused_until: None }
     }
 
     /// The next request; `None`: the client has sent its last one. The future can be dropped at any time.
@@ -23,7 +24,7 @@ impl<T> PacedRequests<T> {
         if let Some(until) = self.paused_until.filter(|until| *until > Instant::now()) {
             sleep_until(until).await;
         }
-        self.requests.message().await.map_err(unreadable)
+        self.requests.next().await.transpose().map_err(unreadable)
     }
 
     /// Counts the last request towards the quota.

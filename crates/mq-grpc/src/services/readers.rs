@@ -18,6 +18,7 @@ use mq_types::{Offset, TopicId};
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::time::Duration;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 /// The memory for a response with an error, in bytes.
@@ -57,6 +58,8 @@ pub(crate) struct Readers {
     format: v1::BatchFormat,
     /// The credit that is left, in bytes; `None`: the client does not limit the stream.
     credit_bytes: Option<i64>,
+    /// The size of the next response, if it is to be smaller than its partition allows.
+    read_bytes_max: Option<watch::Receiver<usize>>,
     readers: BTreeMap<Key, PartitionReader>,
     /// Permits for as many partitions as the stream has had at the most.
     followed: FollowedPartitions,
@@ -91,10 +94,15 @@ impl Readers {
             chosen_by,
             format: format(batch_format)?,
             credit_bytes: (credit_bytes > 0).then_some(credit_bytes),
+            read_bytes_max: None,
             readers: BTreeMap::new(),
             followed: FollowedPartitions::default(),
             last_read: None,
         })
+    }
+
+    pub(crate) fn limit_reads(&mut self, bytes_max: watch::Receiver<usize>) {
+        self.read_bytes_max = Some(bytes_max);
     }
 
     pub(crate) fn has_credit(&self) -> bool {
@@ -133,6 +141,7 @@ impl Readers {
         self.call.broker.wait_for_quota(Meter::BytesOut).await;
         let mut has_transient_error = false;
         let credit = self.has_credit();
+        let bytes_max = self.read_bytes_max.as_ref().map_or(usize::MAX, |bytes_max| *bytes_max.borrow());
         let is_assigned = self.chosen_by == ChosenBy::Group;
         let ranges = match self.last_read.clone() {
             None => vec![(Bound::Unbounded, Bound::Unbounded)],
@@ -143,7 +152,7 @@ impl Readers {
         };
         for range in ranges {
             for (key, reader) in self.readers.range_mut(range).filter(|(_, reader)| !reader.is_failed) {
-                let read = reader.read(&self.call, self.format, credit).await;
+                let read = reader.read(&self.call, self.format, credit, bytes_max).await;
                 // To find the latest offset later would silently skip the records that are produced meanwhile.
                 let would_skip = reader.cursor.is_none() && matches!(reader.asked.start, OffsetSpec::Latest);
                 let is_hidden = !would_skip && reader.stall.hides(&read, Instant::now());
@@ -200,6 +209,7 @@ impl PartitionReader {
         call: &Call,
         format: v1::BatchFormat,
         credit: bool,
+        bytes_max: usize,
     ) -> Result<Option<(v1::FetchedPartition, ResponsePermit)>, Error> {
         if self.cursor.is_none() {
             self.cursor = Some(Cursor::open(&call.broker, &self.asked.to, self.asked.start).await?);
@@ -212,7 +222,7 @@ impl PartitionReader {
             return Ok(None);
         }
         let from = cursor.next;
-        let read = cursor::read_with_permit(cursor, call, format, self.asked.bytes_max);
+        let read = cursor::read_with_permit(cursor, call, format, self.asked.bytes_max.min(bytes_max));
         let (mut response, permit) = read.await?;
         if let Some(epoch) = &mut self.asked.leader_epoch {
             let checked = cuts::check(&call.broker, &cursor.partition, (from, *epoch), &mut response).await;

@@ -26,6 +26,7 @@ mod produce_stream;
 mod queue_streams;
 mod queues;
 mod read;
+mod receive;
 mod running;
 mod search;
 mod stats;

@@ -113,6 +113,12 @@ fn request(method: &str, topic_id: &Bytes, lock_token: &Bytes) -> Option<Vec<u8>
         "FetchStream" => request!(FetchStreamRequest { action: start }),
         "ListOffsets" => request!(ListOffsetsRequest { partitions: first() }),
         "Consume" => request!(ConsumeRequest { action: v1::consume_request::Action::Subscribe(subscribe) }),
+        "Receive" => {
+            let mut start = v1::ReceiveStart::default();
+            start.group = "g".into();
+            start.topics = topics();
+            request!(ReceiveRequest { action: v1::receive_request::Action::Start(start) })
+        }
         "GroupHeartbeat" => {
             request!(GroupHeartbeatRequest { group: "g", member_id: "m", subscription: wanted })
         }

@@ -67,6 +67,7 @@ pub(super) struct Membership {
     /// Completes when the client may no longer read what it has subscribed to.
     refusal: BoxFuture<'static, Error>,
     in_flight: Option<BoxFuture<'static, Result<HeartbeatReply, Error>>>,
+    leaves_when_dropped: bool,
 }
 
 impl Membership {
@@ -103,7 +104,13 @@ impl Membership {
             rules: rules::Membership::new(join),
             started_at: Instant::now(),
             in_flight: None,
+            leaves_when_dropped: false,
         })
+    }
+
+    /// Frees the member's partitions as soon as its stream ends, instead of after the session timeout.
+    pub(super) fn leave_when_dropped(&mut self) {
+        self.leaves_when_dropped = true;
     }
 
     fn now_ms(&self) -> u64 {
@@ -179,11 +186,12 @@ impl Membership {
 /// would have to wait for that after a restart.
 impl Drop for Membership {
     fn drop(&mut self) {
+        let is_static = self.rules.is_static();
         if self.member.epoch != 0
-            && self.rules.is_static()
+            && (is_static || self.leaves_when_dropped)
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {
-            runtime.spawn(self.leave(true));
+            runtime.spawn(self.leave(is_static));
         }
     }
 }

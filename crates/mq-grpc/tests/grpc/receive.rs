@@ -1,0 +1,220 @@
+//! Receive: the broker commits and hands over for a client that only says what it has processed.
+
+use crate::running::{Running, assert_refused, connect, start, values, within};
+use mq_proto::v1;
+use mq_proto::v1::group_service_client::GroupServiceClient;
+use mq_proto::v1::receive_request::Action;
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::transport::Channel;
+use tonic::{Code, Status};
+
+struct Member {
+    actions: mpsc::Sender<v1::ReceiveRequest>,
+    responses: tonic::Streaming<v1::ReceiveResponse>,
+}
+
+async fn join(running: &Running, topic: &str) -> Member {
+    join_on(running.channel(), topic, 0).await
+}
+
+async fn join_on(channel: Channel, topic: &str, rebalance_timeout_ms: i32) -> Member {
+    let mut start = v1::ReceiveStart::default();
+    start.group = "g".into();
+    start.topics = vec![topic.into()];
+    start.rebalance_timeout_ms = rebalance_timeout_ms;
+
+    let (actions, queue) = mpsc::channel(16);
+    let opened = GroupServiceClient::new(channel).receive(ReceiverStream::new(queue)).await;
+    let member = Member { actions, responses: opened.expect("it opens").into_inner() };
+    member.send(Action::Start(start)).await;
+    member
+}
+
+impl Member {
+    async fn send(&self, action: Action) {
+        within(self.actions.send(v1::ReceiveRequest { action: Some(action) })).await.expect("it is open");
+    }
+
+    async fn processed(&self) {
+        self.send(Action::Processed(v1::Processed {})).await;
+    }
+
+    async fn values(&mut self) -> Vec<String> {
+        values(&within(self.responses.message()).await.expect("no failure").expect("a response").records)
+    }
+
+    async fn failure(mut self) -> Status {
+        within(self.responses.message()).await.expect_err("the stream fails")
+    }
+
+    async fn leave(mut self) {
+        drop(self.actions);
+        while within(self.responses.message()).await.expect("it ends well").is_some() {}
+    }
+}
+
+async fn describe(running: &Running) -> v1::DescribeGroupResponse {
+    let request = v1::DescribeGroupRequest { group: "g".into() };
+    GroupServiceClient::new(running.channel()).describe_group(request).await.expect("it exists").into_inner()
+}
+
+async fn wait_for_group(running: &Running, is_reached: impl Fn(&v1::DescribeGroupResponse) -> bool) {
+    within(async {
+        while !is_reached(&describe(running).await) {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    })
+    .await;
+}
+
+/// A broker with the topic "t", in which each partition has these values.
+async fn with_records(partition_count: i32, values: &[&str]) -> Running {
+    let running = start().await;
+    running.create("t", partition_count).await;
+    for partition in 0..partition_count {
+        running.append("t", partition, values).await;
+    }
+    running
+}
+
+#[tokio::test]
+async fn only_what_is_processed_is_committed() {
+    let running = with_records(1, &["a", "b", "c"]).await;
+    let mut member = join(&running, "t").await;
+    assert_eq!(member.values().await, ["a"], "a client of unknown speed gets one record");
+    member.processed().await;
+    assert_eq!(member.values().await, ["b"]);
+    member.leave().await;
+
+    let group = describe(&running).await;
+    assert_eq!((group.partitions[0].committed_offset, group.members.len()), (1, 0));
+    assert_eq!(join(&running, "t").await.values().await, ["b"]);
+}
+
+#[tokio::test]
+async fn members_that_join_during_a_backlog_share_it_and_repeat_nothing() {
+    const RECORD_COUNT: usize = 4 * 1_000;
+    let running = start().await;
+    running.create("t", 4).await;
+    for partition in 0..4 {
+        let values = Vec::from_iter((0..1_000).map(|number| format!("{partition}-{number}")));
+        running.append("t", partition, &Vec::from_iter(values.iter().map(String::as_str))).await;
+    }
+
+    let (done, mut all) = mpsc::channel(2 * RECORD_COUNT);
+    let mut processed = Vec::new();
+    for number in 0..2 {
+        let mut member = join(&running, "t").await;
+        let done = done.clone();
+        tokio::spawn(async move {
+            while let Ok(Some(response)) = member.responses.message().await {
+                tokio::time::sleep(Duration::from_millis(response.records.len() as u64)).await;
+                for value in values(&response.records) {
+                    done.send((number, value)).await.expect("the test listens");
+                }
+                member.processed().await;
+            }
+        });
+        // The next member joins when this one has records before it.
+        while processed.len() < 300 {
+            processed.extend(within(all.recv()).await);
+        }
+    }
+
+    wait_for_group(&running, |group| group.partitions.iter().all(|it| it.committed_offset == 1_000)).await;
+    processed.extend(std::iter::from_fn(|| all.try_recv().ok()));
+    assert!(processed.iter().any(|(member, _)| *member == 1), "the second member has helped");
+    assert_eq!(processed.len(), RECORD_COUNT);
+
+    processed.sort_by(|one, other| one.1.cmp(&other.1));
+    processed.dedup_by(|one, other| one.1 == other.1);
+    assert_eq!(processed.len(), RECORD_COUNT);
+}
+
+#[tokio::test]
+async fn a_member_whose_stream_breaks_leaves_at_once() {
+    let running = with_records(1, &["a"]).await;
+    let address = running.address.clone();
+    let killed = move || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let _member = runtime.block_on(async {
+            let mut member = join_on(connect(&address).await, "t", 0).await;
+            assert_eq!(member.values().await, ["a"]);
+            member
+        });
+        drop(runtime); // closes the connection, without a half-close of the stream
+    };
+    tokio::task::spawn_blocking(killed).await.unwrap();
+
+    wait_for_group(&running, |group| {
+        assert!(group.members.iter().all(|member| member.silent_ms < 6_000), "it is left to time out");
+        group.members.is_empty()
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_removed_member_joins_again_on_the_same_stream_and_commits_nothing_from_before() {
+    let running = with_records(1, &["a", "b"]).await;
+    let mut member = join(&running, "t").await;
+    assert_eq!(member.values().await, ["a"]);
+
+    let member_id = describe(&running).await.members.remove(0).member_id;
+    let remove = v1::RemoveMemberRequest { group: "g".into(), member_id, validate_only: false };
+    GroupServiceClient::new(running.channel()).remove_member(remove).await.unwrap();
+    assert_eq!(member.values().await, ["a"]);
+
+    member.processed().await;
+    member.leave().await;
+    assert_eq!(describe(&running).await.partitions[0].committed_offset, 0);
+}
+
+#[tokio::test]
+async fn a_member_that_hangs_loses_its_partition_after_the_rebalance_timeout() {
+    let running = with_records(2, &["a"]).await;
+    let mut hanging = join_on(running.channel(), "t", 1_000).await;
+    assert_eq!(hanging.values().await, ["a"]);
+    hanging.processed().await;
+    assert_eq!(hanging.values().await, ["a"]);
+    running.append("t", 0, &["b"]).await;
+    running.append("t", 1, &["b"]).await;
+    hanging.values().await;
+
+    let mut other = join(&running, "t").await;
+    assert_eq!(other.values().await.len(), 1);
+}
+
+#[tokio::test]
+async fn a_topic_that_is_mistyped_or_deleted_is_named() {
+    let running = with_records(1, &["a"]).await;
+    let mistyped = join(&running, "tt").await.failure().await;
+    assert_refused(&mistyped, Code::NotFound, "UNKNOWN_TOPIC");
+    assert!(mistyped.message().contains("tt"), "{mistyped}");
+
+    let mut member = join(&running, "t").await;
+    member.values().await;
+    running.delete("t").await;
+    assert_refused(&member.failure().await, Code::NotFound, "UNKNOWN_TOPIC");
+}
+
+#[tokio::test]
+async fn records_that_were_deleted_unread_end_the_stream() {
+    let running = with_records(1, &["a", "b"]).await;
+    let mut member = join(&running, "t").await;
+    member.values().await;
+    member.leave().await;
+
+    running.delete_records("t", 1).await;
+    assert_refused(&join(&running, "t").await.failure().await, Code::OutOfRange, "OFFSET_OUT_OF_RANGE");
+}
+
+#[tokio::test]
+async fn processed_without_a_response_is_refused() {
+    let running = start().await;
+    running.create("t", 1).await;
+    let member = join(&running, "t").await;
+    member.processed().await;
+    assert_refused(&member.failure().await, Code::InvalidArgument, "INVALID_REQUEST");
+}
