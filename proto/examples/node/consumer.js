@@ -1,13 +1,25 @@
-import { credentials, loadPackageDefinition } from "@grpc/grpc-js";
+import { setTimeout } from "node:timers/promises";
+import { credentials, loadPackageDefinition, status } from "@grpc/grpc-js";
 import { loadSync } from "@grpc/proto-loader";
 
 const options = { includeDirs: ["../.."], longs: Number, enums: String, defaults: true };
 const { mq } = loadPackageDefinition(loadSync("mq/v1/group_service.proto", options));
-const stream = new mq.v1.GroupService(process.argv[2], credentials.createInsecure()).consume();
-stream.write({ subscribe: { group: "readers", topics: ["hello"] } });
-for await (const { fetched } of stream) {
-  if (!fetched) continue;
-  if (fetched.error) throw new Error(fetched.error.message);
-  for (const record of fetched.records) console.log(`${record.offset} ${record.value}`);
-  stream.write({ commit: { offsets: [{ topicPartition: fetched.topicPartition, nextOffset: fetched.nextOffset }] } });
+const print = (text) => new Promise((done) => process.stdout.write(text, done)); // console.log does not wait
+const brokers = process.argv[2].split(",");
+for (let attempt = 0; ; attempt++) {
+  const anySize = { "grpc.max_receive_message_length": -1 };
+  const client = new mq.v1.GroupService(brokers[attempt % brokers.length], credentials.createInsecure(), anySize);
+  try {
+    const stream = client.receive();
+    stream.write({ start: { group: "readers", topics: ["hello"] } });
+    for await (const { records } of stream) {
+      for (const record of records) await print(`${record.offset} ${record.value}\n`);
+      stream.write({ processed: {} });
+    }
+  } catch (error) {
+    if (error.code !== status.UNAVAILABLE) throw error;
+    console.error(error.message);
+  }
+  client.close();
+  await setTimeout(500);
 }

@@ -1,15 +1,19 @@
-import queue, sys, grpc
-from mq.v1.group_service_pb2 import ConsumeRequest
+import itertools, queue, sys, time, grpc
+from mq.v1.group_service_pb2 import ReceiveRequest
 from mq.v1.group_service_pb2_grpc import GroupServiceStub
 
-requests = queue.Queue()
-requests.put(ConsumeRequest(subscribe={"group": "readers", "topics": ["hello"]}))
-for response in GroupServiceStub(grpc.insecure_channel(sys.argv[1])).Consume(iter(requests.get, None)):
-    fetched = response.fetched
-    if fetched.HasField("error"):
-        sys.exit(fetched.error.message)
-    for record in fetched.records:
-        print(record.offset, record.value.decode(), flush=True)
-    if fetched.records:
-        offset = {"topic_partition": fetched.topic_partition, "next_offset": fetched.next_offset}
-        requests.put(ConsumeRequest(commit={"offsets": [offset]}))
+for broker in itertools.cycle(sys.argv[1].split(",")):
+    requests = queue.Queue()
+    requests.put(ReceiveRequest(start={"group": "readers", "topics": ["hello"]}))
+    with grpc.insecure_channel(broker, [("grpc.max_receive_message_length", -1)]) as channel:
+        try:
+            for response in GroupServiceStub(channel).Receive(iter(requests.get, None)):
+                for record in response.records:
+                    print(record.offset, record.value.decode(), flush=True)
+                requests.put(ReceiveRequest(processed={}))
+        except grpc.RpcError as error:
+            if error.code() != grpc.StatusCode.UNAVAILABLE:
+                sys.exit(error.details())
+            sys.stderr.write(f"{broker}: {error.details()}\n")
+    requests.put(None)
+    time.sleep(0.5)

@@ -3,7 +3,8 @@ use mq_client::{Client, ClientError};
 
 #[tokio::main]
 async fn main() -> Result<(), ClientError> {
-    let client = Client::connect(std::env::args().skip(1), Default::default()).await?;
+    let brokers = std::env::args().nth(1).unwrap_or_default();
+    let client = Client::connect(brokers.split_terminator(','), Default::default()).await?;
     let mut worker = client.queue_consumer("workers", ["hello"], Default::default()).await?;
     loop {
         for delivery in worker.next().await?.deliveries {

@@ -43,10 +43,45 @@ impl Driver {
 
     /// Creates the topic. Returns the leader of partition 0, when all partitions have their preferred leaders.
     pub(crate) fn create_topic(&mut self, partition_count: i32) -> usize {
-        let request =
-            v1::CreateTopicRequest { topic: self.topic.into(), partition_count, ..Default::default() };
+        let configs = [("max.message.bytes".into(), "16000000".into())].into();
+        let request = v1::CreateTopicRequest {
+            topic: self.topic.into(),
+            partition_count,
+            configs,
+            ..Default::default()
+        };
         self.runtime.block_on(self.client.create_topic(request)).expect("the topic is new");
         usize::try_from(self.wait_for_topic().partitions[0].leader_id - 1).expect("ids begin at 1")
+    }
+
+    /// Makes this the topic of the step, and creates it anew.
+    pub(crate) fn replace_topic(&mut self, topic: &'static str, partition_count: i32) {
+        self.topic = topic;
+        let request = v1::DeleteTopicRequest { topic: topic.into(), purge: true, ..Default::default() };
+        self.runtime.block_on(self.client.delete_topic(request)).expect("a step before has created it");
+        self.create_topic(partition_count);
+    }
+
+    pub(crate) fn configure_queue(&self, group: &str, name: &str, value: &str) {
+        let request = v1::ConfigureQueueRequest {
+            topic: self.topic.into(),
+            group: group.into(),
+            set: [(name.into(), value.into())].into(),
+            ..Default::default()
+        };
+        self.runtime.block_on(self.client.configure_queue(request)).expect("the config is valid");
+    }
+
+    /// Spares a step the session timeout of the members that the step before has killed.
+    pub(crate) fn remove_members(&mut self, group: &str) {
+        for member in self.wait_for_group(group, |_| true).members {
+            let request = v1::RemoveMemberRequest {
+                group: group.into(),
+                member_id: member.member_id,
+                validate_only: false,
+            };
+            drop(self.runtime.block_on(self.client.remove_member(request))); // it may have left meanwhile
+        }
     }
 
     /// Describes the topic when no change of leaders is due, and each partition can lose a broker.
@@ -66,7 +101,7 @@ impl Driver {
     pub(crate) fn wait_for_group(
         &mut self,
         name: &str,
-        condition: impl Fn(&v1::DescribeGroupResponse) -> bool,
+        mut condition: impl FnMut(&v1::DescribeGroupResponse) -> bool,
     ) -> v1::DescribeGroupResponse {
         self.cluster.wait_for(|_| match self.runtime.block_on(self.client.describe_group(name)) {
             Ok(group) if condition(&group) => Ok(group),
@@ -85,10 +120,19 @@ impl Driver {
     }
 
     pub(crate) fn append(&self, partition: i32, record: ProducerRecord) {
+        self.append_all([ProducerRecord { partition: Some(partition), ..record }]);
+    }
+
+    pub(crate) fn append_all(&self, records: impl IntoIterator<Item = ProducerRecord>) {
         self.runtime.block_on(async {
             let producer = self.client.producer(self.topic, Default::default()).await.expect("it exists");
-            let delivery = producer.send(ProducerRecord { partition: Some(partition), ..record }).await;
-            delivery.await.expect("the record is stored");
+            let mut deliveries = Vec::new();
+            for record in records {
+                deliveries.push(producer.send(record).await);
+            }
+            for delivery in deliveries {
+                delivery.await.expect("the record is stored");
+            }
         });
     }
 

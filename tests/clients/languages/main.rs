@@ -4,6 +4,7 @@
 //! or `all`. A language that is not installed is skipped. One whose packages cannot be installed fails.
 
 mod driver;
+mod examples;
 mod language;
 mod program;
 mod scenario;

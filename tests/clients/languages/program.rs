@@ -1,6 +1,6 @@
 //! A client program that runs, and the lines that it prints. Its standard error is that of the test.
 
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader, Write, read_to_string};
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::Duration;
@@ -24,6 +24,30 @@ impl Program {
             output.lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
         });
         Program { child, lines }
+    }
+
+    /// Runs a program that must fail by itself, and returns its standard error.
+    pub(crate) fn failure(mut command: Command) -> String {
+        command.stderr(Stdio::piped());
+        let mut program = Program::start(command);
+        assert_eq!(program.lines.recv_timeout(SILENCE_LIMIT), Err(RecvTimeoutError::Disconnected));
+
+        let errors = read_to_string(program.child.stderr.take().expect("it is a pipe")).expect("it is text");
+        assert!(!program.child.wait().expect("a child can be waited for").success(), "{errors}");
+        errors
+    }
+
+    #[track_caller]
+    pub(crate) fn next_line(&self) -> String {
+        self.lines.recv_timeout(SILENCE_LIMIT).expect("the program prints a line")
+    }
+
+    pub(crate) fn line_within(&self, wait: Duration) -> Option<String> {
+        self.lines.recv_timeout(wait).ok()
+    }
+
+    pub(crate) fn lines_until_pause(&self) -> impl Iterator<Item = String> {
+        std::iter::from_fn(|| self.line_within(Duration::from_millis(100)))
     }
 
     pub(crate) fn write_line(&mut self, line: &str) {

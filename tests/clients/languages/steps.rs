@@ -4,6 +4,7 @@
 //! group has the name of the topic. It only prints what it is told; all judging is done here.
 
 use crate::driver::Driver;
+use crate::examples;
 use crate::program::Program;
 use mq_client::{ProducerRecord, v1};
 use mq_tests::cluster::BROKERS;
@@ -24,7 +25,7 @@ const fn step(name: &'static str, run: fn(&mut Driver)) -> Step {
 }
 
 /// `retry` is last, because it leaves a broker dead.
-pub(crate) const STEPS: [Step; 11] = [
+pub(crate) const STEPS: [Step; 15] = [
     step("create", create),
     step("produce", produce),
     step("stream", stream),
@@ -32,7 +33,11 @@ pub(crate) const STEPS: [Step; 11] = [
     step("commit", commit),
     step("group", group),
     step("errors", errors),
+    step("typo", examples::typo),
     step("examples", examples),
+    step("backlog", examples::backlog),
+    step("jobs", examples::jobs),
+    step("failover", examples::failover),
     step("login", login),
     Step { name: "reflect", run: reflect, only_in: Some("Python") },
     step("retry", retry),

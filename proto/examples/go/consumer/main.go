@@ -4,38 +4,50 @@ import (
 	"context"
 	"fmt"
 	"log"
+	"math"
 	"os"
+	"strings"
+	"time"
 
 	mq "example/gen/mq/v1"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/status"
 )
 
 func main() {
-	conn, err := grpc.NewClient(os.Args[1], grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		log.Fatal(err)
+	brokers := strings.Split(os.Args[1], ",")
+	for attempt := 0; ; attempt++ {
+		err := consume(brokers[attempt%len(brokers)])
+		if status.Code(err) != codes.Unavailable {
+			log.Fatal(err)
+		}
+		log.Print(err)
+		time.Sleep(500 * time.Millisecond)
 	}
-	stream, err := mq.NewGroupServiceClient(conn).Consume(context.Background())
+}
+
+func consume(broker string) error {
+	conn, err := grpc.NewClient(broker, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
-		log.Fatal(err)
+		return err
 	}
-	subscribe := &mq.Subscribe{Group: "readers", Topics: []string{"hello"}}
-	stream.Send(&mq.ConsumeRequest{Action: &mq.ConsumeRequest_Subscribe{Subscribe: subscribe}})
+	defer conn.Close()
+	stream, err := mq.NewGroupServiceClient(conn).Receive(context.Background(), grpc.MaxCallRecvMsgSize(math.MaxInt32))
+	if err != nil {
+		return err
+	}
+	start := &mq.ReceiveStart{Group: "readers", Topics: []string{"hello"}}
+	stream.Send(&mq.ReceiveRequest{Action: &mq.ReceiveRequest_Start{Start: start}})
 	for {
 		response, err := stream.Recv() // also says why a Send has failed
 		if err != nil {
-			log.Fatal(err)
+			return err
 		}
-		if fetched := response.GetFetched(); fetched.GetError() != nil {
-			log.Fatal(fetched.Error.Message)
-		} else if fetched != nil {
-			for _, record := range fetched.Records {
-				fmt.Println(record.Offset, string(record.Value))
-			}
-			offset := &mq.CommittedOffset{TopicPartition: fetched.TopicPartition, NextOffset: fetched.NextOffset}
-			commit := &mq.CommitOffsets{Offsets: []*mq.CommittedOffset{offset}}
-			stream.Send(&mq.ConsumeRequest{Action: &mq.ConsumeRequest_Commit{Commit: commit}})
+		for _, record := range response.Records {
+			fmt.Println(record.Offset, string(record.Value))
 		}
+		stream.Send(&mq.ReceiveRequest{Action: &mq.ReceiveRequest_Processed{Processed: &mq.Processed{}}})
 	}
 }

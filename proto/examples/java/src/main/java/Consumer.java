@@ -1,20 +1,33 @@
-import io.grpc.ManagedChannelBuilder;
+import io.grpc.*;
 import mq.v1.*;
 
 public class Consumer {
   public static void main(String[] args) throws Exception {
-    var channel = ManagedChannelBuilder.forTarget(args[0]).usePlaintext().build();
-    var stream = GroupServiceGrpc.newBlockingV2Stub(channel).consume();
-    var subscribe = Subscribe.newBuilder().setGroup("readers").addTopics("hello");
-    stream.write(ConsumeRequest.newBuilder().setSubscribe(subscribe).build());
+    var brokers = args[0].split(",");
+    for (int attempt = 0; ; attempt++) {
+      var builder = ManagedChannelBuilder.forTarget(brokers[attempt % brokers.length]).usePlaintext();
+      var channel = builder.maxInboundMessageSize(Integer.MAX_VALUE).build();
+      try {
+        consume(channel);
+      } catch (StatusException error) {
+        if (error.getStatus().getCode() != Status.Code.UNAVAILABLE) throw error;
+        System.err.println(error.getMessage());
+      } finally {
+        channel.shutdownNow();
+      }
+      Thread.sleep(500);
+    }
+  }
+
+  static void consume(Channel channel) throws Exception {
+    var stream = GroupServiceGrpc.newBlockingV2Stub(channel).receive();
+    var start = ReceiveStart.newBuilder().setGroup("readers").addTopics("hello");
+    stream.write(ReceiveRequest.newBuilder().setStart(start).build());
     while (stream.hasNext()) {
-      var fetched = stream.read().getFetched();
-      if (fetched.hasError()) throw new Exception(fetched.getError().getMessage());
-      if (fetched.getRecordsCount() == 0) continue;
-      fetched.getRecordsList().forEach(r -> System.out.println(r.getOffset() + " " + r.getValue().toStringUtf8()));
-      var commit = CommitOffsets.newBuilder();
-      commit.addOffsetsBuilder().setTopicPartition(fetched.getTopicPartition()).setNextOffset(fetched.getNextOffset());
-      stream.write(ConsumeRequest.newBuilder().setCommit(commit).build());
+      for (var record : stream.read().getRecordsList()) {
+        System.out.println(record.getOffset() + " " + record.getValue().toStringUtf8());
+      }
+      stream.write(ReceiveRequest.newBuilder().setProcessed(Processed.newBuilder()).build());
     }
   }
 }

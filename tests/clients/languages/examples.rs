@@ -1,0 +1,103 @@
+//! The steps that run the consumer and the worker of `proto/examples`, unchanged, as their users would meet trouble.
+//!
+//! An example's work is to print a record. So a test makes it slow by reading its output slowly: the records are large
+//! enough to fill the pipe.
+
+use crate::driver::Driver;
+use crate::program::Program;
+use mq_client::ProducerRecord;
+use std::collections::BTreeSet;
+use std::thread::sleep;
+use std::time::Duration;
+
+/// The topic and the groups that the examples name.
+const TOPIC: &str = "hello";
+const READERS: &str = "readers";
+const WORKERS: &str = "workers";
+
+fn start(driver: &Driver, example: &str) -> Program {
+    Program::start(driver.language.example(example, &driver.endpoints.join(",")))
+}
+
+/// Without their topic, both examples end and name it.
+pub(crate) fn typo(driver: &mut Driver) {
+    for example in ["consumer", "worker"] {
+        let errors = Program::failure(driver.language.example(example, &driver.endpoints[0]));
+        assert!(errors.contains(TOPIC), "{errors}");
+    }
+}
+
+/// A second consumer joins while the first is far behind. It gets a share, and no record is printed twice.
+pub(crate) fn backlog(driver: &mut Driver) {
+    const PARTITION_COUNT: i32 = 4;
+    const RECORD_COUNT: usize = 2_000;
+    driver.remove_members(READERS);
+    driver.replace_topic(TOPIC, PARTITION_COUNT);
+    driver.append_all((0..RECORD_COUNT).map(|number| ProducerRecord {
+        partition: Some(number as i32 % PARTITION_COUNT),
+        ..ProducerRecord::value(format!("{number:04096}"))
+    }));
+
+    let first = start(driver, "consumer");
+    let mut printed = vec![first.next_line()];
+    let second = start(driver, "consumer");
+    let mut of_second = Vec::new();
+    while of_second.is_empty() {
+        assert!(printed.len() < RECORD_COUNT / 2, "the second consumer has got nothing");
+        sleep(Duration::from_millis(20));
+        printed.extend(first.line_within(Duration::from_millis(20)));
+        of_second.extend(second.line_within(Duration::ZERO));
+    }
+
+    printed.append(&mut of_second);
+    driver.wait_for_group(READERS, |group| {
+        printed.extend(first.lines_until_pause());
+        printed.extend(second.lines_until_pause());
+        group.partitions.iter().all(|partition| partition.lag_records == 0)
+    });
+    assert_eq!((printed.len(), BTreeSet::from_iter(&printed).len()), (RECORD_COUNT, RECORD_COUNT));
+}
+
+/// A job takes longer than the queue's lock lasts, and each job still runs once.
+pub(crate) fn jobs(driver: &mut Driver) {
+    const JOB_COUNT: i64 = 5;
+    driver.replace_topic(TOPIC, 1);
+    driver.configure_queue(WORKERS, "lock.ms", "1000");
+    for _ in 0..JOB_COUNT {
+        driver.append(0, ProducerRecord::value("j".repeat(200_000)));
+    }
+
+    let worker = start(driver, "worker");
+    let mut printed = vec![worker.next_line()];
+    sleep(Duration::from_millis(1_500));
+    printed.extend((1..JOB_COUNT).map(|_| worker.next_line()));
+    driver.wait_until_settled(WORKERS, JOB_COUNT);
+    printed.extend(worker.lines_until_pause());
+
+    let offsets = Vec::from_iter(printed.iter().map(|line| &line[..1]));
+    assert_eq!(offsets, ["0", "1", "2", "3", "4"]);
+}
+
+/// Both examples get a record of 12 MB, and go on when the broker that they have called is killed.
+pub(crate) fn failover(driver: &mut Driver) {
+    let large = "x".repeat(12_000_000);
+    driver.remove_members(READERS);
+    driver.replace_topic(TOPIC, 1);
+    driver.append(0, ProducerRecord::value(large.clone()));
+
+    let programs = ["consumer", "worker"].map(|example| start(driver, example));
+    for program in &programs {
+        assert!(program.next_line() == format!("0 {large}"), "the large record is printed");
+    }
+    driver.wait_for_group(READERS, |group| group.partitions.iter().all(|it| it.lag_records == 0));
+    driver.wait_until_settled(WORKERS, 1);
+
+    driver.cluster.kill(0);
+    driver.append(0, ProducerRecord::value("after"));
+    for program in &programs {
+        program.assert_prints(&["1 after"]);
+    }
+
+    driver.cluster.start(0);
+    driver.cluster.wait_until_ready();
+}
