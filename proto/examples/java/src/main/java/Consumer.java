@@ -1,4 +1,5 @@
 import io.grpc.*;
+import java.util.concurrent.TimeUnit;
 import mq.v1.*;
 
 public class Consumer {
@@ -6,6 +7,7 @@ public class Consumer {
     var brokers = args[0].split(",");
     for (int attempt = 0; ; attempt++) {
       var builder = ManagedChannelBuilder.forTarget(brokers[attempt % brokers.length]).usePlaintext();
+      builder.keepAliveTime(10, TimeUnit.SECONDS); // pings find out that a broker hangs
       var channel = builder.maxInboundMessageSize(Integer.MAX_VALUE).build();
       try {
         consume(channel);
