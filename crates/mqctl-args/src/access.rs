@@ -6,7 +6,7 @@ use bytesize::ByteSize;
 use clap::{ArgGroup, Args, Subcommand, ValueEnum, ValueHint};
 use mq_client::v1::{Operation, Resource};
 
-use super::OutputArgs;
+use crate::output::OutputArgs;
 use crate::{
     examples::access as examples,
     rule::{operation, resource},

@@ -1,8 +1,8 @@
 //! The commands about backups and the store.
 
-use super::OutputArgs;
 use super::access::Change;
 use crate::examples::backup::{CLAIM, CREATE, ENABLE, GAPS, LIST, REPLACE, RESTORE, VERIFY};
+use crate::output::OutputArgs;
 use crate::units::duration_ms;
 use clap::{Args, Subcommand, ValueHint};
 use mq_client::v1;

@@ -5,8 +5,11 @@ use std::time::Duration;
 use bytesize::ByteSize;
 use clap::{Args, Subcommand, ValueEnum};
 
-use super::{Acks, Codec, OutputArgs};
-use crate::{OffsetBound, examples};
+use crate::examples;
+use crate::output::OutputArgs;
+use crate::produce::Acks;
+use crate::produce::Codec;
+use mq_notation::offset_range::OffsetBound;
 
 /// The size of the head with which a bench begins each value, in bytes. No value is shorter.
 pub const RECORD_BYTES_MIN: usize = 40;

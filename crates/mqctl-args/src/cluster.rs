@@ -5,8 +5,9 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use mq_client::v1::TopicPartition;
 
-use super::{OutputArgs, group::OneGroup};
 use crate::examples;
+use crate::group::OneGroup;
+use crate::output::OutputArgs;
 
 /// The cluster and its brokers.
 #[derive(Debug, Subcommand)]

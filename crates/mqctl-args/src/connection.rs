@@ -2,8 +2,9 @@
 
 use clap::{ArgGroup, Args, Subcommand, builder::NonEmptyStringValueParser};
 
-use super::{OutputArgs, cluster::broker_id};
+use crate::cluster::broker_id;
 use crate::examples;
+use crate::output::OutputArgs;
 
 /// The connections of clients, on all ports.
 #[derive(Debug, Subcommand)]

@@ -4,8 +4,8 @@ use std::{path::PathBuf, time::Duration};
 
 use clap::{Subcommand, ValueHint};
 
-use super::OutputArgs;
 use crate::examples;
+use crate::output::OutputArgs;
 
 /// Help with a problem.
 #[derive(Debug, Subcommand)]

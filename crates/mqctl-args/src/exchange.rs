@@ -3,8 +3,9 @@
 use clap::{Args, Subcommand};
 use mq_client::v1::{RouteHeader, route_header::Value};
 
-use super::{OutputArgs, key_value};
 use crate::examples;
+use crate::key_values::key_value;
+use crate::output::OutputArgs;
 
 /// AMQP's exchanges.
 #[derive(Debug, Subcommand)]

@@ -3,8 +3,10 @@
 use clap::{Args, Subcommand};
 use mq_client::v1::TopicPartition;
 
-use super::{OutputArgs, cluster::topic_partition};
-use crate::{OffsetBound, examples};
+use crate::cluster::topic_partition;
+use crate::examples;
+use crate::output::OutputArgs;
+use mq_notation::offset_range::OffsetBound;
 
 /// Consumer groups.
 #[derive(Debug, Subcommand)]

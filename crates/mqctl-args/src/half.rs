@@ -2,8 +2,9 @@
 
 use clap::{Args, Subcommand};
 
-use super::{OutputArgs, key_value};
 use crate::examples::transaction::HALF;
+use crate::key_values::key_value;
+use crate::output::OutputArgs;
 
 /// Half messages.
 #[derive(Debug, Subcommand)]

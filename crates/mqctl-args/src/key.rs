@@ -4,8 +4,9 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 
-use super::{OutputArgs, access::Change};
+use crate::access::Change;
 use crate::examples::access::KEY;
+use crate::output::OutputArgs;
 
 /// Access keys.
 #[derive(Debug, Subcommand)]

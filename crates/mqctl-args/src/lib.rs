@@ -15,19 +15,20 @@ pub mod endpoint;
 pub mod examples;
 pub mod exchange;
 pub mod group;
-pub mod rule;
-pub mod suggest;
-pub mod units;
-
 pub mod half;
 pub mod key;
+mod key_values;
 pub mod log;
 pub mod mirror;
+mod output;
 mod produce;
 pub mod queue;
+pub mod rule;
 pub mod search;
 pub mod stats;
+pub mod suggest;
 pub mod transaction;
+pub mod units;
 
 use std::path::PathBuf;
 
@@ -35,28 +36,10 @@ use clap::{Args, Subcommand, ValueEnum};
 use clap_complete::Shell;
 use mq_notation::offset_range::{OffsetBound, OffsetRange};
 
+use self::key_values::config;
+pub use self::key_values::key_value;
+pub use self::output::{OutputArgs, OutputFormat};
 pub use self::produce::{Acks, Codec, Produce};
-use crate::units::config_value;
-
-/// Output formats.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
-pub enum OutputFormat {
-    /// A table of the most important columns
-    #[default]
-    Table,
-    /// A table of all columns
-    Wide,
-    /// JSON with a stable structure
-    Json,
-}
-
-/// The output format, given after the command.
-#[derive(Clone, Copy, Debug, Args)]
-pub struct OutputArgs {
-    /// The output format
-    #[arg(short = 'o', long = "output", id = "leaf_output", value_name = "FORMAT", value_enum)]
-    pub format: Option<OutputFormat>,
-}
 
 /// The commands.
 #[derive(Debug, Subcommand)]
@@ -426,19 +409,4 @@ pub enum Generate {
         /// The directory for the pages
         dir: PathBuf,
     },
-}
-
-/// Parses `key=value`. The value may be empty, or contain more equals signs.
-pub fn key_value(text: &str) -> Result<(String, String), String> {
-    match text.split_once('=') {
-        Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
-        _ => Err("write key=value".to_owned()),
-    }
-}
-
-/// Parses a config of a topic or queue, whose value may have a unit.
-fn config(text: &str) -> Result<(String, String), String> {
-    let (key, value) = key_value(text)?;
-    let value = config_value(&key, &value);
-    Ok((key, value))
 }

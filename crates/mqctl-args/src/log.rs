@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueHint};
 
-use super::OutputArgs;
 use crate::examples;
+use crate::output::OutputArgs;
 
 /// The logs of a stopped broker.
 #[derive(Debug, Subcommand)]

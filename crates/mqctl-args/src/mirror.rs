@@ -6,8 +6,8 @@ use std::str::FromStr;
 
 use clap::{Args, ValueEnum, ValueHint};
 
-use super::OutputArgs;
 use crate::endpoint::endpoint;
+use crate::output::OutputArgs;
 
 /// `mirror`.
 #[derive(Debug, Args)]

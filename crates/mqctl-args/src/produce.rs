@@ -4,7 +4,8 @@ use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, ValueEnum, ValueHint};
 
-use super::{OutputArgs, key_value};
+use crate::key_values::key_value;
+use crate::output::OutputArgs;
 use crate::units::due_ms;
 
 /// `produce`.

@@ -2,8 +2,9 @@
 
 use clap::{Args, Subcommand, ValueEnum};
 
-use super::{OutputArgs, config};
 use crate::examples::queue as examples;
+use crate::key_values::config;
+use crate::output::OutputArgs;
 
 /// Queues.
 #[derive(Debug, Subcommand)]

@@ -2,7 +2,8 @@
 
 use clap::Args;
 
-use crate::{OffsetRange, OutputFormat};
+use crate::output::OutputFormat;
+use mq_notation::offset_range::OffsetRange;
 
 /// `search`.
 #[derive(Debug, Args)]

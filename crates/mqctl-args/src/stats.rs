@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
 
-use super::OutputArgs;
 use crate::examples::stats as examples;
+use crate::output::OutputArgs;
 
 /// Rank topics, groups and queues by size, rate or lag; show the last hour or day.
 #[derive(Debug, Subcommand)]

@@ -2,8 +2,8 @@
 
 use clap::Subcommand;
 
-use super::OutputArgs;
 use crate::examples;
+use crate::output::OutputArgs;
 
 /// The transactions of Kafka's producers.
 #[derive(Debug, Subcommand)]
