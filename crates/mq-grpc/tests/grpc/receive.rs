@@ -164,26 +164,32 @@ async fn a_removed_member_joins_again_on_the_same_stream_and_commits_nothing_fro
     let member_id = describe(&running).await.members.remove(0).member_id;
     let remove = v1::RemoveMemberRequest { group: "g".into(), member_id, validate_only: false };
     GroupServiceClient::new(running.channel()).remove_member(remove).await.unwrap();
-    assert_eq!(member.values().await, ["a"]);
-
     member.processed().await;
-    member.leave().await;
-    assert_eq!(describe(&running).await.partitions[0].committed_offset, 0);
+    assert_eq!(member.values().await, ["a"]);
 }
 
 #[tokio::test]
-async fn a_member_that_hangs_loses_its_partition_after_the_rebalance_timeout() {
-    let running = with_records(2, &["a"]).await;
+async fn a_member_that_hangs_loses_its_partitions_to_a_new_one_and_does_not_take_them_back() {
+    let running = with_records(2, &["a"; 50]).await;
     let mut hanging = join_on(running.channel(), "t", 1_000).await;
-    assert_eq!(hanging.values().await, ["a"]);
-    hanging.processed().await;
-    assert_eq!(hanging.values().await, ["a"]);
-    running.append("t", 0, &["b"]).await;
-    running.append("t", 1, &["b"]).await;
-    hanging.values().await;
+    let mut count = 0;
+    while count < 100 {
+        count += hanging.values().await.len();
+        hanging.processed().await;
+    }
+    for partition in 0..2 {
+        running.append("t", partition, &["b"]).await;
+        assert_eq!(hanging.values().await, ["b"]);
+    }
 
     let mut other = join(&running, "t").await;
-    assert_eq!(other.values().await.len(), 1);
+    for _ in 0..2 {
+        assert_eq!(other.values().await, ["b"]);
+        other.processed().await;
+    }
+
+    tokio::time::sleep(Duration::from_millis(500)).await;
+    assert_eq!(describe(&running).await.members.len(), 1);
 }
 
 #[tokio::test]

@@ -127,11 +127,27 @@ impl Stream {
                 return ended;
             }
 
-            self.unprocessed.lose_all();
+            let call = self.call.clone();
+            call.until_stopping(self.until_all_is_processed()).await?;
+            if self.actions.is_none() {
+                return Ok(());
+            }
+
             self.window = Window::new();
             self.read_bytes_max.send_replace(self.window.read_bytes_max());
             sleep(REJOIN_PAUSE).await;
         }
+    }
+
+    /// Waits until the client has processed the responses of a member that is gone, or has half-closed. A client that
+    /// hangs must not join again: it would take partitions from the others, and stall them.
+    async fn until_all_is_processed(&mut self) -> Answer<()> {
+        while !self.unprocessed.is_empty() && self.actions.is_some() {
+            let request = self.requests.message().await.map_err(unreadable)?;
+            self.handle_request(request)?;
+            self.waiting_actions.clear(); // they would speak for a member that is gone
+        }
+        Ok(())
     }
 
     /// Runs one Consume stream to its end.
@@ -212,11 +228,9 @@ impl Stream {
             self.act(Action::Release(v1::Release { partitions: vec![partition] }));
         }
 
-        if let Some(size_bytes) = processed.credit_bytes {
-            let bytes = self.window.processed(size_bytes, Instant::now());
-            self.read_bytes_max.send_replace(self.window.read_bytes_max());
-            self.act(Action::Credit(v1::Credit { bytes }));
-        }
+        let bytes = self.window.processed(processed.credit_bytes, Instant::now());
+        self.read_bytes_max.send_replace(self.window.read_bytes_max());
+        self.act(Action::Credit(v1::Credit { bytes }));
         Ok(())
     }
 

@@ -13,8 +13,8 @@ pub(super) struct Processed {
     pub(super) commit: Option<CommittedOffset>,
     /// The response is the last one of this revoked partition.
     pub(super) release: Option<TopicPartition>,
-    /// The credit that the response has used; `None`: that of an earlier member.
-    pub(super) credit_bytes: Option<i64>,
+    /// The credit that the response has used.
+    pub(super) credit_bytes: i64,
 }
 
 impl Processed {
@@ -29,9 +29,13 @@ pub(super) struct Unprocessed {
 }
 
 impl Unprocessed {
+    pub(super) fn is_empty(&self) -> bool {
+        self.responses.is_empty()
+    }
+
     /// Notes a response that ends at this offset.
     pub(super) fn push(&mut self, offset: CommittedOffset, credit_bytes: i64) {
-        let response = Processed { commit: Some(offset), release: None, credit_bytes: Some(credit_bytes) };
+        let response = Processed { commit: Some(offset), release: None, credit_bytes };
         self.responses.push_back(response);
     }
 
@@ -72,13 +76,6 @@ impl Unprocessed {
                 response.commit = None;
                 response.release = None;
             }
-        }
-    }
-
-    /// The member is gone. The client still says when it has processed each of these responses.
-    pub(super) fn lose_all(&mut self) {
-        for response in &mut self.responses {
-            *response = Processed { commit: None, release: None, credit_bytes: None };
         }
     }
 }

@@ -50,10 +50,3 @@ fn responses_from_before_a_loss_do_not_touch_a_partition_that_has_come_back() {
     let expected = [(None, false), (Some(5), false), (None, false), (Some(50), false)];
     assert_eq!(process_all(unprocessed), expected);
 }
-
-#[test]
-fn responses_of_an_earlier_member_give_no_credit() {
-    let mut unprocessed = three_responses();
-    unprocessed.lose_all();
-    assert_eq!(unprocessed.pop(), Some(Processed { commit: None, release: None, credit_bytes: None }));
-}
