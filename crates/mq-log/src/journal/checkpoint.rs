@@ -119,20 +119,17 @@ impl<F: DiskFile> CheckpointStep<F> {
     }
 
     fn write_and_sync(&self) -> Result<(), PersistError> {
-        let mut written = Vec::new();
         for segment in &self.segments {
-            if let Some(file) = segment.write().map_err(failed("write to", &segment.path))? {
-                written.push((&segment.path, file));
-            }
+            segment.write().map_err(failed("write to", &segment.path))?;
         }
         if planted!("checkpoint_without_sync") {
             return Ok(());
         }
-        for (path, file) in &written {
-            unless_deleted(file.begin_sync()).map_err(failed("sync", path))?;
+        for segment in &self.segments {
+            segment.sync(|file| unless_deleted(file.begin_sync())).map_err(failed("sync", &segment.path))?;
         }
-        for (path, file) in &written {
-            unless_deleted(file.sync_data()).map_err(failed("sync", path))?;
+        for segment in &self.segments {
+            segment.sync(|file| unless_deleted(file.sync_data())).map_err(failed("sync", &segment.path))?;
         }
         Ok(())
     }

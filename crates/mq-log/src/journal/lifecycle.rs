@@ -178,7 +178,7 @@ impl<D: Disk> ShardStore<D> {
         let Some(journal) = self.journal.open() else { return Ok(()) };
         let mut to_sync = SyncPlan::new();
         for segment in journal.checkpoints.unsynced() {
-            if let Some(file) = segment.write().map_err(failed("write to", &segment.path))? {
+            if let Some(file) = segment.write_and_close().map_err(failed("write to", &segment.path))? {
                 to_sync.add_file(segment.path.clone(), file);
             }
         }

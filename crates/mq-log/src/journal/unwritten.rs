@@ -10,9 +10,31 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 #[derive(Debug)]
 pub(crate) struct Unwritten<F> {
     pub(super) path: PathBuf,
-    /// Locked for the whole of a write. `None`: checkpoints have nothing to do here any more.
-    file: Mutex<Option<F>>,
+    /// Locked for the whole of a write or a sync.
+    file: Mutex<Target<F>>,
     frames: Mutex<Frames>,
+}
+
+/// The segment's file, as far as checkpoints have to do with it.
+#[derive(Debug)]
+enum Target<F> {
+    Open(F),
+    /// A checkpoint's sync has failed. The kernel reports that only once, so a round's sync would succeed without the frames.
+    /// If that round sealed the segment, recovery would no longer replay them.
+    Failed,
+    /// A round has taken over.
+    Closed,
+}
+
+impl<F> Target<F> {
+    /// `None`: checkpoints have nothing to do here any more.
+    fn file(&self) -> io::Result<Option<&F>> {
+        match self {
+            Target::Open(file) => Ok(Some(file)),
+            Target::Failed => Err(io::Error::other("a checkpoint's sync of this file has failed")),
+            Target::Closed => Ok(None),
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -46,7 +68,7 @@ impl<F: DiskFile> Unwritten<F> {
     /// For a segment whose frames end at `position`.
     pub(crate) fn new(path: PathBuf, file: F, position: u64) -> Unwritten<F> {
         let frames = Frames { position, appends: Vec::new() };
-        Unwritten { path, file: Mutex::new(Some(file)), frames: Mutex::new(frames) }
+        Unwritten { path, file: Mutex::new(Target::Open(file)), frames: Mutex::new(frames) }
     }
 
     pub(crate) fn size_bytes(&self) -> u64 {
@@ -62,10 +84,28 @@ impl<F: DiskFile> Unwritten<F> {
         position
     }
 
-    /// Writes the frames to the file, and returns that for a sync; `None` after [`Unwritten::close`].
-    pub(crate) fn write(&self) -> io::Result<Option<F>> {
-        let locked = lock(&self.file);
-        let Some(file) = locked.as_ref() else { return Ok(None) };
+    /// Writes the frames to the file, for a checkpoint.
+    pub(super) fn write(&self) -> io::Result<()> {
+        lock(&self.file).file()?.map_or(Ok(()), |file| self.write_to(file))
+    }
+
+    /// Runs a part of a checkpoint's sync on the file, and remembers if it fails.
+    pub(super) fn sync(&self, part: impl FnOnce(&F) -> io::Result<()>) -> io::Result<()> {
+        let mut target = lock(&self.file);
+        let synced = target.file()?.map_or(Ok(()), part);
+        synced.inspect_err(|_| *target = Target::Failed)
+    }
+
+    /// Writes the frames to the file, and closes. The caller must sync the file; `None`: this was closed before.
+    pub(crate) fn write_and_close(&self) -> io::Result<Option<F>> {
+        let mut target = lock(&self.file);
+        let Some(file) = target.file()?.cloned() else { return Ok(None) };
+        self.write_to(&file)?;
+        *target = Target::Closed;
+        Ok(Some(file))
+    }
+
+    fn write_to(&self, file: &F) -> io::Result<()> {
         // Not locked during the write, so that neither the shard nor a reader waits for the disk.
         let frames = lock(&self.frames);
         let (position, end, appends) = (frames.position, frames.end(), frames.appends.clone());
@@ -80,13 +120,13 @@ impl<F: DiskFile> Unwritten<F> {
             frames.appends = frames.appends.split_off(appends.len());
             frames.position = end;
         }
-        Ok(Some(file.clone()))
+        Ok(())
     }
 
     /// Keeps checkpoints away from the file: the present round syncs it, or deletes its replica. No checkpoint can end
     /// before that round does.
     pub(crate) fn close(&self) {
-        *lock(&self.file) = None;
+        *lock(&self.file) = Target::Closed;
     }
 
     /// As [`DiskFile::read_at`] would if the file had all frames. `read_file` reads what it does have.

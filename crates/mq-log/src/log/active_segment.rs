@@ -222,8 +222,7 @@ impl<F: DiskFile> ActiveSegment<F> {
     /// Writes the frames that only the journal has. The present round must sync the file.
     pub(crate) fn catch_up(&mut self) -> io::Result<()> {
         if let Some(unwritten) = self.unwritten.take() {
-            unwritten.write()?;
-            unwritten.close();
+            unwritten.write_and_close()?;
         }
         Ok(())
     }

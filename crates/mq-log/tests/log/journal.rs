@@ -327,6 +327,34 @@ fn a_failed_checkpoint_is_final_and_the_next_start_has_everything() {
 }
 
 #[test]
+fn a_round_does_not_seal_a_segment_whose_checkpoint_has_failed_unnoticed() {
+    for operation in 0.. {
+        let disk = MemDisk::new();
+        let mut logs = Logs::new(&disk, 2, &[1]);
+        logs.append(&[1, 2]);
+        logs.store.idle().unwrap();
+        let step = logs.store.next_checkpoint_step().unwrap();
+
+        // The step runs on another thread, and its outcome has yet to reach the store.
+        let failing = disk.operations() + operation;
+        disk.plan_fault(failing, Fault::Io);
+        let _finished = step.run();
+        if disk.operations() <= failing {
+            assert!(operation > 3, "only {operation} operations were tried");
+            return;
+        }
+
+        // A state record that names the next segment would keep the journal from being replayed into this one.
+        let rolls = logs.models.iter().map(|model| ReplicaWrite { roll: true, ..model.write() });
+        let _refused_or_written_again = logs.store.persist_round(rolls.collect());
+
+        let restarted = disk.crash(Crash::Process);
+        drop(open(&restarted, options(1)));
+        assert_recovers(&power_cut(&restarted), 1, &logs.models);
+    }
+}
+
+#[test]
 fn a_full_disk_refuses_the_round_and_never_the_checkpoint() {
     let disk = MemDisk::new();
     let mut logs = Logs::new(&disk, 2, &[1]);
