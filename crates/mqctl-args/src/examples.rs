@@ -1,4 +1,4 @@
-//! The examples below the help texts of [`crate::cli`]: three commands each, which a test parses.
+//! The examples below the help texts: three commands each, which a test parses.
 
 pub(crate) mod access;
 pub(crate) mod backup;

@@ -7,7 +7,7 @@ use crate::driver::Driver;
 use crate::program::Program;
 use mq_client::ProducerRecord;
 use std::collections::BTreeSet;
-use std::thread::sleep;
+
 use std::time::Duration;
 
 /// The topic and the groups that the examples name.
@@ -17,6 +17,12 @@ const WORKERS: &str = "workers";
 
 fn start(driver: &Driver, example: &str) -> Program {
     Program::start(driver.language.example(example, &driver.endpoints.join(",")))
+}
+
+/// Reads nothing for so long, which holds an example up in its work.
+#[expect(clippy::disallowed_methods, reason = "the time stands for slow work, and no event is awaited")]
+fn hold_up(time: Duration) {
+    std::thread::sleep(time);
 }
 
 /// Without their topic, both examples end and name it.
@@ -44,7 +50,7 @@ pub(crate) fn backlog(driver: &mut Driver) {
     let mut of_second = Vec::new();
     while of_second.is_empty() {
         assert!(printed.len() < RECORD_COUNT / 2, "the second consumer has got nothing");
-        sleep(Duration::from_millis(20));
+        hold_up(Duration::from_millis(20));
         printed.extend(first.line_within(Duration::from_millis(20)));
         of_second.extend(second.line_within(Duration::ZERO));
     }
@@ -69,7 +75,7 @@ pub(crate) fn jobs(driver: &mut Driver) {
 
     let worker = start(driver, "worker");
     let mut printed = vec![worker.next_line()];
-    sleep(Duration::from_millis(1_500));
+    hold_up(Duration::from_millis(1_500));
     printed.extend((1..JOB_COUNT).map(|_| worker.next_line()));
     driver.wait_until_settled(WORKERS, JOB_COUNT);
     printed.extend(worker.lines_until_pause());
