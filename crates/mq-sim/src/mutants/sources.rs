@@ -127,7 +127,8 @@ impl Copier {
 
         for entry in fs::read_dir(from)? {
             let entry = entry?;
-            let (path, name) = (entry.path(), entry.file_name());
+            let path = entry.path();
+            let name = entry.file_name();
             if NOT_SOURCES.iter().any(|skipped| name == *skipped) {
                 continue;
             }
