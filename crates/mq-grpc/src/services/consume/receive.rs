@@ -256,8 +256,9 @@ impl Stream {
 
     async fn pass_on(&mut self, fetched: v1::FetchedPartition, permit: ResponsePermit) -> Answer<()> {
         match fetched.error {
-            // The Consume stream keeps trying, and the other partitions go on.
-            Some(error) if error.retriable => return Ok(()),
+            // The Consume stream keeps trying, and the other partitions go on. After NOT_LEADER, which only a call with
+            // `mq-no-forward` gets, it waits for a seek instead, and this client has none.
+            Some(error) if error.retriable && error.reason() != v1::ErrorReason::NotLeader => return Ok(()),
             Some(error) => return Err(Failure::Status(item_status(error))),
             None if self.actions.is_none() => return Ok(()),
             None => {}
