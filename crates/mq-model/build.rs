@@ -38,7 +38,7 @@ const SHARED_BYTES: [&str; 19] = [
 ];
 
 /// The fields that are large and rare, and would make every value of their type large.
-const BOXED: [&str; 11] = [
+const BOXED: [&str; 14] = [
     "access.AccessChange.change.alter_user",
     "access.AccessChange.change.create_key",
     "access.AccessChange.change.create_user",
@@ -47,17 +47,21 @@ const BOXED: [&str; 11] = [
     "controller.Configure.acting_user",
     "controller.QueueChange.action.declare",
     "controller.Reply.kind.topic",
+    "groups.FactField.fact.keyed_call",
     "groups.FactField.fact.member",
+    "groups.Reply.reply.key",
+    "groups.TransactionRequest.action.claim",
     "queues.Reply.reply.described",
     "queues.Status.death",
 ];
 
 /// The types that are sorted, by their fields in the order of the file.
-const ORDERED: [&str; 11] = [
+const ORDERED: [&str; 12] = [
     "access.Resource",
     "access.Rule",
     "archive.ObjectName",
     "controller.Gap",
+    "groups.KeyId",
     "groups.Subscription",
     "groups.TopicPartition",
     "queues.ConsumerId",

@@ -28,7 +28,17 @@ const FILES: [&str; 14] = [
 ];
 
 /// The types that may gain members after their release.
-const NON_EXHAUSTIVE: [&str; 3] = ["ReceiveRequest.action", "ReceiveResponse", "ReceiveStart"];
+const NON_EXHAUSTIVE: [&str; 9] = [
+    "GroupOffsets",
+    "ProduceAtomicRequest",
+    "ProduceAtomicResponse",
+    "ProduceOnceRequest",
+    "ProduceOnceResponse",
+    "TopicRecords",
+    "ReceiveRequest.action",
+    "ReceiveResponse",
+    "ReceiveStart",
+];
 
 fn main() -> Result<(), Box<dyn Error>> {
     let root = PathBuf::from(env::var("CARGO_MANIFEST_DIR")?).join("../../proto");

@@ -17,6 +17,7 @@ mod diagnosis;
 mod each_broker;
 mod figures;
 mod first_administrator;
+mod keyed;
 mod metadata;
 mod produce;
 mod queueing;
@@ -34,13 +35,16 @@ pub use diagnosis::stop_check::{AffectedQuorum, AffectedQuorums, StopCheck};
 pub use diagnosis::survey::{BrokerState, MoveProgress, QuorumState, ReplicaState, Survey};
 pub use each_broker::Answers;
 pub use figures::history::{Metric, SERIES_PER_CALL_MAX};
+pub use keyed::{KeyedAnswer, KeyedProduce, SentRecord};
 pub use mq_archive::Progress as BackupProgress;
 pub use mq_auth::Session;
 pub use mq_controller::Options as ControllerOptions;
 pub use mq_engine::partition::RESUMING_PRODUCERS;
 pub use mq_engine::{ELECTION_TIMEOUT_MS, PartitionView};
 pub use mq_groups::client::membership;
-pub use mq_groups::{Options as GroupOptions, STATE_BYTES_MAX as GROUP_STATE_BYTES_MAX};
+pub use mq_groups::{
+    KEY_BYTES_MAX, KEY_WINDOW_MS_MAX, Options as GroupOptions, STATE_BYTES_MAX as GROUP_STATE_BYTES_MAX,
+};
 pub use mq_model::api::Isolation;
 pub use mq_model::{Feature, access, api, config, controller, groups, image, pattern, queues, shares};
 pub use mq_node::health::{Finding, Severity, StartProgress};

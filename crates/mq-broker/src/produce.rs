@@ -57,6 +57,11 @@ impl QueuedBatch {
             .await
             .inspect_err(|error| crate::figures::metrics::count_error(&self.session, &self.metrics, error))
     }
+
+    /// The same as [`QueuedBatch::outcome`], for a caller that counts the error of its whole call.
+    pub(crate) fn uncounted_outcome(self) -> BoxFuture<'static, Result<Produced, Error>> {
+        self.outcome
+    }
 }
 
 pub(crate) async fn queue_batch(

@@ -19,6 +19,7 @@ mod disk_use;
 mod groups;
 mod halves;
 mod held_back;
+mod keyed;
 mod login;
 mod operations;
 mod permissions;

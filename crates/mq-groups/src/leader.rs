@@ -5,6 +5,7 @@
 mod backups;
 mod cuts;
 pub(crate) mod draft;
+mod keys;
 mod membership;
 mod offsets;
 mod queries;
@@ -20,6 +21,7 @@ use crate::validate::check_request;
 use backups::{CommitHold, load_group, save_groups};
 use cuts::follow_cuts;
 use draft::{Answer, Decisions, Draft};
+use keys::KeyRules;
 use membership::Membership;
 use membership::barriers::end_due_barriers;
 use membership::classic::{classic_heartbeat, join_classic, leave_classic, sync_classic};
@@ -50,6 +52,7 @@ pub struct Leader {
     draft: Draft,
     membership: Membership,
     commit_hold: CommitHold,
+    keys: KeyRules,
     /// The revision of the last image that was searched for new cuts.
     cuts_checked_at: Index,
     /// Why a request was last refused for lack of room.
@@ -59,8 +62,10 @@ pub struct Leader {
 impl Leader {
     /// Begins a term. `committed` must include all entries of earlier terms.
     pub fn new(term: Term, committed: &State, options: Options, image: &Arc<Image>, now: Now) -> Leader {
+        let draft = Draft::new(term, committed, options, image, now);
         Leader {
-            draft: Draft::new(term, committed, options, image, now),
+            keys: KeyRules::new(&draft),
+            draft,
             membership: Membership::of(committed),
             commit_hold: CommitHold::default(),
             cuts_checked_at: Index(0),
@@ -152,7 +157,7 @@ impl Leader {
     }
 
     fn decide_transaction(&mut self, request: TransactionRequest) -> Result<Reply, Error> {
-        let Leader { draft, membership, commit_hold, .. } = self;
+        let Leader { draft, membership, commit_hold, keys, .. } = self;
         let TransactionRequest { name, action } = request;
         // With an old image, the partitions of a new topic would pass for purged ones, and get no marker.
         draft.check_image()?;
@@ -162,9 +167,13 @@ impl Leader {
             Action::Enlist(enlist) => enlist_participants(draft, &name, enlist),
             Action::End(end) => end_transaction(draft, &name, &end),
             Action::Complete(marker) => {
-                complete(draft, &name, marker);
+                if let Some(key) = complete(draft, &name, marker) {
+                    keys.transaction_ended(draft, key, marker);
+                }
                 Ok(Reply::Done(()))
             }
+            Action::Claim(claim) => Ok(Reply::Key(Box::new(keys.claim(draft, &name, *claim)?))),
+            Action::Settle(settle) => Ok(Reply::Key(Box::new(keys.settle(draft, &name, settle)))),
             Action::Overdue(()) => Ok(Reply::Endings(overdue_transactions(draft, &name))),
             Action::Describe(()) => Ok(Reply::Transactions(describe_transaction(draft, name))),
             Action::List(()) => Ok(Reply::Transactions(list_transactions(draft, &name))),
@@ -183,7 +192,8 @@ impl Leader {
 
     /// Does what is due by time. Must follow the requests of the turn, whose heartbeats may prevent an expiry.
     pub fn tick(&mut self) {
-        let Leader { draft, membership, .. } = self;
+        let Leader { draft, membership, keys, .. } = self;
+        keys.tick(draft);
         expire_sessions(draft, membership);
         rebalance_due_groups(draft, membership);
         end_due_barriers(draft, membership);
@@ -229,6 +239,9 @@ impl Leader {
 
     /// The limits of this coordinator that are near.
     pub fn near_limits(&self, quorum: QuorumId) -> Vec<Warning> {
-        self.draft.near_limits(quorum)
+        let mut warnings = self.draft.near_limits(quorum);
+        let subject = self.draft.subject("idempotency keys", quorum);
+        warnings.extend(self.keys.warning(&self.draft, subject));
+        warnings
     }
 }

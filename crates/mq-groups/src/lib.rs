@@ -1,4 +1,5 @@
-//! Consumer groups, their committed offsets, and transactions. Each belongs to one *coordinator*, a state machine on a quorum.
+//! Consumer groups, their committed offsets, transactions and idempotency keys. Each belongs to one *coordinator*, a state
+//! machine on a quorum.
 //!
 //! - `leader` has the rules. It judges requests on a draft of the state, and records what it decides as facts.
 //! - `assignor` assigns partitions to members.
@@ -22,6 +23,6 @@ mod validate;
 
 pub use leader::Leader;
 pub use leader::draft::{Answer, Decisions};
-pub use options::{Options, STATE_BYTES_MAX};
+pub use options::{KEY_BYTES_MAX, KEY_WINDOW_MS_MAX, Options, STATE_BYTES_MAX};
 pub use orphans::{orphan_outcome_in_group, orphan_outcome_in_partition};
 pub use state::State;

@@ -4,6 +4,13 @@
 /// one message between brokers.
 pub const STATE_BYTES_MAX: usize = 512 << 20;
 
+/// The highest [`Options::key_window_ms`]. The repeat of a call that is not complete relies on partitions, which remember
+/// a producer for 15 minutes.
+pub const KEY_WINDOW_MS_MAX: u64 = 10 * 60 * 1_000;
+
+/// The highest [`Options::key_bytes_max`]. Keys are a part of the same snapshot as groups.
+pub const KEY_BYTES_MAX: usize = 256 << 20;
+
 /// How the coordinators of a broker are set up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Options {
@@ -27,6 +34,10 @@ pub struct Options {
     pub state_bytes_max: usize,
     /// After how many bytes of log a snapshot is taken at the latest, unless the last snapshot is larger than that.
     pub snapshot_interval_bytes: usize,
+    /// For how long after its first attempt an idempotency key is remembered, in ms.
+    pub key_window_ms: u64,
+    /// How large the idempotency keys of one coordinator may be, in bytes.
+    pub key_bytes_max: usize,
 }
 
 impl Default for Options {
@@ -41,6 +52,8 @@ impl Default for Options {
             members_max: 5_000,
             state_bytes_max: 64 << 20,
             snapshot_interval_bytes: 4 << 20,
+            key_window_ms: 5 * 60 * 1_000,
+            key_bytes_max: 32 << 20,
         }
     }
 }

@@ -3,6 +3,7 @@
 pub(crate) mod charges;
 pub(crate) mod classic_consumer;
 pub(crate) mod group;
+pub(crate) mod keys;
 pub(crate) mod places;
 pub(crate) mod subscription;
 pub(crate) mod transactions;
@@ -10,6 +11,7 @@ pub(crate) mod transactions;
 use bytes::Bytes;
 use charges::Charges;
 use group::Group;
+use keys::Keys;
 use mq_model::groups::facts::{Command, Fact, GroupFacts};
 use mq_model::invariants::Check;
 use prost::Message;
@@ -17,12 +19,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use transactions::Transactions;
 
+/// How many keys are decoded at a time for a snapshot.
+const KEYS_PER_PAGE: usize = 1_024;
+
 /// The groups of one coordinator. A clone shares each group with the original until one of them changes it.
 #[derive(Clone, Default)]
 pub struct State {
     pub(crate) groups: BTreeMap<String, Arc<Group>>,
     pub(crate) transactions: Transactions,
     pub(crate) charges: Charges,
+    /// Keys have a limit of their own, so that they never take the room of groups.
+    pub(crate) keys: Keys,
     /// The revision of the newest image that any fact rests on. What an older image lacks may be new, not deleted.
     pub(crate) metadata_seen: u64,
     size_bytes: usize,
@@ -62,7 +69,7 @@ impl State {
     }
 
     fn store(&mut self, name: &str, fact: &Fact) {
-        if self.transactions.apply(name, fact) {
+        if self.keys.apply(fact) || self.transactions.apply(name, fact) {
             return;
         }
         let group = match self.groups.get_mut(name) {
@@ -89,6 +96,11 @@ impl State {
         let others = self.transactions.facts().chain(self.charges.facts());
         for facts in groups.chain(others.map(|(name, facts)| GroupFacts::new(name, facts))) {
             bytes.extend(Command { groups: vec![facts], ..Command::default() }.encode_to_vec());
+        }
+        let mut keys = self.keys.facts().peekable();
+        while keys.peek().is_some() {
+            let page = GroupFacts::new("", keys.by_ref().take(KEYS_PER_PAGE));
+            bytes.extend(Command { groups: vec![page], ..Command::default() }.encode_to_vec());
         }
         bytes.into()
     }

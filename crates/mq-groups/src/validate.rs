@@ -3,6 +3,7 @@
 use super::Options;
 use crate::state::subscription::{RANGE, UNIFORM};
 use mq_model::api::{Error, invalid};
+use mq_model::groups::keys::{Claim, Plan};
 use mq_model::groups::{
     Action, ClassicHeartbeat, ClassicLeave, Heartbeat, Init, Join, METADATA_BYTES_MAX, PartitionOffset,
     Profile, Request, SUBSCRIBED_TOPICS_MAX, StageOffsets, Subscription, SyncAssignment, TransactionRequest,
@@ -66,8 +67,20 @@ fn check_transaction(request: &TransactionRequest, options: &Options) -> Result<
         Some(Action::StageOffsets(StageOffsets { commit, .. })) => {
             check_sender(&commit.member, &commit.instance).and_then(|()| check_offsets(&commit.offsets))
         }
+        Some(Action::Claim(claim)) => check_claim(claim, &request.name),
         _ => Ok(()),
     }
+}
+
+fn check_claim(claim: &Claim, name: &str) -> Result<(), Error> {
+    let has_routes =
+        |plan: &Plan| plan.batches.iter().all(|batch| (batch.route as usize) < plan.routes.len());
+    if claim.key.name() != name || !claim.plan.as_ref().is_none_or(has_routes) {
+        return Err(Error::Internal { what: "the claim of an idempotency key is malformed" });
+    }
+
+    let mut groups = claim.participants.iter().flat_map(|participants| &participants.groups);
+    groups.try_for_each(|group| check_group_name(group).map_err(|error| invalid("group", error)))
 }
 
 fn check_heartbeat(heartbeat: &Heartbeat, options: &Options) -> Result<(), Error> {

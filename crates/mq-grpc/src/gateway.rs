@@ -59,6 +59,11 @@ impl Services {
         self.call.shared.limits.request_bytes_max
     }
 
+    /// Whether the cluster's level has idempotency keys.
+    pub fn has_idempotency_keys(&self) -> bool {
+        self.call.broker.has_idempotency_keys()
+    }
+
     /// Waits for the memory to read a body of this size.
     pub async fn admit_body(&self, size_bytes: usize) -> RequestPermit {
         self.gateway.request_budget.acquire(self.call.budget.connection(), size_bytes).await

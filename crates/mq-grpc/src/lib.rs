@@ -15,6 +15,7 @@ mod transport;
 
 pub use gateway::{Gateway, Services, Web};
 pub use server::Grpc;
+pub use services::keyed::{IDEMPOTENCY_KEY, header_key};
 pub use starting::serve_while_starting;
 pub use status::status;
 

@@ -211,7 +211,8 @@ fn reflection() -> tonic_reflection::server::Builder<'static> {
 }
 
 /// The headers in which a web page finds the reason of a failed call, and where to read on.
-const EXPOSED_HEADERS: [&str; 9] = [
+const EXPOSED_HEADERS: [&str; 10] = [
+    "idempotent-replayed",
     "grpc-status",
     "grpc-message",
     "grpc-status-details-bin",

@@ -2,6 +2,7 @@
 //! `mq-groups`.
 
 pub mod facts;
+pub mod keys;
 mod reply;
 mod request;
 mod transaction;

@@ -38,14 +38,16 @@ impl Level {
     pub const EIGHTH: Level = Level(8);
     /// Level 9.
     pub const NINTH: Level = Level(9);
-    /// The newest level.
+    /// Level 10.
     pub const TENTH: Level = Level(10);
+    /// The newest level.
+    pub const ELEVENTH: Level = Level(11);
 }
 
 impl Levels {
     /// The levels that this build supports. The test of upgrades makes a build with one more.
     pub const SUPPORTED: Levels =
-        Levels { oldest: Level::FIRST, newest: Level(Level::TENTH.0 + cfg!(mq_next_level) as u32) };
+        Levels { oldest: Level::FIRST, newest: Level(Level::ELEVENTH.0 + cfg!(mq_next_level) as u32) };
 
     /// Whether `level` is one of these.
     pub fn contains(self, level: Level) -> bool {

@@ -226,6 +226,8 @@ fn broker_options(
             retention_ms: Some(whole_ms(config.groups.retention)).filter(|ms| *ms > 0),
             members_max: config.groups.members_max,
             state_bytes_max: to_usize(config.groups.state_bytes_max),
+            key_window_ms: whole_ms(config.groups.idempotency_window),
+            key_bytes_max: to_usize(config.groups.idempotency_bytes_max),
             ..defaults.groups
         },
         retention_interval_ms: whole_ms(config.retention.interval),

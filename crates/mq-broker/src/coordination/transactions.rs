@@ -113,7 +113,19 @@ impl Transactions {
         }
     }
 
-    async fn finish(&self, caller: &Caller, ending: &Ending) -> Result<(), Error> {
+    /// Sends the last request of a call with an idempotency key, and ends its transaction. If that fails, a repeat of the
+    /// call or the timeout does the work.
+    pub(crate) async fn settle(self: Arc<Self>, caller: Caller, request: mq_model::groups::Request) {
+        if let Ok(Reply::Key(status)) = self.coordinators.call_group(&caller, request).await
+            && let Some(ending) = status.ending
+            && let Err(error) = Box::pin(self.finish(&caller, &ending)).await
+        {
+            tracing::debug!(id = ending.id, %error, "could not end a transaction yet");
+        }
+    }
+
+    /// Takes the marker of a decided transaction to its partitions and groups.
+    pub(crate) async fn finish(&self, caller: &Caller, ending: &Ending) -> Result<(), Error> {
         let send = |request| async move {
             match request {
                 finisher::Request::Mark(quorum, marker) => {

@@ -256,7 +256,7 @@ impl<'a> Permissions<'a> {
             // The members of a classic group need each other's bytes as they are.
             Done(()) | Joined(_) | Synced(_) | Pending(()) => {}
             Producer(_) | Enlisted(_) | Endings(_) | Transactions(_) | Ticket(_) | Held(_) | Released(_)
-            | Saved(_) => {}
+            | Saved(_) | Key(_) => {}
         }
         self.authority().admit(self.session)
     }

@@ -84,6 +84,18 @@ impl TransactionCalls<'_> {
         partitions: &[ResolvedPartition],
         verify_only: bool,
     ) -> Result<Enlisted, Error> {
+        let high_watermarks = self.high_watermarks(partitions).await;
+        let partitions = partitions.iter().map(ResolvedPartition::key).collect();
+        let participants = Participants { partitions, groups: Vec::new() };
+        let enlisted = self.enlist(id, Enlist { producer, participants, verify_only }).await?;
+        Ok(Enlisted { high_watermarks, ..enlisted })
+    }
+
+    /// For each partition, an offset that is not above its high watermark.
+    pub(super) async fn high_watermarks(
+        self,
+        partitions: &[ResolvedPartition],
+    ) -> BTreeMap<QuorumId, Offset> {
         let (mut high_watermarks, mut elsewhere) = (BTreeMap::new(), BTreeMap::new());
         for partition in partitions {
             match self.client.node().views.view(partition.quorum) {
@@ -99,10 +111,7 @@ impl TransactionCalls<'_> {
         for (quorum, bounds) in elsewhere.into_keys().zip(found) {
             high_watermarks.insert(quorum, bounds.map_or(Offset(0), |bounds| bounds.high_watermark));
         }
-        let partitions = partitions.iter().map(ResolvedPartition::key).collect();
-        let participants = Participants { partitions, groups: Vec::new() };
-        let enlisted = self.enlist(id, Enlist { producer, participants, verify_only }).await?;
-        Ok(Enlisted { high_watermarks, ..enlisted })
+        high_watermarks
     }
 
     /// The same as [`BrokerSession::produce`] with [`WhenFull::Wait`], for a batch of a transaction.

@@ -4,6 +4,7 @@ mod classic;
 mod cuts;
 mod failover;
 mod formats;
+mod keys;
 mod limits;
 mod members;
 mod migration;

@@ -5,9 +5,7 @@ use super::offsets::{admit_offsets, check_partitions, record_offsets};
 use super::transactions::ending_of;
 use mq_model::api::{Error, RETRY_SOON_MS};
 use mq_model::groups::facts::{Fact, FirstSubscribed};
-use mq_model::groups::{
-    Action, End, HeldCommits, HoldCommits, Request, SavedGroup, SavedGroups, TransactionRequest,
-};
+use mq_model::groups::{HeldCommits, HoldCommits, Request, SavedGroup, SavedGroups};
 use prost::Message;
 use std::ops::Bound;
 
@@ -81,13 +79,9 @@ impl CommitHold {
 
     /// Whether a request must wait. Otherwise the caller must have it judged at once.
     pub(crate) fn holds_back(&mut self, request: &Request, now_ms: u64) -> bool {
-        let Request::Transaction(TransactionRequest {
-            action: Some(Action::End(End { is_commit: true, .. })),
-            ..
-        }) = request
-        else {
+        if !matches!(request, Request::Transaction(asked) if asked.is_commit()) {
             return false;
-        };
+        }
         self.is_broken |= (1..=now_ms).contains(&self.until_ms) && !mq_types::planted!("lapsed_hold_counts");
         now_ms < self.until_ms
     }

@@ -68,12 +68,15 @@ impl Draft {
         room(ids.keys().filter(|id| self.state.charges.user_of(id) == user).count(), free) > 0
     }
 
+    /// How a warning names a limit of this coordinator.
+    pub(crate) fn subject(&self, what: &str, quorum: QuorumId) -> String {
+        let number = self.image.coordinators().position(|other| other == quorum).unwrap_or_default();
+        format!("{what} of {}/{number}", Topic::COORDINATORS_NAME)
+    }
+
     /// The limits of this coordinator that are near.
     pub(crate) fn near_limits(&self, quorum: QuorumId) -> Vec<Warning> {
-        let subject = |what| {
-            let number = self.image.coordinators().position(|other| other == quorum).unwrap_or_default();
-            format!("{what} of {}/{number}", Topic::COORDINATORS_NAME)
-        };
+        let subject = |what| self.subject(what, quorum);
         let mut warnings = Vec::new();
         let used_bytes = self.state.size_bytes();
         let bytes_max = room_at_ratio(HELD_PER_FREE, 0, self.options.state_bytes_max);

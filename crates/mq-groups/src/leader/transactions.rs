@@ -8,11 +8,12 @@ use super::offsets::check_partitions;
 use super::refusals::FULL_RETRY_MS;
 use crate::state::transactions::{PARTICIPANT_BYTES, TRANSACTION_BYTES, Transaction};
 use TransactionPhase::{Idle, Open};
-use mq_model::api::Error;
+use mq_model::api::{Error, invalid};
 use mq_model::groups::facts::Fact;
+use mq_model::groups::keys::KeyId;
 use mq_model::groups::{
-    End, Ending, Endings, Enlist, Init, Marker, Producer, Reply, TransactionDescription, TransactionInfo,
-    TransactionPage, TransactionPhase,
+    End, Ending, Endings, Enlist, Init, Marker, Participants, Producer, Reply, TransactionDescription,
+    TransactionInfo, TransactionPage, TransactionPhase,
 };
 use prost::Message;
 use std::ops::Bound;
@@ -29,12 +30,15 @@ const ENDING_MS_MAX: u64 = 1_000;
 /// How long a producer has to end its transaction after the coordinator was paused or had no leader, in ms; at most the
 /// transaction's timeout.
 const GRACE_MS_MAX: u64 = 5_000;
+/// The timeout of an atomic call's transaction, in ms. Readers wait so long if its broker dies and nobody repeats the call.
+const CALL_TIMEOUT_MS: u32 = 10_000;
 /// A page ends at so many transactions, or with the one that takes it beyond this size.
 const PAGE_ITEMS_MAX: usize = 256;
 const PAGE_BYTES: usize = 1 << 20;
 
 /// Each producer gets a new id and not the next epoch. Partitions that have lost their producer tables refuse old ids.
 pub(crate) fn init_producer(draft: &mut Draft, id: &str, init: &Init) -> Result<Reply, Error> {
+    check_not_of_call(draft, id)?;
     let old = info_of(draft, id);
     match (old, init.current) {
         (None, _) => admit_id(draft, id)?,
@@ -118,6 +122,9 @@ pub(crate) fn enlist_participants(draft: &mut Draft, id: &str, enlist: Enlist) -
 
 pub(crate) fn end_transaction(draft: &mut Draft, id: &str, end: &End) -> Result<Reply, Error> {
     let End { producer, is_commit, successor } = *end;
+    if is_commit {
+        check_not_of_call(draft, id)?;
+    }
     let mut info = info_of(draft, id).ok_or(Error::UnknownProducer { producer_id: producer.id })?;
     let last_outcome = info.marker.filter(|last| last.producer == producer).map(|last| last.is_commit);
     if successor.is_some() && info.previous == Some(producer) && last_outcome == Some(is_commit) {
@@ -146,6 +153,53 @@ pub(crate) fn end_transaction(draft: &mut Draft, id: &str, end: &End) -> Result<
         record_info(draft, id, info);
     }
     Ok(reply_to_end(draft, id, info.producer))
+}
+
+/// Gives an atomic call a transactional id, with an open transaction.
+pub(crate) fn begin_for_call(
+    draft: &mut Draft,
+    id: &str,
+    key: KeyId,
+    producer: Producer,
+    participants: Participants,
+) -> Result<(), Error> {
+    check_partitions(draft, participants.partitions.iter().copied())?;
+    let count = participants.partitions.len() + participants.groups.len();
+    draft
+        .admit_bytes(TRANSACTION_BYTES + id.len() + count * PARTICIPANT_BYTES + participants.encoded_len())?;
+    admit_id(draft, id)?;
+
+    let info = TransactionInfo {
+        producer,
+        timeout_ms: CALL_TIMEOUT_MS.min(draft.options.transaction_timeout_ms_max).cast_signed(),
+        number: producer.number_of_call(),
+        phase: Open.into(),
+        began_at_ms: draft.wall_ms,
+        key: Some(key),
+        ..TransactionInfo::default()
+    };
+    record_info(draft, id, info);
+    draft.rely_on_image();
+    draft.record(id, Fact::Enlisted(participants));
+    Ok(())
+}
+
+/// Decides the transaction of an atomic call. Returns false if this producer has no open one.
+pub(crate) fn decide_for_call(draft: &mut Draft, id: &str, producer: Producer, is_commit: bool) -> bool {
+    let Some(info) = info_of(draft, id) else { return false };
+    let is_open = info.key.is_some() && info.producer == producer && info.phase() == Open;
+    if is_open {
+        record_info(draft, id, decided(info, is_commit));
+    }
+    is_open
+}
+
+/// A producer that took over the id of an atomic call could commit a part of that call.
+fn check_not_of_call(draft: &Draft, id: &str) -> Result<(), Error> {
+    if info_of(draft, id).is_some_and(|info| info.key.is_some()) {
+        return Err(invalid("transactional_id", format!("{id:?} belongs to an atomic call")));
+    }
+    Ok(())
 }
 
 /// Timeouts go by the wall clock, so that they do not begin anew with each leader. A clock that jumps, even
@@ -228,7 +282,7 @@ pub(crate) fn ending_of(draft: &Draft, id: &str) -> Option<Ending> {
     })
 }
 
-fn info_of(draft: &Draft, id: &str) -> Option<TransactionInfo> {
+pub(crate) fn info_of(draft: &Draft, id: &str) -> Option<TransactionInfo> {
     draft.state.transactions.by_id.get(id).map(|transaction| transaction.info)
 }
 
@@ -240,11 +294,15 @@ fn record_info(draft: &mut Draft, id: &str, info: TransactionInfo) {
     draft.record(id, Fact::Transaction(TransactionInfo { changed_at_ms: draft.wall_ms, ..info }));
 }
 
-/// Ends a transaction whose markers are all committed.
-pub(crate) fn complete(draft: &mut Draft, id: &str, marker: Marker) {
-    if let Some(info) = info_of(draft, id).filter(|info| is_ending(info) && info.marker == Some(marker)) {
+/// Ends a transaction whose markers are all committed. Returns the key if it was that of an atomic call.
+pub(crate) fn complete(draft: &mut Draft, id: &str, marker: Marker) -> Option<KeyId> {
+    let info = info_of(draft, id).filter(|info| is_ending(info) && info.marker == Some(marker))?;
+    if info.key.is_some() {
+        draft.record(id, Fact::TransactionExpired(()));
+    } else {
         record_info(draft, id, TransactionInfo { phase: Idle.into(), ..info });
     }
+    info.key
 }
 
 pub(crate) fn describe_transaction(draft: &Draft, id: String) -> TransactionPage {

@@ -140,13 +140,16 @@ impl Group {
             }
             Fact::Place(place) => self.places.restore(place.clone()),
             Fact::BeforeSeek(replaced) => self.places.keep_for_undo(replaced.clone()),
-            // `Charges` and `Transactions` store these.
+            // `Charges`, `Transactions` and `Keys` store these.
             Fact::Charged(_)
             | Fact::Transaction(_)
             | Fact::Enlisted(_)
             | Fact::TransactionExpired(())
             | Fact::Staged(_)
-            | Fact::StagedForgotten(_) => {}
+            | Fact::StagedForgotten(_)
+            | Fact::KeyedCall(_)
+            | Fact::KeyForgotten(_)
+            | Fact::KeyClock(_) => {}
             Fact::Generation(generation) => self.begin_generation(generation),
             Fact::Assigned(assigned) => {
                 for given in &assigned.assignments {

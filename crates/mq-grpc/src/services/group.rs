@@ -81,6 +81,19 @@ async fn commit_offsets(call: &Call, request: v1::CommitOffsetsRequest) -> Answe
     Ok(v1::CommitOffsetsResponse {})
 }
 
+/// The offsets that an atomic call commits.
+pub(super) fn next_offsets(call: &Call, given: v1::GroupOffsets) -> Result<groups::Commit, Error> {
+    let offsets = parse_all(call, "offsets", given.offsets, |broker, next| {
+        let v1::NextOffset { topic_partition, next_offset } = next;
+        messages::partition_offset(
+            broker,
+            v1::CommittedOffset { topic_partition, next_offset, ..Default::default() },
+        )
+    })?;
+    let (member, epoch) = (given.member_id, given.member_epoch);
+    Ok(groups::Commit { group: given.group, member, epoch, offsets, ..Default::default() })
+}
+
 async fn fetch_offsets(call: &Call, request: v1::FetchOffsetsRequest) -> Answer<v1::FetchOffsetsResponse> {
     let _admitted = call.shared.waiting.admit(&request, request.partitions.len())?;
     let v1::FetchOffsetsRequest { group, partitions, member_id: member, member_epoch: epoch } = request;

@@ -55,6 +55,7 @@ mod disks;
 pub(crate) mod exchange;
 mod fetch_stream;
 pub(crate) mod group;
+pub(crate) mod keyed;
 mod paced_requests;
 mod produce_stream;
 pub(crate) mod producer;

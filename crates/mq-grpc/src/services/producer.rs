@@ -1,7 +1,9 @@
-//! ProducerService: Produce, with one response for each request. The pipelined form is in `produce_stream`.
+//! ProducerService: Produce, with one response for each request. The pipelined form is in `produce_stream`, and the
+//! calls with an idempotency key are in `keyed`.
 
 use super::convert::{to_topic_partition, topic_id, topic_name};
 use super::decisions::{prepare, recall, resolve, watch_unresolved};
+use super::keyed::{header_key, produce_atomic, produce_once};
 use super::produce_stream::produce_stream;
 use super::record;
 use super::response_stream::Responses;
@@ -30,7 +32,9 @@ pub(crate) struct Producer;
 
 service! {
     impl ProducerService for Producer, ProduceStreamStream of v1::ProduceStreamResponse, WatchUnresolvedStream of v1::WatchUnresolvedResponse;
-    produce(v1::ProduceRequest, time_left) -> v1::ProduceResponse;
+    produce(v1::ProduceRequest, time_left, header_key) -> v1::ProduceResponse;
+    produce_once(v1::ProduceOnceRequest, time_left, header_key) -> v1::ProduceOnceResponse;
+    produce_atomic(v1::ProduceAtomicRequest, time_left, header_key) -> v1::ProduceAtomicResponse;
     produce_stream(Streaming<v1::ProduceStreamRequest>) -> Responses<v1::ProduceStreamResponse>;
     init_producer(v1::InitProducerRequest) -> v1::InitProducerResponse;
     recall(v1::RecallRequest) -> v1::RecallResponse;
@@ -43,7 +47,18 @@ async fn produce(
     call: &Call,
     request: v1::ProduceRequest,
     time_left: Option<Duration>,
+    header_key: Result<String, Error>,
 ) -> Answer<v1::ProduceResponse> {
+    // Its sender would repeat the call, and trust that to be safe.
+    if header_key.is_ok_and(|key| !key.is_empty())
+        && request.producer.is_none()
+        && call.broker.has_idempotency_keys()
+    {
+        return Err(
+            invalid("idempotency_key", "Produce takes no header Idempotency-Key; call ProduceOnce").into()
+        );
+    }
+
     match submit(call, request, WhenFull::Refuse, time_left).await?.outcome().await {
         (response, None) => Ok(response),
         (response, Some(error)) if error.reason() == ErrorReason::PartlyAppended => {
@@ -115,7 +130,7 @@ pub(crate) async fn submit(
     Ok(Submitted { batches: submitted })
 }
 
-fn timeout(limits: &Limits, timeout_ms: i32) -> Result<Duration, Error> {
+pub(super) fn timeout(limits: &Limits, timeout_ms: i32) -> Result<Duration, Error> {
     let asked = u64::try_from(timeout_ms).map_err(|_| {
         invalid(
             "timeout_ms",
@@ -282,7 +297,7 @@ fn acks(acks: i32) -> Result<Acks, Error> {
 }
 
 /// Parses the compression in a request; `None`: the topic's compression.
-fn compression(asked: i32) -> Result<Option<Compression>, Error> {
+pub(super) fn compression(asked: i32) -> Result<Option<Compression>, Error> {
     match v1::Compression::try_from(asked) {
         Ok(v1::Compression::Unspecified) => Ok(None),
         Ok(v1::Compression::None) => Ok(Some(Compression::None)),

@@ -48,6 +48,8 @@ fn every_error() -> Vec<Error> {
         Error::LogCut { asked: 2, cut: Offset(1), log_start: Offset(0), high_watermark: Offset(3) },
         Error::OffsetNotAvailable { asked: Offset(1), retry_after_ms: 100 },
         Error::PartlyAppended { appended: 1, failed: 1 },
+        Error::PartlyStored { stored_count: 1, batch_count: 2, cause: Box::new(Error::DiskFull) },
+        Error::AttemptForgotten,
         Error::UnknownGroup { group: "g".to_owned() },
         Error::UnknownMember { group: "g".to_owned(), member: "m".to_owned() },
         Error::FencedMember { member: "m".to_owned(), current_epoch: 2, problem: "is late".to_owned() },
@@ -102,6 +104,8 @@ fn assert_one_of_each(all: &[Error]) {
             | Error::LogCut { .. }
             | Error::OffsetNotAvailable { .. }
             | Error::PartlyAppended { .. }
+            | Error::PartlyStored { .. }
+            | Error::AttemptForgotten
             | Error::UnknownGroup { .. }
             | Error::UnknownMember { .. }
             | Error::FencedMember { .. }

@@ -51,7 +51,8 @@ pub(crate) async fn log_in(request: &mut Request<Body>) -> Result<(), Status> {
     if !pause.is_zero() {
         tokio::time::sleep(pause).await;
     }
-    if request.uri().path().ends_with("/Produce") {
+    if ["/Produce", "/ProduceOnce", "/ProduceAtomic"].iter().any(|name| request.uri().path().ends_with(name))
+    {
         broker.wait_for_quota(Meter::BytesIn).await;
     }
     request.extensions_mut().insert(Call { broker, ..call });

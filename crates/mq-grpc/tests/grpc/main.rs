@@ -17,6 +17,7 @@ mod forward;
 mod groups;
 mod guard;
 mod idempotence;
+mod keyed;
 mod large_batch;
 mod limits;
 mod list_offsets;

@@ -129,6 +129,12 @@ fn request(method: &str, topic_id: &Bytes, lock_token: &Bytes) -> Option<Vec<u8>
             request!(DescribeGroupRequest { group: "g" })
         }
         "Produce" => to_partition("t", 0, &["a"]).encode_to_vec(),
+        "ProduceOnce" => crate::keyed::once("once", "t", &["a"]).encode_to_vec(),
+        "ProduceAtomic" => {
+            let mut request = crate::keyed::atomic("atomic", &[("t", "a")]);
+            request.commit = Some(crate::keyed::offset_of_g(0));
+            request.encode_to_vec()
+        }
         "ProduceStream" => request!(ProduceStreamRequest { request: to_partition("t", 0, &["a"]) }),
         _ => return queue_request(method, lock_token),
     })

@@ -1,6 +1,8 @@
 //! Receive: the broker commits and hands over for a client that only says what it has processed.
 
-use crate::running::{Running, assert_refused, connect, start, values, within};
+use crate::forward::{create, move_leader};
+use crate::keyed::atomic;
+use crate::running::{Running, assert_refused, connect, reason, start, start_three, values, within};
 use mq_proto::v1;
 use mq_proto::v1::group_service_client::GroupServiceClient;
 use mq_proto::v1::receive_request::Action;
@@ -24,9 +26,26 @@ async fn join_on(channel: Channel, topic: &str, rebalance_timeout_ms: i32) -> Me
     start.group = "g".into();
     start.topics = vec![topic.into()];
     start.rebalance_timeout_ms = rebalance_timeout_ms;
+    open(channel, start, &[]).await
+}
 
+async fn join_atomic(running: &Running) -> Member {
+    let mut start = v1::ReceiveStart::default();
+    start.group = "g".into();
+    start.topics = vec!["t".into()];
+    start.atomic = true;
+    open(running.channel(), start, &[]).await
+}
+
+/// Each of `headers` is sent with the value 1.
+async fn open(channel: Channel, start: v1::ReceiveStart, headers: &[&'static str]) -> Member {
     let (actions, queue) = mpsc::channel(16);
-    let opened = GroupServiceClient::new(channel).receive(ReceiverStream::new(queue)).await;
+    let mut request = tonic::Request::new(ReceiverStream::new(queue));
+    for header in headers {
+        request.metadata_mut().insert(*header, 1.into());
+    }
+
+    let opened = GroupServiceClient::new(channel).receive(request).await;
     let member = Member { actions, responses: opened.expect("it opens").into_inner() };
     member.send(Action::Start(start)).await;
     member
@@ -41,8 +60,12 @@ impl Member {
         self.send(Action::Processed(v1::Processed {})).await;
     }
 
+    async fn response(&mut self) -> v1::ReceiveResponse {
+        within(self.responses.message()).await.expect("no failure").expect("a response")
+    }
+
     async fn values(&mut self) -> Vec<String> {
-        values(&within(self.responses.message()).await.expect("no failure").expect("a response").records)
+        values(&self.response().await.records)
     }
 
     async fn failure(mut self) -> Status {
@@ -223,4 +246,76 @@ async fn processed_without_a_response_is_refused() {
     let member = join(&running, "t").await;
     member.processed().await;
     assert_refused(&member.failure().await, Code::InvalidArgument, "INVALID_REQUEST");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stream_that_may_not_be_forwarded_ends_when_its_broker_stops_leading() {
+    let brokers = start_three().await;
+    let (partition, leader) = create(&brokers, "t", 3).await;
+    let mut start = v1::ReceiveStart::default();
+    start.group = "g".into();
+    start.topics = vec!["t".into()];
+
+    let mut member = open(brokers[leader].channel(), start, &["mq-no-forward"]).await;
+    assert_eq!(member.values().await, ["a"]);
+    member.processed().await;
+
+    move_leader(&brokers[leader], &partition, (leader + 1) % 3).await;
+    assert_eq!(reason(&member.failure().await), "NOT_LEADER");
+}
+
+/// The call that copies a response to the topic "u". It has no key.
+fn copy_of(response: &v1::ReceiveResponse) -> v1::ProduceAtomicRequest {
+    let values = values(&response.records);
+    let mut request = atomic("", &Vec::from_iter(values.iter().map(|value| ("u", value.as_str()))));
+    request.commit.clone_from(&response.commit);
+    request
+}
+
+#[tokio::test]
+async fn an_atomic_member_is_committed_only_by_its_calls_and_is_fenced_when_it_has_gone() {
+    let running = with_records(1, &["a", "b", "c"]).await;
+    running.create("u", 1).await;
+    let mut member = join_atomic(&running).await;
+
+    let first = copy_of(&member.response().await);
+    for is_repeat in [false, true] {
+        assert_eq!(running.atomic(&first).await.unwrap().is_repeat, is_repeat);
+    }
+    member.processed().await;
+
+    let late = copy_of(&member.response().await);
+    member.processed().await;
+    member.leave().await;
+    assert_eq!(running.committed().await, [1]);
+
+    let mut successor = join_atomic(&running).await;
+    let again = copy_of(&successor.response().await);
+    assert_refused(&running.atomic(&late).await.unwrap_err(), Code::FailedPrecondition, "FENCED_EPOCH");
+    running.atomic(&again).await.unwrap();
+    assert_eq!(running.stored("u").await, ["a", "b"]);
+}
+
+#[tokio::test]
+async fn an_atomic_member_gets_the_offset_after_an_aborted_transaction_to_commit() {
+    let running = with_records(1, &["a"]).await;
+    running.create("u", 1).await;
+    let mut member = join_atomic(&running).await;
+    running.atomic(&copy_of(&member.response().await)).await.unwrap();
+    member.processed().await;
+
+    let mut aborted = atomic("k", &[("t", "aborted")]);
+    aborted.commit = Some(crate::keyed::offset_of_g(0));
+    aborted.commit.as_mut().unwrap().member_id = "gone".into();
+    running.atomic(&aborted).await.unwrap_err();
+
+    let mut committed = 1;
+    while committed < 3 {
+        let empty = member.response().await;
+        assert_eq!((empty.records.len(), running.committed().await), (0, vec![committed]));
+        running.atomic(&copy_of(&empty)).await.unwrap();
+        member.processed().await;
+        committed = empty.next_offset;
+    }
+    assert_eq!(running.committed().await, [3]);
 }

@@ -284,6 +284,24 @@ pub enum Error {
         /// How many partitions have an error, which may be that their outcome is unknown.
         failed: usize,
     },
+    /// A call with an idempotency key has stored some of its batches. A repeat stores the others.
+    #[error(
+        "{stored_count} of {batch_count} batches are stored, and a repeat with the same key stores the others: {cause}"
+    )]
+    PartlyStored {
+        /// How many batches are stored.
+        stored_count: usize,
+        /// How many batches the call has.
+        batch_count: usize,
+        /// Why the next batch has failed.
+        cause: Box<Error>,
+    },
+    /// A partition cannot tell whether it has the records of a call with an idempotency key.
+    #[error(
+        "a partition has forgotten whether an earlier attempt with this key has stored its records; look for them before \
+         you send them with another key"
+    )]
+    AttemptForgotten,
     /// The consumer group does not exist.
     #[error("there is no group {group:?}")]
     UnknownGroup {

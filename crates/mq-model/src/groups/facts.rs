@@ -4,12 +4,12 @@
 //! with different rules, options or metadata cannot diverge. A snapshot is the facts that build the state from nothing.
 //!
 //! The format is protobuf, and tags are never renumbered or reused. Facts 16 to 31 are for classic groups, and 32 to 63
-//! are for transactions. A fact or a kind of group that this version does not know is refused.
+//! are for transactions and idempotency keys. A fact or a kind of group that this version does not know is refused.
 
 pub use crate::store::groups::fact_field::Fact;
 pub use crate::store::groups::{
-    Assignments, Command, FactField, FirstSubscribed, Generation, GroupFacts, GroupInfo, Holding, Member,
-    Moves, NewOffsets, Partitions, Place, Removal, Replaced, Staged, StagedRank, Step,
+    Assignments, Command, FactField, FirstSubscribed, Generation, GroupFacts, GroupInfo, Holding, KeyClock,
+    Member, Moves, NewOffsets, Partitions, Place, Removal, Replaced, Staged, StagedRank, Step,
 };
 
 use super::{GroupKind, Protocol, TopicPartition, TransactionPhase};

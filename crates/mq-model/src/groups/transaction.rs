@@ -3,6 +3,7 @@
 //! A transactional id belongs to the coordinator that a group of that name would have. The coordinator decides, and
 //! says what is left to do: an [`Ending`]. Any broker may carry that out, any number of times.
 
+use super::keys::Settlement;
 use super::{Action, Enlist, Marker, Producer, TransactionInfo, TransactionPhase, TransactionRequest};
 
 impl Producer {
@@ -30,9 +31,10 @@ impl TransactionRequest {
     }
 
     /// Whether the request may be carried out twice, also late. A late `Init` would fence its own successor, and a late
-    /// `Enlist` or `End` could meet the next transaction.
+    /// `Enlist` or `End` could meet the next transaction. A late `Claim` could bring its producer id in a second time.
     pub fn is_repeatable(&self) -> bool {
         self.only_reads()
+            || matches!(&self.action, Some(Action::Claim(claim)) if claim.producer_id.is_none())
             || matches!(
                 self.action,
                 Some(
@@ -41,9 +43,19 @@ impl TransactionRequest {
                         | Action::Hold(_)
                         | Action::Release(_)
                         | Action::LoadGroup(_)
+                        | Action::Settle(_)
                         | Action::Overdue(())
                 )
             )
+    }
+
+    /// Whether this asks to decide a transaction as committed.
+    pub fn is_commit(&self) -> bool {
+        match &self.action {
+            Some(Action::End(end)) => end.is_commit,
+            Some(Action::Settle(settle)) => settle.settlement() == Settlement::Commit,
+            _ => false,
+        }
     }
 
     /// Whether this ends a backup's hold on commits.

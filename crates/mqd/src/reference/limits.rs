@@ -84,6 +84,20 @@ fn of_kafka_groups(Config { groups, .. }: &Config) -> Vec<Row> {
             Some(Seconds(900)),
             "transaction.max.timeout.ms",
         ),
+        (
+            "how long an idempotency key is remembered",
+            Seconds(groups.idempotency_window.as_secs()),
+            "groups.idempotency_window",
+            None,
+            "",
+        ),
+        (
+            "idempotency keys, in each of 8 coordinators",
+            Bytes(groups.idempotency_bytes_max),
+            "groups.idempotency_bytes_max",
+            None,
+            "",
+        ),
         ("topics that a member names", subscribed, "", None, ""),
         (
             "members of a group",

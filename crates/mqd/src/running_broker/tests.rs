@@ -56,6 +56,8 @@ const PASSED_ON: &[(&str, &str)] = &[
     ("groups.transaction_timeout_max", "1s"),
     ("groups.retention", "1s"),
     ("groups.state_bytes_max", "1MiB"),
+    ("groups.idempotency_window", "3m"),
+    ("groups.idempotency_bytes_max", "7MiB"),
     ("groups.members_max", "7"),
     ("groups.metrics_series_max", "7"),
     ("retention.interval", "1s"),

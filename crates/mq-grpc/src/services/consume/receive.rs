@@ -4,9 +4,11 @@
 //! of Receive only says when it has processed a response. This file runs a Consume stream and translates between the two:
 //! `unprocessed` says what to commit and release, and `window` how much to send ahead.
 
+mod atomic;
 mod unprocessed;
 mod window;
 
+use self::atomic::AtomicCommits;
 use self::unprocessed::Unprocessed;
 use self::window::Window;
 use super::outbox::Response;
@@ -36,6 +38,8 @@ use tonic::Streaming;
 const TOPIC_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// The pause before a stream whose member has lost its place joins again.
 const REJOIN_PAUSE: Duration = Duration::from_millis(100);
+/// While so many responses are not processed, none without records is sent. Those need no credit.
+const UNPROCESSED_COUNT_MAX: usize = 1_024;
 
 struct Stream {
     call: Call,
@@ -44,6 +48,8 @@ struct Stream {
     requests: Streaming<v1::ReceiveRequest>,
     responses: mpsc::Sender<(v1::ReceiveResponse, ResponsePermit)>,
     unprocessed: Unprocessed,
+    /// `None`: the broker commits.
+    atomic: Option<AtomicCommits>,
     window: Window,
     /// The way to the Consume stream; `None`: the client has half-closed.
     actions: Option<mpsc::Sender<v1::ConsumeRequest>>,
@@ -83,6 +89,7 @@ impl Stream {
             return Err(invalid("topics", "none is named; expected at least one").into());
         }
 
+        let atomic = start.atomic.then(|| AtomicCommits::new(&start.group));
         let subscribe = v1::Subscribe {
             group: start.group,
             topics: start.topics,
@@ -95,7 +102,7 @@ impl Stream {
         };
         check_size(&subscribe)?;
 
-        let window = Window::new();
+        let window = Window::new(start.atomic);
         let stream = Stream {
             call,
             client_id,
@@ -103,6 +110,7 @@ impl Stream {
             requests,
             responses,
             unprocessed: Unprocessed::default(),
+            atomic,
             read_bytes_max: watch::Sender::new(window.read_bytes_max()),
             window,
             actions: None,
@@ -133,7 +141,7 @@ impl Stream {
                 return Ok(());
             }
 
-            self.window = Window::new();
+            self.window = Window::new(self.atomic.is_some());
             self.read_bytes_max.send_replace(self.window.read_bytes_max());
             sleep(REJOIN_PAUSE).await;
         }
@@ -145,7 +153,6 @@ impl Stream {
         while !self.unprocessed.is_empty() && self.actions.is_some() {
             let request = self.requests.message().await.map_err(unreadable)?;
             self.handle_request(request)?;
-            self.waiting_actions.clear(); // they would speak for a member that is gone
         }
         Ok(())
     }
@@ -154,7 +161,7 @@ impl Stream {
     async fn run_as_new_member(&mut self) -> Answer<()> {
         let (actions, requests) = mpsc::channel(1);
         self.actions = Some(actions);
-        self.waiting_actions.clear();
+        self.waiting_actions.clear(); // they would speak for a member that is gone
         self.act(Action::Subscribe(self.subscribe.clone()));
 
         let (responses, mut events) = mpsc::channel(1);
@@ -221,7 +228,9 @@ impl Stream {
         let too_many = || invalid("processed", "no response is open; send it once for each response");
         let processed = self.unprocessed.pop().ok_or_else(too_many)?;
 
-        if let Some(offset) = processed.commit {
+        if let Some(offset) = processed.commit
+            && self.atomic.is_none()
+        {
             self.commit(offset);
         }
         if let Some(partition) = processed.release {
@@ -239,6 +248,12 @@ impl Stream {
     }
 
     async fn handle_event(&mut self, event: Option<Event>, permit: ResponsePermit) -> Answer<()> {
+        match (&mut self.atomic, &event) {
+            (Some(atomic), Some(Event::Assigned(assigned))) => atomic.assigned(assigned.clone()),
+            (Some(atomic), Some(Event::Revoked(revoked))) => atomic.revoked(&revoked.partitions),
+            _ => {}
+        }
+
         match event {
             Some(Event::Fetched(fetched)) => return self.pass_on(fetched, permit).await,
             Some(Event::Revoked(revoked)) if revoked.lost => self.unprocessed.lose(&revoked.partitions),
@@ -267,21 +282,28 @@ impl Stream {
         let v1::FetchedPartition { topic_partition, records, next_offset, leader_epoch, .. } = fetched;
         let offset =
             v1::CommittedOffset { topic_partition, next_offset, leader_epoch, metadata: String::new() };
-        if records.is_empty() {
+        let mut response = v1::ReceiveResponse::default();
+        if let Some(atomic) = &mut self.atomic {
+            if records.is_empty() && self.unprocessed.len() >= UNPROCESSED_COUNT_MAX {
+                return Ok(());
+            }
+            let partition = offset.topic_partition.as_ref().ok_or(Error::WRONG_REPLY)?;
+            let Some(commit) = atomic.advance(partition, next_offset) else { return Ok(()) };
+            response.commit = Some(commit);
+        } else if records.is_empty() {
             if let Some(offset) = self.unprocessed.skip_to(offset) {
                 self.commit(offset);
             }
             return Ok(());
         }
 
-        let mut response = v1::ReceiveResponse::default();
         response.topic_partition.clone_from(&offset.topic_partition);
         response.records = records;
         response.next_offset = next_offset;
 
         // The response is noted only when it is sure to be sent: this future is dropped if the member loses its place.
         let slot = self.responses.reserve().await.map_err(|_| client_gone())?;
-        self.window.sent(fetched.credit_bytes.into(), Instant::now());
+        self.window.sent(Instant::now());
         self.unprocessed.push(offset, fetched.credit_bytes.into());
         slot.send((response, permit));
         Ok(())

@@ -1,4 +1,4 @@
-//! The keys under `[groups]`: consumer groups and transactions.
+//! The keys under `[groups]`: consumer groups, transactions and idempotency keys.
 
 use crate::config::declare::{BROKER, MIB, millis, seconds, section};
 
@@ -20,6 +20,11 @@ section! {
     /// What each of the eight coordinators may keep of groups and their offsets: about 300 bytes for each
     /// offset. Beyond this, new groups and offsets are refused.
     state_bytes_max: Size(MIB..=mq_broker::GROUP_STATE_BYTES_MAX as u64) = BROKER.groups.state_bytes_max as u64;
+    /// For how long after its first attempt a call's idempotency key is remembered.
+    idempotency_window: Duration(seconds(120)..=millis(mq_broker::KEY_WINDOW_MS_MAX)) = millis(BROKER.groups.key_window_ms);
+    /// What each of the eight coordinators may keep of idempotency keys: about 160 bytes for each call, and 16 for each
+    /// partition that it writes to. From a quarter of this on, calls are slowed down so that it is never exceeded.
+    idempotency_bytes_max: Size(MIB / 16..=mq_broker::KEY_BYTES_MAX as u64) = BROKER.groups.key_bytes_max as u64;
     /// Members that one group may have.
     members_max: Number(1..=10_000) = BROKER.groups.members_max;
     /// Series of each mq_group_* metric on this broker. A group takes one for each of its topics.

@@ -33,6 +33,10 @@ impl Unprocessed {
         self.responses.is_empty()
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.responses.len()
+    }
+
     /// Notes a response that ends at this offset.
     pub(super) fn push(&mut self, offset: CommittedOffset, credit_bytes: i64) {
         let response = Processed { commit: Some(offset), release: None, credit_bytes };

@@ -9,6 +9,9 @@ use tokio::time::Instant;
 
 /// The work that a client should have before it.
 const WORK_AHEAD: Duration = Duration::from_secs(1);
+/// The same for a client that makes an atomic call for each response. If that call alone took more than a response's share
+/// of this time, as it can on slow disks, the window would shrink to one record.
+const ATOMIC_WORK_AHEAD: Duration = Duration::from_secs(4);
 /// For how long a client must have been busy before its rate counts. A shorter time would show only the network.
 const SAMPLE_TIME_MIN: Duration = Duration::from_millis(200);
 /// The largest window, in bytes.
@@ -18,12 +21,13 @@ const RESPONSES_COUNT: i64 = 4;
 
 pub(super) struct Window {
     size_bytes: i64,
-    /// What the client processes in `WORK_AHEAD`, by the last sample.
+    work_ahead: Duration,
+    /// What the client processes in `work_ahead`, by the last sample.
     limit_bytes: i64,
     /// The credit that was granted, less that of the processed responses.
     granted_bytes: i64,
-    /// The size of the responses that are sent and not processed.
-    unprocessed_bytes: i64,
+    /// How many responses are sent and not processed.
+    unprocessed_count: usize,
     /// When the client could begin with its oldest response; `None`: it has none.
     busy_since: Option<Instant>,
     sample: Sample,
@@ -40,12 +44,13 @@ impl Window {
     /// The first credit. Any credit is good for one record.
     pub(super) const FIRST_BYTES: i64 = 1;
 
-    pub(super) fn new() -> Window {
+    pub(super) fn new(is_atomic: bool) -> Window {
         Window {
+            work_ahead: if is_atomic { ATOMIC_WORK_AHEAD } else { WORK_AHEAD },
             size_bytes: Window::FIRST_BYTES,
             limit_bytes: BYTES_MAX,
             granted_bytes: Window::FIRST_BYTES,
-            unprocessed_bytes: 0,
+            unprocessed_count: 0,
             busy_since: None,
             sample: Sample::default(),
         }
@@ -56,16 +61,16 @@ impl Window {
         (self.size_bytes / RESPONSES_COUNT).max(1) as usize
     }
 
-    pub(super) fn sent(&mut self, size_bytes: i64, now: Instant) {
-        self.unprocessed_bytes += size_bytes;
+    pub(super) fn sent(&mut self, now: Instant) {
+        self.unprocessed_count += 1;
         self.busy_since.get_or_insert(now);
     }
 
     /// The client has processed its oldest response. Returns the credit to grant, in bytes.
     pub(super) fn processed(&mut self, size_bytes: i64, now: Instant) -> i64 {
         let busy_since = self.busy_since.expect("a response was sent");
-        self.unprocessed_bytes -= size_bytes;
-        self.busy_since = (self.unprocessed_bytes > 0).then_some(now);
+        self.unprocessed_count -= 1;
+        self.busy_since = (self.unprocessed_count > 0).then_some(now);
 
         self.measure(size_bytes, now - busy_since);
         self.size_bytes = (self.size_bytes + size_bytes).min(self.limit_bytes);
@@ -77,6 +82,10 @@ impl Window {
     }
 
     fn measure(&mut self, size_bytes: i64, busy: Duration) {
+        if size_bytes == 0 {
+            return; // a response without records says nothing about the rate
+        }
+
         self.sample.size_bytes += size_bytes;
         self.sample.busy += busy;
         if self.sample.busy < SAMPLE_TIME_MIN {
@@ -84,7 +93,7 @@ impl Window {
         }
 
         let Sample { size_bytes, busy } = std::mem::take(&mut self.sample);
-        let ahead_bytes = size_bytes as f64 * WORK_AHEAD.div_duration_f64(busy);
+        let ahead_bytes = size_bytes as f64 * self.work_ahead.div_duration_f64(busy);
         self.limit_bytes = (ahead_bytes as i64).clamp(Window::FIRST_BYTES, BYTES_MAX);
     }
 }

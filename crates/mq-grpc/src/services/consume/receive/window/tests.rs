@@ -7,7 +7,7 @@ const RECORD_BYTES: i64 = 100;
 
 /// Returns the most work that the client has had before it, in each phase. A phase is the time per record.
 fn work_ahead<const N: usize>(phases: [Duration; N]) -> [Duration; N] {
-    let mut window = Window::new();
+    let mut window = Window::new(false);
     let mut credit_bytes = Window::FIRST_BYTES;
     let mut sent = VecDeque::new();
     let mut now = Instant::now();
@@ -18,7 +18,7 @@ fn work_ahead<const N: usize>(phases: [Duration; N]) -> [Duration; N] {
             while credit_bytes > 0 {
                 let record_count = (window.read_bytes_max() as i64 / RECORD_BYTES).max(1);
                 credit_bytes -= record_count * RECORD_BYTES;
-                window.sent(record_count * RECORD_BYTES, now);
+                window.sent(now);
                 sent.push_back(record_count);
             }
             // What was sent in the phase before cannot be taken back.

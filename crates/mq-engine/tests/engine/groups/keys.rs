@@ -1,0 +1,141 @@
+//! What the simulator does not reach of idempotency keys: levels, the end of the window, a full table, and backups.
+
+use super::*;
+use mq_model::groups::keys::{Claim, KeyId, KeyStatus, Plan, PlannedBatch, Route, Settle, Settlement};
+use mq_model::groups::{Action, End, HoldCommits, Init, Participants, Producer};
+
+const WINDOW_MS: u64 = 120_000;
+
+fn key(number: u64) -> KeyId {
+    KeyId { high: 0, low: number }
+}
+
+fn plan(base_offset: Option<u64>) -> Plan {
+    let batch = PlannedBatch { route: 0, partition: 0, record_count: 1, base_offset };
+    Plan { routes: vec![Route { keyless: partition(0), partition_count: 2 }], batches: vec![batch] }
+}
+
+fn claim_as(number: u64, producer_id: Option<i64>, is_atomic: bool) -> Request {
+    let participants = is_atomic.then(|| Participants { partitions: vec![partition(0)], groups: Vec::new() });
+    let claim = Claim { key: key(number), digest: 1, plan: Some(plan(None)), participants, producer_id };
+    Action::Claim(Box::new(claim)).on(&key(number).name())
+}
+
+/// The key's number is its producer id too.
+fn claim(number: u64) -> Request {
+    claim_as(number, Some(number.cast_signed()), false)
+}
+
+fn settle(number: u64, settlement: Settlement) -> Request {
+    let producer = Producer { id: number.cast_signed(), epoch: 0 };
+    let settle =
+        Settle { key: key(number), producer, settlement: settlement.into(), batches: plan(Some(5)).batches };
+    Action::Settle(settle).on(&key(number).name())
+}
+
+impl Groups {
+    fn with_keys(key_bytes_max: usize) -> Groups {
+        Groups::start(1, Options { key_window_ms: WINDOW_MS, key_bytes_max, ..Options::default() })
+    }
+
+    fn status(&mut self, request: Request) -> KeyStatus {
+        let Reply::Key(status) = self.ok(request) else { panic!("it is about a key") };
+        *status
+    }
+
+    fn knows(&mut self, number: u64) -> bool {
+        let lookup = Claim { key: key(number), digest: 1, ..Claim::default() };
+        self.status(Action::Claim(Box::new(lookup)).on(&key(number).name())).call.is_some()
+    }
+}
+
+#[test]
+fn keys_wait_for_their_level() {
+    let mut groups = Groups::start_at(Level::TENTH, 1, Options::default());
+    assert_eq!(groups.refusal(claim(1)), ErrorReason::InvalidRequest);
+}
+
+#[test]
+fn a_key_lasts_for_its_window_over_a_restart_and_not_much_longer() {
+    let mut groups = Groups::with_keys(1 << 20);
+    groups.ok(claim(1));
+    groups.ok(settle(1, Settlement::Stored));
+
+    groups.pass(WINDOW_MS / 2);
+    groups.restart(0);
+    groups.pass(WINDOW_MS / 2 - 1_000);
+    assert!(groups.knows(1));
+
+    groups.pass(15_000);
+    assert!(!groups.knows(1));
+}
+
+#[test]
+fn a_producer_is_used_again_with_its_next_epoch_but_not_by_another_leader() {
+    let mut groups = Groups::with_keys(1 << 20);
+    groups.ok(claim(1));
+    groups.ok(claim(2));
+    groups.ok(settle(1, Settlement::Stored));
+    let next = groups.status(claim_as(3, None, false)).call.and_then(|call| call.producer);
+    assert_eq!(next, Some(Producer { id: 1, epoch: 1 }));
+
+    groups.restart(0);
+    groups.ok(settle(2, Settlement::Stored));
+    assert_eq!(groups.status(claim_as(4, None, false)).call, None, "it asks for a new id");
+}
+
+#[test]
+fn a_user_who_would_fill_the_table_is_slowed_down_evenly_and_loses_no_key() {
+    let mut groups = Groups::with_keys(64 << 10);
+    groups.user = "ada";
+
+    // Each second, as many keys as are taken.
+    let mut counts = Vec::new();
+    let mut next = 1;
+    for _ in 0..2 * WINDOW_MS / 1_000 {
+        let first = next;
+        while groups.call(claim(next)).is_ok() {
+            next += 1;
+        }
+        counts.push(next - first);
+        groups.pass(1_000);
+
+        if counts.len() as u64 == WINDOW_MS / 1_000 - 1 {
+            assert!(groups.knows(1));
+        }
+    }
+
+    assert!(counts[0] > 80, "{counts:?}");
+    assert!(
+        counts.windows(4).all(|seconds| seconds.iter().sum::<u64>() > 0),
+        "nobody waits for long: {counts:?}"
+    );
+
+    groups.user = "bob";
+    groups.ok(claim(next + 1));
+}
+
+#[test]
+fn the_commit_of_an_atomic_call_waits_for_a_backup() {
+    let mut groups = Groups::with_keys(1 << 20);
+    groups.ok(claim_as(1, Some(1), true));
+    groups.ok(Action::Hold(HoldCommits { backup: 1, hold_ms: 5_000 }).on(""));
+
+    let commit = groups.ask(settle(1, Settlement::Commit));
+    assert_eq!(groups.outcome(commit), None);
+    groups.ok(Action::Release(1).on(""));
+    assert!(matches!(groups.outcome(commit), Some(Ok(Reply::Key(status))) if status.ending.is_some()));
+}
+
+#[test]
+fn no_producer_can_take_over_or_commit_the_transaction_of_a_call() {
+    let mut groups = Groups::with_keys(1 << 20);
+    groups.ok(claim_as(1, Some(1), true));
+
+    let init = Action::Init(Init { producer_id: 2, timeout_ms: 1_000, current: None });
+    let commit =
+        Action::End(End { producer: Producer { id: 1, epoch: 0 }, is_commit: true, successor: None });
+    for action in [init, commit] {
+        assert_eq!(groups.refusal(action.on(&key(1).name())), ErrorReason::InvalidRequest);
+    }
+}

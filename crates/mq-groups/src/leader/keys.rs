@@ -1,0 +1,216 @@
+//! The rules of idempotency keys: all attempts of a call store its records once, and get the same answer.
+//!
+//! The first attempt *claims* the key. That stores where the records go, and gives the call a producer of its own. Every
+//! attempt sends the same batches under that producer, so the partitions recognise repeats as they do for any idempotent
+//! producer. An attempt that has all offsets *settles* the call, and later ones are answered from here.
+//!
+//! An atomic call also has a transaction, under the key's name. The entry that commits it completes the call.
+
+mod idle_producers;
+mod pace;
+
+use super::draft::Draft;
+use super::transactions::{begin_for_call, decide_for_call, ending_of, info_of, time_out};
+use crate::state::keys::key_bytes;
+use idle_producers::IdleProducers;
+use mq_model::api::{Error, invalid};
+use mq_model::groups::facts::{Fact, KeyClock};
+use mq_model::groups::keys::{Claim, IDEMPOTENCY_KEYS, KeyId, KeyStatus, KeyedCall, Settle, Settlement};
+use mq_model::groups::{Marker, Producer, TransactionPhase};
+use mq_model::shares::Warning;
+use mq_types::planted;
+use pace::Pace;
+
+/// How long a key may outlast its window, in ms. So one entry removes many keys.
+const EXPIRY_DELAY_MS: u64 = 1_000;
+/// How often the clock is stored while there are keys, in ms. The next leader goes on from there.
+const CLOCK_INTERVAL_MS: u64 = 10_000;
+
+/// What a leader keeps about keys, for its term only.
+pub(crate) struct KeyRules {
+    /// The clock of keys at the beginning of the term. All keys of earlier terms were claimed before.
+    first_ms: u64,
+    first_monotonic_ms: u64,
+    idle: IdleProducers,
+    pace: Pace,
+}
+
+impl KeyRules {
+    pub(crate) fn new(draft: &Draft) -> KeyRules {
+        KeyRules {
+            first_ms: draft.state.keys.clock_ms + 1,
+            first_monotonic_ms: draft.monotonic_ms,
+            idle: IdleProducers::default(),
+            pace: Pace::default(),
+        }
+    }
+
+    /// The wall clock would let a jump end the window early.
+    fn now_ms(&self, draft: &Draft) -> u64 {
+        if planted!("keys_expire_by_wall_clock") {
+            return draft.wall_ms.unsigned_abs();
+        }
+        self.first_ms + draft.monotonic_ms.saturating_sub(self.first_monotonic_ms)
+    }
+
+    /// A reply that has neither a producer, a complete call nor an ending asks for a new producer id.
+    pub(crate) fn claim(&mut self, draft: &mut Draft, name: &str, claim: Claim) -> Result<KeyStatus, Error> {
+        draft.image.require(IDEMPOTENCY_KEYS)?;
+        let known = draft.state.keys.get(claim.key);
+
+        if let Some(transaction) = info_of(draft, name) {
+            if transaction.key.is_none() {
+                return Err(invalid(
+                    "idempotency_key",
+                    format!("a producer has its transactional id {name:?}"),
+                ));
+            }
+            if known.is_none() && transaction.phase() == TransactionPhase::Open {
+                time_out(draft, name); // it has outlasted its key
+            }
+        }
+
+        let ending = ending_of(draft, name);
+        if ending.is_some() && !known.as_ref().is_some_and(|call| call.is_complete) {
+            return Ok(KeyStatus { call: None, ending });
+        }
+
+        let call = match known {
+            Some(call) if call.digest != claim.digest && !planted!("other_records_get_first_answer") => {
+                let problem = "it was used for other records or offsets; give each call a key of its own";
+                return Err(invalid("idempotency_key", problem));
+            }
+            Some(call) => Some(self.claim_again(draft, call, claim)),
+            None => self.claim_first(draft, name, claim)?,
+        };
+        Ok(KeyStatus { call, ending })
+    }
+
+    fn claim_first(
+        &mut self,
+        draft: &mut Draft,
+        name: &str,
+        claim: Claim,
+    ) -> Result<Option<KeyedCall>, Error> {
+        let Claim { key, digest, plan, participants, producer_id } = claim;
+        let Some(plan) = plan else { return Ok(None) };
+        let Some(producer) = self.idle.peek(producer_id) else { return Ok(None) };
+
+        let user = draft.payer.user.clone();
+        let claimed_at_ms = self.now_ms(draft);
+        self.pace.admit(draft, key_bytes(&user, &plan), claimed_at_ms)?;
+        if let Some(participants) = participants {
+            begin_for_call(draft, name, key, producer, participants)?;
+        }
+
+        self.idle.take(producer);
+        let producer = Some(producer);
+        let call = KeyedCall { key, digest, user, claimed_at_ms, plan, producer, ..KeyedCall::default() };
+        record_call(draft, &call);
+        Ok(Some(call))
+    }
+
+    fn claim_again(&mut self, draft: &mut Draft, mut call: KeyedCall, claim: Claim) -> KeyedCall {
+        if call.is_complete {
+            return call;
+        }
+        if let Some(plan) = claim.plan.filter(|_| planted!("repeat_follows_its_own_plan")) {
+            call.plan = plan;
+        }
+
+        if call.producer.is_some() && !planted!("repeat_gets_another_producer") {
+            if !call.is_repeated {
+                call.is_repeated = true;
+                record_call(draft, &call);
+            }
+        } else if let Some(producer) = self.idle.peek(claim.producer_id) {
+            self.idle.take(producer);
+            call.producer = Some(producer);
+            record_call(draft, &call);
+        }
+        call
+    }
+
+    pub(crate) fn settle(&mut self, draft: &mut Draft, name: &str, settle: Settle) -> KeyStatus {
+        let settlement = settle.settlement();
+        let Settle { key, producer, batches, .. } = settle;
+
+        // An attempt that comes late must not speak for a later call with its key.
+        let own = draft.state.keys.get(key).filter(|call| call.producer == Some(producer));
+        let own = own.filter(|call| call.plan.batches.len() == batches.len());
+        let settled = own.map(|mut call| {
+            call.plan.batches = batches;
+            call.producer = None;
+            call
+        });
+
+        match (settlement, settled) {
+            (Settlement::Commit, Some(call)) => {
+                let is_committed = decide_for_call(draft, name, producer, true);
+                if is_committed || planted!("aborted_call_counts_as_complete") {
+                    record_call(draft, &KeyedCall { is_complete: true, ..call });
+                }
+            }
+            (Settlement::Commit | Settlement::Abort, _) => _ = decide_for_call(draft, name, producer, false),
+            (Settlement::Stored, Some(call)) => {
+                self.give_back(producer, &call);
+                record_call(draft, &KeyedCall { is_complete: true, ..call });
+            }
+            // Another attempt may have appended what this one has not, and only this producer would show that.
+            (_, Some(call)) if call.is_repeated && !planted!("refusal_speaks_for_all_attempts") => {}
+            (_, Some(call)) => {
+                if settlement == Settlement::Refused {
+                    self.give_back(producer, &call);
+                }
+                if call.plan.stored_count() == 0 {
+                    draft.record("", Fact::KeyForgotten(key));
+                } else {
+                    record_call(draft, &call);
+                }
+            }
+            (_, None) => {}
+        }
+        KeyStatus { call: draft.state.keys.get(key), ending: ending_of(draft, name) }
+    }
+
+    /// All markers of an atomic call's transaction are committed. After an abort nothing is stored, so the key is free.
+    pub(crate) fn transaction_ended(&mut self, draft: &mut Draft, key: KeyId, marker: Marker) {
+        let Some(call) = draft.state.keys.get(key) else { return };
+        if call.is_complete {
+            self.give_back(marker.producer, &call);
+        } else {
+            draft.record("", Fact::KeyForgotten(key));
+        }
+    }
+
+    /// Only a producer that this leader has given out is used again. If a repair has cut the coordinator's log, nobody knows
+    /// which epochs an earlier leader has used, and a partition would take new records for a repeat.
+    fn give_back(&mut self, producer: Producer, call: &KeyedCall) {
+        if call.claimed_at_ms >= self.first_ms {
+            self.idle.give_back(producer);
+        }
+    }
+
+    /// Forgets the keys whose window has passed.
+    pub(crate) fn tick(&mut self, draft: &mut Draft) {
+        let now_ms = self.now_ms(draft);
+        self.pace.forget_rested(now_ms);
+
+        let keys = &draft.state.keys;
+        let Some(oldest_ms) = keys.oldest_ms() else { return };
+        let expired_before_ms = now_ms.saturating_sub(draft.options.key_window_ms);
+        if oldest_ms + EXPIRY_DELAY_MS < expired_before_ms || keys.clock_ms + CLOCK_INTERVAL_MS <= now_ms {
+            draft.record("", Fact::KeyClock(KeyClock { now_ms, expired_before_ms }));
+            draft.end_decision();
+        }
+    }
+
+    /// Says so if calls were slowed down lately.
+    pub(crate) fn warning(&self, draft: &Draft, subject: String) -> Option<Warning> {
+        self.pace.warning(draft, subject, self.now_ms(draft))
+    }
+}
+
+fn record_call(draft: &mut Draft, call: &KeyedCall) {
+    draft.record("", Fact::KeyedCall(Box::new(call.clone())));
+}

@@ -1,0 +1,154 @@
+//! ProduceOnce and ProduceAtomic: the calls with an idempotency key.
+
+use super::convert::{to_ms, topic_name};
+use super::group::next_offsets;
+use super::producer::{compression, timeout};
+use crate::call::Call;
+use crate::status::{Answer, counted};
+use http::HeaderMap;
+use mq_broker::api::{Error, invalid};
+use mq_broker::{KeyedAnswer, KeyedProduce, SentRecord};
+use mq_proto::v1;
+use mq_types::batch::RecordHeader;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The header that may have the key in the place of the request's field.
+pub const IDEMPOTENCY_KEY: &str = "idempotency-key";
+
+/// The key in a request's headers; empty: there is none. HTTP's draft puts it in quotes, and most clients do not.
+///
+/// # Errors
+/// The header is repeated, empty, or not text.
+pub fn header_key(headers: &HeaderMap) -> Result<String, Error> {
+    let mut values = headers.get_all(IDEMPOTENCY_KEY).iter();
+    let Some(value) = values.next() else { return Ok(String::new()) };
+
+    let text = std::str::from_utf8(value.as_bytes()).unwrap_or_default();
+    let key = text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or(text);
+    if key.is_empty() || values.next().is_some() {
+        return Err(invalid(
+            "idempotency_key",
+            "expected one header Idempotency-Key, with a text such as a random UUID",
+        ));
+    }
+    Ok(key.to_owned())
+}
+
+pub(super) async fn produce_once(
+    call: &Call,
+    request: v1::ProduceOnceRequest,
+    time_left: Option<Duration>,
+    header_key: Result<String, Error>,
+) -> Answer<v1::ProduceOnceResponse> {
+    let mut keyed = begin(call, request.idempotency_key, header_key?, request.compression, time_left)?;
+    keyed.topics.push(topic_name(request.topic)?);
+    add_records(&mut keyed, 0, request.records, &request.partitions)?;
+
+    let answer = call.broker.produce_keyed(&keyed).await.map_err(counted)?;
+    let mut response = v1::ProduceOnceResponse::default();
+    (response.partitions, response.offsets) = places(&answer);
+    response.is_repeat = answer.is_repeat;
+    Ok(response)
+}
+
+pub(super) async fn produce_atomic(
+    call: &Call,
+    request: v1::ProduceAtomicRequest,
+    time_left: Option<Duration>,
+    header_key: Result<String, Error>,
+) -> Answer<v1::ProduceAtomicResponse> {
+    let mut keyed = begin(call, request.idempotency_key, header_key?, request.compression, time_left)?;
+    keyed.is_atomic = true;
+    keyed.commit = request.commit.map(|commit| next_offsets(call, commit)).transpose()?;
+
+    let mut indexes = BTreeMap::new();
+    for write in request.writes {
+        let topic = *indexes.entry(topic_name(write.topic)?).or_insert_with_key(|name| {
+            keyed.topics.push(name.clone());
+            keyed.topics.len() as u32 - 1
+        });
+        add_records(&mut keyed, topic, write.records, &write.partitions)?;
+    }
+
+    let answer = call.broker.produce_keyed(&keyed).await.map_err(counted)?;
+    let mut response = v1::ProduceAtomicResponse::default();
+    (response.partitions, response.offsets) = places(&answer);
+    response.is_repeat = answer.is_repeat;
+    Ok(response)
+}
+
+/// A call without records.
+fn begin(
+    call: &Call,
+    field_key: String,
+    header_key: String,
+    codec: i32,
+    time_left: Option<Duration>,
+) -> Result<KeyedProduce, Error> {
+    let idempotency_key = if field_key.is_empty() {
+        header_key
+    } else if header_key.is_empty() || header_key == field_key {
+        field_key
+    } else {
+        return Err(invalid("idempotency_key", "the header Idempotency-Key has another key; give only one"));
+    };
+
+    let longest = timeout(&call.shared.limits, 0)?;
+    Ok(KeyedProduce {
+        idempotency_key,
+        topics: Vec::new(),
+        records: Vec::new(),
+        compression: compression(codec)?,
+        is_atomic: false,
+        commit: None,
+        timeout: time_left.map_or(longest, |left| left.min(longest)),
+    })
+}
+
+fn add_records(
+    keyed: &mut KeyedProduce,
+    topic: u32,
+    records: Vec<v1::Record>,
+    partitions: &[i32],
+) -> Result<(), Error> {
+    if partitions.len() > 1 && partitions.len() != records.len() {
+        let problem = format!(
+            "there are {} for {} records; expected none, one for all records, or one for each",
+            partitions.len(),
+            records.len()
+        );
+        return Err(invalid("partitions", problem));
+    }
+
+    keyed.records.reserve(records.len());
+    for (index, record) in records.into_iter().enumerate() {
+        let partition = match partitions.get(index).or(partitions.first()).copied() {
+            None | Some(-1) => None,
+            Some(number @ 0..) => Some(number.cast_unsigned()),
+            Some(number) => {
+                return Err(invalid(
+                    "partitions",
+                    format!("{number} is negative; only -1 lets the key choose"),
+                ));
+            }
+        };
+        let timestamp_ms = record.timestamp.map(|time| to_ms("records.timestamp", &time)).transpose()?;
+        let headers =
+            record.headers.into_iter().map(|header| RecordHeader { key: header.key, value: header.value });
+        let (key, value) = (record.key, record.value);
+        keyed.records.push(SentRecord {
+            topic,
+            partition,
+            timestamp_ms,
+            key,
+            value,
+            headers: headers.collect(),
+        });
+    }
+    Ok(())
+}
+
+fn places(answer: &KeyedAnswer) -> (Vec<i32>, Vec<i64>) {
+    answer.places.iter().map(|(partition, offset)| (partition.0.cast_signed(), offset.as_i64())).unzip()
+}

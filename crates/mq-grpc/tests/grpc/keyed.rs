@@ -1,0 +1,312 @@
+//! ProduceOnce and ProduceAtomic. The simulator has the faults; these tests have the API and real brokers.
+
+use crate::running::{
+    Running, assert_refused, partition_of, reason, record, start, start_three, values, within,
+};
+use crate::users::of;
+use mq_proto::v1;
+use mq_proto::v1::group_service_client::GroupServiceClient;
+use std::time::Duration;
+use tonic::{Code, Status};
+
+/// Each record has its value as its key.
+pub(crate) fn once(key: &str, topic: &str, values: &[&str]) -> v1::ProduceOnceRequest {
+    let mut request = v1::ProduceOnceRequest::default();
+    request.idempotency_key = key.into();
+    request.topic = topic.into();
+    request.records = values.iter().map(|value| record(Some(value), value)).collect();
+    request
+}
+
+/// A write for each topic and value.
+pub(crate) fn atomic(key: &str, writes: &[(&str, &str)]) -> v1::ProduceAtomicRequest {
+    let write = |(topic, value): &(&str, &str)| {
+        let mut write = v1::TopicRecords::default();
+        write.topic = (*topic).into();
+        write.records = vec![record(None, value)];
+        write
+    };
+    let mut request = v1::ProduceAtomicRequest::default();
+    request.idempotency_key = key.into();
+    request.writes = writes.iter().map(write).collect();
+    request
+}
+
+/// The next offset of the group "g" in partition 0 of "t".
+pub(crate) fn offset_of_g(next_offset: i64) -> v1::GroupOffsets {
+    let mut commit = v1::GroupOffsets::default();
+    commit.group = "g".into();
+    commit.offsets = vec![v1::NextOffset { topic_partition: Some(partition_of("t", 0)), next_offset }];
+    commit
+}
+
+impl Running {
+    async fn once(&self, request: &v1::ProduceOnceRequest) -> Result<v1::ProduceOnceResponse, Status> {
+        self.producer().produce_once(request.clone()).await.map(tonic::Response::into_inner)
+    }
+
+    pub(crate) async fn atomic(
+        &self,
+        request: &v1::ProduceAtomicRequest,
+    ) -> Result<v1::ProduceAtomicResponse, Status> {
+        self.producer().produce_atomic(request.clone()).await.map(tonic::Response::into_inner)
+    }
+
+    /// The committed records of a topic, each with its partition and offset.
+    async fn placed(&self, topic: &str) -> Vec<(i32, i64, String)> {
+        let stop = Some(crate::running::at_anchor(v1::Anchor::Latest));
+        let request = v1::ReadRequest { topic: topic.into(), stop, ..Default::default() };
+        let mut responses = self.consumer().read(request).await.expect("the topic exists").into_inner();
+
+        let mut placed = Vec::new();
+        while let Some(response) = within(responses.message()).await.expect("it can be read") {
+            let partition = response.topic_partition.expect("it is named").partition;
+            let records = response.records.iter().zip(values(&response.records));
+            placed.extend(records.map(|(record, value)| (partition, record.offset, value)));
+        }
+        placed.sort();
+        placed
+    }
+
+    pub(crate) async fn stored(&self, topic: &str) -> Vec<String> {
+        self.placed(topic).await.into_iter().map(|(_, _, value)| value).collect()
+    }
+
+    pub(crate) async fn committed(&self) -> Vec<i64> {
+        let request = v1::FetchOffsetsRequest { group: "g".into(), ..Default::default() };
+        let found =
+            GroupServiceClient::new(self.channel()).fetch_offsets(request).await.expect("nothing is staged");
+        found.into_inner().offsets.iter().map(|offset| offset.next_offset).collect()
+    }
+
+    async fn add_partitions(&self, topic: &str, partition_count: i32) {
+        let request = v1::AddPartitionsRequest { topic: topic.into(), partition_count, ..Default::default() };
+        self.admin().add_partitions(request).await.expect("they are added");
+    }
+}
+
+const LETTERS: [&str; 8] = ["a", "b", "c", "d", "e", "f", "g", "h"];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repeat_gets_the_first_answer_from_any_broker_after_added_partitions_and_a_failover() {
+    let mut brokers = start_three().await;
+    brokers[0].create("t", 2).await;
+    let request = once("k", "t", &LETTERS);
+    let first = brokers[0].once(&request).await.unwrap();
+    assert!(!first.is_repeat);
+
+    let answered = first.partitions.iter().zip(&first.offsets).zip(LETTERS);
+    let mut answered =
+        Vec::from_iter(answered.map(|((partition, offset), value)| (*partition, *offset, value.to_owned())));
+    answered.sort();
+
+    brokers[1].add_partitions("t", 7).await;
+    brokers.remove(0).stop().await;
+    for broker in &brokers {
+        let repeat = within(async {
+            loop {
+                match broker.once(&request).await {
+                    Ok(repeat) => break repeat,
+                    Err(status) => assert_eq!(reason(&status), "NO_LEADER"),
+                }
+            }
+        })
+        .await;
+        assert_eq!(
+            (&repeat.partitions, &repeat.offsets, repeat.is_repeat),
+            (&first.partitions, &first.offsets, true)
+        );
+    }
+    assert_eq!(brokers[0].placed("t").await, answered);
+}
+
+#[tokio::test]
+async fn attempts_that_run_together_store_their_records_once() {
+    let running = start().await;
+    running.create("t", 3).await;
+    let request = once("k", "t", &LETTERS);
+
+    let answers = futures::future::join_all((0..20).map(|_| running.once(&request))).await;
+    let offsets = Vec::from_iter(answers.into_iter().map(|answer| answer.unwrap().offsets));
+    assert!(offsets.iter().all(|other| *other == offsets[0]), "{offsets:?}");
+    assert_eq!(running.stored("t").await.len(), LETTERS.len());
+}
+
+#[tokio::test]
+async fn the_key_of_other_records_is_refused_but_not_that_of_another_user() {
+    let running = start().await;
+    running.create("t", 1).await;
+    running.create("u", 1).await;
+    running.once(&once("k", "t", &["a"])).await.unwrap();
+
+    for other in [once("k", "t", &["b"]), once("k", "t", &["a", "a"]), once("k", "u", &["a"])] {
+        let refused = running.once(&other).await.unwrap_err();
+        assert_refused(&refused, Code::InvalidArgument, "INVALID_REQUEST");
+        assert!(refused.message().contains("used for other records"), "{refused}");
+    }
+    assert_eq!(running.stored("t").await, ["a"]);
+
+    running.enforce().await;
+    for (user, offset) in [("ada", 1), ("bob", 2)] {
+        running.create_user(user, &["writer"]).await;
+        let answer = running.producer().produce_once(of(user, once("k", "t", &["a"]))).await.unwrap();
+        assert_eq!(answer.into_inner().offsets, [offset]);
+    }
+}
+
+#[tokio::test]
+async fn bad_input_stores_nothing_and_leaves_its_key_free() {
+    let running = start().await;
+    let configs = [
+        ("max.message.bytes", "2000"),
+        ("cleanup.policy", "compact"),
+        ("message.timestamp.after.max.ms", "1000"),
+    ];
+    running.create_with("t", 2, &configs).await;
+
+    let changed = |change: fn(&mut v1::ProduceOnceRequest)| {
+        let mut request = once("k", "t", &["a", "b"]);
+        request.partitions = vec![0, 1];
+        change(&mut request);
+        request
+    };
+    let late = |it: &mut v1::ProduceOnceRequest| {
+        it.records[1].timestamp = Some(prost_types::Timestamp { seconds: 1 << 33, nanos: 0 })
+    };
+    for (request, expected, said) in [
+        (changed(|it| it.idempotency_key.clear()), "INVALID_REQUEST", "idempotency_key"),
+        (changed(|it| it.idempotency_key = "k".repeat(256)), "INVALID_REQUEST", "256 bytes"),
+        (changed(|it| it.topic = "tt".into()), "UNKNOWN_TOPIC", "tt"),
+        (changed(|it| it.partitions = vec![0, 2]), "UNKNOWN_PARTITION", "partition 2"),
+        (changed(|it| it.partitions = vec![0, -2]), "INVALID_REQUEST", "negative"),
+        (changed(|it| it.partitions = vec![0, 1, 1]), "INVALID_REQUEST", "3 for 2 records"),
+        (changed(|it| it.records[1].key = None), "INVALID_REQUEST", "compacted"),
+        (changed(|it| it.records[1].value = Some(vec![0; 2_000].into())), "BATCH_TOO_LARGE", "2000"),
+        (changed(late), "INVALID_REQUEST", "timestamp"),
+        (changed(|it| it.compression = 99), "INVALID_REQUEST", "compression"),
+        (once("k", "t", &[]), "INVALID_REQUEST", "there are none"),
+        (once("k", "t", &[&*"x".repeat(900); 17]), "INVALID_REQUEST", "17 batches"),
+    ] {
+        let refused = running.once(&request).await.unwrap_err();
+        assert_eq!(reason(&refused), expected, "{refused}");
+        assert!(refused.message().contains(said), "{refused}");
+    }
+
+    assert_eq!(running.stored("t").await, [""; 0]);
+    assert!(!running.once(&changed(|_| {})).await.unwrap().is_repeat);
+}
+
+#[tokio::test]
+async fn records_beyond_one_batch_keep_their_order() {
+    let running = start().await;
+    running.create_with("t", 1, &[("max.message.bytes", "2000")]).await;
+    let large = LETTERS.map(|letter| letter.repeat(400));
+    let request = once("k", "t", &large.each_ref().map(String::as_str));
+
+    for _ in 0..2 {
+        assert_eq!(running.once(&request).await.unwrap().offsets, Vec::from_iter(0..8));
+    }
+    assert_eq!(running.stored("t").await, large);
+}
+
+#[tokio::test]
+async fn a_repeat_stores_what_a_full_queue_has_refused_even_after_partitions_were_added() {
+    let running = start().await;
+    running.create("t", 2).await;
+    let configure = async |length_max: &str| {
+        let set = [("length.max".into(), length_max.into()), ("overflow".into(), "refuse".into())].into();
+        let request =
+            v1::ConfigureQueueRequest { topic: "t".into(), group: "g".into(), set, ..Default::default() };
+        v1::queue_service_client::QueueServiceClient::new(running.channel())
+            .configure_queue(request)
+            .await
+            .unwrap();
+    };
+    configure("20").await;
+    running.append("t", 1, &["x"; 10]).await;
+    running.producer().produce(crate::running::to_partition("t", 1, &["x"; 10])).await.ok();
+
+    let request = once("k", "t", &LETTERS);
+    let refused = running.once(&request).await.unwrap_err();
+    assert_refused(&refused, Code::Aborted, "PARTLY_APPENDED");
+    assert!(refused.message().contains("1 of 2 batches are stored"), "{refused}");
+
+    running.add_partitions("t", 5).await;
+    configure("1000").await;
+    let answer = running.once(&request).await.unwrap();
+    assert!(answer.partitions.iter().all(|partition| *partition < 2), "{answer:?}");
+
+    let mut stored = running.stored("t").await;
+    stored.retain(|value| value != "x");
+    stored.sort();
+    assert_eq!(stored, LETTERS);
+}
+
+#[tokio::test]
+async fn an_atomic_call_stores_all_or_nothing_and_may_be_repeated() {
+    let running = start().await;
+    running.create("t", 1).await;
+    running.create("u", 1).await;
+    let mut request = atomic("k", &[("t", "a"), ("u", "b"), ("t", "c")]);
+    request.commit = Some(offset_of_g(7));
+
+    let mut fenced = request.clone();
+    fenced.commit.as_mut().unwrap().member_id = "gone".into();
+    assert_refused(&running.atomic(&fenced).await.unwrap_err(), Code::FailedPrecondition, "FENCED_EPOCH");
+    let mistyped = atomic("k", &[("t", "a"), ("uu", "b")]);
+    assert_refused(&running.atomic(&mistyped).await.unwrap_err(), Code::NotFound, "UNKNOWN_TOPIC");
+    assert_eq!((running.stored("t").await.len(), running.committed().await.len()), (0, 0));
+
+    // The aborted records and their marker have taken offsets.
+    for is_repeat in [false, true] {
+        let answer = running.atomic(&request).await.unwrap();
+        assert_eq!((answer.offsets, answer.is_repeat), (vec![3, 2, 4], is_repeat));
+    }
+    assert_eq!(running.stored("t").await, ["a", "c"]);
+    assert_eq!(running.stored("u").await, ["b"]);
+    assert_eq!(running.committed().await, [7]);
+
+    let listed = running.local().transactions().list_after("", 10, |_| true).await.unwrap();
+    assert_eq!(listed, [], "a call keeps no transactional id");
+}
+
+#[tokio::test]
+async fn an_atomic_call_that_its_client_cancels_holds_no_reader_back() {
+    let running = start().await;
+    running.create("t", 1).await;
+    running.atomic(&atomic("first", &[("t", "a")])).await.unwrap();
+
+    for number in 0..40 {
+        let request = atomic(&number.to_string(), &[("t", "a")]);
+        drop(tokio::time::timeout(Duration::from_micros(number * 250), running.atomic(&request)).await);
+    }
+
+    // The timeout of a transaction would take 10 s.
+    running.append("t", 0, &["last"]).await;
+    let is_readable = async {
+        while running.stored("t").await.iter().all(|value| value != "last") {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(8), is_readable).await.expect("no transaction is left open");
+}
+
+#[tokio::test]
+async fn a_key_in_the_header_counts_or_is_refused() {
+    let running = start().await;
+    running.create("t", 1).await;
+    fn with_key<T>(message: T) -> tonic::Request<T> {
+        let mut request = tonic::Request::new(message);
+        request.metadata_mut().insert("idempotency-key", "\"k\"".parse().unwrap());
+        request
+    }
+
+    running.producer().produce_once(with_key(once("", "t", &["a"]))).await.unwrap();
+    assert!(running.once(&once("k", "t", &["a"])).await.unwrap().is_repeat);
+
+    let other_key = running.producer().produce_once(with_key(once("other", "t", &["a"]))).await;
+    assert_eq!(reason(&other_key.unwrap_err()), "INVALID_REQUEST");
+    let plain = running.producer().produce(with_key(crate::running::to_partition("t", 0, &["a"]))).await;
+    assert!(plain.unwrap_err().message().contains("call ProduceOnce"));
+    assert_eq!(running.stored("t").await, ["a"]);
+}

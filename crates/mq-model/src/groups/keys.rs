@@ -1,0 +1,40 @@
+//! The requests and replies of calls with an idempotency key. The rules are in `mq-groups/leader/keys`.
+
+pub use crate::store::groups::{
+    Claim, KeyId, KeyStatus, KeyedCall, Plan, PlannedBatch, Route, Settle, Settlement,
+};
+
+use super::{Producer, TopicPartition};
+use crate::Feature;
+use mq_types::{Level, PartitionId};
+
+/// Older brokers know neither the requests nor the facts.
+pub const IDEMPOTENCY_KEYS: Feature =
+    Feature { name: "an idempotency key or an atomic call", level: Level::ELEVENTH };
+
+impl KeyId {
+    /// The name that chooses the key's coordinator. It is also the transactional id of an atomic call.
+    pub fn name(self) -> String {
+        format!("mq-call-{:016x}{:016x}", self.high, self.low)
+    }
+}
+
+impl Plan {
+    /// The partition that one of the plan's batches goes to.
+    pub fn partition_of(&self, batch: &PlannedBatch) -> TopicPartition {
+        let topic = self.routes[batch.route as usize].keyless.topic();
+        TopicPartition::new(topic, PartitionId(batch.partition))
+    }
+
+    /// How many batches have an offset.
+    pub fn stored_count(&self) -> usize {
+        self.batches.iter().filter(|batch| batch.base_offset.is_some()).count()
+    }
+}
+
+impl Producer {
+    /// The number of an atomic call's transaction. Each call has the next epoch, so the numbers rise.
+    pub fn number_of_call(self) -> i32 {
+        self.epoch + 1
+    }
+}
