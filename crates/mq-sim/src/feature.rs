@@ -13,6 +13,8 @@ pub enum Feature {
     MigratingGroup,
     /// Transactions.
     Transactions,
+    /// Calls with idempotency keys, and atomic ones.
+    KeyedCalls,
     /// Clients that compete at a coordinator.
     Contest,
     /// Queues with keys, delays and priorities.
@@ -35,11 +37,12 @@ pub enum Feature {
 
 impl Feature {
     /// All features.
-    pub const ALL: [Feature; 13] = [
+    pub const ALL: [Feature; 14] = [
         Feature::Groups,
         Feature::ClassicGroup,
         Feature::MigratingGroup,
         Feature::Transactions,
+        Feature::KeyedCalls,
         Feature::Contest,
         Feature::Queues,
         Feature::Publishers,
@@ -61,6 +64,7 @@ impl RunConfig {
             Feature::ClassicGroup => self.groups.classic_members > 0,
             Feature::MigratingGroup => self.groups.migrating_members > 0,
             Feature::Transactions => self.groups.has_transactions,
+            Feature::KeyedCalls => self.has_keyed_calls,
             Feature::Contest => self.contest.is_some(),
             Feature::Queues => self.jobs.is_some(),
             Feature::Publishers => self.publishers.is_some(),

@@ -23,7 +23,7 @@ pub(crate) struct History {
     committed: BTreeMap<(QuorumId, ReplicaId), Commit>,
     /// The membership that each replica has on disk.
     memberships: BTreeMap<(QuorumId, ReplicaId), Membership>,
-    /// `None`: the run has neither compaction nor an archive.
+    /// `None`: the run has no compaction, no archive, and no calls with idempotency keys.
     batches: Option<CommittedBatches>,
     is_compacted: bool,
     /// The partitions with transactions or queues, whose keys their own judges look at in the place of the checker.
@@ -41,7 +41,7 @@ struct Commit {
 
 impl History {
     /// An empty history.
-    pub(crate) fn new(is_printed: bool, is_compacted: bool, has_archive: bool) -> History {
+    pub(crate) fn new(is_printed: bool, is_compacted: bool, needs_batches: bool) -> History {
         let checker = Checker::new(Deadlines::default());
         History {
             checker,
@@ -49,7 +49,7 @@ impl History {
             committed: BTreeMap::new(),
             memberships: BTreeMap::new(),
             is_compacted,
-            batches: (is_compacted || has_archive).then(CommittedBatches::default),
+            batches: (is_compacted || needs_batches).then(CommittedBatches::default),
             hidden: BTreeSet::new(),
             is_printed,
         }

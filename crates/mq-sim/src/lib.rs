@@ -36,6 +36,7 @@ mod healing_checks;
 mod history;
 mod job;
 mod journal_flips;
+mod keyed_calls;
 mod lasting_fault;
 mod ledger;
 mod liveness;

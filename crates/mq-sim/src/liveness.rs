@@ -7,7 +7,7 @@ use crate::event_queue::BrokerIndex;
 use crate::history::running_hash;
 use crate::time::TICK_US;
 use crate::world::World;
-use crate::{payload, redundancy};
+use crate::{keyed_calls, payload, redundancy};
 use mq_checker::history::{Fact, FinalContent, FinalLog, GroupFact, PlacedRecord, RunningHash};
 use mq_engine::PartitionView;
 use mq_log::ReadError;
@@ -65,11 +65,17 @@ pub(crate) fn check(world: &mut World) -> Result<(), String> {
     }
     let until_us = world.context.now_us() + MEMBERS_US_MAX;
     wait(world, until_us, "membership does not settle", membership_is_settled)?;
+    if world.config.has_keyed_calls {
+        keyed_calls::wait_for_answer(world, healed_at_us)?;
+    }
     if world.config.groups.has_transactions {
         world.clients.transactions.has_stopped = true;
         world.run_until(world.context.now_us() + TRANSACTIONS_US_MAX)?;
         wait(world, 0, "transactions hang", World::transactions_have_ended)?;
         world.read_whole_ledger()?;
+    }
+    if world.config.has_keyed_calls {
+        keyed_calls::judge(world)?;
     }
     if world.config.jobs.is_some() {
         let until_us = world.context.now_us() + drain_us_max(world);

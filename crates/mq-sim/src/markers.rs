@@ -6,7 +6,7 @@ use crate::run_config::Scenario;
 use std::cell::RefCell;
 
 /// All markers. A long run should hit each of them, as far as its scenario has the features.
-pub const ALL: [&str; 121] = [
+pub const ALL: [&str; 124] = [
     "a bit of a journal flipped",
     "a bit of a state file flipped",
     "a broker crashed while a round was on its disk",
@@ -16,6 +16,7 @@ pub const ALL: [&str; 121] = [
     "a broker was drained",
     "a broker was removed",
     "a broker was told that its clock is wrong",
+    "a call with a key gave up its producer",
     "a checkpoint synced frames of the journal",
     "a classic leader came back without a rebalance",
     "a classic member joined a group with both protocols",
@@ -98,6 +99,7 @@ pub const ALL: [&str; 121] = [
     "a write waited for room on a full disk",
     "all brokers were down",
     "an ack came too late",
+    "an atomic call was aborted after it had written",
     "an open transaction held readers back",
     "an operator chose a leader",
     "an outbox was full",
@@ -128,6 +130,7 @@ pub const ALL: [&str; 121] = [
     "the members of a partition changed",
     "the members of the controller changed",
     "the number of shards changed at a restart",
+    "the repeat of a call got the first answer",
 ];
 
 thread_local! {

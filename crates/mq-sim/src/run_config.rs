@@ -4,7 +4,7 @@
 //! Groce et al., 2012).
 
 use crate::archive::ArchiveOptions;
-use crate::clients::{GroupOptions, Route};
+use crate::clients::{GroupOptions, KEY_WINDOW_MS, Route};
 use crate::compaction::CompactionOptions;
 use crate::fault_kind::FaultKind;
 use crate::job::JobOptions;
@@ -147,6 +147,8 @@ pub struct RunConfig {
     pub(crate) groups: GroupOptions,
     /// `None`: the run has no groups, has the oldest level, or leaves its coordinators to the usual clients.
     pub(crate) contest: Option<Contest>,
+    /// Whether clients make calls with idempotency keys. They do in most runs with transactions at the newest level.
+    pub(crate) has_keyed_calls: bool,
     /// `None`: the run has no queues. A sixth of the runs have some, and take a quarter longer.
     pub(crate) jobs: Option<JobOptions>,
     /// `None`: brokers publish nothing themselves. They do in about a sixth of the runs.
@@ -220,6 +222,7 @@ impl RunConfig {
             groups,
             contest: draw_contest(&mut Random::new(seed, "contest"), &groups)
                 .filter(|_| level >= mq_types::Level::SECOND),
+            has_keyed_calls: false,
             jobs,
             publishers,
             has_decisions: extras.has_decisions,
@@ -235,6 +238,19 @@ impl RunConfig {
         .without_long_waits()
         .with_archive(extras.has_archive)
         .with_lasting_faults(scenario == Scenario::Liveness)
+        .with_keyed_calls()
+    }
+
+    /// In a quarter of these runs, the table of keys is so small that calls are slowed down.
+    fn with_keyed_calls(mut self) -> RunConfig {
+        let random = &mut Random::new(self.seed, "keyed calls");
+        self.has_keyed_calls =
+            self.groups.has_transactions && self.level >= mq_types::Level::ELEVENTH && !random.one_in(3);
+        self.groups.of_engine.key_window_ms = KEY_WINDOW_MS;
+        if random.one_in(4) {
+            self.groups.of_engine.key_bytes_max = 10_000;
+        }
+        self
     }
 
     /// Replicas stay where they are, so that a sound majority of the brokers is one of most quorums too.

@@ -44,7 +44,11 @@ impl World {
         let context = SimContext {
             queue: EventQueue::default(),
             transcript: Transcript::new(detail),
-            history: History::new(is_printed, config.compaction.is_some(), config.archive.is_some()),
+            history: History::new(
+                is_printed,
+                config.compaction.is_some(),
+                config.archive.is_some() || config.has_keyed_calls,
+            ),
             archive: config.archive.map(|options| crate::archive::ArchiveWorld::new(config.seed, options)),
             queue_judge: config.jobs.map(|options| QueueJudge::new(&config, options)),
             disk_loss: DiskLossPolicy::new(config.moves),
@@ -114,7 +118,13 @@ impl World {
             Event::TransactionsTurn => {
                 self.with_clients(Clients::run_transactions);
                 self.read_ledger_somewhere();
-                return self.clients.transactions.books.violation.clone().map_or(Ok(()), Err);
+                let all = &self.clients.transactions;
+                return all
+                    .books
+                    .violation
+                    .clone()
+                    .or_else(|| all.callers.judge.violation.clone())
+                    .map_or(Ok(()), Err);
             }
             Event::JobsTurn => {
                 self.with_clients(Clients::run_jobs);

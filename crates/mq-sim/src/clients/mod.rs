@@ -38,15 +38,16 @@ use publishers::PublisherCall;
 pub(crate) use publishers::{Publishers, Route};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-pub(crate) use transactions::{Books, LEDGER};
+pub(crate) use transactions::{Books, CALLS, KEY_WINDOW_MS, LEDGER};
 use transactions::{TransactionCall, Transactions};
 
 /// A coordinator holds a join for half a second, and answers at its next tick.
 const JOIN_TIMEOUT_US_MIN: u64 = 650_000;
 
 /// The topics that have clients and judges of their own. All other clients leave them alone.
-pub(crate) const HIDDEN_TOPICS: [&str; 7] = [
+pub(crate) const HIDDEN_TOPICS: [&str; 8] = [
     LEDGER,
+    CALLS,
     crate::job::JOBS,
     publishers::TOPICS[0],
     publishers::TOPICS[1],

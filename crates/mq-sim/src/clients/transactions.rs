@@ -2,6 +2,7 @@
 //! markers to partitions and groups. Both send requests again long after their transaction has ended.
 
 mod books;
+mod callers;
 mod crowd;
 mod endings;
 mod rivals;
@@ -15,6 +16,8 @@ use crate::random::Random;
 use crate::run_config::{Contest, RunConfig};
 pub(crate) use books::Books;
 use books::TransactionKey;
+use callers::Callers;
+pub(crate) use callers::{CALLS, KEY_WINDOW_MS};
 use crowd::Crowd;
 use endings::{Attempt, EndingCall};
 use mq_model::api::{self, Error};
@@ -43,6 +46,7 @@ pub(crate) struct Transactions {
     attempts: Vec<Attempt>,
     rivals: Rivals,
     crowd: Crowd,
+    pub(crate) callers: Callers,
     /// Requests of transactions that have ended, to be sent again.
     stragglers: Vec<(QuorumId, ClientRequest)>,
     /// Stragglers that wait for the markers of their transaction. Before these, they would be a part of it.
@@ -66,6 +70,7 @@ enum CallKind {
     Rivals(rivals::Step),
     Crowd(crowd::Step),
     Ending(EndingCall),
+    Caller(callers::Sent),
     Overdue,
     Offsets { group: usize, floor: u64 },
     Ignored,
@@ -81,6 +86,7 @@ impl Transactions {
             attempts: Vec::new(),
             rivals: Rivals::new(config.seed),
             crowd: Crowd::default(),
+            callers: Callers::new(config.seed),
             stragglers: Vec::new(),
             held_back: BTreeMap::new(),
             leaders: BTreeMap::new(),
@@ -116,6 +122,11 @@ impl Clients {
             if let Some(request) = self.next_of_writer(slot, &ledger, io.context.now_us()) {
                 self.call_for_transaction(CallKind::Writer(slot), request, io);
             }
+        }
+        match self.calls_topic() {
+            Some(topic) => self.run_callers(&topic, io),
+            None if is_watch_due && self.config.has_keyed_calls => self.create_calls_topic(io),
+            None => {}
         }
         self.run_endings(io);
         self.run_contest(&ledger, is_watch_due, io);
@@ -158,6 +169,23 @@ impl Clients {
             partition_count: Some(2),
             replication_factor: Some(3),
             configs: self.config.compaction.map(|options| options.topic_configs()).unwrap_or_default(),
+            validate_only: false,
+        };
+        self.send_admin(AdminAction::Other, request, io);
+    }
+
+    /// The topic of the calls with idempotency keys, once it exists.
+    pub(crate) fn calls_topic(&self) -> Option<Arc<Topic>> {
+        self.groups.image.topic(CALLS).cloned()
+    }
+
+    fn create_calls_topic(&mut self, io: &mut ClientIo<'_>) {
+        let request = controller::Request::CreateTopic {
+            name: CALLS.to_owned(),
+            topic_id: TopicId([23; 16]),
+            partition_count: Some(callers::PARTITIONS_COUNT),
+            replication_factor: Some(3),
+            configs: BTreeMap::new(),
             validate_only: false,
         };
         self.send_admin(AdminAction::Other, request, io);
@@ -231,6 +259,9 @@ impl Clients {
             }
             (CallKind::Crowd(step), outcome) => {
                 all.crowd.answered(step, &outcome).unwrap_or_else(|what| all.books.violate(&what));
+            }
+            (CallKind::Caller(sent), outcome) => {
+                all.callers.answered(sent, outcome, self.healed_at_us.is_none(), now_us)
             }
             (CallKind::Ending(call), outcome) => {
                 all.ending_answered(call, outcome.map(drop), self.healed_at_us.is_some());

@@ -32,6 +32,7 @@ const HINTS: &[(Hint, &[&str])] = &[
         Hint::Feature(Feature::Transactions),
         &["transactions", "marker", "abort", "/staging", "/backup_point", "last_stable", "lapsed_hold"],
     ),
+    (Hint::Feature(Feature::KeyedCalls), &["/keys", "/attempt"]),
     (Hint::Feature(Feature::Queues), &["/client/holder", "queues_noted", "trim_above"]),
     (Hint::Feature(Feature::Publishers), &["/publisher", "/dead_letters"]),
     (Hint::Feature(Feature::Compaction), &["compact", "tombstone", "records_removed"]),

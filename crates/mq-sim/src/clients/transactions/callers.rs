@@ -1,0 +1,408 @@
+//! Clients that make calls with idempotency keys, and the brokers that carry their [`Attempt`]s out.
+//!
+//! Clients repeat a call after a failure, while an attempt still runs, and long after its answer. Brokers lose replies, are
+//! refused, stall and die. Each attempt sees its own number of partitions, as if some had been added.
+
+mod judge;
+
+use super::CallKind;
+use crate::client_api::ClientRequest;
+use crate::clients::{ClientIo, Clients};
+use crate::random::Random;
+use crate::{payload, sometimes};
+pub(crate) use judge::Judge;
+use judge::{Content, Serial};
+use mq_groups::client::attempt::{Append, Attempt, Call, Step, Writes, Written};
+use mq_model::api::{self, Acks, Error, Outcome, Produce};
+use mq_model::controller;
+use mq_model::groups::keys::{KeyId, Settlement};
+use mq_model::groups::{Action, Commit, FetchOffsets, PartitionOffset, Reply, Request};
+use mq_model::image::Topic;
+use mq_types::{ErrorReason, QuorumId};
+use std::collections::{BTreeMap, VecDeque};
+
+/// The topic of the calls. The other clients do not write to it or read it.
+pub(crate) const CALLS: &str = "calls";
+pub(super) const PARTITIONS_COUNT: u32 = 3;
+/// For how long the coordinators of a run remember a key, in ms.
+pub(crate) const KEY_WINDOW_MS: u64 = 20_000;
+/// When after its first attempt a client gives a call up, in microseconds. A fast clock shortens the window by a fifth.
+const PATIENCE_US: u64 = 15_000_000;
+/// How many calls without an answer may be under way.
+const OPEN_COUNT_MAX: usize = 3;
+const STALL_US_MAX: u64 = 3_000_000;
+/// While there are faults, one of so many requests is refused, or its reply is lost.
+const MISHAP_ONE_IN: u64 = 16;
+
+pub(crate) struct Callers {
+    random: Random,
+    /// By the number of each attempt.
+    running: BTreeMap<u64, Running>,
+    attempts_count: u64,
+    /// The calls that are repeated, and when.
+    repeats: Vec<(u64, Serial)>,
+    /// What the next turn sends.
+    outbox: Vec<Sent>,
+    pub(crate) judge: Judge,
+}
+
+/// An attempt at a broker.
+struct Running {
+    serial: Serial,
+    attempt: Attempt,
+    /// The next step, and when it is taken; `None`: requests are on their way.
+    next: Option<(u64, Next)>,
+    writing: Option<Writing>,
+}
+
+enum Next {
+    Step(Step),
+    Finished,
+}
+
+/// A [`Step::Write`] that is under way.
+struct Writing {
+    writes: Writes,
+    /// The batches of each partition that have no outcome yet.
+    waiting: Vec<VecDeque<Append>>,
+    written: Written,
+}
+
+/// A request, with what it is for.
+#[derive(Clone, Debug)]
+pub(super) enum Sent {
+    ProducerId {
+        attempt: u64,
+    },
+    Ask {
+        attempt: u64,
+        request: Box<Request>,
+    },
+    Stage {
+        attempt: u64,
+        request: Box<Request>,
+    },
+    /// The first waiting batch of the partition with this index in [`Writing::waiting`].
+    Batch {
+        attempt: u64,
+        list: usize,
+    },
+    Last(Box<Request>),
+    ReadOffset(Serial),
+}
+
+impl Callers {
+    pub(super) fn new(seed: u64) -> Callers {
+        Callers {
+            random: Random::new(seed, "callers"),
+            running: BTreeMap::new(),
+            attempts_count: 0,
+            repeats: Vec::new(),
+            outbox: Vec::new(),
+            judge: Judge::default(),
+        }
+    }
+
+    /// Whether all attempts have ended.
+    pub(crate) fn are_idle(&self) -> bool {
+        self.running.is_empty() && self.repeats.is_empty()
+    }
+
+    fn begin_call(&mut self, now_us: u64) {
+        let content = Content {
+            records_count: self.random.between(1..=4) as u32,
+            is_atomic: self.random.one_in(2),
+            has_offset: self.random.one_in(2),
+            is_fenced: self.random.one_in(8),
+        };
+        let serial = self.judge.add(content, None, now_us);
+        self.repeats.push((now_us, serial));
+    }
+
+    fn begin_attempt(&mut self, serial: Serial, topic: &Topic, now_us: u64) {
+        let call = self.judge.begin_attempt(serial);
+        let partition_count = self.random.between(1..=PARTITIONS_COUNT.into()) as u32;
+        let offsets = vec![PartitionOffset {
+            partition: super::writer::key_of(topic, 0),
+            offset: 1,
+            ..Default::default()
+        }];
+        let member = if call.content.is_fenced { "gone" } else { "" }.to_owned();
+        let commit = Commit { group: judge::group(serial), member, offsets, ..Commit::default() };
+
+        let (attempt, step) = Attempt::begin(Call {
+            key: KeyId { high: 0, low: call.key_of.unwrap_or(serial) as u64 },
+            digest: serial as u64,
+            plan: Ok(call.content.plan(topic, partition_count)),
+            is_atomic: call.content.is_atomic,
+            commit: call.content.commits().then_some(commit),
+        });
+        self.attempts_count += 1;
+        let next = Some((now_us, Next::Step(step)));
+        self.running.insert(self.attempts_count, Running { serial, attempt, next, writing: None });
+    }
+
+    /// A broker that dies sends nothing more. One whose client has gone sends the last request.
+    fn end_attempt(&mut self, number: u64) -> Serial {
+        let mut running = self.running.remove(&number).expect("the attempt runs");
+        if let Some(request) = running.attempt.last_request().filter(|_| !self.random.one_in(4)) {
+            self.outbox.push(Sent::Last(Box::new(request)));
+        }
+        running.serial
+    }
+
+    /// Lets clients lose their patience and brokers die.
+    fn upset(&mut self, now_us: u64) {
+        for (number, serial) in Vec::from_iter(self.running.iter().map(|(number, it)| (*number, it.serial))) {
+            match self.random.below(100) {
+                0 => self.repeats.push((now_us, serial)),
+                1 => {
+                    self.end_attempt(number);
+                    self.repeats.push((now_us, serial));
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Ends the attempts whose key may have expired, and begins those that are due.
+    fn begin_due(&mut self, topic: &Topic, now_us: u64) {
+        let is_over = |judge: &Judge, serial| now_us >= judge.key_used_at_us(serial) + PATIENCE_US;
+        self.running.retain(|_, running| !is_over(&self.judge, running.serial));
+
+        let due = Vec::from_iter(self.repeats.extract_if(.., |(at_us, _)| *at_us <= now_us));
+        for (_, serial) in due {
+            let running_count = self.running.values().filter(|running| running.serial == serial).count();
+            if !is_over(&self.judge, serial) && running_count < 2 {
+                self.begin_attempt(serial, topic, now_us);
+            }
+        }
+    }
+
+    fn open_count(&self) -> usize {
+        let all =
+            self.running.values().map(|running| running.serial).chain(self.repeats.iter().map(|it| it.1));
+        all.filter(|serial| !self.judge.is_answered(*serial)).count()
+    }
+
+    /// Takes a step of an attempt, except for the end of a transaction.
+    fn take_step(&mut self, number: u64, step: Step, now_us: u64) {
+        match step {
+            Step::NewProducerId => self.outbox.push(Sent::ProducerId { attempt: number }),
+            Step::Ask(request) => self.outbox.push(Sent::Ask { attempt: number, request }),
+            Step::Write(writes) => {
+                let stage = writes
+                    .stage
+                    .clone()
+                    .map(|request| Sent::Stage { attempt: number, request: Box::new(request) });
+                let batches = (0..writes.partitions.len()).map(|list| Sent::Batch { attempt: number, list });
+                self.outbox.extend(batches.chain(stage));
+
+                let waiting = writes.partitions.iter().cloned().map(VecDeque::from).collect();
+                let writing = Writing { writes: *writes, waiting, written: Written::default() };
+                self.running.get_mut(&number).expect("the attempt runs").writing = Some(writing);
+            }
+            Step::Finish(_) => unreachable!("the caller ends transactions"),
+            Step::Respond(answer) => {
+                let serial = self.end_attempt(number);
+                self.follow_answer(serial, answer.as_ref().err(), now_us);
+                self.judge.answered(serial, answer);
+            }
+        }
+    }
+
+    fn follow_answer(&mut self, serial: Serial, error: Option<&Error>, now_us: u64) {
+        let later_us = now_us + self.random.scaled(10_000..=PATIENCE_US);
+        match error.map(Error::reason) {
+            Some(reason) if reason.is_transient() && !self.random.one_in(10) => {
+                self.repeats.push((now_us, serial))
+            }
+            Some(_) => {}
+            None if self.random.one_in(4) => self.repeats.push((later_us, serial)),
+            None if self.random.one_in(16) => {
+                let other = self.judge.add(self.judge.content(serial), Some(serial), now_us);
+                self.repeats.push((later_us, other));
+            }
+            None => {}
+        }
+    }
+
+    /// Takes the outcome of a request. The broker's router sends it on if it has met no leader.
+    pub(super) fn answered(&mut self, sent: Sent, mut outcome: Outcome, has_faults: bool, now_us: u64) {
+        let reason = outcome.as_ref().err().map(Error::reason);
+        let has_met_no_leader = matches!(reason, Some(ErrorReason::NotLeader | ErrorReason::NoLeader));
+        if has_met_no_leader && !self.random.one_in(4) {
+            self.outbox.push(sent);
+            return;
+        }
+        if has_faults && self.random.one_in(MISHAP_ONE_IN) {
+            outcome = Err(Error::OutcomeUnknown { why: "the reply was lost" });
+        }
+
+        let number = match sent {
+            Sent::Last(_) => return,
+            Sent::ReadOffset(serial) => return self.judge.offset_read(serial, outcome),
+            Sent::ProducerId { attempt }
+            | Sent::Ask { attempt, .. }
+            | Sent::Stage { attempt, .. }
+            | Sent::Batch { attempt, .. } => attempt,
+        };
+        let Some(running) = self.running.get_mut(&number) else { return };
+        let step = match sent {
+            Sent::ProducerId { .. } => Some(running.attempt.producer_id_given(outcome.map(last_id))),
+            Sent::Ask { .. } => Some(running.attempt.coordinator_replied(outcome.map(group_reply))),
+            _ => running.note_write(sent, outcome, &mut self.outbox),
+        };
+
+        let stall_us = if has_faults && self.random.one_in(50) { self.random.below(STALL_US_MAX) } else { 0 };
+        running.next = step.map(|step| (now_us + stall_us, Next::Step(step)));
+    }
+}
+
+impl Running {
+    /// Returns the next step when all writes have their outcome.
+    fn note_write(&mut self, sent: Sent, outcome: Outcome, outbox: &mut Vec<Sent>) -> Option<Step> {
+        let writing = self.writing.as_mut().expect("the attempt writes");
+        if let Sent::Batch { list, .. } = sent {
+            let waiting = &mut writing.waiting[list];
+            let append = waiting.pop_front().expect("the batch was sent");
+            if outcome.is_err() {
+                waiting.clear();
+            } else if !waiting.is_empty() {
+                outbox.push(sent);
+            }
+            writing.written.batches.push((append.batch, outcome.map(base_offset)));
+        } else {
+            writing.written.staged = Some(outcome.map(group_reply));
+        }
+
+        let is_staging = writing.writes.stage.is_some() && writing.written.staged.is_none();
+        if is_staging || writing.waiting.iter().any(|waiting| !waiting.is_empty()) {
+            return None;
+        }
+        Some(self.attempt.written(self.writing.take()?.written))
+    }
+}
+
+impl Clients {
+    pub(super) fn run_callers(&mut self, topic: &Topic, io: &mut ClientIo<'_>) {
+        let now_us = io.context.now_us();
+        let has_faults = self.healed_at_us.is_none();
+        let has_stopped = self.transactions.has_stopped;
+
+        let callers = &mut self.transactions.callers;
+        if !has_stopped && callers.open_count() < OPEN_COUNT_MAX && callers.random.one_in(3) {
+            callers.begin_call(now_us);
+        }
+        if has_faults {
+            callers.upset(now_us);
+        }
+        if has_stopped {
+            callers.repeats.clear();
+        }
+        callers.begin_due(topic, now_us);
+        callers.outbox.extend(callers.judge.offsets_to_read().into_iter().map(Sent::ReadOffset));
+
+        self.take_callers_steps(now_us);
+        for sent in std::mem::take(&mut self.transactions.callers.outbox) {
+            let callers = &mut self.transactions.callers;
+            if has_faults && callers.random.one_in(MISHAP_ONE_IN) {
+                let refusal =
+                    Error::Overloaded { problem: "the broker is full".to_owned(), retry_after_ms: 0 };
+                callers.answered(sent, Err(refusal), false, now_us);
+            } else if let Some(request) = self.request_of_caller(&sent, topic) {
+                self.call_for_transaction(CallKind::Caller(sent), request, io);
+            }
+        }
+    }
+
+    fn take_callers_steps(&mut self, now_us: u64) {
+        let all = &mut self.transactions;
+        for number in Vec::from_iter(all.callers.running.keys().copied()) {
+            let running = all.callers.running.get_mut(&number).expect("an attempt ends only by its own step");
+            let step = match running.next.take_if(|(at_us, _)| *at_us <= now_us) {
+                Some((_, Next::Step(step))) => step,
+                Some((_, Next::Finished)) => running.attempt.finished(Ok(())),
+                None => continue,
+            };
+
+            if let Step::Finish(ending) = step {
+                running.next = Some((now_us + 3 * super::TURN_US, Next::Finished));
+                all.take_ending(&ending, now_us);
+            } else {
+                all.callers.take_step(number, step, now_us);
+            }
+        }
+    }
+
+    /// `None`: the attempt has ended meanwhile.
+    fn request_of_caller(&mut self, sent: &Sent, topic: &Topic) -> Option<(QuorumId, ClientRequest)> {
+        let request = match sent {
+            Sent::ProducerId { .. } => {
+                let request = Box::new(controller::Request::AllocateProducerIds);
+                return Some((QuorumId::CONTROLLER, ClientRequest::Controller(request)));
+            }
+            Sent::Batch { attempt, list } => return self.batch_of_caller(*attempt, *list, topic),
+            Sent::ReadOffset(serial) => Request::FetchOffsets(FetchOffsets {
+                group: judge::group(*serial),
+                ..FetchOffsets::default()
+            }),
+            Sent::Ask { request, .. } | Sent::Stage { request, .. } | Sent::Last(request) => {
+                Request::clone(request)
+            }
+        };
+
+        if let Request::Transaction(asked) = &request
+            && let Some(Action::Settle(settle)) = &asked.action
+        {
+            match settle.settlement() {
+                Settlement::Commit => {
+                    self.transactions
+                        .books
+                        .commit_asked(vec![(settle.producer.id, settle.producer.number_of_call())]);
+                }
+                Settlement::Refused => sometimes!("a call with a key gave up its producer"),
+                _ => {}
+            }
+        }
+        Some(self.to_coordinator(request))
+    }
+
+    fn batch_of_caller(&self, attempt: u64, list: usize, topic: &Topic) -> Option<(QuorumId, ClientRequest)> {
+        let callers = &self.transactions.callers;
+        let running = callers.running.get(&attempt)?;
+        let Writing { writes, waiting, .. } = running.writing.as_ref()?;
+        let append = waiting[list].front()?;
+
+        let record = callers.judge.content(running.serial).records_in(&writes.plan)[append.batch];
+        let batch =
+            payload::of_call(append.identity, writes.transaction, &judge::value(running.serial, record));
+        let quorum = topic.partitions[writes.plan.batches[append.batch].partition as usize].quorum;
+        Some((
+            quorum,
+            ClientRequest::Produce(Produce {
+                quorum,
+                batch,
+                acks: Acks::Majority,
+                expected_next_offset: None,
+            }),
+        ))
+    }
+}
+
+fn last_id(reply: api::Reply) -> i64 {
+    let api::Reply::Controller(controller::Reply::ProducerIds(ids)) = reply else {
+        panic!("{reply:?} has no ids")
+    };
+    ids.end - 1
+}
+
+fn group_reply(reply: api::Reply) -> Reply {
+    let api::Reply::Group(reply) = reply else { panic!("{reply:?} is not from a coordinator") };
+    reply
+}
+
+fn base_offset(reply: api::Reply) -> mq_types::Offset {
+    let api::Reply::Produced(produced) = reply else { panic!("{reply:?} is no reply to a batch") };
+    produced.base_offset.expect("a majority has acknowledged")
+}
