@@ -16,7 +16,7 @@ use http::StatusCode;
 use http::header::CONTENT_TYPE;
 use http::uri::PathAndQuery;
 use mq_broker::api::Error;
-use mq_grpc::Services;
+use mq_grpc::{IDEMPOTENCY_KEY, Services};
 use prost_reflect::{DescriptorPool, MessageDescriptor, MethodDescriptor};
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -72,6 +72,9 @@ pub(crate) async fn call(
     timeout.inspect(|timeout| call.set_timeout(*timeout));
     if let Some(name) = request.headers().get(CLIENT_ID) {
         call.metadata_mut().as_mut().insert(CLIENT_ID, name.clone());
+    }
+    for key in request.headers().get_all(IDEMPOTENCY_KEY) {
+        call.metadata_mut().as_mut().append(IDEMPOTENCY_KEY, key.clone());
     }
     *call.get_mut() = {
         let may_be_packed = body::is_gzip(request.headers().get(ENVELOPE_ENCODING), ENVELOPE_ENCODING)?;

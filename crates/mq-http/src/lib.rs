@@ -10,6 +10,7 @@ mod connect;
 mod console;
 mod cursor;
 pub mod fuzzing;
+mod keyed;
 mod openapi;
 mod pieces;
 mod produce;

@@ -1,5 +1,6 @@
 //! The short routes that append: one record whose value is the body, or a batch of lines in mqctl's JSON format.
 
+use crate::keyed::{Keyed, Places};
 use crate::query::Query;
 use crate::refusal::{Refusal, reason_of};
 use crate::respond::{self, JSON};
@@ -40,11 +41,22 @@ pub(crate) async fn record(
 ) -> Result<Response, Refusal> {
     let query = Query::of(&request, &["key", "partition", "headers"])?;
     let (partition, headers) = (query.number("partition", 0..=i32::MAX)?, kept_headers(&request, &query)?);
+    let keyed = Keyed::of(services, &request, false)?;
     services.wait_to_produce().await;
     let (value, _) = body::read(services, request).await?;
     let key = query.bytes("key").map(Bytes::copy_from_slice);
-    let records = vec![v1::Record { key, value: Some(value), headers, ..Default::default() }];
-    let request = v1::ProduceRequest { topic, partition, records, ..Default::default() };
+    let record = v1::Record { key, value: Some(value), headers, ..Default::default() };
+
+    if let Some(keyed) = keyed {
+        let Places { places, header } =
+            keyed.append(services, topic, vec![Line { partition, record }]).await?;
+        let &(partition, offset) = places.first().ok_or(Error::WRONG_REPLY)?;
+        let mut response = respond::whole(JSON, respond::line(&Outcome::Stored { partition, offset }));
+        response.headers_mut().extend([header]);
+        return Ok(response);
+    }
+
+    let request = v1::ProduceRequest { topic, partition, records: vec![record], ..Default::default() };
     let response = ProducerServiceClient::new(services.clone()).produce(request).await?.into_inner();
     let produced = response.partitions.first().ok_or(Error::WRONG_REPLY)?;
     Ok(respond::whole(JSON, respond::line(&outcome(produced, 0))))
@@ -70,19 +82,26 @@ fn kept_headers(request: &Request, query: &Query) -> Result<Vec<v1::Header>, Ref
 
 /// Nothing is appended unless all lines can be read. The first failure ends the batch, so no line overtakes a failed one.
 pub(crate) async fn batch(services: &Services, request: Request, topic: String) -> Result<Response, Refusal> {
-    let partition = Query::of(&request, &["partition"])?.number("partition", 0..=i32::MAX)?;
+    let query = Query::of(&request, &["partition", "atomic"])?;
+    let partition = query.number("partition", 0..=i32::MAX)?;
+    let keyed = Keyed::of(services, &request, query.get("atomic")?.unwrap_or(false))?;
     services.wait_to_produce().await;
     let (body, _permit) = body::read(services, request).await?;
     let lines = parse(&body, partition)?;
     drop(body);
+
+    if let Some(keyed) = keyed {
+        let Places { places, header } = keyed.append(services, topic, lines).await?;
+        let outcomes = places.into_iter().map(|(partition, offset)| Outcome::Stored { partition, offset });
+        let mut response = stored_batch(services, outcomes.collect());
+        response.headers_mut().extend([header]);
+        return Ok(response);
+    }
+
     let outcomes = vec![Outcome::Failed { error: "NOT_SENT" }; lines.len()];
     let mut batch = Batch { services, topic, topic_id: Bytes::new(), lines, outcomes };
     let Err(refusal) = batch.append_all().await else {
-        return Ok(respond::translated(
-            services,
-            JSON,
-            respond::line(&BTreeMap::from([("records", batch.outcomes)])),
-        ));
+        return Ok(stored_batch(services, batch.outcomes));
     };
     let refusal = match batch.outcomes.iter().filter(|it| matches!(it, Outcome::Stored { .. })).count() {
         0 => refusal,
@@ -95,6 +114,10 @@ pub(crate) async fn batch(services: &Services, request: Request, topic: String) 
         }
     };
     Err(refusal.with_member("records", &batch.outcomes))
+}
+
+fn stored_batch(services: &Services, outcomes: Vec<Outcome>) -> Response {
+    respond::translated(services, JSON, respond::line(&BTreeMap::from([("records", outcomes)])))
 }
 
 /// `partition` replaces those of the lines.

@@ -127,3 +127,49 @@ async fn a_batch_may_be_compressed_and_have_any_json_as_its_values() {
     send(bomb).await.refused(400, "gzip");
     server.stop().await;
 }
+
+#[tokio::test]
+async fn a_request_that_repeats_its_idempotency_key_gets_the_first_answer() {
+    let server = start().await;
+    let batch = lines([json!({"value": "b", "partition": 1}), json!({"value": "c", "partition": 0})]);
+    let call = json!({"topic": "t", "partitions": [1], "records": [{"value": "ZA=="}]}).to_string();
+    for (key, line, body) in [
+        ("record", "POST /v1/topics/t/records?partition=1", "a".to_owned()),
+        ("batch", "POST /v1/topics/t/batch", batch),
+        ("call", "POST /mq.v1.ProducerService/ProduceOnce", call),
+        ("atomic", "POST /v1/topics/t/batch?atomic=true&partition=1", lines([json!({"value": "e"})])),
+    ] {
+        let headers = [("idempotency-key", key), JSON];
+        let first = server.send(line, &headers, body.clone()).await;
+        let repeat = server.send(line, &headers, body).await;
+        if key == "call" {
+            assert_eq!(first.ok()["offsets"], repeat.ok()["offsets"]);
+        } else {
+            assert_eq!(first.ok(), repeat.ok());
+            assert_eq!(
+                [&first, &repeat].map(|answer| answer.header("idempotent-replayed")),
+                ["false", "true"]
+            );
+        }
+    }
+
+    for key in ["record", ""] {
+        let other =
+            server.send("POST /v1/topics/t/records?partition=1", &[("idempotency-key", key)], "x").await;
+        other.refused(400, "INVALID_REQUEST");
+    }
+    let stored = server.read("").await.lines();
+    let mut values = Vec::from_iter(stored.iter().map(|record| record["value"].as_str().unwrap()));
+    values.sort_unstable();
+    assert_eq!(values, ["a", "b", "c", "d", "e"]);
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn an_atomic_batch_with_a_line_that_fails_stores_nothing() {
+    let server = start().await;
+    let batch = lines([json!({"value": "a", "partition": 0}), json!({"value": "b", "partition": 9})]);
+    server.post(&format!("{BATCH}?atomic=true"), batch).await.refused(404, "UNKNOWN_PARTITION");
+    assert_eq!(server.read("").await.text, "");
+    server.stop().await;
+}
