@@ -1,6 +1,6 @@
 //! The Rust client of mq: a [`Client`] for unary calls, a [`Producer`] that batches and pipelines records, a
-//! [`Consumer`] that reads as a member of a group, a [`Reader`] that reads the partitions that it is told to, and a
-//! [`QueueConsumer`] that acknowledges record by record.
+//! [`Consumer`] that reads as a member of a group, a [`Reader`] that reads the partitions that it is told to, a
+//! [`QueueConsumer`] that acknowledges record by record, and a [`Processor`] whose results are stored exactly once.
 //!
 //! Requests and responses are the messages of `mq_proto::v1`, re-exported as [`v1`]. This crate adds the connection,
 //! batching, partitioning, credit, retries of requests that were certainly not carried out, and errors that say what a
@@ -59,6 +59,20 @@
 //! # Ok(()) });
 //! ```
 //!
+//! # Processing exactly once
+//!
+//! ```no_run
+//! use mq_client::{Client, ClientError, ProducerRecord};
+//!
+//! # async fn copy(client: Client) -> Result<(), ClientError> {
+//! let mut processor = client.processor("copiers", ["orders"]);
+//! loop {
+//!     let values = processor.next().await?.records.into_iter().filter_map(|record| record.value);
+//!     processor.finish(values.map(|value| ("copies", ProducerRecord::value(value)))).await?;
+//! }
+//! # }
+//! ```
+//!
 //! # Working on a queue
 //!
 //! ```no_run
@@ -89,10 +103,12 @@ mod decisions;
 mod error;
 mod exchanges;
 mod groups;
+mod keyed;
 mod metadata;
 mod operations;
 mod options;
 pub mod partitioner;
+mod processor;
 mod producer;
 mod queue_consumer;
 mod queues;
@@ -107,9 +123,11 @@ pub use client::Client;
 pub use consumer::{Consumer, ConsumerEvent, ConsumerOptions};
 pub use decisions::UnresolvedHalves;
 pub use error::{Attempt, ClientError, Failure};
+pub use keyed::{KeyedOptions, Stored};
 pub use mq_proto::v1;
 pub use mq_types::batch::{BatchBuilder, NewRecord};
 pub use options::{DEFAULT_ENDPOINT, Options};
+pub use processor::Processor;
 pub use producer::{Ack, BatchAck, BatchDelivery, Delivery, Producer, ProducerOptions, ProducerRecord};
 pub use queue_consumer::{QueueConsumer, QueueEvent, QueueOptions};
 pub use reader::{Reader, ReaderOptions};

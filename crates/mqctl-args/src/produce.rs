@@ -51,6 +51,14 @@ pub struct Produce {
     /// Do not retry records that may be stored; needs no producer id, and so no controller
     #[arg(long)]
     pub no_idempotence: bool,
+    /// Send all records with one call. Another run with this key within five minutes stores nothing, and prints the same
+    /// offsets
+    #[arg(long, value_name = "KEY", conflicts_with_all = ["acks", "no_idempotence", "delay"],
+        value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub idempotency_key: Option<String>,
+    /// Send all records with one call, which stores all or none
+    #[arg(long, conflicts_with_all = ["acks", "no_idempotence"])]
+    pub atomic: bool,
     /// How the input is split into records; json reads what consume -f json prints
     #[arg(short = 'f', long = "format", value_name = "FORMAT", default_value = "%v\\n", id = "input_format")]
     pub format: String,

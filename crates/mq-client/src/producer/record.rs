@@ -3,7 +3,7 @@
 //! [`Producer::send`]: super::Producer::send
 
 use bytes::Bytes;
-use mq_proto::v1::Header;
+use mq_proto::v1::{Header, Record};
 
 /// The most bytes that a record takes in a batch besides its key, value and headers: attributes, timestamp, offset and
 /// five lengths.
@@ -25,6 +25,15 @@ pub struct ProducerRecord {
     pub headers: Vec<Header>,
     /// The timestamp, in ms since the Unix epoch. `None`: the time of this machine's clock.
     pub timestamp_ms: Option<i64>,
+}
+
+/// A copy of a record that was read, with its timestamp.
+impl From<Record> for ProducerRecord {
+    fn from(Record { key, value, headers, timestamp, .. }: Record) -> ProducerRecord {
+        let timestamp_ms = timestamp
+            .map(|time| time.seconds.saturating_mul(1_000).saturating_add(i64::from(time.nanos / 1_000_000)));
+        ProducerRecord { partition: None, key, value, headers, timestamp_ms }
+    }
 }
 
 impl ProducerRecord {

@@ -12,6 +12,7 @@ mod consuming;
 mod failover;
 mod order;
 mod partitioner;
+mod processing;
 mod producing;
 mod queues;
 mod reading;

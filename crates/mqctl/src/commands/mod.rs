@@ -30,6 +30,7 @@ mod partition;
 mod partition_recover;
 mod produce;
 mod produce_input;
+mod produce_keyed;
 mod produce_tally;
 mod profile;
 mod queue;

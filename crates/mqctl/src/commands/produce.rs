@@ -35,6 +35,13 @@ pub(super) async fn run(globals: &Globals, output: Output, args: Produce) -> any
     let template = Template::of(&args)?;
     let input = Input::open(&args, format, globals.quiet)?;
     let session = &Session::open(globals, output).await?;
+    if args.atomic || args.idempotency_key.is_some() {
+        if input.is_typed() {
+            session.say("one record per line; ctrl-D sends them");
+        }
+        return super::produce_keyed::run(session, &args, &template, input).await;
+    }
+
     let options = ProducerOptions {
         acks: acks(args.acks),
         compression: args.compression.map_or(v1::Compression::Unspecified, codec),
@@ -134,7 +141,7 @@ fn input_format(args: &Produce) -> anyhow::Result<InputFormat> {
 }
 
 /// The key, headers and partition that the command line sets for all records.
-struct Template {
+pub(super) struct Template {
     partition: Option<i32>,
     key: Option<Bytes>,
     headers: Vec<v1::Header>,
@@ -170,7 +177,7 @@ impl Template {
 
     /// Applies the template to a record that was read. The partition and the due time of the command line win over
     /// those of the record: records in JSON name the partition they were copied from.
-    fn fill(&self, read: ProducerRecord) -> ProducerRecord {
+    pub(super) fn fill(&self, read: ProducerRecord) -> ProducerRecord {
         let mut headers: Vec<_> = self.headers.iter().cloned().chain(read.headers).collect();
         let delayed_ms = || Some(self.delay_ms?.saturating_add(Timestamp::now().as_millisecond()));
         if let Some(due_ms) = self.at_ms.or_else(delayed_ms) {
@@ -199,8 +206,7 @@ async fn send_all(
 ) -> anyhow::Result<StopReason> {
     while let Some(read) = source.recv().await {
         let record = template.fill(read?);
-        let size_bytes =
-            record.key.as_ref().map_or(0, Bytes::len) + record.value.as_ref().map_or(0, Bytes::len);
+        let size_bytes = payload_bytes(&record);
         // Reserve the slot before sending. Otherwise ctrl-C could hit between the two, and a record that was sent would
         // be missing from the report.
         let slot = deliveries.reserve().await;
@@ -217,6 +223,11 @@ async fn send_all(
         slot.send(sent);
     }
     Ok(StopReason::EndOfInput)
+}
+
+/// The size of a record's key and value.
+pub(super) fn payload_bytes(record: &ProducerRecord) -> usize {
+    record.key.as_ref().map_or(0, Bytes::len) + record.value.as_ref().map_or(0, Bytes::len)
 }
 
 /// The protocol's value for `--acks`.

@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use mq_client::{Ack, ClientError, Delivery};
+use mq_client::{Ack, ClientError, Delivery, Stored, v1};
 use tokio::sync::mpsc;
 
 use crate::{
@@ -102,6 +102,18 @@ impl SharedTally {
                 self.lock().add_failure(number, &error);
                 false
             }
+        }
+    }
+
+    /// Counts the records of one call that has stored them all. `sizes` has the size of each, in bytes.
+    pub(super) fn count_stored(&self, stored: &Stored, sizes: &[usize]) {
+        let mut tally = self.lock();
+        for ((&partition, &offset), &size_bytes) in stored.partitions.iter().zip(&stored.offsets).zip(sizes) {
+            tally.sent += 1;
+            tally.acknowledge(
+                Ack { partition, offset, durability: v1::Durability::MajorityFsync },
+                size_bytes,
+            );
         }
     }
 

@@ -144,3 +144,27 @@ async fn people_are_shown_ten_failures_and_scripts_all() {
     assert_eq!(text(&ran.stderr).matches("mqctl: record ").count(), 10);
     assert!(text(&ran.stderr).ends_with("mqctl: and 3 times more; -o json names all records\n"), "{ran:?}");
 }
+
+#[tokio::test]
+async fn a_second_run_with_an_idempotency_key_stores_nothing_and_prints_the_same() {
+    let (mqctl, _directory) = broker_after(&["topic create t"]).await;
+    for flags in ["--idempotency-key one", "--idempotency-key two --atomic"] {
+        let line = format!("produce t a b {flags}");
+        assert_eq!(mqctl.json(&line).await, mqctl.json(&line).await);
+
+        let refusal = mqctl.fails(1, &format!("produce t c {flags}")).await;
+        assert!(refusal.contains("used for other records"), "{refusal}");
+    }
+    assert_eq!(mqctl.ok("consume t -o start:end").await, "a\nb\na\nb\n");
+}
+
+#[tokio::test]
+async fn an_atomic_run_stores_nothing_if_one_record_is_bad() {
+    let (mqctl, _directory) = broker_after(&["topic create t"]).await;
+    for bad in ["{\"value\":\"b\",\"partition\":7}", "{"] {
+        let ran =
+            mqctl.run_with_input("produce t --atomic -f json", format!("{{\"value\":\"a\"}}\n{bad}\n")).await;
+        assert_eq!(outcome(&ran).0, 1, "{}", text(&ran.stderr));
+    }
+    assert_eq!(mqctl.ok("consume t -o start:end").await, "");
+}

@@ -1,0 +1,179 @@
+//! The calls with an idempotency key, which the client repeats until it knows their outcome.
+
+use std::time::Duration;
+
+use mq_proto::v1;
+use tokio::time::{Instant, timeout};
+use tonic::Request;
+
+use crate::{
+    client::{Client, Reply},
+    connection::Connection,
+    error::ClientError,
+    producer::ProducerRecord,
+};
+
+/// How long a call may take with all its attempts. Brokers remember a key for at least twice as long.
+const CALL_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// The options of [`Client::produce_once`] and [`Client::produce_atomic`].
+#[derive(Clone, Debug, Default)]
+pub struct KeyedOptions {
+    idempotency_key: Option<String>,
+    compression: v1::Compression,
+    commit: Option<v1::GroupOffsets>,
+}
+
+impl KeyedOptions {
+    /// Sets the key, so that the application may repeat the call too, for five minutes by default. Without this, each call
+    /// gets a random key.
+    #[must_use]
+    pub fn with_idempotency_key(self, key: impl Into<String>) -> KeyedOptions {
+        KeyedOptions { idempotency_key: Some(key.into()), ..self }
+    }
+
+    /// Sets the codec in which the records are stored. Default: that of each topic.
+    #[must_use]
+    pub fn with_compression(self, compression: v1::Compression) -> KeyedOptions {
+        KeyedOptions { compression, ..self }
+    }
+
+    /// Commits these offsets together with the records, which makes the call atomic.
+    #[must_use]
+    pub fn with_commit(self, commit: v1::GroupOffsets) -> KeyedOptions {
+        KeyedOptions { commit: Some(commit), ..self }
+    }
+
+    fn key(&self) -> String {
+        self.idempotency_key.clone().unwrap_or_else(|| uuid::Uuid::new_v4().to_string())
+    }
+}
+
+/// Where the records of a call are stored.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Stored {
+    /// The partition of each record, in the order of the call.
+    pub partitions: Vec<i32>,
+    /// The offset of each record.
+    pub offsets: Vec<i64>,
+    /// Whether an earlier attempt with this key had reached the cluster.
+    pub is_repeat: bool,
+}
+
+impl Client {
+    /// Appends records once, with one request. A [`Producer`](crate::Producer) is faster for a stream of records; this
+    /// call can also be repeated by another process, with [`KeyedOptions::with_idempotency_key`].
+    ///
+    /// After an error, the records of some partitions may be stored. A call with the same key stores the others.
+    pub async fn produce_once(
+        &self,
+        topic: &str,
+        records: impl IntoIterator<Item = ProducerRecord>,
+        options: KeyedOptions,
+    ) -> Result<Stored, ClientError> {
+        let writes = records.into_iter().map(|record| (topic, record));
+        if options.commit.is_some() {
+            return self.produce_atomic(writes, options).await;
+        }
+
+        let write = by_topic(writes).pop().unwrap_or_default();
+        let mut request = v1::ProduceOnceRequest::default();
+        request.idempotency_key = options.key();
+        topic.clone_into(&mut request.topic);
+        request.records = write.records;
+        request.partitions = write.partitions;
+        request.compression = options.compression.into();
+
+        let response = self.repeat(request, rpc!(producer.produce_once)).await?;
+        Ok(Stored {
+            partitions: response.partitions,
+            offsets: response.offsets,
+            is_repeat: response.is_repeat,
+        })
+    }
+
+    /// Appends records, each to its topic, and commits the offsets of [`KeyedOptions::with_commit`]: all or nothing.
+    ///
+    /// After an error nothing is stored, unless [`ClientError::outcome_unknown`].
+    pub async fn produce_atomic(
+        &self,
+        writes: impl IntoIterator<Item = (impl AsRef<str>, ProducerRecord)>,
+        options: KeyedOptions,
+    ) -> Result<Stored, ClientError> {
+        let mut request = v1::ProduceAtomicRequest::default();
+        request.idempotency_key = options.key();
+        request.writes = by_topic(writes);
+        request.commit = options.commit;
+        request.compression = options.compression.into();
+
+        let response = self.repeat(request, rpc!(producer.produce_atomic)).await?;
+        Ok(Stored {
+            partitions: response.partitions,
+            offsets: response.offsets,
+            is_repeat: response.is_repeat,
+        })
+    }
+
+    /// Sends a request until it succeeds or cannot, also after an unknown outcome and while no broker is up.
+    async fn repeat<Req: Clone + Sync, Res: Send + 'static, Sent: Reply<Res>>(
+        &self,
+        request: Req,
+        send: impl Fn(Connection, Request<Req>) -> Sent + Sync,
+    ) -> Result<Res, ClientError> {
+        let began = Instant::now();
+        let mut backoff = self.backoff();
+        let mut is_in_doubt = false;
+        loop {
+            let attempt =
+                timeout(CALL_TIME_MAX.saturating_sub(began.elapsed()), self.call(request.clone(), &send));
+            let error = match attempt.await {
+                Ok(Ok(response)) => return Ok(response),
+                Ok(Err(error)) => error,
+                Err(_) => return Err(ClientError::InDoubt { waited: began.elapsed(), last: None }),
+            };
+
+            if error.may_pass() && backoff.wait(error.retry_after()).await {
+                is_in_doubt |= error.outcome_unknown();
+            } else if is_in_doubt {
+                // A refusal says nothing about the attempts before it.
+                return Err(ClientError::InDoubt { waited: began.elapsed(), last: Some(Box::new(error)) });
+            } else {
+                return Err(error);
+            }
+        }
+    }
+}
+
+/// One message for each run of records that have the same topic.
+fn by_topic(writes: impl IntoIterator<Item = (impl AsRef<str>, ProducerRecord)>) -> Vec<v1::TopicRecords> {
+    let mut all = Vec::<v1::TopicRecords>::new();
+    for (topic, ProducerRecord { partition, key, value, headers, timestamp_ms }) in writes {
+        if all.last().is_none_or(|last| last.topic != topic.as_ref()) {
+            let mut write = v1::TopicRecords::default();
+            topic.as_ref().clone_into(&mut write.topic);
+            all.push(write);
+        }
+
+        let write = all.last_mut().expect("the topic has its message");
+        write.records.push(v1::Record {
+            key,
+            value,
+            headers,
+            timestamp: timestamp_ms.map(timestamp),
+            offset: 0,
+        });
+        write.partitions.push(partition.unwrap_or(-1));
+    }
+
+    for write in &mut all {
+        if write.partitions.iter().all(|partition| *partition == -1) {
+            write.partitions.clear();
+        }
+    }
+    all
+}
+
+fn timestamp(ms: i64) -> prost_types::Timestamp {
+    prost_types::Timestamp { seconds: ms.div_euclid(1_000), nanos: (ms.rem_euclid(1_000) * 1_000_000) as i32 }
+}

@@ -1,0 +1,52 @@
+//! A processor against a real broker: which records come again, and what is stored.
+
+#![allow(clippy::unwrap_used, reason = "a test ends where it cannot go on")]
+
+use mq_client::{Processor, ProducerRecord, v1};
+use mq_testkit::within;
+
+use crate::broker::{Running, send, start};
+
+/// A broker whose topic "t" has two records, and a processor that has got the first.
+async fn with_first_record() -> (Running, Processor) {
+    let running = start().await;
+    running.create(1).await;
+    let results = v1::CreateTopicRequest { topic: "u".to_owned(), partition_count: 1, ..Default::default() };
+    running.client.create_topic(results).await.unwrap();
+    for value in ["a", "b"] {
+        send(&running.producer().await, None, value).await.unwrap();
+    }
+
+    let mut processor = running.client.processor("g", ["t"]);
+    assert_eq!(next_offset(&mut processor).await, 0);
+    (running, processor)
+}
+
+async fn next_offset(processor: &mut Processor) -> i64 {
+    within(processor.next()).await.unwrap().records[0].offset
+}
+
+async fn finish(processor: &mut Processor) -> bool {
+    processor.finish([("u", ProducerRecord::value("result"))]).await.unwrap()
+}
+
+#[tokio::test]
+async fn records_come_again_until_they_are_finished() {
+    let (_running, mut processor) = with_first_record().await;
+    assert_eq!(next_offset(&mut processor).await, 0);
+
+    assert!(finish(&mut processor).await);
+    assert_eq!(next_offset(&mut processor).await, 1);
+}
+
+#[tokio::test]
+async fn a_processor_that_has_lost_its_partition_stores_nothing_and_goes_on() {
+    let (running, mut processor) = with_first_record().await;
+    let member_id = running.client.describe_group("g").await.unwrap().members.remove(0).member_id;
+    let remove = v1::RemoveMemberRequest { group: "g".to_owned(), member_id, validate_only: false };
+    running.client.remove_member(remove).await.unwrap();
+
+    assert!(!finish(&mut processor).await);
+    assert_eq!(next_offset(&mut processor).await, 0);
+    assert!(finish(&mut processor).await);
+}
