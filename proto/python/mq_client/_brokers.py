@@ -1,0 +1,159 @@
+"""The connections to the brokers, and when to turn to the next one. Both clients share this."""
+
+from __future__ import annotations
+
+import base64
+import logging
+import os
+import time
+from collections.abc import Callable, Iterable
+from pathlib import Path
+from typing import Any
+
+import grpc  # type: ignore[import-untyped,unused-ignore]
+
+from ._errors import Error
+from ._messages import POOL, message
+
+log = logging.getLogger("mq_client")
+
+#: The longest timeout, in seconds. Brokers remember an idempotency key for at least twice as long.
+TIMEOUT_MAX = 60.0
+#: How long the first attempt of a call may take, in seconds. The later ones get what is left of the timeout.
+_FIRST_ATTEMPT = 10.0
+_PAUSE_MIN = 0.02
+_PAUSE_MAX = 1.0
+
+_CHANNEL_OPTIONS = [
+    ("grpc.max_receive_message_length", -1),
+    # A broker that hangs is left after ten seconds, whether it has accepted the connection or not.
+    ("grpc.keepalive_time_ms", 5_000),
+    ("grpc.keepalive_timeout_ms", 5_000),
+    ("grpc.http2.ping_timeout_ms", 5_000),
+    ("grpc.http2.max_pings_without_data", 0),
+    ("grpc.min_reconnect_backoff_ms", 5_000),
+    # gRPC would wait for up to two minutes before it tries a broker again.
+    ("grpc.initial_reconnect_backoff_ms", 100),
+    ("grpc.max_reconnect_backoff_ms", 1_000),
+    # A connection carries a limited number of streams, so clients do not share one.
+    ("grpc.use_local_subchannel_pool", 1),
+]
+
+
+class Brokers:
+    """`api` is the module grpc or grpc.aio."""
+
+    def __init__(
+        self,
+        api: Any,
+        addresses: str | Iterable[str] | None,
+        user: str | None,
+        password: str | None,
+        token: str | Callable[[], str] | None,
+        tls: bool,
+        ca_file: str | os.PathLike[str] | None,
+        timeout: float,
+    ) -> None:
+        if addresses is None:
+            addresses = os.environ.get("MQ_BROKERS") or "127.0.0.1:9650"
+        if isinstance(addresses, str):
+            addresses = addresses.split(",")
+        self.addresses = [address.strip() for address in addresses if address.strip()]
+        if not self.addresses:
+            raise ValueError("no broker is named; expected host:port, or several with commas")
+        if not 0 < timeout <= TIMEOUT_MAX:
+            raise ValueError(f"timeout is {timeout}; expected at most {TIMEOUT_MAX} seconds")
+        if (user is None) != (password is None) or (user is not None and token is not None):
+            raise ValueError("expected a user with a password, or a token")
+
+        self.timeout = timeout
+        self.is_closed = False
+        self.current = self.addresses[0]
+        self._api = api
+        self._token = token
+        self._basic = base64.b64encode(f"{user}:{password}".encode()).decode() if user is not None else None
+        self._tls = None
+        if tls or ca_file is not None:
+            self._tls = grpc.ssl_channel_credentials(Path(ca_file).read_bytes() if ca_file is not None else None)
+        self._channels: dict[str, Any] = {}
+        self._methods: dict[tuple[str, str], Any] = {}
+
+    def metadata(self) -> list[tuple[str, str]]:
+        if self._basic is not None:
+            return [("authorization", f"Basic {self._basic}")]
+        token = self._token() if callable(self._token) else self._token
+        return [] if token is None else [("authorization", f"Bearer {token}")]
+
+    def method(self, broker: str, name: str) -> Any:
+        """The stub of a call such as "ProducerService.ProduceOnce"."""
+        if self.is_closed:
+            raise ValueError("the client is closed")
+        if (broker, name) not in self._methods:
+            method = POOL.FindMethodByName(f"mq.v1.{name}")
+            channel = self._channel(broker)
+            make = channel.stream_stream if method.client_streaming else channel.unary_unary
+            self._methods[broker, name] = make(
+                f"/{method.containing_service.full_name}/{method.name}",
+                request_serializer=message(method.input_type.name).SerializeToString,
+                response_deserializer=message(method.output_type.name).FromString,
+            )
+        return self._methods[broker, name]
+
+    def _channel(self, broker: str) -> Any:
+        if broker not in self._channels:
+            if self._tls is None:
+                channel = self._api.insecure_channel(broker, _CHANNEL_OPTIONS)
+            else:
+                channel = self._api.secure_channel(broker, self._tls, _CHANNEL_OPTIONS)
+            self._channels.setdefault(broker, channel)  # another thread may have been faster
+        return self._channels[broker]
+
+    def leave(self, broker: str) -> None:
+        """Turns to the next broker, unless another call has done so."""
+        if self.current == broker:
+            self.current = self.addresses[(self.addresses.index(broker) + 1) % len(self.addresses)]
+
+    def close(self) -> list[Any]:
+        """Returns the channels, for the caller to close."""
+        self.is_closed = True
+        return list(self._channels.values())
+
+
+class Attempts:
+    """The attempts of one call, which end at the client's timeout."""
+
+    def __init__(self, brokers: Brokers, wait: float = 0.0) -> None:
+        """`wait` is how long the broker may hold the call, in seconds."""
+        self._brokers = brokers
+        self._deadline = time.monotonic() + brokers.timeout + wait
+        self._next_limit = _FIRST_ATTEMPT + wait
+        self._pause = _PAUSE_MIN
+        self._is_in_doubt = False
+
+    def timeout(self) -> float:
+        """How long the next attempt may take, in seconds."""
+        return min(self._next_limit, max(self._deadline - time.monotonic(), _PAUSE_MIN))
+
+    def pause_after(self, broker: str, error: Error) -> float:
+        """How long to wait before the next attempt, in seconds. Raises the error if there is none."""
+        # A refusal says nothing about the attempts before it.
+        self._is_in_doubt |= error.outcome_unknown
+        error.outcome_unknown = self._is_in_doubt
+        if error.reason == "DEADLINE_EXCEEDED":
+            self._next_limit = float("inf")
+
+        pause = min(max(self._pause, error.retry_after), _PAUSE_MAX)
+        if not error.may_pass or time.monotonic() + pause >= self._deadline:
+            raise error from None
+        self._pause *= 2
+        self._brokers.leave(broker)
+        return pause
+
+
+def reconnect_pause(brokers: Brokers, broker: str, error: Error) -> float:
+    """How long a stream waits before it opens again, which it tries for ever. Raises an error that does not pass."""
+    if not error.may_pass:
+        raise error from None
+    log.warning("reconnecting: %s", error.message)
+    brokers.leave(broker)
+    return 0.5

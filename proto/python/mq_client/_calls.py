@@ -1,0 +1,90 @@
+"""The unary calls: for each, its request and what to make of the response. Both clients send these."""
+
+from __future__ import annotations
+
+import uuid
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import Any, Generic, TypeVar
+
+from ._errors import of_item
+from ._messages import Batch, Records, Stored, as_records, message
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True)
+class Call(Generic[T]):
+    method: str
+    request: Any
+    #: May raise the error of an item, which counts as that of the attempt.
+    result: Callable[[Any], T]
+    #: How long the broker may hold the call, in seconds.
+    wait: float = 0.0
+
+
+def create_topic(topic: str, partitions: int, configs: Mapping[str, str] | None) -> Call[None]:
+    request = message("CreateTopicRequest")(topic=topic, partition_count=partitions, configs=configs)
+    return Call("AdminService.CreateTopic", request, lambda _: None)
+
+
+def produce(
+    topic: str, records: Records, key: bytes | str | None, partition: int | None, idempotency_key: str | None
+) -> Call[Stored]:
+    request = message("ProduceOnceRequest")(
+        idempotency_key=_or_random(idempotency_key),
+        topic=topic,
+        records=as_records(records, key),
+        partitions=None if partition is None else [partition],
+    )
+    return Call("ProducerService.ProduceOnce", request, _stored)
+
+
+def atomic(writes: Mapping[str, Records], commit: Any, idempotency_key: str | None) -> Call[Stored]:
+    request = message("ProduceAtomicRequest")(idempotency_key=_or_random(idempotency_key), commit=commit)
+    for topic, records in writes.items():
+        request.writes.add(topic=topic, records=as_records(records))
+    return Call("ProducerService.ProduceAtomic", request, _stored)
+
+
+def offsets(group: str, next_offsets: Mapping[tuple[str, int], int]) -> Any:
+    """The message mq.v1.GroupOffsets, without a member."""
+    commit = message("GroupOffsets")(group=group)
+    for (topic, partition), offset in next_offsets.items():
+        commit.offsets.add(topic_partition={"topic": topic, "partition": partition}, next_offset=offset)
+    return commit
+
+
+def fetch(topic: str, partition: int, offset: int, wait: float) -> Call[Batch]:
+    request = message("FetchRequest")(max_wait_ms=int(wait * 1000))
+    request.partitions.add(topic_partition={"topic": topic, "partition": partition}, start={"offset": offset})
+
+    def batch(response: Any) -> Batch:
+        for fetched in response.partitions:
+            if fetched.HasField("error"):
+                raise of_item(fetched.error)
+            return Batch(topic, partition, fetched.records, fetched.next_offset)
+        return Batch(topic, partition, [], offset)
+
+    return Call("ConsumerService.Fetch", request, batch, wait)
+
+
+def acknowledge(group: str, acks: list[Any]) -> Call[list[str]]:
+    """Returns why acks have failed for good."""
+
+    def failures(response: Any) -> list[str]:
+        errors = [of_item(failure.error) for failure in response.failures]
+        for error in errors:
+            if error.may_pass:
+                raise error
+        return [error.message for error in errors]
+
+    return Call("QueueService.Acknowledge", message("AcknowledgeRequest")(group=group, acks=acks), failures)
+
+
+def _or_random(idempotency_key: str | None) -> str:
+    return uuid.uuid4().hex if idempotency_key is None else idempotency_key
+
+
+def _stored(response: Any) -> Stored:
+    return Stored(response.partitions, response.offsets, response.is_repeat)

@@ -1,0 +1,54 @@
+"""Errors, and whether a call is worth another attempt."""
+
+from __future__ import annotations
+
+from typing import Any
+
+#: The codes with which gRPC or a proxy says that a broker was not reached, or has gone.
+_TRANSPORT_CODES = {"UNAVAILABLE", "DEADLINE_EXCEEDED", "UNKNOWN", "INTERNAL", "CANCELLED"}
+#: The reasons that pass although the broker does not call them retriable. All calls of this package may be repeated.
+_PASSING_REASONS = {"OUTCOME_UNKNOWN", "RESPONSES_NOT_READ"}
+
+
+class Error(Exception):
+    """A call has failed.
+
+    `reason` is the broker's, such as "UNKNOWN_TOPIC", or else the gRPC code, such as "UNAVAILABLE". If `may_pass` is set, the
+    client has tried until its timeout. If `outcome_unknown` is set, an attempt may have been carried out.
+    """
+
+    def __init__(
+        self, reason: str, message: str, may_pass: bool = False, outcome_unknown: bool = False, retry_after: float = 0.0
+    ) -> None:
+        super().__init__(reason, message, may_pass, outcome_unknown, retry_after)
+        self.reason = reason
+        self.message = message
+        self.may_pass = may_pass
+        self.outcome_unknown = outcome_unknown
+        self.retry_after = retry_after
+
+    def __str__(self) -> str:
+        doubt = "; an attempt may have been carried out" if self.outcome_unknown else ""
+        return f"{self.message} ({self.reason}){doubt}"
+
+
+def of_status(broker: str, status: Any) -> Error:
+    """The error of a grpc.RpcError."""
+    trailers = {key: value for key, value in status.trailing_metadata() or ()}
+    reason = trailers.get("mq-reason")
+    if reason is None:
+        code = status.code().name
+        is_transport = code in _TRANSPORT_CODES
+        return Error(code, f"{broker}: {status.details()}", is_transport, is_transport)
+
+    may_pass = trailers.get("mq-retriable") == "true" or reason in _PASSING_REASONS
+    retry_after = int(trailers.get("mq-retry-after-ms", 0)) / 1000
+    return Error(reason, status.details(), may_pass, reason == "OUTCOME_UNKNOWN", retry_after)
+
+
+def of_item(item: Any) -> Error:
+    """The error of an mq.v1.ItemError."""
+    known = item.DESCRIPTOR.fields_by_name["reason"].enum_type.values_by_number.get(item.reason)
+    reason = known.name.removeprefix("ERROR_REASON_") if known else str(item.reason)
+    may_pass = item.retriable or reason in _PASSING_REASONS
+    return Error(reason, item.message, may_pass, reason == "OUTCOME_UNKNOWN", item.retry_after_ms / 1000)
