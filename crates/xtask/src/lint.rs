@@ -2,9 +2,11 @@
 //! that are not tests. Files that are older than these checks are listed in `lint-exempt.txt`, which may only shrink.
 
 use std::{
+    collections::BTreeMap,
+    ffi::OsStr,
     fs,
     io::{ErrorKind, Read},
-    path::Path,
+    path::{Path, PathBuf},
     process::{Command, Stdio},
 };
 
@@ -17,6 +19,9 @@ const EXEMPT: &str = "crates/xtask/lint-exempt.txt";
 /// Source code in a language that has no tools in [`LANGUAGES`] yet.
 const UNCHECKED_EXTENSIONS: [&str; 14] =
     ["c", "cc", "cpp", "cs", "ex", "h", "hpp", "kt", "lua", "php", "pl", "rb", "scala", "swift"];
+
+/// The stubs and jars that Maven has left, as seen from `src/main/java`.
+const MAVEN_OUTPUT: &str = "../../../target/classes:../../../target/dependency/*";
 
 struct Language {
     extensions: &'static [&'static str],
@@ -39,6 +44,14 @@ const fn tool(command: &'static str) -> Tool {
 const MAVEN: Tool = tool(
     "mvn --quiet dependency:copy-dependencies -DoutputDirectory=SCRATCH -DmarkersDirectory=SCRATCH --file",
 );
+
+/// These examples import stubs and packages. So they are checked in a copy of `proto`, in which the command of their README
+/// has run.
+const EXAMPLES: [(&str, Tool); 3] = [
+    ("proto/examples/go", tool("npx --yes @bufbuild/buf@1.76.0 generate")),
+    ("proto/examples/java", tool("mvn --quiet compile dependency:copy-dependencies")),
+    ("proto/examples/node", tool("npm ci --ignore-scripts --no-audit")),
+];
 
 const LANGUAGES: [Language; 5] = [
     Language {
@@ -105,9 +118,13 @@ pub fn check(root: &Path, exempt: &str, scratch: &Path) -> Result<Report> {
     let mut files = tidy::files(root)?;
     files.extend(root.join(".ci").read_dir().into_iter().flatten().flatten().map(|entry| entry.path()));
     files.sort();
-    for path in files {
+    let copy = scratch.join("copy");
+    copy_examples(root, &files, &copy)?;
+
+    let mut are_built = BTreeMap::new();
+    for path in &files {
         let file = path.strip_prefix(root).expect("the walk starts at the root").to_string_lossy();
-        let Some(extension) = extension(&path).filter(|_| !exempt.contains(&&*file)) else { continue };
+        let Some(extension) = extension(path).filter(|_| !exempt.contains(&&*file)) else { continue };
         if UNCHECKED_EXTENSIONS.contains(&extension) {
             report.findings.push(format!("{file}: add this language's linter to crates/xtask/src/lint.rs"));
         }
@@ -122,12 +139,36 @@ pub fn check(root: &Path, exempt: &str, scratch: &Path) -> Result<Report> {
         if needs_jars && !MAVEN.check(&path.with_file_name("pom.xml"), &file, scratch, &mut report)? {
             continue;
         }
+        let mut path = path.clone();
+        if let Some((directory, build)) = EXAMPLES.iter().find(|(directory, _)| file.starts_with(directory)) {
+            if !are_built.contains_key(directory) {
+                are_built
+                    .insert(directory, build.run(&copy.join(directory), None, &file, scratch, &mut report)?);
+            }
+            if !are_built[directory] {
+                continue;
+            }
+            path = copy.join(&*file);
+        }
         for tool in language.linters.iter().chain(language.type_checkers.iter().filter(|_| !is_test)) {
             tool.check(&path, &file, scratch, &mut report)?;
         }
         report.checked.push(file.into_owned());
     }
     Ok(report)
+}
+
+/// Replaces `copy` with the examples and the `.proto` files among `files`.
+fn copy_examples(root: &Path, files: &[PathBuf], copy: &Path) -> Result<()> {
+    if copy.exists() {
+        fs::remove_dir_all(copy).with_context(|| format!("cannot remove {}", copy.display()))?;
+    }
+    for file in files.iter().filter(|file| file.starts_with(root.join("proto"))) {
+        let to = copy.join(file.strip_prefix(root).expect("the walk starts at the root"));
+        fs::create_dir_all(to.parent().expect("a file is in a directory"))?;
+        fs::copy(file, &to).with_context(|| format!("cannot write {}", to.display()))?;
+    }
+    Ok(())
 }
 
 /// The extension of a file. A script without one gets that of its interpreter.
@@ -147,12 +188,27 @@ impl Tool {
     /// Runs in the directory of the file, where Go finds its module and Node its packages. Returns whether the tool is
     /// installed.
     fn check(&self, path: &Path, file: &str, scratch: &Path, report: &mut Report) -> Result<bool> {
+        self.run(path.parent().expect("a file is in a directory"), path.file_name(), file, scratch, report)
+    }
+
+    /// Runs with `argument` as the last one. What the tool finds is reported for `file`.
+    fn run(
+        &self,
+        directory: &Path,
+        argument: Option<&OsStr>,
+        file: &str,
+        scratch: &Path,
+        report: &mut Report,
+    ) -> Result<bool> {
         let mut words = self.command.split(' ');
         let program = words.next().expect("a command has a first word");
         let mut command = Command::new(program);
         command.args(words.map(|word| word.replace("SCRATCH", &scratch.to_string_lossy())));
-        command.env("CLASSPATH", format!(".:{}/*", scratch.display()));
-        command.args(path.file_name()).current_dir(path.parent().expect("a file is in a directory"));
+        command.env("CLASSPATH", format!(".:{}/*:{MAVEN_OUTPUT}", scratch.display()));
+        // Optimising would take the compilers longer than the checks.
+        command.env("GOFLAGS", "-buildvcs=false '-gcflags=all=-N -l -dwarf=false'");
+        command.env("JAVA_TOOL_OPTIONS", "-XX:TieredStopAtLevel=1");
+        command.args(argument).current_dir(directory);
         let output = match command.stdin(Stdio::null()).output() {
             Err(error) if error.kind() == ErrorKind::NotFound => {
                 report.skipped.push(format!("{file}: skipped: {program} is not installed"));

@@ -3,7 +3,8 @@ from mq.v1.group_service_pb2 import ReceiveRequest
 from mq.v1.group_service_pb2_grpc import GroupServiceStub
 
 # Records of any size, and pings, which find out that a broker hangs.
-options = [("grpc.max_receive_message_length", -1), ("grpc.keepalive_time_ms", 10_000), ("grpc.http2.max_pings_without_data", 0)]
+options = [("grpc.max_receive_message_length", -1), ("grpc.keepalive_time_ms", 10_000),
+           ("grpc.http2.ping_timeout_ms", 10_000), ("grpc.http2.max_pings_without_data", 0)]
 for broker in itertools.cycle(sys.argv[1].split(",")):
     requests = queue.Queue()
     requests.put(ReceiveRequest(start={"group": "readers", "topics": ["hello"]}))

@@ -5,7 +5,8 @@ from mq.v1.queue_service_pb2_grpc import QueueServiceStub
 # One job at a time, which may take 30 minutes. If this program dies, the job comes again at once.
 start = {"group": "workers", "topics": ["hello"], "max_outstanding_records": 1, "lock_ms": 30 * 60_000}
 # Records of any size, and pings, which find out that a broker hangs.
-options = [("grpc.max_receive_message_length", -1), ("grpc.keepalive_time_ms", 10_000), ("grpc.http2.max_pings_without_data", 0)]
+options = [("grpc.max_receive_message_length", -1), ("grpc.keepalive_time_ms", 10_000),
+           ("grpc.http2.ping_timeout_ms", 10_000), ("grpc.http2.max_pings_without_data", 0)]
 for broker in itertools.cycle(sys.argv[1].split(",")):
     requests = queue.Queue()
     requests.put(StreamingPullRequest(start=start))

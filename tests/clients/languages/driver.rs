@@ -136,6 +136,19 @@ impl Driver {
         });
     }
 
+    /// The committed values of a topic, partition by partition, as soon as there are at least so many.
+    pub(crate) fn committed_values(&mut self, topic: &str, count_min: usize) -> Vec<String> {
+        let partition_count =
+            self.runtime.block_on(self.client.describe_topic(topic)).expect("it exists").partition_count;
+        self.cluster.wait_for(|_| {
+            let all = (0..partition_count)
+                .flat_map(|partition| self.runtime.block_on(records(&self.client, topic, partition)));
+            let values =
+                Vec::from_iter(all.map(|record| String::from_utf8_lossy(record.value()).into_owned()));
+            if values.len() >= count_min { Ok(values) } else { Err(format!("there are {}", values.len())) }
+        })
+    }
+
     /// All records of a partition, as the step `read` prints them.
     pub(crate) fn stored(&self, partition: i32) -> Vec<String> {
         self.runtime.block_on(records(&self.client, self.topic, partition)).iter().map(show).collect()

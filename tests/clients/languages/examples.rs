@@ -1,19 +1,20 @@
-//! The steps that run the consumer and the worker of `proto/examples`, unchanged, as their users would meet trouble.
+//! The steps that run the programs of `proto/examples`, unchanged, as their users would meet trouble.
 //!
 //! An example's work is to print a record. So a test makes it slow by reading its output slowly: the records are large
 //! enough to fill the pipe.
 
 use crate::driver::Driver;
 use crate::program::Program;
-use mq_client::ProducerRecord;
+use mq_client::{ProducerRecord, v1};
 use std::collections::BTreeSet;
-
 use std::time::Duration;
 
 /// The topic and the groups that the examples name.
 const TOPIC: &str = "hello";
 const READERS: &str = "readers";
 const WORKERS: &str = "workers";
+const COPIES: &str = "copies";
+const COPIERS: &str = "copiers";
 
 fn start(driver: &Driver, example: &str) -> Program {
     Program::start(driver.language.example(example, &driver.endpoints.join(",")))
@@ -25,9 +26,9 @@ fn hold_up(time: Duration) {
     std::thread::sleep(time);
 }
 
-/// Without their topic, both examples end and name it.
+/// Without their topic, the examples end and name it.
 pub(crate) fn typo(driver: &mut Driver) {
-    for example in ["consumer", "worker"] {
+    for example in ["consumer", "worker", "reader", "copier", "producer"] {
         let errors = Program::failure(driver.language.example(example, &driver.endpoints[0]));
         assert!(errors.contains(TOPIC), "{errors}");
     }
@@ -84,14 +85,14 @@ pub(crate) fn jobs(driver: &mut Driver) {
     assert_eq!(offsets, ["0", "1", "2", "3", "4"]);
 }
 
-/// Both examples get a record of 12 MB, and go on when the broker that they have called is killed.
+/// The examples get a record of 12 MB, and go on when the broker that they have called is killed.
 pub(crate) fn failover(driver: &mut Driver) {
     let large = "x".repeat(12_000_000);
     driver.remove_members(READERS);
     driver.replace_topic(TOPIC, 1);
     driver.append(0, ProducerRecord::value(large.clone()));
 
-    let programs = ["consumer", "worker"].map(|example| start(driver, example));
+    let programs = ["consumer", "worker", "reader"].map(|example| start(driver, example));
     for program in &programs {
         assert!(program.next_line() == format!("0 {large}"), "the large record is printed");
     }
@@ -99,11 +100,60 @@ pub(crate) fn failover(driver: &mut Driver) {
     driver.wait_until_settled(WORKERS, 1);
 
     driver.cluster.kill(0);
-    driver.append(0, ProducerRecord::value("after"));
-    for program in &programs {
-        program.assert_prints(&["1 after"]);
+    assert_eq!(start(driver, "producer").finish(), ["stored at offset 1"]);
+    let mut from_offset = driver.language.example("reader", &driver.endpoints.join(","));
+    from_offset.arg("1");
+    for program in programs.iter().chain([&Program::start(from_offset)]) {
+        program.assert_prints(&[&format!("1 from {}", driver.language.name)]);
     }
 
     driver.cluster.start(0);
     driver.cluster.wait_until_ready();
+}
+
+/// Two copiers copy 100,000 records. Each time that they have begun on a further part, one of them or a broker is killed.
+/// Each record arrives once, and those of one key in their order.
+pub(crate) fn copy(driver: &mut Driver) {
+    const PART_COUNT: usize = 20_000;
+    const KEYS_COUNT: usize = 50;
+    /// The broker to kill; `None`: the older copier. The copiers call broker 0 first.
+    const KILLS: [Option<usize>; 5] = [None, Some(1), None, Some(0), None];
+
+    driver.topic = COPIES;
+    driver.create_topic(2);
+    driver.replace_topic(TOPIC, 4);
+    let copied = |group: &v1::DescribeGroupResponse| -> usize {
+        group.partitions.iter().map(|partition| partition.committed_offset.max(0) as usize).sum()
+    };
+
+    let mut copiers = vec![start(driver, "copier"), start(driver, "copier")];
+    for (part, kill) in KILLS.into_iter().enumerate() {
+        let numbers = part * PART_COUNT..(part + 1) * PART_COUNT;
+        let record = |number: usize| {
+            ProducerRecord::value(number.to_string()).with_key((number % KEYS_COUNT).to_string())
+        };
+        driver.append_all(numbers.clone().map(record));
+
+        // After the last broker's death, the copiers are behind, and any progress will do.
+        let before = copied(&driver.wait_for_group(COPIERS, |_| true)).min(numbers.start);
+        driver.wait_for_group(COPIERS, |group| copied(group) > before);
+        if let Some(broker) = kill {
+            driver.cluster.kill(broker);
+            driver.cluster.start(broker);
+            driver.cluster.wait_until_ready();
+        } else {
+            copiers.remove(0);
+            copiers.push(start(driver, "copier"));
+        }
+    }
+
+    let count = KILLS.len() * PART_COUNT;
+    driver.wait_for_group(COPIERS, |group| copied(group) == count);
+    let mut next_numbers = Vec::from_iter(0..KEYS_COUNT);
+    for number in driver.committed_values(COPIES, count) {
+        let number: usize = number.parse().expect("it is a copy");
+        assert_eq!(number, next_numbers[number % KEYS_COUNT]);
+        next_numbers[number % KEYS_COUNT] += KEYS_COUNT;
+    }
+    assert_eq!(next_numbers, Vec::from_iter(count..count + KEYS_COUNT));
 }

@@ -114,7 +114,7 @@ impl Language {
         self.command(tools.scenario_command)
     }
 
-    /// The command that runs the example `producer`, `consumer`, `worker` or `login`.
+    /// The command that runs an example, such as `producer`.
     pub(crate) fn example(&self, name: &str, broker: &str) -> Command {
         let ending = format!(" {README_BROKER}");
         let lines = self.readme_commands();
@@ -147,7 +147,8 @@ impl Language {
         Path::new(env!("CARGO_TARGET_TMPDIR")).join("languages").join(self.name.to_lowercase())
     }
 
-    fn command(&self, line: &str) -> Command {
+    /// A command line in the directory of the examples.
+    pub(crate) fn command(&self, line: &str) -> Command {
         let mut command = shell(line, Path::new(env!("CARGO_TARGET_TMPDIR")));
         command.current_dir(self.copy_root().join(self.examples_dir()));
         command

@@ -11,6 +11,7 @@ use mq_tests::cluster::BROKERS;
 use mq_tests::process::{pause, scratch};
 use mq_tests::secured::Secured;
 use mq_tests::stored::hex;
+use mq_tests::toolchain::run_to_success;
 use std::time::UNIX_EPOCH;
 
 pub(crate) struct Step {
@@ -25,7 +26,7 @@ const fn step(name: &'static str, run: fn(&mut Driver)) -> Step {
 }
 
 /// `retry` is last, because it leaves a broker dead.
-pub(crate) const STEPS: [Step; 15] = [
+pub(crate) const STEPS: [Step; 17] = [
     step("create", create),
     step("produce", produce),
     step("stream", stream),
@@ -38,7 +39,9 @@ pub(crate) const STEPS: [Step; 15] = [
     step("backlog", examples::backlog),
     step("jobs", examples::jobs),
     step("failover", examples::failover),
+    step("copy", examples::copy),
     step("login", login),
+    Step { name: "package", run: package, only_in: Some("Python") },
     Step { name: "reflect", run: reflect, only_in: Some("Python") },
     step("retry", retry),
 ];
@@ -233,4 +236,19 @@ fn retry(driver: &mut Driver) {
     producer.write_line("2");
     assert_eq!(producer.finish(), ["2 false"]);
     assert_eq!(driver.stored(0), ["0 null 0x30", "1 null 0x31", "2 null 0x32"]);
+}
+
+/// Runs the tests of the Python package, which get these brokers and a secured one.
+fn package(driver: &mut Driver) {
+    let dir = scratch();
+    let secured = Secured::start(dir.path(), &[]);
+    secured.admin("topic create hello");
+    let password = secured.admin("user create shop --role writer --generate-password");
+
+    let tests = concat!(env!("CARGO_MANIFEST_DIR"), "/clients/languages/package.py");
+    let mut command = driver.language.command(".venv/bin/python");
+    command.arg(tests).env("MQ_BROKERS", driver.endpoints.join(","));
+    command.env("SECURED_BROKER", secured.mqd.grpc.to_string());
+    command.env("SECURED_CA", secured.certs.join("ca.crt")).env("SECURED_PASSWORD", password.trim());
+    run_to_success(command);
 }
