@@ -30,6 +30,8 @@ const PRODUCE_RATIO_MIN: f64 = 0.7;
 const FETCH_RATIO_MIN: f64 = 0.6;
 /// The target for producing with idempotence over producing without.
 const IDEMPOTENT_RATIO_MIN: f64 = 0.95;
+/// The target for calls with an idempotency key over calls without.
+const KEYED_RATIO_MIN: f64 = 0.9;
 const IN_CPU_MS_PER_MB_MAX: f64 = 0.6;
 const OUT_CPU_MS_PER_MB_MAX: f64 = 0.4;
 const SMALL_CLIENTS_ACKS_PER_SECOND_MIN: f64 = 40_000.0;
@@ -54,6 +56,7 @@ fn measure(run: &Run) -> Result<Vec<Entry>> {
     measurements.push(small_clients("one connection each", SMALL_CLIENTS, Call::Stream));
     measurements.push(small_clients("unary, few connections", 4, Call::Unary));
     measurements.extend(idempotent());
+    measurements.extend(keyed());
     measurement::run_all(run, measurements, sizes)
 }
 
@@ -67,6 +70,17 @@ fn idempotent() -> [Measurement; 2] {
         Measurement::new(format!("idempotent {}", shape(Form::Records, USUAL_BYTES, 4)), bulk, &without),
         Measurement::new(format!("idempotent, {SMALL_CLIENTS} small clients"), small, &without),
     ]
+}
+
+/// `ProduceOnce` beside `Produce`.
+fn keyed() -> [Measurement; 4] {
+    let without = [(Contender::WithoutIdempotence, Some(Target::RatioAtLeast(KEYED_RATIO_MIN)))];
+    [(USUAL_BYTES, 32), (USUAL_BYTES, 1), (16 << 10, 64), (4 << 10, SMALL_CLIENTS)].map(
+        |(batch_bytes, clients)| {
+            let name = format!("keyed calls of {} KiB, {clients} at a time", batch_bytes >> 10);
+            Measurement::new(name, Work::Calls { batch_bytes, clients }, &without)
+        },
+    )
 }
 
 fn produce(form: Form, batch_bytes: usize, connections: u32) -> Measurement {

@@ -19,7 +19,7 @@ enum Kind {
 impl Kind {
     fn of(work: Work) -> Kind {
         match work {
-            Work::Produce { .. } | Work::Fetch { .. } => Kind::Throughput,
+            Work::Produce { .. } | Work::Calls { .. } | Work::Fetch { .. } => Kind::Throughput,
             Work::OneAtATime | Work::OpenLoop { .. } => Kind::Latency,
             Work::ManyClients { .. } => Kind::Requests,
         }
@@ -148,9 +148,10 @@ fn cpu(measured: &Measured, contender: Contender, rounds: &[Observed]) -> Vec<Ro
     };
     let ms_per_mb = |sample: &Sample| 1e3 * MB / sample.bytes as f64;
     let us_per_record = |sample: &Sample| 1e6 / sample.records as f64;
-    let single = !matches!(work, Work::Produce { .. } | Work::Fetch { .. });
+    let single = !matches!(work, Work::Produce { .. } | Work::Calls { .. } | Work::Fetch { .. });
     let form = match work {
         Work::Produce { form, .. } | Work::Fetch { form, .. } => form,
+        Work::Calls { .. } => Form::Records,
         _ => Form::Batch,
     };
     let mut rows = Vec::new();

@@ -33,7 +33,7 @@ pub struct Load {
     pub partitions: u32,
     /// Whether each client sends its requests to all partitions in turn instead.
     pub round_robin: bool,
-    /// Whether each client is an idempotent producer. Only for streams to one partition.
+    /// Whether each client is an idempotent producer, on a stream to one partition. Unary calls get a key instead.
     pub idempotent: bool,
     /// How records are encoded in messages.
     pub form: Form,

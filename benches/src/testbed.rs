@@ -44,6 +44,13 @@ pub enum Work {
         /// The number of connections.
         connections: u32,
     },
+    /// Produces records by unary calls, from clients that share a few partitions and as many connections.
+    Calls {
+        /// The size of the records of a call.
+        batch_bytes: usize,
+        /// The number of clients, each with one call under way.
+        clients: u32,
+    },
     /// Produces batches of one record, each after the previous one is acknowledged.
     OneAtATime,
     /// As [`Work::OneAtATime`], with many clients that share a few partitions.
@@ -249,6 +256,21 @@ impl Testbed {
                 let batches = requests_each(records, connections);
                 Task::Fetch { server, topic, form, connections, records, batches, passes }
             }
+            Work::Calls { batch_bytes, clients } => {
+                let records = payload::records_in(batch_bytes);
+                let requests = requests_each(records, clients);
+                let connections = SHARED_PARTITIONS_COUNT.min(clients);
+                let load = Load {
+                    form: Form::Records,
+                    call: Call::Unary,
+                    clients,
+                    connections,
+                    requests,
+                    records,
+                    ..load
+                };
+                Task::Produce { server, load }
+            }
             Work::OneAtATime => Task::Produce { server, load },
             Work::ManyClients { clients, connections, call } => {
                 let requests = (8 * single_records).div_ceil(clients);
@@ -308,7 +330,7 @@ impl Testbed {
 fn partitions(work: Work) -> u32 {
     match work {
         Work::Produce { connections, .. } | Work::Fetch { connections, .. } => connections,
-        Work::ManyClients { .. } => SHARED_PARTITIONS_COUNT,
+        Work::ManyClients { .. } | Work::Calls { .. } => SHARED_PARTITIONS_COUNT,
         Work::OneAtATime | Work::OpenLoop { .. } => 1,
     }
 }

@@ -62,7 +62,7 @@ impl Client {
         mut load: Load,
     ) -> Result<Client> {
         let mut request = payload::request(&load.topic, i32::try_from(partition)?, load.form, load.records)?;
-        if load.idempotent {
+        if load.idempotent && load.call == Call::Stream {
             let producer_id =
                 connection.init_producer(v1::InitProducerRequest::default()).await?.get_ref().producer_id;
             request.producer = Some(v1::ProducerIdentity { producer_id, ..Default::default() });
@@ -81,6 +81,9 @@ impl Client {
 
     async fn run(mut self) -> Result<Latencies> {
         match self.wire {
+            Wire::Unary(connection) if self.load.idempotent => {
+                produce_once(connection, self.request, &self.load).await
+            }
             Wire::Unary(ref mut connection) => {
                 let mut latencies = Latencies::default();
                 for number in 0..self.load.requests {
@@ -96,6 +99,30 @@ impl Client {
             }
         }
     }
+}
+
+/// Sends the records of `plain` again and again, each time with a new idempotency key.
+async fn produce_once(
+    mut connection: ProducerServiceClient<Channel>,
+    plain: v1::ProduceRequest,
+    load: &Load,
+) -> Result<Latencies> {
+    let mut request = v1::ProduceOnceRequest::default();
+    request.topic = plain.topic;
+    request.records = plain.records;
+    request.partitions.extend(plain.partition);
+
+    let mut latencies = Latencies::default();
+    for number in 0..load.requests {
+        request.idempotency_key = format!("{:032x}", rand::random::<u128>());
+        let began = Instant::now();
+        let answer = connection.produce_once(request.clone()).await?.into_inner();
+        latencies.record(began.elapsed());
+
+        let is_good = !answer.is_repeat && answer.offsets.len() == request.records.len();
+        ensure!(is_good, "request {number} was answered with {answer:?}");
+    }
+    Ok(latencies)
 }
 
 struct Pipeline {
