@@ -133,8 +133,14 @@ class AsyncClient:
                 async with self._stream(_jobs.METHOD) as stream:
                     worker.begin(stream.send)
                     while (response := await stream.receive()) is not None:
-                        for job in worker.handle(response):
-                            yield job
+                        worker.handle(response)
+                        while worker.waiting:
+                            job = worker.waiting.popleft()
+                            try:
+                                yield job
+                            except GeneratorExit:
+                                await _stop(worker, stream)
+                                raise
                             job.accept()
             finally:
                 await self._acknowledge(group, worker.take_unconfirmed())
@@ -178,6 +184,13 @@ class AsyncClient:
             yield stream
         finally:
             await stream.end()
+
+
+async def _stop(worker: _jobs.Worker, stream: _Stream) -> None:
+    worker.stop()
+    with suppress(Error):
+        while (response := await stream.receive()) is not None and not worker.has_stopped(response):
+            pass
 
 
 class _Stream:

@@ -148,10 +148,7 @@ class Client:
             try:
                 with self._stream(_jobs.METHOD) as (send, responses):
                     worker.begin(send)
-                    for response in responses:
-                        for job in worker.handle(response):
-                            yield job
-                            job.accept()
+                    yield from _run_jobs(worker, responses)
             finally:
                 self._acknowledge(group, worker.take_unconfirmed())
 
@@ -206,6 +203,23 @@ class Client:
         finally:
             requests.put(None)
             _wait_for_end(stream)
+
+
+def _run_jobs(worker: _jobs.Worker, responses: Iterator[Any]) -> Generator[_jobs.Job, None, None]:
+    try:
+        for response in responses:
+            worker.handle(response)
+            while worker.waiting:
+                job = worker.waiting.popleft()
+                yield job
+                job.accept()
+    except GeneratorExit:
+        worker.stop()
+        with suppress(Error):
+            for response in responses:
+                if worker.has_stopped(response):
+                    break
+        raise
 
 
 def _wait_for_end(stream: Any) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Iterable
 from typing import Any
 
@@ -51,19 +52,33 @@ class Worker:
         self._start = message("StreamingPullRequest")(start=start)
         self._send: Callable[[Any], None] = lambda _: None
         self._last_id = 0
+        #: The jobs that the program has not got yet.
+        self.waiting: deque[Job] = deque()
         #: By correlation id.
         self.unconfirmed: dict[int, Any] = {}
 
     def begin(self, send: Callable[[Any], None]) -> None:
         """Begins a stream that takes its requests through `send`."""
         self._send = send
+        self.waiting.clear()
         send(self._start)
 
-    def handle(self, response: Any) -> list[Job]:
+    def handle(self, response: Any) -> None:
         if response.HasField("acked"):
             self._confirm(response.acked)
         topic = response.locked.topic_partition.topic
-        return [Job(topic, delivery, self._acknowledge) for delivery in response.locked.deliveries]
+        self.waiting.extend(Job(topic, delivery, self._acknowledge) for delivery in response.locked.deliveries)
+
+    def stop(self) -> None:
+        """Asks for no more jobs. Pass all further responses to `has_stopped`."""
+        self._send(message("StreamingPullRequest")(stop={}))
+
+    def has_stopped(self, response: Any) -> bool:
+        """Gives back the jobs that the program has not got. At the end of the stream, each would use up an attempt."""
+        self.handle(response)
+        while self.waiting:
+            self.waiting.popleft()._settle(action="ACK_ACTION_RETURN")
+        return bool(response.HasField("stopped"))
 
     def take_unconfirmed(self) -> list[Any]:
         acks = list(self.unconfirmed.values())

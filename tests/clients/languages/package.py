@@ -145,6 +145,16 @@ class Threads(WithTopic, unittest.TestCase):
         self.client.produce(self.topic, "new")
         self.assertEqual(next(self.client.work("workers", self.topic)).record.value, b"new")
 
+    def test_a_worker_that_leaves_uses_up_no_attempt_of_the_jobs_that_it_has_not_begun(self):
+        self.client.produce(self.topic, list("abcdefg"))
+        seen = []
+        for _ in range(7):
+            for job in self.client.work("workers", self.topic, prefetch=10):
+                seen.append((job.record.value.decode(), job.attempt))
+                job.accept()
+                break
+        self.assertEqual(seen, [(letter, 1) for letter in "abcdefg"])
+
     def test_a_login(self):
         def client(password):
             return Client(os.environ["SECURED_BROKER"], user="shop", password=password, ca_file=os.environ["SECURED_CA"])
@@ -200,7 +210,7 @@ class Asyncio(WithTopic, unittest.IsolatedAsyncioTestCase):
     async def test_a_worker_accepts_a_job_by_asking_for_the_next(self):
         await self.aio.produce(self.topic, ["a", "b"])
         for expected in [["a", "b"], ["b"]]:
-            jobs = self.aio.work("workers", self.topic)
+            jobs = self.aio.work("workers", self.topic, prefetch=2)
             self.assertEqual(values([(await jobs.__anext__()).record for _ in expected]), expected)
             await jobs.aclose()
 

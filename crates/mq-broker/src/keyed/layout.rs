@@ -141,10 +141,8 @@ impl<'call> Layout<'call> {
         if rest.is_empty() { Ok(batches) } else { Err(MISFIT) }
     }
 
-    /// Where each record is stored, by a plan whose batches all have their offsets.
-    pub(crate) fn places(&mut self, plan: &Plan) -> Result<Vec<(PartitionId, Offset)>, Error> {
-        self.follow(&plan.routes);
-
+    /// Where each record is stored, by a plan that the layout follows, and whose batches all have their offsets.
+    pub(crate) fn places(&self, plan: &Plan) -> Result<Vec<(PartitionId, Offset)>, Error> {
         let mut places = vec![(PartitionId(0), Offset(0)); self.records.len()];
         for (batch, records) in plan.batches.iter().zip(self.batches(plan)?) {
             let base_offset = batch.base_offset.ok_or(Error::WRONG_REPLY)?;

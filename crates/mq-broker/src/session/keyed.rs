@@ -9,7 +9,7 @@ use crate::keyed::{KeyedAnswer, KeyedProduce, fingerprint};
 use crate::produce::{Confirmed, Produce, queue_batch};
 use futures::FutureExt;
 use futures::future::{BoxFuture, OptionFuture, join_all};
-use mq_groups::client::attempt::{Append, Attempt, Call, Step, Writes, Written};
+use mq_groups::client::attempt::{Append, Attempt, Call, Step, Stored, Writes, Written};
 use mq_model::access::Operation::Write;
 use mq_model::config::TopicConfig;
 use mq_model::groups;
@@ -118,15 +118,20 @@ impl Run<'_> {
                 Step::Finish(ending) => {
                     attempt.finished(Box::pin(parts.transactions.finish(caller, &ending)).await)
                 }
-                Step::Respond(stored) => {
-                    let stored = stored?;
-                    return Ok(KeyedAnswer {
-                        places: self.layout.places(&stored.plan)?,
-                        is_repeat: stored.is_repeat,
-                    });
-                }
+                Step::Respond(stored) => return self.answer(stored?).await,
             };
         }
+    }
+
+    /// A repeat is refused if its topic was created again. Its client would take the records for stored in the new one.
+    async fn answer(&mut self, Stored { plan, is_repeat }: Stored) -> Result<KeyedAnswer, Error> {
+        if self.layout.follow(&plan.routes) {
+            let image = self.client.node().router.confirmed_image(&self.client.caller).await?;
+            for batch in &plan.batches {
+                self.resolve(&image, &plan, batch)?;
+            }
+        }
+        Ok(KeyedAnswer { places: self.layout.places(&plan)?, is_repeat })
     }
 
     /// A repeat needs the same permissions as the first attempt, although it may write nothing.

@@ -155,6 +155,17 @@ async fn the_key_of_other_records_is_refused_but_not_that_of_another_user() {
 }
 
 #[tokio::test]
+async fn a_repeat_does_not_claim_that_a_new_topic_of_the_same_name_has_its_records() {
+    let running = start().await;
+    running.create("t", 1).await;
+    running.once(&once("k", "t", &["a"])).await.unwrap();
+
+    running.delete("t").await;
+    running.create("t", 1).await;
+    assert_eq!(reason(&running.once(&once("k", "t", &["a"])).await.unwrap_err()), "TOPIC_ID_MISMATCH");
+}
+
+#[tokio::test]
 async fn bad_input_stores_nothing_and_leaves_its_key_free() {
     let running = start().await;
     let configs = [
