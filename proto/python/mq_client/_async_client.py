@@ -18,7 +18,7 @@ from typing import Any, TypeVar
 import grpc  # type: ignore[import-untyped,unused-ignore]
 
 from . import _calls, _groups, _jobs
-from ._brokers import Attempts, Brokers, log, reconnect_pause
+from ._brokers import Attempts, Brokers, reconnect_pause
 from ._client import CLOSE_WAIT
 from ._errors import Error, of_status
 from ._messages import Batch, Record, Records, Stored
@@ -108,21 +108,28 @@ class AsyncClient:
         while not self._brokers.is_closed:
             async with self._stream(_groups.METHOD) as stream:
                 stream.send(start)
-                while (response := await stream.receive()) is not None:
-                    batch = _groups.batch(response, is_atomic=True)
-                    if not await self._finish(batch, await handler(batch) if batch.records else {}):
-                        break
-                    stream.send(_groups.PROCESSED)
+                stored = asyncio.ensure_future(asyncio.sleep(0, result=True))
+                try:
+                    while (response := await stream.receive()) is not None:
+                        batch = _groups.batch(response, is_atomic=True)
+                        call = _calls.atomic(await handler(batch) if batch.records else {}, batch.commit, None)
+                        if not await stored:
+                            break
+                        stored = asyncio.ensure_future(self._store(call, stream))
+                    await stored
+                finally:
+                    stored.cancel()
 
-    async def _finish(self, batch: Batch, results: Mapping[str, Records]) -> bool:
+    async def _store(self, call: _calls.Call[Stored], stream: _Stream) -> bool:
+        is_stored = False
         try:
-            await self._call(_calls.atomic(results, batch.commit, None))
+            await self._call(call)
+            is_stored = True
         except Error as error:
-            if not _groups.must_receive_again(error):
-                raise
-            log.warning("joining the group again: %s", error)
-            return False
-        return True
+            _groups.check_failed_call(error)
+        finally:
+            stream.send(_groups.PROCESSED if is_stored else None)
+        return is_stored
 
     async def work(
         self, group: str, topics: str | Iterable[str], *, prefetch: int = 1, lock: float = 1800.0
@@ -198,7 +205,7 @@ class _Stream:
         self._brokers = brokers
         self._broker = brokers.current
         self._requests: asyncio.Queue[Any] = asyncio.Queue()
-        self._call = brokers.method(self._broker, name)(metadata=brokers.metadata())
+        self._call = brokers.method(self._broker, name, is_stream=True)(metadata=brokers.metadata())
         self._writer = asyncio.ensure_future(self._write_all())
 
     def send(self, request: Any) -> None:

@@ -84,17 +84,17 @@ class Brokers:
         token = self._token() if callable(self._token) else self._token
         return [] if token is None else [("authorization", f"Bearer {token}")]
 
-    def method(self, broker: str, name: str) -> Any:
-        """The stub of a call such as "ProducerService.ProduceOnce"."""
+    def method(self, broker: str, name: str, is_stream: bool = False) -> Any:
+        """The stub of a call such as "ProducerService.ProduceOnce". A unary one takes its request as bytes."""
         if self.is_closed:
             raise ValueError("the client is closed")
         if (broker, name) not in self._methods:
             method = POOL.FindMethodByName(f"mq.v1.{name}")
             channel = self._channel(broker)
-            make = channel.stream_stream if method.client_streaming else channel.unary_unary
+            make = channel.stream_stream if is_stream else channel.unary_unary
             self._methods[broker, name] = make(
                 f"/{method.containing_service.full_name}/{method.name}",
-                request_serializer=message(method.input_type.name).SerializeToString,
+                request_serializer=message(method.input_type.name).SerializeToString if is_stream else None,
                 response_deserializer=message(method.output_type.name).FromString,
             )
         return self._methods[broker, name]
@@ -143,7 +143,7 @@ class Attempts:
             self._next_limit = float("inf")
 
         pause = min(max(self._pause, error.retry_after), _PAUSE_MAX)
-        if not error.may_pass or time.monotonic() + pause >= self._deadline:
+        if not error.may_pass or self._brokers.is_closed or time.monotonic() + pause >= self._deadline:
             raise error from None
         self._pause *= 2
         self._brokers.leave(broker)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import uuid
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
 from ._errors import of_item
@@ -13,14 +12,15 @@ from ._messages import Batch, Records, Stored, as_records, message
 T = TypeVar("T")
 
 
-@dataclass(frozen=True)
 class Call(Generic[T]):
-    method: str
-    request: Any
-    #: May raise the error of an item, which counts as that of the attempt.
-    result: Callable[[Any], T]
-    #: How long the broker may hold the call, in seconds.
-    wait: float = 0.0
+    def __init__(self, method: str, request: Any, result: Callable[[Any], T], wait: float = 0.0) -> None:
+        self.method = method
+        #: Encoded at once, so that `process` does it while the call before is under way.
+        self.request: bytes = request.SerializeToString()
+        #: May raise the error of an item, which counts as that of the attempt.
+        self.result = result
+        #: How long the broker may hold the call, in seconds.
+        self.wait = wait
 
 
 def create_topic(topic: str, partitions: int, configs: Mapping[str, str] | None) -> Call[None]:

@@ -7,13 +7,14 @@ import queue
 import threading
 import time
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from typing import Any, TypeVar
 
 import grpc  # type: ignore[import-untyped,unused-ignore]
 
 from . import _calls, _groups, _jobs
-from ._brokers import Attempts, Brokers, log, reconnect_pause
+from ._brokers import Attempts, Brokers, reconnect_pause
 from ._errors import Error, of_status
 from ._messages import Batch, Record, Records, Stored
 
@@ -118,23 +119,30 @@ class Client:
         """
         start = _groups.start(group, topics, from_end, is_atomic=True)
         while not self._brokers.is_closed:
-            with self._stream(_groups.METHOD) as (send, responses):
+            with self._stream(_groups.METHOD) as (send, responses), ThreadPoolExecutor(1) as storing:
                 send(start)
+                # The handler works on a batch while the one before is stored. Its results wait for that to succeed.
+                stored = storing.submit(lambda: True)
                 for response in responses:
                     batch = _groups.batch(response, is_atomic=True)
-                    if not self._finish(batch, handler(batch) if batch.records else {}):
+                    call = _calls.atomic(handler(batch) if batch.records else {}, batch.commit, None)
+                    if not stored.result():
                         break
-                    send(_groups.PROCESSED)
+                    stored = storing.submit(self._store, call, send)
+                stored.result()
 
-    def _finish(self, batch: Batch, results: Mapping[str, Records]) -> bool:
+    def _store(self, call: _calls.Call[Stored], send: Callable[[Any], None]) -> bool:
+        """Stores the results of a batch. After a failure it ends the stream, whose next batch would skip this one."""
+        is_stored = False
         try:
-            self._call(_calls.atomic(results, batch.commit, None))
+            self._call(call)
+            is_stored = True
         except Error as error:
-            if not _groups.must_receive_again(error):
-                raise
-            log.warning("joining the group again: %s", error)
-            return False
-        return True
+            if not self._brokers.is_closed:
+                _groups.check_failed_call(error)
+        finally:
+            send(_groups.PROCESSED if is_stored else None)
+        return is_stored
 
     def work(
         self, group: str, topics: str | Iterable[str], *, prefetch: int = 1, lock: float = 1800.0
@@ -189,7 +197,7 @@ class Client:
         """A function that sends, and the responses. These end where the caller should open another stream."""
         broker = self._brokers.current
         requests: queue.SimpleQueue[Any] = queue.SimpleQueue()
-        stream = self._brokers.method(broker, name)(iter(requests.get, None), metadata=self._brokers.metadata())
+        stream = self._brokers.method(broker, name, is_stream=True)(iter(requests.get, None), metadata=self._brokers.metadata())
 
         def responses() -> Iterator[Any]:
             try:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
+from ._brokers import log
 from ._errors import Error
 from ._messages import Batch, message
 
@@ -28,6 +29,8 @@ def batch(response: Any, is_atomic: bool) -> Batch:
     return Batch(named.topic, named.partition, response.records, response.next_offset, response.commit)
 
 
-def must_receive_again(error: Error) -> bool:
-    """Whether a member goes on after its atomic call has failed. The group's offset tells a new stream where."""
-    return error.may_pass or error.reason == "FENCED_EPOCH"
+def check_failed_call(error: Error) -> None:
+    """Raises the error of an atomic call, unless the member can go on. The group's offset tells a new stream where."""
+    if not error.may_pass and error.reason != "FENCED_EPOCH":
+        raise error
+    log.warning("joining the group again: %s", error)

@@ -4,21 +4,24 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import cache
+
 from importlib.resources import files
 from typing import TYPE_CHECKING, Any, Protocol, Union
 
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory  # type: ignore[import-untyped,unused-ignore]
 
 POOL = descriptor_pool.DescriptorPool()
-for _file in descriptor_pb2.FileDescriptorSet.FromString((files("mq_client") / "descriptors.bin").read_bytes()).file:
+_FILES = descriptor_pb2.FileDescriptorSet.FromString((files("mq_client") / "descriptors.bin").read_bytes()).file
+for _file in _FILES:
     POOL.Add(_file)
 
+# All classes are kept. Some versions of protobuf crash if that of a nested message has been collected.
+_CLASSES = message_factory.GetMessageClassesForFiles([file.name for file in _FILES], POOL)
 
-@cache
+
 def message(name: str) -> Any:
     """The class of a message in the package mq.v1."""
-    return message_factory.GetMessageClass(POOL.FindMessageTypeByName(f"mq.v1.{name}"))
+    return _CLASSES[f"mq.v1.{name}"]
 
 
 if TYPE_CHECKING:

@@ -128,6 +128,11 @@ class Threads(WithTopic, unittest.TestCase):
                 self.client.process(self.topic, self.topic, handler)
         self.assertEqual((seen, self.stored(results)), (["a", "b", "b"], ["A"]))
 
+    def test_results_that_cannot_be_stored_end_the_processing_although_no_more_records_come(self):
+        self.client.produce(self.topic, "a")
+        with self.refused("UNKNOWN_TOPIC"):
+            self.client.process(self.topic, self.topic, lambda batch: {"mistyped": batch.records})
+
     def test_a_job_comes_again_unless_it_is_accepted_or_rejected(self):
         self.client.produce(self.topic, ["done", "bad", "flaky"])
         seen = []
