@@ -52,7 +52,7 @@ def copy_atomically() -> float:
     target, watch = new_topic(), Stopwatch()
     last = 0
 
-    # The batch before is stored when the next one comes. So the source has some more records than are timed.
+    # A batch counts when the next one comes. So the source has some more records than are timed.
     def handler(batch: Batch) -> dict[str, Any]:
         nonlocal last
         watch.add(last)
