@@ -7,6 +7,7 @@
 use super::consumer::{PartitionRequest, format};
 use super::cursor;
 use super::cuts;
+use super::record;
 use crate::call::Call;
 use mq_broker::api::{Error, invalid};
 use mq_broker::auth::Meter;
@@ -101,6 +102,8 @@ impl Readers {
         })
     }
 
+    /// From now on, credit is counted as reads are limited: by `record::decoded_bytes`. A limit that follows from the
+    /// credit would otherwise be far too low for small records.
     pub(crate) fn limit_reads(&mut self, bytes_max: watch::Receiver<usize>) {
         self.read_bytes_max = Some(bytes_max);
     }
@@ -170,7 +173,11 @@ impl Readers {
                         (failure, self.call.budget.acquire(ERROR_BYTES).await)
                     }
                 };
-                let cost = i32::try_from(cursor::payload_bytes(&response)).unwrap_or(i32::MAX);
+                let cost_bytes = match self.read_bytes_max {
+                    None => cursor::payload_bytes(&response),
+                    Some(_) => response.records.iter().map(record::decoded_bytes).sum(),
+                };
+                let cost = i32::try_from(cost_bytes).unwrap_or(i32::MAX);
                 self.credit_bytes = self.credit_bytes.map(|balance| balance - i64::from(cost));
                 response.credit_bytes = cost;
                 response.correlation_id = reader.correlation_id;

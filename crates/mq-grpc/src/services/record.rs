@@ -45,9 +45,7 @@ impl Decoded {
             };
             let offset = record.offset;
             let message = message(record);
-            let size_bytes = size_bytes(&message)
-                + size_of::<v1::Record>()
-                + message.headers.len() * size_of::<v1::Header>();
+            let size_bytes = decoded_bytes(&message);
             if self.size_bytes + size_bytes > bytes_max && !self.records.is_empty() {
                 fetched.put_back(offset);
                 break true;
@@ -119,6 +117,11 @@ pub(crate) fn encode<'a>(
 /// The size of a record in a message, in bytes; at most a few bytes too high.
 pub(crate) fn size_bytes(record: &v1::Record) -> usize {
     record.encoded_len() + FRAMING_BYTES
+}
+
+/// The size of a record in a response and of its message in memory together, in bytes. Reads are limited by it.
+pub(crate) fn decoded_bytes(record: &v1::Record) -> usize {
+    size_bytes(record) + size_of::<v1::Record>() + record.headers.len() * size_of::<v1::Header>()
 }
 
 pub(crate) fn message(record: Record) -> v1::Record {

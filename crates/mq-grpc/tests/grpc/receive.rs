@@ -319,3 +319,18 @@ async fn an_atomic_member_gets_the_offset_after_an_aborted_transaction_to_commit
     }
     assert_eq!(running.committed().await, [3]);
 }
+
+#[tokio::test]
+async fn responses_of_small_records_grow_though_each_atomic_call_is_slow() {
+    const CALL_TIME: Duration = Duration::from_millis(300);
+    let running = with_records(1, &["a"; 100]).await;
+    let mut member = join_atomic(&running).await;
+
+    let mut counts = Vec::new();
+    while counts.last() < Some(&2) {
+        assert!(counts.len() < 30, "the responses do not grow: {counts:?}");
+        counts.push(member.response().await.records.len());
+        tokio::time::sleep(CALL_TIME).await;
+        member.processed().await;
+    }
+}

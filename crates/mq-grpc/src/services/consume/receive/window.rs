@@ -9,9 +9,9 @@ use tokio::time::Instant;
 
 /// The work that a client should have before it.
 const WORK_AHEAD: Duration = Duration::from_secs(1);
-/// The same for a client that makes an atomic call for each response. If that call alone took more than a response's share
-/// of this time, as it can on slow disks, the window would shrink to one record.
-const ATOMIC_WORK_AHEAD: Duration = Duration::from_secs(4);
+/// The same for a client that makes an atomic call for each response. That call takes several round trips between the
+/// brokers. If it took more than half of a response's share of this time, responses would stay at one record.
+const ATOMIC_WORK_AHEAD: Duration = Duration::from_secs(8);
 /// For how long a client must have been busy before its rate counts. A shorter time would show only the network.
 const SAMPLE_TIME_MIN: Duration = Duration::from_millis(200);
 /// The largest window, in bytes.
