@@ -10,6 +10,7 @@ use std::pin::Pin;
 
 use bytes::Bytes;
 use futures::stream::{Pending, Stream};
+use mq_client::ProducerRecord;
 use mq_proto::v1;
 use tonic::codegen::BoxStream;
 use tonic::transport::Channel;

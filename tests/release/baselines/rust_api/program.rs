@@ -106,6 +106,12 @@ fn call(speller: Speller<'_>, path: &str, signature: &Signature) -> String {
 
 /// A type that a generic parameter takes. `None`: the compiler can infer it.
 fn concrete_type(parameter: &str) -> Option<String> {
+    if let Some(tuple) = parameter.strip_prefix('(').and_then(|open| open.strip_suffix(')')) {
+        let members =
+            tuple.split(", ").map(|member| concrete_type(member).unwrap_or_else(|| member.to_owned()));
+        return Some(format!("({})", Vec::from_iter(members).join(", ")));
+    }
+
     let (outer, inner) = match parameter.strip_suffix('>') {
         Some(open) => open.split_once('<')?,
         None => (parameter, ""),
