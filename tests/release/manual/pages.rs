@@ -24,6 +24,7 @@ pages! {
     producers: "docs/use/producers.md" needs A_BROKER,
     reading: "docs/use/reading.md" needs A_BROKER,
     groups: "docs/use/groups.md" needs A_BROKER,
+    exactly_once: "docs/use/exactly-once.md" needs A_BROKER,
     queues: "docs/use/queues.md" needs A_BROKER,
     compaction: "docs/use/compaction.md" needs A_BROKER,
     search: "docs/use/search.md" needs A_BROKER,
