@@ -75,12 +75,10 @@ fn idempotent() -> [Measurement; 2] {
 /// `ProduceOnce` beside `Produce`. With smaller calls, the rounds would fill the table of keys and be slowed down.
 fn keyed() -> [Measurement; 3] {
     let without = [(Contender::WithoutIdempotence, Some(Target::RatioAtLeast(KEYED_RATIO_MIN)))];
-    [(USUAL_BYTES, 32), (USUAL_BYTES, 1), (16 << 10, 64)].map(
-        |(batch_bytes, clients)| {
-            let name = format!("keyed calls of {} KiB, {clients} at a time", batch_bytes >> 10);
-            Measurement::new(name, Work::Calls { batch_bytes, clients }, &without)
-        },
-    )
+    [(USUAL_BYTES, 32), (USUAL_BYTES, 1), (16 << 10, 64)].map(|(batch_bytes, clients)| {
+        let name = format!("keyed calls of {} KiB, {clients} at a time", batch_bytes >> 10);
+        Measurement::new(name, Work::Calls { batch_bytes, clients }, &without)
+    })
 }
 
 fn produce(form: Form, batch_bytes: usize, connections: u32) -> Measurement {
