@@ -182,7 +182,7 @@ impl Clients {
     fn create_calls_topic(&mut self, io: &mut ClientIo<'_>) {
         let request = controller::Request::CreateTopic {
             name: CALLS.to_owned(),
-            topic_id: TopicId([23; 16]),
+            topic_id: TopicId([29; 16]),
             partition_count: Some(callers::PARTITIONS_COUNT),
             replication_factor: Some(3),
             configs: BTreeMap::new(),
