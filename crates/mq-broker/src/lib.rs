@@ -66,9 +66,9 @@ pub use queueing::{
 pub use session::{
     AccessCalls, BackupCalls, BackupsOverview, BegunRestore, BrokerSession, ClientConnection, ConfigCalls,
     ConnectionFilter, DiagnosisCalls, DiskUse, Enlisted, FoundRecord, GroupCalls, GroupLags, HalfCalls,
-    HalfHandle, LostStore, OperationCalls, PartitionDiskUse, Permissions, PublishCalls, QueueCalls,
-    RecoveredPartition, RecoveryOptions, RestoreRequest, Samples, SelectedConnections, SeriesName,
-    StatsCalls, TopicDiskUse, TransactionCalls, Watcher,
+    HalfHandle, KeyedCalls, LostStore, OperationCalls, PartitionDiskUse, Permissions, PublishCalls,
+    QueueCalls, RecoveredPartition, RecoveryOptions, RestoreRequest, Samples, SelectedConnections,
+    SeriesName, StatsCalls, TopicDiskUse, TransactionCalls, Watcher,
 };
 
 /// Logins and quotas. `Permission` is left out on purpose: a front end cannot name one, and so checks none.

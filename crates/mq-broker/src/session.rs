@@ -43,6 +43,7 @@ pub use diagnosis::DiagnosisCalls;
 pub use disk_use::{DiskUse, PartitionDiskUse, TopicDiskUse};
 pub use groups::GroupCalls;
 pub use halves::{HalfCalls, HalfHandle, Watcher};
+pub use keyed::KeyedCalls;
 pub use operations::{OperationCalls, RecoveredPartition, RecoveryOptions};
 pub use permissions::Permissions;
 pub use publishing::PublishCalls;

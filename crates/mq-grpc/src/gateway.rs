@@ -61,7 +61,7 @@ impl Services {
 
     /// Whether the cluster's level has idempotency keys.
     pub fn has_idempotency_keys(&self) -> bool {
-        self.call.broker.has_idempotency_keys()
+        self.call.broker.keyed().are_available()
     }
 
     /// Waits for the memory to read a body of this size.

@@ -5,7 +5,7 @@ use crate::amqp::check_user_ids;
 use crate::api::{Acks, Error, invalid};
 use crate::coordination::transactions::Transactions;
 use crate::keyed::layout::{BatchRecords, Layout};
-use crate::keyed::{KeyedAnswer, KeyedProduce, fingerprint};
+use crate::keyed::{KeyedAnswer, KeyedProduce, SentRecord, fingerprint};
 use crate::produce::{Confirmed, Produce, queue_batch};
 use futures::FutureExt;
 use futures::future::{BoxFuture, OptionFuture, join_all};
@@ -22,10 +22,16 @@ use mq_types::{Batch, Offset, PartitionId, QuorumId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-impl BrokerSession {
+/// The calls of one session that have an idempotency key.
+#[derive(Clone, Copy)]
+pub struct KeyedCalls<'a> {
+    pub(super) client: &'a BrokerSession,
+}
+
+impl<'a> KeyedCalls<'a> {
     /// Whether the cluster's level has idempotency keys.
-    pub fn has_idempotency_keys(&self) -> bool {
-        self.node().images.current().has(IDEMPOTENCY_KEYS)
+    pub fn are_available(self) -> bool {
+        self.client.node().images.current().has(IDEMPOTENCY_KEYS)
     }
 
     /// Stores records once for their idempotency key. The future may be dropped, which leaves the outcome unknown.
@@ -33,10 +39,10 @@ impl BrokerSession {
     /// # Errors
     /// The call is not valid, its key is that of other records, or a partition or a coordinator has failed. An error speaks
     /// only of this attempt.
-    pub fn produce_keyed<'a>(&'a self, call: &'a KeyedProduce) -> BoxFuture<'a, Result<KeyedAnswer, Error>> {
+    pub fn produce(self, call: &'a KeyedProduce) -> BoxFuture<'a, Result<KeyedAnswer, Error>> {
         async move {
             let mut run = Run {
-                client: self.with_forwarding(),
+                client: self.client.with_forwarding(),
                 call,
                 layout: Layout::new(call),
                 high_watermarks: BTreeMap::new(),
@@ -44,9 +50,9 @@ impl BrokerSession {
             };
             let answer = run.run().await;
 
-            let sent_bytes: usize = call.records.iter().map(|record| record.payload_bytes()).sum();
-            self.count_unstored(sent_bytes.saturating_sub(run.queued_bytes));
-            self.count_if_error(answer)
+            let sent_bytes: usize = call.records.iter().map(SentRecord::payload_bytes).sum();
+            self.client.count_unstored(sent_bytes.saturating_sub(run.queued_bytes));
+            self.client.count_if_error(answer)
         }
         .boxed()
     }

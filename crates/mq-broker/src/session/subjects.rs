@@ -1,8 +1,8 @@
 //! Leads from a session to its calls on each subject. A handle only borrows the session, so it costs nothing.
 
 use super::{
-    AccessCalls, BrokerSession, ConfigCalls, DiagnosisCalls, GroupCalls, HalfCalls, OperationCalls,
-    PublishCalls, QueueCalls, StatsCalls, TransactionCalls,
+    AccessCalls, BrokerSession, ConfigCalls, DiagnosisCalls, GroupCalls, HalfCalls, KeyedCalls,
+    OperationCalls, PublishCalls, QueueCalls, StatsCalls, TransactionCalls,
 };
 use mq_model::access::Operation::{AlterConfigs, DescribeConfigs};
 
@@ -30,6 +30,11 @@ impl BrokerSession {
     /// Half messages.
     pub fn halves(&self) -> HalfCalls<'_> {
         HalfCalls { client: self }
+    }
+
+    /// The calls with an idempotency key.
+    pub fn keyed(&self) -> KeyedCalls<'_> {
+        KeyedCalls { client: self }
     }
 
     /// Transactions.

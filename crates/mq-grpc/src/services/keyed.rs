@@ -45,7 +45,7 @@ pub(super) async fn produce_once(
     keyed.topics.push(topic_name(request.topic)?);
     add_records(&mut keyed, 0, request.records, &request.partitions)?;
 
-    let answer = call.broker.produce_keyed(&keyed).await.map_err(counted)?;
+    let answer = call.broker.keyed().produce(&keyed).await.map_err(counted)?;
     let mut response = v1::ProduceOnceResponse::default();
     (response.partitions, response.offsets) = places(&answer);
     response.is_repeat = answer.is_repeat;
@@ -71,7 +71,7 @@ pub(super) async fn produce_atomic(
         add_records(&mut keyed, topic, write.records, &write.partitions)?;
     }
 
-    let answer = call.broker.produce_keyed(&keyed).await.map_err(counted)?;
+    let answer = call.broker.keyed().produce(&keyed).await.map_err(counted)?;
     let mut response = v1::ProduceAtomicResponse::default();
     (response.partitions, response.offsets) = places(&answer);
     response.is_repeat = answer.is_repeat;

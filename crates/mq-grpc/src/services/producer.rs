@@ -52,7 +52,7 @@ async fn produce(
     // Its sender would repeat the call, and trust that to be safe.
     if header_key.is_ok_and(|key| !key.is_empty())
         && request.producer.is_none()
-        && call.broker.has_idempotency_keys()
+        && call.broker.keyed().are_available()
     {
         return Err(
             invalid("idempotency_key", "Produce takes no header Idempotency-Key; call ProduceOnce").into()

@@ -182,7 +182,7 @@ async fn bad_input_stores_nothing_and_leaves_its_key_free() {
         request
     };
     let late = |it: &mut v1::ProduceOnceRequest| {
-        it.records[1].timestamp = Some(prost_types::Timestamp { seconds: 1 << 33, nanos: 0 })
+        it.records[1].timestamp = Some(prost_types::Timestamp { seconds: 1 << 33, nanos: 0 });
     };
     for (request, expected, said) in [
         (changed(|it| it.idempotency_key.clear()), "INVALID_REQUEST", "idempotency_key"),
