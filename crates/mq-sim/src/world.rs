@@ -118,13 +118,7 @@ impl World {
             Event::TransactionsTurn => {
                 self.with_clients(Clients::run_transactions);
                 self.read_ledger_somewhere();
-                let all = &self.clients.transactions;
-                return all
-                    .books
-                    .violation
-                    .clone()
-                    .or_else(|| all.callers.judge.violation.clone())
-                    .map_or(Ok(()), Err);
+                return self.judge_transactions();
             }
             Event::JobsTurn => {
                 self.with_clients(Clients::run_jobs);
@@ -178,6 +172,12 @@ impl World {
             event => return self.in_broker(event),
         }
         Ok(())
+    }
+
+    fn judge_transactions(&self) -> Result<(), String> {
+        let all = &self.clients.transactions;
+        let violation = all.books.violation.as_ref().or(all.callers.judge.violation.as_ref());
+        violation.cloned().map_or(Ok(()), Err)
     }
 
     fn administer(&mut self) {

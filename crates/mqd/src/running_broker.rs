@@ -219,17 +219,7 @@ fn broker_options(
             request_bytes_max: config.limits.request_bytes_max,
             ..defaults.controller
         },
-        groups: mq_broker::GroupOptions {
-            session_timeout_ms: whole_ms(config.groups.session_timeout) as u32,
-            transaction_timeout_ms_max: whole_ms(config.groups.transaction_timeout_max) as u32,
-            rebalance_timeout_ms: whole_ms(config.groups.rebalance_timeout) as u32,
-            retention_ms: Some(whole_ms(config.groups.retention)).filter(|ms| *ms > 0),
-            members_max: config.groups.members_max,
-            state_bytes_max: to_usize(config.groups.state_bytes_max),
-            key_window_ms: whole_ms(config.groups.idempotency_window),
-            key_bytes_max: to_usize(config.groups.idempotency_bytes_max),
-            ..defaults.groups
-        },
+        groups: group_options(config, defaults.groups),
         retention_interval_ms: whole_ms(config.retention.interval),
         clock_pause_ms: whole_ms(config.retention.clock_pause),
         segment_size_bytes_max: config.log.segment_bytes,
@@ -252,6 +242,23 @@ fn broker_options(
         auth,
         tls,
         admin_password_file: path(&config.security.admin_password_file),
+        ..defaults
+    }
+}
+
+fn group_options(
+    Config { groups, .. }: &Config,
+    defaults: mq_broker::GroupOptions,
+) -> mq_broker::GroupOptions {
+    mq_broker::GroupOptions {
+        session_timeout_ms: whole_ms(groups.session_timeout) as u32,
+        transaction_timeout_ms_max: whole_ms(groups.transaction_timeout_max) as u32,
+        rebalance_timeout_ms: whole_ms(groups.rebalance_timeout) as u32,
+        retention_ms: Some(whole_ms(groups.retention)).filter(|ms| *ms > 0),
+        members_max: groups.members_max,
+        state_bytes_max: to_usize(groups.state_bytes_max),
+        key_window_ms: whole_ms(groups.idempotency_window),
+        key_bytes_max: to_usize(groups.idempotency_bytes_max),
         ..defaults
     }
 }

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-
 from importlib.resources import files
 from typing import TYPE_CHECKING, Any, Protocol, Union
 

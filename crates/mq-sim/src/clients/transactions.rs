@@ -261,7 +261,7 @@ impl Clients {
                 all.crowd.answered(step, &outcome).unwrap_or_else(|what| all.books.violate(&what));
             }
             (CallKind::Caller(sent), outcome) => {
-                all.callers.answered(sent, outcome, self.healed_at_us.is_none(), now_us)
+                all.callers.answered(sent, outcome, self.healed_at_us.is_none(), now_us);
             }
             (CallKind::Ending(call), outcome) => {
                 all.ending_answered(call, outcome.map(drop), self.healed_at_us.is_some());

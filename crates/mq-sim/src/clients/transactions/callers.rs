@@ -215,7 +215,7 @@ impl Callers {
         let later_us = now_us + self.random.scaled(10_000..=PATIENCE_US);
         match error.map(Error::reason) {
             Some(reason) if reason.is_transient() && !self.random.one_in(10) => {
-                self.repeats.push((now_us, serial))
+                self.repeats.push((now_us, serial));
             }
             Some(_) => {}
             None if self.random.one_in(4) => self.repeats.push((later_us, serial)),
@@ -271,7 +271,7 @@ impl Running {
             } else if !waiting.is_empty() {
                 outbox.push(sent);
             }
-            writing.written.batches.push((append.batch, outcome.map(base_offset)));
+            writing.written.batches.push((append.batch, outcome.map(|reply| base_offset(&reply))));
         } else {
             writing.written.staged = Some(outcome.map(group_reply));
         }
@@ -402,7 +402,7 @@ fn group_reply(reply: api::Reply) -> Reply {
     reply
 }
 
-fn base_offset(reply: api::Reply) -> mq_types::Offset {
+fn base_offset(reply: &api::Reply) -> mq_types::Offset {
     let api::Reply::Produced(produced) = reply else { panic!("{reply:?} is no reply to a batch") };
     produced.base_offset.expect("a majority has acknowledged")
 }

@@ -159,9 +159,7 @@ impl Judge {
             None => call.answer = Some(places),
             Some(first) if *first == places => sometimes!("the repeat of a call got the first answer"),
             Some(_) => {
-                _ = self
-                    .violation
-                    .get_or_insert(format!("K2: call {serial} has got {places:?} too: {call:?}"))
+                self.violation.get_or_insert(format!("K2: call {serial} has got {places:?} too: {call:?}"));
             }
         }
     }
@@ -249,7 +247,7 @@ fn visible<'a>(log: impl DoubleEndedIterator<Item = &'a Batch>) -> Vec<&'a Batch
         match batch.attributes().transaction_part() {
             None => batches.push(batch),
             Some(TransactionPart::Records) if committing.contains(&batch.producer_id()) => {
-                batches.push(batch)
+                batches.push(batch);
             }
             Some(TransactionPart::Records) => sometimes!("an atomic call was aborted after it had written"),
             Some(TransactionPart::Commit) => _ = committing.insert(batch.producer_id()),
