@@ -24,8 +24,9 @@ pub(crate) struct Owners {
     broker: TrustedBroker,
     /// The open AMQP connections of this broker.
     open: Mutex<BTreeSet<ConsumerId>>,
-    /// For how many sweeps in a row these brokers have been absent.
-    absent_sweeps: Mutex<BTreeMap<BrokerId, u32>>,
+    /// For how many sweeps in a row the brokers of these owners have been absent. Each owner has its own count: a broker
+    /// that has just returned takes new connections while the others still think it absent.
+    absent_sweeps: Mutex<BTreeMap<ConsumerId, u32>>,
 }
 
 impl Owners {
@@ -50,7 +51,7 @@ impl Owners {
     pub(crate) fn is_given_up(&self, owner: ConsumerId) -> bool {
         let broker = BrokerId(owner.broker);
         let was_absent =
-            self.absent_sweeps.lock().get(&broker).is_some_and(|count| *count >= ABSENT_SWEEPS_MAX);
+            self.absent_sweeps.lock().get(&owner).is_some_and(|count| *count >= ABSENT_SWEEPS_MAX);
         self.has_ended(owner) || (was_absent && self.broker.absent_brokers().contains(&broker))
     }
 
@@ -70,11 +71,16 @@ impl Owners {
     }
 
     fn count_absences(&self) {
-        let absent = self.broker.absent_brokers();
+        let (image, absent_brokers) = (self.broker.image(), self.broker.absent_brokers());
+        let queues = image.topology.hosts.values().flat_map(|host| host.queues.values());
+        let owners = queues.filter_map(|queue| queue.owner);
+        let absent =
+            BTreeSet::from_iter(owners.filter(|owner| absent_brokers.contains(&BrokerId(owner.broker))));
+
         let mut counts = self.absent_sweeps.lock();
-        counts.retain(|broker, _| absent.contains(broker));
-        for broker in absent {
-            *counts.entry(broker).or_default() += 1;
+        counts.retain(|owner, _| absent.contains(owner));
+        for owner in absent {
+            *counts.entry(owner).or_default() += 1;
         }
     }
 
