@@ -5,7 +5,7 @@
 
 use mq_broker::amqp::TrustedBroker;
 use mq_broker::controller::QueueAction;
-use mq_broker::image::DeclaredQueue;
+use mq_broker::image::{DeclaredQueue, Image};
 use mq_broker::queues::ConsumerId;
 use mq_broker::{ResolvedQueue, Session};
 use mq_types::BrokerId;
@@ -71,11 +71,11 @@ impl Owners {
     }
 
     fn count_absences(&self) {
-        let (image, absent_brokers) = (self.broker.image(), self.broker.absent_brokers());
-        let queues = image.topology.hosts.values().flat_map(|host| host.queues.values());
-        let owners = queues.filter_map(|queue| queue.owner);
-        let absent =
-            BTreeSet::from_iter(owners.filter(|owner| absent_brokers.contains(&BrokerId(owner.broker))));
+        let image = self.broker.image();
+        let absent_brokers = self.broker.absent_brokers();
+        let is_absent = |owner: &ConsumerId| absent_brokers.contains(&BrokerId(owner.broker));
+        let owners = all_queues(&image).filter_map(|queue| queue.owner);
+        let absent = BTreeSet::from_iter(owners.filter(is_absent));
 
         let mut counts = self.absent_sweeps.lock();
         counts.retain(|owner, _| absent.contains(owner));
@@ -87,8 +87,7 @@ impl Owners {
     /// Deletes the exclusive queues of these owners. What fails is left for the next sweep.
     pub(crate) async fn delete_exclusive_queues(&self, is_due: impl Fn(ConsumerId) -> bool) {
         let (image, session) = (self.broker.image(), Session::local("queues"));
-        let queues = image.topology.hosts.values().flat_map(|host| host.queues.values());
-        let due = queues.filter(|queue| queue.owner.is_some_and(&is_due));
+        let due = all_queues(&image).filter(|queue| queue.owner.is_some_and(&is_due));
         let due = due.filter_map(|queue| {
             let resolved = ResolvedQueue::of(image.topics.get(&queue.topic())?, DeclaredQueue::GROUP).ok()?;
             Some((queue.owner?, resolved))
@@ -103,4 +102,9 @@ impl Owners {
             }
         }
     }
+}
+
+/// The declared queues of all virtual hosts.
+fn all_queues(image: &Image) -> impl Iterator<Item = &DeclaredQueue> {
+    image.topology.hosts.values().flat_map(|host| host.queues.values())
 }
