@@ -48,20 +48,24 @@ impl Replicas {
         }
     }
 
-    /// Flips a bit in one replica, `bytes_before` this value.
-    fn corrupt(&self, broker: u32, value: &str, bytes_before: usize) {
+    /// Flips a bit in one replica, `bytes_before` this value. A frame that went to the journal reaches its segment only
+    /// with the next checkpoint.
+    async fn corrupt(&self, broker: u32, value: &str, bytes_before: usize) {
         let path = &segments(&self.cluster.data_dir(broker), self.quorum)[0];
-        let bytes = std::fs::read(path).expect("readable");
-        let at = bytes.windows(value.len()).position(|window| window == value.as_bytes());
-        let at = at.expect("the value is stored") - bytes_before;
+        let find = || {
+            let bytes = std::fs::read(path).expect("readable");
+            let at = bytes.windows(value.len()).position(|window| window == value.as_bytes())? - bytes_before;
+            Some((at, bytes[at]))
+        };
+        let (at, byte) = eventually("the segment has the value", find).await;
         let file = std::fs::OpenOptions::new().write(true).open(path).expect("writable");
-        file.write_all_at(&[bytes[at] ^ 1], at as u64).expect("writable");
+        file.write_all_at(&[byte ^ 1], at as u64).expect("writable");
     }
 
     /// Corrupts the records 0, 5 and 10, each in another replica.
-    fn corrupt_all(&self, bytes_before: usize) {
+    async fn corrupt_all(&self, bytes_before: usize) {
         for (broker, offset) in [(1, 0), (2, 5), (3, 10)] {
-            self.corrupt(broker, &value(offset), bytes_before);
+            self.corrupt(broker, &value(offset), bytes_before).await;
         }
     }
 
@@ -110,8 +114,10 @@ fn records() -> Vec<(u64, String)> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_fetch_fails_only_at_a_record_that_is_corrupt_in_all_replicas() {
     let replicas = Replicas::filled().await;
-    replicas.corrupt_all(0);
-    (1..=3).for_each(|broker| replicas.corrupt(broker, &value(7), 0));
+    replicas.corrupt_all(0).await;
+    for broker in 1..=3 {
+        replicas.corrupt(broker, &value(7), 0).await;
+    }
     for broker in replicas.cluster.brokers.values() {
         let (session, orders) = (client(broker), resolved(broker, TOPIC, 0));
         for offset in 0..7 {
@@ -127,7 +133,7 @@ async fn a_fetch_fails_only_at_a_record_that_is_corrupt_in_all_replicas() {
 #[tokio::test(flavor = "multi_thread")]
 async fn replicas_that_are_damaged_in_different_places_heal_each_other() {
     let replicas = Replicas::filled().await;
-    replicas.corrupt_all(0);
+    replicas.corrupt_all(0).await;
     let brokers = || replicas.cluster.brokers.values();
     // The scrub is far off. A broker finds its corruption by reading its own replica, which it does not
     // during an election.
@@ -157,7 +163,7 @@ async fn replicas_that_are_damaged_in_different_places_heal_each_other() {
 async fn a_damaged_leader_serves_its_readers_and_is_not_in_sync() {
     let replicas = Replicas::filled().await;
     let (cluster, damaged) = (&replicas.cluster, replicas.first_leader);
-    replicas.corrupt(damaged, &value(3), 0);
+    replicas.corrupt(damaged, &value(3), 0).await;
     // A directory under the name of the segment's next generation keeps the replica from healing.
     let segment = segments(&cluster.data_dir(damaged), replicas.quorum).remove(0);
     std::fs::create_dir(segment.with_extension("1.seg")).expect("it is new");
@@ -209,7 +215,7 @@ async fn offsets_and_times_are_found_although_each_replica_has_a_corrupt_header(
         expected.push((spec, find(spec).await));
     }
 
-    replicas.corrupt_all(IN_FRAME_HEADER);
+    replicas.corrupt_all(IN_FRAME_HEADER).await;
     for (spec, found) in expected {
         assert_eq!(find(spec).await, found, "{spec:?}");
         assert_eq!(session.delete_records(&orders, spec, true).await, Ok(found.0), "{spec:?}");
@@ -219,7 +225,7 @@ async fn offsets_and_times_are_found_although_each_replica_has_a_corrupt_header(
 #[tokio::test(flavor = "multi_thread")]
 async fn a_queue_delivers_all_records_although_each_replica_has_a_corrupt_one() {
     let replicas = Replicas::filled().await;
-    replicas.corrupt_all(0);
+    replicas.corrupt_all(0).await;
     let session = client(&replicas.cluster[1]);
     let configs = [("start".to_owned(), "earliest".to_owned())].into();
     let queue = session.queues().configure(TOPIC, "workers", configs, Vec::new()).await;
@@ -253,7 +259,7 @@ async fn another_replica_gives_a_committed_reader_no_aborted_or_open_transaction
     // Whichever replica leads, one of the two ended transactions must come from another.
     let last = replicas.first_leader % 3 + 1;
     for broker in 1..=3 {
-        replicas.corrupt(broker, if broker == last { "committed" } else { "aborted" }, 0);
+        replicas.corrupt(broker, if broker == last { "committed" } else { "aborted" }, 0).await;
     }
     for id in [replicas.first_leader, last] {
         let broker = &replicas.cluster[id];
@@ -291,7 +297,7 @@ async fn two_brokers_that_restart_without_metadata_groups_and_outcomes_get_them_
 
     for id in [2, 3] {
         replicas.cluster.stop(id).await;
-        replicas.corrupt(id, "aborted", IN_FRAME_HEADER);
+        replicas.corrupt(id, "aborted", IN_FRAME_HEADER).await;
         for quorum in &with_snapshots {
             corrupt_snapshot(&replicas.cluster, id, *quorum);
         }

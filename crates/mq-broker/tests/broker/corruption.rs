@@ -29,8 +29,13 @@ fn value(number: u64) -> String {
     format!("record {number:02} {}", "x".repeat(8_000))
 }
 
-/// Flips one bit in the first byte of `wanted`, wherever that is stored. Returns the file.
-fn flip_bit(directory: &Path, wanted: &[u8]) -> PathBuf {
+/// Flips one bit in the first byte of `wanted`, wherever that is stored. Returns the file. A frame that went to the journal
+/// reaches its segment only with the next checkpoint.
+async fn flip_bit(directory: &Path, wanted: &[u8]) -> PathBuf {
+    crate::cluster::eventually("a segment has the bytes", || flip_bit_in_segment(directory, wanted)).await
+}
+
+fn flip_bit_in_segment(directory: &Path, wanted: &[u8]) -> Option<PathBuf> {
     let quorums = fs::read_dir(directory.join("quorums")).expect("there are quorums");
     let files = quorums.flat_map(|dir| fs::read_dir(dir.expect("readable").path()).expect("readable"));
     let segments = files.map(|entry| entry.expect("readable").path());
@@ -41,10 +46,10 @@ fn flip_bit(directory: &Path, wanted: &[u8]) -> PathBuf {
             // Written in place, because the broker has this file open.
             let file = fs::OpenOptions::new().write(true).open(&path).expect("writable");
             std::os::unix::fs::FileExt::write_all_at(&file, &bytes[at..=at], at as u64).expect("writable");
-            return path;
+            return Some(path);
         }
     }
-    panic!("it is stored nowhere");
+    None
 }
 
 /// Waits until the health check has such a finding.
@@ -83,7 +88,7 @@ async fn the_scrub_finds_a_flipped_bit_and_all_other_records_stay_readable() {
     assert_eq!(broker.health(), []);
     assert_eq!(metric(&broker, "mq_log_corrupt_frames_total"), 0.0);
 
-    let file = flip_bit(directory.path(), b"record 03");
+    let file = flip_bit(directory.path(), b"record 03").await;
     let found = wait_for_finding(&broker, |found| found.code == "DAMAGED_REPLICA").await;
     assert_eq!((found.subject.as_str(), found.severity), ("orders/0", Severity::Error));
     let name = file.strip_prefix(directory.path()).expect("it is below").display().to_string();
@@ -130,7 +135,7 @@ async fn a_read_reports_a_corrupt_range_like_the_scrub() {
     let directory = directory();
     let broker = start_with(directory.path(), OFF).await;
     filled(&broker).await;
-    flip_bit(directory.path(), b"record 03");
+    flip_bit(directory.path(), b"record 03").await;
     assert_eq!(broker.health(), [], "nobody has met it");
     check_all_but_offset_3(&broker, 20).await;
     let found = wait_for_finding(&broker, |found| found.code == "DAMAGED_REPLICA").await;
@@ -149,7 +154,7 @@ async fn of_many_corrupt_ranges_some_are_remembered_and_the_others_are_mentioned
     let broker = start_with(directory.path(), OFF).await;
     filled(&broker).await;
     for number in 0..19 {
-        flip_bit(directory.path(), format!("record {number:02}").as_bytes());
+        flip_bit(directory.path(), format!("record {number:02}").as_bytes()).await;
     }
     let orders = resolved(&broker, "orders", 0);
     for offset in 0..19 {
@@ -167,7 +172,7 @@ async fn a_corrupt_last_record_that_is_found_before_a_restart_does_not_make_the_
     let directory = directory();
     let broker = start_with(directory.path(), ALWAYS).await;
     filled(&broker).await;
-    flip_bit(directory.path(), b"record 19");
+    flip_bit(directory.path(), b"record 19").await;
     // By then the segment is sealed.
     wait_for_finding(&broker, |found| found.message.contains("No replica has a good copy")).await;
     stop(&broker).await;
@@ -194,7 +199,7 @@ async fn a_corrupt_last_record_hides_no_record_before_it() {
     produce(&broker, "orders", 0, &["the last one"]).await;
     stop(&broker).await;
     drop(broker);
-    flip_bit(directory.path(), b"the last one");
+    flip_bit(directory.path(), b"the last one").await;
     let broker = start_with(directory.path(), OFF).await;
     let found = wait_for_finding(&broker, |found| found.code == "LOST_REPLICA").await;
     assert_eq!((found.subject.as_str(), found.severity), ("orders/0", Severity::Error));
@@ -211,7 +216,7 @@ async fn the_controllers_log_is_scrubbed_too_and_heals_from_memory() {
     let directory = directory();
     let broker = start_with(directory.path(), ALWAYS).await;
     filled(&broker).await;
-    let file = flip_bit(directory.path(), b"orders");
+    let file = flip_bit(directory.path(), b"orders").await;
     assert!(file.to_string_lossy().contains("quorums/0-"), "{}", file.display());
     wait_until("the controller is sound", || !file.exists() && broker.health().is_empty()).await;
     assert_eq!(metric(&broker, "mq_log_corrupt_frames_total"), 1.0);
@@ -255,7 +260,7 @@ async fn a_lost_controller_is_reported_and_its_topics_are_served() {
     client(&broker).change_metadata(alter).await.expect("it is altered");
     stop(&broker).await;
     drop(broker);
-    flip_bit(directory.path(), b"123456789"); // in the last entry of the controller's log
+    flip_bit(directory.path(), b"123456789").await; // in the last entry of the controller's log
     let broker = start_with(directory.path(), OFF).await;
     let findings = broker.health();
     let found: Vec<_> = findings.iter().map(|found| (found.code.as_str(), found.subject.as_str())).collect();
@@ -286,7 +291,7 @@ async fn a_corrupt_range_is_named_until_its_last_record_is_deleted() {
     create(&broker, "orders", 1).await;
     produce(&broker, "orders", 0, &["first", "second"]).await;
     produce(&broker, "orders", 0, &["third"]).await;
-    flip_bit(directory.path(), b"second");
+    flip_bit(directory.path(), b"second").await;
     let orders = resolved(&broker, "orders", 0);
     client(&broker).fetch(&orders, 0, 1).await.expect_err("it does not verify");
     wait_for_finding(&broker, |found| found.code == "DAMAGED_REPLICA").await;
