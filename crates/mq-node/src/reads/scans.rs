@@ -21,6 +21,10 @@ use tokio::runtime::Handle;
 /// How much is read for each record that is wanted, and at most, in bytes. At least one batch is read in any case.
 const READ_BYTES_PER_RECORD: u64 = 2 << 10;
 const READ_BYTES_MAX: u64 = 1 << 20;
+/// A scan of so many records is small, and shares its thread with others.
+const SMALL_SCAN_RECORDS_MAX_COUNT: u64 = 16;
+/// So many small scans wait for each other at most.
+const SMALL_SCANS_TOGETHER_MAX_COUNT: usize = 32;
 
 pub(crate) fn read_bytes(records_count: u64) -> usize {
     records_count.saturating_mul(READ_BYTES_PER_RECORD).min(READ_BYTES_MAX) as usize
@@ -37,16 +41,48 @@ impl ScanReader {
         &self.router.local.reads.logs
     }
 
-    /// Carries out a scan away from the shard's thread, unless its records are decoded already and need no filter.
-    pub(crate) fn scan(self: &Arc<Self>, scan: Scan, inbox: &Arc<Inbox>, runtime: &Handle) {
-        let cached = self.cache.get(scan.quorum, scan.locations.start.0).filter(|span| span.has_times());
-        if let Some(span) = cached.clone().filter(|_| scan.filter.is_none()) {
-            return inbox.push([scanned(scan, Ok(span))]);
+    /// Carries out the scans of a turn away from the shard's thread, unless their records are decoded already and need no
+    /// filter. A message to many queues causes a small scan in each, which costs less than waking a thread for it.
+    pub(crate) fn scan(self: &Arc<Self>, scans: Vec<Scan>, inbox: &Arc<Inbox>, runtime: &Handle) {
+        let mut small = Vec::new();
+        for scan in scans {
+            let is_small = scan.locations.end - scan.locations.start <= SMALL_SCAN_RECORDS_MAX_COUNT;
+            if scan.filter.is_some() {
+                self.spawn_scans(vec![scan], inbox, runtime);
+            } else if let Some(span) = self.cached(&scan) {
+                inbox.push([scanned(scan, Ok(span))]);
+            } else if is_small {
+                small.push(scan);
+            } else {
+                self.spawn_scans(vec![scan], inbox, runtime);
+            }
+            if small.len() == SMALL_SCANS_TOGETHER_MAX_COUNT {
+                self.spawn_scans(std::mem::take(&mut small), inbox, runtime);
+            }
         }
+        if !small.is_empty() {
+            self.spawn_scans(small, inbox, runtime);
+        }
+    }
+
+    fn cached(&self, scan: &Scan) -> Option<Arc<Span>> {
+        self.cache.get(scan.quorum, scan.locations.start.0).filter(|span| span.has_times())
+    }
+
+    /// Carries out scans one after the other on a thread that may block, and gives the shard their results together.
+    fn spawn_scans(self: &Arc<Self>, scans: Vec<Scan>, inbox: &Arc<Inbox>, runtime: &Handle) {
         let (reader, inbox) = (Arc::clone(self), Arc::clone(inbox));
-        let work = move |_permit| match cached.map_or_else(|| reader.read(scan.quorum, &scan.locations), Ok) {
-            Err(error) if is_unreadable(&error) => reader.scan_copies(scan, inbox, error),
-            span => inbox.push([scanned(scan, span)]),
+        let work = move |_permit| {
+            let mut results = Vec::with_capacity(scans.len());
+            for scan in scans {
+                match reader.cached(&scan).map_or_else(|| reader.read(scan.quorum, &scan.locations), Ok) {
+                    Err(error) if is_unreadable(&error) => {
+                        Arc::clone(&reader).scan_copies(scan, Arc::clone(&inbox), error);
+                    }
+                    span => results.push(scanned(scan, span)),
+                }
+            }
+            inbox.push(results);
         };
         let permits = &self.logs().permits;
         match Arc::clone(permits).try_acquire_owned() {

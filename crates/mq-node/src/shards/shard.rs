@@ -151,7 +151,7 @@ impl Shard {
     }
 
     fn carry_out(&mut self, effects: Vec<Effect>) {
-        let (mut messages, mut to_wake) = (Vec::new(), Vec::new());
+        let (mut messages, mut to_wake, mut scans) = (Vec::new(), Vec::new(), Vec::new());
         for effect in effects {
             match effect {
                 // The write is only queued here. It is made after this turn, and the engine holds back whatever depends
@@ -174,7 +174,7 @@ impl Shard {
                 Effect::Supply { quorum, replica, entries } => {
                     self.heal(HealingJob::Supply { quorum, replica, entries });
                 }
-                Effect::Scan(scan) => self.scans.scan(scan, self.inbox(), &self.runtime),
+                Effect::Scan(scan) => scans.push(scan),
                 Effect::Upload(order) => {
                     let upload = crate::archive::upload(Arc::clone(&self.scans.router.local), order);
                     self.runtime.spawn(self.replicas.stopping.clone().run_until_cancelled_owned(upload));
@@ -214,6 +214,8 @@ impl Shard {
             }
         }
         drop(to_wake);
+        self.scans.scan(scans, self.inbox(), &self.runtime);
+
         // Sent before this shard's round, so that the disks of all brokers sync at the same time.
         self.peers.send(messages);
     }
