@@ -123,9 +123,12 @@ impl<D: Disk> ShardStore<D> {
         roll_full_segments: bool,
     ) -> Result<Vec<AllocatedWrite<D::File>>, PersistError> {
         let mut created = CreatedPaths::default();
-        let allocated: Result<Vec<_>, _> =
-            writes.iter().map(|write| self.allocate_write(write, roll_full_segments, &mut created)).collect();
-        let allocated = allocated.and_then(|allocated| {
+        let mut allocated = Vec::with_capacity(writes.len());
+        let outcome = writes.iter().try_for_each(|write| {
+            allocated.push(self.allocate_write(write, roll_full_segments, &mut created)?);
+            Ok(())
+        });
+        let allocated = outcome.and_then(|()| {
             let segments_written = allocated.iter().map(|write| write.segment_writes.len()).sum();
             self.allocate_state_log(writes, segments_written).map(|()| allocated)
         });

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 /// Merges the writes of each replica. The replicas stay in the order in which they first appear.
 pub(crate) fn by_replica(writes: Vec<ReplicaWrite>) -> Vec<ReplicaWrite> {
-    let mut round: Vec<ReplicaWrite> = Vec::new();
+    let mut round: Vec<ReplicaWrite> = Vec::with_capacity(writes.len());
     let mut places = BTreeMap::new();
     for write in writes {
         let place = *places.entry(write.quorum).or_insert(round.len());
