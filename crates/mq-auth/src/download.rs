@@ -4,7 +4,7 @@
 use http::Uri;
 use http::header::LOCATION;
 use reqwest::{Client, NoProxy, Proxy, Response, redirect};
-use rustls::{ClientConfig, RootCertStore};
+use rustls::ClientConfig;
 use std::error::Error;
 use std::net::IpAddr;
 use std::path::Path;
@@ -35,7 +35,7 @@ pub(crate) fn check_url(url: &str) -> Result<Uri, String> {
 /// The document at a URL. Trusts the authorities in `ca_file`, or else those of the system. Blocks.
 pub(crate) fn download(url: &str, ca_file: Option<&Path>) -> Result<Vec<u8>, String> {
     let url = check_url(url)?;
-    let tls = tls_config(ca_file)?;
+    let tls = mq_tls::config_for_web_servers(ca_file).map_err(|error| format!("oidc.ca_file: {error}"))?;
 
     // The broker's runtime may stop during a download, and a timer of a stopped runtime panics.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -65,18 +65,6 @@ async fn follow_redirects(mut url: Uri, tls: ClientConfig) -> Result<Vec<u8>, St
         url = check_redirect(&url, &target).map_err(|problem| format!("{context}{problem}"))?;
     }
     Err(format!("{context}there are more than {REDIRECTS_MAX_COUNT} redirects"))
-}
-
-fn tls_config(ca_file: Option<&Path>) -> Result<ClientConfig, String> {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(match ca_file {
-        None => rustls_native_certs::load_native_certs().certs,
-        Some(path) => mq_tls::read_authorities(path).map_err(|error| format!("oidc.ca_file: {error}"))?,
-    });
-    let builder = ClientConfig::builder_with_provider(mq_tls::provider_for_foreign_servers())
-        .with_safe_default_protocol_versions()
-        .expect("ring supports the default versions");
-    Ok(builder.with_root_certificates(roots).with_no_client_auth())
 }
 
 async fn get(url: &Uri, tls: ClientConfig, deadline: Instant) -> reqwest::Result<Response> {

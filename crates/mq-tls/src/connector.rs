@@ -49,6 +49,23 @@ impl Connector {
     }
 }
 
+/// The settings for an HTTP client that trusts the authorities in the PEM file `ca`, or else those of the system. A system
+/// may have none, since its URLs may need no TLS.
+///
+/// # Errors
+/// As for [`read_authorities`].
+pub fn config_for_web_servers(ca: Option<&Path>) -> Result<ClientConfig, LoadError> {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(match ca {
+        None => rustls_native_certs::load_native_certs().certs,
+        Some(path) => read_authorities(path)?,
+    });
+    let builder = ClientConfig::builder_with_provider(provider_for_foreign_servers())
+        .with_safe_default_protocol_versions()
+        .expect("ring supports the default versions");
+    Ok(builder.with_root_certificates(roots).with_no_client_auth())
+}
+
 /// The cryptography of connections to servers that are no brokers. On TLS 1.2, a server can show a certificate with a
 /// P-384 key only to a client that offers that curve for the exchange of keys too.
 pub fn provider_for_foreign_servers() -> Arc<CryptoProvider> {

@@ -17,7 +17,7 @@ mod trust;
 
 pub use advice::{advice_for, explain};
 pub use certificate::{BrokerName, Certificate};
-pub use connector::{Connector, provider_for_foreign_servers, read_authorities};
+pub use connector::{Connector, config_for_web_servers, provider_for_foreign_servers, read_authorities};
 pub use directory::{CA_FILE, CERTIFICATE_FILE, KEY_FILE, LoadError, broker_in, provider};
 pub use issuer::{Holder, IssueError, Issuer, KeyPair};
 pub use pem::{read_certificates_pem, read_key_pem};
