@@ -111,7 +111,12 @@ impl Shard {
             let configure =
                 Configure { topic_id: Bytes::from_static(&TOPIC_ID.0), set, ..Configure::default() };
             let action = Some(QueueAction::Configure(configure));
-            let change = QueueChange { name: "workers".to_owned(), host: String::new(), action };
+            let change = QueueChange {
+                name: "workers".to_owned(),
+                host: String::new(),
+                action,
+                needs_created_host: false,
+            };
             shard.ask(api::Request::Controller(controller::Request::ChangeQueues(change)))?;
         }
         Ok(shard)

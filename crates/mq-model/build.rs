@@ -15,7 +15,7 @@ const FILES: [&str; 4] = [
 ];
 
 /// The fields that share their buffer instead of owning it.
-const SHARED_BYTES: [&str; 19] = [
+const SHARED_BYTES: [&str; 20] = [
     "archive.SavedPartition.queues",
     "archive.Seal.queues",
     "archive.TimedBatch.batch",
@@ -27,6 +27,7 @@ const SHARED_BYTES: [&str; 19] = [
     "controller.DeclaredQueue.topic_id",
     "controller.Exchange.arguments",
     "controller.FinishRestore.saved",
+    "controller.Policy.definition",
     "controller.QueueChange.keep_topic",
     "groups.JoinedMember.metadata",
     "groups.Member.assignment",
@@ -38,10 +39,13 @@ const SHARED_BYTES: [&str; 19] = [
 ];
 
 /// The fields that are large and rare, and would make every value of their type large.
-const BOXED: [&str; 14] = [
+const BOXED: [&str; 17] = [
     "access.AccessChange.change.alter_user",
     "access.AccessChange.change.create_key",
     "access.AccessChange.change.create_user",
+    "access.AccessChange.change.put_user",
+    "access.AccessChange.change.rehash_password",
+    "access.AccessChange.change.set_permission",
     "archive.Reply.reply.saved",
     "controller.ArchiveChange.action.add_queue",
     "controller.Configure.acting_user",
@@ -72,7 +76,8 @@ const ORDERED: [&str; 12] = [
 ];
 
 /// The types with a `Debug` of their own. Those of `access` have secrets.
-const OWN_DEBUG: [&str; 3] = ["access.AccessKey", "access.ScramKeys", "groups.TopicPartition"];
+const OWN_DEBUG: [&str; 4] =
+    ["access.AccessKey", "access.PasswordKeys", "access.ScramKeys", "groups.TopicPartition"];
 
 fn main() -> Result<(), Box<dyn Error>> {
     let root = PathBuf::from(env::var("CARGO_MANIFEST_DIR")?).join("../../proto");

@@ -11,6 +11,7 @@ use futures::future::{join, join_all};
 use mq_amqp_wire::Method;
 use mq_broker::SharedCredit;
 use mq_broker::queues::Verdict;
+use mq_broker::{AmqpChannel, AmqpConsumer};
 use mq_exchanges::refusal::{CHANNEL_ERROR, NOT_FOUND, NOT_IMPLEMENTED, PRECONDITION_FAILED, Refusal};
 use mq_port::StatePermit;
 use mq_types::TopicId;
@@ -162,6 +163,28 @@ impl Channel {
         let closing = join_all(holders.values().map(|holder| holder.subscription.close()));
         // With tokio's budget, each turn would poll all ready futures and finish 128: the square of their number.
         unconstrained(join(ending, closing)).await;
+    }
+
+    /// The channel as operators see it.
+    pub(crate) fn describe(&self) -> AmqpChannel {
+        let describe = |consumer: &Consumer| AmqpConsumer {
+            tag: consumer.requested.tag.clone(),
+            queue: consumer.requested.queue.clone(),
+            sends_acks: !consumer.requested.no_ack,
+            is_exclusive: consumer.requested.is_exclusive,
+            prefetch: self.prefetch.of_running(consumer.requested.prefetch).into(),
+        };
+        // Whoever knows the address of direct replies can send some.
+        let consumers = self.consumers.values().filter(|consumer| !consumer.requested.is_for_replies);
+        AmqpChannel {
+            number: self.deliveries.channel.into(),
+            prefetch: self.prefetch.of_new().into(),
+            shared_prefetch: self.shared_prefetch.into(),
+            has_confirms: self.published_count.is_some(),
+            has_transactions: self.transaction.is_some(),
+            unacknowledged_count: self.deliveries.unacknowledged_count() as u64,
+            consumers: consumers.map(|consumer| describe(consumer)).collect(),
+        }
     }
 }
 

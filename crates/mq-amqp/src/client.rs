@@ -5,13 +5,13 @@ use crate::outbox::Outbox;
 use mq_broker::BrokerSession;
 use mq_exchanges::VirtualHost;
 use mq_port::{CallBudget, Connection, Pool};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 /// What the client and the broker have agreed on.
 pub(crate) struct Negotiated {
-    pub(crate) virtual_host: String,
     pub(crate) channels_max: u16,
     pub(crate) frame_bytes_max: u32,
     pub(crate) heartbeat: Option<Duration>,
@@ -19,6 +19,12 @@ pub(crate) struct Negotiated {
     pub(crate) accepts_cancel: bool,
     /// Whether the client understands `connection.blocked`.
     pub(crate) accepts_blocked: bool,
+}
+
+/// The broker's end of a connection.
+pub(crate) struct Listener {
+    pub(crate) address: Option<SocketAddr>,
+    pub(crate) has_tls: bool,
 }
 
 /// A client that has logged in and opened a virtual host.
@@ -31,6 +37,10 @@ pub(crate) struct Client {
     pub(crate) host: VirtualHost,
     pub(crate) negotiated: Negotiated,
     pub(crate) outbox: Arc<Outbox>,
+
+    pub(crate) listener: Listener,
+    /// See [`crate::Amqp::consumer_timeout`].
+    pub(crate) consumer_timeout: Duration,
     /// Whether the client was told that the broker is blocked.
     pub(crate) is_told_blocked: AtomicBool,
 }

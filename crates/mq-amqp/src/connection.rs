@@ -1,6 +1,6 @@
 //! One connection from its first byte to its last.
 
-use crate::client::Client;
+use crate::client::{Client, Listener};
 use crate::dispatcher::Dispatcher;
 use crate::handshake::shake_hands;
 use crate::input::Input;
@@ -8,7 +8,7 @@ use crate::outbox::Outbox;
 use crate::refusal::{Ending, Ends};
 use crate::server::Server;
 use mq_broker::tls::{self, Accepted, Port, Stream};
-use mq_exchanges::VirtualHost;
+
 use mq_exchanges::refusal::CONNECTION_FORCED;
 use mq_port::{CallBudget, Connection, ConnectionSlot};
 use std::io;
@@ -49,18 +49,22 @@ pub(crate) async fn serve(server: Arc<Server>, slot: ConnectionSlot, socket: std
         Err(_) => return,
     };
     let certificate = tls::certificate_of(&stream);
+    let address = tls::socket_of(&stream).local_addr().ok();
+    let listener = Listener { address, has_tls: matches!(stream, Stream::Right(_)) };
     let mut socket = Socket::new(stream);
     let handshake =
         Box::pin(shake_hands(&server, connection, certificate, &mut socket.input, &socket.outbox));
     let ending = match in_time(&server, connection, handshake).await {
-        Ok((broker, negotiated)) => {
-            let host = VirtualHost::open(&server.exchanges, &broker, &negotiated.virtual_host);
+        Ok((host, negotiated)) => {
+            let broker = host.session();
             let client = Client {
                 pool: Arc::clone(pool),
                 connection: Arc::clone(connection),
                 budget: CallBudget::new(Arc::clone(&pool.response_budget), Arc::clone(connection)),
                 memory: server.budgets.open_accounts(broker.authority().user_with_share(broker.session())),
-                broker: host.session().clone(),
+                broker: broker.clone(),
+                listener,
+                consumer_timeout: server.consumer_timeout,
                 host,
                 negotiated,
                 outbox: Arc::clone(&socket.outbox),

@@ -28,6 +28,7 @@ pub(crate) struct ConsumeArguments {
     pub(crate) tag: String,
     pub(crate) queue: String,
     pub(crate) no_ack: bool,
+    pub(crate) is_exclusive: bool,
     /// 0: as many as the field can say.
     pub(crate) prefetch: u16,
     pub(crate) is_for_replies: bool,

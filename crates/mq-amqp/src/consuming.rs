@@ -10,7 +10,7 @@ use crate::replies::{DIRECT_REPLY_TO, declare_reply_queue};
 use crate::stream::StreamReader;
 use mq_amqp_wire::{Method, Table, Value};
 use mq_broker::SubscribeOptions;
-use mq_broker::amqp::QueueType;
+use mq_broker::amqp::{CONSUMER_TIMEOUT, QueueType};
 use mq_broker::api::Error;
 use mq_broker::auth::Meter;
 use mq_broker::queues::Role;
@@ -54,6 +54,7 @@ impl Channel {
             tag: tag.clone(),
             queue,
             no_ack,
+            is_exclusive: exclusive,
             prefetch: self.prefetch.of_new(),
             is_for_replies,
         };
@@ -61,7 +62,7 @@ impl Channel {
             Some(address) => {
                 Source::Replies(address, client.memory.for_consumer(1, requested.names_bytes())?)
             }
-            None => self.open_source(client, &requested, exclusive, &arguments).await?,
+            None => self.open_source(client, &requested, &arguments).await?,
         };
         // A stream locks nothing, so it cannot draw on the shared credit.
         if let Source::Stream(_) = source {
@@ -95,9 +96,9 @@ impl Channel {
         &self,
         client: &Client,
         requested: &ConsumeArguments,
-        is_exclusive: bool,
         arguments: &Table,
     ) -> Result<Source, Refusal> {
+        let is_exclusive = requested.is_exclusive;
         let queue = client.host.queue(&requested.queue).await?;
         client.host.check_consumer(&queue, is_exclusive, arguments)?;
         let memory =
@@ -110,7 +111,7 @@ impl Channel {
             pull_records_max: u64::MAX,
             // Known to the leader before the client has its answer, or a message that cannot wait would be dropped.
             credit: credit(self.deliveries.is_flowing(), requested.no_ack, requested.prefetch),
-            lock_ms: lock_ms(arguments)?,
+            lock_ms: lock_ms(client, &queue, arguments)?,
             role: if is_exclusive { Role::Exclusive } else { Role::Subscriber },
             label: requested.tag.clone(),
             priority: priority(&queue, arguments),
@@ -146,6 +147,7 @@ impl Channel {
         let memory = client.memory.for_consumer(queue.queue.topic.partitions.len(), queue.name.len())?;
         let options = SubscribeOptions {
             role: Role::Holder,
+            lock_ms: lock_ms(client, &queue, &Table::default())?,
             label: "basic.get".to_owned(),
             ..SubscribeOptions::default()
         };
@@ -189,8 +191,13 @@ fn priority(queue: &AmqpQueue, arguments: &Table) -> i32 {
 }
 
 /// How long the consumer's locks last; 0: as long as the queue says.
-fn lock_ms(arguments: &Table) -> Result<u32, Refusal> {
-    let Some(timeout) = arguments.get("x-consumer-timeout") else { return Ok(0) };
+fn lock_ms(client: &Client, queue: &AmqpQueue, arguments: &Table) -> Result<u32, Refusal> {
+    let Some(timeout) = arguments.get(CONSUMER_TIMEOUT) else {
+        // With 0, a policy that the queue gets later reaches this consumer too.
+        let default_ms = u32::try_from(client.consumer_timeout.as_millis()).unwrap_or(u32::MAX);
+        let is_changed = queue.has_default_timeout && default_ms != queue.queue.config().lock_ms;
+        return Ok(if is_changed { default_ms } else { 0 });
+    };
     let ms = Value::as_i64(timeout).and_then(|ms| u32::try_from(ms.min(u32::MAX.into())).ok());
     ms.ok_or_else(|| PRECONDITION_FAILED.because("invalid arg 'x-consumer-timeout': expected milliseconds"))
 }

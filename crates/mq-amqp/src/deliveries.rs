@@ -134,6 +134,10 @@ impl UnackedDeliveries {
         !self.entries.lock().held.is_empty()
     }
 
+    pub(crate) fn unacknowledged_count(&self) -> usize {
+        self.entries.lock().held.len()
+    }
+
     pub(crate) fn is_flowing(&self) -> bool {
         self.is_flowing.load(Ordering::SeqCst)
     }
@@ -302,7 +306,7 @@ impl UnackedDeliveries {
         if let Some(pull) = first.filter(|pull| pull.expires_at <= now) {
             return Err(PRECONDITION_FAILED.because(format_args!(
                 "delivery acknowledgement on channel {} timed out. Timeout value used: {} ms. This timeout value can \
-                 be configured with the argument x-consumer-timeout",
+                 be configured with the argument x-consumer-timeout, a policy, or amqp.consumer_timeout",
                 self.channel, pull.lock_ms
             )));
         }

@@ -11,15 +11,16 @@ use crate::confirms::Confirms;
 use crate::consumer::Ended;
 use crate::declarations;
 use crate::input::Input;
+use crate::listing::Listing;
 use crate::memory::{CHANNEL_BYTES, table_bytes, table_of};
 use crate::refusal::{
-    BASIC_PUBLISH, Ending, Failure, MethodId, NO_METHOD, UPDATE_SECRET, of_consumer, unexpected,
+    BASIC_PUBLISH, Ending, Ends, Failure, MethodId, NO_METHOD, UPDATE_SECRET, of_consumer, unexpected,
 };
 use futures::future::{OptionFuture, join_all};
 use mq_amqp_wire::{Frame, Method, Payload};
 use mq_broker::auth::Meter;
 use mq_broker::queues::Verdict;
-use mq_exchanges::refusal::{CHANNEL_ERROR, NOT_ALLOWED, NOT_IMPLEMENTED, Refusal};
+use mq_exchanges::refusal::{CHANNEL_ERROR, CONNECTION_FORCED, NOT_ALLOWED, NOT_IMPLEMENTED, Refusal};
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -52,6 +53,7 @@ pub(crate) struct Dispatcher {
     pub(crate) received_at: Instant,
     /// Whether a request or a message is among those frames. Acks alone cause no pause.
     pub(crate) has_used_quota: bool,
+    listing: Listing,
 }
 
 impl Dispatcher {
@@ -67,6 +69,7 @@ impl Dispatcher {
             prefetch_due_at: None,
             received_at: Instant::now(),
             has_used_quota: false,
+            listing: Listing::outdated(),
             client,
         }
     }
@@ -232,6 +235,7 @@ impl Dispatcher {
                 let memory = self.client.memory.for_object("a channel", CHANNEL_BYTES)?;
                 self.channels
                     .insert(number, Box::new(Channel::new(number, Arc::clone(&self.client), memory)));
+                self.listing.is_outdated = true;
                 self.client.outbox.send(number, &Method::ChannelOpenOk);
                 Ok(())
             }
@@ -244,6 +248,7 @@ impl Dispatcher {
     /// Handles a method that may have an answer.
     async fn answer(&mut self, number: u16, request: Method) -> Result<(), Failure> {
         self.count_request();
+        self.listing.is_outdated = true;
         self.acks.send();
         // The answers to one read can be many times its size.
         self.until_answers_are_read().await?;
@@ -316,7 +321,7 @@ impl Dispatcher {
         self.until_answers_are_read().await?;
         self.close_channel(number).await;
         self.closing.insert(number);
-        let Refusal { code, text } = refusal;
+        let Refusal { code, text, .. } = refusal;
         let (class, method) = id;
         self.client.outbox.send(number, &Method::ChannelClose { code, text, class, method });
         Ok(())
@@ -328,6 +333,7 @@ impl Dispatcher {
         if let Some(channel) = self.channels.get_mut(&number) {
             channel.release(&self.client).await;
             self.channels.remove(&number);
+            self.listing.is_outdated = true;
         }
     }
 
@@ -341,6 +347,7 @@ impl Dispatcher {
             return self.refuse(number, of_consumer(&error, &self.client.describe(&queue)), NO_METHOD).await;
         }
         channel.consumers.remove(&tag);
+        self.listing.is_outdated = true;
         if self.client.negotiated.accepts_cancel {
             self.client.outbox.send(number, &Method::BasicCancel { consumer_tag: tag, no_wait: true });
         }
@@ -352,6 +359,18 @@ impl Dispatcher {
         if let Some(missed) = heartbeat.filter(|interval| silence > 2 * *interval) {
             return Err(Ending::Dropped(format!("it has missed two heartbeats of {} s", missed.as_secs())));
         }
+        if !self.client.host.exists() {
+            return Err(
+                CONNECTION_FORCED.ends(format_args!("vhost '{}' is deleted", self.client.host.name()))
+            );
+        }
+        let unacknowledged_count =
+            self.channels.values().map(|it| it.deliveries.unacknowledged_count()).sum();
+        self.listing.refresh(
+            &self.client,
+            unacknowledged_count,
+            self.channels.values().map(|it| it.describe()),
+        );
         self.assembler.tick(TICK)?;
         self.confirms.end_idle();
         // A blocked client publishes nothing, so no confirmer would tell it that it is unblocked.

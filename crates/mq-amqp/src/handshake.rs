@@ -12,6 +12,7 @@ use mq_broker::access::Mode;
 use mq_broker::auth::{Credentials, sasl};
 use mq_broker::tls::{self, Certificate};
 use mq_exchanges::refusal::{ACCESS_REFUSED, COMMAND_INVALID, NOT_ALLOWED};
+use mq_exchanges::{RABBITMQ_VERSION, VirtualHost};
 use mq_port::{Connection, Login};
 use mq_types::ErrorReason;
 use std::sync::Arc;
@@ -23,10 +24,6 @@ pub const CHANNELS_MAX: u16 = 2_047;
 /// The same for the size of a frame.
 pub const FRAME_BYTES_MAX: u32 = 128 << 10;
 const HEARTBEAT_SECONDS: u16 = 60;
-
-/// The RabbitMQ that mq is compared with. Clients compare the property `version` with RabbitMQ's versions whatever the
-/// `product` is: NServiceBus refuses a server below 3.10. It has no suffix, which some parsers would refuse.
-const RABBITMQ_VERSION: &str = "4.2.0";
 
 /// RabbitMQ's extensions. Clients refuse to use those that a server does not name.
 const CAPABILITIES: [&str; 9] = [
@@ -41,14 +38,14 @@ const CAPABILITIES: [&str; 9] = [
     "direct_reply_to",
 ];
 
-/// Leads a new connection up to `connection.open-ok`. Returns the broker as this client may call it.
+/// Leads a new connection up to `connection.open-ok`. Returns the virtual host that the client has opened.
 pub(crate) async fn shake_hands(
     server: &Server,
     connection: &Arc<Connection>,
     certificate: Option<Certificate>,
     input: &mut Input<impl AsyncRead + Unpin>,
     outbox: &Outbox,
-) -> Result<(BrokerSession, Negotiated), Ending> {
+) -> Result<(VirtualHost, Negotiated), Ending> {
     check_header(input.protocol_header().await?, outbox)?;
     outbox.send(0, &start(certificate.is_some()));
     let Method::ConnectionStartOk { properties, mechanism, response, .. } = next_method(input).await? else {
@@ -76,21 +73,18 @@ pub(crate) async fn shake_hands(
     let Method::ConnectionOpen { virtual_host } = open else {
         return Err(COMMAND_INVALID.ends("expected 'connection.open'"));
     };
-    if !server.virtual_hosts.contains(&virtual_host) {
-        return Err(Ending::Refused(NOT_ALLOWED.because(format_args!("vhost {virtual_host} not found")), id));
-    }
+    let host = VirtualHost::open(&server.exchanges, &broker, &virtual_host);
+    host.check_exists().await.map_err(|error| match error.reason() {
+        ErrorReason::InvalidRequest => {
+            Ending::Refused(NOT_ALLOWED.because(format_args!("vhost {virtual_host} not found")), id)
+        }
+        _ => Ending::Refused(error.into(), id),
+    })?;
     outbox.send(0, &Method::ConnectionOpenOk);
     outbox.set_heartbeat(heartbeat.map(|interval| interval / 2));
     input.frame_bytes_max = frame_bytes_max;
-    let negotiated = Negotiated {
-        virtual_host,
-        channels_max,
-        frame_bytes_max,
-        heartbeat,
-        accepts_cancel,
-        accepts_blocked,
-    };
-    Ok((broker, negotiated))
+    let negotiated = Negotiated { channels_max, frame_bytes_max, heartbeat, accepts_cancel, accepts_blocked };
+    Ok((host, negotiated))
 }
 
 fn has_capability(properties: &Table, name: &str) -> bool {

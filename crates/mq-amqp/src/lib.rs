@@ -29,6 +29,7 @@ mod deliveries;
 mod dispatcher;
 mod handshake;
 mod input;
+mod listing;
 mod memory;
 mod outbox;
 mod prefetch;

@@ -82,7 +82,7 @@ impl Ending {
     pub(crate) fn close_method(&self) -> Option<Method> {
         match *self {
             Ending::Asked => Some(Method::ConnectionCloseOk),
-            Ending::Refused(Refusal { code, ref text }, (class, method)) => {
+            Ending::Refused(Refusal { code, ref text, .. }, (class, method)) => {
                 Some(Method::ConnectionClose { code, text: text.clone(), class, method })
             }
             Ending::Dropped(_) | Ending::Lost => None,

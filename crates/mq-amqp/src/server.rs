@@ -3,16 +3,18 @@
 use crate::connection;
 use crate::memory::Budgets;
 use futures::future::BoxFuture;
+use mq_broker::amqp::CONSUMER_TIMEOUT_MS;
 use mq_exchanges::Exchanges;
 use mq_port::{FrontEnd, Pool, Ports};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 /// The AMQP front end. The limits on connections, requests and responses are those of its [`Pool`].
 #[derive(Clone, Debug)]
 pub struct Amqp {
-    /// The virtual hosts that clients may open.
-    pub virtual_hosts: Vec<String>,
+    /// How long a consumer may hold a message, unless it or its queue says otherwise.
+    pub consumer_timeout: Duration,
     /// The memory for the channels and consumers of all connections, beyond a small reserve of each. Their unconfirmed
     /// and unacknowledged messages have as much again. One connection gets a quarter.
     pub state_bytes_max: usize,
@@ -22,7 +24,11 @@ pub struct Amqp {
 
 impl Default for Amqp {
     fn default() -> Amqp {
-        Amqp { virtual_hosts: vec!["/".to_owned()], state_bytes_max: 256 << 20, exchanges: Arc::default() }
+        Amqp {
+            consumer_timeout: Duration::from_millis(CONSUMER_TIMEOUT_MS.cast_unsigned()),
+            state_bytes_max: 256 << 20,
+            exchanges: Arc::default(),
+        }
     }
 }
 
@@ -30,7 +36,7 @@ impl Default for Amqp {
 pub(crate) struct Server {
     pub(crate) pool: Arc<Pool>,
     pub(crate) exchanges: Arc<Exchanges>,
-    pub(crate) virtual_hosts: Vec<String>,
+    pub(crate) consumer_timeout: Duration,
     /// Cancelled when no more frames are to be read.
     pub(crate) stopping: CancellationToken,
     pub(crate) budgets: Budgets,
@@ -43,7 +49,7 @@ impl FrontEnd for Amqp {
         budgets.show_in_health(&pool.broker);
         let exchanges = Arc::clone(self.exchanges.get().expect("the exchanges start before the front ends"));
         let server =
-            Arc::new(Server { pool, exchanges, virtual_hosts: self.virtual_hosts, stopping, budgets });
+            Arc::new(Server { pool, exchanges, consumer_timeout: self.consumer_timeout, stopping, budgets });
         let serve = move |_, slot, socket| connection::serve(Arc::clone(&server), slot, socket);
         Box::pin(ports.serve_tcp("amqp", serve))
     }

@@ -5,11 +5,9 @@
 //! such a rule is for the host with the longest `HOST.` that it begins with, and for all hosts if it begins with none.
 
 use mq_model::access::{DEFAULT_HOST, Resource, Rule};
+use mq_model::amqp::{NAME_PART_BYTES_MAX, in_topic_name};
 use std::borrow::Cow;
 use std::fmt;
-
-/// How many bytes of a name or a virtual host go into the name of a topic.
-const NAME_PART_BYTES_MAX: usize = 110;
 
 /// A queue or an exchange in its virtual host.
 #[derive(Debug, PartialEq, Eq, Hash)]
@@ -27,12 +25,6 @@ pub struct AmqpName<'name> {
     is_ambiguous: bool,
 }
 
-/// A host or a name as it appears in the name of a topic.
-pub fn in_topic_name(text: &str) -> impl Iterator<Item = char> {
-    let legal = |it: u8| if it.is_ascii_alphanumeric() || b".-".contains(&it) { char::from(it) } else { '_' };
-    text.bytes().take(NAME_PART_BYTES_MAX).map(legal)
-}
-
 /// What follows `HOST.` in the name of a topic. `None`: the name begins otherwise, or the host is the default one.
 pub fn after_host<'topic>(topic: &'topic str, host: &str) -> Option<&'topic str> {
     let (head, rest) = topic.split_at_checked(host.len().min(NAME_PART_BYTES_MAX))?;
@@ -40,7 +32,7 @@ pub fn after_host<'topic>(topic: &'topic str, host: &str) -> Option<&'topic str>
 }
 
 impl<'name> AmqpName<'name> {
-    /// `topic`: the name that a queue's topic gets. `hosts`: the virtual hosts that there are.
+    /// `topic`: the name that a queue's topic gets. `hosts`: at least those whose `HOST.` it begins with.
     pub fn new<'host>(
         host: &'name str,
         name: &'name str,

@@ -7,23 +7,26 @@ use crate::certificate_rules::CertificateRules;
 use crate::key_set::OidcOptions;
 use crate::lockout::Lockout;
 use crate::password::Hasher;
-use crate::permission::Permission;
+use crate::permission::{Need, Permission};
 use crate::policy::{Policy, Rights};
 use crate::quota::Usages;
 use crate::session::{Principal, Proof, Session};
 use crate::token::Tokens;
 use crate::verified::VerifiedPasswords;
 use arc_swap::ArcSwap;
-use mq_model::access::{ADMIN_ROLE, Access, Mode, Operation, Rule};
+use mq_model::access::{
+    ADMIN_ROLE, Access, DEFAULT_HOST, Mode, Operation, PasswordKeys, RehashPassword, Resource, Rule,
+};
 use mq_model::api::Error;
 use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::fmt::{self, Display};
 use std::hash::Hash;
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 /// The longest sleep until a token expires. The wall clock may be set meanwhile.
 const EXPIRY_WAIT_MAX: Duration = Duration::from_secs(10);
@@ -34,7 +37,7 @@ const NO_USERS: &str = "the cluster has no users yet; create the first administr
                         mqctl --local DATA_DIR user create admin --role admin";
 
 /// How a broker's clients log in.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct Options {
     /// Whether this broker enforces rules whatever the cluster's mode is, because strangers can reach it.
     pub always_enforces: bool,
@@ -42,8 +45,19 @@ pub struct Options {
     pub certificate_rules: CertificateRules,
     /// `None`: tokens are not accepted.
     pub oidc: Option<OidcOptions>,
-    /// AMQP's virtual hosts. A rule for one of them matches no other.
+    /// The virtual hosts of AMQP that exist without having been created. A rule for one of them matches no other.
     pub virtual_hosts: Vec<String>,
+}
+
+impl Default for Options {
+    fn default() -> Options {
+        Options {
+            always_enforces: false,
+            certificate_rules: CertificateRules::default(),
+            oidc: None,
+            virtual_hosts: vec![DEFAULT_HOST.to_owned()],
+        }
+    }
 }
 
 /// Logs clients in, and decides what they may do.
@@ -59,6 +73,9 @@ pub struct Authority {
     pub(crate) tokens: Option<Tokens>,
     pub(crate) audit: Audit,
     pub(crate) usages: Usages,
+    /// The keys that are to replace imported hashes, by user.
+    pub(crate) rehashes: Mutex<BTreeMap<String, PasswordKeys>>,
+    pub(crate) has_rehashes: Notify,
 }
 
 impl Authority {
@@ -77,6 +94,8 @@ impl Authority {
             verified: Arc::default(),
             audit: Audit::default(),
             usages: Usages::default(),
+            rehashes: Mutex::default(),
+            has_rehashes: Notify::new(),
         })
     }
 
@@ -145,6 +164,39 @@ impl Authority {
             .inspect_err(|error| self.audit.refusal(session, action, Outcome::Refused, error))
     }
 
+    /// Checks that the client may create and delete virtual hosts, and import and export definitions.
+    ///
+    /// # Errors
+    /// As for [`Authority::authorize`].
+    #[expect(
+        clippy::redundant_closure_for_method_calls,
+        reason = "the method fixes the lifetime of the rights"
+    )]
+    pub fn authorize_host_administrator(&self, session: &Session) -> Result<(), Error> {
+        self.check(session, "manage virtual hosts without the role admin", |rights| rights.is_administrator())
+    }
+
+    /// Checks that the client may change the policies of a virtual host. A policy can drop and divert the messages of
+    /// all its queues, so no rule allows that.
+    ///
+    /// # Errors
+    /// As for [`Authority::authorize`].
+    pub fn authorize_policy_maker(&self, session: &Session, host: &str) -> Result<(), Error> {
+        let action =
+            "change policies without the role admin, or the tag policymaker and a permission for their host";
+        self.check(session, action, |rights| rights.makes_policies_in(host))
+    }
+
+    /// Waits for a user who has logged in with an imported hash. Returns the change that replaces the hash.
+    pub async fn next_rehash(&self) -> RehashPassword {
+        loop {
+            if let Some((user, password)) = self.rehashes.lock().pop_first() {
+                return RehashPassword { user, password };
+            }
+            self.has_rehashes.notified().await;
+        }
+    }
+
     /// Whether [`Authority::authorize`] would succeed. Nothing is audited: this is for leaving things out of lists.
     pub fn allows(&self, session: &Session, permission: Permission<'_>) -> bool {
         self.mode() != Mode::Enforce || self.grants(session, permission)
@@ -189,8 +241,24 @@ impl Authority {
     }
 
     /// The rule that decides whether a user who calls from `ip` has a permission. `None`: no rule applies, so it has not.
+    /// What only RabbitMQ's permissions allow is shown as a rule for just that.
     pub fn explain(&self, user: &str, ip: IpAddr, permission: Permission<'_>) -> Option<Rule> {
-        self.policy.load().rights_of_user(user, ip.to_canonical()).deciding_rule(permission).cloned()
+        let policy = self.policy.load();
+        let rights = policy.rights_of_user(user, ip.to_canonical());
+        if let Some(rule) = rights.deciding_rule(permission) {
+            return Some(rule.clone());
+        }
+        let resource = match permission.amqp {
+            Some(amqp) => Resource::in_host(amqp.host, amqp.name),
+            None => Resource { kind: permission.kind.into(), ..Resource::default() },
+        };
+        let implied = Rule {
+            subject: user.to_owned(),
+            resource,
+            operation: permission.operation.into(),
+            ..Rule::default()
+        };
+        rights.allows(permission.needing(Need::Rule)).then_some(implied)
     }
 
     /// The roles of a session, sorted.

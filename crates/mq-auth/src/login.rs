@@ -2,6 +2,7 @@
 
 use crate::audit::Outcome;
 use crate::authority::Authority;
+use crate::imported_hash;
 use crate::lockout::{Failure, Pair};
 use crate::password::{Hash, Password};
 use crate::policy::Policy;
@@ -187,6 +188,21 @@ impl Authority {
         self.hasher.run(move || password.derive_keys()).await
     }
 
+    /// The same as [`Authority::derive_keys`], but `None` if the stored password is this one. New keys would end its sessions.
+    pub async fn derive_keys_if_changed(
+        &self,
+        password: Password,
+        stored: Option<PasswordKeys>,
+    ) -> Option<PasswordKeys> {
+        let derive = move || {
+            let is_stored = |stored: &PasswordKeys| {
+                password.matches(&stored.sha256) || imported_hash::rehashed(stored, &password).is_some()
+            };
+            (!stored.as_ref().is_some_and(is_stored)).then(|| password.derive_keys())
+        };
+        self.hasher.run(derive).await
+    }
+
     /// Whether the result of a login still holds, so that the same credentials need not be checked again.
     pub(crate) fn is_current(&self, session: &Session) -> bool {
         let policy = self.policy.load();
@@ -252,17 +268,25 @@ impl Authority {
         let keys = stored_keys(policy, &user, Hash::Sha256);
         let (salt, pair) = (keys.salt.clone(), Pair::new(client.ip(), &keys.salt));
         let (lockout, verified) = (Arc::clone(&self.lockout), Arc::clone(&self.verified));
+        let stored = policy.access.users.get(&user).and_then(|user| user.password.as_ref());
+        let imported = stored.filter(|stored| !stored.imported_hash.is_empty()).cloned();
         let checked = async {
             lockout.lock().check(&pair)?;
             // Checked again in turn, or a thousand guesses at once would all pass before the first has failed.
             let in_turn = move || {
                 lockout.lock().check(&pair)?;
-                let is_right = verified.lock().matches(&password, &keys);
-                lockout.lock().note(pair, is_right)
+                // The keys beside an imported hash are tried too, so the time does not tell which users have one.
+                let matches_keys = verified.lock().matches(&password, &keys);
+                let rehashed = imported.and_then(|stored| imported_hash::rehashed(&stored, &password));
+                lockout.lock().note(pair, matches_keys || rehashed.is_some()).map(|()| rehashed)
             };
             self.hasher.run_for(client.ip(), in_turn).await
         };
-        checked.await.map_err(|failure| Rejected::password(policy, &user, failure))?;
+        let rehashed = checked.await.map_err(|failure| Rejected::password(policy, &user, failure))?;
+        if let Some(keys) = rehashed {
+            self.rehashes.lock().insert(user.clone(), keys);
+            self.has_rehashes.notify_one();
+        }
         Ok(Login { user, proof: Proof::Password { salt } })
     }
 

@@ -62,6 +62,20 @@ impl Password {
         Err(Error::InvalidRequest { field: "password", problem })
     }
 
+    /// A password that a user brings from RabbitMQ, which has no shortest length.
+    ///
+    /// # Errors
+    /// It is empty or too long.
+    pub fn imported(text: &str) -> Result<Password, Error> {
+        if (1..=PASSWORD_BYTES_MAX).contains(&text.len()) {
+            return Ok(Password(text.into()));
+        }
+        Err(Error::InvalidRequest {
+            field: "password",
+            problem: format!("expected 1 to {PASSWORD_BYTES_MAX} bytes"),
+        })
+    }
+
     /// The password in a text file of one line. Spaces at its ends count, and no editor shows them, so the log tells.
     ///
     /// # Errors
@@ -79,7 +93,7 @@ impl Password {
     /// The keys to store, with new salts. Takes milliseconds.
     pub(crate) fn derive_keys(&self) -> PasswordKeys {
         let derive = |hash: Hash| hash.derive(self, &rand::random::<[u8; SALT_BYTES]>(), ITERATIONS);
-        PasswordKeys { sha256: derive(Hash::Sha256), sha512: derive(Hash::Sha512) }
+        PasswordKeys { sha256: derive(Hash::Sha256), sha512: derive(Hash::Sha512), ..PasswordKeys::default() }
     }
 
     /// Whether these SHA-256 keys were derived from this password. Takes milliseconds.

@@ -16,12 +16,23 @@ pub struct Permission<'name> {
     /// The queue or exchange whose topic `name` is.
     pub(crate) amqp: Option<&'name AmqpName<'name>>,
     pub(crate) need: Need,
+    /// How RabbitMQ's permissions apply to `amqp`. `None`: only rules do.
+    pub(crate) object: Option<AmqpObject>,
+}
+
+/// What a permission is for, as far as RabbitMQ tells these apart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum AmqpObject {
+    /// An exchange, or the destination of a binding.
+    Named,
+    /// A queue, to which clients write through the default exchange.
+    Queue,
 }
 
 /// What it takes to have a permission. A rule that denies it always wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Need {
-    /// A rule that allows it.
+    /// A rule that allows it, or one of RabbitMQ's permissions.
     Rule,
     /// Only a login.
     NoDenial,
@@ -32,7 +43,7 @@ pub enum Need {
 impl<'name> Permission<'name> {
     /// For the resource of this type and name. The cluster's name is empty.
     pub fn new(operation: Operation, kind: ResourceType, name: &'name str) -> Permission<'name> {
-        Permission { operation, kind, name, is_prefix: false, amqp: None, need: Need::Rule }
+        Permission { operation, kind, name, is_prefix: false, amqp: None, need: Need::Rule, object: None }
     }
 
     /// For the topic of this name.
@@ -40,8 +51,18 @@ impl<'name> Permission<'name> {
         Permission::new(operation, ResourceType::Topic, name)
     }
 
-    /// For a queue or an exchange of AMQP.
+    /// For an exchange of AMQP, or for the destination of a binding.
     pub fn amqp(operation: Operation, name: &'name AmqpName<'name>) -> Permission<'name> {
+        Permission { object: Some(AmqpObject::Named), ..Permission::topic_in_host(operation, name) }
+    }
+
+    /// For a queue of AMQP. To write to it is to publish through the default exchange.
+    pub fn queue(operation: Operation, name: &'name AmqpName<'name>) -> Permission<'name> {
+        Permission { object: Some(AmqpObject::Queue), ..Permission::topic_in_host(operation, name) }
+    }
+
+    /// For a topic that is named for a queue, and has none.
+    pub fn topic_in_host(operation: Operation, name: &'name AmqpName<'name>) -> Permission<'name> {
         Permission { amqp: Some(name), ..Permission::topic(operation, &name.topic) }
     }
 

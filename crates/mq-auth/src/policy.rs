@@ -1,6 +1,7 @@
 //! The rules, compiled into hash tables. A check looks up the resource's name, and one prefix for each length that
 //! occurs in the rules of the user, of its roles and of everybody. It does not depend on the number of rules.
 
+use crate::host_rights::HostRights;
 use crate::permission::{Need, Permission};
 use crate::session::{Login, Proof, Session, Token};
 use foldhash::HashMap;
@@ -33,6 +34,7 @@ pub(crate) struct CompiledUser {
     is_administrator: bool,
     salt: Option<Vec<u8>>,
     quota: Option<Quota>,
+    host_rights: HostRights,
 }
 
 /// The rules of one subject.
@@ -91,6 +93,7 @@ impl Policy {
                 is_administrator: user.has_role(ADMIN_ROLE),
                 salt: user.password.as_ref().map(|keys| keys.sha256.salt.clone()),
                 quota: user.quota,
+                host_rights: HostRights::of(user),
             };
             (name.clone(), compiled)
         });
@@ -156,9 +159,15 @@ impl<'policy> Rights<'policy> {
             || self.token_roles().any(|role| role == ADMIN_ROLE)
     }
 
+    pub(crate) fn makes_policies_in(&self, host: &str) -> bool {
+        self.is_administrator() || self.user.is_some_and(|user| user.host_rights.makes_policies_in(host))
+    }
+
     pub(crate) fn allows(&self, permission: Permission<'_>) -> bool {
         match (self.deciding_rule(permission), permission.need) {
-            (None, need) => need == Need::NoDenial,
+            (None, Need::NoDenial) => true,
+            (None, Need::Rule) => self.user.is_some_and(|user| user.host_rights.allows(permission)),
+            (None, Need::Administrator) => false,
             (Some(rule), need) => !rule.deny && (need != Need::Administrator || self.is_administrator()),
         }
     }

@@ -13,7 +13,7 @@ use crate::password::Hash;
 use crate::policy::Policy;
 use crate::session::{Login, Proof, Session};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine};
-use mq_model::access::ScramKeys;
+
 use mq_model::api::{Error, invalid};
 use subtle::ConstantTimeEq;
 
@@ -47,7 +47,7 @@ impl Ticket {
         }
         let expires_at_ms = now_ms + LIFETIME_MS;
         let claims = format!("{PREFIX}{}.{expires_at_ms}", BASE64.encode(user));
-        Ok(Ticket { text: format!("{claims}.{}", signature(&policy, &keys, &claims)), expires_at_ms })
+        Ok(Ticket { text: format!("{claims}.{}", signature(&policy, user, &claims)), expires_at_ms })
     }
 }
 
@@ -59,7 +59,7 @@ pub(crate) fn verify(policy: &Policy, ticket: &str) -> Result<Login, &'static st
         let (user, expires_at_ms) = claims.strip_prefix(PREFIX)?.split_once('.')?;
         let user = String::from_utf8(BASE64.decode(user).ok()?).ok()?;
         let keys = stored_keys(policy, &user, Hash::Sha256);
-        let is_signed = bool::from(signature(policy, &keys, claims).as_bytes().ct_eq(shown.as_bytes()));
+        let is_signed = bool::from(signature(policy, &user, claims).as_bytes().ct_eq(shown.as_bytes()));
         // A cluster without users has no secret yet, so anybody could sign with the decoys.
         policy.access.users.get(&user)?.password.as_ref()?;
         let proof = Proof::Ticket { salt: keys.salt, expires_at_ms: expires_at_ms.parse().ok()? };
@@ -74,7 +74,12 @@ pub(crate) fn verify(policy: &Policy, ticket: &str) -> Result<Login, &'static st
 }
 
 /// The seed is the message here. As a key it signs any name for strangers, in the salts of decoys.
-fn signature(policy: &Policy, keys: &ScramKeys, claims: &str) -> String {
-    let key = Hash::Sha256.hmac(&keys.server_key, &policy.access.decoy_seed);
+fn signature(policy: &Policy, user: &str, claims: &str) -> String {
+    let keys = stored_keys(policy, user, Hash::Sha256);
+    let password = policy.access.users.get(user).and_then(|user| user.password.as_ref());
+    // The first login with an imported password replaces its keys and keeps its salt. That login's ticket must last.
+    let is_imported = password.is_some_and(|password| password.imported_checksum != 0);
+    let of_password = if is_imported { &keys.salt } else { &keys.server_key };
+    let key = Hash::Sha256.hmac(of_password, &policy.access.decoy_seed);
     BASE64.encode(Hash::Sha256.hmac(&key, claims.as_bytes()))
 }

@@ -176,7 +176,7 @@ impl Services for Parts {
     fn totals(&self, call: call::Totals) -> response::Totals {
         let rate = |metric, topic| self.history.latest_rate(metric, topic);
         match call.of_queues {
-            true => response::Totals { queues: totals::of_queues(&self.node), topics: Vec::new() },
+            true => response::Totals { queues: self.history.queue_totals(&call), topics: Vec::new() },
             false => response::Totals { topics: totals::of_topics(&self.node, rate), queues: Vec::new() },
         }
     }

@@ -54,7 +54,7 @@ pub use mq_node::{
     ScrubOptions, StartError, StopError, StoreAccess, StoreLocation, StoreOptions, SurvivingBroker,
     TopicPartition, WhenFull, wall_ms,
 };
-pub use mq_peer::wire::response::{QueueTotals, TopicTotals};
+pub use mq_peer::wire::response::{AmqpChannel, AmqpConsumer, AmqpState, Flow, QueueTotals, TopicTotals};
 pub use mq_peer::{BROKERS_MAX, Condition, Fault, Objection, RecoveryPlan};
 pub use mq_queues::client::credit::PULL_BYTES_MAX;
 pub use mq_tls as tls;
@@ -67,14 +67,15 @@ pub use session::{
     AccessCalls, BackupCalls, BackupsOverview, BegunRestore, BrokerSession, ClientConnection, ConfigCalls,
     ConnectionFilter, DiagnosisCalls, DiskUse, Enlisted, FoundRecord, GroupCalls, GroupLags, HalfCalls,
     HalfHandle, KeyedCalls, LostStore, OperationCalls, PartitionDiskUse, Permissions, PublishCalls,
-    QueueCalls, RecoveredPartition, RecoveryOptions, RestoreRequest, Samples, SelectedConnections,
-    SeriesName, StatsCalls, TopicDiskUse, TransactionCalls, Watcher,
+    QueueCalls, QueueFigures, RecoveredPartition, RecoveryOptions, RestoreRequest, Samples,
+    SelectedConnections, SeriesName, StatsCalls, TopicDiskUse, TransactionCalls, Watcher,
 };
 
 /// Logins and quotas. `Permission` is left out on purpose: a front end cannot name one, and so checks none.
 pub mod auth {
     pub use mq_auth::{
-        AUDIT_TARGET, AuditedChange, Authority, ConnectionLogins, Credentials, Hash, Meter, OidcOptions,
-        Options, Signature, Ticket, choose_eviction, sasl, yield_to_clients,
+        AUDIT_TARGET, AuditedChange, Authority, ConnectionLogins, Credentials, Hash, ImportedHash,
+        InvalidHash, Meter, OidcOptions, Options, Password, Signature, Ticket, choose_eviction, sasl,
+        yield_to_clients,
     };
 }

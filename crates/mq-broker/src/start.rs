@@ -1,6 +1,7 @@
 //! Starts a broker: its node, and then the tasks that run on top of it.
 
 use crate::broker::{Broker, Parts, Settings};
+use crate::clients::rehashes::store_rehashed_passwords;
 use crate::coordination::coordinators::Coordinators;
 use crate::coordination::producer_ids::ProducerIds;
 use crate::coordination::transactions::Transactions;
@@ -121,6 +122,7 @@ fn start_tasks(options: &Options, parts: &Parts) {
     let closing = parts.open_connections.clone().close_at_withdrawal(parts.node.watch_condition());
     tokio::spawn(stopping().run_until_cancelled_owned(closing));
     tokio::spawn(stopping().run_until_cancelled_owned(measuring));
+    tokio::spawn(stopping().run_until_cancelled_owned(store_rehashed_passwords(Arc::clone(&parts.node))));
     tokio::spawn(stopping().run_until_cancelled_owned(Arc::clone(&parts.history).run()));
     tokio::spawn(stopping().run_until_cancelled_owned(transactions().end_overdue_transactions()));
     tokio::spawn(stopping().run_until_cancelled_owned(transactions().end_orphans()));

@@ -9,6 +9,7 @@ pub(crate) mod allocation;
 mod amqp_topics;
 mod charges;
 pub(crate) mod cluster;
+mod policies;
 pub(crate) mod queues;
 mod recovery;
 mod replicas;

@@ -26,6 +26,7 @@ pub use options::Options;
 pub use placement::racks::Racks;
 pub use placement::{LeaderView, TooFewBrokers, place_replicas};
 pub use plan::Plan;
+pub use plan::hosts;
 pub use rejection::Rejection;
 pub use shares::{Claim, claims, near_limits};
 pub use silence::Silence;

@@ -7,6 +7,7 @@
 mod archive;
 pub(crate) mod cluster;
 mod configs;
+pub mod hosts;
 mod partition_count;
 pub(crate) mod queues;
 

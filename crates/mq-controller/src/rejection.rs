@@ -18,6 +18,12 @@ pub enum Rejection {
     /// A change that concerns the archive is refused.
     #[error(transparent)]
     Archive(api::Error),
+    /// The virtual host was deleted, or never created.
+    #[error("there is no virtual host {host:?}")]
+    UnknownHost {
+        /// The host's name.
+        host: String,
+    },
     /// The partition has other replicas than those that were asked for a recovery, or is deleted.
     #[error("the replicas of quorum {quorum} have changed since they were asked; nothing was given up")]
     ReplicasChanged {
@@ -210,6 +216,7 @@ impl From<Rejection> for api::Error {
     fn from(rejection: Rejection) -> api::Error {
         match rejection {
             Rejection::Access(error) | Rejection::Archive(error) => error,
+            Rejection::UnknownHost { .. } => invalid("virtual_host", rejection),
             Rejection::UnknownTopic { topic_id } => api::Error::UnknownTopic { topic: topic_id.to_string() },
             Rejection::InTrash { name, .. } => api::Error::UnknownTopic { topic: name },
             Rejection::NameTaken { name, topic_id } => api::Error::TopicExists { topic: name, topic_id },

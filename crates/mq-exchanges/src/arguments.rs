@@ -1,26 +1,17 @@
-//! The arguments of queues and consumers: which are valid, which configs they stand for, and when two declarations mean
-//! the same.
+//! The arguments of queues, consumers and policies: which are valid, and when two declarations mean the same.
 
 use crate::message::TTL_MS_MAX;
 use crate::refusal::{PRECONDITION_FAILED, Refusal};
 use mq_amqp_wire::{Table, Value};
 use mq_broker::amqp::QueueType::{self, Classic, Quorum, Stream};
-use mq_broker::amqp::{DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY, DEAD_LETTER_STRATEGY, OVERFLOW, QUEUE_TYPE};
+use mq_broker::amqp::{
+    ALTERNATE_EXCHANGE, CONSUMER_TIMEOUT, DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY, DEAD_LETTER_STRATEGY,
+    DELIVERY_LIMIT, DerivedConfigs, MAX_PRIORITY, OVERFLOW, PolicyKey, QUEUE_TYPE, age_ms,
+};
+use mq_broker::api::{Error, invalid};
 use mq_broker::controller::Declare;
 use std::collections::BTreeMap;
 use std::fmt::Display;
-
-/// RabbitMQ's defaults: how long a consumer may hold a message, in ms, and how often a quorum queue delivers one again.
-const CONSUMER_TIMEOUT_MS: i64 = 30 * 60 * 1_000;
-const QUORUM_REDELIVERIES_MAX_COUNT: i64 = 20;
-/// The bounds of the topic config `segment.bytes`.
-const SEGMENT_BYTES_MIN: i64 = 64 << 10;
-const SEGMENT_BYTES_MAX: i64 = i32::MAX as i64;
-
-pub(crate) const MAX_PRIORITY: &str = "x-max-priority";
-const DELIVERY_LIMIT: &str = "x-delivery-limit";
-
-type Configs = BTreeMap<String, String>;
 
 /// What a client declares a queue to be.
 #[derive(Clone, Debug, Default)]
@@ -33,6 +24,17 @@ pub struct QueueDeclaration {
     pub is_auto_delete: bool,
     /// The queue's arguments.
     pub arguments: Table,
+}
+
+impl QueueDeclaration {
+    /// Gives the queue the default type of its virtual host, if it has no type and can have that one.
+    pub(crate) fn use_default_type(&mut self, default_type: &str) {
+        let can_have_any = self.is_durable && !self.is_exclusive && !self.is_auto_delete;
+        let has_type = self.arguments.get(QUEUE_TYPE).is_some_and(|kind| kind.as_str() != Some("undefined"));
+        if can_have_any && !has_type && !["", "classic"].contains(&default_type) {
+            self.arguments.set(QUEUE_TYPE, default_type.into());
+        }
+    }
 }
 
 /// The values that an argument may have.
@@ -90,7 +92,7 @@ const OF_QUEUES: [Definition; 22] = [
 const SHARED: [&str; 2] = [MAX_PRIORITY, DELIVERY_LIMIT];
 /// Arguments that no declaration compares, and that other types of queues ignore.
 const UNCOMPARED: [Definition; 3] = [
-    ("x-consumer-timeout", NO_STREAMS, FROM_1),
+    (CONSUMER_TIMEOUT, NO_STREAMS, FROM_1),
     ("x-stream-filter-size-bytes", &[Stream], Values::Integers(16, 255)),
     ("x-delayed-retry-type", &[Quorum], Values::Words(&["disabled"])),
 ];
@@ -101,14 +103,6 @@ const OF_CONSUMERS: [Definition; 4] = [
     ("x-stream-filter", &[Stream], Values::All),
     ("x-stream-match-unfiltered", &[Stream], Values::All),
 ];
-
-fn type_name(kind: QueueType) -> &'static str {
-    match kind {
-        Classic => "classic",
-        Quorum => "quorum",
-        Stream => "stream",
-    }
-}
 
 impl Values {
     /// What was expected instead of this value; `None`: it is one of these.
@@ -142,7 +136,7 @@ fn check<'a>(
         let Some(value) = arguments.get(name) else { continue };
         let is_taken = types.contains(&kind) || (kind != Stream && SHARED.contains(name));
         let why = match values.expected_instead_of(value) {
-            _ if !is_taken => format!(" of queue type rabbit_{}_queue", type_name(kind)),
+            _ if !is_taken => format!(" of queue type rabbit_{}_queue", kind.name()),
             Some(expected) => format!(": expected {expected}, got {}", shown(Some(value))),
             None => continue,
         };
@@ -154,6 +148,27 @@ fn check<'a>(
 /// Checks the arguments of a consumer of this type of queue.
 pub(crate) fn check_consumer(arguments: &Table, kind: QueueType, named: &str) -> Result<(), Refusal> {
     check(&OF_CONSUMERS, arguments, kind, named)
+}
+
+/// Checks the keys and the values of a policy's definition.
+pub(crate) fn check_policy_definition(definition: &Table) -> Result<(), Error> {
+    for (name, value) in &definition.0 {
+        let Some(key) = PolicyKey::named(name) else {
+            return Err(invalid("definition", format_args!("mq cannot honour the key {name:?}; remove it")));
+        };
+        let argument = key.argument();
+        let of_argument = OF_QUEUES.iter().chain(&UNCOMPARED).find(|(name, ..)| *name == argument);
+        let values = match of_argument {
+            _ if name == ALTERNATE_EXCHANGE => Values::Names,
+            Some((_, _, values)) if key.has_effect() => *values,
+            _ => Values::All,
+        };
+        if let Some(expected) = values.expected_instead_of(value) {
+            let problem = format_args!("{name}: expected {expected}, got {}", shown(Some(value)));
+            return Err(invalid("definition", problem));
+        }
+    }
+    Ok(())
 }
 
 /// Checks the declaration of a new queue. Returns its configs, those of its topic, and its number of replicas.
@@ -174,71 +189,13 @@ pub(crate) fn plan(declared: &QueueDeclaration, named: &str) -> Result<Declare, 
             "invalid arg '{DEAD_LETTER_KEY}' for {named}: routing_key_but_no_dlx_defined"
         )));
     }
-    let (configs, topic_configs) = match kind {
-        Stream => (Configs::new(), stream_configs(arguments)),
-        _ => (queue_configs(declared, kind), [("cleanup.policy".to_owned(), "acked".to_owned())].into()),
-    };
+    let DerivedConfigs { of_queue: configs, of_topic: topic_configs } =
+        DerivedConfigs::of(arguments, declared.is_auto_delete);
     let replicas =
         ["x-quorum-initial-group-size", "x-initial-cluster-size"].map(|name| arguments.get(name)?.as_i64());
     let replication_factor =
         replicas[0].or(replicas[1]).map_or(0, |count| count.try_into().unwrap_or(u32::MAX));
     Ok(Declare { configs, topic_configs, replication_factor, ..Declare::default() })
-}
-
-fn stream_configs(arguments: &Table) -> Configs {
-    let number = |name| arguments.get(name).and_then(Value::as_i64);
-    let age_ms = arguments.get("x-max-age").and_then(Value::as_str).and_then(age_ms);
-    let segment_bytes = number("x-stream-max-segment-size-bytes");
-    let mut configs = numbers([
-        ("retention.ms", age_ms.or(Some(-1))),
-        ("retention.bytes", number("x-max-length-bytes").or(Some(-1))),
-        ("segment.bytes", segment_bytes.map(|bytes| bytes.clamp(SEGMENT_BYTES_MIN, SEGMENT_BYTES_MAX))),
-    ]);
-    // Or a cluster whose topics are compacted by default would keep one message for each routing key.
-    configs.insert("cleanup.policy".to_owned(), "delete".to_owned());
-    configs
-}
-
-fn queue_configs(declared: &QueueDeclaration, kind: QueueType) -> Configs {
-    let arguments = &declared.arguments;
-    let number = |name| arguments.get(name).and_then(Value::as_i64);
-    let limit = number(DELIVERY_LIMIT).or((kind == Quorum).then_some(QUORUM_REDELIVERIES_MAX_COUNT));
-    let limit = limit.filter(|limit| (0..i32::MAX.into()).contains(limit));
-    let mut configs = numbers([
-        ("attempts.max", Some(limit.map_or(-1, |limit| limit + 1))),
-        ("backoff.ms", Some(0)),
-        ("idle.max.ms", number("x-expires")),
-        ("length.max", number("x-max-length")),
-        ("length.max.bytes", number("x-max-length-bytes")),
-        ("lock.ms", Some(number("x-consumer-timeout").unwrap_or(CONSUMER_TIMEOUT_MS).min(i32::MAX.into()))),
-        ("priority.max", number(MAX_PRIORITY)),
-        ("ttl.ms", number("x-message-ttl")),
-    ]);
-    let overflow = arguments.get(OVERFLOW).and_then(Value::as_str);
-    let words = [
-        ("auto.delete", "true", declared.is_auto_delete),
-        ("dead.letters", "discard", arguments.get(DEAD_LETTER_EXCHANGE).is_none()),
-        ("overflow", "refuse", overflow.is_some_and(|overflow| overflow != "drop-head")),
-        ("single.consumer", "true", arguments.get("x-single-active-consumer") == Some(&Value::Bool(true))),
-    ];
-    let chosen = words.into_iter().filter(|(_, _, applies)| *applies);
-    configs.extend(chosen.map(|(key, word, _)| (key.to_owned(), word.to_owned())));
-    configs
-}
-
-fn numbers(all: impl IntoIterator<Item = (&'static str, Option<i64>)>) -> Configs {
-    all.into_iter().filter_map(|(key, number)| Some((key.to_owned(), number?.to_string()))).collect()
-}
-
-/// Parses an age as RabbitMQ writes it, such as `7D`: a number from 1 up, and one of the units `Y`, `M`, `D`, `h`, `m`
-/// and `s`.
-#[must_use]
-pub fn age_ms(text: &str) -> Option<i64> {
-    let (number, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
-    let units = [("Y", 365 * 86_400), ("M", 30 * 86_400), ("D", 86_400), ("h", 3_600), ("m", 60), ("s", 1)];
-    let seconds: i64 = units.iter().find(|known| known.0 == unit)?.1;
-    let number = number.parse::<i64>().ok().filter(|it| *it > 0 && !text.starts_with('+'))?;
-    Some(number.saturating_mul(seconds * 1_000))
 }
 
 /// Whether two values are the same. Clients choose freely among the widths of numbers, and between texts and bytes.
@@ -256,7 +213,7 @@ pub(crate) fn is_same(one: &Value, other: &Value) -> bool {
 pub(crate) fn check_same_queue(received: &Table, current: &Table, named: &str) -> Result<(), Refusal> {
     let kind = QueueType::of(current);
     if QueueType::of(received) != kind || check(&OF_QUEUES[..1], received, kind, named).is_err() {
-        let current = format!("'{}'", type_name(kind));
+        let current = format!("'{}'", kind.name());
         return Err(Refusal::inequivalent(QUEUE_TYPE, named, shown(received.get(QUEUE_TYPE)), current));
     }
     let mut compared = OF_QUEUES[1..].iter().filter(|(_, types, _)| types.contains(&kind));

@@ -1,13 +1,16 @@
 //! Declares and deletes exchanges and bindings.
 
 use crate::arguments::{canonical, check_same_argument, check_same_property};
-use crate::host::VirtualHost;
+use crate::host::{Declared, VirtualHost, check_length, reserved_name};
 use crate::refusal::{ACCESS_REFUSED, NOT_FOUND, PRECONDITION_FAILED, Refusal};
-use crate::routing::{self, ALTERNATE_EXCHANGE, DELAYED, DELAYED_TYPE, KINDS, MATCH_MODES};
+use crate::routing::{
+    self, CONSISTENT_HASH, DELAYED, DELAYED_TYPE, EXCHANGE_TYPES, MATCH_MODES, consistent_hash,
+};
+use bytes::Bytes;
 use mq_amqp_wire::{Table, Value};
 use mq_broker::Feature;
 use mq_broker::access::Operation::{Create, Delete, Describe, Read, Write};
-use mq_broker::amqp::stored;
+use mq_broker::amqp::{ALTERNATE_EXCHANGE, stored};
 use mq_broker::auth::Hash;
 use mq_broker::controller::QueueAction;
 use mq_broker::image::{Binding, Exchange};
@@ -18,6 +21,10 @@ use mq_types::Level;
 const UNREAD_ARGUMENTS_BYTES_MAX: usize = 256;
 /// An older broker would look for the arguments themselves when it removes the binding.
 const HASHED_ARGUMENTS: Feature = Feature { name: "hashed arguments of bindings", level: Level::THIRD };
+
+/// An older broker would route through such an exchange as through a fanout.
+const HASH_EXCHANGES: Feature =
+    Feature { name: "an exchange of the type x-consistent-hash", level: Level::TWELFTH };
 
 /// Where a binding leads.
 #[derive(Clone, Copy, Debug)]
@@ -34,35 +41,69 @@ impl VirtualHost {
     /// # Errors
     /// The exchange differs from the declaration, or cannot be created.
     pub async fn declare_exchange(&self, name: &str, declared: Option<Exchange>) -> Result<(), Refusal> {
+        let Some(declared) = declared else {
+            refuse_default(name)?;
+            self.authorize(Describe, "exchange", name)?;
+            return self.existing_exchange(name).await.map(drop);
+        };
+        if self.check_exchange(name, &declared)? == Declared::Exists {
+            return Ok(());
+        }
+        self.change(name, QueueAction::DeclareExchange(declared.clone())).await?;
+        // Another client may have declared it first. An exchange that was deleted at once was as declared.
+        self.exchange(name).map_or(Ok(()), |current| self.check_same_exchange(name, &declared, &current))
+    }
+
+    /// Checks the declaration of an exchange, and changes nothing.
+    ///
+    /// # Errors
+    /// As for [`VirtualHost::declare_exchange`].
+    pub fn check_exchange(&self, name: &str, declared: &Exchange) -> Result<Declared, Refusal> {
         refuse_default(name)?;
+        check_length("exchange", name)?;
         self.authorize(Describe, "exchange", name)?;
-        let Some(declared) = declared else { return self.existing_exchange(name).await.map(drop) };
-        let named = self.named("exchange", name);
         let arguments = stored(&declared.arguments);
         check_kind(&declared.kind, &arguments)?;
-        if self.exchange(name).is_none() {
-            if name.starts_with("amq.") {
-                return Err(ACCESS_REFUSED
-                    .because(format_args!("exchange name '{name}' contains reserved prefix 'amq.*'")));
-            }
-            self.authorize(Create, "exchange", name)?;
-            if let Some(alternate) = arguments.get(ALTERNATE_EXCHANGE) {
-                let invalid = || {
-                    PRECONDITION_FAILED
-                        .because(format_args!("invalid arg '{ALTERNATE_EXCHANGE}' for {named}"))
-                };
-                self.authorize(Read, "exchange", name)?;
-                self.authorize_publishing(alternate.as_str().ok_or_else(invalid)?, None)?;
-            }
-            self.change(name, QueueAction::DeclareExchange(declared.clone())).await?;
+        if let Some(current) = self.exchange(name) {
+            return self.check_same_exchange(name, declared, &current).map(|()| Declared::Exists);
         }
-        // An exchange that another client has deleted at once was as declared.
-        let Some(current) = self.exchange(name) else { return Ok(()) };
+
+        if name.starts_with("amq.") {
+            return Err(reserved_name("exchange", name));
+        }
+        self.authorize(Create, "exchange", name)?;
+        if routes_as(declared) == CONSISTENT_HASH {
+            self.image().require(HASH_EXCHANGES)?;
+            consistent_hash::check_arguments(&arguments)?;
+        }
+        if let Some(alternate) = arguments.get(ALTERNATE_EXCHANGE) {
+            let named = self.named("exchange", name);
+            let invalid = || {
+                PRECONDITION_FAILED.because(format_args!("invalid arg '{ALTERNATE_EXCHANGE}' for {named}"))
+            };
+            self.authorize(Read, "exchange", name)?;
+            self.authorize_publishing(alternate.as_str().ok_or_else(invalid)?, None)?;
+        }
+        Ok(Declared::New)
+    }
+
+    fn check_same_exchange(
+        &self,
+        name: &str,
+        declared: &Exchange,
+        current: &Exchange,
+    ) -> Result<(), Refusal> {
+        let named = self.named("exchange", name);
         check_same_property("type", &declared.kind, &current.kind, &named)?;
         check_same_property("durable", &declared.is_durable, &current.is_durable, &named)?;
         check_same_property("auto_delete", &declared.is_auto_delete, &current.is_auto_delete, &named)?;
         check_same_property("internal", &declared.is_internal, &current.is_internal, &named)?;
-        check_same_argument(ALTERNATE_EXCHANGE, &arguments, &stored(&current.arguments), &named)
+        check_same_argument(
+            ALTERNATE_EXCHANGE,
+            &stored(&declared.arguments),
+            &stored(&current.arguments),
+            &named,
+        )
     }
 
     /// Deletes an exchange with its bindings, if it exists.
@@ -86,7 +127,8 @@ impl VirtualHost {
         Ok(self.change(name, QueueAction::DeleteExchange(())).await?)
     }
 
-    /// Adds or removes a binding. When this returns, all brokers that answer route by it.
+    /// Adds or removes a binding. When this returns, all brokers that answer route by it. Returns its arguments as they
+    /// are stored.
     ///
     /// # Errors
     /// An end of a new binding does not exist.
@@ -97,18 +139,22 @@ impl VirtualHost {
         key: &str,
         arguments: &Table,
         is_bound: bool,
-    ) -> Result<(), Refusal> {
+    ) -> Result<Bytes, Refusal> {
         let (kind, destination) = match to {
             Destination::Queue(name) => ("queue", name),
             Destination::Exchange(name) => refuse_default(name).map(|()| ("exchange", name))?,
         };
         refuse_default(source)?;
-        self.authorize(Write, kind, destination)?;
+        self.authorize_as(Write, kind, destination, true)?;
         self.authorize(Read, "exchange", source)?;
-        let reads_arguments = match self.check_ends(source, to, is_bound.then_some(arguments)).await {
-            Err(refusal) if refusal.is(NOT_FOUND) && !is_bound => return Ok(()),
-            checked => checked?,
+        let exchange = match self.source_of_binding(source, to).await {
+            Err(refusal) if refusal.is(NOT_FOUND) && !is_bound => return Ok(Bytes::new()),
+            found => found?,
         };
+        if is_bound {
+            check_binding(&exchange, key, arguments)?;
+        }
+
         let mut binding = Binding {
             source: source.to_owned(),
             key: key.to_owned(),
@@ -120,40 +166,30 @@ impl VirtualHost {
         let image = self.image();
         let host = image.topology.hosts.get(&self.name);
         let is_known = |binding: &Binding| host.is_some_and(|host| host.bindings.contains(binding));
-        let is_unread = !reads_arguments && binding.arguments.len() > UNREAD_ARGUMENTS_BYTES_MAX;
+        let is_unread =
+            routes_as(&exchange) != "headers" && binding.arguments.len() > UNREAD_ARGUMENTS_BYTES_MAX;
         // A binding from before the level was raised has kept its arguments.
         if is_unread && image.has(HASHED_ARGUMENTS) && !is_known(&binding) {
             let hash = Value::Bytes(Hash::Sha256.of(&binding.arguments).into());
             binding.arguments = Table::from_iter([("mq-sha256", hash)]).to_bytes();
         }
-        if is_bound && is_known(&binding) {
-            return Ok(());
+        let stored_arguments = binding.arguments.clone();
+        if !is_bound {
+            self.change("", QueueAction::Unbind(binding)).await?;
+        } else if !is_known(&binding) {
+            self.change("", QueueAction::Bind(binding)).await?;
         }
-        let action = if is_bound { QueueAction::Bind(binding) } else { QueueAction::Unbind(binding) };
-        Ok(self.change("", action).await?)
+        Ok(stored_arguments)
     }
 
-    /// Returns whether the source routes by the arguments of its bindings. `arguments`: those of a new binding.
-    async fn check_ends(
-        &self,
-        source: &str,
-        to: Destination<'_>,
-        arguments: Option<&Table>,
-    ) -> Result<bool, Refusal> {
+    /// Checks that both ends of a binding exist.
+    async fn source_of_binding(&self, source: &str, to: Destination<'_>) -> Result<Exchange, Refusal> {
         let source = self.existing_exchange(source).await?;
         match to {
             Destination::Queue(name) => drop(self.existing_queue(name).await?),
             Destination::Exchange(name) => drop(self.existing_exchange(name).await?),
         }
-        let is_known = |mode: &Value| mode.as_str().is_some_and(|mode| MATCH_MODES.contains(&mode));
-        let routes_by_headers = source.kind == "headers"
-            || (source.kind == DELAYED
-                && stored(&source.arguments).get(DELAYED_TYPE) == Some(&"headers".into()));
-        if routes_by_headers && !arguments.and_then(|it| it.get("x-match")).is_none_or(is_known) {
-            return Err(PRECONDITION_FAILED
-                .because(format_args!("Invalid x-match field value; expected {}", MATCH_MODES.join(", "))));
-        }
-        Ok(routes_by_headers)
+        Ok(source)
     }
 
     fn exchange(&self, name: &str) -> Option<Exchange> {
@@ -176,13 +212,38 @@ fn refuse_default(name: &str) -> Result<(), Refusal> {
     }
 }
 
+/// Whether mq has exchanges of this type.
+pub fn has_exchange_type(kind: &str) -> bool {
+    kind == DELAYED || EXCHANGE_TYPES.contains(&kind)
+}
+
 fn check_kind(kind: &str, arguments: &Table) -> Result<(), Refusal> {
     let routes_as = arguments.get(DELAYED_TYPE).and_then(Value::as_str);
     match kind {
-        DELAYED if routes_as.is_some_and(|kind| KINDS.contains(&kind)) => Ok(()),
+        DELAYED if routes_as.is_some_and(|kind| EXCHANGE_TYPES.contains(&kind)) => Ok(()),
         DELAYED => Err(PRECONDITION_FAILED
             .because("Invalid argument, 'x-delayed-type' must be an existing exchange type")),
-        kind if KINDS.contains(&kind) => Ok(()),
+        kind if EXCHANGE_TYPES.contains(&kind) => Ok(()),
         kind => Err(PRECONDITION_FAILED.because(format_args!("unknown exchange type '{kind}'"))),
+    }
+}
+
+/// The type by which an exchange routes.
+fn routes_as(exchange: &Exchange) -> String {
+    routing::delayed_type(exchange).unwrap_or_else(|| exchange.kind.clone())
+}
+
+/// Checks the key and the arguments of a new binding of this exchange.
+///
+/// # Errors
+/// The exchange could not route by them.
+pub fn check_binding(source: &Exchange, key: &str, arguments: &Table) -> Result<(), Refusal> {
+    check_length("routing_key", key)?;
+    let is_known = |mode: &Value| mode.as_str().is_some_and(|mode| MATCH_MODES.contains(&mode));
+    match routes_as(source).as_str() {
+        "headers" if !arguments.get("x-match").is_none_or(is_known) => Err(PRECONDITION_FAILED
+            .because(format_args!("Invalid x-match field value; expected {}", MATCH_MODES.join(", ")))),
+        CONSISTENT_HASH => consistent_hash::check_weight(key),
+        _ => Ok(()),
     }
 }

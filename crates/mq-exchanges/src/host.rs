@@ -3,6 +3,7 @@
 //! A broker's image may be a moment behind. So before it says that something does not exist, it catches up with the
 //! controller.
 
+use crate::administration::Administration;
 use crate::arguments::{self, QueueDeclaration, check_same_property};
 use crate::refusal::{
     ACCESS_REFUSED, NOT_FOUND, NOT_IMPLEMENTED, PRECONDITION_FAILED, RESOURCE_LOCKED, Refusal,
@@ -14,10 +15,10 @@ use mq_auth::Permission;
 use mq_broker::access::Mode;
 use mq_broker::access::Operation::{self as Right, AlterConfigs, Create, Delete, Describe, Read, Write};
 use mq_broker::amqp::{
-    DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY, Names, QueueType, needs_no_rule, new_stamp, queue_permission,
-    stored, topic_name,
+    CONSUMER_TIMEOUT, CONSUMER_TIMEOUT_MS, DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY, NAME_BYTES_MAX, Names,
+    QueueType, bound_queue_permission, needs_no_rule, new_stamp, queue_permission, stored, topic_name,
 };
-use mq_broker::api::Error;
+use mq_broker::api::{Error, invalid};
 use mq_broker::config::QueueConfig;
 use mq_broker::controller::{Declare, QueueAction};
 use mq_broker::image::{DeclaredQueue, Image};
@@ -56,6 +57,19 @@ pub struct AmqpQueue {
     pub is_auto_delete: bool,
     /// For [`Message::of_record`](crate::Message::of_record).
     pub stamp: Option<i64>,
+    /// Whether no argument, policy or config says how long a consumer may hold a message.
+    pub has_default_timeout: bool,
+}
+
+/// What a declaration would do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Declared {
+    /// Nothing: the queue or the exchange exists, as it is declared.
+    Exists,
+    /// It would create the queue or the exchange.
+    New,
+    /// It would create the queue on a topic that exists, and so deliver that topic's records.
+    Adopting,
 }
 
 /// What `queue.declare-ok` tells.
@@ -93,6 +107,77 @@ impl VirtualHost {
         &self.session
     }
 
+    /// The host's name.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// The changes of the host itself, and of its policies.
+    pub fn administration(&self) -> Administration<'_> {
+        Administration { host: self }
+    }
+
+    /// Whether the host exists, as far as this broker knows.
+    pub fn exists(&self) -> bool {
+        self.names(&self.image()).has_host(&self.name)
+    }
+
+    /// Checks that the host exists.
+    ///
+    /// # Errors
+    /// An invalid request with the field `virtual_host`, or this broker cannot catch up with the controller.
+    pub async fn check_exists(&self) -> Result<(), Error> {
+        if !self.exists() {
+            self.catch_up().await?;
+        }
+        if !self.exists() {
+            return Err(invalid("virtual_host", format_args!("there is no virtual host {:?}", self.name)));
+        }
+        Ok(())
+    }
+
+    /// Checks the declaration of a queue with a name, and changes nothing. `default_type`: the one that the host will have.
+    ///
+    /// # Errors
+    /// As for [`VirtualHost::declare_queue`].
+    pub fn check_queue(
+        &self,
+        name: &str,
+        declared: &QueueDeclaration,
+        default_type: Option<&str>,
+    ) -> Result<Declared, Refusal> {
+        check_length("queue", name)?;
+        self.authorize(Describe, "queue", name)?;
+        let image = self.image();
+        let found = self.find(&image, name);
+        let declared = self.with_default_type(&image, declared, found.as_ref(), default_type);
+        match found {
+            Some(found) => self.check_same(name, &found.declared, &declared).map(|()| Declared::Exists),
+            None if name.starts_with("amq.") => Err(reserved_name("queue", name)),
+            None if self.plan(name, &declared)?.queue.has_adopted_topic => Ok(Declared::Adopting),
+            None => Ok(Declared::New),
+        }
+    }
+
+    /// A classic queue that is older than its host's default type can still be declared without a type.
+    fn with_default_type(
+        &self,
+        image: &Image,
+        declared: &QueueDeclaration,
+        found: Option<&Found>,
+        default_type: Option<&str>,
+    ) -> QueueDeclaration {
+        let settings = image.topology.hosts.get(&self.name).and_then(|host| host.settings.as_ref());
+        let default_type = default_type.or(settings.map(|it| it.default_queue_type.as_str()));
+        let is_classic =
+            found.is_some_and(|it| QueueType::of(&stored(&it.declared.arguments)) == QueueType::Classic);
+        let mut declared = declared.clone();
+        if !is_classic {
+            declared.use_default_type(default_type.unwrap_or_default());
+        }
+        declared
+    }
+
     /// Declares a queue, or with `None` only looks at it. Returns its name, which is made up if it was empty.
     ///
     /// # Errors
@@ -106,6 +191,7 @@ impl VirtualHost {
             self.authorize(Describe, "queue", name)?;
             return Ok((name.to_owned(), self.counts(&self.existing_queue(name).await?.queue).await?));
         };
+        check_length("queue", name)?;
         let is_reserved = name.starts_with("amq.");
         let name =
             if name.is_empty() { server_named::new_name(declared.is_exclusive) } else { name.to_owned() };
@@ -113,7 +199,10 @@ impl VirtualHost {
         let mut refusal = PRECONDITION_FAILED
             .because(format_args!("{} is being created and deleted", self.named("queue", &name)));
         for _ in 0..DECLARE_ATTEMPTS_MAX_COUNT {
-            match self.find(&self.image(), &name) {
+            let image = self.image();
+            let found = self.find(&image, &name);
+            let declared = self.with_default_type(&image, &declared, found.as_ref(), None);
+            match found {
                 Some(found) if self.is_orphan(&found) => self.remove(&found.queue).await?,
                 Some(found) => {
                     self.check_same(&name, &found.declared, &declared)?;
@@ -122,10 +211,7 @@ impl VirtualHost {
                         counts => return Ok((name, counts?)),
                     }
                 }
-                None if is_reserved => {
-                    return Err(ACCESS_REFUSED
-                        .because(format_args!("queue name '{name}' contains reserved prefix 'amq.*'")));
-                }
+                None if is_reserved => return Err(reserved_name("queue", &name)),
                 None => {
                     let mut declare = self.plan(&name, &declared)?;
                     let _counted = self.apply_quota(&name, &mut declare)?;
@@ -170,6 +256,8 @@ impl VirtualHost {
             }
             let right = if QueueConfig::of(&planned.configs).refuses_overflow { AlterConfigs } else { Read };
             self.authorize(right, "queue", name)?;
+            // RabbitMQ's permissions reach only queues, and must not turn another client's topic into one.
+            self.session.permissions().authorize(Permission::topic(right, &adopted.name))?;
         } else if namesake.is_some() {
             topic = format!("{topic:.210}-{new_id}");
         }
@@ -182,6 +270,7 @@ impl VirtualHost {
             arguments: declared.arguments.to_bytes(),
             has_adopted_topic: adopted.is_some(),
             has_foreign_records: false,
+            policy: String::new(),
             stamp: adopted.and_then(|_| new_stamp(&image, self.session.session())),
         };
         let acting_user =
@@ -251,10 +340,16 @@ impl VirtualHost {
     pub async fn queue(&self, name: &str) -> Result<AmqpQueue, Refusal> {
         self.authorize(Read, "queue", name)?;
         let Found { declared, queue } = self.existing_queue(name).await?;
+        let image = self.image();
+        let arguments = declared
+            .arguments_with(image.topology.hosts.get(&self.name).and_then(|it| it.policy_of(&declared)));
+        let has_default_timeout = arguments.get(CONSUMER_TIMEOUT).is_none()
+            && i64::from(queue.config().lock_ms) == CONSUMER_TIMEOUT_MS;
         Ok(AmqpQueue {
             name: name.to_owned(),
             queue,
-            kind: QueueType::of(&stored(&declared.arguments)),
+            has_default_timeout,
+            kind: QueueType::of(&arguments),
             is_auto_delete: declared.is_auto_delete,
             stamp: declared.stamp,
         })
@@ -372,7 +467,11 @@ impl VirtualHost {
         changed.inspect_err(|error| self.session.count_rejection(error))
     }
 
-    pub(crate) async fn catch_up(&self) -> Result<(), Error> {
+    /// Waits until this broker has all that the controller has committed.
+    ///
+    /// # Errors
+    /// It reaches no majority.
+    pub async fn catch_up(&self) -> Result<(), Error> {
         self.exchanges.broker.catch_up(self.session.session()).await
     }
 
@@ -382,18 +481,32 @@ impl VirtualHost {
     }
 
     pub(crate) fn authorize(&self, right: Right, kind: &str, name: &str) -> Result<(), Refusal> {
+        self.authorize_as(right, kind, name, false)
+    }
+
+    /// `is_bound`: the queue or exchange is the destination of a binding.
+    pub(crate) fn authorize_as(
+        &self,
+        right: Right,
+        kind: &str,
+        name: &str,
+        is_bound: bool,
+    ) -> Result<(), Refusal> {
         // Each message comes here, and an open cluster need not work out the names by which rules know it.
         if self.session.authority().mode() == Mode::Open {
             return Ok(());
         }
         let known_as = self.names(&self.image()).for_rules(&self.name, name);
         let permission = match kind {
+            "queue" if is_bound => bound_queue_permission(right, &known_as),
             "queue" => queue_permission(right, &known_as),
             _ => Permission::amqp(right, &known_as),
         };
         self.session.permissions().authorize(permission).map_err(|error| {
             self.session.count_rejection(&error);
-            ACCESS_REFUSED.because(format_args!("access to {} refused: {error}", self.named(kind, name)))
+            ACCESS_REFUSED
+                .because(format_args!("access to {} refused: {error}", self.named(kind, name)))
+                .caused_by(error)
         })
     }
 
@@ -411,6 +524,18 @@ impl Drop for VirtualHost {
     fn drop(&mut self) {
         self.exchanges.owners.remove(self.owner);
     }
+}
+
+/// AMQP's frames cannot carry a longer name or key, but other ways in can.
+pub(crate) fn check_length(field: &'static str, name: &str) -> Result<(), Error> {
+    if name.len() > NAME_BYTES_MAX {
+        return Err(invalid(field, format_args!("{} bytes; expected {NAME_BYTES_MAX} at most", name.len())));
+    }
+    Ok(())
+}
+
+pub(crate) fn reserved_name(kind: &str, name: &str) -> Refusal {
+    ACCESS_REFUSED.because(format_args!("{kind} name '{name}' contains reserved prefix 'amq.*'"))
 }
 
 fn locked(named: &str) -> Refusal {

@@ -2,22 +2,20 @@
 //!
 //! A queue or an exchange that the client may not describe is left out, and so are the bindings that lead to it.
 
+use crate::host::check_length;
 use crate::message::Message;
 use crate::routing::{self, Hop, KEY_STEPS_MAX_COUNT, KEYS_MAX_COUNT, OverBudget};
 use mq_amqp_wire::{Table, Value};
 use mq_auth::Permission;
-use mq_broker::BrokerSession;
 use mq_broker::access::DEFAULT_HOST;
 use mq_broker::access::Operation::Describe;
 use mq_broker::amqp::{self, Names};
 use mq_broker::api::Error;
-use mq_broker::image::{Exchange, Host, Image};
+use mq_broker::image::{Binding, DeclaredQueue, Exchange, Host, Image, Policy};
+use mq_broker::{BrokerSession, ResolvedQueue};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
 use std::sync::Arc;
-
-/// The longest name or routing key that AMQP can carry.
-const NAME_BYTES_MAX: usize = 255;
 
 /// The exchanges at one moment, as one client may see them.
 pub struct Inspector {
@@ -53,8 +51,11 @@ impl Inspector {
         only_host: Option<&'a str>,
         from: (&'a str, &'a str),
     ) -> impl Iterator<Item = (&'a str, &'a str, &'a Exchange)> {
-        let hosts = self.hosts().into_iter().filter(move |host| only_host.is_none_or(|only| only == *host));
-        let names = hosts.flat_map(move |host| {
+        let hosts = match only_host {
+            Some(only) => BTreeSet::from_iter(self.lists_host(only).then_some(only)),
+            None => self.hosts(),
+        };
+        let names = hosts.into_iter().flat_map(move |host| {
             let declared = self.host(host).into_iter().flat_map(|it| it.exchanges.keys()).map(String::as_str);
             let names: BTreeSet<&str> = declared.chain(Host::PREDECLARED_EXCHANGES).collect();
             names.into_iter().map(move |name| (host, name))
@@ -74,7 +75,7 @@ impl Inspector {
         let known_as = self.names().for_rules(host, name);
         let authorized = self.session.permissions().authorize(Permission::amqp(Describe, &known_as));
         authorized.inspect_err(|error| self.session.count_rejection(error))?;
-        let found = routing::exchange(self.host(host), name).filter(|_| self.hosts().contains(host));
+        let found = routing::exchange(self.host(host), name).filter(|_| self.lists_host(host));
         found.ok_or_else(|| self.invalid("exchange", format!("there is no {name:?} in vhost {host:?}")))
     }
 
@@ -146,6 +147,11 @@ impl Inspector {
         Ok(message)
     }
 
+    /// The metadata, without the topics that the client may not see.
+    pub fn image(&self) -> &Image {
+        &self.image
+    }
+
     fn names(&self) -> Names<'_> {
         Names::new(self.session.authority(), &self.image)
     }
@@ -154,11 +160,62 @@ impl Inspector {
         self.names().virtual_hosts().chain([DEFAULT_HOST]).collect()
     }
 
-    fn host(&self, name: &str) -> Option<&Host> {
+    /// Whether the host is among [`Inspector::hosts`].
+    fn lists_host(&self, name: &str) -> bool {
+        name == DEFAULT_HOST || self.has_host(name) || self.host(name).is_some()
+    }
+
+    /// The virtual hosts that exist, and in which the client may describe anything.
+    pub fn visible_hosts(&self) -> impl Iterator<Item = &str> {
+        self.hosts().into_iter().filter(|host| self.has_host(host) && self.shows_host(host))
+    }
+
+    /// Whether clients can open the virtual host with this name.
+    pub fn has_host(&self, name: &str) -> bool {
+        self.names().has_host(name)
+    }
+
+    /// Whether the client may describe anything in this virtual host.
+    pub fn shows_host(&self, name: &str) -> bool {
+        let declared = self.host(name).into_iter().flat_map(|host| host.exchanges.keys()).map(String::as_str);
+        let mut exchanges = Host::PREDECLARED_EXCHANGES.into_iter().chain(declared);
+        exchanges.any(|exchange| self.shows_exchange(name, exchange)) || self.queues(name).next().is_some()
+    }
+
+    /// The queues of a virtual host by name, each also on its topic.
+    pub fn queues<'a>(
+        &'a self,
+        host: &str,
+    ) -> impl Iterator<Item = (&'a str, &'a DeclaredQueue, ResolvedQueue)> + use<'a> {
+        let all = self.host(host).into_iter().flat_map(|host| host.queues.iter());
+        all.filter_map(|(name, queue)| Some((name.as_str(), queue, self.resolve(queue)?)))
+    }
+
+    /// The policies of a virtual host by name. A client sees them if it may describe anything there.
+    pub fn policies<'a>(&'a self, host: &str) -> impl Iterator<Item = (&'a str, &'a Policy)> + use<'a> {
+        let shown = self.host(host).filter(|declared| !declared.policies.is_empty() && self.shows_host(host));
+        shown.into_iter().flat_map(|host| host.policies.iter()).map(|(name, policy)| (name.as_str(), policy))
+    }
+
+    /// The queue on its topic; `None`: the client may not see it.
+    pub fn resolve(&self, queue: &DeclaredQueue) -> Option<ResolvedQueue> {
+        let topic = self.image.topics.get(&queue.topic())?;
+        let is_listed = self.session.permissions().lists(&self.image, topic);
+        ResolvedQueue::of(topic, DeclaredQueue::GROUP).ok().filter(|_| is_listed)
+    }
+
+    /// Whether the client may describe both ends of a binding.
+    pub fn shows_binding(&self, host: &str, binding: &Binding) -> bool {
+        self.shows_exchange(host, &binding.source) && self.shows_destination(host, &Hop::Binding(binding))
+    }
+
+    /// All that is in a virtual host, also what the client may not see. `None`: it is empty.
+    pub fn host(&self, name: &str) -> Option<&Host> {
         self.image.topology.hosts.get(name)
     }
 
-    fn shows_exchange(&self, host: &str, name: &str) -> bool {
+    /// Whether the client may describe the exchange with this name.
+    pub fn shows_exchange(&self, host: &str, name: &str) -> bool {
         self.session.permissions().allows(Permission::amqp(Describe, &self.names().for_rules(host, name)))
     }
 
@@ -166,18 +223,11 @@ impl Inspector {
         if hop.is_to_exchange() {
             return self.shows_exchange(host, hop.destination());
         }
-        let queue = self.image.topology.queue(host, hop.destination());
-        let topic = queue.and_then(|queue| self.image.topics.get(&queue.topic()));
-        topic.is_some_and(|topic| self.session.permissions().lists(&self.image, topic))
+        self.image.topology.queue(host, hop.destination()).is_some_and(|queue| self.resolve(queue).is_some())
     }
 
     fn check_length(&self, field: &'static str, text: &str) -> Result<(), Error> {
-        if text.len() > NAME_BYTES_MAX {
-            return Err(
-                self.invalid(field, format!("{} bytes; expected {NAME_BYTES_MAX} at most", text.len()))
-            );
-        }
-        Ok(())
+        check_length(field, text).inspect_err(|error| self.session.count_rejection(error))
     }
 
     fn invalid(&self, field: &'static str, problem: String) -> Error {

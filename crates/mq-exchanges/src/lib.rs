@@ -5,8 +5,9 @@
 //!
 //! Reading order: `start`, `host` and `exchanges` (what a client can declare), `arguments`, `publishing`, `routing` and
 //! `storing`, `message` (a message as a record), `dead_letters` and `deaths`, `owners` (exclusive queues), `server_named`,
-//! `replies` and `mailboxes`, `inspection` (what operators see), `refusal`.
+//! `replies` and `mailboxes`, `administration` (hosts and policies), `inspection` (what operators see), `taking`, `refusal`.
 
+mod administration;
 mod arguments;
 mod dead_letters;
 mod deaths;
@@ -23,15 +24,22 @@ mod routing;
 mod server_named;
 mod start;
 mod storing;
+mod taking;
 
-pub use arguments::{QueueDeclaration, age_ms};
-pub use exchanges::Destination;
-pub use host::{AmqpQueue, Counts, VirtualHost};
+pub use administration::{Administration, check_policy};
+pub use arguments::QueueDeclaration;
+pub use exchanges::{Destination, check_binding, has_exchange_type};
+pub use host::{AmqpQueue, Counts, Declared, VirtualHost};
 pub use inspection::{Inspector, TracedMessage, arguments_text};
 pub use mailboxes::ReplyAddress;
 pub use message::Message;
 pub use mq_amqp_wire::{Table, Value};
 pub use publishing::{Published, Routed};
 pub use replies::REPLY_ADDRESS_PREFIX;
-pub use routing::Hop;
+pub use routing::{EXCHANGE_TYPES, Hop, exchange as find_exchange};
 pub use start::Exchanges;
+pub use taking::{HeldMessages, TakenMessage};
+
+/// The RabbitMQ that mq is compared with. Clients compare the property `version` with RabbitMQ's versions whatever the
+/// `product` is: NServiceBus refuses a server below 3.10. It has no suffix, which some parsers would refuse.
+pub const RABBITMQ_VERSION: &str = "4.2.0";

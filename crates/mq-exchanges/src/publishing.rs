@@ -1,14 +1,15 @@
 //! Publishes a client's message: checks it, routes it, and queues a copy for each of its queues.
 
-use crate::host::VirtualHost;
+use crate::host::{VirtualHost, check_length};
 use crate::message::{DELAY, Message};
 use crate::refusal::{ACCESS_REFUSED, PRECONDITION_FAILED, Refusal};
 use crate::replies::{self, REPLY_ADDRESS_PREFIX};
 use crate::routing::{self, KEY_STEPS_MAX_COUNT, KEYS_MAX_COUNT, OverBudget, Route};
 use bytes::Bytes;
+use mq_amqp_wire::packed::PROPERTIES_BYTES_MAX;
 use mq_amqp_wire::{DecodeError, Properties, Value};
 use mq_broker::Receipt;
-use mq_broker::api::Error;
+use mq_broker::api::{Error, invalid};
 use mq_broker::auth::Meter;
 use mq_broker::image::{Exchange, Image};
 use mq_types::ErrorReason;
@@ -116,6 +117,31 @@ impl VirtualHost {
                 None => Box::pin(self.catch_up_since(received_at)).await?,
             }
         }
+    }
+
+    /// Publishes a message that has come without a channel, and waits until its queues have it. Returns whether it has any.
+    ///
+    /// # Errors
+    /// As for [`VirtualHost::publish`] and [`Published::outcome`], or AMQP could not carry the message.
+    pub async fn publish_one(&self, message: &Message) -> Result<bool, Refusal> {
+        check_length("exchange", &message.exchange)?;
+        check_length("routing_key", &message.routing_key)?;
+        let mut properties = Vec::new();
+        message.properties.write(&mut properties);
+        if properties.len() > PROPERTIES_BYTES_MAX {
+            let problem = format_args!("{} bytes; expected {PROPERTIES_BYTES_MAX} at most", properties.len());
+            return Err(invalid("properties", problem).into());
+        }
+        self.session.wait_for_quota(Meter::BytesIn).await;
+        self.exchanges.broker.charge(
+            self.session.session(),
+            Meter::BytesIn,
+            properties.len() + message.body.len(),
+        );
+
+        let published = self.publish(message, Instant::now()).await?;
+        published.outcome().await?;
+        Ok(published.is_routed())
     }
 
     /// Checks and routes a message, for [`VirtualHost::publish_routed`].

@@ -12,6 +12,8 @@ pub struct Refusal {
     pub code: u16,
     /// The whole text, which begins with the name of the code.
     pub text: String,
+    /// The broker's error, if the refusal is for one. Other protocols than AMQP tell more kinds of these apart.
+    pub cause: Option<Box<Error>>,
 }
 
 /// A reply code with its name.
@@ -45,7 +47,7 @@ codes! {
 impl Code {
     /// A refusal with this code.
     pub fn because(self, why: impl Display) -> Refusal {
-        Refusal { code: self.0, text: format!("{} - {why}", self.1) }
+        Refusal { code: self.0, text: format!("{} - {why}", self.1), cause: None }
     }
 }
 
@@ -58,6 +60,15 @@ impl Refusal {
     /// Whether the refusal closes the connection, and not only its channel.
     pub fn closes_connection(&self) -> bool {
         self.code >= 500
+    }
+
+    /// The text without the name of the code.
+    pub fn reason(&self) -> &str {
+        self.text.split_once(" - ").map_or(&self.text, |(_, reason)| reason)
+    }
+
+    pub(crate) fn caused_by(self, error: Error) -> Refusal {
+        Refusal { cause: Some(Box::new(error)), ..self }
     }
 
     pub(crate) fn not_found(named: impl Display) -> Refusal {
@@ -86,6 +97,6 @@ impl From<Error> for Refusal {
             DiskFull | Overloaded => RESOURCE_ERROR,
             _ => INTERNAL_ERROR,
         };
-        code.because(error)
+        code.because(&error).caused_by(error)
     }
 }

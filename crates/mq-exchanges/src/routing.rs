@@ -1,6 +1,7 @@
 //! Finds the queues that a message goes to.
 
 mod budget;
+pub(crate) mod consistent_hash;
 mod hop;
 #[cfg(test)]
 mod tests;
@@ -12,8 +13,9 @@ pub use hop::Hop;
 use crate::arguments::is_same;
 use crate::message::Message;
 use budget::Budget;
+use bytes::Bytes;
 use mq_amqp_wire::{Table, Value};
-use mq_broker::amqp::stored;
+use mq_broker::amqp::{ALTERNATE_EXCHANGE, PolicyTarget, stored};
 use mq_broker::image::{Binding, Exchange, Host};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
@@ -21,22 +23,23 @@ use topic::KEY_BYTES_MAX;
 
 /// How many routing keys a message may have. Each is looked up in each exchange that the message passes.
 pub(crate) const KEYS_MAX_COUNT: usize = 256;
-pub(crate) const KINDS: [&str; 4] = ["direct", "fanout", "topic", "headers"];
+/// The ways in which an exchange can route.
+pub const EXCHANGE_TYPES: [&str; 5] = ["direct", "fanout", "topic", "headers", CONSISTENT_HASH];
+pub(crate) const CONSISTENT_HASH: &str = "x-consistent-hash";
 pub(crate) const MATCH_MODES: [&str; 4] = ["all", "any", "all-with-x", "any-with-x"];
 /// The type of exchange whose messages wait for as long as their header `x-delay` says, and the argument that says how it
 /// routes them.
 pub(crate) const DELAYED: &str = "x-delayed-message";
 pub(crate) const DELAYED_TYPE: &str = "x-delayed-type";
-pub(crate) const ALTERNATE_EXCHANGE: &str = "alternate-exchange";
 
 static PREDECLARED: LazyLock<BTreeMap<&str, Exchange>> = LazyLock::new(|| {
-    KINDS
+    EXCHANGE_TYPES
         .map(|kind| (kind, Exchange { kind: kind.to_owned(), is_durable: true, ..Exchange::default() }))
         .into()
 });
 
 /// The exchange with this name. `host` is `None` if nothing is declared in it.
-pub(crate) fn exchange<'a>(host: Option<&'a Host>, name: &str) -> Option<&'a Exchange> {
+pub fn exchange<'a>(host: Option<&'a Host>, name: &str) -> Option<&'a Exchange> {
     Host::predeclared_kind(name).map_or_else(|| host?.exchanges.get(name), |kind| PREDECLARED.get(kind))
 }
 
@@ -146,7 +149,7 @@ impl<'a, 'm> Search<'a, 'm> {
         }
         let Some(exchange) = exchange(Some(host), name) else { return Ok(()) };
         self.budget.spend_on_arguments(&exchange.arguments).await;
-        let routes_as = (exchange.kind == DELAYED).then(|| argument(exchange, DELAYED_TYPE)).flatten();
+        let routes_as = delayed_type(exchange);
         self.route.is_delayed |= routes_as.is_some();
         let found_before = self.found_count();
         match routes_as.as_deref().unwrap_or(&exchange.kind) {
@@ -168,10 +171,17 @@ impl<'a, 'm> Search<'a, 'm> {
                     }
                 }
             }
+            CONSISTENT_HASH => {
+                let bindings = Vec::from_iter(host.bindings.of(name));
+                for hash in consistent_hash::hashes(&stored(&exchange.arguments), self.message, keys) {
+                    self.budget.spend_on_key(bindings.len()).await?;
+                    self.follow(consistent_hash::choose(&bindings, hash));
+                }
+            }
             _ => self.follow(host.bindings.of(name)),
         }
         if self.found_count() == found_before
-            && let Some(alternate) = argument(exchange, ALTERNATE_EXCHANGE)
+            && let Some(alternate) = alternate_exchange(host, name, exchange)
         {
             self.note(|| Hop::Alternate { source: name.to_owned(), destination: alternate.clone() });
             self.pending.push(alternate);
@@ -211,8 +221,21 @@ impl<'a, 'm> Search<'a, 'm> {
     }
 }
 
-fn argument(exchange: &Exchange, name: &str) -> Option<String> {
-    stored(&exchange.arguments).get(name).and_then(Value::as_str).map(str::to_owned)
+/// The type by which an exchange that delays routes; `None`: it does not delay.
+pub(crate) fn delayed_type(exchange: &Exchange) -> Option<String> {
+    if exchange.kind == DELAYED { text_in(&exchange.arguments, DELAYED_TYPE) } else { None }
+}
+
+/// The exchange's own argument counts before its policy.
+fn alternate_exchange(host: &Host, name: &str, exchange: &Exchange) -> Option<String> {
+    text_in(&exchange.arguments, ALTERNATE_EXCHANGE).or_else(|| {
+        let (_, policy) = host.policies.applying_to(name, PolicyTarget::Exchange)?;
+        text_in(&policy.definition, ALTERNATE_EXCHANGE)
+    })
+}
+
+fn text_in(table: &Bytes, name: &str) -> Option<String> {
+    stored(table).get(name).and_then(Value::as_str).map(str::to_owned)
 }
 
 /// Of headers with the same name, the first counts.

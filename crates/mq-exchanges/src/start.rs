@@ -7,11 +7,15 @@ use crate::server_named::QueuesWithoutRule;
 use crate::storing::ArgumentCache;
 use futures::future::{BoxFuture, select};
 use mq_broker::amqp::{DeadLetter, DirectReply, ExchangeCalls, QueuedCopies, TrustedBroker};
+use mq_broker::api::Error;
 use mq_broker::queues::ConsumerId;
-use mq_broker::{Broker, WhenFull};
+use mq_broker::{Broker, BrokerSession, WhenFull};
 use std::fmt;
 use std::pin::pin;
 use std::sync::Arc;
+
+/// When a client of a broker that stops should try again, in ms.
+const RETRY_STOPPING_MS: u32 = 1_000;
 
 /// The exchanges of one broker. A connection uses them through a [`VirtualHost`](crate::VirtualHost).
 pub struct Exchanges {
@@ -42,6 +46,14 @@ impl Exchanges {
             select(stopping, pin!(running.owners.sweep())).await;
         });
         exchanges
+    }
+
+    /// The exchanges of this client's broker.
+    ///
+    /// # Errors
+    /// The broker has none, because it stops.
+    pub fn of(client: &BrokerSession) -> Result<Arc<Exchanges>, Error> {
+        client.exchanges().ok_or(Error::NoLeader { retry_after_ms: RETRY_STOPPING_MS })
     }
 }
 

@@ -1,15 +1,14 @@
 //! Turns a message into a record for each queue of its route, and hands those to the broker's publisher.
 
-use crate::arguments::MAX_PRIORITY;
 use crate::deaths;
 use crate::message::{HiddenHeaders, Message, RecordOptions};
 use crate::routing::Route;
 use crate::start::Exchanges;
-use mq_broker::amqp::{DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY, QueueType, stored};
+use mq_broker::amqp::{DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY, MAX_PRIORITY, QueueType};
 use mq_broker::api::{Error, SizeLimit};
 use mq_broker::config::TopicConfig;
 use mq_broker::controller::{Configure, QueueAction};
-use mq_broker::image::{DeclaredQueue, Image, Topic};
+use mq_broker::image::{DeclaredQueue, Image, Policy, Topic};
 use mq_broker::{Oversize, Receipt, Session};
 use mq_types::TopicId;
 use mq_types::batch::{BatchBuilder, NewRecord};
@@ -37,13 +36,16 @@ struct Arguments {
     routes_dead_letters_by_their_keys: bool,
 }
 
-/// The decoded arguments of queues, by the ids of the topic and the queue. They never change, and may be far larger than a message.
+/// The ids of a queue's topic and of the queue, and the revision of its policy.
+type QueueVersion = (TopicId, u64, Option<u64>);
+
+/// The decoded arguments of queues. They may be far larger than a message.
 #[derive(Default)]
-pub(crate) struct ArgumentCache(Mutex<HashMap<(TopicId, u64), Arguments>>);
+pub(crate) struct ArgumentCache(Mutex<HashMap<QueueVersion, Arguments>>);
 
 impl Arguments {
-    fn of(queue: &DeclaredQueue) -> Arguments {
-        let arguments = stored(&queue.arguments);
+    fn of(queue: &DeclaredQueue, policy: Option<&Policy>) -> Arguments {
+        let arguments = queue.arguments_with(policy);
         let (kind, has) = (QueueType::of(&arguments), |name| arguments.get(name).is_some());
         Arguments {
             is_stream: kind == QueueType::Stream,
@@ -54,14 +56,17 @@ impl Arguments {
 }
 
 impl ArgumentCache {
-    fn of(&self, topic: &Topic, queue: &DeclaredQueue) -> Arguments {
-        let info = topic.queues.get(DeclaredQueue::GROUP).filter(|_| !queue.arguments.is_empty());
-        let Some(key) = info.map(|info| (topic.id, info.id)) else { return Arguments::of(queue) };
+    fn of(&self, topic: &Topic, queue: &DeclaredQueue, policy: Option<&Policy>) -> Arguments {
+        let has_arguments = !queue.arguments.is_empty() || policy.is_some();
+        let Some(info) = topic.queues.get(DeclaredQueue::GROUP).filter(|_| has_arguments) else {
+            return Arguments::of(queue, policy);
+        };
+        let key = (topic.id, info.id, policy.map(|policy| policy.revision));
         let mut known = self.0.lock();
         if known.len() >= CACHED_MAX_COUNT {
             known.clear();
         }
-        *known.entry(key).or_insert_with(|| Arguments::of(queue))
+        *known.entry(key).or_insert_with(|| Arguments::of(queue, policy))
     }
 }
 
@@ -69,6 +74,7 @@ impl ArgumentCache {
 pub(crate) struct Target<'a> {
     pub(crate) topic: &'a Arc<Topic>,
     queue: &'a DeclaredQueue,
+    policy: Option<&'a Policy>,
     cache: &'a ArgumentCache,
 }
 
@@ -109,7 +115,7 @@ impl Target<'_> {
     }
 
     fn arguments(&self) -> Arguments {
-        self.cache.of(self.topic, self.queue)
+        self.cache.of(self.topic, self.queue, self.policy)
     }
 }
 
@@ -154,10 +160,11 @@ impl Exchanges {
 
     /// The queue with this name, unless it has ended with its connection.
     pub(crate) fn target<'a>(&'a self, image: &'a Image, host: &str, name: &str) -> Option<Target<'a>> {
-        let queue = image.topology.queue(host, name)?;
+        let host = image.topology.hosts.get(host)?;
+        let queue = host.queues.get(name)?;
         let topic = image.topics.get(&queue.topic())?;
         let is_live = queue.owner.is_none_or(|owner| !self.owners.has_ended(owner));
-        is_live.then_some(Target { topic, queue, cache: &self.arguments })
+        is_live.then_some(Target { topic, queue, policy: host.policy_of(queue), cache: &self.arguments })
     }
 
     /// Enables the queue's priorities if the message needs them, and waits until the publisher has memory.

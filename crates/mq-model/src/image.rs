@@ -16,7 +16,7 @@ mod wire;
 
 pub use crate::store::controller::{
     ActingUser, Backup, Binding, BrokerConfigs, Catalog, Cut, Damage, DeclaredQueue, Exchange, Gap,
-    GroupConfigs, QueueInfo, Recovery, Restore, Restored, Schedule,
+    GroupConfigs, HostSettings, Policy, QueueInfo, Recovery, Restore, Restored, Schedule,
 };
 pub use assignment::{Assignment, ReplicaInfo, ReportedHealth};
 pub use broker::{BrokerInfo, Drain};
@@ -26,7 +26,7 @@ pub use queue::QUEUES_PER_TOPIC_MAX_COUNT;
 pub use special_topics::{HALF_MESSAGES, UNRESOLVED_GROUP, counterpart};
 pub use topic::{COMPANION_SUFFIX, PartitionInfo, SHARED_TOPICS, Topic, topic_of_companion};
 pub use topics::{AssignedCounts, Topics};
-pub use topology::{BindingMap, BindingSet, Bindings, ByName, Host, Topology};
+pub use topology::{BindingMap, BindingSet, Bindings, ByName, Host, Policies, Topology};
 
 use crate::Feature;
 use crate::access::Access;
@@ -81,7 +81,7 @@ pub struct Image {
     pub next_allocation: BTreeMap<BrokerId, u32>,
     /// Who may do what. Images share it until it changes.
     pub access: Arc<Access>,
-    /// AMQP's exchanges, queues and bindings. Images share them until they change.
+    /// AMQP's virtual hosts and what is in them. Images share them until they change.
     pub topology: Arc<Topology>,
     /// The configs for the queues of groups, by group.
     pub group_configs: OrdMap<String, GroupConfigs>,

@@ -8,6 +8,7 @@
 mod no_asserts;
 
 pub mod access;
+pub mod amqp;
 pub mod api;
 pub mod archive;
 pub mod config;

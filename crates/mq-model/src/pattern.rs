@@ -1,4 +1,8 @@
-//! Regular expressions that clients send, which must match whole names.
+//! Regular expressions that clients send. Those of filters must match whole names; RabbitMQ's may match a part.
+
+mod partial;
+
+pub use partial::{InvalidPattern, PartialPattern};
 
 use regex::bytes::{Regex, RegexBuilder};
 use std::sync::LazyLock;

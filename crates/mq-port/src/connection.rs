@@ -179,6 +179,13 @@ impl Connection {
         }
     }
 
+    /// See [`ListedConnection::show_amqp`].
+    pub fn show_amqp(&self, state: mq_broker::AmqpState) {
+        if let Some(listed) = &self.listed {
+            listed.show_amqp(state);
+        }
+    }
+
     /// See [`ListedConnection::close_reason`].
     pub fn close_reason(&self) -> Option<&str> {
         self.listed.as_ref()?.close_reason()

@@ -55,7 +55,7 @@ front_ends! {
         trusts_network: config.security.allow_insecure_listeners,
         mechanisms: mechanisms_by_listener(config),
     };
-    amqp: "AMQP" = mq_amqp::Amqp { virtual_hosts: config.amqp.vhosts.clone(), exchanges, ..Default::default() };
+    amqp: "AMQP" = mq_amqp::Amqp { consumer_timeout: config.amqp.consumer_timeout, exchanges, ..Default::default() };
     rocketmq: "RocketMQ" = mq_rocketmq::RocketMq {
         auto_create_topics: config.rocketmq.auto_create_topics,
         body_bytes_max: config.rocketmq.body_bytes_max as usize,

@@ -63,6 +63,7 @@ pub(crate) fn join(pattern: &str) -> Heartbeat {
 /// Declares a queue, and returns its partition.
 async fn declare_in(running: &Running, host: &str, name: &str) -> ResolvedPartition {
     let host = VirtualHost::open(&running.exchanges, &running.local(), host);
+    host.administration().set_host(Default::default(), false).await.unwrap();
     host.declare_queue(name, Some(QueueDeclaration::default())).await.unwrap();
     host.queue(name).await.unwrap().queue.partition(0).unwrap().resolved()
 }

@@ -1,9 +1,7 @@
-//! What the declaration of an AMQP queue says about its dead letters, and the rights that moving them needs.
+//! What the arguments and the policy of an AMQP queue say about its dead letters, and the rights that moving them needs.
 
-use super::declaration::{
-    DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY, DEAD_LETTER_STRATEGY, OVERFLOW, QueueType, stored,
-};
 use super::names::{Names, queue_permission};
+use super::{DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY, DEAD_LETTER_STRATEGY, OVERFLOW, QueueType};
 use mq_amqp_wire::Value;
 use mq_auth::Permission;
 use mq_model::access::Operation::{Read, Write};
@@ -34,7 +32,7 @@ impl DeadLetterExchange {
     pub(crate) fn of(image: &Image, topic: &Topic) -> Option<DeadLetterExchange> {
         let info = topic.queues.get(DeclaredQueue::GROUP)?;
         let declared = image.declared_queue(topic)?;
-        let arguments = stored(&declared.arguments);
+        let arguments = image.topology.hosts.get(info.amqp_host.as_ref()?)?.arguments_in_force(declared);
         let text = |name| arguments.get(name).and_then(Value::as_str);
         Some(DeadLetterExchange {
             host: info.amqp_host.clone()?,

@@ -8,6 +8,7 @@ use mq_model::queues::{ConsumerId, Death, DiscardCause};
 use mq_peer::wire::call::DirectReply;
 use mq_types::QuorumId;
 use mq_types::batch::Record;
+use std::any::Any;
 use std::sync::{Arc, Weak};
 use tokio::sync::SetOnce;
 use tokio_util::sync::CancellationToken;
@@ -31,7 +32,7 @@ pub struct DeadLetter<'a> {
 pub type QueuedCopies = Result<Vec<Option<Receipt>>, DiscardCause>;
 
 /// The calls of the broker into its exchanges.
-pub trait ExchangeCalls: Send + Sync {
+pub trait ExchangeCalls: Any + Send + Sync {
     /// Queues a copy of a dead letter for each queue of its route. With [`WhenFull::Refuse`] the call waits for no other write.
     fn republish<'a>(&'a self, letter: DeadLetter<'a>, when_full: WhenFull) -> BoxFuture<'a, QueuedCopies>;
 

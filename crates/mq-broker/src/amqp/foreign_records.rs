@@ -16,7 +16,7 @@ pub(crate) async fn keep_topic(node: &Node, topic: &Topic) -> Result<(), Error> 
     }
     let action = Some(QueueAction::KeepTopic(topic.id.0.to_vec().into()));
     let request =
-        Request::ChangeQueues(QueueChange { name: topic.name.clone(), host: String::new(), action });
+        Request::ChangeQueues(QueueChange { name: topic.name.clone(), action, ..QueueChange::default() });
     let caller = Caller::new(Session::local("queues"));
     Box::pin(change_metadata(node, &caller, request)).await.map(drop)
 }

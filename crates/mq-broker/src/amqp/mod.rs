@@ -1,11 +1,11 @@
 //! What holds for the topics of AMQP's queues through whichever port they are reached, and where `mq-exchanges` joins
 //! the broker.
 //!
-//! Reading order: `names` (queues as topics), `declaration`, `user_ids`, `streams`, `dead_letter_exchange`, `exchange_calls` (what
+//! Reading order: `names` (queues as topics),  `user_ids`, `streams`, `dead_letter_exchange`, `exchange_calls` (what
 //! the broker asks of the exchanges), `trusted` (what they ask of the broker).
 
 mod dead_letter_exchange;
-mod declaration;
+
 mod exchange_calls;
 mod foreign_records;
 mod names;
@@ -16,13 +16,14 @@ mod user_ids;
 pub use crate::audit::amqp_arguments as arguments_text;
 pub use crate::queueing::Publisher;
 pub use dead_letter_exchange::DeadLetterExchange;
-pub use declaration::{
-    DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY, DEAD_LETTER_STRATEGY, OVERFLOW, QUEUE_TYPE, QueueType, stored,
-};
 pub(crate) use exchange_calls::AttachedExchanges;
 pub use exchange_calls::{DeadLetter, ExchangeCalls, QueuedCopies};
 pub(crate) use foreign_records::keep_topic;
-pub use names::{EXCLUSIVE_PREFIX, Names, needs_no_rule, queue_permission, topic_name};
+pub use mq_controller::hosts;
+pub use mq_model::amqp::*;
+pub use names::{
+    EXCLUSIVE_PREFIX, Names, bound_queue_permission, needs_no_rule, queue_permission, topic_name,
+};
 pub(crate) use streams::{check_added_partitions, correct_for_stream};
 pub use trusted::{DirectReply, ReplyMessage, TrustedBroker};
 pub use user_ids::{STAMP_HEADER, has_stamp, header, new_stamp};

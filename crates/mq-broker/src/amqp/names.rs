@@ -1,7 +1,8 @@
 //! From the name of a queue in its virtual host to the name of its topic, and back.
 
-use mq_auth::{AmqpName, Authority, Need, Permission, after_host, in_topic_name};
+use mq_auth::{AmqpName, Authority, Need, Permission, after_host};
 use mq_model::access::{DEFAULT_HOST, Operation};
+use mq_model::amqp::in_topic_name;
 use mq_model::image::{DeclaredQueue, Image};
 use mq_types::name::check_topic_name;
 use std::borrow::Cow;
@@ -17,8 +18,16 @@ pub fn needs_no_rule(name: &str) -> bool {
 
 /// The permission for a queue by its AMQP name. Whether the caller owns the queue is checked when it is looked up.
 pub fn queue_permission<'a>(right: Operation, queue: &'a AmqpName<'a>) -> Permission<'a> {
-    let need = if needs_no_rule(queue.name()) { Need::NoDenial } else { Need::Rule };
-    Permission::amqp(right, queue).needing(need)
+    Permission::queue(right, queue).needing(need_of(queue))
+}
+
+/// The same as [`queue_permission`] for a queue as the destination of a binding.
+pub fn bound_queue_permission<'a>(right: Operation, queue: &'a AmqpName<'a>) -> Permission<'a> {
+    Permission::amqp(right, queue).needing(need_of(queue))
+}
+
+fn need_of(queue: &AmqpName<'_>) -> Need {
+    if needs_no_rule(queue.name()) { Need::NoDenial } else { Need::Rule }
 }
 
 /// The name of a queue's topic. It is the name itself if a topic can have that and the virtual host is `/`. Otherwise
@@ -46,14 +55,32 @@ impl<'a> Names<'a> {
         Names { configured_hosts: authority.virtual_hosts(), image }
     }
 
-    /// The virtual hosts of the configuration, and those in which something is declared. Some come twice.
+    /// The virtual hosts of the configuration, and those in the image. Some come twice.
     pub fn virtual_hosts(self) -> impl Iterator<Item = &'a str> {
         self.configured_hosts.iter().chain(self.image.topology.hosts.keys()).map(String::as_str)
     }
 
+    /// Whether clients can open the virtual host with this name.
+    pub fn has_host(self, name: &str) -> bool {
+        self.is_configured(name)
+            || self.image.topology.hosts.get(name).is_some_and(|host| host.settings.is_some())
+    }
+
+    /// Whether this broker's configuration lists the virtual host.
+    pub fn is_configured(self, name: &str) -> bool {
+        self.configured_hosts.iter().any(|host| host == name)
+    }
+
+    /// The virtual hosts that this topic could be named for, and some others.
+    fn hosts_for(self, topic: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+        self.configured_hosts.iter().map(String::as_str).chain(self.image.topology.hosts_in_name_of(topic))
+    }
+
     /// A queue or an exchange as rules know it.
     pub fn for_rules<'n>(self, host: &'n str, name: &'n str) -> AmqpName<'n> {
-        AmqpName::new(host, name, topic_name(host, name), self.virtual_hosts())
+        let topic = topic_name(host, name);
+        let hosts = self.hosts_for(&topic);
+        AmqpName::new(host, name, topic, hosts)
     }
 
     /// The queue whose rules are those of this topic, and its declaration if it has one. `None`: it is a plain topic, as
@@ -72,7 +99,7 @@ impl<'a> Names<'a> {
 
     /// The host and the queue that a topic is named for. Such a topic may be created before its queue, and outlive it.
     pub fn named_by_checksum(self, topic: &'a str) -> Option<(&'a str, &'a str)> {
-        self.virtual_hosts().find_map(|host| {
+        self.hosts_for(topic).find_map(|host| {
             let (name, checksum) = after_host(topic, host)?.rsplit_once('-')?;
             (checksum.len() == 8 && topic_name(host, name) == topic).then_some((host, name))
         })

@@ -1,6 +1,6 @@
 //! What is special about the topic of a stream. Its consumers read the log of partition 0, so it gets no other.
 
-use super::declaration::{QueueType, stored};
+use super::{QueueType, stored};
 use crate::api::Error;
 use mq_model::controller::Request;
 use mq_model::image::{DeclaredQueue, Image, Topic};

@@ -1,9 +1,9 @@
-//! Changes of queues, of their records, and of AMQP's exchanges and bindings in words.
+//! Changes of queues, of their records, and of AMQP's topology in words.
 
 use super::arguments::{amqp_arguments, configs, list, quoted, set_and_unset};
 use crate::queueing::QueuePartition;
-use mq_model::controller::{QueueAction, QueueChange};
-use mq_model::image::{Binding, DeclaredQueue, Image, Topic};
+use mq_model::controller::{Declare, QueueAction, QueueChange};
+use mq_model::image::{Binding, DeclaredQueue, Exchange, Image, Topic};
 use mq_model::queues::Operation;
 use mq_types::TopicId;
 
@@ -36,38 +36,61 @@ pub(super) fn queue_change(image: &Image, change: &QueueChange) -> String {
         }
         QueueAction::KeepTopic(_) => format!("let topic {name} outlive its AMQP queue"),
         QueueAction::Delete(id) => deletion(image, name, *id),
-        QueueAction::Declare(declare) => {
-            let queue = &declare.queue;
-            let flags = flags([
-                ("durable", queue.is_durable),
-                ("exclusive", queue.owner.is_some()),
-                ("auto-delete", queue.is_auto_delete),
-            ]);
-            format!(
-                "declare {} on the {} topic {}: flags {flags}, arguments {}",
-                in_host("queue", name, host),
-                if queue.has_adopted_topic { "existing" } else { "new" },
-                declare.topic,
-                amqp_arguments(&queue.arguments)
-            )
-        }
-        QueueAction::DeclareExchange(exchange) => {
-            let flags = flags([
-                ("durable", exchange.is_durable),
-                ("internal", exchange.is_internal),
-                ("auto-delete", exchange.is_auto_delete),
-            ]);
-            format!(
-                "declare {}: type {}, flags {flags}, arguments {}",
-                in_host("exchange", name, host),
-                quoted(&exchange.kind),
-                amqp_arguments(&exchange.arguments)
-            )
-        }
+        QueueAction::Declare(declare) => queue_declaration(declare, name, host),
+        QueueAction::DeclareExchange(exchange) => exchange_declaration(exchange, name, host),
         QueueAction::DeleteExchange(()) => format!("delete {}", in_host("exchange", name, host)),
         QueueAction::Bind(it) => format!("bind {}", binding(it, "to", host)),
         QueueAction::Unbind(it) => format!("unbind {}", binding(it, "from", host)),
+        QueueAction::SetHost(settings) => format!(
+            "set vhost {}: default queue type {}, tags {}",
+            quoted(host),
+            quoted(&settings.default_queue_type),
+            list(settings.tags.iter().map(|tag| quoted(tag)))
+        ),
+        QueueAction::DeleteHost(()) => {
+            let queues_count = image.topology.hosts.get(host).map_or(0, |host| host.queues.len());
+            format!("delete vhost {} with {queues_count} queues", quoted(host))
+        }
+        QueueAction::SetPolicy(policy) => format!(
+            "set {}: pattern {}, for {}, priority {}, definition {}",
+            in_host("policy", name, host),
+            quoted(&policy.pattern),
+            quoted(&policy.apply_to),
+            policy.priority,
+            amqp_arguments(&policy.definition)
+        ),
+        QueueAction::DeletePolicy(()) => format!("delete {}", in_host("policy", name, host)),
     }
+}
+
+fn queue_declaration(declare: &Declare, name: &str, host: &str) -> String {
+    let queue = &declare.queue;
+    let flags = flags([
+        ("durable", queue.is_durable),
+        ("exclusive", queue.owner.is_some()),
+        ("auto-delete", queue.is_auto_delete),
+    ]);
+    format!(
+        "declare {} on the {} topic {}: flags {flags}, arguments {}",
+        in_host("queue", name, host),
+        if queue.has_adopted_topic { "existing" } else { "new" },
+        declare.topic,
+        amqp_arguments(&queue.arguments)
+    )
+}
+
+fn exchange_declaration(exchange: &Exchange, name: &str, host: &str) -> String {
+    let flags = flags([
+        ("durable", exchange.is_durable),
+        ("internal", exchange.is_internal),
+        ("auto-delete", exchange.is_auto_delete),
+    ]);
+    format!(
+        "declare {}: type {}, flags {flags}, arguments {}",
+        in_host("exchange", name, host),
+        quoted(&exchange.kind),
+        amqp_arguments(&exchange.arguments)
+    )
 }
 
 /// What an operation does to the records of a queue. `None`: the operation only reads, or is a client's daily work.

@@ -7,7 +7,9 @@ use mq_amqp_wire::{Table, Value};
 use mq_model::access::{AlterUser, Change, CreateUser, PasswordKeys, Quota, Rules, SetQuota};
 use mq_model::controller::{Configure, Declare, QueueAction, QueueChange, RecoverPartition};
 use mq_model::groups::{self, PartitionOffset, TopicPartition};
-use mq_model::image::{Binding, BrokerConfigs, DeclaredQueue, Exchange, GroupConfigs, QueueInfo, Topic};
+use mq_model::image::{
+    Binding, BrokerConfigs, DeclaredQueue, Exchange, GroupConfigs, Policy, QueueInfo, Topic,
+};
 use mq_model::queues::{Offsets, Operation};
 use mq_node::{OffsetSpec, ResolvedPartition};
 use mq_types::{BrokerId, Level, PartitionId, QuorumId, TopicId};
@@ -45,7 +47,7 @@ fn image() -> Image {
         image.topics.insert(Arc::new(topic));
         image.names.insert(name.into(), id);
     }
-    let host = Arc::make_mut(&mut image.topology).hosts.entry("shop".into()).or_default();
+    let host = Arc::make_mut(&mut image.topology).hosts.entry("shop".to_owned()).or_default();
     host.queues.insert("bills".into(), DeclaredQueue::default());
     image
 }
@@ -60,7 +62,12 @@ fn check(request: &Request, expected: &str) {
 }
 
 fn in_shop(name: &str, action: QueueAction) -> Request {
-    Request::ChangeQueues(QueueChange { name: name.into(), host: "shop".into(), action: Some(action) })
+    Request::ChangeQueues(QueueChange {
+        name: name.into(),
+        host: "shop".into(),
+        action: Some(action),
+        needs_created_host: false,
+    })
 }
 
 #[test]
@@ -259,6 +266,17 @@ fn declarations_and_bindings_show_their_keys_and_arguments() {
         &in_shop("", QueueAction::Unbind(Binding { is_to_exchange: true, ..binding })),
         &format!(r#"unbind exchange "q" from {named}: key "eu.*", {shown}"#),
     );
+}
+
+#[test]
+fn changes_of_virtual_hosts_and_policies_say_what_they_set() {
+    let definition = Table::from_iter([("dead-letter-exchange", "elsewhere".into())]).to_bytes();
+    let policy =
+        Policy { pattern: "^b".to_owned(), apply_to: "all".to_owned(), definition, ..Policy::default() };
+    let said = r#"set policy "p" in vhost "shop": pattern "^b", for "all", priority 0, definition {"dead-letter-exchange": "elsewhere"}"#;
+    check(&in_shop("p", QueueAction::SetPolicy(policy)), said);
+    check(&in_shop("p", QueueAction::DeletePolicy(())), r#"delete policy "p" in vhost "shop""#);
+    check(&in_shop("", QueueAction::DeleteHost(())), r#"delete vhost "shop" with 1 queues"#);
 }
 
 #[test]

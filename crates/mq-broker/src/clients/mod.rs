@@ -3,4 +3,5 @@
 pub(crate) mod open_connections;
 pub(crate) mod quotas;
 pub(crate) mod refused_clients;
+pub(crate) mod rehashes;
 pub(crate) mod shared_limits;

@@ -5,6 +5,7 @@ use mq_peer::Condition;
 use mq_peer::wire::{call, response};
 use mq_types::BrokerId;
 use parking_lot::Mutex;
+use prost::Message;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -16,6 +17,9 @@ use tokio_util::sync::CancellationToken;
 pub const PROTOCOLS: [&str; 5] = ["grpc", "kafka", "amqp", "rocketmq", "zeromq"];
 /// What is kept of the name that a client gives itself, in bytes.
 const CLIENT_NAME_BYTES_MAX: usize = 128;
+
+/// A description with channels ends with the connection that passes this size, in bytes.
+const DESCRIBED_BYTES_MAX: usize = 4 << 20;
 
 /// Names a connection in the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -59,6 +63,7 @@ struct Entry {
     opened_at: Instant,
     user: OnceLock<String>,
     client_name: OnceLock<String>,
+    amqp: Mutex<Option<Box<response::AmqpState>>>,
     close: CancellationToken,
     close_reason: OnceLock<String>,
 }
@@ -91,6 +96,7 @@ impl OpenConnections {
             opened_at: Instant::now(),
             user: OnceLock::new(),
             client_name: OnceLock::new(),
+            amqp: Mutex::default(),
             close,
             close_reason: OnceLock::new(),
         });
@@ -127,9 +133,13 @@ impl OpenConnections {
             .map(|(number, entry)| (*number, Arc::clone(entry)))
             .collect();
         if let Some(reason) = &call.close_reason {
-            let colon = if reason.is_empty() { "" } else { ": " };
+            let told = match reason.as_str() {
+                "" => "closed by an operator".to_owned(),
+                _ if call.is_whole_reason => reason.clone(),
+                _ => format!("closed by an operator: {reason}"),
+            };
             for (_, entry) in &selected {
-                entry.close_because(format!("closed by an operator{colon}{reason}"));
+                entry.close_because(told.clone());
             }
             if !selected.is_empty() {
                 tracing::info!(
@@ -139,9 +149,17 @@ impl OpenConnections {
                 );
             }
         }
-        let named = selected.iter().take(call.count_max as usize);
+        let (mut connections, mut size_bytes) = (Vec::new(), 0);
+        for (number, entry) in selected.iter().take(call.count_max as usize) {
+            let described = entry.describe(*number, call.with_channels);
+            size_bytes += described.amqp.as_ref().map_or(0, Message::encoded_len);
+            connections.push(described);
+            if size_bytes > DESCRIBED_BYTES_MAX {
+                break;
+            }
+        }
         response::Connections {
-            connections: named.map(|(number, entry)| entry.describe(*number)).collect(),
+            connections,
             selected_count: u32::try_from(selected.len()).unwrap_or(u32::MAX),
         }
     }
@@ -167,7 +185,7 @@ impl Entry {
         !self.close.is_cancelled() && is(&call.protocol, self.protocol()) && is(&call.user, self.user())
     }
 
-    fn describe(&self, number: u64) -> response::Connection {
+    fn describe(&self, number: u64, with_channels: bool) -> response::Connection {
         response::Connection {
             number,
             protocol: self.protocol().to_owned(),
@@ -175,6 +193,7 @@ impl Entry {
             address: if self.session.is_local() { String::new() } else { self.session.address.to_string() },
             client_name: self.client_name.get().cloned().unwrap_or_default(),
             age_ms: u64::try_from(self.opened_at.elapsed().as_millis()).unwrap_or(u64::MAX),
+            amqp: if with_channels { self.amqp.lock().as_deref().cloned() } else { None },
         }
     }
 }
@@ -200,6 +219,11 @@ impl ListedConnection {
             let kept = &name[..name.floor_char_boundary(CLIENT_NAME_BYTES_MAX)];
             self.entry.client_name.get_or_init(|| kept.to_owned());
         }
+    }
+
+    /// Shows operators what a connection of AMQP has open.
+    pub fn show_amqp(&self, state: response::AmqpState) {
+        *self.entry.amqp.lock() = Some(Box::new(state));
     }
 
     /// What to tell the client, if an operator or a withdrawal has closed the connection.

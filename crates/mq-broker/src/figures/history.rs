@@ -12,6 +12,7 @@ pub(crate) use store::{Key, Resolution, STEP_COUNT};
 
 use self::store::{Sample, Store};
 use crate::figures::metrics::Measured;
+use crate::figures::queue_rates::QueueRates;
 use crate::figures::totals;
 use mq_node::{Node, wall_ms};
 use mq_peer::wire::{call, response};
@@ -34,6 +35,7 @@ pub(crate) struct History {
     store: Mutex<Store>,
     /// The last sample, also of the series for which the store has no room.
     latest: Mutex<Sample>,
+    queue_rates: Mutex<QueueRates>,
     /// Locked while the file is written. `None` after the last time: the directory may then be another broker's.
     directory: Mutex<Option<PathBuf>>,
 }
@@ -41,7 +43,7 @@ pub(crate) struct History {
 impl History {
     pub(crate) fn open(node: Arc<Node>, measured: Measured, directory: &Path) -> History {
         let (store, directory) = (Mutex::new(file::read(directory)), Mutex::new(Some(directory.to_owned())));
-        History { node, measured, store, latest: Mutex::default(), directory }
+        History { node, measured, store, latest: Mutex::default(), queue_rates: Mutex::default(), directory }
     }
 
     /// Samples at each multiple of the step, as all brokers do. Never returns.
@@ -81,6 +83,20 @@ impl History {
             .lock()
             .get(&Key { topic: Some(topic), ..Key::of_broker(metric) })
             .map_or(0.0, |rate| (*rate).into())
+    }
+
+    /// The totals that a call asks for, with the rates of the last sample.
+    pub(crate) fn queue_totals(&self, call: &call::Totals) -> Vec<response::QueueTotals> {
+        let mut queues = totals::of_queues(&self.node, |image, topic| {
+            (call.topic_id.is_empty() || call.topic_id == topic.id.0)
+                && (call.with_exclusive || !image.is_exclusive(topic))
+        });
+        for queue in &mut queues {
+            let topic = TopicId::from_slice(&queue.topic_id).expect("it is the id of a topic");
+            queue.appended.get_or_insert_default().per_second = self.latest_rate(Metric::RecordsIn, topic);
+            self.queue_rates.lock().fill_in(queue);
+        }
+        queues
     }
 
     pub(crate) fn read(&self, call: &call::History) -> response::History {
@@ -144,8 +160,15 @@ impl History {
             add(Metric::LagSeconds, None, &group, lag.ms.map_or(f64::NAN, |ms| ms as f64 / 1e3));
             add(Metric::LagRecords, None, &group, lag.records.map_or(f64::NAN, |count| count as f64));
         }
-        for queue in totals::of_queues(&self.node) {
+        let queues = totals::of_queues(&self.node, |_, _| true);
+        let mut rates = self.queue_rates.lock();
+        *rates = rates.after(&queues, elapsed);
+        drop(rates);
+        for queue in queues {
             let topic = TopicId::from_slice(&queue.topic_id);
+            if topic.and_then(|id| image.topics.get(&id)).is_none_or(|topic| image.is_exclusive(topic)) {
+                continue;
+            }
             add(Metric::ReadyRecords, topic, &queue.group, queue.ready_count as f64);
             add(Metric::DeadRecords, topic, &queue.group, queue.dead_count as f64);
         }

@@ -2,4 +2,5 @@
 
 pub(crate) mod history;
 pub(crate) mod metrics;
+mod queue_rates;
 pub(crate) mod totals;

@@ -83,7 +83,20 @@ impl Queues {
         name: &str,
         action: QueueAction,
     ) -> Result<(), Error> {
-        let change = QueueChange { name: name.to_owned(), host: host.to_owned(), action: Some(action) };
+        let adds_to_host = matches!(
+            action,
+            QueueAction::Declare(_)
+                | QueueAction::DeclareExchange(_)
+                | QueueAction::Bind(_)
+                | QueueAction::SetPolicy(_)
+        );
+        let is_configured = self.node.security.authority.virtual_hosts().iter().any(|it| it == host);
+        let change = QueueChange {
+            name: name.to_owned(),
+            host: host.to_owned(),
+            action: Some(action),
+            needs_created_host: adds_to_host && !is_configured,
+        };
         let request = controller::Request::ChangeQueues(change);
         let audit = audit_metadata_change(&self.node, &caller.session, &request);
         audited(audit, Box::pin(change_metadata(&self.node, caller, request))).await.map(drop)

@@ -71,9 +71,11 @@ impl AccessCalls<'_> {
             _ => Ok(match resource.host_and_name() {
                 Some((host, name)) => {
                     let image = self.client.node().images.current();
+                    let is_queue = image.topology.queue(&host, &name).is_some();
+                    let on_name = if is_queue { Permission::queue } else { Permission::amqp };
                     let name =
                         crate::amqp::Names::new(self.client.authority(), &image).for_rules(&host, &name);
-                    explain(Permission::amqp(operation, &name))
+                    explain(on_name(operation, &name))
                 }
                 None => self.client.permissions().judge(Permission::on(operation, resource), explain),
             }),
@@ -115,8 +117,11 @@ impl AccessCalls<'_> {
     /// # Errors
     /// The client is no administrator, the controller refused the change, or the outcome is unknown.
     pub async fn change(self, mut change: Change, validate_only: bool) -> Result<(), Error> {
-        if let Change::CreateUser(create) = &mut change {
-            create.decoy_seed = rand::random::<[u8; 32]>().to_vec();
+        let new_seed = || rand::random::<[u8; 32]>().to_vec();
+        match &mut change {
+            Change::CreateUser(create) => create.decoy_seed = new_seed(),
+            Change::PutUser(put) => put.decoy_seed = new_seed(),
+            _ => {}
         }
         self.client.change_metadata(Request::ChangeAccess { change, validate_only }).await.map(drop)
     }

@@ -40,7 +40,8 @@ pub(crate) fn judge<T>(
     let Some((name, declared)) = Names::new(&node.security.authority, &image).queue_of_topic(topic) else {
         return judge(permission);
     };
-    let may_write = || node.security.authority.grants(session, Permission::amqp(Write, &name));
+    let on_name = if declared.is_some() { Permission::queue } else { Permission::topic_in_host };
+    let may_write = || node.security.authority.grants(session, on_name(Write, &name));
     let need = match (declared.and_then(|queue| queue.owner), operation) {
         (None, _) => Need::Rule,
         (owner, _) if owner == connection && needs_no_rule(name.name()) => Need::NoDenial,
@@ -50,7 +51,7 @@ pub(crate) fn judge<T>(
         (_, Describe) if may_write() => Need::Rule,
         _ => Need::Administrator,
     };
-    judge(Permission::amqp(operation, &name).needing(need))
+    judge(on_name(operation, &name).needing(need))
 }
 
 impl Permissions<'_> {

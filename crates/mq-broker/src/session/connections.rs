@@ -21,6 +21,9 @@ const USER_BYTES_MAX: usize = 1_024;
 /// How many closed connections are described.
 const CLOSED_NAMED_MAX_COUNT: usize = 1_000;
 
+/// How many connections with their channels one broker describes at a time.
+const AMQP_PAGE_MAX_COUNT: usize = 5_000;
+
 /// A connection must match all fields that are set.
 #[derive(Clone, Debug, Default)]
 pub struct ConnectionFilter {
@@ -49,6 +52,8 @@ pub struct ClientConnection {
     pub client_name: String,
     /// How long the connection has been open.
     pub age_ms: u64,
+    /// Only from [`OperationCalls::amqp_connections`].
+    pub amqp: Option<response::AmqpState>,
 }
 
 /// The connections that match a filter.
@@ -68,6 +73,8 @@ struct Selection<'call> {
     /// `None`: nothing is closed.
     close_reason: Option<&'call str>,
     spared: Option<ConnectionId>,
+    /// Whether a tool for RabbitMQ asks. It wants the channels, and its reason is all that a client is told.
+    is_for_rabbitmq: bool,
 }
 
 impl OperationCalls<'_> {
@@ -83,8 +90,72 @@ impl OperationCalls<'_> {
     ) -> Result<SelectedConnections, Error> {
         self.client.require(Permission::cluster(Describe))?;
         self.client.count_if_error(filter.check())?;
-        let selection = Selection { filter, after, count_max, close_reason: None, spared: None };
+        let selection =
+            Selection { filter, after, count_max, close_reason: None, spared: None, is_for_rabbitmq: false };
         self.client.count_if_error(self.select_connections(selection).await)
+    }
+
+    /// The connections of AMQP that have opened a virtual host, with their channels. `only`: the one to look for.
+    ///
+    /// # Errors
+    /// The client may not describe the cluster.
+    pub async fn amqp_connections(self, only: Option<ConnectionId>) -> Result<Vec<ClientConnection>, Error> {
+        self.client.require(Permission::cluster(Describe))?;
+        let brokers = self.client.parts.surveyor.brokers_to_ask(None)?;
+        let of_each = brokers.into_iter().map(|broker| self.amqp_connections_of(broker, only));
+        let all = futures::future::try_join_all(of_each).await?;
+        Ok(all.into_iter().flatten().filter(|connection| connection.amqp.is_some()).collect())
+    }
+
+    /// Asks one broker page by page, since it may end a page early. One that does not answer has no clients to list.
+    async fn amqp_connections_of(
+        self,
+        broker: BrokerId,
+        id: Option<ConnectionId>,
+    ) -> Result<Vec<ClientConnection>, Error> {
+        let filter =
+            &ConnectionFilter { id, broker: Some(broker), protocol: Some("amqp".to_owned()), user: None };
+        let mut all = Vec::<ClientConnection>::new();
+        loop {
+            let after = all.last().map(|last| last.id);
+            let count_max = AMQP_PAGE_MAX_COUNT;
+            let selection = Selection {
+                filter,
+                after,
+                count_max,
+                close_reason: None,
+                spared: None,
+                is_for_rabbitmq: true,
+            };
+            let page = self.select_connections(selection).await?;
+            let is_last = page.first.items.len() == page.count;
+            all.extend(page.first.items);
+            if is_last {
+                return Ok(all);
+            }
+        }
+    }
+
+    /// Closes connections of AMQP as RabbitMQ does: their clients are told just the reason.
+    ///
+    /// # Errors
+    /// As for [`OperationCalls::close_connections`].
+    pub async fn close_amqp_connections(
+        self,
+        filter: ConnectionFilter,
+        reason: &str,
+    ) -> Result<SelectedConnections, Error> {
+        let filter = &ConnectionFilter { protocol: Some("amqp".to_owned()), ..filter };
+        let close_reason = Some(reason);
+        let selection = Selection {
+            filter,
+            after: None,
+            count_max: 0,
+            close_reason,
+            spared: None,
+            is_for_rabbitmq: true,
+        };
+        self.close(selection, reason).await
     }
 
     /// Closes the connections that match, but not `own`, which has to carry the response.
@@ -98,13 +169,23 @@ impl OperationCalls<'_> {
         own: Option<ConnectionId>,
         validate_only: bool,
     ) -> Result<SelectedConnections, Error> {
+        let selection = Selection {
+            filter,
+            after: None,
+            count_max: CLOSED_NAMED_MAX_COUNT,
+            close_reason: (!validate_only).then_some(reason),
+            spared: own,
+            is_for_rabbitmq: false,
+        };
+        self.close(selection, reason).await
+    }
+
+    async fn close(self, selection: Selection<'_>, reason: &str) -> Result<SelectedConnections, Error> {
+        let Selection { filter, close_reason, .. } = selection;
         self.client.require(Permission::cluster(Alter))?;
         self.client.count_if_error(filter.check().and_then(|()| check_close(filter, reason)))?;
-        let close_reason = (!validate_only).then_some(reason);
         let audit =
             self.client.begin_audit(|_| close_reason.map(|reason| audit::close_connections(filter, reason)));
-        let selection =
-            Selection { filter, after: None, count_max: CLOSED_NAMED_MAX_COUNT, close_reason, spared: own };
         self.client.count_if_error(audited(audit, self.select_connections(selection)).await)
     }
 
@@ -151,6 +232,8 @@ impl Selection<'_> {
             user: self.filter.user.clone().unwrap_or_default(),
             count_max: u32::try_from(self.count_max).unwrap_or(u32::MAX),
             close_reason: self.close_reason.map(str::to_owned),
+            is_whole_reason: self.is_for_rabbitmq,
+            with_channels: self.is_for_rabbitmq,
         })
     }
 }
@@ -185,7 +268,15 @@ fn check_close(filter: &ConnectionFilter, reason: &str) -> Result<(), Error> {
 
 impl ClientConnection {
     fn of(broker: BrokerId, connection: response::Connection) -> ClientConnection {
-        let response::Connection { number, protocol, user, address, client_name, age_ms } = connection;
-        ClientConnection { id: ConnectionId { broker, number }, protocol, user, address, client_name, age_ms }
+        let response::Connection { number, protocol, user, address, client_name, age_ms, amqp } = connection;
+        ClientConnection {
+            id: ConnectionId { broker, number },
+            protocol,
+            user,
+            address,
+            client_name,
+            age_ms,
+            amqp,
+        }
     }
 }

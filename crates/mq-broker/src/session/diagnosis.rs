@@ -38,6 +38,11 @@ impl DiagnosisCalls<'_> {
         self.client.node().condition().withdrawal().filter(|_| !self.client.session().is_local())
     }
 
+    /// When the first of this broker's certificates expires, in ms since the Unix epoch. Any client of TLS learns that.
+    pub fn certificate_expiry_ms(self) -> Option<i64> {
+        self.client.node().security.tls.iter().flat_map(|tls| tls.expiries()).map(|expiry| expiry.at_ms).min()
+    }
+
     /// Like [`DiagnosisCalls::survey`], but hardly waits for brokers that lead none of these quorums.
     pub async fn survey_promptly(self, quorums: Vec<QuorumId>) -> Survey {
         self.client.parts.surveyor.survey_promptly(self.client.session(), self.client.image(), quorums).await

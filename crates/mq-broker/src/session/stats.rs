@@ -72,8 +72,9 @@ impl StatsCalls<'_> {
     /// The topics that the client may describe, each with the brokers' parts. `None`: not every partition has exactly
     /// one leader among those that have answered.
     pub async fn topics(self) -> Result<Answers<(Arc<Topic>, Option<Vec<TopicTotals>>)>, Error> {
-        let call = call::Totals { of_queues: false };
-        let Answers { items, unanswered } = self.ask_all(call, || self.client.parts.totals(call)).await?;
+        let call = call::Totals::default();
+        let Answers { items, unanswered } =
+            self.ask_all(call.clone(), || self.client.parts.totals(call)).await?;
         let mut parts = HashMap::<_, Vec<_>>::new();
         for mut part in items.into_iter().flat_map(|(_, totals)| totals.topics) {
             parts.entry(std::mem::take(&mut part.topic_id)).or_default().push(part);
@@ -90,8 +91,9 @@ impl StatsCalls<'_> {
 
     /// The same as [`StatsCalls::topics`] for queues.
     pub async fn queues(self) -> Result<Answers<(ResolvedQueue, Option<Vec<QueueTotals>>)>, Error> {
-        let call = call::Totals { of_queues: true };
-        let Answers { items, unanswered } = self.ask_all(call, || self.client.parts.totals(call)).await?;
+        let call = call::Totals { of_queues: true, ..Default::default() };
+        let Answers { items, unanswered } =
+            self.ask_all(call.clone(), || self.client.parts.totals(call)).await?;
         let mut parts = HashMap::<_, Vec<_>>::new();
         for part in items.into_iter().flat_map(|(_, totals)| totals.queues) {
             parts.entry((part.topic_id.clone(), part.group.clone())).or_default().push(part);
@@ -216,7 +218,7 @@ impl StatsCalls<'_> {
         })
     }
 
-    async fn ask_all<C: Call>(
+    pub(super) async fn ask_all<C: Call>(
         self,
         call: C,
         own_reply: impl FnOnce() -> C::Reply,
@@ -237,6 +239,6 @@ impl GroupLags {
     }
 }
 
-fn is_whole(topic: &Topic, led_counts: impl Iterator<Item = u64>) -> bool {
+pub(super) fn is_whole(topic: &Topic, led_counts: impl Iterator<Item = u64>) -> bool {
     led_counts.sum::<u64>() == topic.partitions.len() as u64
 }

@@ -4,7 +4,10 @@ use super::{
     AccessCalls, BrokerSession, ConfigCalls, DiagnosisCalls, GroupCalls, HalfCalls, KeyedCalls,
     OperationCalls, PublishCalls, QueueCalls, StatsCalls, TransactionCalls,
 };
+use crate::amqp::ExchangeCalls;
 use mq_model::access::Operation::{AlterConfigs, DescribeConfigs};
+use std::any::Any;
+use std::sync::Arc;
 
 impl BrokerSession {
     /// Consumer groups.
@@ -20,6 +23,12 @@ impl BrokerSession {
     /// Queues.
     pub fn queues(&self) -> QueueCalls<'_> {
         QueueCalls { client: self }
+    }
+
+    /// What was attached to the broker as its exchanges; `None`: nothing of this type is.
+    pub fn exchanges<T: ExchangeCalls>(&self) -> Option<Arc<T>> {
+        let attached: Arc<dyn Any + Send + Sync> = self.parts.queues.exchanges.get()?;
+        attached.downcast().ok()
     }
 
     /// Records that come one by one.

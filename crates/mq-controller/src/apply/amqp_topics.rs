@@ -70,7 +70,5 @@ pub(crate) fn undeclare_queue(image: &mut Image, topic_id: TopicId) {
 }
 
 pub(crate) fn change_host(image: &mut Image, name: &str, change: impl FnOnce(&mut Host)) {
-    let hosts = &mut Arc::make_mut(&mut image.topology).hosts;
-    change(hosts.entry(name.to_owned()).or_default());
-    hosts.retain(|_, host| host.size_bytes() > 0);
+    Arc::make_mut(&mut image.topology).change_host(name, change);
 }

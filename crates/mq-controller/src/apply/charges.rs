@@ -47,7 +47,7 @@ fn charged_to_mut<'a>(image: &'a mut Image, change: &QueueChange) -> Option<&'a 
     }
 }
 
-fn charge_in_topology(image: &mut Image, user: &str, QueueChange { name, host, action }: &QueueChange) {
+fn charge_in_topology(image: &mut Image, user: &str, QueueChange { name, host, action, .. }: &QueueChange) {
     let Some(host) = Arc::make_mut(&mut image.topology).hosts.get_mut(host) else { return };
     match action {
         Some(QueueAction::Declare(_)) => {

@@ -5,11 +5,13 @@
 
 use super::acting_user::{follow_acting_user, user_to_store};
 use super::amqp_topics::{adopt_topic, change_host, keep_topic, release_topic};
+use super::policies::{follow_policies, set_policy};
 use super::topics::{create_topic, live_topic_mut, purge_topic};
 use crate::rejection::Rejection;
 use mq_model::controller::{Configure, Declare, QueueAction, QueueChange, Reply};
 use mq_model::image::{
-    COMPANION_SUFFIX, DeclaredQueue, GroupConfigs, Image, QueueInfo, Topic, UNRESOLVED_GROUP, counterpart,
+    COMPANION_SUFFIX, DeclaredQueue, GroupConfigs, Host, Image, QueueInfo, Topic, UNRESOLVED_GROUP,
+    counterpart,
 };
 use mq_types::{BrokerId, TopicId};
 use std::collections::BTreeMap;
@@ -24,7 +26,11 @@ pub(crate) const COMPANION_QUEUE_CONFIGS: [(&str, &str); 3] =
     [("attempts.max", "15"), ("backoff.ms", "0"), ("lock.ms", "30000")];
 
 pub(crate) fn change_queues(image: &mut Image, change: &QueueChange) -> Result<Reply, Rejection> {
-    let QueueChange { name, host, action } = change;
+    let QueueChange { name, host, action, needs_created_host } = change;
+    if *needs_created_host && image.topology.hosts.get(host).is_none_or(|host| host.settings.is_none()) {
+        return Err(Rejection::UnknownHost { host: host.clone() });
+    }
+
     let id = image.revision.next().0;
     match action {
         None => {}
@@ -51,6 +57,12 @@ pub(crate) fn change_queues(image: &mut Image, change: &QueueChange) -> Result<R
         Some(QueueAction::Unbind(binding)) => {
             change_host(image, host, |host| host.unbind([binding.clone().into()]));
         }
+        Some(QueueAction::SetHost(settings)) => {
+            change_host(image, host, |host| host.settings = Some(settings.clone()));
+        }
+        Some(QueueAction::DeleteHost(())) => delete_host(image, host),
+        Some(QueueAction::SetPolicy(policy)) => set_policy(image, host, name, Some(policy)),
+        Some(QueueAction::DeletePolicy(())) => set_policy(image, host, name, None),
     }
     Ok(Reply::Done)
 }
@@ -82,6 +94,7 @@ fn declare_queue(
     if !queues.contains_key(DeclaredQueue::GROUP) {
         queues.insert(DeclaredQueue::GROUP.to_owned(), info);
         change_host(image, &change.host, |host| host.queues.insert(change.name.clone(), queue.clone()));
+        follow_policies(image, &change.host, &change.name, None);
     }
     Ok(())
 }
@@ -109,12 +122,31 @@ fn delete_queue(image: &mut Image, group: &str, id: u64) -> Result<(), Rejection
     let Some(topic) = image.topics.values().find(has_queue).cloned() else { return Ok(()) };
 
     let declared = if group == DeclaredQueue::GROUP { image.declared_queue(&topic) } else { None };
-    match declared {
-        Some(declared) if declared.ends_with_topic() => drop(purge_topic(image, topic.id, None)?),
-        Some(declared) => release_topic(image, topic.id, declared.has_adopted_topic),
+    match declared.cloned() {
+        Some(declared) => delete_declared_queue(image, &declared)?,
         None => image.topics.change(topic.id, |topic| drop(topic.queues.remove(group))),
     }
     Ok(())
+}
+
+fn delete_declared_queue(image: &mut Image, queue: &DeclaredQueue) -> Result<(), Rejection> {
+    if queue.ends_with_topic() {
+        purge_topic(image, queue.topic(), None)?;
+    } else {
+        release_topic(image, queue.topic(), queue.has_adopted_topic);
+    }
+    Ok(())
+}
+
+fn delete_host(image: &mut Image, name: &str) {
+    let Some(host) = image.topology.hosts.get(name).cloned() else { return };
+    for queue in host.queues.values() {
+        delete_declared_queue(image, queue).expect("a declared queue has a live topic");
+    }
+    change_host(image, name, |host| *host = Host::default());
+    if image.access.users.values().any(|user| user.permissions.contains_key(name)) {
+        Arc::make_mut(&mut image.access).forget_host(name);
+    }
 }
 
 pub(crate) fn configure_group(image: &mut Image, group: &str, change: &GroupConfigs) {

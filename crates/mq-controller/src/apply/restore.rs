@@ -5,6 +5,7 @@
 
 use super::allocation::{allocate_partitions, check_placement};
 use super::amqp_topics::change_host;
+use super::policies::{follow_policies, set_policy};
 use super::topics::{check_name_free, remove_topic};
 use crate::rejection::Rejection;
 use mq_model::api::invalid;
@@ -126,6 +127,9 @@ pub(crate) fn finish_restore(image: &mut Image, finish: &FinishRestore, at_ms: i
     if let Some(taken) = closed.iter().find_map(|topic| image.topic(&topic.name)) {
         return Err(Rejection::NameTaken { name: taken.name.clone(), topic_id: taken.id });
     }
+    if is_full {
+        add_saved_hosts(image, &saved);
+    }
     for topic in closed {
         image.names.insert(topic.name.clone(), topic.id);
         image.topics.change(topic.id, |topic| {
@@ -154,12 +158,30 @@ fn declare_again(image: &mut Image, saved: &Image, topic: &Topic) {
     else {
         return image.topics.change(topic.id, |topic| drop(topic.queues.remove(DeclaredQueue::GROUP)));
     };
-    let bindings = saved.topology.hosts[host].bindings.to_queue(name);
+    let saved_host = &saved.topology.hosts[host];
+    let bindings = saved_host.bindings.to_queue(name);
     change_host(image, host, |host| {
+        // No client could reach the queue in a host that was deleted since.
+        host.settings = host.settings.take().or_else(|| saved_host.settings.clone());
         host.queues
             .insert(name.clone(), DeclaredQueue { topic_id: topic.id.0.to_vec().into(), ..queue.clone() });
         bindings.into_iter().for_each(|binding| host.bind(&binding));
     });
+    follow_policies(image, host, name, saved_host.policy_of(queue));
+}
+
+/// Adds the saved virtual hosts and their policies. They come before the queues, which would otherwise lose their policies.
+fn add_saved_hosts(image: &mut Image, saved: &Image) {
+    for (host, old) in &saved.topology.hosts {
+        change_host(image, host, |host| {
+            host.settings = host.settings.take().or_else(|| old.settings.clone());
+        });
+        for (name, policy) in old.policies.iter() {
+            if image.topology.hosts.get(host).is_none_or(|host| !host.policies.contains_key(name)) {
+                set_policy(image, host, name, Some(policy));
+            }
+        }
+    }
 }
 
 /// Adds all that belongs to no topic. What this cluster has stays, so its administrator is not locked out.

@@ -1,5 +1,6 @@
 //! Checks changes of queues and of AMQP's topology, and places the topics that they create.
 
+use super::hosts;
 use super::partition_count::check_partition_count;
 use crate::apply::queues::COMPANION_QUEUE_CONFIGS;
 use crate::options::Options;
@@ -40,7 +41,13 @@ pub(super) fn plan_queue_change(
 ) -> Result<QueueChange, Error> {
     let grows = matches!(
         change.action,
-        Some(QueueAction::Declare(_) | QueueAction::DeclareExchange(_) | QueueAction::Bind(_))
+        Some(
+            QueueAction::Declare(_)
+                | QueueAction::DeclareExchange(_)
+                | QueueAction::Bind(_)
+                | QueueAction::SetHost(_)
+                | QueueAction::SetPolicy(_)
+        )
     );
     let bytes_max = options.topology_bytes_max;
     if grows && image.topology.size_bytes() + change.encoded_len() > bytes_max {
@@ -49,6 +56,7 @@ pub(super) fn plan_queue_change(
         return Err(invalid("arguments", problem));
     }
     change.action.iter_mut().try_for_each(|action| plan_acting_user(action, image))?;
+    let host = image.topology.hosts.get(&change.host);
     match &mut change.action {
         None => return Err(Error::Unimplemented { what: "this change of queues".to_owned() }),
         Some(QueueAction::Configure(configure)) => check_configure(image, &change.name, configure)?,
@@ -66,6 +74,15 @@ pub(super) fn plan_queue_change(
         }
         Some(QueueAction::KeepTopic(_)) => image.require(SHARED_TOPICS)?,
         Some(QueueAction::AddCompanion(add)) => plan_companion(add, image, view, options)?,
+        Some(QueueAction::SetHost(settings)) => {
+            hosts::check_host(&change.host, settings)?;
+            hosts::check_room(&image.topology, usize::from(host.is_none()), 0)?;
+        }
+        Some(QueueAction::SetPolicy(policy)) => {
+            hosts::check_policy(&change.name, policy)?;
+            let is_new = host.is_none_or(|host| !host.policies.contains_key(&change.name));
+            hosts::check_room(&image.topology, 0, usize::from(is_new))?;
+        }
         Some(_) => {}
     }
     Ok(change)

@@ -15,7 +15,7 @@ fn names(names: &[&str]) -> Vec<String> {
 
 fn new_user(name: &str, roles: &[&str]) -> CreateUser {
     let keys = ScramKeys { salt: vec![1], iterations: 4_096, stored_key: vec![2], server_key: vec![3] };
-    let password = Some(PasswordKeys { sha256: keys.clone(), sha512: keys });
+    let password = Some(PasswordKeys { sha256: keys.clone(), sha512: keys, ..PasswordKeys::default() });
     CreateUser {
         name: name.to_owned(),
         password,

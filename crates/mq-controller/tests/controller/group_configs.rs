@@ -10,6 +10,7 @@ fn change(operator: &mut Operator, group: &str, action: QueueAction) -> Result<R
         name: group.to_owned(),
         host: String::new(),
         action: Some(action),
+        needs_created_host: false,
     }))
 }
 

@@ -16,6 +16,7 @@ mod machine;
 mod operations;
 mod operator;
 mod placement;
+mod policies;
 mod properties;
 mod recovery;
 mod requests;

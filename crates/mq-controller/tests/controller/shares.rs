@@ -14,7 +14,7 @@ fn options() -> Options {
 }
 
 /// One broker, and the topic "a" with one partition.
-fn at_level(level: Level) -> Operator {
+pub(crate) fn at_level(level: Level) -> Operator {
     let mut operator = Operator::with(options(), 1, &[&[1]]);
     let mut info = operator.image().brokers.values().next().unwrap().clone();
     info.levels = mq_types::Levels::SUPPORTED;
@@ -44,7 +44,12 @@ fn new_topic(id: u8, partition_count: u32) -> Request {
 }
 
 fn change(name: &str, action: QueueAction) -> Request {
-    Request::ChangeQueues(QueueChange { name: name.to_owned(), host: "/".to_owned(), action: Some(action) })
+    Request::ChangeQueues(QueueChange {
+        name: name.to_owned(),
+        host: "/".to_owned(),
+        action: Some(action),
+        needs_created_host: false,
+    })
 }
 
 fn binding(number: u8) -> Binding {

@@ -65,7 +65,12 @@ impl Queue {
     }
 
     fn alter(&mut self, action: QueueAction) {
-        let change = QueueChange { name: "q".to_owned(), host: String::new(), action: Some(action) };
+        let change = QueueChange {
+            name: "q".to_owned(),
+            host: String::new(),
+            action: Some(action),
+            needs_created_host: false,
+        };
         self.broker.control(controller::Request::ChangeQueues(change)).expect("the change is valid");
     }
 

@@ -140,13 +140,9 @@ async fn pages_have_each_binding_once_although_some_differ_only_in_their_argumen
 async fn a_user_sees_only_what_it_may_describe_and_no_exclusive_queue() {
     let running = start().await;
     let _connection = declare(&running).await;
-    declare_exchange(
-        &VirtualHost::open(&running.exchanges, &running.administrator(), "prod"),
-        "events",
-        "direct",
-        &[],
-    )
-    .await;
+    let prod = VirtualHost::open(&running.exchanges, &running.administrator(), "prod");
+    prod.administration().set_host(Default::default(), false).await.expect("it is valid");
+    declare_exchange(&prod, "events", "direct", &[]).await;
     running.enforce().await;
     running.create_user("operator", &["operator"]).await;
     running.create_user("u", &[]).await;

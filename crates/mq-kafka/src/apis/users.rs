@@ -75,7 +75,11 @@ async fn alter_user(call: &Call, name: String, changes: alter::Request) -> Resul
     let user = call.broker.access().all()?.users.get(&name).cloned();
     let mut keys = match changes.upsertions.is_empty() {
         true => user.as_ref().and_then(|user| user.password.clone()).ok_or_else(no_credentials)?,
-        false => PasswordKeys { sha256: Hash::Sha256.unusable_keys(), sha512: Hash::Sha512.unusable_keys() },
+        false => PasswordKeys {
+            sha256: Hash::Sha256.unusable_keys(),
+            sha512: Hash::Sha512.unusable_keys(),
+            ..PasswordKeys::default()
+        },
     };
     for deletion in changes.deletions {
         let hash = hash_of(deletion.mechanism)?;

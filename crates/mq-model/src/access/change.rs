@@ -4,8 +4,8 @@
 //! last two administrators, the second is refused.
 
 use super::{
-    ADMIN_ROLE, Access, AlterUser, BUILT_IN_ROLES, Change, CreateUser, Mode, Rule, Rules, SetQuota, Subject,
-    User,
+    ADMIN_ROLE, Access, AlterUser, BUILT_IN_ROLES, Change, CreateUser, HostPermission, Mode, Rule, Rules,
+    SetPermission, SetQuota, Subject, User,
 };
 use crate::api::Error;
 use std::fmt;
@@ -36,6 +36,9 @@ impl Access {
             Change::SetQuota(SetQuota { user, quota }) => next.user_mut(user)?.quota = *quota,
             Change::CreateKey(create) => next.create_key(create)?,
             Change::DeleteKey(id) => next.delete_key(id)?,
+            Change::PutUser(put) => next.put_user(put)?,
+            Change::SetPermission(set) => next.set_permission(set)?,
+            Change::RehashPassword(rehash) => next.rehash_password(rehash),
         }
         if next.users.values().any(|user| user.has_role(ADMIN_ROLE)) {
             return Ok(next);
@@ -62,7 +65,7 @@ impl Access {
         Ok(())
     }
 
-    fn create_user(&mut self, create: &CreateUser) -> Result<(), Error> {
+    pub(super) fn create_user(&mut self, create: &CreateUser) -> Result<(), Error> {
         if self.users.is_empty() {
             self.mode = create.initial_mode.unwrap_or(Mode::Observe.into());
             self.decoy_seed.clone_from(&create.decoy_seed);
@@ -140,6 +143,14 @@ fn add_sorted<T: Clone + Ord>(list: &mut Vec<T>, more: &[T]) {
     list.dedup();
 }
 
+fn password_verb(is_set: bool, is_removed: bool) -> &'static str {
+    match (is_set, is_removed) {
+        (true, _) => "set",
+        (false, true) => "remove",
+        (false, false) => "keep",
+    }
+}
+
 /// The change for the audit log, without any keys.
 impl fmt::Display for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -153,13 +164,26 @@ impl fmt::Display for Change {
                 write!(f, "create user {} with roles {:?} and {password} password", create.name, create.roles)
             }
             Change::AlterUser(alter) => {
-                let password = match (&alter.password, alter.remove_password) {
-                    (Some(_), _) => "set",
-                    (None, true) => "remove",
-                    (None, false) => "keep",
-                };
+                let password = password_verb(alter.password.is_some(), alter.remove_password);
                 let AlterUser { name, grant, revoke, .. } = &**alter;
                 write!(f, "alter user {name}: {password} the password, grant {grant:?}, revoke {revoke:?}")
+            }
+            Change::PutUser(put) => {
+                let password = password_verb(put.password.is_some(), put.remove_password);
+                write!(f, "put user {}: {password} the password, tags {:?}", put.name, put.tags)
+            }
+            Change::SetPermission(set) => {
+                let SetPermission { user, host, permission } = &**set;
+                match permission {
+                    Some(HostPermission { configure, write, read }) => write!(
+                        f,
+                        "permit user {user} in vhost {host:?}: configure {configure:?}, write {write:?}, read {read:?}"
+                    ),
+                    None => write!(f, "remove the permission of user {user} in vhost {host:?}"),
+                }
+            }
+            Change::RehashPassword(rehash) => {
+                write!(f, "replace the imported hash of user {} with SCRAM keys", rehash.user)
             }
             Change::DeleteUser(name) => write!(f, "delete user {name}"),
             Change::CreateKey(create) => {

@@ -4,9 +4,10 @@
 
 pub use crate::store::access::access_change::Change;
 pub use crate::store::access::{
-    AccessKey, AlterUser, CreateKey, CreateUser, Mode, Operation, PasswordKeys, Quota, Resource,
-    ResourceType, Rule, Rules, ScramKeys, SetQuota, User,
+    AccessKey, AlterUser, CreateKey, CreateUser, HostPermission, Mode, Operation, PasswordKeys, PutUser,
+    Quota, RehashPassword, Resource, ResourceType, Rule, Rules, ScramKeys, SetPermission, SetQuota, User,
 };
+pub use imported::ADMINISTRATOR_TAG;
 pub use key::ACCESS_KEYS;
 pub use rule::{Subject, built_in_rules};
 pub use rule_list::RuleList;
@@ -18,6 +19,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 mod change;
+mod imported;
 mod key;
 mod rule;
 mod rule_list;
@@ -65,6 +67,13 @@ impl From<AccessWire> for Access {
 impl fmt::Debug for ScramKeys {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ScramKeys").finish_non_exhaustive()
+    }
+}
+
+/// An imported hash is even quicker to guess.
+impl fmt::Debug for PasswordKeys {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("PasswordKeys").finish_non_exhaustive()
     }
 }
 

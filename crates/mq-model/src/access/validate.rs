@@ -2,7 +2,7 @@
 
 use super::rule::{EVERYBODY, ROLE_PREFIX};
 use super::virtual_host::HOST_RULES;
-use super::{Access, Change, Mode, Operation, Resource, ResourceType, Rule, Rules};
+use super::{Access, Change, Mode, Operation, PutUser, Resource, ResourceType, Rule, Rules, SetPermission};
 use crate::Feature;
 use crate::api::Error;
 use crate::image::Image;
@@ -16,6 +16,8 @@ pub const KAFKA_OPERATIONS: Feature = Feature { name: "a rule with this operatio
 const USERS_MAX: usize = 10_000;
 const ROLES_MAX: usize = 1_000;
 const RULES_MAX: usize = 20_000;
+const PERMISSIONS_MAX: usize = 20_000;
+const USER_TAGS_MAX: usize = 32;
 /// A check looks at each role of a user.
 const USER_ROLES_MAX: usize = 32;
 /// How many rules one change may name.
@@ -87,10 +89,40 @@ impl Access {
             }
             Change::RemoveRules(Rules { rules }) => check_rules(rules),
             Change::CreateKey(create) => create.key.validate(),
+            Change::PutUser(put) => self.validate_put(put),
+            Change::SetPermission(set) => self.validate_permission(set),
+            Change::RehashPassword(_) => Ok(()),
             Change::DeleteKey(_) | Change::DeleteUser(_) | Change::DeleteRole(_) | Change::SetQuota(_) => {
                 Ok(())
             }
         }
+    }
+
+    fn validate_put(&self, put: &PutUser) -> Result<(), Error> {
+        check_user_name(&put.name)?;
+        check_password_user(&put.name, put.password.is_some())?;
+        check_count("tags", put.tags.len(), USER_TAGS_MAX)?;
+        if put.tags.iter().any(|tag| tag.len() > NAME_BYTES_MAX) {
+            return invalid("tags", format!("a tag has at most {NAME_BYTES_MAX} bytes"));
+        }
+        self.check_room(usize::from(!self.users.contains_key(&put.name)), 0)
+    }
+
+    fn validate_permission(&self, set: &SetPermission) -> Result<(), Error> {
+        let Some(permission) = &set.permission else { return Ok(()) };
+        permission.validate()?;
+        let exists = self.users.get(&set.user).is_some_and(|user| user.permissions.contains_key(&set.host));
+        self.check_room(0, usize::from(!exists))
+    }
+
+    /// Checks that there may be so many more users and permissions.
+    ///
+    /// # Errors
+    /// The limit that they would exceed.
+    pub fn check_room(&self, users_count: usize, permissions_count: usize) -> Result<(), Error> {
+        check_count("users", self.users.len() + users_count, USERS_MAX)?;
+        let held_count: usize = self.users.values().map(|user| user.permissions.len()).sum();
+        check_count("permissions", held_count + permissions_count, PERMISSIONS_MAX)
     }
 }
 

@@ -4,6 +4,7 @@
 
 use super::{Resource, ResourceType};
 use crate::Feature;
+use crate::amqp::NAME_BYTES_MAX;
 use mq_types::Level;
 
 /// The virtual host that rules write as nothing. Its names are also those of the topics that belong to no other host.
@@ -11,8 +12,6 @@ pub const DEFAULT_HOST: &str = "/";
 /// A broker of an older level would ignore such a rule, also one that denies.
 pub(super) const HOST_RULES: Feature =
     Feature { name: "a rule that names a virtual host", level: Level::THIRD };
-/// AMQP's limit for the name of a virtual host, a queue or an exchange.
-const NAME_BYTES_MAX: usize = 255;
 
 impl Resource {
     /// The resource for a queue or an exchange.

@@ -34,6 +34,13 @@ impl Recovery {
 }
 
 impl QueueChange {
+    /// Whether only brokers with [`crate::amqp::MANAGEMENT`] know the change.
+    pub fn is_management(&self) -> bool {
+        use QueueAction::{DeleteHost, DeletePolicy, SetHost, SetPolicy};
+        self.needs_created_host
+            || matches!(self.action, Some(SetHost(_) | DeleteHost(()) | SetPolicy(_) | DeletePolicy(())))
+    }
+
     /// The brokers of the partition that the change creates.
     pub fn placement(&self) -> Vec<Vec<BrokerId>> {
         match &self.action {

@@ -1,5 +1,6 @@
 //! Requests to the controller, and its replies.
 
+use crate::amqp::MANAGEMENT;
 use crate::config::TopicConfig;
 use crate::image::{BrokerConfigs, Cut, Recovery, Topic};
 use crate::shares::SHARES;
@@ -221,6 +222,14 @@ impl Request {
                 change: access::Change::CreateKey(_) | access::Change::DeleteKey(_),
                 ..
             } => Some(access::ACCESS_KEYS),
+            Request::ChangeAccess {
+                change:
+                    access::Change::PutUser(_)
+                    | access::Change::SetPermission(_)
+                    | access::Change::RehashPassword(_),
+                ..
+            } => Some(MANAGEMENT),
+            Request::ChangeQueues(change) if change.is_management() => Some(MANAGEMENT),
             _ => None,
         }
     }

@@ -1,10 +1,14 @@
-//! AMQP's exchanges, queues and bindings, as the image keeps them. Arguments are AMQP's tables, which only brokers read.
+//! AMQP's virtual hosts with their exchanges, queues, bindings and policies, as the image keeps them.
 
 pub use bindings::{BindingMap, BindingSet, Bindings};
+pub use policies::Policies;
 pub use stored::ByName;
 
-use super::{Binding, DeclaredQueue, Exchange};
+use super::{Binding, DeclaredQueue, Exchange, HostSettings, Policy};
+use crate::amqp::{NAME_PART_BYTES_MAX, in_topic_name, stored};
 use bytes::Bytes;
+use imbl::{OrdMap, OrdSet};
+use mq_amqp_wire::Table;
 use mq_types::TopicId;
 use prost::Message;
 use std::cmp::Ordering;
@@ -12,13 +16,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 mod bindings;
+mod policies;
 mod stored;
 
 /// Everything that AMQP's clients have declared.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Topology {
-    /// The virtual hosts in which something is declared, by name.
-    pub hosts: BTreeMap<String, Host>,
+    /// The virtual hosts that were created or have something in them, by name. Only [`Topology::change_host`] adds and
+    /// removes them.
+    pub hosts: OrdMap<String, Host>,
+    /// The names of the same hosts, by what the names of their topics begin with. Each check of a rule asks for these.
+    by_topic_prefix: OrdMap<String, OrdSet<String>>,
 }
 
 /// What is declared in one virtual host. Copies share all that has not changed.
@@ -30,6 +38,10 @@ pub struct Host {
     pub queues: ByName<DeclaredQueue>,
     /// The bindings.
     pub bindings: Bindings,
+    /// `None`: nobody has created the host, so clients can open it only if their broker's configuration lists it.
+    pub settings: Option<HostSettings>,
+    /// The policies.
+    pub policies: Policies,
 }
 
 impl Binding {
@@ -62,6 +74,15 @@ impl DeclaredQueue {
     /// The group of all queues that AMQP's clients declare.
     pub const GROUP: &str = "amqp";
 
+    /// The queue's arguments together with this policy.
+    pub fn arguments_with(&self, policy: Option<&Policy>) -> Table {
+        let mut arguments = stored(&self.arguments);
+        if let Some(policy) = policy {
+            policy.add_to(&mut arguments);
+        }
+        arguments
+    }
+
     /// The id of its topic.
     pub fn topic(&self) -> TopicId {
         TopicId::from_slice(&self.topic_id).unwrap_or(TopicId([0; 16]))
@@ -69,6 +90,31 @@ impl DeclaredQueue {
 }
 
 impl Topology {
+    /// Changes a virtual host. A missing one begins empty, and an empty one is removed.
+    pub fn change_host(&mut self, name: &str, change: impl FnOnce(&mut Host)) {
+        let host = self.hosts.entry(name.to_owned()).or_default();
+        change(host);
+
+        let prefix = String::from_iter(in_topic_name(name));
+        let with_prefix = self.by_topic_prefix.entry(prefix.clone()).or_default();
+        if host.size_bytes() > 0 {
+            with_prefix.insert(name.to_owned());
+            return;
+        }
+        self.hosts.remove(name);
+        with_prefix.remove(name);
+        if with_prefix.is_empty() {
+            self.by_topic_prefix.remove(&prefix);
+        }
+    }
+
+    /// The virtual hosts whose `HOST.` the name of this topic begins with.
+    pub fn hosts_in_name_of<'a>(&'a self, topic: &str) -> Vec<&'a str> {
+        let ends = topic.match_indices('.').map(|(at, _)| at).take_while(|at| *at <= NAME_PART_BYTES_MAX);
+        let hosts = ends.filter_map(|end| self.by_topic_prefix.get(&topic[..end]));
+        hosts.flatten().map(String::as_str).collect()
+    }
+
     /// The queue with this name in this virtual host.
     pub fn queue(&self, host: &str, name: &str) -> Option<&DeclaredQueue> {
         self.hosts.get(host)?.queues.get(name)
@@ -109,6 +155,16 @@ impl Host {
             "amq.headers" | "amq.match" => "headers",
             _ => return None,
         })
+    }
+
+    /// The policy that a queue follows.
+    pub fn policy_of(&self, queue: &DeclaredQueue) -> Option<&Policy> {
+        self.policies.get(&queue.policy)
+    }
+
+    /// The arguments of a queue together with its policy.
+    pub fn arguments_in_force(&self, queue: &DeclaredQueue) -> Table {
+        queue.arguments_with(self.policy_of(queue))
     }
 
     fn has_exchange(&self, name: &str) -> bool {
@@ -210,7 +266,9 @@ mod tests {
     #[test]
     fn the_size_is_that_in_a_snapshot_after_each_kind_of_change() {
         let binding = Binding { source: "x".into(), destination: "q".into(), ..Binding::default() };
-        let changes: [&dyn Fn(&mut Host); 7] = [
+        let changes: [&dyn Fn(&mut Host); 11] = [
+            &|host| host.settings = Some(HostSettings::default()),
+            &|host| host.policies.insert("p".into(), Policy { pattern: "^q".into(), ..Policy::default() }),
             &|host| host.queues.insert("q".into(), DeclaredQueue::default()),
             &|host| {
                 host.exchanges.insert("x".into(), Exchange { is_auto_delete: true, ..Exchange::default() });
@@ -220,15 +278,28 @@ mod tests {
             &|host| host.queues.change("q", |queue| queue.charged_to = "u".repeat(200)),
             &|host| host.unbind([binding.clone().into()]),
             &|host| host.queues.remove("q"),
+            &|host| host.policies.remove("p"),
+            &|host| host.settings = None,
         ];
         let mut topology = Topology::default();
         for change in changes {
-            change(topology.hosts.entry("/".into()).or_default());
+            topology.change_host("/", change);
             let wire = TopologyWire::from(&topology);
             assert_eq!(topology.size_bytes(), wire.encoded_len());
             assert_eq!(Topology::from(wire), topology);
         }
-        assert_eq!(topology.hosts["/"], Host::default());
+        assert_eq!(topology, Topology::default());
+    }
+
+    #[test]
+    fn the_name_of_a_topic_leads_to_all_hosts_that_it_could_belong_to() {
+        let mut topology = Topology::default();
+        for name in ["prod", "prod.eu", "team/a", "team_a", "pro"] {
+            topology.change_host(name, |host| host.settings = Some(HostSettings::default()));
+        }
+        assert_eq!(topology.hosts_in_name_of("prod.eu.jobs-1"), ["prod", "prod.eu"]);
+        assert_eq!(topology.hosts_in_name_of("team_a.jobs-1"), ["team/a", "team_a"]);
+        assert_eq!(topology.hosts_in_name_of("prod"), [""; 0]);
     }
 
     #[test]
@@ -237,7 +308,8 @@ mod tests {
             let queues = [("pay".to_owned(), DeclaredQueue { owner, ..DeclaredQueue::default() })]
                 .into_iter()
                 .collect();
-            let topology = Topology { hosts: [("/".to_owned(), Host { queues, ..Host::default() })].into() };
+            let mut topology = Topology::default();
+            topology.change_host("/", |host| host.queues = queues);
             let largest = topology.largest().unwrap();
             assert!(largest.starts_with(&format!("queue {named} in vhost \"/\"")), "{largest}");
         }

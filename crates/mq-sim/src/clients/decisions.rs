@@ -87,6 +87,7 @@ impl Turn {
             name: group.to_owned(),
             host: String::new(),
             action: Some(action),
+            needs_created_host: false,
         }));
     }
 

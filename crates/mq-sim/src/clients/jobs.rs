@@ -268,7 +268,7 @@ impl Clients {
         let set = all.options.queues[queue].configs(all.random.between(500..=1_500));
         let configure = Configure { topic_id: Bytes::from_static(&TOPIC_ID.0), set, ..Configure::default() };
         let (name, action) = (QUEUES[queue].to_owned(), Some(QueueAction::Configure(configure)));
-        let change = QueueChange { name, host: String::new(), action };
+        let change = QueueChange { name, host: String::new(), action, needs_created_host: false };
         self.send_admin(AdminAction::Other, controller::Request::ChangeQueues(change), io);
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{BrokerMetrics, counters, gauges};
 use crate::amqp;
-use mq_model::image::{DeclaredQueue, Image};
+use mq_model::image::{DeclaredQueue, Image, Topic};
 use mq_model::queues::{ACK_AGE_BOUNDS_MS, DiscardCause, Summary};
 use mq_node::{Views, wall_ms};
 use mq_types::TopicId;
@@ -40,7 +40,7 @@ const COUNTERS: [Series; 2] = [
 
 pub(super) fn encode(metrics: &BrokerMetrics, encoder: &mut DescriptorEncoder) -> fmt::Result {
     let image = metrics.images.current();
-    let mut queues = led_queues(&image, &metrics.views);
+    let mut queues = led_queues(&image, &metrics.views, |topic| !image.is_exclusive(topic));
     queues.truncate(metrics.series_max);
     for (name, help, value) in GAUGES {
         gauges(encoder, name, help, queues.iter().map(|queue| (queue.labels(), queue.sum(value))))?;
@@ -72,10 +72,15 @@ pub(super) fn encode(metrics: &BrokerMetrics, encoder: &mut DescriptorEncoder) -
     Ok(())
 }
 
-pub(crate) fn led_queues<'a>(image: &'a Image, views: &Views) -> Vec<LedQueue<'a>> {
+/// The queues on the topics that are wanted.
+pub(crate) fn led_queues<'a>(
+    image: &'a Image,
+    views: &Views,
+    is_wanted: impl Fn(&Topic) -> bool,
+) -> Vec<LedQueue<'a>> {
     let mut queues = Vec::new();
     let topics = image.names.values().map(|id| &image.topics[id]);
-    for topic in topics.filter(|topic| !topic.queues.is_empty() && !image.is_exclusive(topic)) {
+    for topic in topics.filter(|topic| !topic.queues.is_empty() && is_wanted(topic)) {
         let mut led = Vec::from_iter(topic.partitions.iter().flat_map(|it| views.queues.of(it.quorum)));
         for (group, info) in &topic.queues {
             let mut summaries = Vec::from_iter(led.extract_if(.., |summary| summary.queue == info.id));
@@ -95,6 +100,10 @@ impl LedQueue<'_> {
 
     pub(crate) fn sum(&self, value: impl Fn(&Summary) -> u64) -> u64 {
         self.summaries.iter().map(value).sum()
+    }
+
+    pub(crate) fn subscribers_count(&self) -> u32 {
+        self.summaries.iter().map(|summary| summary.subscribers_count).max().unwrap_or(0)
     }
 
     pub(crate) fn oldest_age_ms(&self) -> i64 {

@@ -111,7 +111,8 @@ fn what_an_older_leader_would_misread_waits_for_level_8() {
         let set = [(key.to_owned(), value.to_owned())].into();
         let configure = Configure { topic_id: topic_id.clone(), set, ..Configure::default() };
         let action = Some(QueueAction::Configure(configure));
-        let change = QueueChange { name: "q".to_owned(), host: String::new(), action };
+        let change =
+            QueueChange { name: "q".to_owned(), host: String::new(), action, needs_created_host: false };
         let refusal = queue.broker.control(Request::ChangeQueues(change)).unwrap_err().to_string();
         assert!(refusal.contains("level 8"), "{refusal}");
     }
@@ -122,7 +123,12 @@ fn filters_half_messages_and_access_keys_wait_for_their_level() {
     let mut queue = Queue::at_level(Level::FIFTH, &[]);
     let topic_id = Bytes::copy_from_slice(&queue.broker.image.names["a"].0);
     let change = |action| {
-        Request::ChangeQueues(QueueChange { name: "q".to_owned(), host: String::new(), action: Some(action) })
+        Request::ChangeQueues(QueueChange {
+            name: "q".to_owned(),
+            host: String::new(),
+            action: Some(action),
+            needs_created_host: false,
+        })
     };
     let set = [("filter".to_owned(), "a = 1".to_owned())].into();
     let key = AccessKey { id: "id".to_owned(), secret: "a secret".to_owned(), created_at_ms: 0 };

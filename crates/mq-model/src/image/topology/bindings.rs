@@ -42,12 +42,23 @@ impl Bindings {
         self.with_key(&binding.source, &binding.key).is_some_and(|set| set.contains(binding))
     }
 
+    /// Whether a binding with this key joins these ends, whatever its arguments are.
+    pub fn joins(&self, source: &str, key: &str, destination: &str, is_to_exchange: bool) -> bool {
+        let [source, key, destination] = [source, key, destination].map(str::to_owned);
+        let first = Arc::new(Binding { source, key, destination, is_to_exchange, ..Binding::default() });
+        let next = self.with_key(&first.source, &first.key).and_then(|set| set.get_next(&first));
+        next.is_some_and(|next| {
+            next.destination == first.destination && next.is_to_exchange == is_to_exchange
+        })
+    }
+
     /// All bindings, in order.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<Binding>> {
         self.by_source.values().flat_map(BindingMap::values).flatten()
     }
 
-    pub(super) fn to_exchange(&self, name: &str) -> BindingSet {
+    /// The bindings that lead to this exchange.
+    pub fn to_exchange(&self, name: &str) -> BindingSet {
         self.to_exchanges.get(name).cloned().unwrap_or_default()
     }
 

@@ -7,7 +7,7 @@ use imbl::OrdMap;
 use prost::Message;
 use std::ops::Deref;
 
-/// The exchanges or the queues of a virtual host.
+/// The exchanges, the queues or the policies of a virtual host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ByName<T> {
     all: OrdMap<String, T>,
@@ -62,7 +62,9 @@ impl Topology {
 impl Host {
     /// The size of the virtual host in a snapshot.
     pub fn size_bytes(&self) -> usize {
-        self.exchanges.size_bytes + self.queues.size_bytes + self.bindings.size_bytes
+        let settings_bytes = self.settings.as_ref().map_or(0, |settings| field_bytes(settings.encoded_len()));
+        let declared_bytes = self.exchanges.size_bytes + self.queues.size_bytes + self.bindings.size_bytes;
+        settings_bytes + self.policies.size_bytes + declared_bytes
     }
 }
 
@@ -72,6 +74,8 @@ impl From<&Topology> for TopologyWire {
             exchanges: host.exchanges.all.clone().into_iter().collect(),
             queues: host.queues.all.clone().into_iter().collect(),
             bindings: host.bindings.iter().map(|binding| Binding::clone(binding)).collect(),
+            settings: host.settings.clone(),
+            policies: host.policies.all.clone().into_iter().collect(),
         };
         TopologyWire {
             hosts: topology.hosts.iter().map(|(name, host)| (name.clone(), to_wire(host))).collect(),
@@ -85,8 +89,14 @@ impl From<TopologyWire> for Topology {
             exchanges: host.exchanges.into_iter().collect(),
             queues: host.queues.into_iter().collect(),
             bindings: host.bindings.into_iter().collect(),
+            settings: host.settings,
+            policies: host.policies.into_iter().collect(),
         };
-        Topology { hosts: wire.hosts.into_iter().map(|(name, host)| (name, from_wire(host))).collect() }
+        let mut topology = Topology::default();
+        for (name, stored) in wire.hosts {
+            topology.change_host(&name, |host| *host = from_wire(stored));
+        }
+        topology
     }
 }
 

@@ -114,6 +114,7 @@ impl Clients {
                         name: QUEUE.to_owned(),
                         host: String::new(),
                         action,
+                        needs_created_host: false,
                     })
                 }
                 None if self.metadata.brokers < self.config.brokers => return,

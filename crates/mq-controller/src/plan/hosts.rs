@@ -1,0 +1,73 @@
+//! Checks new virtual hosts and policies. The broker that has the client checks the values in a policy's definition.
+
+use mq_model::amqp::NAME_BYTES_MAX;
+use mq_model::api::{Error, invalid};
+use mq_model::image::{HostSettings, Policy, Topology};
+use mq_model::pattern::PartialPattern;
+use prost::Message;
+
+/// How many virtual hosts a cluster may have.
+pub const HOSTS_MAX_COUNT: usize = 10_000;
+/// How many policies all hosts may have together. Every broker keeps their patterns compiled.
+pub const POLICIES_MAX_COUNT: usize = 10_000;
+/// The description and the tags of a host together, in bytes.
+const SETTINGS_BYTES_MAX: usize = 4 << 10;
+
+/// Checks the name and the settings of a virtual host.
+///
+/// # Errors
+/// The first field that is not valid.
+pub fn check_host(name: &str, settings: &HostSettings) -> Result<(), Error> {
+    check_name("virtual_host", name)?;
+    if !["", "classic", "quorum", "stream"].contains(&&*settings.default_queue_type) {
+        return Err(invalid("default_queue_type", "expected classic, quorum or stream"));
+    }
+    if settings.encoded_len() > SETTINGS_BYTES_MAX {
+        return Err(invalid(
+            "description",
+            format_args!("with the tags it may have {SETTINGS_BYTES_MAX} bytes"),
+        ));
+    }
+    Ok(())
+}
+
+/// Checks all of a policy but its definition.
+///
+/// # Errors
+/// The first field that is not valid.
+pub fn check_policy(name: &str, policy: &Policy) -> Result<(), Error> {
+    check_name("policy", name)?;
+    if !Policy::TARGETS.contains(&&*policy.apply_to) {
+        return Err(invalid("apply_to", format_args!("expected one of {}", Policy::TARGETS.join(", "))));
+    }
+    PartialPattern::new(&policy.pattern).map_err(|error| invalid("pattern", error))?;
+    Ok(())
+}
+
+/// Checks that there may be so many more virtual hosts and policies.
+///
+/// # Errors
+/// The limit that they would exceed.
+pub fn check_room(topology: &Topology, hosts_count: usize, policies_count: usize) -> Result<(), Error> {
+    if hosts_count > 0 && topology.hosts.len() + hosts_count > HOSTS_MAX_COUNT {
+        return Err(invalid(
+            "virtual_host",
+            format_args!("a cluster may have {HOSTS_MAX_COUNT}; delete some"),
+        ));
+    }
+    let held_count: usize = topology.hosts.values().map(|host| host.policies.len()).sum();
+    if policies_count > 0 && held_count + policies_count > POLICIES_MAX_COUNT {
+        return Err(invalid("policy", format_args!("a cluster may have {POLICIES_MAX_COUNT}; delete some")));
+    }
+    Ok(())
+}
+
+fn check_name(field: &'static str, name: &str) -> Result<(), Error> {
+    if !(1..=NAME_BYTES_MAX).contains(&name.len()) || name.contains(char::is_control) {
+        return Err(invalid(
+            field,
+            format_args!("a name has 1 to {NAME_BYTES_MAX} bytes, and no control characters"),
+        ));
+    }
+    Ok(())
+}

@@ -1,0 +1,92 @@
+//! Users as RabbitMQ has them: with tags, with a permission for each virtual host, and with its hash of the password.
+
+use super::{
+    ADMIN_ROLE, Access, CreateUser, HostPermission, PasswordKeys, PutUser, RehashPassword, SetPermission,
+    User,
+};
+use crate::api::{Error, invalid};
+use crate::pattern::PartialPattern;
+
+/// The tag that stands for the role `admin`.
+pub const ADMINISTRATOR_TAG: &str = "administrator";
+
+impl User {
+    /// The user's tags, of which `administrator` follows the role.
+    pub fn shown_tags(&self) -> Vec<&str> {
+        let is_administrator = self.has_role(ADMIN_ROLE);
+        let mut tags = Vec::from_iter(self.tags.iter().map(String::as_str));
+        tags.retain(|tag| is_administrator || *tag != ADMINISTRATOR_TAG);
+        if is_administrator && !tags.contains(&ADMINISTRATOR_TAG) {
+            tags.push(ADMINISTRATOR_TAG);
+        }
+        tags
+    }
+}
+
+impl PutUser {
+    /// Whether the user gets the role `admin`.
+    pub fn is_administrator(&self) -> bool {
+        self.tags.iter().any(|tag| tag == ADMINISTRATOR_TAG)
+    }
+}
+
+impl HostPermission {
+    /// Checks the three patterns.
+    ///
+    /// # Errors
+    /// The first one that is not valid.
+    pub fn validate(&self) -> Result<(), Error> {
+        for (field, pattern) in [("configure", &self.configure), ("write", &self.write), ("read", &self.read)]
+        {
+            PartialPattern::new(pattern).map_err(|error| invalid(field, error))?;
+        }
+        Ok(())
+    }
+}
+
+impl Access {
+    /// Removes all permissions for a virtual host.
+    pub fn forget_host(&mut self, host: &str) {
+        for user in self.users.values_mut() {
+            user.permissions.remove(host);
+        }
+    }
+
+    pub(super) fn put_user(&mut self, put: &PutUser) -> Result<(), Error> {
+        if !self.users.contains_key(&put.name) {
+            let (name, decoy_seed) = (put.name.clone(), put.decoy_seed.clone());
+            self.create_user(&CreateUser { name, decoy_seed, ..CreateUser::default() })?;
+        }
+
+        let user = self.user_mut(&put.name)?;
+        if put.password.is_some() || put.remove_password {
+            user.password.clone_from(&put.password);
+        }
+        user.tags.clone_from(&put.tags);
+        user.roles.retain(|role| role != ADMIN_ROLE);
+        if put.is_administrator() {
+            user.roles.push(ADMIN_ROLE.to_owned());
+            user.roles.sort();
+        }
+        Ok(())
+    }
+
+    pub(super) fn set_permission(&mut self, set: &SetPermission) -> Result<(), Error> {
+        let permissions = &mut self.user_mut(&set.user)?.permissions;
+        match &set.permission {
+            Some(permission) => permissions.insert(set.host.clone(), permission.clone()),
+            None => permissions.remove(&set.host),
+        };
+        Ok(())
+    }
+
+    pub(super) fn rehash_password(&mut self, rehash: &RehashPassword) {
+        let stored = self.users.get_mut(&rehash.user).and_then(|user| user.password.as_mut());
+        let is_same = |stored: &PasswordKeys| {
+            !stored.imported_hash.is_empty() && stored.sha256.salt == rehash.password.sha256.salt
+        };
+        if let Some(stored) = stored.filter(|stored| is_same(stored)) {
+            stored.clone_from(&rehash.password);
+        }
+    }
+}
