@@ -1,0 +1,191 @@
+//! Checks the users and the permissions of a file. What would give a user more than it had is left out.
+
+use super::file::Place;
+use super::plan::{Plan, Problem};
+use super::steps::Action;
+use crate::fields::Fields;
+use crate::users::{NewPassword, read_hash, read_password, read_permission};
+use mq_broker::BrokerSession;
+use mq_broker::access::{ADMIN_ROLE, ADMINISTRATOR_TAG, Access, Change, Mode, PasswordKeys, PutUser};
+use mq_broker::api::Error;
+use mq_broker::auth::InvalidHash;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// The user that every RabbitMQ begins with, and its password. RabbitMQ lets it in only from its own machine.
+const GUEST: &str = "guest";
+const KNOWN_TAGS: [&str; 4] = [ADMINISTRATOR_TAG, "management", "monitoring", "policymaker"];
+const NEEDS_ADMINISTRATOR: &str = "only an administrator can create users; log in as one, or import with `mqctl --local DATA_DIR` on a broker's machine";
+
+/// The users of a file, beside those of the cluster.
+pub(super) struct UsersPlan<'a> {
+    session: &'a BrokerSession,
+    /// `None`: the client may not manage users. That happens only while rules are not enforced.
+    access: Option<Arc<Access>>,
+    left_out: BTreeSet<String>,
+    /// The users and virtual hosts that have a topic permission.
+    restricted: BTreeSet<(String, String)>,
+    new_users_count: usize,
+    new_permissions_count: usize,
+}
+
+impl<'a> UsersPlan<'a> {
+    pub(super) fn new(session: &'a BrokerSession) -> UsersPlan<'a> {
+        let is_administrator =
+            session.authority().roles(session.session()).iter().any(|role| role == ADMIN_ROLE);
+        UsersPlan {
+            session,
+            access: is_administrator.then(|| session.access().all().ok()).flatten(),
+            left_out: BTreeSet::new(),
+            restricted: BTreeSet::new(),
+            new_users_count: 0,
+            new_permissions_count: 0,
+        }
+    }
+
+    pub(super) fn user(&mut self, plan: &mut Plan, place: &Place, fields: &Fields) -> Result<(), Problem> {
+        let name = fields.required_text("name")?;
+        plan.check_once(place, "", name)?;
+        let tags = fields.tags()?;
+        let is_unusable = matches!(read_hash(fields)?, Some(Err(InvalidHash::UnknownAlgorithm)));
+        let password = if is_unusable { None } else { read_password(fields)? };
+        if name == GUEST && has_password(fields, password.as_ref(), GUEST) {
+            let why = "left out with its permissions: everybody knows its password, and mq would take that from any machine";
+            plan.report.note(place, &why);
+            self.left_out.insert(name.to_owned());
+            return Ok(());
+        }
+        let Some(access) = &self.access else {
+            plan.report.loss(place, &NEEDS_ADMINISTRATOR);
+            self.left_out.insert(name.to_owned());
+            return Ok(());
+        };
+        if self.session.session().logged_in_user() == Some(name) {
+            plan.report.note(place, &"keeps its password and its tags, because it makes this import");
+            return Ok(());
+        }
+
+        let keys = password.as_ref().map(|_| PasswordKeys::default());
+        let put = PutUser { name: name.to_owned(), password: keys, tags: tags.clone(), ..PutUser::default() };
+        Access::default().validate(&Change::PutUser(put.into()))?;
+        let is_new = !access.users.contains_key(name);
+        self.new_users_count += usize::from(is_new);
+        if is_unusable {
+            plan.report.loss(
+                place,
+                &format_args!("its password cannot be imported: {}", InvalidHash::UnknownAlgorithm),
+            );
+        } else if is_new && password.is_none() {
+            plan.report.note(place, &"has no password; give it one with `mqctl user alter`");
+        }
+        if fields.has_content("limits") {
+            plan.report.loss(place, &"mq has no limits of this kind; see `mqctl quota`");
+        }
+        remark_on_tags(plan, place, &tags);
+        plan.add(place, "", Action::User(name.to_owned(), tags, password.unwrap_or(NewPassword::Kept)));
+        Ok(())
+    }
+
+    /// A cluster's first user must be an administrator, and its last administrator must stay one.
+    pub(super) fn put_administrators_first(&self, plan: &mut Plan) {
+        let Some(access) = &self.access else { return };
+        let first = plan.steps.partition_point(|step| matches!(step.action, Action::Host(_)));
+        let steps = &mut plan.steps[first..];
+        steps.sort_by_key(|step| !step.action.makes_administrator());
+        let Some(first) = steps.first() else { return };
+
+        let is_changed = |name: &str| {
+            steps.iter().any(|step| matches!(&step.action, Action::User(changed, ..) if changed == name))
+        };
+        let one_stays =
+            access.users.iter().any(|(name, user)| user.has_role(ADMIN_ROLE) && !is_changed(name));
+        if !first.action.makes_administrator() && !one_stays {
+            let problem = "the cluster would have users but no administrator; first create one with `mqctl user create \
+                           NAME --role admin`";
+            plan.report.problem(&"users", &problem);
+        }
+        if self.session.authority().mode() != Mode::Enforce {
+            plan.report.note(&"users", &"logins and permissions bind only after `mqctl auth enforce`");
+        }
+    }
+
+    pub(super) fn topic_permission(
+        &mut self,
+        plan: &mut Plan,
+        place: &Place,
+        fields: &Fields,
+    ) -> Result<(), Problem> {
+        let (user, host) = (fields.required_text("user")?, fields.required_text("vhost")?);
+        let allows_all =
+            |field| Ok::<_, Error>(matches!(fields.required_text(field)?, ".*" | "^.*" | "^.*$"));
+        if allows_all("write")? && allows_all("read")? {
+            plan.report.note(place, &"left out: it restricts nothing");
+        } else {
+            plan.report.loss(place, &"mq has no permissions for routing keys");
+            self.restricted.insert((user.to_owned(), host.to_owned()));
+        }
+        Ok(())
+    }
+
+    pub(super) fn permission(
+        &mut self,
+        plan: &mut Plan,
+        place: &Place,
+        host: &str,
+        fields: &Fields,
+    ) -> Result<(), Problem> {
+        let user = fields.required_text("user")?;
+        plan.check_once(place, host, user)?;
+        let permission = read_permission(fields)?;
+        if self.left_out.contains(user) {
+            return Ok(());
+        }
+        let Some(access) = &self.access else {
+            plan.report.loss(place, &NEEDS_ADMINISTRATOR);
+            return Ok(());
+        };
+        if !access.users.contains_key(user) && !plan.has("users", "", user) {
+            return Err(Problem("neither the file nor the cluster has this user".to_owned()));
+        }
+
+        if self.restricted.contains(&(user.to_owned(), host.to_owned())) {
+            plan.report
+                .loss(place, &format_args!("without its topic permission it would allow more in {host:?}"));
+        } else if let Err(error) = permission.validate() {
+            plan.report.loss(place, &error);
+        } else {
+            let exists = access.users.get(user).is_some_and(|user| user.permissions.contains_key(host));
+            self.new_permissions_count += usize::from(!exists);
+            plan.add(place, host, Action::Permission(user.to_owned(), permission));
+        }
+        Ok(())
+    }
+
+    pub(super) fn check_room(&self) -> Result<(), Error> {
+        self.access
+            .as_ref()
+            .map_or(Ok(()), |access| access.check_room(self.new_users_count, self.new_permissions_count))
+    }
+}
+
+fn has_password(fields: &Fields, password: Option<&NewPassword>, text: &str) -> bool {
+    match password {
+        Some(NewPassword::Hashed(hash)) => hash.is_of(text),
+        _ => fields.get("password").is_some_and(|plain| plain == text),
+    }
+}
+
+fn remark_on_tags(plan: &mut Plan, place: &Place, tags: &[String]) {
+    for tag in tags {
+        match tag.as_str() {
+            ADMINISTRATOR_TAG => {
+                plan.report.note(place, &"gets the role admin, which may do everything on all ports");
+            }
+            "impersonator" => {
+                plan.report.loss(place, &"in mq no user may publish with the user_id of another");
+            }
+            known if KNOWN_TAGS.contains(&known) => {}
+            other => plan.report.note(place, &format_args!("the tag {other:?} is kept, and allows nothing")),
+        }
+    }
+}
