@@ -4,6 +4,7 @@
 //! Reading order: `tables` and `fields` (JSON's values), `objects` and `users` (what both a file and a route describe),
 //! `definitions`, `api`.
 
+pub mod api;
 pub mod definitions;
 mod fields;
 mod objects;

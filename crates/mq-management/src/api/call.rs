@@ -1,0 +1,118 @@
+//! One request, and what all routes do with it: read its parameters and its body, and find its virtual host.
+
+use super::failure::{Failure, Outcome};
+use super::messages::{Listener, Request};
+use crate::fields::Fields;
+use mq_broker::BrokerSession;
+use mq_broker::amqp::MANAGEMENT;
+use mq_broker::api::invalid;
+use mq_exchanges::{Exchanges, Inspector, VirtualHost};
+use percent_encoding::percent_decode_str;
+use serde_json::Value as Json;
+use std::sync::Arc;
+
+/// A request, with its client.
+pub(super) struct Call<'a> {
+    pub(super) session: &'a BrokerSession,
+    pub(super) listeners: &'a [Listener],
+    pub(super) request: Request,
+    /// What the client may see, as of the request's arrival.
+    known: Arc<Inspector>,
+    exchanges: Arc<Exchanges>,
+}
+
+/// The virtual hosts that a list is about, and what the client may see of them.
+pub(super) struct Scope {
+    pub(super) known: Arc<Inspector>,
+    pub(super) hosts: Vec<String>,
+}
+
+impl<'a> Call<'a> {
+    pub(super) fn new(
+        session: &'a BrokerSession,
+        listeners: &'a [Listener],
+        request: Request,
+    ) -> Outcome<Call<'a>> {
+        let known = Arc::new(Inspector::new(session));
+        known.image().require(MANAGEMENT)?;
+        Ok(Call { session, listeners, request, known, exchanges: Exchanges::of(session)? })
+    }
+
+    pub(super) fn known(&self) -> &Inspector {
+        &self.known
+    }
+
+    /// The value of a parameter. Unknown ones are ignored, as in RabbitMQ: most only choose among its statistics.
+    pub(super) fn parameter(&self, name: &str) -> Option<String> {
+        let mut pairs = self.request.query.split('&').filter_map(|pair| pair.split_once('='));
+        let (_, value) = pairs.find(|(given, _)| *given == name)?;
+        Some(percent_decode_str(&value.replace('+', " ")).decode_utf8_lossy().into_owned())
+    }
+
+    pub(super) fn has_flag(&self, name: &str) -> bool {
+        self.parameter(name).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    }
+
+    /// The body, which may be empty.
+    pub(super) fn fields(&self) -> Outcome<Fields> {
+        let body = self.request.body.trim_ascii();
+        if body.is_empty() {
+            return Ok(Fields::default());
+        }
+        let json = serde_json::from_slice(body)
+            .map_err(|error| invalid("body", format_args!("it is no JSON: {error}")))?;
+        Ok(Fields::of("body", json)?)
+    }
+
+    /// A virtual host that need not exist.
+    pub(super) fn host_unchecked(&self, name: &str) -> VirtualHost {
+        VirtualHost::open(&self.exchanges, self.session, name)
+    }
+
+    /// A virtual host that exists.
+    pub(super) async fn host(&self, name: &str) -> Outcome<VirtualHost> {
+        self.found(name, &|known| known.has_host(name)).await?;
+        Ok(self.host_unchecked(name))
+    }
+
+    /// What the client may see, once `is_there` holds of it. Before this says that something is missing, the broker catches
+    /// up with the controller.
+    pub(super) async fn found(
+        &self,
+        host: &str,
+        is_there: &(dyn Fn(&Inspector) -> bool + Sync),
+    ) -> Outcome<Arc<Inspector>> {
+        if is_there(&self.known) {
+            return Ok(Arc::clone(&self.known));
+        }
+        self.host_unchecked(host).catch_up().await?;
+        let known = Inspector::new(self.session);
+        if is_there(&known) { Ok(Arc::new(known)) } else { Err(Failure::no_object()) }
+    }
+
+    /// The one virtual host that the path names, or all that the client sees. An empty list for a host that it may not see
+    /// would look like a host without work.
+    pub(super) async fn scope(&self, only: Option<&str>) -> Outcome<Scope> {
+        let Some(name) = only else {
+            let hosts = self.known.visible_hosts().map(str::to_owned).collect();
+            return Ok(Scope { known: Arc::clone(&self.known), hosts });
+        };
+        let known = self.found(name, &|known| known.has_host(name)).await?;
+        if !known.shows_host(name) {
+            let user = self.session.session().user();
+            return Err(Failure::new(
+                401,
+                format!("user {user:?} may see nothing in the virtual host {name:?}"),
+            ));
+        }
+        Ok(Scope { known, hosts: vec![name.to_owned()] })
+    }
+}
+
+/// Adds the members of one object to another.
+pub(super) fn joined(mut object: Json, more: Json) -> Json {
+    if let (Json::Object(object), Json::Object(mut more)) = (&mut object, more) {
+        object.append(&mut more);
+    }
+    object
+}

@@ -1,0 +1,194 @@
+//! The routes of queues.
+
+use super::call::{Call, Scope, joined};
+use super::cluster::node_name;
+use super::failure::{Failure, Outcome};
+use super::listing::{Selection, one};
+use super::messages::Answer;
+use crate::objects::{queue_json, queue_type, read_queue};
+use crate::properties::properties_json;
+use crate::tables::stored_json;
+use base64::prelude::{BASE64_STANDARD, Engine};
+use mq_broker::api::invalid;
+use mq_broker::image::DeclaredQueue;
+use mq_broker::queues::Verdict;
+use mq_broker::{Flow, QueueFigures, ResolvedQueue};
+use mq_exchanges::{Declared, HeldMessages, Inspector, TakenMessage};
+use serde_json::{Value as Json, json};
+
+/// One `get` ends with the message that passes this size, in bytes.
+const TAKEN_BYTES_MAX: usize = 4 << 20;
+/// One `get` returns so many messages at most.
+const TAKEN_MAX_COUNT: usize = 10_000;
+
+/// A queue that the client may see.
+pub(super) struct Listed<'a> {
+    host: &'a str,
+    name: &'a str,
+    declared: &'a DeclaredQueue,
+    pub(super) resolved: ResolvedQueue,
+}
+
+/// The queues of a scope, by virtual host and name.
+pub(super) fn all(scope: &Scope) -> Vec<Listed<'_>> {
+    let in_host = |host| {
+        scope.known.queues(host).map(move |(name, declared, resolved)| Listed {
+            host,
+            name,
+            declared,
+            resolved,
+        })
+    };
+    scope.hosts.iter().map(String::as_str).flat_map(in_host).collect()
+}
+
+pub(super) async fn list(call: &Call<'_>, host: Option<&str>) -> Outcome {
+    let scope = call.scope(host).await?;
+    let queues = all(&scope);
+    let selection = Selection::of(call, &Vec::from_iter(queues.iter().map(|queue| queue.name)))?;
+
+    // Only the queues of the page need leaders.
+    let wanted = Vec::from_iter(selection.positions.iter().map(|at| queues[*at].resolved.clone()));
+    let mut figures = vec![None; queues.len()];
+    for (at, found) in selection.positions.iter().zip(call.session.stats().queue_figures(&wanted).await?) {
+        figures[*at] = found;
+    }
+    Ok(selection.answer(&|at| Some(row(&scope.known, &queues[at], &figures[at]?))).await)
+}
+
+pub(super) async fn get(call: &Call<'_>, host: &str, name: &str) -> Outcome {
+    call.scope(Some(host)).await?;
+    let known = call.found(host, &|known| find(known, host, name).is_some()).await?;
+    let queue = find(&known, host, name).ok_or_else(Failure::no_object)?;
+    let figures = call.session.stats().queue_figures(std::slice::from_ref(&queue.resolved)).await?;
+    one(call, row(&known, &queue, &figures[0].ok_or_else(Failure::no_object)?))
+}
+
+pub(super) async fn put(call: &Call<'_>, host: &str, name: &str) -> Outcome {
+    let host = call.host(host).await?;
+    let declared = read_queue(&call.fields()?)?;
+    if name.is_empty() {
+        return Err(invalid("queue", "the name is empty").into());
+    }
+    let is_new = host.check_queue(name, &declared, None)? != Declared::Exists;
+    host.declare_queue(name, Some(declared)).await?;
+    Ok(Answer::put(is_new))
+}
+
+pub(super) async fn delete(call: &Call<'_>, host: &str, name: &str) -> Outcome {
+    let opened = call.host(host).await?;
+    let existed = call.found(host, &|known| find(known, host, name).is_some()).await;
+    // A client without the permission hears that first, whether or not the queue exists.
+    opened.delete_queue(name, call.has_flag("if-unused"), call.has_flag("if-empty")).await?;
+    existed.map(|_| Answer::done())
+}
+
+pub(super) async fn purge(call: &Call<'_>, host: &str, name: &str) -> Outcome {
+    call.host(host).await?.purge_queue(name).await?;
+    Ok(Answer::done())
+}
+
+pub(super) async fn take(call: &Call<'_>, host: &str, name: &str) -> Outcome {
+    let host = call.host(host).await?;
+    let fields = call.fields()?;
+    let size = |name| match fields.integer(name)? {
+        Some(..0) => Err(invalid(name, "it is negative")),
+        number => Ok(number.map(|number| number as usize)),
+    };
+    let count = size("count")?.ok_or_else(|| invalid("count", "it is missing"))?;
+    let body_bytes_max = size("truncate")?.unwrap_or(usize::MAX);
+    let verdict = match fields.required_text("ackmode")? {
+        "ack_requeue_false" => Verdict::Accept,
+        "reject_requeue_false" => Verdict::Reject,
+        // Looking at a message must not use up its attempts.
+        "ack_requeue_true" => Verdict::Return,
+        "reject_requeue_true" => Verdict::Release,
+        _ => {
+            return Err(invalid(
+                "ackmode",
+                "expected ack_ or reject_, and then requeue_true or requeue_false",
+            )
+            .into());
+        }
+    };
+    let may_be_text = match fields.text("encoding")?.unwrap_or("auto") {
+        "auto" => true,
+        "base64" => false,
+        _ => return Err(invalid("encoding", "expected auto or base64").into()),
+    };
+
+    let mut taken =
+        HeldMessages::from_queue(&host, name, count.min(TAKEN_MAX_COUNT), TAKEN_BYTES_MAX).await?;
+    let messages = std::mem::take(&mut taken.messages);
+    taken.settle(verdict).await?;
+    let texts =
+        messages.into_iter().map(|message| message_json(message, body_bytes_max, may_be_text).to_string());
+    Ok(Answer::of_text(format!("[{}]", Vec::from_iter(texts).join(","))))
+}
+
+fn message_json(taken: TakenMessage, body_bytes_max: usize, may_be_text: bool) -> Json {
+    let TakenMessage { message, is_redelivered, ready_count } = taken;
+    let body = &message.body[..message.body.len().min(body_bytes_max)];
+    // JSON writes most control characters in six bytes.
+    let is_plain = |text: &&str| text.bytes().all(|byte| byte >= b' ' || b"\t\r\n".contains(&byte));
+    let (payload, encoding) = match str::from_utf8(body).ok().filter(is_plain) {
+        Some(text) if may_be_text => (text.to_owned(), "string"),
+        _ => (BASE64_STANDARD.encode(body), "base64"),
+    };
+    json!({
+        "exchange": message.exchange,
+        "routing_key": message.routing_key,
+        "redelivered": is_redelivered,
+        "message_count": ready_count,
+        "payload_bytes": message.body.len(),
+        "payload": payload,
+        "payload_encoding": encoding,
+        "properties": properties_json(message.properties),
+    })
+}
+
+fn find<'a>(known: &'a Inspector, host: &'a str, name: &'a str) -> Option<Listed<'a>> {
+    let declared = known.host(host)?.queues.get(name)?;
+    Some(Listed { host, name, declared, resolved: known.resolve(declared)? })
+}
+
+fn row(
+    known: &Inspector,
+    Listed { host, name, declared, resolved }: &Listed<'_>,
+    figures: &QueueFigures,
+) -> Json {
+    let policy = known.host(host).and_then(|host| host.policy_of(declared));
+    let first_replica = resolved.topic.partitions[0].assignment.replicas.first();
+    let standing = json!({
+        "type": queue_type(declared),
+        "exclusive": declared.owner.is_some(),
+        "state": "running",
+        "node": first_replica.map(|info| node_name(info.replica.broker())),
+        "policy": policy.map(|_| &declared.policy),
+        "effective_policy_definition": policy.map_or_else(|| json!({}), |policy| stored_json(&policy.definition)),
+        "consumers": figures.subscribers_count,
+        "message_stats": message_stats(figures),
+    });
+    joined(joined(queue_json(host, name, declared), standing), lengths(figures))
+}
+
+/// The lengths of one queue, or of several together.
+pub(super) fn lengths(figures: &QueueFigures) -> Json {
+    json!({
+        "messages": figures.ready_count + figures.locked_count,
+        "messages_ready": figures.ready_count,
+        "messages_unacknowledged": figures.locked_count,
+    })
+}
+
+pub(super) fn message_stats(figures: &QueueFigures) -> Json {
+    let details = |flow: Flow| json!({"rate": flow.per_second});
+    json!({
+        "publish": figures.appended.count,
+        "publish_details": details(figures.appended),
+        "deliver_get": figures.delivered.count,
+        "deliver_get_details": details(figures.delivered),
+        "ack": figures.accepted.count,
+        "ack_details": details(figures.accepted),
+    })
+}
