@@ -6,6 +6,7 @@ use crate::status::add_reason;
 use crate::transport::logins;
 use futures::future::BoxFuture;
 use http::{Request, Response};
+use mq_broker::BrokerSession;
 use mq_broker::api::Error;
 use mq_broker::auth::Meter;
 use mq_port::{RequestBudget, RequestPermit, ResponsePermit};
@@ -57,6 +58,20 @@ impl Services {
     /// The size of the largest body that may be read.
     pub fn request_bytes_max(&self) -> usize {
         self.call.shared.limits.request_bytes_max
+    }
+
+    /// The broker as this client calls it, for routes that no service stands behind.
+    pub fn broker(&self) -> &BrokerSession {
+        &self.call.broker
+    }
+
+    /// Waits for the memory of a response that no service makes. It counts until [`Services::replace_responses`].
+    ///
+    /// # Errors
+    /// The budget has had no room for too long.
+    pub async fn admit_response(&self, size_bytes: usize) -> Result<(), Error> {
+        self.call.budget.hand_over(self.call.budget.acquire_in_time(size_bytes).await?);
+        Ok(())
     }
 
     /// Whether the cluster's level has idempotency keys.

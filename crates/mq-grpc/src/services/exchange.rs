@@ -1,17 +1,25 @@
-//! ExchangeService: shows AMQP's exchanges, their bindings, and the route of a message.
+//! ExchangeService: AMQP's model. This file shows exchanges, their bindings, and the route of a message.
 
-use super::admin::page_size;
+mod declarations;
+mod definitions;
+mod hosts;
+mod page;
+
+use self::declarations::{
+    declare_exchange, declare_queue, delete_exchange, publish, set_binding, undeclare_queue,
+};
+use self::definitions::{export_definitions, import_definitions};
+use self::hosts::{
+    delete_policy, delete_virtual_host, list_policies, list_virtual_hosts, set_policy, set_virtual_host,
+};
+use self::page::Page;
 use crate::call::Call;
-use crate::status::{Answer, bad_page_token, counted};
+use crate::status::{Answer, counted};
 use mq_broker::access::DEFAULT_HOST;
-use mq_broker::api::Error;
 use mq_exchanges::{Hop, Inspector, TracedMessage, Value, arguments_text};
 use mq_proto::v1;
 use mq_proto::v1::exchange_service_server::ExchangeService;
 use mq_proto::v1::route_header::Value as Given;
-
-/// A page ends with the item that passes this size. The arguments of one item may have tens of KiB.
-const PAGE_BYTES_MAX: usize = 1 << 20;
 
 /// Serves ExchangeService.
 pub(crate) struct Exchange;
@@ -21,6 +29,20 @@ service! {
     list_exchanges(v1::ListExchangesRequest) -> v1::ListExchangesResponse;
     describe_exchange(v1::DescribeExchangeRequest) -> v1::DescribeExchangeResponse;
     trace_route(v1::TraceRouteRequest) -> v1::TraceRouteResponse;
+    list_virtual_hosts(v1::ListVirtualHostsRequest) -> v1::ListVirtualHostsResponse;
+    set_virtual_host(v1::SetVirtualHostRequest) -> v1::SetVirtualHostResponse;
+    delete_virtual_host(v1::DeleteVirtualHostRequest) -> v1::DeleteVirtualHostResponse;
+    list_policies(v1::ListPoliciesRequest) -> v1::ListPoliciesResponse;
+    set_policy(v1::SetPolicyRequest) -> v1::SetPolicyResponse;
+    delete_policy(v1::DeletePolicyRequest) -> v1::DeletePolicyResponse;
+    declare_exchange(v1::DeclareExchangeRequest) -> v1::DeclareExchangeResponse;
+    delete_exchange(v1::DeleteExchangeRequest) -> v1::DeleteExchangeResponse;
+    declare_queue(v1::DeclareQueueRequest) -> v1::DeclareQueueResponse;
+    undeclare_queue(v1::UndeclareQueueRequest) -> v1::UndeclareQueueResponse;
+    set_binding(v1::SetBindingRequest) -> v1::SetBindingResponse;
+    publish(v1::PublishRequest) -> v1::PublishResponse;
+    import_definitions(v1::ImportDefinitionsRequest) -> v1::ImportDefinitionsResponse;
+    export_definitions(v1::ExportDefinitionsRequest) -> v1::ExportDefinitionsResponse;
 }
 
 async fn list_exchanges(call: &Call, request: v1::ListExchangesRequest) -> Answer<v1::ListExchangesResponse> {
@@ -57,53 +79,6 @@ async fn trace_route(call: &Call, request: v1::TraceRouteRequest) -> Answer<v1::
     // A route is not sorted, so its pages go by position alone.
     let (bindings, next_page_token) = page.take(hops.iter().map(binding), |_| ("", ""));
     Ok(v1::TraceRouteResponse { bindings, next_page_token })
-}
-
-/// A page of a list that is sorted by two names. Its token is `SKIPPED:LENGTH:NAMES`, with the length of the first name.
-struct Page<'token> {
-    size: usize,
-    /// The names of the page's first item.
-    from: (&'token str, &'token str),
-    /// How many items with the same names were on earlier pages. Bindings may differ in their arguments alone.
-    skipped: usize,
-}
-
-impl<'token> Page<'token> {
-    fn parse(size: i32, token: &'token str) -> Result<Page<'token>, Error> {
-        let size = page_size(size)?;
-        let parsed = || {
-            let (skipped, rest) = token.split_once(':')?;
-            let (length, names) = rest.split_once(':')?;
-            let from = names.split_at_checked(length.parse().ok()?)?;
-            Some(Page { size, from, skipped: skipped.parse().ok()? })
-        };
-        let page = if token.is_empty() { Some(Page { size, from: ("", ""), skipped: 0 }) } else { parsed() };
-        page.ok_or_else(bad_page_token)
-    }
-
-    /// The items of this page, and the token of the next. `items` begin at the names in `from`.
-    fn take<T: prost::Message>(
-        &self,
-        items: impl Iterator<Item = T>,
-        names: impl Fn(&T) -> (&str, &str),
-    ) -> (Vec<T>, String) {
-        let (mut taken, mut size_bytes) = (Vec::new(), 0);
-        for (position, item) in items.enumerate() {
-            let (first, second) = names(&item);
-            let has_first_names = (first, second) == self.from;
-            if has_first_names && position < self.skipped {
-                continue;
-            }
-            if taken.len() == self.size || size_bytes > PAGE_BYTES_MAX {
-                let same_count = taken.iter().filter(|it: &&T| names(it) == (first, second)).count();
-                let skipped = if has_first_names { position } else { same_count };
-                return (taken, format!("{skipped}:{}:{first}{second}", first.len()));
-            }
-            size_bytes += item.encoded_len();
-            taken.push(item);
-        }
-        (taken, String::new())
-    }
 }
 
 fn host_or_default(given: &str) -> &str {

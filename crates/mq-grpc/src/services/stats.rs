@@ -1,20 +1,21 @@
 //! StatsService: lists with figures, and the history.
 
 mod page;
+mod queues;
 
 use self::page::{Figure, Page, figures};
+use self::queues::{list_queue_stats, list_queue_traffic};
 use super::admin::count_up_to;
 use super::cluster::optional_broker_id;
 use super::convert::{from_ms, topic_name};
 use super::describe::{signed, unanswered};
 use super::group::budget::within_budget;
 use super::group::messages::summary;
-use super::queue::messages::dead_letter_route;
 use crate::call::Call;
 use crate::status::{Answer, counted};
 use mq_broker::api::{Error, invalid};
-use mq_broker::image::{DeclaredQueue, Topic};
-use mq_broker::{GroupLags, Lag, Metric, QueueTotals, SERIES_PER_CALL_MAX, SeriesName, TopicTotals};
+use mq_broker::image::Topic;
+use mq_broker::{GroupLags, Lag, Metric, SERIES_PER_CALL_MAX, SeriesName, TopicTotals};
 use mq_proto::v1;
 use mq_proto::v1::stats_service_server::StatsService;
 use std::collections::HashMap;
@@ -38,10 +39,6 @@ const TOPIC_FIGURES: &[Figure<v1::TopicStats>] = figures! {
 };
 const GROUP_FIGURES: &[Figure<v1::GroupStats>] =
     figures! { member_count: saturating_add, lag_records: saturating_add, lag_ms: max };
-const QUEUE_FIGURES: &[Figure<v1::QueueStats>] = figures! {
-    ready_count: saturating_add, locked_count: saturating_add, parked_count: saturating_add,
-    dead_count: saturating_add, oldest_age_ms: max
-};
 
 /// Serves StatsService.
 pub(crate) struct Stats;
@@ -51,6 +48,7 @@ service! {
     list_topic_stats(v1::ListTopicStatsRequest) -> v1::ListTopicStatsResponse;
     list_group_stats(v1::ListGroupStatsRequest) -> v1::ListGroupStatsResponse;
     list_queue_stats(v1::ListQueueStatsRequest) -> v1::ListQueueStatsResponse;
+    list_queue_traffic(v1::ListQueueStatsRequest) -> v1::ListQueueTrafficResponse;
     read_history(v1::ReadHistoryRequest) -> v1::ReadHistoryResponse;
 }
 
@@ -131,58 +129,6 @@ async fn list_group_stats(
         let groups = call.broker.stats().groups(is_wanted).await.map_err(counted)?;
         let (groups, total_count, total) = page.cut(groups.into_iter().map(row));
         Ok(v1::ListGroupStatsResponse { groups, total_count, total })
-    })
-    .await
-}
-
-async fn list_queue_stats(
-    call: &Call,
-    request: v1::ListQueueStatsRequest,
-) -> Answer<v1::ListQueueStatsResponse> {
-    let _admitted = call.shared.waiting.admit(&request, 0)?;
-    let (page, request) = (&Page::new(request.page.clone(), QUEUE_FIGURES)?, &request);
-    within_budget(call, LIST_BYTES, || async move {
-        let (answers, image) = (call.broker.stats().queues().await.map_err(counted)?, call.broker.image());
-        let declared: HashMap<_, _> =
-            HashMap::from_iter(image.topology.hosts.iter().flat_map(|(host, declared)| {
-                declared
-                    .queues
-                    .iter()
-                    .map(move |(name, queue)| (&queue.topic_id[..], (host.as_str(), name.as_str())))
-            }));
-        let rows = answers.items.iter().map(|(queue, parts)| {
-            let names = declared.get(&queue.topic.id.0[..]).filter(|_| queue.group == DeclaredQueue::GROUP);
-            let (virtual_host, amqp_name) = names.copied().unwrap_or_default();
-            let sum =
-                |of: fn(&QueueTotals) -> u64| parts.as_ref().map(|parts| signed(parts.iter().map(of).sum()));
-            v1::QueueStats {
-                topic: queue.topic.name.clone(),
-                group: queue.group.clone(),
-                virtual_host: virtual_host.to_owned(),
-                amqp_name: amqp_name.to_owned(),
-                dead_letter_route: call.broker.queues().dead_letter_route(queue).map(dead_letter_route),
-                ready_count: sum(|it| it.ready_count),
-                locked_count: sum(|it| it.locked_count),
-                parked_count: sum(|it| it.parked_count),
-                dead_count: sum(|it| it.dead_count),
-                oldest_age_ms: parts.iter().flatten().map(|it| signed(it.oldest_age_ms)).max(),
-            }
-        });
-        let fits = |wanted: &str, own: &str| wanted.is_empty() || wanted == own;
-        let rows = rows
-            .filter(|row| fits(&request.topic, &row.topic) && fits(&request.virtual_host, &row.virtual_host));
-        let named = |row: v1::QueueStats| {
-            let is_named_otherwise = !row.amqp_name.is_empty() && row.amqp_name != row.topic;
-            let amqp_name = if is_named_otherwise { format!("\n{}", row.amqp_name) } else { String::new() };
-            (format!("{}/{}{amqp_name}", row.topic, row.group), row)
-        };
-        let (queues, total_count, total) = page.cut(rows.map(named));
-        Ok(v1::ListQueueStatsResponse {
-            queues,
-            total_count,
-            total,
-            unanswered: unanswered(answers.unanswered),
-        })
     })
     .await
 }

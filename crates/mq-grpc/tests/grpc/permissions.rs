@@ -169,6 +169,18 @@ fn queue_request(method: &str, lock_token: &Bytes) -> Option<Vec<u8>> {
         "DescribeTransaction" | "AbortTransaction" => {
             request!(DescribeTransactionRequest { transactional_id: "x" })
         }
+        _ => return exchange_request(method),
+    })
+}
+
+fn exchange_request(method: &str) -> Option<Vec<u8>> {
+    Some(match method {
+        "DeclareExchange" => request!(DeclareExchangeRequest { exchange: "t", validate_only: true }),
+        "DeclareQueue" => request!(DeclareQueueRequest { queue: "t", validate_only: true }),
+        "DeleteExchange" => request!(DeleteExchangeRequest { exchange: "t" }),
+        "UndeclareQueue" => request!(UndeclareQueueRequest { queue: "t" }),
+        "SetBinding" => request!(SetBindingRequest { source: "t", destination: "t" }),
+        "Publish" => request!(PublishRequest { exchange: "t" }),
         _ => return None,
     })
 }
