@@ -1,9 +1,9 @@
-//! The HTTP API and the files of the console, on the gRPC port. Every route calls the gRPC services in the process, so
-//! no call is written twice and no permission is checked here.
+//! The HTTP API, RabbitMQ's management API and the files of the console, on the gRPC port. Every route calls the gRPC
+//! services in the process, or `mq-management`, so no call is written twice and no permission is checked here.
 //!
 //! `route` finds what a request is for. `connect` serves any call as JSON by its descriptor; `produce`, `read` and
-//! `queues` are the short routes; `openapi` describes both; `console` has the static files. `body`, `query`, `respond`
-//! and `refusal` are what they share.
+//! `queues` are the short routes; `openapi` describes both; `management` has the routes under `/api`, and `console` the
+//! static files. `body`, `query`, `respond` and `refusal` are what they share.
 
 mod body;
 mod connect;
@@ -11,6 +11,7 @@ mod console;
 mod cursor;
 pub mod fuzzing;
 mod keyed;
+mod management;
 mod openapi;
 mod pieces;
 mod produce;
@@ -23,6 +24,7 @@ mod route;
 mod server;
 
 pub use console::OidcLogin;
+pub use mq_management::api::Listener;
 pub use server::Http;
 
 type Request = http::Request<tonic::body::Body>;

@@ -8,7 +8,7 @@ use percent_encoding::percent_decode_str;
 use prost_reflect::MethodDescriptor;
 
 /// The segments of the longest path.
-const SEGMENTS_MAX: usize = 5;
+const SEGMENTS_MAX: usize = 8;
 const UNKNOWN: &str = "there is no such route; /openapi.json lists them, and / is the console. /metrics, /livez and \
                        /readyz are on the admin port (admin.listen)";
 
@@ -26,6 +26,7 @@ pub(crate) enum Endpoint {
     Read { topic: String },
     Pull { topic: String, group: String },
     Ack { topic: String, group: String },
+    Management { path: Vec<String> },
 }
 
 impl Route {
@@ -42,6 +43,10 @@ impl Route {
         let (allowed, route) = match *Vec::from_iter(segments.iter().map(|segment| &**segment)) {
             [] => ("GET, HEAD", Route::File(File::Page)),
             ["console", name] => ("GET, HEAD", Route::File(File::named(name).ok_or_else(unknown)?)),
+            ["api", ref path @ ..] => {
+                let path = path.iter().map(|segment| (*segment).to_owned()).collect();
+                ("GET, HEAD, POST, PUT, DELETE", Route::Api(Endpoint::Management { path }))
+            }
             ["openapi.json"] => ("GET, HEAD", Route::Api(Endpoint::OpenApi)),
             ["v1", "topics", topic, "records"] if is_get => {
                 ("GET, HEAD", Route::Api(Endpoint::Read { topic: topic.into() }))

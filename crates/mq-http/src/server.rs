@@ -3,11 +3,12 @@
 use crate::console::OidcLogin;
 use crate::refusal::Refusal;
 use crate::route::{Endpoint, Route};
-use crate::{Request, Response, connect, openapi, produce, queues, read, respond};
+use crate::{Request, Response, connect, management, openapi, produce, queues, read, respond};
 use futures::future::BoxFuture;
 use http::header::{ORIGIN, WWW_AUTHENTICATE};
 use http::{HeaderValue, Method, StatusCode};
 use mq_grpc::{Gateway, Services, Web};
+use mq_management::api::Listener;
 use mq_port::HttpClient;
 use std::sync::Arc;
 
@@ -16,6 +17,8 @@ use std::sync::Arc;
 pub struct Http {
     /// How the console logs in at an OpenID Connect provider; `None`: it does not offer that.
     pub oidc: Option<OidcLogin>,
+    /// The broker's ports, which RabbitMQ's management API lists.
+    pub listeners: Vec<Listener>,
 }
 
 impl Web for Http {
@@ -47,11 +50,13 @@ enum Manner {
     /// One of Connect's streams, with this content type.
     Envelopes(&'static str),
     Events,
+    Management,
 }
 
 impl Manner {
     fn of(request: &Request) -> Manner {
         match connect::envelope_type(request) {
+            _ if management::is_for(request) => Manner::Management,
             Some(content_type) => Manner::Envelopes(content_type),
             None if read::wants_events(request) => Manner::Events,
             None => Manner::Status,
@@ -64,6 +69,7 @@ impl Manner {
                 connect::failed_stream(content_type, refusal)
             }
             Manner::Events if refusal.will_pass() => read::failed_events(&refusal),
+            Manner::Management => management::refused(refusal),
             _ => refusal.into_response(),
         }
     }
@@ -79,13 +85,20 @@ impl Http {
             Route::File(file) => Ok(file.respond(&request, self.oidc.as_ref())),
             Route::Api(endpoint) => {
                 let services = gateway.log_in(&mut request).await?;
-                call(endpoint, request, &services).await.map_err(|refusal| refusal.counted(&services))
+                call(endpoint, request, &services, &self.listeners)
+                    .await
+                    .map_err(|refusal| refusal.counted(&services))
             }
         }
     }
 }
 
-async fn call(endpoint: Endpoint, request: Request, services: &Services) -> Result<Response, Refusal> {
+async fn call(
+    endpoint: Endpoint,
+    request: Request,
+    services: &Services,
+    listeners: &[Listener],
+) -> Result<Response, Refusal> {
     match endpoint {
         Endpoint::OpenApi => Ok(respond::whole(respond::JSON, openapi::document())),
         Endpoint::Call(method) => Box::pin(connect::call(services, request, method)).await,
@@ -94,6 +107,7 @@ async fn call(endpoint: Endpoint, request: Request, services: &Services) -> Resu
         Endpoint::Read { topic } => Box::pin(read::records(services, request, topic)).await,
         Endpoint::Pull { topic, group } => Box::pin(queues::pull(services, request, topic, group)).await,
         Endpoint::Ack { topic, group } => Box::pin(queues::ack(services, request, &topic, group)).await,
+        Endpoint::Management { path } => Box::pin(management::call(services, listeners, request, path)).await,
     }
 }
 

@@ -87,14 +87,23 @@ impl Bound {
         name: &'static str,
         front_end: impl FrontEnd + 'static,
     ) -> anyhow::Result<Bound> {
-        let (mut listeners, mut addresses) = (Vec::new(), Vec::new());
-        for address in wanted {
-            let (listener, address) = bind(&format!("{section}.listen"), address.clone().into()).await?;
-            listeners.push(listener);
-            addresses.push(address);
-        }
+        let (listeners, addresses) = bind_each(&format!("{section}.listen"), wanted).await?;
         Ok(Bound { name, front_end: Box::new(front_end), listeners, addresses })
     }
+}
+
+/// The same as [`bind`] for a key with several addresses.
+pub(crate) async fn bind_each(
+    key: &str,
+    wanted: &[impl Clone + Into<SocketAddr>],
+) -> anyhow::Result<(Vec<TcpListener>, Vec<SocketAddr>)> {
+    let (mut listeners, mut addresses) = (Vec::new(), Vec::new());
+    for address in wanted {
+        let (listener, address) = bind(key, address.clone().into()).await?;
+        listeners.push(listener);
+        addresses.push(address);
+    }
+    Ok((listeners, addresses))
 }
 
 /// A listener for the address of a config key, and the address that it has got.

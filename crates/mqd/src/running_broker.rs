@@ -3,7 +3,7 @@
 
 use crate::admin::{self, Admin};
 use crate::config::Config;
-use crate::front_ends::{Bound, FrontEnds, bind, bind_all};
+use crate::front_ends::{Bound, FrontEnds, bind, bind_all, bind_each};
 use crate::memory::budget_bytes;
 use crate::open_files::OpenFileLimits;
 use crate::security::{Security, SocketFile, path};
@@ -12,6 +12,7 @@ use crate::telemetry::LogLevelHandle;
 use anyhow::{Context, anyhow};
 use mq_broker::Broker;
 use mq_grpc::Grpc;
+use mq_http::Listener;
 use mq_port::Pool;
 use mq_types::BrokerId;
 use std::net::SocketAddr;
@@ -58,11 +59,11 @@ impl RunningBroker {
         // Bind the ports before recovery, which can take long: a port in use is the most frequent reason why a start
         // fails.
         let (grpc_listener, grpc_address) = bind("grpc.listen", config.grpc.listen).await?;
+        let (http_listeners, http_addresses) = bind_each("http.listen", &config.http.listen).await?;
         let exchanges = Arc::default();
         let mut bound = bind_all(config, Arc::clone(&exchanges)).await?;
-        let shown =
-            |it: &Bound| (it.name, Vec::from_iter(it.addresses.iter().map(ToString::to_string)).join(" "));
-        let ports = bound.iter().filter(|it| !it.addresses.is_empty()).map(shown).collect();
+        let named = bound.iter().map(|it| (it.name, &it.addresses)).chain([("HTTP", &http_addresses)]);
+        let ports = shown_ports(named);
         let (peer_listener, peer_address) = bind_peer(config, Config::default().peer.listen).await?;
         let (admin_listener, admin_address) = bind("admin.listen", config.admin.listen).await?;
         // The admin port already answers during recovery: alive, but not ready.
@@ -89,13 +90,11 @@ impl RunningBroker {
         let start_duration = begun.elapsed();
         admin.started(broker.clone());
         let (socket_file, socket) = socket.or_else(|| bind_socket(config)).unzip();
-        let front_end = Box::new(Grpc { socket, held, ..grpc(config) });
-        bound.push(Bound {
-            name: "gRPC",
-            front_end,
-            listeners: vec![grpc_listener],
-            addresses: vec![grpc_address],
-        });
+        let addresses = [vec![grpc_address], http_addresses].concat();
+        let front_end =
+            Box::new(Grpc { socket, held, ..grpc(config, management_listeners(config, &bound, &addresses)) });
+        let listeners = std::iter::once(grpc_listener).chain(http_listeners).collect();
+        bound.push(Bound { name: "gRPC", front_end, listeners, addresses });
         let front_ends = FrontEnds::start(&Pool::new(broker.clone(), limits), bound);
         stopping_admin.disarm();
         Ok(RunningBroker {
@@ -312,7 +311,27 @@ fn port_limits(config: &Config) -> mq_port::Limits {
     }
 }
 
-fn grpc(config: &Config) -> Grpc {
+/// The protocols that have a port, each with its addresses as one text.
+fn shown_ports<'a>(
+    all: impl Iterator<Item = (&'static str, &'a Vec<SocketAddr>)>,
+) -> Vec<(&'static str, String)> {
+    let listening = all.filter(|(_, addresses)| !addresses.is_empty());
+    listening
+        .map(|(name, addresses)| (name, Vec::from_iter(addresses.iter().map(ToString::to_string)).join(" ")))
+        .collect()
+}
+
+/// The ports that RabbitMQ has too, under its names for them.
+fn management_listeners(config: &Config, bound: &[Bound], http_addresses: &[SocketAddr]) -> Vec<Listener> {
+    let (amqp, http) = if config.tls.dir.is_empty() { ("amqp", "http") } else { ("amqp/ssl", "https") };
+    let listener =
+        |protocol: &str, address: &SocketAddr| Listener { protocol: protocol.to_owned(), address: *address };
+    let amqp_addresses = bound.iter().filter(|it| it.name == "AMQP").flat_map(|it| &it.addresses);
+    let of_http = http_addresses.iter().map(|address| listener(http, address));
+    amqp_addresses.map(|address| listener(amqp, address)).chain(of_http).collect()
+}
+
+fn grpc(config: &Config, listeners: Vec<Listener>) -> Grpc {
     let oidc = mq_http::OidcLogin {
         issuer: config.oidc.issuer.clone(),
         client_id: config.oidc.console_client_id.clone(),
@@ -320,7 +339,10 @@ fn grpc(config: &Config) -> Grpc {
         origins: config.oidc.console_origins.clone(),
     };
     Grpc {
-        web: Some(Arc::new(mq_http::Http { oidc: Some(oidc).filter(|it| !it.client_id.is_empty()) })),
+        web: Some(Arc::new(mq_http::Http {
+            oidc: Some(oidc).filter(|it| !it.client_id.is_empty()),
+            listeners,
+        })),
         public_health_checks: config.security.public_health_checks,
         http: http_options(config),
         ..Grpc::default()

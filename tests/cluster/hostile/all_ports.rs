@@ -107,7 +107,7 @@ impl Target<'_> {
         let load = Load::new("gRPC: responses that are never read", offered_bytes, readers);
         let load = load.and(kafka::unread_fetches(self).await).and(amqp::unread_deliveries(self).await);
         let load = load.and(rocketmq::unread_messages(self).await).and(zeromq::unread_messages(self).await);
-        let load = load.and(http::unread_records(self).await);
+        let load = load.and(http::unread_records(self).await).and(http::unread_definitions(self).await);
         while !self.broker.mqd.log().contains("it does not receive its responses") {
             pause().await;
         }

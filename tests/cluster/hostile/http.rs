@@ -5,6 +5,7 @@ use super::attacker::Attacker;
 use super::broker::{LOG_RECORDS, MIB, REQUEST_BYTES_MAX};
 
 const CLIENTS: u64 = 4;
+const DEFINITIONS_BYTES: usize = 900_000;
 const POST: &str = "POST /v1/topics/t/records HTTP/1.1\r\nhost: localhost\r\n";
 
 /// Clients that send these requests, and read nothing.
@@ -24,6 +25,18 @@ pub(crate) async fn unread_records(target: &Target<'_>) -> Load {
     let clients = send_blindly(target, &[get("text/event-stream").into(), get("*/*").into()]).await;
     let offered_bytes = 2 * CLIENTS * 6 * u64::from(LOG_RECORDS) * MIB / 2;
     Load::new("HTTP: pages and events that are never read", offered_bytes, clients)
+}
+
+/// The lists of RabbitMQ's management API, many on each connection, and files that take much memory for their size.
+pub(crate) async fn unread_definitions(target: &Target<'_>) -> Load {
+    let get = |path| format!("GET /api/{path} HTTP/1.1\r\nhost: localhost\r\n\r\n").repeat(20).into();
+    let file = format!(r#"{{"queues": [{{"arguments": [{}0]}}]}}"#, "{},".repeat(DEFINITIONS_BYTES / 3));
+    let post = format!(
+        "POST /api/definitions HTTP/1.1\r\nhost: localhost\r\ncontent-length: {}\r\n\r\n{file}",
+        file.len()
+    );
+    let clients = send_blindly(target, &[get("queues"), get("definitions"), post.into()]).await;
+    Load::new("HTTP: definitions and lists that are never read", CLIENTS * DEFINITIONS_BYTES as u64, clients)
 }
 
 pub(crate) async fn unfinished_bodies(target: &Target<'_>) -> Load {

@@ -5,7 +5,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use mq_broker::Session;
 use mq_broker::access::{Change, CreateUser, Mode};
 
-async fn enforce(server: &Server) {
+pub(crate) async fn enforce(server: &Server) {
     let local = server.started.broker.with_session(Session::local("test"));
     for role in ["admin", "reader", "writer"] {
         let password = local.access().password_keys("password".to_owned()).await.ok();
@@ -20,8 +20,12 @@ async fn enforce(server: &Server) {
     local.access().change(Change::SetMode(Mode::Enforce.into()), false).await.expect("it is valid");
 }
 
-fn basic(user: &str) -> String {
-    format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:password")))
+pub(crate) fn basic(user: &str) -> String {
+    basic_with(user, "password")
+}
+
+pub(crate) fn basic_with(user: &str, password: &str) -> String {
+    format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{password}")))
 }
 
 #[tokio::test]

@@ -2,7 +2,10 @@
 //! permissions of all calls as JSON in the tests of `mq-grpc`.
 
 mod calls;
+mod definitions;
 mod logins;
+mod management;
+mod management_permissions;
 mod produce;
 mod queues;
 mod read;

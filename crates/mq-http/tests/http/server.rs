@@ -85,6 +85,23 @@ impl Server {
         self.post(&format!("/mq.v1.{name}"), request.to_string()).await.ok()
     }
 
+    /// A request to RabbitMQ's management API. `line` is a method and the path after `/api/`. An empty login is none.
+    pub(crate) async fn api_as(&self, login: &str, line: &str, body: &Value) -> Answer {
+        let headers = [JSON, ("authorization", login)];
+        let headers = if login.is_empty() { &headers[..1] } else { &headers };
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        self.send(&line.replacen(' ', " /api/", 1), headers, body).await
+    }
+
+    /// The JSON of such a request that must succeed; null if it has none.
+    pub(crate) async fn api(&self, line: &str, body: Value) -> Value {
+        self.api_as("", line, &body).await.succeeded()
+    }
+
+    pub(crate) async fn get(&self, path: &str) -> Value {
+        self.api(&format!("GET {path}"), Value::Null).await
+    }
+
     pub(crate) async fn append(&self, partition: i32, value: &str) {
         self.post(&format!("/v1/topics/t/records?partition={partition}"), value.to_owned()).await.ok();
     }
@@ -112,6 +129,13 @@ impl Answer {
     #[track_caller]
     pub(crate) fn ok(&self) -> Value {
         self.lines().remove(0)
+    }
+
+    /// The body of an answer with any status of success, which may be empty.
+    #[track_caller]
+    pub(crate) fn succeeded(&self) -> Value {
+        assert!((200..300).contains(&self.status), "{self:?}");
+        if self.text.is_empty() { Value::Null } else { serde_json::from_str(&self.text).expect("it is JSON") }
     }
 
     #[track_caller]

@@ -18,6 +18,7 @@ const PASSED_ON: &[(&str, &str)] = &[
     ("kafka.auto_create_topics", "false"),
     ("kafka.mechanisms", "PLAIN"),
     ("amqp.vhosts", "/,staging"),
+    ("amqp.consumer_timeout", "5s"),
     ("rocketmq.auto_create_topics", "false"),
     ("rocketmq.body_bytes_max", "1MiB"),
     ("peer.advertise", "mq.example.org:9651"),
@@ -97,9 +98,10 @@ const PASSED_ON: &[(&str, &str)] = &[
     ("oidc.console_origins", "https://token.example"),
 ];
 /// Keys that `mqd` uses itself. They are tested with the process and the configuration.
-const USED_BY_MQD: [&str; 17] = [
+const USED_BY_MQD: [&str; 18] = [
     "broker.stop_timeout",
     "grpc.listen",
+    "http.listen",
     "kafka.listen",
     "amqp.listen",
     "rocketmq.listen",
@@ -185,7 +187,7 @@ async fn handed_over(config: &Config) -> String {
             limits,
             access,
             port_limits(config),
-            (grpc(config), front_ends)
+            (grpc(config, Vec::new()), front_ends)
         )
     )
 }
