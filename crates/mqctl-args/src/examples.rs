@@ -8,6 +8,7 @@ pub(crate) mod queue;
 pub(crate) mod search;
 pub(crate) mod stats;
 pub(crate) mod transaction;
+pub(crate) mod vhost;
 
 pub(crate) const TOPIC: &str = "\
 Examples:

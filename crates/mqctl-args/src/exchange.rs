@@ -1,6 +1,8 @@
-//! The commands that show AMQP's exchanges.
+//! The commands about AMQP's exchanges, and the queues behind them.
 
-use clap::{Args, Subcommand};
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand, ValueHint};
 use mq_client::v1::{RouteHeader, route_header::Value};
 
 use crate::examples;
@@ -22,6 +24,148 @@ pub enum Exchange {
     /// Show an exchange with its bindings, or the route that a message would take from it
     #[command(after_help = examples::exchange::DESCRIBE)]
     Describe(ExchangeDescribe),
+    /// Create an exchange, unless the same one exists
+    #[command(after_help = examples::exchange::CREATE)]
+    Create(ExchangeCreate),
+    /// Delete an exchange with its bindings
+    #[command(after_help = examples::exchange::DELETE)]
+    Delete(ExchangeDelete),
+    /// Let an exchange route messages to a queue, or to another exchange
+    #[command(after_help = examples::exchange::BIND)]
+    Bind(ExchangeBind),
+    /// Remove a binding
+    #[command(after_help = examples::exchange::UNBIND)]
+    Unbind(ExchangeBind),
+    /// Publish one message, and wait until its queues have it
+    #[command(after_help = examples::exchange::PUBLISH)]
+    Publish(ExchangePublish),
+}
+
+/// The virtual host that a command is about, and the format of its result.
+#[derive(Debug, Args)]
+pub struct InHost {
+    /// The virtual host
+    #[arg(long, value_name = "HOST", default_value = "/")]
+    pub vhost: String,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+/// What the declarations of exchanges and queues share.
+#[derive(Debug, Args)]
+pub struct Declaration {
+    /// Declare it as not durable, for clients that do so; mq keeps it all the same
+    #[arg(long)]
+    pub transient: bool,
+    /// Delete it when its last binding or consumer is gone
+    #[arg(long)]
+    pub auto_delete: bool,
+    /// Its arguments, as a JSON object
+    #[arg(long, value_name = "JSON")]
+    pub arguments: Option<String>,
+    /// Only check whether it could be created
+    #[arg(long)]
+    pub dry_run: bool,
+    #[command(flatten)]
+    pub host: InHost,
+}
+
+/// `exchange create`.
+#[derive(Debug, Args)]
+pub struct ExchangeCreate {
+    /// The name of the exchange
+    pub exchange: String,
+    /// direct, fanout, topic, headers, x-consistent-hash or x-delayed-message
+    #[arg(long = "type", value_name = "TYPE", default_value = "direct")]
+    pub kind: String,
+    /// Let only other exchanges publish to it
+    #[arg(long)]
+    pub internal: bool,
+    #[command(flatten)]
+    pub declaration: Declaration,
+}
+
+/// `exchange delete`.
+#[derive(Debug, Args)]
+pub struct ExchangeDelete {
+    /// The name of the exchange
+    pub exchange: String,
+    /// Fail if it has a binding
+    #[arg(long)]
+    pub if_unused: bool,
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    pub yes: bool,
+    #[command(flatten)]
+    pub host: InHost,
+}
+
+/// `exchange bind` and `exchange unbind`.
+#[derive(Debug, Args)]
+pub struct ExchangeBind {
+    /// The exchange that routes
+    pub exchange: String,
+    /// The queue that gets the messages
+    pub destination: String,
+    /// The destination is an exchange
+    #[arg(long)]
+    pub to_exchange: bool,
+    /// The binding's routing key, pattern or weight [default: the empty one]
+    #[arg(short, long, value_name = "KEY")]
+    pub key: Option<String>,
+    /// The binding's arguments, as a JSON object
+    #[arg(long, value_name = "JSON")]
+    pub arguments: Option<String>,
+    #[command(flatten)]
+    pub host: InHost,
+}
+
+/// `exchange publish`.
+#[derive(Debug, Args)]
+pub struct ExchangePublish {
+    /// The name of the exchange; amq.default for the one that leads to the queue that the key names
+    pub exchange: String,
+    /// The body of the message
+    #[arg(required_unless_present = "file", conflicts_with = "file")]
+    pub body: Option<String>,
+    /// Take the body from this file, as it is
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    pub file: Option<PathBuf>,
+    /// The routing key [default: the empty one]
+    #[arg(short, long, value_name = "KEY")]
+    pub key: Option<String>,
+    /// AMQP's properties as a JSON object, such as content_type, priority and headers
+    #[arg(long, value_name = "JSON")]
+    pub properties: Option<String>,
+    #[command(flatten)]
+    pub host: InHost,
+}
+
+/// `queue declare`.
+#[derive(Debug, Args)]
+pub struct QueueDeclare {
+    /// The name of the queue
+    pub queue: String,
+    #[command(flatten)]
+    pub declaration: Declaration,
+}
+
+/// `queue undeclare`.
+#[derive(Debug, Args)]
+pub struct QueueUndeclare {
+    /// The name of the queue
+    pub queue: String,
+    /// Fail if it has a consumer
+    #[arg(long)]
+    pub if_unused: bool,
+    /// Fail if a message is ready
+    #[arg(long)]
+    pub if_empty: bool,
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    pub yes: bool,
+    #[command(flatten)]
+    pub host: InHost,
 }
 
 /// `exchange describe`.

@@ -11,6 +11,7 @@ pub mod bench;
 pub mod cluster;
 pub mod connection;
 pub mod debug;
+pub mod definitions;
 pub mod endpoint;
 pub mod examples;
 pub mod exchange;
@@ -29,6 +30,7 @@ pub mod stats;
 pub mod suggest;
 pub mod transaction;
 pub mod units;
+pub mod vhost;
 
 use std::path::PathBuf;
 
@@ -71,9 +73,18 @@ pub enum Command {
     /// Store a record that nobody gets until it is committed; list, commit or roll back such half messages
     #[command(subcommand, after_help = examples::transaction::HALF)]
     Half(half::Half),
-    /// Show AMQP's exchanges and their bindings; trace the route of a message
+    /// Show, create and bind AMQP's exchanges; publish a message, or trace its route
     #[command(subcommand, after_help = examples::exchange::EXCHANGE)]
     Exchange(exchange::Exchange),
+    /// Create, list and delete AMQP's virtual hosts
+    #[command(subcommand, after_help = examples::vhost::VHOST)]
+    Vhost(vhost::Vhost),
+    /// Give arguments to the AMQP queues and exchanges whose names match a pattern
+    #[command(subcommand, after_help = examples::vhost::POLICY)]
+    Policy(vhost::Policy),
+    /// Import RabbitMQ's definitions from a file or a running RabbitMQ; export those of mq
+    #[command(subcommand, after_help = examples::vhost::DEFINITIONS)]
+    Definitions(definitions::Definitions),
     /// Take, list, verify and restore backups
     #[command(subcommand, after_help = examples::backup::BACKUP)]
     Backup(backup::Backup),

@@ -3,6 +3,7 @@
 use clap::{Args, Subcommand, ValueEnum};
 
 use crate::examples::queue as examples;
+use crate::exchange::{QueueDeclare, QueueUndeclare};
 use crate::key_values::config;
 use crate::output::OutputArgs;
 
@@ -44,6 +45,12 @@ pub enum Queue {
     /// Delete a queue, with all that it knows of its records
     #[command(after_help = examples::DELETE)]
     Delete(QueueDelete),
+    /// Create a queue for AMQP's clients and exchanges
+    #[command(after_help = crate::examples::exchange::DECLARE_QUEUE)]
+    Declare(QueueDeclare),
+    /// Delete a queue that was declared, with its messages and bindings
+    #[command(after_help = crate::examples::exchange::UNDECLARE_QUEUE)]
+    Undeclare(QueueUndeclare),
 }
 
 /// The arguments of every command about one queue.

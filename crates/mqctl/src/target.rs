@@ -182,6 +182,18 @@ pub(crate) fn ask(prompt: &str, otherwise: &str) -> anyhow::Result<String> {
     rpassword::prompt_password(prompt).with_context(|| format!("could not ask for a password; {otherwise}"))
 }
 
+/// The password of `--from-user` in another system, such as Kafka.
+pub(crate) fn from_password(file: Option<&Path>, user: &str, system: &str) -> anyhow::Result<String> {
+    match (file, variable("MQ_FROM_PASSWORD")) {
+        (Some(path), _) => read_password(path),
+        (None, Some(password)) => Ok(password),
+        (None, None) => ask(
+            &format!("Password of {user} in {system}: "),
+            "give --from-password-file, or set MQ_FROM_PASSWORD",
+        ),
+    }
+}
+
 pub(crate) fn is_loopback(endpoint: &str) -> bool {
     endpoint.starts_with("localhost:") || endpoint.parse().is_ok_and(|at: SocketAddr| at.ip().is_loopback())
 }

@@ -22,7 +22,7 @@ pub(super) async fn list(session: &Session, vhost: Option<String>) -> anyhow::Re
 
 /// `exchange describe`.
 pub(super) async fn describe(session: &Session, args: ExchangeDescribe) -> anyhow::Result<()> {
-    let name = if args.exchange == DEFAULT_EXCHANGE { "" } else { args.exchange.as_str() };
+    let name = given_name(&args.exchange);
     let (exchange, bindings) = session.call(session.client.describe_exchange(&args.vhost, name)).await?;
     let bindings = bindings.into_iter().map(Binding::from).collect();
     let mut described = Description { exchange: exchange.into(), bindings, route: None };
@@ -85,10 +85,15 @@ fn binding_table(bindings: &[Binding]) -> String {
         .text()
 }
 
+/// The name of an exchange that the user has given.
+pub(super) fn given_name(name: &str) -> &str {
+    if name == DEFAULT_EXCHANGE { "" } else { name }
+}
+
 fn shown_name(name: &str) -> &str {
     if name.is_empty() { DEFAULT_EXCHANGE } else { name }
 }
 
-fn or_dash(text: &str) -> &str {
+pub(super) fn or_dash(text: &str) -> &str {
     if text.is_empty() { "-" } else { text }
 }

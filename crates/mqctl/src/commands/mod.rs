@@ -14,8 +14,11 @@ mod cluster;
 mod cluster_change;
 mod connection;
 mod consume;
+mod definitions;
+mod definitions_source;
 mod disks;
 mod exchange;
+mod exchange_change;
 mod explain;
 mod generate;
 mod group;
@@ -28,6 +31,7 @@ mod log_repair;
 mod mirror;
 mod partition;
 mod partition_recover;
+mod policy;
 mod produce;
 mod produce_input;
 mod produce_keyed;
@@ -49,6 +53,7 @@ mod topic_trim;
 mod transaction;
 mod user;
 mod version;
+mod vhost;
 
 use mq_client::v1::Mode;
 
@@ -85,8 +90,10 @@ pub async fn run(cli: Cli, output: Output) -> anyhow::Result<Exit> {
         Command::Half(command) => half::run(&open().await?, command).await?,
         Command::Key(command) => key::run(&open().await?, command).await?,
         Command::Transaction(command) => transaction::run(&open().await?, command).await?,
-        Command::Exchange(Exchange::List { vhost, .. }) => exchange::list(&open().await?, vhost).await?,
-        Command::Exchange(Exchange::Describe(args)) => exchange::describe(&open().await?, args).await?,
+        Command::Exchange(command) => exchange(&open().await?, command).await?,
+        Command::Vhost(command) => vhost::run(&open().await?, command).await?,
+        Command::Policy(command) => policy::run(&open().await?, command).await?,
+        Command::Definitions(command) => return definitions::run(&open().await?, command).await,
         Command::Connection(command) => return connection::run(&open().await?, command).await,
         Command::Debug(Debugging::Bundle { file, timeout, .. }) => {
             return bundle::run(&globals, output, file, timeout).await;
@@ -161,6 +168,20 @@ async fn queue(session: &Session, command: Queue) -> anyhow::Result<()> {
         Queue::Recall(args) => queue_change::recall(session, args).await,
         Queue::Purge(args) => queue_change::purge(session, args).await,
         Queue::Delete(args) => queue_change::delete(session, args).await,
+        Queue::Declare(args) => exchange_change::declare_queue(session, args).await,
+        Queue::Undeclare(args) => exchange_change::undeclare_queue(session, args).await,
+    }
+}
+
+async fn exchange(session: &Session, command: Exchange) -> anyhow::Result<()> {
+    match command {
+        Exchange::List { vhost, .. } => exchange::list(session, vhost).await,
+        Exchange::Describe(args) => exchange::describe(session, args).await,
+        Exchange::Create(args) => exchange_change::create(session, args).await,
+        Exchange::Delete(args) => exchange_change::delete(session, args).await,
+        Exchange::Bind(args) => exchange_change::set_binding(session, args, true).await,
+        Exchange::Unbind(args) => exchange_change::set_binding(session, args, false).await,
+        Exchange::Publish(args) => exchange_change::publish(session, args).await,
     }
 }
 

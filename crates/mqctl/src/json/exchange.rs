@@ -1,6 +1,6 @@
-//! The JSON of the commands that show AMQP's exchanges.
+//! The JSON of the commands about AMQP's model.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use mq_client::v1::{self, BindingKind};
 use serde::Serialize;
@@ -60,4 +60,61 @@ impl From<Vec<v1::Binding>> for Route {
         let queues = bindings.iter().filter(|it| !it.to_exchange).map(|it| it.destination.clone()).collect();
         Route { queues, bindings: bindings.into_iter().map(Binding::from).collect() }
     }
+}
+
+from_message! { host: v1::VirtualHost =>
+    /// A virtual host.
+    pub struct VirtualHost {
+        pub name: String,
+        pub description: String,
+        pub tags: Vec<String>,
+        pub default_queue_type: String =
+            if host.default_queue_type.is_empty() { "classic".to_owned() } else { host.default_queue_type },
+    }
+}
+
+from_message! { policy: v1::Policy =>
+    /// A policy.
+    pub struct Policy {
+        pub virtual_host: String,
+        pub name: String,
+        pub pattern: String,
+        pub apply_to: String,
+        pub priority: i64,
+        pub definition: serde_json::Value = serde_json::from_str(&policy.definition).unwrap_or_default(),
+    }
+}
+
+/// The result of a command that creates or deletes something.
+#[derive(Debug, Serialize)]
+pub struct Changed {
+    /// Whether it existed before.
+    pub existed: bool,
+    pub dry_run: bool,
+}
+
+/// `policy set` and `vhost delete`.
+#[derive(Debug, Serialize)]
+pub struct AffectedQueues {
+    pub queue_count: i32,
+    pub dry_run: bool,
+}
+
+/// `exchange publish`.
+#[derive(Debug, Serialize)]
+pub struct Published {
+    /// The size of the body.
+    pub bytes: usize,
+}
+
+/// `definitions import`. Each line begins with its place in the file.
+#[derive(Debug, Serialize)]
+pub struct Import {
+    /// False after a dry run, and if the definitions were refused.
+    pub imported: bool,
+    /// The items that are imported or exist already, by section.
+    pub counts: BTreeMap<String, i32>,
+    pub problems: Vec<String>,
+    pub losses: Vec<String>,
+    pub notes: Vec<String>,
 }

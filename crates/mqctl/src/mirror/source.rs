@@ -9,7 +9,7 @@ use crate::{
     exit::usage,
     kafka::{Kafka, KafkaError, Login, Security},
     session::Session,
-    target::{ask, is_loopback, read_password, variable},
+    target::{from_password, is_loopback, variable},
     text_input::read_secret,
 };
 
@@ -46,13 +46,6 @@ fn login(args: &Mirror) -> anyhow::Result<Option<Login>> {
         }
         return Ok(variable("MQ_FROM_TOKEN").map(Login::Token));
     };
-    let password = match (&args.from_password_file, variable("MQ_FROM_PASSWORD")) {
-        (Some(path), _) => read_password(path)?,
-        (None, Some(password)) => password,
-        (None, None) => ask(
-            &format!("Password of {user} in Kafka: "),
-            "give --from-password-file, or set MQ_FROM_PASSWORD",
-        )?,
-    };
+    let password = from_password(args.from_password_file.as_deref(), &user, "Kafka")?;
     Ok(Some(Login::Password { mechanism: args.from_mechanism.unwrap_or_default(), user, password }))
 }

@@ -1,4 +1,6 @@
-//! `mqctl exchange` against a real broker.
+//! The commands about AMQP's model against a real broker.
+
+use std::{path::Path, sync::Arc};
 
 use mq_broker::Session;
 use mq_exchanges::{Destination, Exchanges, QueueDeclaration, Value, VirtualHost};
@@ -6,7 +8,7 @@ use serde_json::json;
 
 use crate::{
     broker::{Broker, options, scratch},
-    program::rows,
+    program::{Mqctl, json_of, outcome, rows},
 };
 
 #[tokio::test]
@@ -40,5 +42,72 @@ async fn exchanges_are_listed_and_described_with_the_route_of_a_message() {
     let said = mqctl.fails(1, "exchange describe amq.match --vhost nowhere").await;
     assert!(said.contains(r#"there is no "amq.match" in vhost "nowhere""#), "{said}");
     mqctl.fails(2, &format!("{route} --typed-header pages=three")).await;
+    broker.stop().await;
+}
+
+/// A broker whose exchanges run as long as the first value lives.
+async fn start_with_exchanges(directory: &Path) -> (Arc<Exchanges>, Broker, Mqctl) {
+    let broker = mq_broker::Broker::start(options(directory)).await.expect("the broker starts");
+    let exchanges = Exchanges::start(&broker);
+    let (broker, mqctl) = Broker::serve(broker, "127.0.0.1:0").await;
+    (exchanges, broker, mqctl)
+}
+
+#[tokio::test]
+async fn a_virtual_host_is_filled_used_and_emptied() {
+    let directory = scratch();
+    let (_exchanges, broker, mqctl) = start_with_exchanges(directory.path()).await;
+    let shop = async |line: &str| mqctl.says(&format!("{line} --vhost shop")).await;
+    let refused = async |line: &str| mqctl.fails(1, &format!("{line} --vhost shop")).await;
+
+    assert!(refused("queue declare orders").await.contains("there is no virtual host"));
+    assert_eq!(mqctl.says("vhost create shop --tag eu").await, "created the virtual host shop");
+    assert_eq!(rows(&mqctl.ok("vhost list").await)[1..], ["/ classic - -", "shop classic eu -"]);
+    assert_eq!(shop("queue declare orders --dry-run").await, "would create the queue orders");
+    assert_eq!(shop("queue declare orders").await, "created the queue orders");
+    assert!(refused("queue declare orders --transient").await.contains("inequivalent arg 'durable'"));
+    assert_eq!(
+        shop(r#"policy set short ^o {"max-length":9}"#).await,
+        "set the policy short, for 1 queue so far"
+    );
+    assert_eq!(rows(&mqctl.ok("policy list").await)[1], r#"shop short ^o all 0 {"max-length":9}"#);
+
+    shop("exchange create events --type topic").await;
+    assert!(refused("exchange publish events x -k a.b").await.contains("no queue has got"));
+    shop("exchange bind events orders -k a.*").await;
+    assert_eq!(shop("exchange publish events x -k a.b").await, "published 1 byte to events");
+    assert!(
+        refused(r#"exchange unbind events orders -k a.* --arguments {"n":1}"#).await.contains("no binding")
+    );
+    shop("exchange unbind events orders -k a.*").await;
+
+    assert!(refused("queue undeclare orders --if-empty --yes").await.contains("not empty"));
+    assert_eq!(mqctl.says("vhost delete shop --yes").await, "deleted the virtual host shop with 1 queue");
+    assert_eq!(mqctl.json("topic list").await, json!([]));
+    broker.stop().await;
+}
+
+#[tokio::test]
+async fn an_import_lists_what_would_be_lost_and_goes_on_only_when_told_to() {
+    let directory = scratch();
+    let (_exchanges, broker, mqctl) = start_with_exchanges(directory.path()).await;
+    let shovel =
+        json!({"component": "shovel", "vhost": "/", "name": "s", "value": {"src-uri": "amqp://u:secret@h"}});
+    let file = json!({"queues": [{"vhost": "/", "name": "q", "durable": true}], "parameters": [shovel]});
+    let import = async |flags: &str| {
+        mqctl.run_with_input(&format!("definitions import - {flags}"), file.to_string()).await
+    };
+    let queues = async || {
+        serde_json::from_str::<serde_json::Value>(&mqctl.ok("definitions export").await).unwrap()["queues"]
+            .take()
+    };
+
+    let refused = import("").await;
+    let (code, _, said) = outcome(&refused);
+    assert!(code == 1 && said.contains("parameters[0]") && !said.contains("secret"), "{said}");
+    assert!(outcome(&import("--skip-unsupported --dry-run").await).2.ends_with("would import queues: 1\n"));
+    assert_eq!(queues().await, json!([]));
+    assert_eq!(json_of(&import("--skip-unsupported -o json").await)["imported"], true);
+    assert_eq!(queues().await[0]["name"], "q");
     broker.stop().await;
 }

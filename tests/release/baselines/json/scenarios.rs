@@ -188,7 +188,32 @@ fn exchanges(runs: &mut Runs, address: SocketAddr) {
         arguments: Table::default(),
     });
     runs.ok(&["exchange list", "exchange describe amq.topic --route a.b"]);
+    virtual_hosts(runs);
     runs.ok(&["connection list", "connection close --of-user anonymous --protocol amqp --dry-run"]);
+}
+
+fn virtual_hosts(runs: &mut Runs) {
+    let dir = mq_tests::process::scratch();
+    let file = dir.path().join("definitions.json");
+    let definitions =
+        r#"{"queues": [{"vhost": "shop", "name": "q"}], "global_parameters": [{"name": "cluster_name"}]}"#;
+    std::fs::write(&file, definitions).expect("the scratch directory is writable");
+    runs.ok(&[
+        "vhost create shop --tag eu",
+        "vhost list",
+        &format!("definitions import {}", file.display()),
+        r#"policy set short ^q {"max-length":1} --vhost shop"#,
+        "policy list",
+        "policy delete short --vhost shop",
+        "exchange create events --vhost shop",
+        "queue declare orders --vhost shop",
+        "exchange bind events orders --vhost shop",
+        "exchange publish events x --vhost shop",
+        "exchange unbind events orders --vhost shop",
+        "exchange delete events --yes --vhost shop",
+        "queue undeclare orders --yes --vhost shop",
+        "vhost delete shop --yes",
+    ]);
 }
 
 fn benches(runs: &mut Runs) {
