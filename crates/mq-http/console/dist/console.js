@@ -7972,7 +7972,7 @@ var file_mq_v1_consumer_service = /* @__PURE__ */ fileDesc("ChxtcS92MS9jb25zdW1l
 var ConsumerService = /* @__PURE__ */ serviceDesc(file_mq_v1_consumer_service, 0);
 
 // src/gen/mq/v1/exchange_service_pb.ts
-var file_mq_v1_exchange_service = /* @__PURE__ */ fileDesc("ChxtcS92MS9leGNoYW5nZV9zZXJ2aWNlLnByb3RvEgVtcS52MSKHAQoIRXhjaGFuZ2USFAoMdmlydHVhbF9ob3N0GAEgASgJEgwKBG5hbWUYAiABKAkSDAoEdHlwZRgDIAEoCRIPCgdkdXJhYmxlGAQgASgIEhMKC2F1dG9fZGVsZXRlGAUgASgIEhAKCGludGVybmFsGAYgASgIEhEKCWFyZ3VtZW50cxgHIAEoCSKNAQoHQmluZGluZxIOCgZzb3VyY2UYASABKAkSEwoLZGVzdGluYXRpb24YAiABKAkSEwoLdG9fZXhjaGFuZ2UYAyABKAgSEwoLcm91dGluZ19rZXkYBCABKAkSEQoJYXJndW1lbnRzGAUgASgJEiAKBGtpbmQYBiABKA4yEi5tcS52MS5CaW5kaW5nS2luZCJTChRMaXN0RXhjaGFuZ2VzUmVxdWVzdBIRCglwYWdlX3NpemUYASABKAUSEgoKcGFnZV90b2tlbhgCIAEoCRIUCgx2aXJ0dWFsX2hvc3QYAyABKAkiVAoVTGlzdEV4Y2hhbmdlc1Jlc3BvbnNlEiIKCWV4Y2hhbmdlcxgBIAMoCzIPLm1xLnYxLkV4Y2hhbmdlEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSJoChdEZXNjcmliZUV4Y2hhbmdlUmVxdWVzdBIUCgx2aXJ0dWFsX2hvc3QYASABKAkSEAoIZXhjaGFuZ2UYAiABKAkSEQoJcGFnZV9zaXplGAMgASgFEhIKCnBhZ2VfdG9rZW4YBCABKAkieAoYRGVzY3JpYmVFeGNoYW5nZVJlc3BvbnNlEiEKCGV4Y2hhbmdlGAEgASgLMg8ubXEudjEuRXhjaGFuZ2USIAoIYmluZGluZ3MYAiADKAsyDi5tcS52MS5CaW5kaW5nEhcKD25leHRfcGFnZV90b2tlbhgDIAEoCSJnCgtSb3V0ZUhlYWRlchIMCgRuYW1lGAEgASgJEg4KBHRleHQYAiABKAlIABIRCgdpbnRlZ2VyGAMgASgDSAASDgoEcmVhbBgEIAEoAUgAEg4KBGZsYWcYBSABKAhIAEIHCgV2YWx1ZSKoAQoRVHJhY2VSb3V0ZVJlcXVlc3QSFAoMdmlydHVhbF9ob3N0GAEgASgJEhAKCGV4Y2hhbmdlGAIgASgJEhMKC3JvdXRpbmdfa2V5GAMgASgJEgoKAmNjGAQgAygJEiMKB2hlYWRlcnMYBSADKAsyEi5tcS52MS5Sb3V0ZUhlYWRlchIRCglwYWdlX3NpemUYBiABKAUSEgoKcGFnZV90b2tlbhgHIAEoCSJPChJUcmFjZVJvdXRlUmVzcG9uc2USIAoIYmluZGluZ3MYASADKAsyDi5tcS52MS5CaW5kaW5nEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSp8CgtCaW5kaW5nS2luZBIcChhCSU5ESU5HX0tJTkRfVU5TUEVDSUZJRUQQABIZChVCSU5ESU5HX0tJTkRfREVDTEFSRUQQARIYChRCSU5ESU5HX0tJTkRfREVGQVVMVBACEhoKFkJJTkRJTkdfS0lORF9BTFRFUk5BVEUQAzL1AQoPRXhjaGFuZ2VTZXJ2aWNlEkoKDUxpc3RFeGNoYW5nZXMSGy5tcS52MS5MaXN0RXhjaGFuZ2VzUmVxdWVzdBocLm1xLnYxLkxpc3RFeGNoYW5nZXNSZXNwb25zZRJTChBEZXNjcmliZUV4Y2hhbmdlEh4ubXEudjEuRGVzY3JpYmVFeGNoYW5nZVJlcXVlc3QaHy5tcS52MS5EZXNjcmliZUV4Y2hhbmdlUmVzcG9uc2USQQoKVHJhY2VSb3V0ZRIYLm1xLnYxLlRyYWNlUm91dGVSZXF1ZXN0GhkubXEudjEuVHJhY2VSb3V0ZVJlc3BvbnNlQg5QAVoKbXEvdjE7bXF2MWIGcHJvdG8z");
+var file_mq_v1_exchange_service = /* @__PURE__ */ fileDesc("ChxtcS92MS9leGNoYW5nZV9zZXJ2aWNlLnByb3RvEgVtcS52MSKHAQoIRXhjaGFuZ2USFAoMdmlydHVhbF9ob3N0GAEgASgJEgwKBG5hbWUYAiABKAkSDAoEdHlwZRgDIAEoCRIPCgdkdXJhYmxlGAQgASgIEhMKC2F1dG9fZGVsZXRlGAUgASgIEhAKCGludGVybmFsGAYgASgIEhEKCWFyZ3VtZW50cxgHIAEoCSKNAQoHQmluZGluZxIOCgZzb3VyY2UYASABKAkSEwoLZGVzdGluYXRpb24YAiABKAkSEwoLdG9fZXhjaGFuZ2UYAyABKAgSEwoLcm91dGluZ19rZXkYBCABKAkSEQoJYXJndW1lbnRzGAUgASgJEiAKBGtpbmQYBiABKA4yEi5tcS52MS5CaW5kaW5nS2luZCJTChRMaXN0RXhjaGFuZ2VzUmVxdWVzdBIRCglwYWdlX3NpemUYASABKAUSEgoKcGFnZV90b2tlbhgCIAEoCRIUCgx2aXJ0dWFsX2hvc3QYAyABKAkiVAoVTGlzdEV4Y2hhbmdlc1Jlc3BvbnNlEiIKCWV4Y2hhbmdlcxgBIAMoCzIPLm1xLnYxLkV4Y2hhbmdlEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSJoChdEZXNjcmliZUV4Y2hhbmdlUmVxdWVzdBIUCgx2aXJ0dWFsX2hvc3QYASABKAkSEAoIZXhjaGFuZ2UYAiABKAkSEQoJcGFnZV9zaXplGAMgASgFEhIKCnBhZ2VfdG9rZW4YBCABKAkieAoYRGVzY3JpYmVFeGNoYW5nZVJlc3BvbnNlEiEKCGV4Y2hhbmdlGAEgASgLMg8ubXEudjEuRXhjaGFuZ2USIAoIYmluZGluZ3MYAiADKAsyDi5tcS52MS5CaW5kaW5nEhcKD25leHRfcGFnZV90b2tlbhgDIAEoCSJnCgtSb3V0ZUhlYWRlchIMCgRuYW1lGAEgASgJEg4KBHRleHQYAiABKAlIABIRCgdpbnRlZ2VyGAMgASgDSAASDgoEcmVhbBgEIAEoAUgAEg4KBGZsYWcYBSABKAhIAEIHCgV2YWx1ZSKoAQoRVHJhY2VSb3V0ZVJlcXVlc3QSFAoMdmlydHVhbF9ob3N0GAEgASgJEhAKCGV4Y2hhbmdlGAIgASgJEhMKC3JvdXRpbmdfa2V5GAMgASgJEgoKAmNjGAQgAygJEiMKB2hlYWRlcnMYBSADKAsyEi5tcS52MS5Sb3V0ZUhlYWRlchIRCglwYWdlX3NpemUYBiABKAUSEgoKcGFnZV90b2tlbhgHIAEoCSJPChJUcmFjZVJvdXRlUmVzcG9uc2USIAoIYmluZGluZ3MYASADKAsyDi5tcS52MS5CaW5kaW5nEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSJaCgtWaXJ0dWFsSG9zdBIMCgRuYW1lGAEgASgJEhMKC2Rlc2NyaXB0aW9uGAIgASgJEgwKBHRhZ3MYAyADKAkSGgoSZGVmYXVsdF9xdWV1ZV90eXBlGAQgASgJIkAKF0xpc3RWaXJ0dWFsSG9zdHNSZXF1ZXN0EhEKCXBhZ2Vfc2l6ZRgBIAEoBRISCgpwYWdlX3Rva2VuGAIgASgJIl4KGExpc3RWaXJ0dWFsSG9zdHNSZXNwb25zZRIpCg12aXJ0dWFsX2hvc3RzGAEgAygLMhIubXEudjEuVmlydHVhbEhvc3QSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIlgKFVNldFZpcnR1YWxIb3N0UmVxdWVzdBIoCgx2aXJ0dWFsX2hvc3QYASABKAsyEi5tcS52MS5WaXJ0dWFsSG9zdBIVCg12YWxpZGF0ZV9vbmx5GAIgASgIIikKFlNldFZpcnR1YWxIb3N0UmVzcG9uc2USDwoHY3JlYXRlZBgBIAEoCCJHChhEZWxldGVWaXJ0dWFsSG9zdFJlcXVlc3QSFAoMdmlydHVhbF9ob3N0GAEgASgJEhUKDXZhbGlkYXRlX29ubHkYAiABKAgiMAoZRGVsZXRlVmlydHVhbEhvc3RSZXNwb25zZRITCgtxdWV1ZV9jb3VudBgBIAEoBSJ1CgZQb2xpY3kSFAoMdmlydHVhbF9ob3N0GAEgASgJEgwKBG5hbWUYAiABKAkSDwoHcGF0dGVybhgDIAEoCRIQCghhcHBseV90bxgEIAEoCRIQCghwcmlvcml0eRgFIAEoAxISCgpkZWZpbml0aW9uGAYgASgJIlIKE0xpc3RQb2xpY2llc1JlcXVlc3QSEQoJcGFnZV9zaXplGAEgASgFEhIKCnBhZ2VfdG9rZW4YAiABKAkSFAoMdmlydHVhbF9ob3N0GAMgASgJIlAKFExpc3RQb2xpY2llc1Jlc3BvbnNlEh8KCHBvbGljaWVzGAEgAygLMg0ubXEudjEuUG9saWN5EhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSJIChBTZXRQb2xpY3lSZXF1ZXN0Eh0KBnBvbGljeRgBIAEoCzINLm1xLnYxLlBvbGljeRIVCg12YWxpZGF0ZV9vbmx5GAIgASgIIigKEVNldFBvbGljeVJlc3BvbnNlEhMKC3F1ZXVlX2NvdW50GAEgASgFIlAKE0RlbGV0ZVBvbGljeVJlcXVlc3QSFAoMdmlydHVhbF9ob3N0GAEgASgJEgwKBG5hbWUYAiABKAkSFQoNdmFsaWRhdGVfb25seRgDIAEoCCInChREZWxldGVQb2xpY3lSZXNwb25zZRIPCgdleGlzdGVkGAEgASgIIrIBChZEZWNsYXJlRXhjaGFuZ2VSZXF1ZXN0EhQKDHZpcnR1YWxfaG9zdBgBIAEoCRIQCghleGNoYW5nZRgCIAEoCRIMCgR0eXBlGAMgASgJEhEKCXRyYW5zaWVudBgEIAEoCBITCgthdXRvX2RlbGV0ZRgFIAEoCBIQCghpbnRlcm5hbBgGIAEoCBIRCglhcmd1bWVudHMYByABKAkSFQoNdmFsaWRhdGVfb25seRgIIAEoCCIqChdEZWNsYXJlRXhjaGFuZ2VSZXNwb25zZRIPCgdjcmVhdGVkGAEgASgIIlIKFURlbGV0ZUV4Y2hhbmdlUmVxdWVzdBIUCgx2aXJ0dWFsX2hvc3QYASABKAkSEAoIZXhjaGFuZ2UYAiABKAkSEQoJaWZfdW51c2VkGAMgASgIIikKFkRlbGV0ZUV4Y2hhbmdlUmVzcG9uc2USDwoHZXhpc3RlZBgBIAEoCCKMAQoTRGVjbGFyZVF1ZXVlUmVxdWVzdBIUCgx2aXJ0dWFsX2hvc3QYASABKAkSDQoFcXVldWUYAiABKAkSEQoJdHJhbnNpZW50GAMgASgIEhMKC2F1dG9fZGVsZXRlGAQgASgIEhEKCWFyZ3VtZW50cxgFIAEoCRIVCg12YWxpZGF0ZV9vbmx5GAYgASgIIj4KFERlY2xhcmVRdWV1ZVJlc3BvbnNlEg8KB2NyZWF0ZWQYASABKAgSFQoNYWRvcHRlZF90b3BpYxgCIAEoCCJhChVVbmRlY2xhcmVRdWV1ZVJlcXVlc3QSFAoMdmlydHVhbF9ob3N0GAEgASgJEg0KBXF1ZXVlGAIgASgJEhEKCWlmX3VudXNlZBgDIAEoCBIQCghpZl9lbXB0eRgEIAEoCCI+ChZVbmRlY2xhcmVRdWV1ZVJlc3BvbnNlEg8KB2V4aXN0ZWQYASABKAgSEwoLcmVhZHlfY291bnQYAiABKAMimwEKEVNldEJpbmRpbmdSZXF1ZXN0EhQKDHZpcnR1YWxfaG9zdBgBIAEoCRIOCgZzb3VyY2UYAiABKAkSEwoLZGVzdGluYXRpb24YAyABKAkSEwoLdG9fZXhjaGFuZ2UYBCABKAgSEwoLcm91dGluZ19rZXkYBSABKAkSEQoJYXJndW1lbnRzGAYgASgJEg4KBnJlbW92ZRgHIAEoCCIlChJTZXRCaW5kaW5nUmVzcG9uc2USDwoHZXhpc3RlZBgBIAEoCCJvCg5QdWJsaXNoUmVxdWVzdBIUCgx2aXJ0dWFsX2hvc3QYASABKAkSEAoIZXhjaGFuZ2UYAiABKAkSEwoLcm91dGluZ19rZXkYAyABKAkSDAoEYm9keRgEIAEoDBISCgpwcm9wZXJ0aWVzGAUgASgJIiEKD1B1Ymxpc2hSZXNwb25zZRIOCgZyb3V0ZWQYASABKAgigwEKGEltcG9ydERlZmluaXRpb25zUmVxdWVzdBIMCgRmaWxlGAEgASgMEhQKDHZpcnR1YWxfaG9zdBgCIAEoCRIYChBza2lwX3Vuc3VwcG9ydGVkGAMgASgIEhIKCmZpcnN0X3N0ZXAYBCABKAUSFQoNdmFsaWRhdGVfb25seRgFIAEoCCLgAQoZSW1wb3J0RGVmaW5pdGlvbnNSZXNwb25zZRIQCghwcm9ibGVtcxgBIAMoCRIOCgZsb3NzZXMYAiADKAkSDQoFbm90ZXMYAyADKAkSPAoGY291bnRzGAQgAygLMiwubXEudjEuSW1wb3J0RGVmaW5pdGlvbnNSZXNwb25zZS5Db3VudHNFbnRyeRISCgpzdGVwX2NvdW50GAUgASgFEhEKCW5leHRfc3RlcBgGIAEoBRotCgtDb3VudHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAU6AjgBIjAKGEV4cG9ydERlZmluaXRpb25zUmVxdWVzdBIUCgx2aXJ0dWFsX2hvc3QYASABKAkiKQoZRXhwb3J0RGVmaW5pdGlvbnNSZXNwb25zZRIMCgRmaWxlGAEgASgJKnwKC0JpbmRpbmdLaW5kEhwKGEJJTkRJTkdfS0lORF9VTlNQRUNJRklFRBAAEhkKFUJJTkRJTkdfS0lORF9ERUNMQVJFRBABEhgKFEJJTkRJTkdfS0lORF9ERUZBVUxUEAISGgoWQklORElOR19LSU5EX0FMVEVSTkFURRADMqkKCg9FeGNoYW5nZVNlcnZpY2USSgoNTGlzdEV4Y2hhbmdlcxIbLm1xLnYxLkxpc3RFeGNoYW5nZXNSZXF1ZXN0GhwubXEudjEuTGlzdEV4Y2hhbmdlc1Jlc3BvbnNlElMKEERlc2NyaWJlRXhjaGFuZ2USHi5tcS52MS5EZXNjcmliZUV4Y2hhbmdlUmVxdWVzdBofLm1xLnYxLkRlc2NyaWJlRXhjaGFuZ2VSZXNwb25zZRJBCgpUcmFjZVJvdXRlEhgubXEudjEuVHJhY2VSb3V0ZVJlcXVlc3QaGS5tcS52MS5UcmFjZVJvdXRlUmVzcG9uc2USUwoQTGlzdFZpcnR1YWxIb3N0cxIeLm1xLnYxLkxpc3RWaXJ0dWFsSG9zdHNSZXF1ZXN0Gh8ubXEudjEuTGlzdFZpcnR1YWxIb3N0c1Jlc3BvbnNlEk0KDlNldFZpcnR1YWxIb3N0EhwubXEudjEuU2V0VmlydHVhbEhvc3RSZXF1ZXN0Gh0ubXEudjEuU2V0VmlydHVhbEhvc3RSZXNwb25zZRJWChFEZWxldGVWaXJ0dWFsSG9zdBIfLm1xLnYxLkRlbGV0ZVZpcnR1YWxIb3N0UmVxdWVzdBogLm1xLnYxLkRlbGV0ZVZpcnR1YWxIb3N0UmVzcG9uc2USRwoMTGlzdFBvbGljaWVzEhoubXEudjEuTGlzdFBvbGljaWVzUmVxdWVzdBobLm1xLnYxLkxpc3RQb2xpY2llc1Jlc3BvbnNlEj4KCVNldFBvbGljeRIXLm1xLnYxLlNldFBvbGljeVJlcXVlc3QaGC5tcS52MS5TZXRQb2xpY3lSZXNwb25zZRJHCgxEZWxldGVQb2xpY3kSGi5tcS52MS5EZWxldGVQb2xpY3lSZXF1ZXN0GhsubXEudjEuRGVsZXRlUG9saWN5UmVzcG9uc2USUAoPRGVjbGFyZUV4Y2hhbmdlEh0ubXEudjEuRGVjbGFyZUV4Y2hhbmdlUmVxdWVzdBoeLm1xLnYxLkRlY2xhcmVFeGNoYW5nZVJlc3BvbnNlEk0KDkRlbGV0ZUV4Y2hhbmdlEhwubXEudjEuRGVsZXRlRXhjaGFuZ2VSZXF1ZXN0Gh0ubXEudjEuRGVsZXRlRXhjaGFuZ2VSZXNwb25zZRJHCgxEZWNsYXJlUXVldWUSGi5tcS52MS5EZWNsYXJlUXVldWVSZXF1ZXN0GhsubXEudjEuRGVjbGFyZVF1ZXVlUmVzcG9uc2USTQoOVW5kZWNsYXJlUXVldWUSHC5tcS52MS5VbmRlY2xhcmVRdWV1ZVJlcXVlc3QaHS5tcS52MS5VbmRlY2xhcmVRdWV1ZVJlc3BvbnNlEkEKClNldEJpbmRpbmcSGC5tcS52MS5TZXRCaW5kaW5nUmVxdWVzdBoZLm1xLnYxLlNldEJpbmRpbmdSZXNwb25zZRI4CgdQdWJsaXNoEhUubXEudjEuUHVibGlzaFJlcXVlc3QaFi5tcS52MS5QdWJsaXNoUmVzcG9uc2USVgoRSW1wb3J0RGVmaW5pdGlvbnMSHy5tcS52MS5JbXBvcnREZWZpbml0aW9uc1JlcXVlc3QaIC5tcS52MS5JbXBvcnREZWZpbml0aW9uc1Jlc3BvbnNlElYKEUV4cG9ydERlZmluaXRpb25zEh8ubXEudjEuRXhwb3J0RGVmaW5pdGlvbnNSZXF1ZXN0GiAubXEudjEuRXhwb3J0RGVmaW5pdGlvbnNSZXNwb25zZUIOUAFaCm1xL3YxO21xdjFiBnByb3RvMw");
 var ExchangeService = /* @__PURE__ */ serviceDesc(file_mq_v1_exchange_service, 0);
 
 // src/gen/mq/v1/group_service_pb.ts
@@ -8000,7 +8000,7 @@ var file_mq_v1_search_service = /* @__PURE__ */ fileDesc("ChptcS92MS9zZWFyY2hfc2
 var SearchService = /* @__PURE__ */ serviceDesc(file_mq_v1_search_service, 0);
 
 // src/gen/mq/v1/stats_service_pb.ts
-var file_mq_v1_stats_service = /* @__PURE__ */ fileDesc("ChltcS92MS9zdGF0c19zZXJ2aWNlLnByb3RvEgVtcS52MSJoCglTdGF0c1BhZ2USFQoNbmFtZV9jb250YWlucxgBIAEoCRIPCgdzb3J0X2J5GAIgASgJEhIKCmRlc2NlbmRpbmcYAyABKAgSDAoEc2tpcBgEIAEoBRIRCglwYWdlX3NpemUYBSABKAUiTwoVTGlzdFRvcGljU3RhdHNSZXF1ZXN0Eh4KBHBhZ2UYASABKAsyEC5tcS52MS5TdGF0c1BhZ2USFgoOd2l0aG91dF9ncm91cHMYAiABKAginwEKFkxpc3RUb3BpY1N0YXRzUmVzcG9uc2USIQoGdG9waWNzGAEgAygLMhEubXEudjEuVG9waWNTdGF0cxITCgt0b3RhbF9jb3VudBgCIAEoBRIgCgV0b3RhbBgDIAEoCzIRLm1xLnYxLlRvcGljU3RhdHMSKwoKdW5hbnN3ZXJlZBgEIAMoCzIXLm1xLnYxLlVuYW5zd2VyZWRCcm9rZXIiuwMKClRvcGljU3RhdHMSDQoFdG9waWMYASABKAkSGgoScmVwbGljYXRpb25fZmFjdG9yGAIgASgFEhwKD3BhcnRpdGlvbl9jb3VudBgDIAEoA0gAiAEBEhcKCnNpemVfYnl0ZXMYBCABKANIAYgBARIZCgxyZWNvcmRfY291bnQYBSABKANIAogBARIiChVyZWNvcmRzX2luX3Blcl9zZWNvbmQYBiABKANIA4gBARIgChNieXRlc19pbl9wZXJfc2Vjb25kGAcgASgDSASIAQESIQoUYnl0ZXNfb3V0X3Blcl9zZWNvbmQYCCABKANIBYgBARIYCgtncm91cF9jb3VudBgJIAEoA0gGiAEBEhMKBmxhZ19tcxgKIAEoA0gHiAEBQhIKEF9wYXJ0aXRpb25fY291bnRCDQoLX3NpemVfYnl0ZXNCDwoNX3JlY29yZF9jb3VudEIYChZfcmVjb3Jkc19pbl9wZXJfc2Vjb25kQhYKFF9ieXRlc19pbl9wZXJfc2Vjb25kQhcKFV9ieXRlc19vdXRfcGVyX3NlY29uZEIOCgxfZ3JvdXBfY291bnRCCQoHX2xhZ19tcyJGChVMaXN0R3JvdXBTdGF0c1JlcXVlc3QSHgoEcGFnZRgBIAEoCzIQLm1xLnYxLlN0YXRzUGFnZRINCgV0b3BpYxgCIAEoCSJyChZMaXN0R3JvdXBTdGF0c1Jlc3BvbnNlEiEKBmdyb3VwcxgBIAMoCzIRLm1xLnYxLkdyb3VwU3RhdHMSEwoLdG90YWxfY291bnQYAiABKAUSIAoFdG90YWwYAyABKAsyES5tcS52MS5Hcm91cFN0YXRzIsMBCgpHcm91cFN0YXRzEg0KBWdyb3VwGAEgASgJEiAKBXN0YXRlGAIgASgOMhEubXEudjEuR3JvdXBTdGF0ZRIOCgZ0b3BpY3MYAyADKAkSGQoMbWVtYmVyX2NvdW50GAQgASgDSACIAQESGAoLbGFnX3JlY29yZHMYBSABKANIAYgBARITCgZsYWdfbXMYBiABKANIAogBAUIPCg1fbWVtYmVyX2NvdW50Qg4KDF9sYWdfcmVjb3Jkc0IJCgdfbGFnX21zIlwKFUxpc3RRdWV1ZVN0YXRzUmVxdWVzdBIeCgRwYWdlGAEgASgLMhAubXEudjEuU3RhdHNQYWdlEg0KBXRvcGljGAIgASgJEhQKDHZpcnR1YWxfaG9zdBgDIAEoCSKfAQoWTGlzdFF1ZXVlU3RhdHNSZXNwb25zZRIhCgZxdWV1ZXMYASADKAsyES5tcS52MS5RdWV1ZVN0YXRzEhMKC3RvdGFsX2NvdW50GAIgASgFEiAKBXRvdGFsGAMgASgLMhEubXEudjEuUXVldWVTdGF0cxIrCgp1bmFuc3dlcmVkGAQgAygLMhcubXEudjEuVW5hbnN3ZXJlZEJyb2tlciLeAgoKUXVldWVTdGF0cxINCgV0b3BpYxgBIAEoCRINCgVncm91cBgCIAEoCRIUCgx2aXJ0dWFsX2hvc3QYAyABKAkSEQoJYW1xcF9uYW1lGAQgASgJEjEKEWRlYWRfbGV0dGVyX3JvdXRlGAUgASgLMhYubXEudjEuRGVhZExldHRlclJvdXRlEhgKC3JlYWR5X2NvdW50GAYgASgDSACIAQESGQoMbG9ja2VkX2NvdW50GAcgASgDSAGIAQESGQoMcGFya2VkX2NvdW50GAggASgDSAKIAQESFwoKZGVhZF9jb3VudBgJIAEoA0gDiAEBEhoKDW9sZGVzdF9hZ2VfbXMYCiABKANIBIgBAUIOCgxfcmVhZHlfY291bnRCDwoNX2xvY2tlZF9jb3VudEIPCg1fcGFya2VkX2NvdW50Qg0KC19kZWFkX2NvdW50QhAKDl9vbGRlc3RfYWdlX21zIlwKClNlcmllc05hbWUSHQoGbWV0cmljGAEgASgOMg0ubXEudjEuTWV0cmljEg0KBXRvcGljGAIgASgJEg0KBWdyb3VwGAMgASgJEhEKCWJyb2tlcl9pZBgEIAEoBSJNChJSZWFkSGlzdG9yeVJlcXVlc3QSIQoGc2VyaWVzGAEgAygLMhEubXEudjEuU2VyaWVzTmFtZRIUCgxzcGFuX3NlY29uZHMYAiABKAUipwEKE1JlYWRIaXN0b3J5UmVzcG9uc2USLgoKZmlyc3RfdGltZRgBIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASFAoMc3RlcF9zZWNvbmRzGAIgASgFEh0KBnNlcmllcxgDIAMoCzINLm1xLnYxLlNlcmllcxIrCgp1bmFuc3dlcmVkGAQgAygLMhcubXEudjEuVW5hbnN3ZXJlZEJyb2tlciIYCgZTZXJpZXMSDgoGdmFsdWVzGAEgAygCKvwBCgZNZXRyaWMSFgoSTUVUUklDX1VOU1BFQ0lGSUVEEAASFQoRTUVUUklDX1JFQ09SRFNfSU4QARITCg9NRVRSSUNfQllURVNfSU4QAhIUChBNRVRSSUNfQllURVNfT1VUEAMSGQoVTUVUUklDX0NPTU1JVF9TRUNPTkRTEAQSGgoWTUVUUklDX0RJU0tfRlJFRV9CWVRFUxAFEhYKEk1FVFJJQ19MQUdfU0VDT05EUxAGEhYKEk1FVFJJQ19MQUdfUkVDT1JEUxAHEhgKFE1FVFJJQ19SRUFEWV9SRUNPUkRTEAgSFwoTTUVUUklDX0RFQURfUkVDT1JEUxAJMsECCgxTdGF0c1NlcnZpY2USTQoOTGlzdFRvcGljU3RhdHMSHC5tcS52MS5MaXN0VG9waWNTdGF0c1JlcXVlc3QaHS5tcS52MS5MaXN0VG9waWNTdGF0c1Jlc3BvbnNlEk0KDkxpc3RHcm91cFN0YXRzEhwubXEudjEuTGlzdEdyb3VwU3RhdHNSZXF1ZXN0Gh0ubXEudjEuTGlzdEdyb3VwU3RhdHNSZXNwb25zZRJNCg5MaXN0UXVldWVTdGF0cxIcLm1xLnYxLkxpc3RRdWV1ZVN0YXRzUmVxdWVzdBodLm1xLnYxLkxpc3RRdWV1ZVN0YXRzUmVzcG9uc2USRAoLUmVhZEhpc3RvcnkSGS5tcS52MS5SZWFkSGlzdG9yeVJlcXVlc3QaGi5tcS52MS5SZWFkSGlzdG9yeVJlc3BvbnNlQg5QAVoKbXEvdjE7bXF2MWIGcHJvdG8z", [file_google_protobuf_timestamp, file_mq_v1_cluster_service, file_mq_v1_group_service, file_mq_v1_queue_service]);
+var file_mq_v1_stats_service = /* @__PURE__ */ fileDesc("ChltcS92MS9zdGF0c19zZXJ2aWNlLnByb3RvEgVtcS52MSJoCglTdGF0c1BhZ2USFQoNbmFtZV9jb250YWlucxgBIAEoCRIPCgdzb3J0X2J5GAIgASgJEhIKCmRlc2NlbmRpbmcYAyABKAgSDAoEc2tpcBgEIAEoBRIRCglwYWdlX3NpemUYBSABKAUiTwoVTGlzdFRvcGljU3RhdHNSZXF1ZXN0Eh4KBHBhZ2UYASABKAsyEC5tcS52MS5TdGF0c1BhZ2USFgoOd2l0aG91dF9ncm91cHMYAiABKAginwEKFkxpc3RUb3BpY1N0YXRzUmVzcG9uc2USIQoGdG9waWNzGAEgAygLMhEubXEudjEuVG9waWNTdGF0cxITCgt0b3RhbF9jb3VudBgCIAEoBRIgCgV0b3RhbBgDIAEoCzIRLm1xLnYxLlRvcGljU3RhdHMSKwoKdW5hbnN3ZXJlZBgEIAMoCzIXLm1xLnYxLlVuYW5zd2VyZWRCcm9rZXIiuwMKClRvcGljU3RhdHMSDQoFdG9waWMYASABKAkSGgoScmVwbGljYXRpb25fZmFjdG9yGAIgASgFEhwKD3BhcnRpdGlvbl9jb3VudBgDIAEoA0gAiAEBEhcKCnNpemVfYnl0ZXMYBCABKANIAYgBARIZCgxyZWNvcmRfY291bnQYBSABKANIAogBARIiChVyZWNvcmRzX2luX3Blcl9zZWNvbmQYBiABKANIA4gBARIgChNieXRlc19pbl9wZXJfc2Vjb25kGAcgASgDSASIAQESIQoUYnl0ZXNfb3V0X3Blcl9zZWNvbmQYCCABKANIBYgBARIYCgtncm91cF9jb3VudBgJIAEoA0gGiAEBEhMKBmxhZ19tcxgKIAEoA0gHiAEBQhIKEF9wYXJ0aXRpb25fY291bnRCDQoLX3NpemVfYnl0ZXNCDwoNX3JlY29yZF9jb3VudEIYChZfcmVjb3Jkc19pbl9wZXJfc2Vjb25kQhYKFF9ieXRlc19pbl9wZXJfc2Vjb25kQhcKFV9ieXRlc19vdXRfcGVyX3NlY29uZEIOCgxfZ3JvdXBfY291bnRCCQoHX2xhZ19tcyJGChVMaXN0R3JvdXBTdGF0c1JlcXVlc3QSHgoEcGFnZRgBIAEoCzIQLm1xLnYxLlN0YXRzUGFnZRINCgV0b3BpYxgCIAEoCSJyChZMaXN0R3JvdXBTdGF0c1Jlc3BvbnNlEiEKBmdyb3VwcxgBIAMoCzIRLm1xLnYxLkdyb3VwU3RhdHMSEwoLdG90YWxfY291bnQYAiABKAUSIAoFdG90YWwYAyABKAsyES5tcS52MS5Hcm91cFN0YXRzIsMBCgpHcm91cFN0YXRzEg0KBWdyb3VwGAEgASgJEiAKBXN0YXRlGAIgASgOMhEubXEudjEuR3JvdXBTdGF0ZRIOCgZ0b3BpY3MYAyADKAkSGQoMbWVtYmVyX2NvdW50GAQgASgDSACIAQESGAoLbGFnX3JlY29yZHMYBSABKANIAYgBARITCgZsYWdfbXMYBiABKANIAogBAUIPCg1fbWVtYmVyX2NvdW50Qg4KDF9sYWdfcmVjb3Jkc0IJCgdfbGFnX21zIlwKFUxpc3RRdWV1ZVN0YXRzUmVxdWVzdBIeCgRwYWdlGAEgASgLMhAubXEudjEuU3RhdHNQYWdlEg0KBXRvcGljGAIgASgJEhQKDHZpcnR1YWxfaG9zdBgDIAEoCSKfAQoWTGlzdFF1ZXVlU3RhdHNSZXNwb25zZRIhCgZxdWV1ZXMYASADKAsyES5tcS52MS5RdWV1ZVN0YXRzEhMKC3RvdGFsX2NvdW50GAIgASgFEiAKBXRvdGFsGAMgASgLMhEubXEudjEuUXVldWVTdGF0cxIrCgp1bmFuc3dlcmVkGAQgAygLMhcubXEudjEuVW5hbnN3ZXJlZEJyb2tlciLeAgoKUXVldWVTdGF0cxINCgV0b3BpYxgBIAEoCRINCgVncm91cBgCIAEoCRIUCgx2aXJ0dWFsX2hvc3QYAyABKAkSEQoJYW1xcF9uYW1lGAQgASgJEjEKEWRlYWRfbGV0dGVyX3JvdXRlGAUgASgLMhYubXEudjEuRGVhZExldHRlclJvdXRlEhgKC3JlYWR5X2NvdW50GAYgASgDSACIAQESGQoMbG9ja2VkX2NvdW50GAcgASgDSAGIAQESGQoMcGFya2VkX2NvdW50GAggASgDSAKIAQESFwoKZGVhZF9jb3VudBgJIAEoA0gDiAEBEhoKDW9sZGVzdF9hZ2VfbXMYCiABKANIBIgBAUIOCgxfcmVhZHlfY291bnRCDwoNX2xvY2tlZF9jb3VudEIPCg1fcGFya2VkX2NvdW50Qg0KC19kZWFkX2NvdW50QhAKDl9vbGRlc3RfYWdlX21zIqUBChhMaXN0UXVldWVUcmFmZmljUmVzcG9uc2USIwoGcXVldWVzGAEgAygLMhMubXEudjEuUXVldWVUcmFmZmljEhMKC3RvdGFsX2NvdW50GAIgASgFEiIKBXRvdGFsGAMgASgLMhMubXEudjEuUXVldWVUcmFmZmljEisKCnVuYW5zd2VyZWQYBCADKAsyFy5tcS52MS5VbmFuc3dlcmVkQnJva2VyIpQCCgxRdWV1ZVRyYWZmaWMSIAoFc3RhdHMYASABKAsyES5tcS52MS5RdWV1ZVN0YXRzEhsKDmNvbnN1bWVyX2NvdW50GAIgASgDSACIAQESIgoVcmVjb3Jkc19pbl9wZXJfc2Vjb25kGAMgASgDSAGIAQESIQoUZGVsaXZlcmVkX3Blcl9zZWNvbmQYBCABKANIAogBARIgChNhY2NlcHRlZF9wZXJfc2Vjb25kGAUgASgDSAOIAQFCEQoPX2NvbnN1bWVyX2NvdW50QhgKFl9yZWNvcmRzX2luX3Blcl9zZWNvbmRCFwoVX2RlbGl2ZXJlZF9wZXJfc2Vjb25kQhYKFF9hY2NlcHRlZF9wZXJfc2Vjb25kIlwKClNlcmllc05hbWUSHQoGbWV0cmljGAEgASgOMg0ubXEudjEuTWV0cmljEg0KBXRvcGljGAIgASgJEg0KBWdyb3VwGAMgASgJEhEKCWJyb2tlcl9pZBgEIAEoBSJNChJSZWFkSGlzdG9yeVJlcXVlc3QSIQoGc2VyaWVzGAEgAygLMhEubXEudjEuU2VyaWVzTmFtZRIUCgxzcGFuX3NlY29uZHMYAiABKAUipwEKE1JlYWRIaXN0b3J5UmVzcG9uc2USLgoKZmlyc3RfdGltZRgBIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASFAoMc3RlcF9zZWNvbmRzGAIgASgFEh0KBnNlcmllcxgDIAMoCzINLm1xLnYxLlNlcmllcxIrCgp1bmFuc3dlcmVkGAQgAygLMhcubXEudjEuVW5hbnN3ZXJlZEJyb2tlciIYCgZTZXJpZXMSDgoGdmFsdWVzGAEgAygCKvwBCgZNZXRyaWMSFgoSTUVUUklDX1VOU1BFQ0lGSUVEEAASFQoRTUVUUklDX1JFQ09SRFNfSU4QARITCg9NRVRSSUNfQllURVNfSU4QAhIUChBNRVRSSUNfQllURVNfT1VUEAMSGQoVTUVUUklDX0NPTU1JVF9TRUNPTkRTEAQSGgoWTUVUUklDX0RJU0tfRlJFRV9CWVRFUxAFEhYKEk1FVFJJQ19MQUdfU0VDT05EUxAGEhYKEk1FVFJJQ19MQUdfUkVDT1JEUxAHEhgKFE1FVFJJQ19SRUFEWV9SRUNPUkRTEAgSFwoTTUVUUklDX0RFQURfUkVDT1JEUxAJMpQDCgxTdGF0c1NlcnZpY2USTQoOTGlzdFRvcGljU3RhdHMSHC5tcS52MS5MaXN0VG9waWNTdGF0c1JlcXVlc3QaHS5tcS52MS5MaXN0VG9waWNTdGF0c1Jlc3BvbnNlEk0KDkxpc3RHcm91cFN0YXRzEhwubXEudjEuTGlzdEdyb3VwU3RhdHNSZXF1ZXN0Gh0ubXEudjEuTGlzdEdyb3VwU3RhdHNSZXNwb25zZRJNCg5MaXN0UXVldWVTdGF0cxIcLm1xLnYxLkxpc3RRdWV1ZVN0YXRzUmVxdWVzdBodLm1xLnYxLkxpc3RRdWV1ZVN0YXRzUmVzcG9uc2USUQoQTGlzdFF1ZXVlVHJhZmZpYxIcLm1xLnYxLkxpc3RRdWV1ZVN0YXRzUmVxdWVzdBofLm1xLnYxLkxpc3RRdWV1ZVRyYWZmaWNSZXNwb25zZRJECgtSZWFkSGlzdG9yeRIZLm1xLnYxLlJlYWRIaXN0b3J5UmVxdWVzdBoaLm1xLnYxLlJlYWRIaXN0b3J5UmVzcG9uc2VCDlABWgptcS92MTttcXYxYgZwcm90bzM", [file_google_protobuf_timestamp, file_mq_v1_cluster_service, file_mq_v1_group_service, file_mq_v1_queue_service]);
 var StatsService = /* @__PURE__ */ serviceDesc(file_mq_v1_stats_service, 0);
 
 // src/gen/mq/v1/transaction_service_pb.ts
@@ -16172,13 +16172,16 @@ function QueueRecords({ queue, partitions }) {
 function DeadCount({ value }) {
   return /* @__PURE__ */ a4("span", { class: value === 0n ? void 0 : "notable", children: count(value) });
 }
+function rowOf(traffic) {
+  return { ...traffic.stats, ...traffic };
+}
 var COLUMNS2 = [
   {
     title: "Queue",
     sortBy: "name",
     style: "fill",
     cell: (it2) => /* @__PURE__ */ a4($, { children: [
-      /* @__PURE__ */ a4("a", { href: href(["queues", it2.topic, it2.group]), children: it2.amqpName || `${it2.topic} / ${it2.group}` }),
+      /* @__PURE__ */ a4("a", { href: href(["queues", it2.topic ?? "", it2.group ?? ""]), children: it2.amqpName || `${it2.topic} / ${it2.group}` }),
       it2.amqpName && /* @__PURE__ */ a4("span", { class: "muted", children: [
         " \xB7 AMQP",
         it2.virtualHost !== "/" && ` ${it2.virtualHost}`
@@ -16189,6 +16192,9 @@ var COLUMNS2 = [
   { title: "Locked", sortBy: "locked_count", style: "number minor", cell: (it2) => count(it2.lockedCount) },
   { title: "Parked", sortBy: "parked_count", style: "number minor", cell: (it2) => count(it2.parkedCount) },
   { title: "Dead", sortBy: "dead_count", style: "number", cell: (it2) => /* @__PURE__ */ a4(DeadCount, { value: it2.deadCount }) },
+  { title: "Consumers", sortBy: "consumer_count", style: "number", cell: (it2) => count(it2.consumerCount) },
+  { title: "In/s", sortBy: "records_in_per_second", style: "number minor", cell: (it2) => count(it2.recordsInPerSecond) },
+  { title: "Out/s", sortBy: "delivered_per_second", style: "number minor", cell: (it2) => count(it2.deliveredPerSecond) },
   {
     title: "Oldest",
     sortBy: "oldest_age_ms",
@@ -16205,7 +16211,7 @@ function QueueList({ topic }) {
       columns: COLUMNS2,
       rowKey: (it2) => `${it2.topic}/${it2.group}`,
       empty,
-      load: (page, options) => api.stats.listQueueStats({ page, topic }, options).then((it2) => ({ ...it2, rows: it2.queues }))
+      load: (page, options) => api.stats.listQueueTraffic({ page, topic }, options).then((it2) => ({ ...it2, rows: it2.queues.map(rowOf), total: it2.total && rowOf(it2.total) }))
     }
   );
 }
@@ -16316,6 +16322,112 @@ function Queue({ topic, group }) {
       ]
     }
   );
+}
+
+// src/routing/changes.ts
+var TYPES = ["direct", "fanout", "topic", "headers", "x-consistent-hash", "x-delayed-message"];
+function hostFlag(host) {
+  return flag("--vhost", host === "/" ? void 0 : host);
+}
+function argumentsField(example) {
+  return { label: "Arguments", kind: "lines", hint: `JSON, such as ${example}` };
+}
+function createExchange(virtualHost) {
+  propose({
+    title: "New exchange",
+    action: "Create",
+    fields: {
+      name: { label: "Name", isRequired: true },
+      type: { label: "Type", options: TYPES },
+      args: argumentsField('{"alternate-exchange": "rest"}')
+    },
+    command: ({ name, type, args }) => mqctl("exchange create", name, flag("--type", type), flag("--arguments", args), hostFlag(virtualHost)),
+    run: async ({ name, type, args }, validateOnly) => {
+      const request = { virtualHost, exchange: name, type, arguments: args, validateOnly };
+      return { name, ...await api.exchange.declareExchange(request) };
+    },
+    done: ({ name, created }) => created ? `Created the exchange ${name}.` : `The exchange ${name} exists already.`,
+    after: ({ name }) => setParams({ exchange: name })
+  });
+}
+function deleteExchange(virtualHost, exchange) {
+  propose({
+    title: `Delete ${exchange}`,
+    action: "Delete",
+    text: "Its bindings are deleted with it. Its queues stay.",
+    confirmName: exchange,
+    lacksDryRun: true,
+    command: () => mqctl("exchange delete", exchange, hostFlag(virtualHost)),
+    run: () => api.exchange.deleteExchange({ virtualHost, exchange }),
+    done: () => `Deleted the exchange ${exchange}.`,
+    after: () => setParams({ exchange: "" })
+  });
+}
+function declareQueue(virtualHost) {
+  propose({
+    title: "New queue",
+    action: "Create",
+    fields: { name: { label: "Name", isRequired: true }, args: argumentsField('{"x-queue-type": "quorum"}') },
+    command: ({ name, args }) => mqctl("queue declare", name, flag("--arguments", args), hostFlag(virtualHost)),
+    run: async ({ name, args }, validateOnly) => {
+      const request = { virtualHost, queue: name, arguments: args, validateOnly };
+      return { name, ...await api.exchange.declareQueue(request) };
+    },
+    preview: ({ name, adoptedTopic }) => adoptedTopic ? `The topic ${name} exists, and the queue will deliver its records.` : void 0,
+    done: ({ name, created }) => created ? `Created the queue ${name}.` : `The queue ${name} exists already.`
+  });
+}
+function setBinding(virtualHost, source, known) {
+  const remove2 = known !== void 0;
+  propose({
+    title: remove2 ? `Unbind from ${source}` : `Bind to ${source}`,
+    action: remove2 ? "Unbind" : "Bind",
+    text: known?.arguments ? `Give the binding\u2019s arguments as JSON. They are ${known.arguments}` : void 0,
+    fields: {
+      kind: { label: "To", options: ["queue", "exchange"], value: known?.toExchange ? "exchange" : "queue" },
+      destination: { label: "Name", isRequired: true, value: known?.destination },
+      key: { label: "Routing key", value: known?.routingKey },
+      args: { ...argumentsField('{"format": "pdf"}'), isRequired: Boolean(known?.arguments) }
+    },
+    lacksDryRun: true,
+    command: ({ kind, destination, key, args }) => mqctl(remove2 ? "exchange unbind" : "exchange bind", source, destination, [
+      flag("--to-exchange", kind === "exchange"),
+      flag("--key", key),
+      flag("--arguments", args),
+      hostFlag(virtualHost)
+    ]),
+    run: async ({ kind, destination, key, args }) => {
+      const toExchange = kind === "exchange";
+      const request = { virtualHost, source, destination, toExchange, routingKey: key, arguments: args, remove: remove2 };
+      const { existed } = await api.exchange.setBinding(request);
+      if (remove2 && !existed) throw new Error("There is no binding with this key and these arguments.");
+      return destination;
+    },
+    done: (destination) => remove2 ? `Unbound ${destination}.` : `Bound ${destination}.`
+  });
+}
+function publish(virtualHost, exchange, routingKey) {
+  propose({
+    title: `Publish to ${exchange}`,
+    action: "Publish",
+    fields: {
+      key: { label: "Routing key", value: routingKey },
+      body: { label: "Body", kind: "lines" },
+      properties: { label: "Properties", kind: "lines", hint: 'JSON, such as {"headers": {"region": "eu"}}' }
+    },
+    lacksDryRun: true,
+    command: ({ key, body, properties }) => mqctl("exchange publish", exchange, body, [
+      flag("--key", key),
+      flag("--properties", properties),
+      hostFlag(virtualHost)
+    ]),
+    run: async ({ key, body, properties }) => {
+      const request = { virtualHost, exchange, routingKey: key, body: new TextEncoder().encode(body), properties };
+      const { routed } = await api.exchange.publish(request);
+      if (!routed) throw new Error("No queue has got the message.");
+    },
+    done: () => "Published the message."
+  });
 }
 
 // node_modules/@dagrejs/dagre/dist/dagre.esm.js
@@ -18357,6 +18469,113 @@ function Graph({ topology, route: route2 }) {
   ] });
 }
 
+// src/routing/hosts.tsx
+var TARGETS = ["all", "queues", "exchanges", "classic_queues", "quorum_queues", "streams"];
+function createHost() {
+  propose({
+    title: "New virtual host",
+    action: "Create",
+    fields: {
+      name: { label: "Name", isRequired: true },
+      description: { label: "Description" },
+      type: { label: "Default queue type", options: ["classic", "quorum", "stream"] }
+    },
+    command: ({ name, description, type }) => mqctl("vhost create", name, flag("--description", description), flag("--default-queue-type", type)),
+    run: async ({ name, description, type }, validateOnly) => {
+      const virtualHost = { name, description, defaultQueueType: type };
+      const { created } = await api.exchange.setVirtualHost({ virtualHost, validateOnly });
+      if (validateOnly && !created) throw new Error(`The virtual host ${name} exists already.`);
+      return name;
+    },
+    done: (name) => `Created the virtual host ${name}.`,
+    after: (name) => setParams({ host: name, exchange: "" })
+  });
+}
+function deleteHost(virtualHost) {
+  propose({
+    title: `Delete ${virtualHost}`,
+    action: "Delete",
+    confirmName: virtualHost,
+    command: () => mqctl("vhost delete", virtualHost),
+    run: (_6, validateOnly) => api.exchange.deleteVirtualHost({ virtualHost, validateOnly }),
+    preview: ({ queueCount }) => /* @__PURE__ */ a4(Notice, { tone: "warn", children: [
+      "This deletes ",
+      counted(queueCount, "queue"),
+      " with all messages, and closes its connections."
+    ] }),
+    done: () => `Deleted the virtual host ${virtualHost}.`,
+    after: () => setParams({ host: "", exchange: "" })
+  });
+}
+function setPolicy(virtualHost, known) {
+  propose({
+    title: known ? `Change ${known.name}` : "New policy",
+    action: "Set",
+    text: "It applies at once. A limit drops or dead-letters the messages that are beyond it already.",
+    fields: {
+      name: { label: "Name", isRequired: true, value: known?.name },
+      pattern: { label: "Pattern", hint: "A regular expression, such as ^orders", value: known?.pattern },
+      applyTo: { label: "For", options: TARGETS, value: known?.applyTo },
+      priority: { label: "Priority", value: String(known?.priority ?? 0), isRequired: true },
+      definition: {
+        label: "Definition",
+        kind: "lines",
+        isRequired: true,
+        hint: 'JSON, such as {"dead-letter-exchange": "dlx"}',
+        value: known?.definition
+      }
+    },
+    command: ({ name, pattern, applyTo, priority, definition }) => mqctl("policy set", name, pattern, definition, [
+      flag("--apply-to", applyTo),
+      flag("--priority", priority),
+      hostFlag(virtualHost)
+    ]),
+    run: async ({ priority, ...texts }, validateOnly) => {
+      if (!/^-?\d+$/.test(priority)) throw new Error("The priority must be a whole number.");
+      return api.exchange.setPolicy({ policy: { ...texts, virtualHost, priority: BigInt(priority) }, validateOnly });
+    },
+    preview: ({ queueCount }) => /* @__PURE__ */ a4(Notice, { tone: "good", children: [
+      counted(queueCount, "queue"),
+      " would follow it."
+    ] }),
+    done: ({ queueCount }) => `Set the policy, for ${counted(queueCount, "queue")} so far.`
+  });
+}
+function deletePolicy({ virtualHost, name }) {
+  propose({
+    title: `Delete ${name}`,
+    action: "Delete",
+    text: "Its queues and exchanges follow the next policy that matches them, or only their own arguments.",
+    command: () => mqctl("policy delete", name, hostFlag(virtualHost)),
+    run: (_6, validateOnly) => api.exchange.deletePolicy({ virtualHost, name, validateOnly }),
+    done: () => `Deleted the policy ${name}.`
+  });
+}
+var COLUMNS3 = [
+  { title: "Policy", cell: (it2) => it2.name },
+  { title: "Pattern", style: "mono", cell: (it2) => it2.pattern },
+  { title: "For", style: "minor", cell: (it2) => it2.applyTo },
+  { title: "Priority", style: "number minor", cell: (it2) => String(it2.priority) },
+  { title: "Definition", style: "mono fill", cell: (it2) => it2.definition },
+  {
+    title: "",
+    cell: (it2) => /* @__PURE__ */ a4($, { children: [
+      /* @__PURE__ */ a4(Action, { label: "Change", subject: it2.name, onClick: () => setPolicy(it2.virtualHost, it2) }),
+      /* @__PURE__ */ a4(Action, { label: "Delete", subject: it2.name, onClick: () => deletePolicy(it2) })
+    ] })
+  }
+];
+function Policies({ host }) {
+  return /* @__PURE__ */ a4(Card, { title: "Policies", actions: /* @__PURE__ */ a4(Action, { label: "New policy", onClick: () => setPolicy(host) }), children: /* @__PURE__ */ a4(
+    PagedTable,
+    {
+      columns: COLUMNS3,
+      empty: /* @__PURE__ */ a4(Empty, { title: "No policies yet", children: "A policy gives arguments to all queues whose names match." }),
+      load: (page, options) => api.exchange.listPolicies({ ...page, virtualHost: host }, options).then((it2) => ({ ...it2, rows: it2.policies }))
+    }
+  ) });
+}
+
 // src/routing/topology.ts
 var PAGE_SIZE = 1e3;
 var DESCRIBED_MAX = 40;
@@ -18424,7 +18643,7 @@ async function loadTopology(virtualHost, roots, options) {
 // src/pages/routing.tsx
 var INTERVAL_MS2 = 1e4;
 var NAMED_QUEUES_MAX = 8;
-var COLUMNS3 = [
+var COLUMNS4 = [
   { title: "From", cell: (it2) => it2.from.name },
   {
     title: "To",
@@ -18440,6 +18659,18 @@ var COLUMNS3 = [
     cell: (it2) => it2.kind === "binding" ? it2.label || "\u2013" : /* @__PURE__ */ a4(Badge, { children: it2.kind })
   }
 ];
+function bindingColumns(host) {
+  const unbind = (it2) => /* @__PURE__ */ a4(Action, { label: "Unbind", subject: it2.destination, onClick: () => setBinding(host, it2.source, it2) });
+  const shown = COLUMNS4.map((column) => ({ ...column, cell: (it2) => column.cell(edgeOf(it2)) }));
+  return [...shown, { title: "", cell: unbind }];
+}
+function ExchangeActions({ virtualHost, name }) {
+  return /* @__PURE__ */ a4($, { children: [
+    /* @__PURE__ */ a4(Action, { label: "Bind", subject: name, onClick: () => setBinding(virtualHost, name) }),
+    /* @__PURE__ */ a4(Action, { label: "Publish", subject: name, onClick: () => publish(virtualHost, name, param("key")) }),
+    !name.startsWith("amq.") && /* @__PURE__ */ a4(Action, { label: "Delete", subject: name, onClick: () => deleteExchange(virtualHost, name) })
+  ] });
+}
 async function listExchanges(options) {
   const all = [];
   let pageToken = "";
@@ -18508,8 +18739,9 @@ function Host({ host, exchanges }) {
             chosen2 ? /* @__PURE__ */ a4($, { children: [
               /* @__PURE__ */ a4(ParamInput, { name: "key", label: "Routing key", class: "grows mono" }),
               /* @__PURE__ */ a4(ParamInput, { name: "headers", label: "Headers", placeholder: "Headers: name=text \u2026" }),
-              /* @__PURE__ */ a4("button", { type: "submit", class: "primary", children: "Trace" })
-            ] }) : /* @__PURE__ */ a4("span", { class: "muted", children: "Choose an exchange to trace a routing key." })
+              /* @__PURE__ */ a4("button", { type: "submit", class: "primary", children: "Trace" }),
+              /* @__PURE__ */ a4(ExchangeActions, { ...chosen2 })
+            ] }) : /* @__PURE__ */ a4("span", { class: "muted", children: "Choose an exchange to trace a routing key, to bind or to publish." })
           ]
         }
       ),
@@ -18520,11 +18752,12 @@ function Host({ host, exchanges }) {
     polled.data && polled.data.edges.length > 0 && /* @__PURE__ */ a4(Card, { title: chosen2 ? `Bindings of ${chosen2.name}` : "Paths", children: chosen2 ? /* @__PURE__ */ a4(
       PagedTable,
       {
-        columns: COLUMNS3,
-        load: (page, options) => api.exchange.describeExchange({ ...page, virtualHost: host, exchange: chosen2.name }, options).then((it2) => ({ ...it2, rows: it2.bindings.map(edgeOf) }))
+        columns: bindingColumns(host),
+        load: (page, options) => api.exchange.describeExchange({ ...page, virtualHost: host, exchange: chosen2.name }, options).then((it2) => ({ ...it2, rows: it2.bindings }))
       },
       chosen2.name
-    ) : /* @__PURE__ */ a4(Table, { columns: COLUMNS3, rows: polled.data.edges }) })
+    ) : /* @__PURE__ */ a4(Table, { columns: COLUMNS4, rows: polled.data.edges }) }),
+    /* @__PURE__ */ a4(Policies, { host })
   ] });
 }
 function Routing() {
@@ -18535,15 +18768,21 @@ function Routing() {
     Page,
     {
       title: "Routing",
-      actions: hosts.length > 1 && /* @__PURE__ */ a4(
-        ParamSelect,
-        {
-          name: "host",
-          label: "Virtual host",
-          value: host,
-          options: hosts.map((name) => [name, `Virtual host ${name}`])
-        }
-      ),
+      actions: /* @__PURE__ */ a4($, { children: [
+        hosts.length > 1 && /* @__PURE__ */ a4(
+          ParamSelect,
+          {
+            name: "host",
+            label: "Virtual host",
+            value: host,
+            options: hosts.map((name) => [name, `Virtual host ${name}`])
+          }
+        ),
+        /* @__PURE__ */ a4(Action, { label: "New virtual host", onClick: createHost }),
+        host !== "/" && /* @__PURE__ */ a4(Action, { label: "Delete virtual host", onClick: () => deleteHost(host) }),
+        /* @__PURE__ */ a4(Action, { label: "New queue", onClick: () => declareQueue(host) }),
+        /* @__PURE__ */ a4(Action, { label: "New exchange", isPrimary: true, onClick: () => createExchange(host) })
+      ] }),
       children: /* @__PURE__ */ a4(Loaded, { polled, children: (all) => /* @__PURE__ */ a4(Host, { host, exchanges: all.filter((it2) => it2.virtualHost === host) }, host) })
     }
   );

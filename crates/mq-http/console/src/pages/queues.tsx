@@ -4,7 +4,7 @@ import type { VNode } from "preact";
 import { api } from "../api";
 import { flag, mqctl } from "../command";
 import { count } from "../format";
-import type { QueueStats } from "../gen/mq/v1/stats_service_pb";
+import type { QueueStats, QueueTraffic } from "../gen/mq/v1/stats_service_pb";
 import { href } from "../router";
 import { Page } from "../ui/layout";
 import { Empty } from "../ui/states";
@@ -15,14 +15,21 @@ export function DeadCount({ value }: { value: bigint | undefined }): VNode {
   return <span class={value === 0n ? undefined : "notable"}>{count(value)}</span>;
 }
 
-const COLUMNS: Column<QueueStats>[] = [
+/** A queue with all its figures. */
+type Row = Partial<Omit<QueueStats, "$typeName">> & Omit<QueueTraffic, "$typeName">;
+
+function rowOf(traffic: QueueTraffic): Row {
+  return { ...traffic.stats, ...traffic };
+}
+
+const COLUMNS: Column<Row>[] = [
   {
     title: "Queue",
     sortBy: "name",
     style: "fill",
     cell: (it) => (
       <>
-        <a href={href(["queues", it.topic, it.group])}>{it.amqpName || `${it.topic} / ${it.group}`}</a>
+        <a href={href(["queues", it.topic ?? "", it.group ?? ""])}>{it.amqpName || `${it.topic} / ${it.group}`}</a>
         {it.amqpName && <span class="muted"> · AMQP{it.virtualHost !== "/" && ` ${it.virtualHost}`}</span>}
       </>
     ),
@@ -31,6 +38,9 @@ const COLUMNS: Column<QueueStats>[] = [
   { title: "Locked", sortBy: "locked_count", style: "number minor", cell: (it) => count(it.lockedCount) },
   { title: "Parked", sortBy: "parked_count", style: "number minor", cell: (it) => count(it.parkedCount) },
   { title: "Dead", sortBy: "dead_count", style: "number", cell: (it) => <DeadCount value={it.deadCount} /> },
+  { title: "Consumers", sortBy: "consumer_count", style: "number", cell: (it) => count(it.consumerCount) },
+  { title: "In/s", sortBy: "records_in_per_second", style: "number minor", cell: (it) => count(it.recordsInPerSecond) },
+  { title: "Out/s", sortBy: "delivered_per_second", style: "number minor", cell: (it) => count(it.deliveredPerSecond) },
   {
     title: "Oldest",
     sortBy: "oldest_age_ms",
@@ -52,7 +62,9 @@ export function QueueList({ topic }: { topic?: string }): VNode {
       rowKey={(it) => `${it.topic}/${it.group}`}
       empty={empty}
       load={(page, options) =>
-        api.stats.listQueueStats({ page, topic }, options).then((it) => ({ ...it, rows: it.queues }))
+        api.stats
+          .listQueueTraffic({ page, topic }, options)
+          .then((it) => ({ ...it, rows: it.queues.map(rowOf), total: it.total && rowOf(it.total) }))
       }
     />
   );

@@ -1,14 +1,17 @@
-// AMQP's routing as a graph. A routing key lights up its path, and nothing is published.
+// AMQP's routing as a graph, and the changes of it. A routing key lights up its path, without a message.
 
 import type { CallOptions } from "@connectrpc/connect";
 import type { VNode } from "preact";
 import { api } from "../api";
 import { counted } from "../format";
-import type { Exchange } from "../gen/mq/v1/exchange_service_pb";
+import type { Binding, Exchange } from "../gen/mq/v1/exchange_service_pb";
 import { usePoll } from "../poll";
 import { param, setParams } from "../router";
+import { createExchange, declareQueue, deleteExchange, publish, setBinding } from "../routing/changes";
 import { Graph } from "../routing/graph";
+import { createHost, deleteHost, Policies } from "../routing/hosts";
 import { type Edge, edgeOf, loadTopology, PAGE_SIZE } from "../routing/topology";
+import { Action } from "../ui/change";
 import { onSubmit, ParamInput, ParamSelect } from "../ui/controls";
 import { Badge, Card, Page } from "../ui/layout";
 import { Empty, Loaded, Notice } from "../ui/states";
@@ -33,6 +36,26 @@ const COLUMNS: Column<Edge>[] = [
     cell: (it) => (it.kind === "binding" ? it.label || "–" : <Badge>{it.kind}</Badge>),
   },
 ];
+
+function bindingColumns(host: string): Column<Binding>[] {
+  const unbind = (it: Binding): VNode => (
+    <Action label="Unbind" subject={it.destination} onClick={() => setBinding(host, it.source, it)} />
+  );
+  const shown = COLUMNS.map((column) => ({ ...column, cell: (it: Binding) => column.cell(edgeOf(it)) }));
+  return [...shown, { title: "", cell: unbind }];
+}
+
+function ExchangeActions({ virtualHost, name }: Exchange): VNode {
+  return (
+    <>
+      <Action label="Bind" subject={name} onClick={() => setBinding(virtualHost, name)} />
+      <Action label="Publish" subject={name} onClick={() => publish(virtualHost, name, param("key"))} />
+      {!name.startsWith("amq.") && (
+        <Action label="Delete" subject={name} onClick={() => deleteExchange(virtualHost, name)} />
+      )}
+    </>
+  );
+}
 
 /** All but the default exchanges, those that clients have declared first. */
 async function listExchanges(options: CallOptions): Promise<Exchange[]> {
@@ -117,9 +140,10 @@ function Host({ host, exchanges }: { host: string; exchanges: Exchange[] }): VNo
               <button type="submit" class="primary">
                 Trace
               </button>
+              <ExchangeActions {...chosen} />
             </>
           ) : (
-            <span class="muted">Choose an exchange to trace a routing key.</span>
+            <span class="muted">Choose an exchange to trace a routing key, to bind or to publish.</span>
           )}
         </form>
         {traced.failure && <Notice tone="bad">{traced.failure.message}</Notice>}
@@ -133,11 +157,11 @@ function Host({ host, exchanges }: { host: string; exchanges: Exchange[] }): VNo
           {chosen ? (
             <PagedTable
               key={chosen.name}
-              columns={COLUMNS}
+              columns={bindingColumns(host)}
               load={(page, options) =>
                 api.exchange
                   .describeExchange({ ...page, virtualHost: host, exchange: chosen.name }, options)
-                  .then((it) => ({ ...it, rows: it.bindings.map(edgeOf) }))
+                  .then((it) => ({ ...it, rows: it.bindings }))
               }
             />
           ) : (
@@ -145,6 +169,7 @@ function Host({ host, exchanges }: { host: string; exchanges: Exchange[] }): VNo
           )}
         </Card>
       )}
+      <Policies host={host} />
     </>
   );
 }
@@ -157,14 +182,20 @@ export function Routing(): VNode {
     <Page
       title="Routing"
       actions={
-        hosts.length > 1 && (
-          <ParamSelect
-            name="host"
-            label="Virtual host"
-            value={host}
-            options={hosts.map((name) => [name, `Virtual host ${name}`])}
-          />
-        )
+        <>
+          {hosts.length > 1 && (
+            <ParamSelect
+              name="host"
+              label="Virtual host"
+              value={host}
+              options={hosts.map((name) => [name, `Virtual host ${name}`])}
+            />
+          )}
+          <Action label="New virtual host" onClick={createHost} />
+          {host !== "/" && <Action label="Delete virtual host" onClick={() => deleteHost(host)} />}
+          <Action label="New queue" onClick={() => declareQueue(host)} />
+          <Action label="New exchange" isPrimary onClick={() => createExchange(host)} />
+        </>
       }
     >
       <Loaded polled={polled}>

@@ -168,3 +168,22 @@ test("an open transaction is found from its topic, and aborted", async ({ page, 
   await change(page, "Abort stuck", {}, "stuck");
   expect(cluster.mqctl("transaction describe stuck")).toContain("abort");
 });
+
+test("a virtual host gets an exchange, a queue, a policy and a message", async ({ page, cluster }) => {
+  await cluster.start();
+  await page.goto(`${cluster.url}#/routing`);
+  await change(page, "New virtual host", { Name: "shop" });
+  await change(page, "New queue", { Name: "orders" });
+  await change(page, "New policy", { Name: "short", Pattern: "^orders", Definition: '{"max-length": 1}' });
+  await change(page, "New exchange", { Name: "events", Type: "topic" });
+  await change(page, "Bind events", { Name: "orders", "Routing key": "*.paid" });
+  await expectUsable(page);
+  await change(page, "Publish events", { "Routing key": "eu.paid", Body: "it's one" });
+  expect(cluster.mqctl("policy list")).toMatch(/shop\s+short\s+\^orders/);
+  expect(cluster.mqctl("queue list -o json")).toMatch(/"ready[_a-z]*": 1/);
+  await change(page, "Unbind orders");
+  await change(page, "Delete events", {}, "events");
+  await change(page, "Delete short");
+  await change(page, "Delete virtual host", {}, "shop");
+  expect(cluster.mqctl("vhost list")).not.toContain("shop");
+});
