@@ -1,6 +1,6 @@
 """Runs seeded random programs against an original (RabbitMQ, Kafka) and against mq, and compares every answer.
 
-    differential.py amqp|kafka compare --mq HOST:PORT[,...] --original HOST:PORT --seeds A..B
+    differential.py amqp|policies|kafka compare --mq HOST:PORT[,...] --original HOST:PORT --seeds A..B
     differential.py amqp|kafka record --original HOST:PORT --seeds A..B
     differential.py amqp|kafka replay --mq HOST:PORT[,...] [--seeds A..B]
     differential.py amqp|kafka differences --mq HOST:PORT[,...]
@@ -51,7 +51,7 @@ sys.dont_write_bytecode = True
 
 HERE = pathlib.Path(__file__).resolve().parent
 DIFFERENCES = HERE.parents[1] / "docs/use/differences.md"
-HEADINGS = {"amqp": "RabbitMQ", "kafka": "Kafka"}
+HEADINGS = {"amqp": "RabbitMQ", "policies": "RabbitMQ",  "kafka": "Kafka"}
 # How often a program may run on the original until two runs in a row agree.
 ORIGINAL_RUNS_MAX = 5
 

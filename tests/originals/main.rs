@@ -29,10 +29,12 @@ struct Check {
 /// The addresses of a cluster's brokers.
 struct Ports {
     amqp: Vec<String>,
+    http: Vec<String>,
+
     kafka: Vec<String>,
 }
 
-const CHECKS: [Check; 10] = [
+const CHECKS: [Check; 11] = [
     Check { kind: "replay", name: "amqp", probes: &[PYTHON], run: |mq| replay("amqp", &mq.amqp) },
     Check { kind: "replay", name: "kafka", probes: &[PYTHON], run: |mq| replay("kafka", &mq.kafka) },
     Check {
@@ -53,6 +55,7 @@ const CHECKS: [Check; 10] = [
         probes: &[PYTHON, MICROMAMBA],
         run: |mq| compare("amqp", &mq.amqp, &rabbitmq::start(&tools::installed("rabbitmq"), scratch())),
     },
+    Check { kind: "compare", name: "policies", probes: &[PYTHON, MICROMAMBA], run: compare_policies },
     Check {
         kind: "compare",
         name: "kafka",
@@ -109,10 +112,11 @@ fn on_new_cluster(check: fn(&Ports) -> bool) -> bool {
     let dir = scratch();
     let mut cluster = Cluster::new(dir.path());
     let addresses = || (0..BROKERS).map(|_| free_address().to_string()).collect();
-    let ports = Ports { amqp: addresses(), kafka: addresses() };
+    let ports = Ports { amqp: addresses(), http: addresses(), kafka: addresses() };
     for broker in 0..BROKERS {
         cluster.hosts[broker].environment = vec![
             ("MQ__AMQP__LISTEN", ports.amqp[broker].clone()),
+            ("MQ__HTTP__LISTEN", ports.http[broker].clone()),
             ("MQ__KAFKA__LISTEN", ports.kafka[broker].clone()),
         ];
         cluster.start(broker);
@@ -135,6 +139,20 @@ fn write_differences(protocol: &str, mq: &[String]) -> bool {
     tools::differential(&[protocol, "differences", "--mq", &mq.join(",")])
 }
 
+/// These programs are not recorded. Each broker has two addresses for them.
+fn compare_policies(mq: &Ports) -> bool {
+    let management = free_address();
+    let server = rabbitmq::start_managed(&tools::installed("rabbitmq"), scratch(), Some(management));
+    let original = format!("{}+{management}", server.address);
+    let mq =
+        Vec::from_iter(mq.amqp.iter().zip(&mq.http).map(|(amqp, http)| format!("{amqp}+{http}"))).join(",");
+    tools::differential(&["policies", "compare", "--mq", &mq, "--original", &original, "--seeds", &seeds()])
+}
+
+fn seeds() -> String {
+    std::env::var("MQ_SEEDS").unwrap_or_else(|_| COMPARED_SEEDS.to_owned())
+}
+
 /// With `MQ_RECORD=A..B`, first records the original's answers to these seeds, and where mq differs from them.
 fn compare(protocol: &str, mq: &[String], original: &Server) -> bool {
     let original = original.address.to_string();
@@ -142,7 +160,6 @@ fn compare(protocol: &str, mq: &[String], original: &Server) -> bool {
         tools::differential(&[protocol, "record", "--original", &original, "--seeds", &seeds])
             && write_differences(protocol, mq)
     };
-    let seeds = std::env::var("MQ_SEEDS").unwrap_or_else(|_| COMPARED_SEEDS.to_owned());
     std::env::var("MQ_RECORD").map_or(true, record)
         && tools::differential(&[
             protocol,
@@ -152,6 +169,6 @@ fn compare(protocol: &str, mq: &[String], original: &Server) -> bool {
             "--original",
             &original,
             "--seeds",
-            &seeds,
+            &seeds(),
         ])
 }

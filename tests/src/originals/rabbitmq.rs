@@ -13,6 +13,11 @@ const PACKAGE: &str = "rabbitmq-server=4.2";
 
 /// Installs RabbitMQ under `prefix` first, unless it is there.
 pub fn start(prefix: &Path, dir: TempDir) -> Server {
+    start_managed(prefix, dir, None)
+}
+
+/// The same, with the management API at this address.
+pub fn start_managed(prefix: &Path, dir: TempDir, management: Option<SocketAddr>) -> Server {
     if !prefix.join("bin/rabbitmq-server").exists() {
         let mut install = Command::new("micromamba");
         install
@@ -31,9 +36,17 @@ pub fn start(prefix: &Path, dir: TempDir) -> Server {
     server.spawn(epmd.args(["-address", "127.0.0.1", "-port", &mapper.port().to_string()]));
     server.wait_until_listening(mapper);
 
-    let config = format!(
+    let mut config = format!(
         "listeners.tcp.1 = {address}\ndistribution.listener.interface = 127.0.0.1\nloopback_users = none\n"
     );
+    if let Some(management) = management {
+        config += &format!(
+            "management.tcp.ip = {}\nmanagement.tcp.port = {}\n",
+            management.ip(),
+            management.port()
+        );
+    }
+    let plugins = if management.is_some() { "[rabbitmq_management]." } else { "[]." };
     let path = format!("{}/bin:{}", prefix.display(), std::env::var("PATH").unwrap_or_default());
     let mut rabbitmq = Command::new(prefix.join("bin/rabbitmq-server"));
     rabbitmq
@@ -43,7 +56,7 @@ pub fn start(prefix: &Path, dir: TempDir) -> Server {
         .env("RABBITMQ_NODENAME", "original@localhost")
         .env("RABBITMQ_DIST_PORT", node.port().to_string())
         .env("RABBITMQ_CONFIG_FILE", server.write("rabbitmq.conf", &config))
-        .env("RABBITMQ_ENABLED_PLUGINS_FILE", server.write("plugins", "[]."))
+        .env("RABBITMQ_ENABLED_PLUGINS_FILE", server.write("plugins", plugins))
         .env("RABBITMQ_MNESIA_BASE", server.dir().join("data"))
         .env("RABBITMQ_PID_FILE", server.dir().join("pid"))
         .env("RABBITMQ_LOG_BASE", server.dir().join("log"))
@@ -52,7 +65,7 @@ pub fn start(prefix: &Path, dir: TempDir) -> Server {
             "-start_epmd false -kernel inet_dist_use_interface {127,0,0,1}",
         );
     server.spawn(rabbitmq.process_group(0));
-    server.wait_until_listening(address);
+    management.into_iter().chain([address]).for_each(|address| server.wait_until_listening(address));
     let process_id =
         std::fs::read_to_string(server.dir().join("pid")).expect("RabbitMQ writes it when it starts");
     server.process_ids.push(process_id.trim().parse().expect("it is a number"));
