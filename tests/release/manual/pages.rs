@@ -31,6 +31,8 @@ pages! {
     http: "docs/use/http.md" needs A_BROKER,
     kafka: "docs/use/kafka.md" needs NOTHING,
     amqp: "docs/use/amqp.md" needs NOTHING,
+        management: "docs/use/management.md" needs NOTHING,
+    move_from_rabbitmq: "docs/use/move-from-rabbitmq.md" needs A_BROKER,
     rocketmq: "docs/use/rocketmq.md" needs NOTHING,
     zeromq: "docs/use/zeromq.md" needs NOTHING,
     halves: "docs/use/halves.md" needs A_BROKER,
