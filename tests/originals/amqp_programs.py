@@ -81,7 +81,7 @@ class Case:
 
     def note(self, step, answer):
         _, method, fields = step
-        if method == "Queue.Declare" and fields["queue"] in answer.get("ready", {}):
+        if method == "Queue.Declare" and "reply" in answer and fields["queue"] in answer.get("ready", {}):
             self.arguments[fields["queue"]] = fields.get("arguments", {})
         if method == "Basic.Consume" and "reply" in answer:
             self.queues[fields["consumer_tag"]] = fields["queue"]
@@ -193,10 +193,11 @@ def is_length_of_classic_queue(case):
 
 
 def is_requeue_beyond_length(case):
-    of_original = {message["body"] for messages in received(case.original).values() for message in messages}
+    """What the original has dropped may have reached another queue's consumer as a dead letter."""
+    of_original = {(case.queues[it], message["body"]) for it, messages in received(case.original).items() for message in messages}
     may_requeue = case.fields.get("requeue") or case.method in ("Tx.Commit", "Channel.Close") or "closed" in case.original
     return may_requeue and any(
-        "redelivered" in message and message["body"] not in of_original
+        "redelivered" in message and (case.queues[consumer], message["body"]) not in of_original
         for consumer, messages in case.mq.get("delivered", {}).items()
         if case.arguments[case.queues[consumer]].keys() & {"x-max-length", "x-max-length-bytes"}
         for message in messages
