@@ -10,6 +10,7 @@ mod connections;
 mod consuming;
 mod dead_letters;
 mod exclusive;
+mod hosts;
 mod logins;
 mod memory;
 mod namesakes;

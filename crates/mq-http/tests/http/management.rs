@@ -132,3 +132,26 @@ async fn what_is_wrong_or_missing_is_refused_with_its_reason() {
     assert_eq!(server.get("policies").await, json!([]));
     server.stop().await;
 }
+
+#[tokio::test]
+async fn an_exchange_that_hashes_gives_each_key_to_one_queue_and_always_the_same() {
+    let server = start().await;
+    server.api("PUT exchanges/%2F/shards", json!({"type": "x-consistent-hash"})).await;
+    for queue in ["a", "b"] {
+        declare(&server, &format!("%2F/{queue}"), json!({})).await;
+        server.api(&format!("POST bindings/%2F/e/shards/q/{queue}"), json!({"routing_key": "1"})).await;
+    }
+    let mut rounds = Vec::new();
+    for _ in 0..2 {
+        for key in "0123456789".split_inclusive(|_| true) {
+            assert!(publish(&server, "%2F/shards", key, key).await);
+        }
+        rounds.push([
+            take(&server, "%2F/a", "ack_requeue_false").await,
+            take(&server, "%2F/b", "ack_requeue_false").await,
+        ]);
+    }
+    assert_eq!(rounds[0], rounds[1]);
+    assert!(rounds[0].concat().len() == 10 && !rounds[0].contains(&String::new()), "{rounds:?}");
+    server.stop().await;
+}
