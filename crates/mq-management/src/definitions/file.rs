@@ -4,6 +4,7 @@
 
 use crate::fields::Fields;
 use mq_broker::api::{Error, invalid};
+use serde::de::{self, Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -40,7 +41,7 @@ impl<'text> File<'text> {
     /// # Errors
     /// The text is no JSON object. The error has the line and the column.
     pub(super) fn parse(text: &'text str) -> Result<File<'text>, String> {
-        let members =
+        let Members(members) =
             serde_json::from_str(text).map_err(|error| format!("expected a JSON object: {error}"))?;
         let line_ends = text.match_indices('\n').map(|(at, _)| at as u32).collect();
         Ok(File { text, line_ends, members })
@@ -81,6 +82,35 @@ impl<'text> File<'text> {
     fn line_of(&self, json: &RawValue) -> usize {
         let offset = json.get().as_ptr().addr() - self.text.as_ptr().addr();
         1 + self.line_ends.partition_point(|end| (*end as usize) < offset)
+    }
+}
+
+/// The members of the top level. A plain map would keep only the last of two sections with one name, as in files that were
+/// merged by hand.
+#[derive(Default)]
+struct Members<'text>(BTreeMap<String, &'text RawValue>);
+
+impl<'text> Deserialize<'text> for Members<'text> {
+    fn deserialize<D: Deserializer<'text>>(deserializer: D) -> Result<Members<'text>, D::Error> {
+        deserializer.deserialize_map(Members::default())
+    }
+}
+
+impl<'text> Visitor<'text> for Members<'text> {
+    type Value = Members<'text>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'text>>(mut self, mut map: A) -> Result<Members<'text>, A::Error> {
+        while let Some(name) = map.next_key::<String>()? {
+            if self.0.contains_key(&name) {
+                return Err(de::Error::custom(format_args!("\"{name:.80}\" comes a second time")));
+            }
+            self.0.insert(name, map.next_value()?);
+        }
+        Ok(self)
     }
 }
 
