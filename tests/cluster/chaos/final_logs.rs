@@ -17,8 +17,8 @@ fn is_judged(candidate: QuorumId) -> bool {
     (0..PARTITIONS).any(|partition| quorum(partition) == candidate)
 }
 
-/// The last entry of each partition. The broker may be running.
-pub(crate) fn ends(data_dir: &Path) -> BTreeMap<QuorumId, (Index, Term)> {
+/// The last entry of each partition. The broker may be running, so this fails if it deletes a file meanwhile.
+pub(crate) fn ends(data_dir: &Path) -> std::io::Result<BTreeMap<QuorumId, (Index, Term)>> {
     let (mut ends, mut current) = (BTreeMap::new(), QuorumId::CONTROLLER);
     let mut note = |item| match item {
         Item::Segment { quorum, .. } => current = quorum,
@@ -27,8 +27,8 @@ pub(crate) fn ends(data_dir: &Path) -> BTreeMap<QuorumId, (Index, Term)> {
         }
         _ => {}
     };
-    inspect(&OsDisk::read_only(data_dir), Path::new(""), &mut note).expect("the directory can be listed");
-    ends
+    inspect(&OsDisk::read_only(data_dir), Path::new(""), &mut note)?;
+    Ok(ends)
 }
 
 /// Recovers the directory of a broker that has ended, and reads each log to its end. The stored commit index may lag,

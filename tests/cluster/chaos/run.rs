@@ -269,7 +269,10 @@ impl Run {
         }
         self.runtime.block_on(self.clients.shutdown());
         self.wait_for(|cluster| {
-            let ends = cluster.hosts.each_ref().map(|host| final_logs::ends(&host.data_dir));
+            let ends = cluster.hosts.iter().map(|host| final_logs::ends(&host.data_dir));
+            let ends = ends
+                .collect::<Result<Vec<_>, _>>()
+                .map_err(|error| format!("a log cannot be read: {error}"))?;
             require(ends.iter().all(|end| *end == ends[0]), || {
                 format!("the replicas end differently: {ends:?}")
             })
