@@ -122,7 +122,7 @@ pub(super) async fn publish(call: &Call, request: v1::PublishRequest) -> Answer<
 }
 
 async fn existing_host(call: &Call, name: &str) -> Result<VirtualHost, Error> {
-    Inspector::new(&call.broker).image().require(MANAGEMENT)?;
+    call.broker.image().require(MANAGEMENT)?;
     let host = hosts::open(call, host_or_default(name))?;
     host.check_exists().await?;
     Ok(host)
