@@ -38,6 +38,13 @@ macro_rules! routes {
 pub(super) async fn dispatch(call: &Call<'_>) -> Outcome {
     let method = call.request.method.as_str();
     let path = Vec::from_iter(call.request.path.iter().map(String::as_str));
+    // A broker that is cut off would list old bindings and miss the others' consumers. Health checks have their own answer.
+    if let Some(fault) = call.session.diagnosis().withdrawal()
+        && !matches!(path.first(), Some(&"health" | &"aliveness-test"))
+    {
+        return Err(Failure::new(503, format!("this broker cannot serve, because {fault}; ask another one")));
+    }
+
     let tables = [of_queues, of_exchanges, of_hosts, of_cluster];
     if let Some(answer) = tables.into_iter().find_map(|table| table(call, method, &path)) {
         return answer.await;
