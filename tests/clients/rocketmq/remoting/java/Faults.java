@@ -1,0 +1,64 @@
+import java.io.OutputStream;
+
+/**
+ * A workload for fault runs: {@code Faults NAMESRV produce [FIRST_NUMBER]} or {@code Faults NAMESRV
+ * consume NAME}. Both run until their input closes, and keep the client's default timeouts.
+ *
+ * <p>Each event is a line, with MS from the wall clock. KIND is plain, ordered, delayed or
+ * transaction, and each kind has its own numbers. DUE_MS is 0 without a delay.
+ *
+ * <pre>
+ * ready MS
+ * acked MS KIND NUMBER
+ * failed MS KIND NUMBER                   the send failed, but the message may be stored
+ * checked MS NUMBER                       a check-back
+ * stopped MS                              no more sends will follow
+ * got MS KIND NUMBER DUE_MS RETRIES       the listener succeeds
+ * refused MS KIND NUMBER DUE_MS RETRIES   the listener fails
+ * begin MS QUEUE NUMBER                   orderly handling, in the queue BROKER_NAME:ID
+ * end MS QUEUE NUMBER
+ * </pre>
+ */
+final class Faults {
+  /** Begins the names of topics and groups. */
+  static final String PREFIX = "faults-";
+
+  public static void main(String[] arguments) {
+    int status = 0;
+    try {
+      run(arguments);
+    } catch (Exception failure) {
+      failure.printStackTrace();
+      status = 1;
+    }
+    // The clients' threads would keep the process alive.
+    Runtime.getRuntime().halt(status);
+  }
+
+  /** Writes the line in one piece, so that a kill cannot leave half of it. */
+  static synchronized void print(String event, Object... fields) {
+    var line = new StringBuilder(event + " " + System.currentTimeMillis());
+    for (Object field : fields) {
+      line.append(' ').append(field);
+    }
+    System.out.print(line.append('\n'));
+    System.out.flush();
+  }
+
+  static void awaitEndOfInput() throws Exception {
+    System.in.transferTo(OutputStream.nullOutputStream());
+  }
+
+  private static void run(String[] arguments) throws Exception {
+    String nameServers = arguments[0];
+    String role = arguments[1];
+    if (role.equals("produce")) {
+      long firstNumber = arguments.length > 2 ? Long.parseLong(arguments[2]) : 0;
+      new FaultsProducer(nameServers).run(firstNumber);
+    } else if (role.equals("consume")) {
+      new FaultsConsumer(nameServers, arguments[2]).run();
+    } else {
+      throw new IllegalArgumentException("the role must be produce or consume, not " + role);
+    }
+  }
+}
