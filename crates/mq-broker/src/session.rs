@@ -187,6 +187,14 @@ impl BrokerSession {
         self.node().images.current().revision
     }
 
+    /// Checks that the cluster's level has a feature.
+    ///
+    /// # Errors
+    /// The level is too low. The error says how to raise it.
+    pub fn require_feature(&self, feature: mq_model::Feature) -> Result<(), Error> {
+        self.count_if_error(self.node().images.current().require(feature))
+    }
+
     /// Waits for an image with a revision above `seen`.
     pub async fn revision_after(&self, seen: Index) {
         self.node().images.after(seen).await;

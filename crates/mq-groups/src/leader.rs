@@ -12,6 +12,7 @@ mod queries;
 mod refusals;
 mod retention;
 mod room;
+mod self_assigned;
 mod staging;
 mod transactions;
 
@@ -40,6 +41,7 @@ use offsets::{commit_offsets, delete_offsets, delete_on_request, seek_offsets, u
 use queries::{describe_group, fetch_offsets, list_groups, list_history};
 use refusals::FULL_RETRY_MS;
 use retention::{apply_retention, restart_retention};
+use self_assigned::{answer_self_assigned, check_not_self_assigned, expire_self_assigned};
 use staging::{end_staged, list_staged, stage_offsets};
 use std::sync::Arc;
 use transactions::{
@@ -130,6 +132,7 @@ impl Leader {
     /// The reply to a request; `None`: it is held.
     fn decide(&mut self, id: RequestId, request: Request) -> Result<Option<Reply>, Error> {
         let Leader { draft, membership, .. } = self;
+        check_not_self_assigned(draft, &request)?;
         Ok(Some(match request {
             Request::Heartbeat(heartbeat) => {
                 return Ok(answer_heartbeat(draft, membership, id, &heartbeat)?.map(Reply::Heartbeat));
@@ -147,6 +150,7 @@ impl Leader {
             Request::Delete(delete) => Reply::Group(delete_on_request(draft, membership, &delete)?),
             Request::DeleteOffsets(delete) => delete_offsets(draft, membership, delete).map(Reply::Done)?,
             Request::Transaction(asked) => self.decide_transaction(asked)?,
+            Request::SelfAssigned(asked) => Reply::Roster(answer_self_assigned(draft, membership, asked)?),
             Request::Join(join) => return join_classic(draft, membership, id, &join),
             Request::Sync(sync) => return sync_classic(draft, membership, id, &sync),
             Request::ClassicHeartbeat(heartbeat) => {
@@ -195,6 +199,7 @@ impl Leader {
         let Leader { draft, membership, keys, .. } = self;
         keys.tick(draft);
         expire_sessions(draft, membership);
+        expire_self_assigned(draft, membership);
         rebalance_due_groups(draft, membership);
         end_due_barriers(draft, membership);
         end_holds(draft, membership, draft.clock_ms);

@@ -5,16 +5,15 @@ use crate::state::subscription::{RANGE, UNIFORM};
 use mq_model::api::{Error, invalid};
 use mq_model::groups::keys::{Claim, Plan};
 use mq_model::groups::{
-    Action, ClassicHeartbeat, ClassicLeave, Heartbeat, Init, Join, METADATA_BYTES_MAX, PartitionOffset,
-    Profile, Request, SUBSCRIBED_TOPICS_MAX, StageOffsets, Subscription, SyncAssignment, TransactionRequest,
+    Action, ClassicHeartbeat, ClassicLeave, Heartbeat, Init, Join, MEMBER_ID_BYTES_MAX, METADATA_BYTES_MAX,
+    MemberAction, PartitionOffset, Profile, Request, SUBSCRIBED_TOPICS_MAX, SelfAssigned, StageOffsets,
+    Subscription, SyncAssignment, TransactionRequest,
 };
 use mq_types::name::{check_group_name, check_topic_name};
 use std::collections::BTreeSet;
 
 /// The size of an encoded request, and so about that of the largest entry.
 const REQUEST_BYTES_MAX: usize = 2 << 20;
-/// A member's id is stored with each partition that it holds, and with each step of a history.
-const MEMBER_ID_BYTES_MAX: usize = 64;
 const TEXT_BYTES_MAX: usize = 255;
 const PATTERN_BYTES_MAX: usize = 1_024;
 /// A join compares each of its protocols with those of all members.
@@ -39,6 +38,7 @@ pub(crate) fn check_request(request: &Request, options: &Options) -> Result<(), 
         | Request::ClassicHeartbeat(ClassicHeartbeat { member, instance, .. })
         | Request::ClassicLeave(ClassicLeave { member, instance, .. }) => check_sender(member, instance),
         Request::Transaction(asked) => check_transaction(asked, options),
+        Request::SelfAssigned(asked) => check_self_assigned(asked, options),
         Request::Undo(_)
         | Request::DeleteOffsets(_)
         | Request::History(_)
@@ -98,6 +98,22 @@ fn check_heartbeat(heartbeat: &Heartbeat, options: &Options) -> Result<(), Error
     }
     check_profile(profile, options)?;
     check_timeout("rebalance_timeout_ms", profile.rebalance_timeout_ms, 1, options)
+}
+
+fn check_self_assigned(request: &SelfAssigned, options: &Options) -> Result<(), Error> {
+    check_profile(&request.profile, options)?;
+    check_sender(&request.member, "")?;
+    match &request.member_action {
+        None | Some(MemberAction::List(())) => Ok(()),
+        Some(MemberAction::Commit(positions)) => check_offsets(&positions.offsets),
+        Some(MemberAction::Stay(subscription)) => {
+            check_member_id(&request.member)?;
+            check_subscription(subscription)
+        }
+        Some(MemberAction::Leave(()) | MemberAction::Lock(_) | MemberAction::Unlock(_)) => {
+            check_member_id(&request.member)
+        }
+    }
 }
 
 fn check_join(join: &Join, options: &Options) -> Result<(), Error> {

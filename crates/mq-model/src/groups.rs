@@ -9,14 +9,16 @@ mod transaction;
 
 pub use crate::store::groups::reply::Reply;
 pub use crate::store::groups::request::Request;
+pub use crate::store::groups::self_assigned::MemberAction;
 pub use crate::store::groups::transaction_request::Action;
 pub use crate::store::groups::{
     Assignment, Changes, ClassicHeartbeat, ClassicLeave, Commit, CommittedOffset, Delete, DeleteOffsets,
     Describe, End, Ending, Endings, Enlist, FetchOffsets, GroupDescription, GroupKind, GroupPage, Heartbeat,
     HeartbeatReply, HeldCommits, HeldPartition, History, HoldCommits, Init, Join, Joined, JoinedMember,
     Leave, List, Marker, MemberAssignment, MemberDescription, OffsetChange, Offsets, Owned, Participants,
-    PartitionOffset, Producer, Profile, Protocol, RemoveMember, SavedGroup, SavedGroups, Seek, StageOffsets,
-    Subscription, SyncAssignment, Synced, TopicPartition, TransactionDescription, TransactionInfo,
-    TransactionPage, TransactionPhase, TransactionRequest, Undo,
+    PartitionLocks, PartitionOffset, Positions, Producer, Profile, Protocol, RemoveMember, Roster,
+    SavedGroup, SavedGroups, Seek, SelfAssigned, StageOffsets, Subscription, SyncAssignment, Synced,
+    TopicPartition, TransactionDescription, TransactionInfo, TransactionPage, TransactionPhase,
+    TransactionRequest, Undo,
 };
-pub use request::{METADATA_BYTES_MAX, SUBSCRIBED_TOPICS_MAX};
+pub use request::{MEMBER_ID_BYTES_MAX, METADATA_BYTES_MAX, SELF_ASSIGNED_GROUPS, SUBSCRIBED_TOPICS_MAX};

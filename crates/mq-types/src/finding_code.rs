@@ -166,8 +166,8 @@ codes! {
     QuarantinedReplica = "QUARANTINED_REPLICA";
     /// A partition of the queue does not answer. `mqctl explain partition` says why.
     QueueUnavailable = "QUEUE_UNAVAILABLE";
-    /// A consumer gets nothing, because others use the queue with another filter. Give all consumers of a group the same
-    /// filter, or this one a group of its own.
+    /// A consumer gets nothing, because others use the queue with another filter; or RocketMQ's classic consumers in one
+    /// group differ in their subscriptions. Give all consumers of a group the same filter, or this one a group of its own.
     FilterConflict = "FILTER_CONFLICT";
     /// Half messages are committed, and their topic has not taken them yet. If that lasts, the topic has no leader, a full
     /// queue, or a config that refuses them. They are tried every second.

@@ -42,14 +42,16 @@ impl Level {
     pub const TENTH: Level = Level(10);
     /// Level 11.
     pub const ELEVENTH: Level = Level(11);
-    /// The newest level.
+    /// Level 12.
     pub const TWELFTH: Level = Level(12);
+    /// The newest level.
+    pub const THIRTEENTH: Level = Level(13);
 }
 
 impl Levels {
     /// The levels that this build supports. The test of upgrades makes a build with one more.
     pub const SUPPORTED: Levels =
-        Levels { oldest: Level::FIRST, newest: Level(Level::TWELFTH.0 + cfg!(mq_next_level) as u32) };
+        Levels { oldest: Level::FIRST, newest: Level(Level::THIRTEENTH.0 + cfg!(mq_next_level) as u32) };
 
     /// Whether `level` is one of these.
     pub fn contains(self, level: Level) -> bool {

@@ -42,6 +42,7 @@ pub(crate) fn group_change(image: &Image, request: &Request) -> Option<String> {
         | Request::ClassicHeartbeat(_)
         | Request::ClassicLeave(_)
         | Request::Transaction(_)
+        | Request::SelfAssigned(_)
         | Request::FetchOffsets(_)
         | Request::History(_)
         | Request::Describe(_)

@@ -125,9 +125,9 @@ impl Coordinators {
         group: &str,
         request: &groups::Request,
     ) -> Result<QuorumId, Error> {
-        use groups::Request::{Commit, FetchOffsets, Seek, Transaction};
+        use groups::Request::{Commit, FetchOffsets, Seek, SelfAssigned, Transaction};
         let creates = match request {
-            Commit(_) | FetchOffsets(_) | Seek(_) => true,
+            Commit(_) | FetchOffsets(_) | Seek(_) | SelfAssigned(_) => true,
             Transaction(asked) => asked.action != Some(groups::Action::Describe(())),
             _ => request.is_sign_of_life(),
         };

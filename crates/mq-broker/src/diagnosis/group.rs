@@ -20,7 +20,8 @@ impl GroupStatus {
     /// The problems of the group, the worst first.
     pub(crate) fn findings(&self, image: &Image, now_ms: i64) -> Vec<Finding> {
         let mut findings = Vec::from_iter(self.group.members.iter().filter_map(|member| {
-            member_finding(member, now_ms).or_else(|| awaited_finding(&self.group, member, now_ms))
+            member_finding(&self.group, member, now_ms)
+                .or_else(|| awaited_finding(&self.group, member, now_ms))
         }));
         findings.extend(merge(self.partitions.iter().filter_map(|lag| partition_finding(lag, now_ms))));
         let subscribed =
@@ -31,6 +32,7 @@ impl GroupStatus {
             Finding::new(Severity::Warning, FindingCode::MissingTopic, topic, message)
         }));
         findings.extend(self.group_finding(now_ms));
+        findings.extend(filters_finding(&self.group));
         let mut findings =
             shorten(findings, "group", "`mqctl group describe` shows all members and partitions");
         findings.sort_by_key(|finding| Reverse(finding.severity));
@@ -79,11 +81,13 @@ impl GroupStatus {
     }
 }
 
-fn member_finding(member: &MemberDescription, now_ms: i64) -> Option<Finding> {
+fn member_finding(group: &GroupDescription, member: &MemberDescription, now_ms: i64) -> Option<Finding> {
     let MemberDescription { id, profile, assignment, .. } = member;
-    let (code, problem, timeout_ms, since_ms) = if member.is_away
-        || member.silent_ms > 2 * u64::from(member.interval_ms)
-    {
+    let (code, problem, timeout_ms, since_ms) = if member.is_away && group.is_self_assigned() {
+        let problem = format!("has gone, and still has the locks of {}", names(assignment.partitions.iter()));
+        let since_ms = now_ms.saturating_sub_unsigned(member.silent_ms);
+        (FindingCode::MemberSilent, problem, profile.rebalance_timeout_ms, since_ms)
+    } else if member.is_away || member.silent_ms > 2 * u64::from(member.interval_ms) {
         let what = if member.is_away { "has left to come back" } else { "sends no heartbeats" };
         let problem =
             format!("{what}, and holds {}", names(assignment.partitions.iter().chain(&assignment.revoking)));
@@ -101,6 +105,22 @@ fn member_finding(member: &MemberDescription, now_ms: i64) -> Option<Finding> {
         profile.address
     );
     Some(Finding::new(Severity::Warning, code, format!("member {id}"), message).since(Some(since_ms)))
+}
+
+/// Each member of a self-assigned group takes its part of every topic's partitions, whatever it subscribes to.
+fn filters_finding(group: &GroupDescription) -> Option<Finding> {
+    let mut listed = group.members.iter().filter(|member| !member.is_away);
+    let first = listed.next()?;
+    let other = listed.find(|member| member.profile.filters_hash != first.profile.filters_hash)?;
+    let message = format!(
+        "members {} and {} differ in their topics or filters, so in its own partitions each passes over what only the other \
+         wants; give all members the same subscriptions, or use two groups",
+        first.id, other.id
+    );
+    Some(
+        Finding::new(Severity::Warning, FindingCode::FilterConflict, "group", message)
+            .since(Some(group.changed_at_ms)),
+    )
 }
 
 /// The finding about a classic member that sends heartbeats, but does not join or sync.

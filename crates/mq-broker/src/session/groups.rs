@@ -8,7 +8,7 @@ use mq_auth::{AuditedChange, Permission};
 use mq_model::access::{Operation, ResourceType};
 use mq_model::groups::{
     ClassicHeartbeat, ClassicLeave, Describe, Heartbeat, HeartbeatReply, Join, List, Profile, RemoveMember,
-    Reply, Request, Subscription, SyncAssignment,
+    Reply, Request, SELF_ASSIGNED_GROUPS, SelfAssigned, Subscription, SyncAssignment,
 };
 use mq_node::forward::Caller;
 use mq_types::{BrokerId, ErrorReason};
@@ -32,11 +32,15 @@ impl GroupCalls<'_> {
         self.client.count_if_error(self.client.permissions().authorize_group_request(&request))?;
         if let Request::Heartbeat(Heartbeat { profile: Profile { user, .. }, .. })
         | Request::Join(Join { profile: Profile { user, .. }, .. })
+        | Request::SelfAssigned(SelfAssigned { profile: Profile { user, .. }, .. })
         | Request::Sync(SyncAssignment { user, .. })
         | Request::ClassicHeartbeat(ClassicHeartbeat { user, .. })
         | Request::ClassicLeave(ClassicLeave { user, .. }) = &mut request
         {
             *user = self.client.session().logged_in_user().unwrap_or_default().to_owned();
+        }
+        if matches!(request, Request::SelfAssigned(_)) {
+            self.client.require_feature(SELF_ASSIGNED_GROUPS)?;
         }
         let request = match request {
             Request::List(list) => return Box::pin(self.list_groups(list)).await,

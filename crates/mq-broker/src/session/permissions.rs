@@ -8,7 +8,7 @@ use crate::coordination::classic_members::redact_members;
 use mq_auth::{Authority, Need, Permission, Session};
 use mq_model::access::Operation::{self, Alter, AlterConfigs, Create, Delete, Describe, Read};
 use mq_model::controller;
-use mq_model::groups::{self, GroupDescription, PartitionOffset, Subscription};
+use mq_model::groups::{self, GroupDescription, MemberAction, PartitionOffset, Subscription};
 use mq_model::image::{Image, topic_of_companion};
 use mq_model::queues::ConsumerId;
 use mq_node::{Node, TopicPartition};
@@ -138,6 +138,7 @@ impl<'a> Permissions<'a> {
             Asked::Heartbeat(heartbeat) if heartbeat.leave.is_some() && heartbeat.session != 0 => Ok(()),
             Asked::Heartbeat(heartbeat) => self.authorize_member(group, heartbeat.subscription.as_ref()),
             Asked::Commit(commit) => self.authorize_commit(commit),
+            Asked::SelfAssigned(asked) => self.authorize_self_assigned(asked),
             Asked::Seek(seek) => {
                 on_group(Alter).and_then(|()| self.authorize_offsets(Describe, &seek.offsets))
             }
@@ -153,6 +154,20 @@ impl<'a> Permissions<'a> {
             Asked::FetchOffsets(_) | Asked::History(_) | Asked::Describe(_) => on_group(Describe),
             Asked::List(_) => self.authority().admit(self.session),
             Asked::Transaction(_) => Err(Error::Internal { what: "transactions have calls of their own" }),
+        }
+    }
+
+    fn authorize_self_assigned(self, request: &groups::SelfAssigned) -> Result<(), Error> {
+        self.authorize(Permission::group(Read, &request.group))?;
+        match &request.member_action {
+            Some(MemberAction::Stay(subscription)) => {
+                self.authorize_member(&request.group, Some(subscription))
+            }
+            Some(MemberAction::Lock(locks)) => {
+                self.authorize_partitions(Read, locks.partitions.iter().copied())
+            }
+            Some(MemberAction::Commit(positions)) => self.authorize_offsets(Read, &positions.offsets),
+            Some(MemberAction::Leave(()) | MemberAction::List(()) | MemberAction::Unlock(_)) | None => Ok(()),
         }
     }
 
@@ -254,7 +269,7 @@ impl<'a> Permissions<'a> {
             Groups(page) => page.groups.iter_mut().for_each(hide_in_group),
             Heartbeat(reply) => reply.assignment.iter_mut().for_each(hide_held),
             // The members of a classic group need each other's bytes as they are.
-            Done(()) | Joined(_) | Synced(_) | Pending(()) => {}
+            Done(()) | Joined(_) | Synced(_) | Pending(()) | Roster(_) => {}
             Producer(_) | Enlisted(_) | Endings(_) | Transactions(_) | Ticket(_) | Held(_) | Released(_)
             | Saved(_) | Key(_) => {}
         }

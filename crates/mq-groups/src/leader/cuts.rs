@@ -62,6 +62,10 @@ fn remove_readers(
             })
     };
     let Some(group) = draft.group(name).ok().filter(|group| reads_cut_log(group)) else { return };
+    // Such members would not notice their removal, and would go on without their locks. Their brokers send them back.
+    if group.info.is_self_assigned {
+        return;
+    }
     for id in Vec::from_iter(group.members.keys().cloned()) {
         if draft.member(name, &id).is_ok() {
             remove_member(draft, membership, name, &id, None);

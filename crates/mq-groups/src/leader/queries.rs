@@ -8,8 +8,8 @@ use crate::state::group::{Group, MemberState, Phase};
 use mq_model::api::Error;
 use mq_model::groups::facts::{Place, Step};
 use mq_model::groups::{
-    Changes, CommittedOffset, FetchOffsets, GroupDescription, GroupPage, History, List, MemberDescription,
-    OffsetChange, Offsets, Subscription, TopicPartition,
+    Changes, CommittedOffset, FetchOffsets, GroupDescription, GroupPage, HeldPartition, History, List,
+    MemberDescription, OffsetChange, Offsets, Subscription, TopicPartition,
 };
 use prost::Message;
 use std::collections::{BTreeSet, BinaryHeap};
@@ -83,7 +83,7 @@ pub(crate) fn describe_member(
         assignment: group.assignment(state),
         joined_at_ms: member.joined_at_ms,
         silent_ms: silent_ms_of(draft, membership, name, &member.id),
-        interval_ms: match member.is_classic() {
+        interval_ms: match member.is_classic() || group.info.is_self_assigned {
             true => member.profile.session_timeout_ms / 3,
             false => interval_ms(group, member),
         },
@@ -95,6 +95,31 @@ pub(crate) fn describe_member(
     }
 }
 
+/// A member of a self-assigned group is shown with its locks, and with the other partitions that it has committed last.
+fn describe_members(
+    draft: &Draft,
+    membership: &Membership,
+    name: &str,
+    group: &Group,
+) -> Vec<MemberDescription> {
+    let describe = |state| describe_member(draft, membership, name, group, state);
+    let mut members = Vec::from_iter(group.members.values().map(describe));
+    for (partition, reader) in membership.readers.get(name).into_iter().flatten() {
+        if !group.holdings.contains_key(partition)
+            && let Some(topic) = draft.image.topics.get(&partition.topic())
+            && let Ok(at) = members.binary_search_by(|member| member.id.cmp(&reader.member))
+        {
+            members[at].assignment.partitions.push(HeldPartition {
+                partition: *partition,
+                topic_name: topic.name.clone(),
+                changed_at_ms: reader.since_ms,
+                ..HeldPartition::default()
+            });
+        }
+    }
+    members
+}
+
 pub(crate) fn describe_group(
     draft: &Draft,
     membership: &Membership,
@@ -102,13 +127,15 @@ pub(crate) fn describe_group(
     with_details: bool,
 ) -> Result<GroupDescription, Error> {
     let group = draft.group(name)?;
-    let members = group.members.values().map(|state| describe_member(draft, membership, name, group, state));
     let offsets = group.places.by_partition.values().filter_map(committed).map(|mut offset| {
         offset.position.metadata = String::new();
         offset
     });
     let shared_topics = Vec::from_iter(group.shared_topics().map(str::to_owned));
     let (protocol_type, assignor) = match (group.is_classic(), group.members.values().next()) {
+        (false, _) if group.info.is_self_assigned => {
+            (GroupDescription::CONSUMER, GroupDescription::SELF_ASSIGNED)
+        }
         (false, None) if group.places.by_partition.is_empty() && !shared_topics.is_empty() => {
             (GroupDescription::CONSUMER, Subscription::SHARING)
         }
@@ -131,7 +158,7 @@ pub(crate) fn describe_group(
         epoch: group.info.epoch,
         is_syncing: group.info.is_syncing,
         shared_topics,
-        members: if with_details { members.collect() } else { Vec::new() },
+        members: if with_details { describe_members(draft, membership, name, group) } else { Vec::new() },
         offsets: if with_details { offsets.collect() } else { Vec::new() },
     })
 }

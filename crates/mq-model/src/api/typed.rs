@@ -117,6 +117,7 @@ contents!(groups::Reply {
     Groups(groups::GroupPage),
     Joined(groups::Joined),
     Synced(groups::Synced),
+    Roster(groups::Roster),
     Producer(groups::Producer),
     Enlisted(i32),
     Transactions(groups::TransactionPage),

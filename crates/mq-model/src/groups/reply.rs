@@ -29,6 +29,14 @@ impl GroupDescription {
     /// The protocol type of groups whose members share partitions.
     pub const CONSUMER: &'static str = "consumer";
 
+    /// The assignor of a self-assigned group.
+    pub const SELF_ASSIGNED: &'static str = "client";
+
+    /// Whether the members divide the partitions themselves, or the last ones did.
+    pub fn is_self_assigned(&self) -> bool {
+        self.kind() == GroupKind::Consumer && self.assignor == GroupDescription::SELF_ASSIGNED
+    }
+
     /// Whether the group has only ever had commits and seeks.
     pub fn has_never_had_members(&self) -> bool {
         self.kind() == GroupKind::Consumer && self.epoch == 0

@@ -5,12 +5,14 @@
 
 use super::{
     ClassicHeartbeat, ClassicLeave, Commit, Delete, DeleteOffsets, Describe, FetchOffsets, Heartbeat,
-    History, Join, Profile, RemoveMember, Request, Seek, Subscription, SyncAssignment, TopicPartition, Undo,
+    History, Join, MemberAction, Profile, RemoveMember, Request, Seek, SelfAssigned, Subscription,
+    SyncAssignment, TopicPartition, Undo,
 };
+use crate::Feature;
 use crate::store::groups::Request as Envelope;
 use crate::wire::DecodeError;
 use bytes::Bytes;
-use mq_types::{PartitionId, TopicId};
+use mq_types::{Level, PartitionId, TopicId};
 use prost::Message;
 use std::fmt;
 
@@ -29,6 +31,7 @@ impl Request {
             | Request::Delete(Delete { group, .. })
             | Request::DeleteOffsets(DeleteOffsets { group, .. })
             | Request::Join(Join { group, .. })
+            | Request::SelfAssigned(SelfAssigned { group, .. })
             | Request::Sync(SyncAssignment { group, .. })
             | Request::ClassicHeartbeat(ClassicHeartbeat { group, .. })
             | Request::ClassicLeave(ClassicLeave { group, .. }) => Some(group),
@@ -49,6 +52,7 @@ impl Request {
             | Request::ClassicLeave(_) => false,
             Request::FetchOffsets(_) | Request::History(_) | Request::Describe(_) | Request::List(_) => true,
             Request::Transaction(asked) => asked.only_reads(),
+            Request::SelfAssigned(asked) => asked.member_action == Some(MemberAction::List(())),
             Request::Seek(Seek { validate_only, .. })
             | Request::Undo(Undo { validate_only, .. })
             | Request::RemoveMember(RemoveMember { validate_only, .. })
@@ -58,10 +62,15 @@ impl Request {
 
     /// Whether the request keeps a member in its group. Such a request may be held, and does no harm twice.
     pub fn is_sign_of_life(&self) -> bool {
-        matches!(
-            self,
-            Request::Heartbeat(_) | Request::Join(_) | Request::Sync(_) | Request::ClassicHeartbeat(_)
-        )
+        match self {
+            Request::Heartbeat(_) | Request::Join(_) | Request::Sync(_) | Request::ClassicHeartbeat(_) => {
+                true
+            }
+            Request::SelfAssigned(asked) => {
+                !matches!(asked.member_action, Some(MemberAction::Commit(_) | MemberAction::List(())))
+            }
+            _ => false,
+        }
     }
 
     /// The request as it is forwarded to another broker, with the user that it is charged to; empty: none.
@@ -122,6 +131,13 @@ impl Subscription {
         self.assignor == Subscription::SHARING
     }
 }
+
+/// [`Request::SelfAssigned`].
+pub const SELF_ASSIGNED_GROUPS: Feature =
+    Feature { name: "a group whose members divide the partitions themselves", level: Level::THIRTEENTH };
+
+/// A member's id is stored with each partition that it holds, and with each step of a history.
+pub const MEMBER_ID_BYTES_MAX: usize = 64;
 
 /// Kafka's default for `offset.metadata.max.bytes`.
 pub const METADATA_BYTES_MAX: usize = 4_096;

@@ -26,6 +26,7 @@ pub(crate) fn call_for_joins(draft: &mut Draft, membership: &mut Membership, nam
     let is_joining = group.phase() == Phase::Joining && membership.barriers.by_group.contains_key(name);
     draft.record_change(name, |info| {
         info.kind = GroupKind::Classic.into();
+        info.is_self_assigned = false;
         info.needs_rebalance = true;
         info.is_syncing = false;
     });

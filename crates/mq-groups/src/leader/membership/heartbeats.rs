@@ -121,6 +121,9 @@ pub(crate) fn expire_sessions(draft: &mut Draft, membership: &mut Membership) {
     for (name, sessions) in &membership.sessions.0 {
         let members = &draft.state.groups[name].members;
         assert_eq!(members.len(), sessions.len(), "every member of {name} has a session");
+        if draft.state.groups[name].info.is_self_assigned {
+            continue;
+        }
         for ((id, session), state) in sessions.iter().zip(members.values()) {
             if draft.clock_ms
                 >= session.heard_ms.unwrap_or(0) + u64::from(state.member.profile.session_timeout_ms)

@@ -248,7 +248,13 @@ pub(crate) fn remove_member(
     draft.record(group, Fact::MemberRemoved(removal));
     end_hold(draft, membership, group, id);
     membership.sessions.remove(group, id);
-    if !draft.state.groups[group].is_classic() {
+    if draft.state.groups[group].info.is_self_assigned {
+        draft.record_change(group, |info| info.epoch = info.epoch.saturating_add(1));
+        if draft.state.groups[group].members.is_empty() {
+            membership.leases.remove(group);
+            membership.readers.remove(group);
+        }
+    } else if !draft.state.groups[group].is_classic() {
         request_rebalance(draft, membership, group);
     } else if successor.is_none() {
         call_for_joins(draft, membership, group);

@@ -30,6 +30,7 @@ const ITEMS_PER_TICK_MAX: usize = 50_000;
 pub(crate) fn request_rebalance(draft: &mut Draft, membership: &mut Membership, group: &str) {
     draft.record_change(group, |info| {
         info.kind = GroupKind::Consumer.into();
+        info.is_self_assigned = false;
         info.needs_rebalance = true;
     });
     membership.schedule.add(group, draft.clock_ms);
@@ -74,7 +75,7 @@ fn match_patterns(draft: &Draft, membership: &mut Membership, name: &str, budget
 /// Assigns the group's partitions anew if its members or topics have changed. Returns how many items it looked at.
 fn rebalance_group(draft: &mut Draft, membership: &mut Membership, name: &str) -> usize {
     let group = &*draft.state.groups[name];
-    if group.is_classic() {
+    if group.is_classic() || group.info.is_self_assigned {
         return group.places.by_partition.len();
     }
     let topics = assignable_topics(group, &draft.image, &membership.patterns);
