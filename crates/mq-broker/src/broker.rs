@@ -60,6 +60,7 @@ pub(crate) struct Parts {
     pub(crate) history: Arc<History>,
     pub(crate) settings: Settings,
     pub(crate) kafka_endpoints: Vec<String>,
+    pub(crate) remoting_endpoints: Vec<String>,
     pub(crate) connections: Connections,
     pub(crate) open_connections: OpenConnections,
     pub(crate) watched_limits: WatchedLimits,

@@ -64,11 +64,12 @@ pub use queueing::{
     Receipt, ResolvedQueue, SharedCredit, SubscribeOptions, Subscription,
 };
 pub use session::{
-    AccessCalls, BackupCalls, BackupsOverview, BegunRestore, BrokerSession, ClientConnection, ConfigCalls,
-    ConnectionFilter, DiagnosisCalls, DiskUse, Enlisted, FoundRecord, GroupCalls, GroupLags, HalfCalls,
-    HalfHandle, KeyedCalls, LostStore, OperationCalls, PartitionDiskUse, Permissions, PublishCalls,
-    QueueCalls, QueueFigures, RecoveredPartition, RecoveryOptions, RestoreRequest, Samples,
-    SelectedConnections, SeriesName, StatsCalls, TopicDiskUse, TransactionCalls, Watcher,
+    AccessCalls, BackupCalls, BackupsOverview, BegunRestore, BrokerSession, CheckBack, ClientConnection,
+    ConfigCalls, ConnectionFilter, DiagnosisCalls, DiskUse, Enlisted, FoundRecord, GroupCalls, GroupLags,
+    GroupProducer, HalfCalls, HalfHandle, Held, KeyedCalls, LostStore, OperationCalls, PartitionDiskUse,
+    Permissions, ProducerGroups, PublishCalls, QueueCalls, QueueFigures, RecoveredPartition, RecoveryOptions,
+    RemotingBroker, RestoreRequest, RouteCalls, Samples, SelectedConnections, SeriesName, ShortHandle,
+    StatsCalls, TopicDiskUse, TransactionCalls, Watcher,
 };
 
 /// Logins and quotas. `Permission` is left out on purpose: a front end cannot name one, and so checks none.

@@ -94,6 +94,7 @@ async fn start(
             groups: options.groups,
         },
         kafka_endpoints: options.kafka_endpoints.clone(),
+        remoting_endpoints: options.remoting_endpoints.clone(),
         connections: Default::default(),
         open_connections: Default::default(),
         watched_limits: Default::default(),

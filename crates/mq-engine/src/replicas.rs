@@ -14,7 +14,9 @@ use crate::turn::Turn;
 use crate::{Effect, Engine, Event};
 use mq_controller::{Command, Controller};
 use mq_model::config::{QueueConfig, TopicConfig};
-use mq_model::image::{BrokerInfo, Image, PartitionInfo, QueueInfo, ReplicaInfo, ReportedHealth, Topic};
+use mq_model::image::{
+    BrokerInfo, Companion, Image, PartitionInfo, QueueInfo, ReplicaInfo, ReportedHealth, Topic,
+};
 use mq_queues::{QueueOfTopic, QueueState};
 use mq_types::persist::{LostReason, Membership, NewReplica, TrimPoint};
 use mq_types::{QuorumId, ReplicaId, ShardId};
@@ -139,6 +141,7 @@ impl Engine {
                 .and_then(|text| text.parse().ok())
                 .map(std::sync::Arc::new),
             filter_hash: info.filter_hash(),
+            commits_when_due: Companion::named(&topic.name) == Some(Companion::Scheduled),
             later_quorums_from: QuorumId(info.later_quorums_from),
         };
         TopicState {
@@ -320,7 +323,9 @@ impl Engine {
         let is_stranded =
             controller_replica.is_none_or(|replica| replica.is_lost() && !replica.status().is_sole_voter);
         if self.options.shard == ShardId(0) && is_stranded {
-            let (broker, info, seed) = (self.options.broker, self.options.info.clone(), self.options.seed);
+            let (broker, seed) = (self.options.broker, self.options.seed);
+            // The cluster's level is not known yet. The broker registers these endpoints once it is in.
+            let info = BrokerInfo { remoting_endpoints: Vec::new(), ..self.options.info.clone() };
             turn.command(Command::JoinBroker { broker, info, seed, replaces: self.predecessor });
         }
     }
@@ -356,7 +361,11 @@ impl Engine {
         self.greet(turn);
         // A single broker has nobody to tell of its full disk, and the command would need room.
         let disk_full = turn.admission.disk_full && self.image.brokers.len() > 1;
-        let (broker, info) = (self.options.broker, BrokerInfo { disk_full, ..self.options.info.clone() });
+        let broker = self.options.broker;
+        let mut info = BrokerInfo { disk_full, ..self.options.info.clone() };
+        if !self.image.has(BrokerInfo::REMOTING) {
+            info.remoting_endpoints.clear();
+        }
         if self.image.brokers.get(&broker) != Some(&info) {
             turn.command(Command::RegisterBroker { broker, info });
         }

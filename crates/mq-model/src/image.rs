@@ -5,6 +5,7 @@
 mod assignment;
 mod broker;
 mod catalog;
+mod companion;
 mod cuts;
 mod invariants;
 mod queue;
@@ -21,10 +22,10 @@ pub use crate::store::controller::{
 pub use assignment::{Assignment, ReplicaInfo, ReportedHealth};
 pub use broker::{BrokerInfo, Drain};
 pub use catalog::{BackupId, DAMAGE, Fate};
+pub use companion::{Companion, HALF_MESSAGES, UNRESOLVED_GROUP, topic_of_companion};
 pub use invariants::InvalidImage;
 pub use queue::QUEUES_PER_TOPIC_MAX_COUNT;
-pub use special_topics::{HALF_MESSAGES, UNRESOLVED_GROUP, counterpart};
-pub use topic::{COMPANION_SUFFIX, PartitionInfo, SHARED_TOPICS, Topic, topic_of_companion};
+pub use topic::{PartitionInfo, SHARED_TOPICS, Topic};
 pub use topics::{AssignedCounts, Topics};
 pub use topology::{BindingMap, BindingSet, Bindings, ByName, Host, Policies, Topology};
 

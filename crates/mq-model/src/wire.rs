@@ -140,6 +140,7 @@ impl BrokerWire {
             newest_level: level_to_wire(info.levels.newest),
             disk_full: info.disk_full,
             kafka_endpoints: info.kafka_endpoints.clone(),
+            remoting_endpoints: info.remoting_endpoints.clone(),
         }
     }
 
@@ -157,6 +158,7 @@ impl BrokerWire {
             },
             disk_full: self.disk_full,
             kafka_endpoints: self.kafka_endpoints,
+            remoting_endpoints: self.remoting_endpoints,
         };
         Ok((BrokerId(self.broker), info))
     }

@@ -24,6 +24,8 @@ pub struct Options {
     /// The addresses (host:port) that Kafka clients are told to connect to, one for each listener. The listeners of all
     /// brokers are in the same order.
     pub kafka_endpoints: Vec<String>,
+    /// The same for RocketMQ's classic clients.
+    pub remoting_endpoints: Vec<String>,
     /// The address (host:port) that other brokers are told to connect to.
     pub peer_endpoint: String,
     /// The peer addresses (host:port) by which a new broker finds or founds its cluster; the same on all brokers. Empty:
@@ -142,6 +144,7 @@ impl Options {
             shards: u16::try_from(cores.min(4)).expect("at most 4"),
             grpc_endpoint: String::new(),
             kafka_endpoints: Vec::new(),
+            remoting_endpoints: Vec::new(),
             peer_endpoint: String::new(),
             seeds: Vec::new(),
             catch_up_bytes_per_second: 32 << 20,

@@ -352,6 +352,7 @@ fn engine_options(options: &Options, node: &Node, clock: ClockNote, shard: Shard
             directory: meta.directory_id,
             grpc_endpoint: options.grpc_endpoint.clone(),
             kafka_endpoints: options.kafka_endpoints.clone(),
+            remoting_endpoints: options.remoting_endpoints.clone(),
             peer_endpoint: options.peer_endpoint.clone(),
             rack: options.rack.clone(),
             version: options.version.clone(),

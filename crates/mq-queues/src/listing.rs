@@ -19,6 +19,8 @@ pub struct QueueOfTopic {
     pub filter_hash: u32,
     /// See [`mq_model::image::QueueInfo::later_quorums_from`].
     pub later_quorums_from: mq_types::QuorumId,
+    /// Whether this is the queue of a topic's scheduled records, which has no consumers.
+    pub commits_when_due: bool,
 }
 
 /// The queues of one topic.

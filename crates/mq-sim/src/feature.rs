@@ -21,7 +21,7 @@ pub enum Feature {
     Queues,
     /// Brokers that publish records and pass dead letters on.
     Publishers,
-    /// Filters, recalls, half messages and access keys.
+    /// Filters, recalls, half messages, scheduled records and access keys; with groups, also partition locks.
     Decisions,
     /// Compacted topics.
     Compaction,

@@ -6,7 +6,7 @@ use crate::run_config::Scenario;
 use std::cell::RefCell;
 
 /// All markers. A long run should hit each of them, as far as its scenario has the features.
-pub const ALL: [&str; 124] = [
+pub const ALL: [&str; 127] = [
     "a bit of a journal flipped",
     "a bit of a state file flipped",
     "a broker crashed while a round was on its disk",
@@ -118,6 +118,9 @@ pub const ALL: [&str; 124] = [
     "bits flipped in all replicas of a quorum",
     "decisions: a filter settled a record",
     "decisions: a half message was copied",
+    "decisions: a scheduled record was taken back",
+    "decisions: a scheduled record was copied",
+    "decisions and groups: a lock was refused",
     "decisions: a half message was rolled back",
     "decisions: a record was recalled",
     "late offsets met a coordinator that had forgotten their marker",

@@ -245,7 +245,10 @@ fn show_to_judges(image: &Arc<mq_model::image::Image>, context: &mut SimContext)
     if let Some(quorum) = context.queue_judge.as_mut().and_then(|judge| judge.observe_image(image)) {
         context.history.fact(context.queue.now_us(), Fact::Policy { quorum, retention: true });
     }
-    if let Some(companion) = image.topic(crate::clients::COMPANION) {
+    for companion in [crate::clients::COMPANION, crate::clients::SCHEDULED]
+        .into_iter()
+        .filter_map(|name| image.topic(name))
+    {
         let quorum = companion.partitions[0].quorum;
         context.history.fact(context.queue.now_us(), Fact::Policy { quorum, retention: true });
     }

@@ -169,10 +169,10 @@ codes! {
     /// A consumer gets nothing, because others use the queue with another filter; or RocketMQ's classic consumers in one
     /// group differ in their subscriptions. Give all consumers of a group the same filter, or this one a group of its own.
     FilterConflict = "FILTER_CONFLICT";
-    /// Half messages are committed, and their topic has not taken them yet. If that lasts, the topic has no leader, a full
-    /// queue, or a config that refuses them. They are tried every second.
+    /// Half messages are committed or scheduled records are due, and their topic has not taken them yet. If that lasts, the
+    /// topic has no leader, a full queue, or a config that refuses them. They are tried every second.
     CommittedNotAppended = "COMMITTED_NOT_APPENDED";
-    /// Half messages were committed and on their way to their topic when their leader changed. The topic may have them twice.
+    /// Half messages or scheduled records were on their way to their topic when their leader changed. The topic may have them twice.
     CommittedPerhapsTwice = "COMMITTED_PERHAPS_TWICE";
     /// One rack has so many voters of a quorum that the others are no majority. The controller moves one as soon as a
     /// broker of another rack is up, has room and is not drained.

@@ -14,6 +14,8 @@ pub const MESSAGE_ID_HEADER: &str = "mq-message-id";
 pub const MESSAGE_KEY_HEADER: &str = "mq-message-key";
 /// The header with the host that has sent a RocketMQ message, which filters also call `__BORNHOST`.
 pub const BORN_HOST_HEADER: &str = "mq-born-host";
+/// The header with the only group of producers that may be asked about a half message.
+pub const PRODUCER_GROUP_HEADER: &str = "mq-producer-group";
 
 /// The number that queues read in the value of such a header; `None`: they ignore the header.
 pub fn number(value: &[u8]) -> Option<i64> {

@@ -30,7 +30,8 @@ pub(super) fn queue_change(image: &Image, change: &QueueChange) -> String {
         }
         QueueAction::AddCompanion(add) => {
             format!(
-                "keep half messages of topic {}",
+                "keep {} of topic {}",
+                add.kind().contents(),
                 image.topics.get(&add.topic()).map_or("(deleted)", |it| &it.name)
             )
         }

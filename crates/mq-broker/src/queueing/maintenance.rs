@@ -14,7 +14,6 @@ use mq_queues::client::copies::{CopyBatch, with_new_record};
 use mq_queues::client::dead_letters::DeadLetters;
 use mq_queues::client::half;
 use mq_types::batch::Record;
-use mq_types::partitioner::partition_for_key;
 use mq_types::{ErrorReason, Offset, QuorumId};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -114,7 +113,7 @@ impl Maintenance {
         outcome
     }
 
-    /// Tries each committed half message once. The rights and the quota of its producer have counted when it was prepared.
+    /// Tries each committed record of a companion once. The rights and the quota of its producer have counted when it was prepared.
     async fn copy_committed(&self, of: &QueuePartition) -> Result<(), Error> {
         let (queues, mut from) = (&self.queues, Offset(0));
         loop {
@@ -127,11 +126,9 @@ impl Maintenance {
             from = Offset(last.offset + 1);
             let count = topic.partitions.len() as u32;
             let receipts = Vec::from_iter(committed.into_iter().filter_map(|(item, record)| {
-                let record = half::unwrap(record?);
-                let partition = record
-                    .key
-                    .as_ref()
-                    .map_or(item.offset as u32 % count, |key| partition_for_key(key, count).0);
+                let stored = record?;
+                let partition = half::partition_of(&stored, Offset(item.offset), count);
+                let record = half::unwrap(stored);
                 let receipt = with_new_record(&record, &[], |it| {
                     publish(queues, topic, partition, it, Oversize::Compress)
                 });

@@ -1,23 +1,22 @@
-//! The calls about half messages. All of them need the right to write to the topic, and none on its companion.
-//!
-//! [`mq_queues::client::half`] has the rules.
+//! The calls about half messages and scheduled records. All of them need the right to write to the topic, and none on its
+//! companions. [`mq_queues::client::half`] has the rules.
 
 use super::BrokerSession;
 use crate::amqp::{check_user_ids, keep_topic};
 use crate::api::{Error, invalid};
-use crate::queueing::{Credit, QueuePartition, ResolvedQueue, check_key, publish_run};
+use crate::queueing::{QueuePartition, Receipt, ResolvedQueue, check_key, publish_run};
 use mq_auth::Meter;
 use mq_model::access::Operation::Write;
 use mq_model::config::TopicConfig;
 use mq_model::controller::{AddCompanion, QueueAction};
-use mq_model::image::{HALF_MESSAGES, Topic, UNRESOLVED_GROUP};
-use mq_model::queues::{Ack, Acknowledge, Delivery, Operation, PULL_WAIT_MS_MAX, Resolve, Verdict};
-use mq_node::{detached, record_bytes, wall_ms};
+use mq_model::image::{Companion, Topic};
+use mq_model::queues::{Operation, Resolve};
+use mq_node::{ResolvedPartition, record_bytes, wall_ms};
 use mq_queues::client::copies::with_new_record;
-use mq_queues::client::half::{self, Turns};
+use mq_queues::client::half;
 use mq_queues::client::publisher::{Batches, Oversize};
 use mq_types::batch::Record;
-use mq_types::{Index, Offset, TopicId};
+use mq_types::{Index, Offset, QuorumId, TopicId};
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -25,19 +24,50 @@ use std::time::Duration;
 
 /// When the first check-back is due, unless the producer says.
 const FIRST_CHECK_AFTER: Duration = Duration::from_secs(6);
-/// How much one watcher is asked at once.
-const CHECKS_CREDIT: Credit = Credit { records: 64, bytes: 256 << 10 };
-/// A watcher's pause after a failure, and the time in which another one can take what it has given back.
-const WATCHER_PAUSE: Duration = Duration::from_millis(200);
 
-/// Names a half message. Clients have it as text.
+/// Names a half message or a scheduled record. Clients have it as text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HalfHandle {
-    topic: TopicId,
+    pub(super) topic: TopicId,
     /// In the companion.
-    offset: Offset,
+    pub(super) offset: Offset,
     /// Of the metadata. After a later cut of the companion's log, the offset may be that of another message.
+    pub(super) revision: Index,
+}
+
+/// A half message's handle for clients that keep only two numbers of it, and not its topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ShortHandle {
+    /// The companion's quorum in the upper half, and the handle's revision in the lower one.
+    pub log: i64,
+    /// The offset in the companion.
+    pub offset: u64,
+}
+
+/// A record on its way into a companion.
+pub struct Held {
+    topic: TopicId,
     revision: Index,
+    receipt: Receipt,
+}
+
+impl Held {
+    /// Waits until the record is stored.
+    ///
+    /// # Errors
+    /// As for [`Receipt::outcome`].
+    pub async fn handle(&self) -> Result<HalfHandle, Error> {
+        Ok(HalfHandle { topic: self.topic, offset: self.receipt.offset().await?, revision: self.revision })
+    }
+}
+
+fn first_check_ms(check_after: Option<Duration>) -> i64 {
+    let delay_ms = check_after.unwrap_or(FIRST_CHECK_AFTER).as_millis();
+    wall_ms().saturating_add(i64::try_from(delay_ms).unwrap_or(i64::MAX))
+}
+
+fn no_such_half() -> Error {
+    invalid("handle", "the topic has no such half message")
 }
 
 impl fmt::Display for HalfHandle {
@@ -80,23 +110,58 @@ impl HalfCalls<'_> {
         record: Record,
         check_after: Option<Duration>,
     ) -> Result<HalfHandle, Error> {
-        let (client, queues, topic) = (self.client, &self.client.parts.queues, self.writable(topic)?);
+        let held = self.hold(topic, None, Companion::Halves, record, first_check_ms(check_after)).await?;
+        self.client.count_if_error(held.handle().await)
+    }
+
+    /// The same as [`HalfCalls::prepare`] for a record with a partition. Returns when the record is queued.
+    ///
+    /// # Errors
+    /// The topic would not take the record.
+    pub async fn prepare_for(
+        self,
+        to: &ResolvedPartition,
+        record: Record,
+        check_after: Option<Duration>,
+    ) -> Result<Held, Error> {
+        self.hold(&to.topic.name, Some(to.partition), Companion::Halves, record, first_check_ms(check_after))
+            .await
+    }
+
+    /// Queues a record that is appended to its partition at `due_ms`, so that no reader of the log gets it early.
+    ///
+    /// # Errors
+    /// The topic would not take the record.
+    pub async fn schedule(self, to: &ResolvedPartition, record: Record, due_ms: i64) -> Result<Held, Error> {
+        self.hold(&to.topic.name, Some(to.partition), Companion::Scheduled, record, due_ms).await
+    }
+
+    async fn hold(
+        self,
+        topic: &str,
+        partition: Option<u32>,
+        kind: Companion,
+        record: Record,
+        due_ms: i64,
+    ) -> Result<Held, Error> {
+        let client = self.client;
+        let topic = self.writable(topic)?;
         client.charge(Meter::BytesIn, record_bytes(&record));
-        client.count_if_error(client.node().images.current().require(HALF_MESSAGES))?;
+        client.require_feature(kind.feature())?;
         client.count_if_error(self.check_record(&topic, &record))?;
         client.count_if_error(keep_topic(client.node(), &topic).await)?;
-        if self.unresolved(topic.id).is_none() {
-            let add = AddCompanion { topic_id: topic.id.0.to_vec().into(), brokers: Vec::new() };
-            client.queues().change_queues(UNRESOLVED_GROUP, QueueAction::AddCompanion(add)).await?;
+
+        if self.queue_of(topic.id, kind).is_none() {
+            let add = QueueAction::AddCompanion(AddCompanion::new(topic.id, kind));
+            client.queues().change_queues(kind.group(), add).await?;
         }
-        let of = self.unresolved(topic.id).ok_or(mq_node::NO_LEADER)?;
-        let delay_ms =
-            i64::try_from(check_after.unwrap_or(FIRST_CHECK_AFTER).as_millis()).unwrap_or(i64::MAX);
+        let of = self.queue_of(topic.id, kind).ok_or(mq_node::NO_LEADER)?;
+
+        let queues = &client.parts.queues;
         queues.publisher.wait_for_room().await;
-        let (revision, stored) = (client.revision(), half::wrap(record, wall_ms().saturating_add(delay_ms)));
-        let offset =
-            client.count_if_error(publish_run(queues, &of.resolved(), &[stored])[0].offset().await)?;
-        Ok(HalfHandle { topic: topic.id, offset, revision })
+        let revision = client.revision();
+        let receipt = publish_run(queues, &of.resolved(), &[half::wrap(record, due_ms, partition)]).remove(0);
+        Ok(Held { topic: topic.id, revision, receipt })
     }
 
     /// Commits a half message or rolls it back, durably. Returns false if an earlier decision has been carried out
@@ -105,16 +170,69 @@ impl HalfCalls<'_> {
     /// # Errors
     /// There is no such half message, a commit has come before this rollback, or the companion has no leader.
     pub async fn resolve(self, topic: &str, handle: HalfHandle, is_commit: bool) -> Result<bool, Error> {
-        let (client, topic) = (self.client, self.writable(topic)?);
-        if client.revision() < handle.revision {
+        self.decide(topic, Companion::Halves, handle, is_commit).await
+    }
+
+    /// The same as [`HalfCalls::resolve`] with a short handle.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn resolve_short(self, short: ShortHandle, is_commit: bool) -> Result<bool, Error> {
+        let revision = Index((short.log as u32).into());
+        self.catch_up_with(revision).await?;
+
+        let image = self.client.node().images.current();
+        let companion = image.partition(QuorumId(short.log.cast_unsigned() >> 32)).map(|(topic, _)| topic);
+        let companion = companion.filter(|it| Companion::named(&it.name) == Some(Companion::Halves));
+        let topic = companion.and_then(|it| image.accompanied_by(it)).ok_or_else(no_such_half)?;
+        self.client.permissions().authorize_topic_id(Write, topic.id)?;
+        let handle = HalfHandle { topic: topic.id, offset: Offset(short.offset), revision };
+        self.resolve(&topic.name, handle, is_commit).await
+    }
+
+    /// The short form of a half message's handle.
+    ///
+    /// # Errors
+    /// The topic is gone, or the cluster has had billions of partitions or changes.
+    pub fn shorten(self, handle: HalfHandle) -> Result<ShortHandle, Error> {
+        let of = self.queue_of(handle.topic, Companion::Halves).ok_or_else(no_such_half)?;
+        let too_long = |_| Error::Internal { what: "the handle of a half message has no short form" };
+        let quorum = i32::try_from(of.resolved().quorum.0).map_err(too_long)?;
+        let revision = u32::try_from(handle.revision.0).map_err(too_long)?;
+        Ok(ShortHandle { log: i64::from(quorum) << 32 | i64::from(revision), offset: handle.offset.0 })
+    }
+
+    /// Takes a scheduled record back. Returns false if it is gone already: appended, or taken back before.
+    ///
+    /// # Errors
+    /// There is no such record, it is being appended, or the companion has no leader.
+    pub async fn unschedule(self, topic: &str, handle: HalfHandle) -> Result<bool, Error> {
+        self.decide(topic, Companion::Scheduled, handle, false).await
+    }
+
+    async fn catch_up_with(self, revision: Index) -> Result<(), Error> {
+        let client = self.client;
+        if client.revision() < revision {
             client.count_if_error(client.node().router.confirmed_image(&client.caller).await)?;
         }
+        Ok(())
+    }
+
+    async fn decide(
+        self,
+        topic: &str,
+        kind: Companion,
+        handle: HalfHandle,
+        is_commit: bool,
+    ) -> Result<bool, Error> {
+        let client = self.client;
+        let topic = self.writable(topic)?;
+        self.catch_up_with(handle.revision).await?;
         let cuts = client.node().images.current().cuts_after(handle.revision);
         let is_kept =
             |of: &QueuePartition| cuts.get(&of.resolved().quorum).is_none_or(|cut| handle.offset < *cut);
-        let of = self.unresolved(topic.id).filter(|of| handle.topic == topic.id && is_kept(of));
-        let of = client
-            .count_if_error(of.ok_or_else(|| invalid("handle", "the topic has no such half message")))?;
+        let of = self.queue_of(topic.id, kind).filter(|of| handle.topic == topic.id && is_kept(of));
+        let of = client.count_if_error(of.ok_or_else(no_such_half))?;
         let reply = client
             .queues()
             .call(&of, Operation::Resolve(Resolve { offset: handle.offset.0, is_commit }))
@@ -124,6 +242,9 @@ impl HalfCalls<'_> {
 
     /// The handle of a record that a peek has listed; `None`: that is no half message.
     pub fn handle_of(self, of: &QueuePartition, offset: Offset) -> Option<HalfHandle> {
+        if Companion::named(&of.queue.topic.name) != Some(Companion::Halves) {
+            return None;
+        }
         let image = self.client.node().images.current();
         Some(HalfHandle {
             topic: image.accompanied_by(&of.queue.topic)?.id,
@@ -132,24 +253,14 @@ impl HalfCalls<'_> {
         })
     }
 
-    /// Offers to answer the check-backs of a topic.
-    ///
-    /// # Errors
-    /// There is no such topic.
-    pub fn watch(self, topic: &str) -> Result<Watcher, Error> {
-        self.writable(topic)?;
-        let client = self.client.with_caller(|caller| caller.waits_until = None);
-        Ok(Watcher { client, topic: topic.to_owned(), turns: Turns::default(), must_pause: false })
-    }
-
-    fn writable(self, topic: &str) -> Result<Arc<Topic>, Error> {
+    pub(super) fn writable(self, topic: &str) -> Result<Arc<Topic>, Error> {
         self.client.require_topic(Write, topic)?;
         self.client.count_if_error(self.client.topic(topic))
     }
 
-    fn unresolved(self, topic: TopicId) -> Option<QueuePartition> {
+    pub(super) fn queue_of(self, topic: TopicId, kind: Companion) -> Option<QueuePartition> {
         let queue =
-            ResolvedQueue::of(self.client.node().images.current().companion(topic)?, UNRESOLVED_GROUP);
+            ResolvedQueue::of(self.client.node().images.current().companion(topic, kind)?, kind.group());
         Some(QueuePartition { queue: queue.ok()?, partition: 0 })
     }
 
@@ -164,71 +275,5 @@ impl HalfCalls<'_> {
         let (append, ()) = trial.pop(None).expect("it has the record").into_append(topic.id, 0);
         node.validate_and_compress(append.batch(), &config, None)?;
         check_user_ids(node, self.client.session(), topic, append.batch())
-    }
-}
-
-/// A producer that is asked about the half messages of one topic.
-pub struct Watcher {
-    client: BrokerSession,
-    topic: String,
-    turns: Turns,
-    must_pause: bool,
-}
-
-impl Watcher {
-    /// The next half messages to decide on, each with the number of its check-back. If the future is dropped, some may
-    /// wait for their next check-back.
-    ///
-    /// # Errors
-    /// The topic is gone, or the client may no longer write to it.
-    pub async fn next(&mut self) -> Result<Vec<(HalfHandle, u32, Record)>, Error> {
-        loop {
-            if std::mem::take(&mut self.must_pause) {
-                tokio::time::sleep(WATCHER_PAUSE).await;
-            }
-            self.client.wait_for_quota(Meter::BytesOut).await;
-            match self.ask().await {
-                Ok(found) if found.is_empty() => {}
-                Err(error) if error.reason().is_transient() => self.must_pause = true,
-                outcome => return outcome,
-            }
-        }
-    }
-
-    async fn ask(&mut self) -> Result<Vec<(HalfHandle, u32, Record)>, Error> {
-        let Watcher { client, turns, .. } = self;
-        let (revision, topic, queues) =
-            (client.revision(), client.halves().writable(&self.topic)?.id, &client.parts.queues);
-        let Some(of) = client.halves().unresolved(topic) else {
-            client.revision_after(revision).await;
-            return Ok(Vec::new());
-        };
-        // The waiting pull locks nothing, since it would outlive a watcher that goes away.
-        if !queues.pull(&client.caller, &of, Credit::NONE.pull(PULL_WAIT_MS_MAX, 0)).await?.has_more {
-            return Ok(Vec::new());
-        }
-        client.halves().writable(&self.topic)?;
-        let (mut found, mut given_back) = (Vec::new(), Vec::new());
-        let mut reader = client.node().record_reader(&client.caller, of.resolved());
-        for Delivery { token, location, .. } in
-            queues.pull(&client.caller, &of, CHECKS_CREDIT.pull(0, 0)).await?.deliveries
-        {
-            if turns.keeps(token)
-                && let Ok(Some(record)) = reader.read(location, 1).await
-            {
-                client.charge(Meter::BytesOut, record_bytes(&record));
-                let handle = HalfHandle { topic, offset: Offset(token.offset), revision };
-                found.push((handle, token.attempts.saturating_add(1), half::unwrap(detached(record))));
-            } else {
-                given_back.push(token);
-            }
-        }
-        if !given_back.is_empty() {
-            self.must_pause = true;
-            let acks = vec![Ack::new(Verdict::Unsent, given_back)];
-            // If this fails, the locks expire.
-            drop(client.queues().call(&of, Operation::Acknowledge(Acknowledge { acks })).await);
-        }
-        Ok(found)
     }
 }

@@ -34,7 +34,7 @@ fn check_companion(permission: Permission<'_>) -> Result<(), Error> {
         Some((_, name)) if topic_of_companion(name).is_none() => Ok(()),
         Some(_) => Err(crate::api::invalid(
             "topic",
-            "it keeps the half messages of another topic, and ends with that; only `mqctl queue` shows and changes them",
+            "it keeps the half messages or scheduled records of another topic, and ends with that; only `mqctl queue` shows and changes them",
         )),
     }
 }
@@ -80,7 +80,7 @@ impl<'a> Permissions<'a> {
     }
 
     /// An id that this broker does not know yet may be that of any topic.
-    fn authorize_topic_id(self, operation: Operation, id: TopicId) -> Result<(), Error> {
+    pub(super) fn authorize_topic_id(self, operation: Operation, id: TopicId) -> Result<(), Error> {
         match self.node.images.current().topics.get(&id) {
             Some(topic) => self.authorize_topic_known_as(operation, &topic.name, || id.to_string()),
             None if self.allows(Permission::all_topics(operation)) => Ok(()),

@@ -86,6 +86,30 @@ impl PublishCalls<'_> {
         Ok(self.queue(to, std::slice::from_ref(record)).await?.remove(0))
     }
 
+    /// The same as [`PublishCalls::publish`] for records in a row. Those behind one that is refused at once get no receipt.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn publish_all(
+        self,
+        to: &ResolvedPartition,
+        records: &[Record],
+    ) -> Result<Vec<Receipt>, Error> {
+        self.client.charge(Meter::BytesIn, records.iter().map(record_bytes).sum());
+        let mut receipts = self.queue(to, records).await?;
+        while receipts.len() < records.len()
+            && receipts.last().is_some_and(|last| !last.is_done() || last.is_stored())
+        {
+            receipts.extend(publish_run(&self.client.parts.queues, to, &records[receipts.len()..]));
+        }
+        Ok(receipts)
+    }
+
+    /// Waits until records could be queued, for a front end that is about to decompress some.
+    pub async fn wait_for_room(self) {
+        self.client.parts.queues.publisher.wait_for_room().await;
+    }
+
     /// Stores records in their order, however long that takes, for a client that cannot be told of a failure. A record
     /// may be stored twice if its partition has no leader for half a minute.
     ///

@@ -175,6 +175,13 @@ impl BrokerSession {
         Ok(found)
     }
 
+    /// The last place at which a repair or a recovery has truncated the partition's log.
+    pub fn last_cut(&self, partition: &ResolvedPartition) -> Option<mq_model::image::Cut> {
+        let image = self.node().images.current();
+        let end = image.cuts.partition_point(|cut| cut.quorum <= partition.quorum.0);
+        image.cuts[..end].last().copied().filter(|cut| cut.quorum == partition.quorum.0)
+    }
+
     fn may_read(&self, partition: &ResolvedPartition) -> bool {
         self.permissions().allows(Permission::topic(Read, &partition.topic.name))
     }

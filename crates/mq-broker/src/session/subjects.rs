@@ -20,6 +20,11 @@ impl BrokerSession {
         super::BackupCalls { client: self }
     }
 
+    /// The addresses for RocketMQ's classic clients.
+    pub fn routes(&self) -> super::RouteCalls<'_> {
+        super::RouteCalls { client: self }
+    }
+
     /// Queues.
     pub fn queues(&self) -> QueueCalls<'_> {
         QueueCalls { client: self }
@@ -36,7 +41,7 @@ impl BrokerSession {
         PublishCalls { client: self }
     }
 
-    /// Half messages.
+    /// Half messages and scheduled records.
     pub fn halves(&self) -> HalfCalls<'_> {
         HalfCalls { client: self }
     }

@@ -39,7 +39,7 @@ fn charged_to_mut<'a>(image: &'a mut Image, change: &QueueChange) -> Option<&'a 
             Some(&mut topic.queues.get_mut(name)?.charged_to)
         }
         QueueAction::AddCompanion(add) => {
-            let id = image.companion(add.topic())?.id;
+            let id = image.companion(add.topic(), add.kind())?.id;
             Some(&mut live_topic_mut(image, id).ok()?.charged_to)
         }
         QueueAction::ConfigureGroup(_) => Some(&mut image.group_configs.get_mut(name)?.charged_to),

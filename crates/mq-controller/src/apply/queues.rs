@@ -9,10 +9,7 @@ use super::policies::{follow_policies, set_policy};
 use super::topics::{create_topic, live_topic_mut, purge_topic};
 use crate::rejection::Rejection;
 use mq_model::controller::{Configure, Declare, QueueAction, QueueChange, Reply};
-use mq_model::image::{
-    COMPANION_SUFFIX, DeclaredQueue, GroupConfigs, Host, Image, QueueInfo, Topic, UNRESOLVED_GROUP,
-    counterpart,
-};
+use mq_model::image::{Companion, DeclaredQueue, GroupConfigs, Host, Image, QueueInfo, Topic};
 use mq_types::{BrokerId, TopicId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -37,7 +34,7 @@ pub(crate) fn change_queues(image: &mut Image, change: &QueueChange) -> Result<R
         Some(QueueAction::Configure(configure)) => configure_queue(image, name, id, configure)?,
         Some(QueueAction::ConfigureGroup(change)) => configure_group(image, name, change),
         Some(QueueAction::AddCompanion(add)) => {
-            add_companion(image, add.topic(), id, &change.placement())?;
+            add_companion(image, add.topic(), add.kind(), id, &change.placement())?;
         }
         Some(QueueAction::Delete(id)) => delete_queue(image, name, *id)?,
         Some(QueueAction::Declare(_)) if image.topology.queue(host, name).is_some() => {}
@@ -166,24 +163,25 @@ pub(crate) fn configure_group(image: &mut Image, group: &str, change: &GroupConf
 pub(crate) fn add_companion(
     image: &mut Image,
     topic_id: TopicId,
+    kind: Companion,
     queue_id: u64,
     placement: &[Vec<BrokerId>],
 ) -> Result<(), Rejection> {
-    if image.companion(topic_id).is_some() {
+    if image.companion(topic_id, kind).is_some() {
         return Ok(());
     }
     let topic = live_topic_mut(image, topic_id)?;
-    let (name, replication_factor) = (format!("{}{COMPANION_SUFFIX}", topic.name), topic.replication_factor);
+    let (name, replication_factor) = (format!("{}{}", topic.name, kind.suffix()), topic.replication_factor);
     create_topic(
         image,
-        counterpart(topic_id),
+        kind.counterpart(topic_id),
         &name,
         &owned(COMPANION_TOPIC_CONFIGS),
         replication_factor,
         placement,
     )?;
     let queue = QueueInfo { id: queue_id, configs: owned(COMPANION_QUEUE_CONFIGS), ..QueueInfo::default() };
-    live_topic_mut(image, counterpart(topic_id))?.queues.insert(UNRESOLVED_GROUP.to_owned(), queue);
+    live_topic_mut(image, kind.counterpart(topic_id))?.queues.insert(kind.group().to_owned(), queue);
     Ok(())
 }
 

@@ -90,7 +90,10 @@ pub(crate) fn delete_topic(image: &mut Image, topic_id: TopicId, at_ms: i64) -> 
     image.topics.change(topic_id, |topic| topic.deleted_at_ms = Some(at_ms));
     let named = image.names.remove(&name);
     assert_eq!(named, Some(topic_id), "the live topic {name:?} has its name");
-    image.companion(topic_id).map(|it| it.id).map_or(Ok(Reply::Deleted), |id| delete_topic(image, id, at_ms))
+    for id in image.companion_ids(topic_id) {
+        delete_topic(image, id, at_ms)?;
+    }
+    Ok(Reply::Deleted)
 }
 
 /// Restoring a live topic succeeds without a change, since the reply to a first attempt may have been lost.
@@ -102,7 +105,9 @@ pub(crate) fn restore_topic(image: &mut Image, topic_id: TopicId) -> Result<Repl
         check_name_free(image, &name)?;
         image.topics.change(topic_id, |topic| topic.deleted_at_ms = None);
         image.names.insert(name, topic_id);
-        image.companion(topic_id).map(|it| it.id).map(|id| restore_topic(image, id)).transpose()?;
+        for id in image.companion_ids(topic_id) {
+            restore_topic(image, id)?;
+        }
     }
     Ok(current_topic(image, topic_id))
 }
@@ -119,7 +124,10 @@ pub(crate) fn purge_topic(
     }
     undeclare_queue(image, topic_id);
     remove_topic(image, topic_id);
-    image.companion(topic_id).map(|it| it.id).map_or(Ok(Reply::Deleted), |id| purge_topic(image, id, None))
+    for id in image.companion_ids(topic_id) {
+        purge_topic(image, id, None)?;
+    }
+    Ok(Reply::Deleted)
 }
 
 /// Takes a topic out of the image, and orders its brokers to delete the replicas.

@@ -10,8 +10,8 @@ use mq_model::api::{Error, invalid};
 use mq_model::config::QueueConfig;
 use mq_model::controller::{AddCompanion, Configure, Declare, QueueAction, QueueChange};
 use mq_model::image::{
-    COMPANION_SUFFIX, DeclaredQueue, GroupConfigs, HALF_MESSAGES, Image, QUEUES_PER_TOPIC_MAX_COUNT,
-    SHARED_TOPICS, Topic, UNRESOLVED_GROUP,
+    Companion, DeclaredQueue, GroupConfigs, Image, QUEUES_PER_TOPIC_MAX_COUNT, SHARED_TOPICS, Topic,
+    UNRESOLVED_GROUP,
 };
 use mq_model::wire::brokers_to_wire;
 use mq_types::name::{NAME_BYTES_MAX, check_group_name, check_topic_name};
@@ -180,13 +180,15 @@ fn plan_companion(
     view: &LeaderView,
     options: &Options,
 ) -> Result<(), Error> {
-    image.require(HALF_MESSAGES)?;
-    let without = image.topics.get(&add.topic()).filter(|topic| image.companion(topic.id).is_none());
+    let kind = add.kind();
+    image.require(kind.feature())?;
+    let without = image.topics.get(&add.topic()).filter(|topic| image.companion(topic.id, kind).is_none());
     let Some(topic) = without else { return Ok(()) };
-    let bytes_max = NAME_BYTES_MAX - COMPANION_SUFFIX.len();
+    let bytes_max = NAME_BYTES_MAX - kind.suffix().len();
     if topic.name.len() > bytes_max || image.is_unlisted(topic) {
         let problem = format!(
-            "half messages need a topic that is no exclusive queue, with a name of at most {bytes_max} bytes"
+            "{} need a topic that is no exclusive queue, with a name of at most {bytes_max} bytes",
+            kind.contents()
         );
         return Err(invalid("topic", problem));
     }
@@ -198,9 +200,13 @@ fn plan_companion(
 /// Any other config could discard a half message, or pass it on without a commit.
 fn check_companion_configs(topic: &Topic, group: &str, configure: &Configure) -> Result<(), Error> {
     let is_known = |key: &String| COMPANION_QUEUE_CONFIGS.iter().any(|(known, _)| key == known);
-    match !topic.is_companion() || (group == UNRESOLVED_GROUP && configure.set.keys().all(is_known)) {
-        true => Ok(()),
-        false => Err(invalid(
+    match Companion::named(&topic.name) {
+        None => Ok(()),
+        Some(Companion::Scheduled) => {
+            Err(invalid("set", "scheduled records have one queue, whose configs are fixed"))
+        }
+        Some(Companion::Halves) if group == UNRESOLVED_GROUP && configure.set.keys().all(is_known) => Ok(()),
+        Some(Companion::Halves) => Err(invalid(
             "set",
             "half messages have one queue, \"unresolved\", with attempts.max, backoff.ms and lock.ms",
         )),

@@ -45,6 +45,7 @@ fn info() -> impl Strategy<Value = BrokerInfo> {
     (directory(), "[a-z]{0,3}").prop_map(|(directory, text)| BrokerInfo {
         directory,
         grpc_endpoint: format!("{text}:9650"),
+        remoting_endpoints: vec![format!("{text}:9876")],
         kafka_endpoints: vec![format!("{text}:9092"), format!("{text}:9093")],
         peer_endpoint: format!("{text}:9651"),
         rack: text,

@@ -2,6 +2,7 @@
 
 use super::{AddCompanion, ArchiveAction, ArchiveChange, QueueAction, QueueChange};
 use crate::Feature;
+use crate::image::Companion;
 use crate::image::{BrokerConfigs, DAMAGE, GroupConfigs, Recovery, Topic};
 use crate::wire::brokers_from_wire;
 use mq_types::{BrokerId, Level, TopicId};
@@ -56,6 +57,20 @@ impl QueueChange {
 }
 
 impl AddCompanion {
+    /// The request for a companion of this topic.
+    pub fn new(topic: TopicId, kind: Companion) -> AddCompanion {
+        AddCompanion {
+            topic_id: topic.0.to_vec().into(),
+            brokers: Vec::new(),
+            is_for_scheduled: kind == Companion::Scheduled,
+        }
+    }
+
+    /// What the companion is for.
+    pub fn kind(&self) -> Companion {
+        if self.is_for_scheduled { Companion::Scheduled } else { Companion::Halves }
+    }
+
     /// The topic that gets a companion.
     pub fn topic(&self) -> TopicId {
         TopicId::from_slice(&self.topic_id).unwrap_or(Topic::COORDINATORS_ID)

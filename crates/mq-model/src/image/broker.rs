@@ -1,6 +1,7 @@
 //! What the image knows of a broker.
 
-use mq_types::{DirectoryId, Levels};
+use crate::Feature;
+use mq_types::{DirectoryId, Level, Levels};
 
 /// What a broker has registered with the controller.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -11,6 +12,8 @@ pub struct BrokerInfo {
     pub grpc_endpoint: String,
     /// The addresses for Kafka clients, as host:port; one for each listener.
     pub kafka_endpoints: Vec<String>,
+    /// The same for RocketMQ's classic clients. Empty without [`BrokerInfo::REMOTING`].
+    pub remoting_endpoints: Vec<String>,
     /// The address for other brokers, as host:port.
     pub peer_endpoint: String,
     /// The rack that the broker stands in; empty: unknown.
@@ -21,6 +24,11 @@ pub struct BrokerInfo {
     pub levels: Levels,
     /// Whether the broker's disk has no room for records. The engine sets this when it registers the broker.
     pub disk_full: bool,
+}
+
+impl BrokerInfo {
+    /// [`BrokerInfo::remoting_endpoints`], which an older broker would not store.
+    pub const REMOTING: Feature = Feature { name: "RocketMQ's remoting protocol", level: Level::THIRTEENTH };
 }
 
 /// What a drained broker gives away.

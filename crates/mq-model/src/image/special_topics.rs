@@ -2,21 +2,13 @@
 //!
 //! - The quorums of the coordinators are the partitions of one internal topic, so they are placed, moved and replaced like
 //!   all others. That topic is not among [`Image::topics`], so nothing that reads, lists or changes topics can find it.
-//! - The *companion* of a topic is a hidden topic with one partition and one queue, in which its half messages wait. Its
-//!   name and id follow from those of its topic, and no client can create a topic with such a name.
+//! - A [`Companion`] keeps records that are not yet appended to their topic.
 //! - An AMQP queue has a topic, which other protocols may use too.
 
-use super::{DeclaredQueue, Image, SHARED_TOPICS, Topic};
-use crate::Feature;
+use super::{Companion, DeclaredQueue, Image, SHARED_TOPICS, Topic};
 use mq_types::partitioner::partition_for_key;
-use mq_types::{Level, QuorumId, TopicId};
+use mq_types::{QuorumId, TopicId};
 use std::sync::Arc;
-
-/// Companions, and the decisions on their records.
-pub const HALF_MESSAGES: Feature = Feature { name: "a half message", level: Level::SIXTH };
-
-/// The group of a companion's queue.
-pub const UNRESOLVED_GROUP: &str = "unresolved";
 
 /// The names that the broker makes up. Such a queue is its client's mailbox, and its topic would never be used again.
 const SERVER_NAMED_PREFIX: &str = "amq.";
@@ -38,14 +30,19 @@ impl Image {
         if name == Topic::COORDINATORS_NAME { self.coordinators_topic.as_ref() } else { self.topic(name) }
     }
 
-    /// The companion of this topic, if it has had half messages.
-    pub fn companion(&self, topic: TopicId) -> Option<&Arc<Topic>> {
-        self.topics.get(&counterpart(topic)).filter(|companion| companion.is_companion())
+    /// The companion of this topic, if it has had such records.
+    pub fn companion(&self, topic: TopicId, kind: Companion) -> Option<&Arc<Topic>> {
+        self.topics.get(&kind.counterpart(topic)).filter(|found| Companion::named(&found.name) == Some(kind))
+    }
+
+    /// The ids of this topic's companions.
+    pub fn companion_ids(&self, topic: TopicId) -> Vec<TopicId> {
+        Companion::ALL.into_iter().filter_map(|kind| Some(self.companion(topic, kind)?.id)).collect()
     }
 
     /// The topic whose companion this is.
     pub fn accompanied_by(&self, companion: &Topic) -> Option<&Arc<Topic>> {
-        self.topics.get(&counterpart(companion.id)).filter(|_| companion.is_companion())
+        self.topics.get(&Companion::named(&companion.name)?.counterpart(companion.id))
     }
 
     /// Whether this is the topic of an exclusive AMQP queue, which lists leave out.
@@ -77,9 +74,4 @@ impl Image {
     pub fn is_backed_up(&self, topic: &Topic) -> bool {
         topic.deleted_at_ms.is_none() && !self.is_exclusive(topic)
     }
-}
-
-/// Leads from the id of a topic to that of its companion, and back.
-pub fn counterpart(id: TopicId) -> TopicId {
-    TopicId(id.0.map(|byte| !byte))
 }

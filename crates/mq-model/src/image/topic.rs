@@ -9,9 +9,6 @@ use std::sync::Arc;
 /// For how long nothing of a restored topic is deleted by age, in ms. An old backup would be erased at once.
 const RETENTION_PAUSE_MS: i64 = 24 * 60 * 60 * 1_000;
 
-/// What the name of a companion has after that of its topic.
-pub const COMPANION_SUFFIX: &str = "~half";
-
 /// A topic that outlives its AMQP queue. An older broker would purge the topic, or deliver its messages again.
 pub const SHARED_TOPICS: Feature =
     Feature { name: "sharing a topic between AMQP and other protocols", level: Level::EIGHTH };
@@ -68,9 +65,9 @@ impl Topic {
         self.partitions.binary_search_by_key(&quorum, |partition| partition.quorum).ok()
     }
 
-    /// Whether this topic keeps the half messages of another.
+    /// Whether this topic keeps the half messages or the scheduled records of another.
     pub fn is_companion(&self) -> bool {
-        topic_of_companion(&self.name).is_some()
+        super::Companion::named(&self.name).is_some()
     }
 
     /// Whether the topic is being restored from a backup.
@@ -101,9 +98,4 @@ impl PartitionInfo {
     pub fn replica_ids(&self) -> Vec<ReplicaId> {
         self.assignment.replicas.iter().map(|info| info.replica).collect()
     }
-}
-
-/// The name of the topic whose companion has this name.
-pub fn topic_of_companion(name: &str) -> Option<&str> {
-    name.strip_suffix(COMPANION_SUFFIX)
 }

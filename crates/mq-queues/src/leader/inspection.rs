@@ -68,6 +68,12 @@ pub(super) fn describe(queue: &mut Queue, is_use: bool, context: &TurnContext<'_
 /// Which of the broker's own limits keeps records from consumers that wait for them. Health reports this.
 fn limit_reached(queue: &Queue, context: &TurnContext<'_>) -> Option<String> {
     let backlog = context.backlog(queue.id);
+    if queue.commits_when_due {
+        return Some(format!(
+            "later records are not scheduled, because of {}",
+            queue.scan_pause.as_ref()?.problem
+        ));
+    }
     if queue.pulls.is_empty() || queue.ready_count(backlog, context.offsets.end) == 0 {
         return None;
     }
@@ -92,6 +98,9 @@ fn limit_reached(queue: &Queue, context: &TurnContext<'_>) -> Option<String> {
 /// Why ready records are not delivered.
 fn obstacle_of(queue: &mut Queue, context: &TurnContext<'_>) -> Option<String> {
     let backlog = context.backlog(queue.id);
+    if queue.commits_when_due {
+        return limit_reached(queue, context);
+    }
     Some(if queue.has_too_many_dead(backlog) {
         "it has as many dead letters as dead.max allows; redrive or purge them".to_owned()
     } else if queue.is_backlog_full(backlog, context) {
@@ -129,7 +138,15 @@ pub(super) fn list_records(queue: &Queue, peek: &Peek, context: &TurnContext<'_>
         Selection::Pinning => context.offsets.end.min(queue.pinning_below.unwrap_or_default()),
         _ => context.offsets.end,
     };
-    let runs = context.backlog(queue.id).within(Offset(peek.from)..end);
+    let asked = Offset(peek.from)..end;
+    let searched = match selection {
+        Selection::Committed => {
+            let committed = queue.committed.overlapping(&asked).take(PEEK_ITEMS_MAX as usize);
+            committed.map(|run| run.start.max(asked.start)..run.end.min(end)).collect()
+        }
+        _ => vec![asked],
+    };
+    let runs = searched.into_iter().flat_map(|offsets| context.backlog(queue.id).within(offsets));
     let label = |lock: &Lock| match lock.owner {
         Owner::Consumer(consumer_slot) => queue.consumers.in_slot(consumer_slot).map(|it| it.label.clone()),
         Owner::Anonymous(_) => None,

@@ -16,6 +16,7 @@ use mq_model::config::QueueConfig;
 use mq_model::invariants::Check;
 use mq_model::queues::{Cause, Change, Death, Deferral, LEASE_MS, Status, Totals};
 use mq_types::{Index, Offset};
+use rangemap::RangeSet;
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 
@@ -53,12 +54,16 @@ pub(super) struct Queue {
     pub(super) name: String,
     pub(super) config: QueueConfig,
     pub(super) filter: Filter,
+    /// See [`QueueOfTopic::commits_when_due`].
+    pub(super) commits_when_due: bool,
     pub(super) lookahead: Lookahead,
     pub(super) taken: TakenRecords,
     /// Taken records that a command changes without settling them, by the entry of the command.
     changing: VecDeque<(Index, Offset)>,
     /// Some of these runs may have been settled since they were parked.
     parked: BTreeSet<ParkedRun>,
+    /// The records that wait to be copied to their topic. The backlog may have millions of parked runs between them.
+    pub(super) committed: RangeSet<Offset>,
     /// The followers of records that were just parked, which are to be parked too.
     newly_parked: Vec<Followers>,
     /// The followers of parked records that have ended early, which need not wait any more.
@@ -109,10 +114,12 @@ impl Queue {
             name: listed.name.clone(),
             config: listed.config,
             filter: Filter::of(listed, is_inherited, now_ms),
+            commits_when_due: listed.commits_when_due,
             lookahead: Lookahead::default(),
             taken: TakenRecords::default(),
             changing: VecDeque::new(),
             parked: BTreeSet::new(),
+            committed: RangeSet::new(),
             newly_parked: Vec::new(),
             newly_ended: Vec::new(),
             sorting: VecDeque::new(),
@@ -157,6 +164,7 @@ impl Queue {
     fn rebuild(&mut self, backlog: &QueueBacklog) {
         self.lookahead = Lookahead::new(self.config.has_key_order, self.has_length_limit());
         self.parked.clear();
+        self.committed.clear();
         self.filter.stopped_at_ms = None;
         self.filter.aside.clear();
         for offset in Vec::from_iter(self.taken.iter().map(|(offset, _)| offset)) {
@@ -171,7 +179,10 @@ impl Queue {
         if status.is_ready() {
             return self.lookahead.add_unread(status.priority_level, offsets);
         }
-        let Some(due_ms) = status.due_ms.filter(|_| !status.is_committed) else { return };
+        if status.is_committed {
+            return self.committed.insert(offsets);
+        }
+        let Some(due_ms) = status.due_ms else { return };
         self.parked.insert(ParkedRun { due_ms, start: offsets.start, end: offsets.end });
         if let Some(keys) = self.lookahead.keys.as_mut().filter(|_| status.key != 0) {
             self.newly_parked.push(Followers { key: status.key, from: offsets.end, due_ms });
@@ -185,6 +196,8 @@ impl Queue {
             if from.is_ready() {
                 self.lookahead.remove(from.priority_level, offsets.clone());
                 self.filter.end_aside(offsets.clone(), &mut self.lookahead);
+            } else if from.is_committed {
+                self.committed.remove(offsets.clone());
             } else if let Some(keys) = self.lookahead.keys.as_mut().filter(|_| from.key != 0) {
                 Offset::each(offsets.clone()).for_each(|offset| keys.remove(from.key, offset));
                 let has_ended = to.as_ref().is_none_or(|to| to.death.is_some());
@@ -324,7 +337,7 @@ impl Queue {
 
     /// Does all that is due: ends leases and locks, wakes and expires records, answers pulls, and scans ahead.
     pub(super) fn run(&mut self, context: &mut TurnContext<'_>) {
-        let (now_ms, wall_ms) = (context.now_ms(), context.now.wall_ms);
+        let now_ms = context.now_ms();
         if self.filter.expire_wishes(now_ms) {
             self.rebuild(context.backlog(self.id));
         }
@@ -337,15 +350,7 @@ impl Queue {
                 false => self.fail(lock.token, None, context),
             }
         }
-        let mut woken_count = 0;
-        while let Some(&ParkedRun { start, end, .. }) =
-            self.parked.first().filter(|first| first.due_ms <= wall_ms)
-            && woken_count < WAKES_PER_TURN_MAX_COUNT
-        {
-            self.parked.pop_first();
-            context.commands.add(self.id, Change::Wake(wall_ms), start..end);
-            woken_count += 1;
-        }
+        self.wake_due(context);
         self.park_followers(context);
         self.wake_followers(context);
         if self.consumers.subscribers_count > 0 {
@@ -361,6 +366,28 @@ impl Queue {
         self.scan_ahead(context);
         context.backlog(self.id).assert_counts(Check::ALWAYS);
         self.assert_counts(Check::ALWAYS);
+    }
+
+    /// Makes the parked records ready that are due, or commits them if they are scheduled ones.
+    fn wake_due(&mut self, context: &mut TurnContext<'_>) {
+        let wall_ms = context.now.wall_ms;
+        for _ in 0..WAKES_PER_TURN_MAX_COUNT {
+            let Some(&run) = self.parked.first().filter(|first| first.due_ms <= wall_ms) else { return };
+            self.parked.pop_first();
+            if !self.commits_when_due {
+                context.commands.add(self.id, Change::Wake(wall_ms), run.start..run.end);
+                continue;
+            }
+
+            // Each record is taken, so that a rollback waits for the outcome.
+            if run.start + 1 < run.end && !mq_types::planted!("scheduled_run_loses_its_rest") {
+                self.parked.insert(ParkedRun { start: run.start + 1, ..run });
+            }
+            let is_waiting = context.backlog(self.id).status(run.start).is_some_and(|it| !it.is_committed);
+            if is_waiting && self.taken.get(run.start).is_none() {
+                self.change(run.start, Change::Commit(()), context);
+            }
+        }
     }
 
     pub(super) fn assert_counts(&self, check: Check) {

@@ -23,7 +23,7 @@ impl Queue {
         let is_busy = !self.pulls.is_empty() || self.taken.len() > 0 || self.consumers.subscribers_count > 0;
         self.lookahead.depth = match is_busy {
             true if self.config.has_key_order => WIDE_DEPTH,
-            false if !self.drops_head() => IDLE_DEPTH,
+            false if !self.drops_head() && !self.commits_when_due => IDLE_DEPTH,
             _ => BUSY_DEPTH,
         };
         let is_paused = self.scan_pause.as_ref().is_some_and(|pause| context.now_ms() < pause.until_ms);
@@ -217,7 +217,9 @@ impl Queue {
                 self.sorting.push_back((context.entry, offset));
             }
         }
-        if let Some(due_ms) = due_ms {
+        if self.commits_when_due && (due_ms.is_none() || planted!("scheduled_record_committed_early")) {
+            self.change(offset, Change::Commit(()), context);
+        } else if let Some(due_ms) = due_ms {
             self.park(offset, due_ms, known.key, context);
         } else if !is_sorted {
             return Ok(Some(known));

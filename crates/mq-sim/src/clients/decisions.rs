@@ -1,9 +1,11 @@
-//! The users of filters, recalls, half messages and access keys. `selection` and `halves` hold their own promises; here
-//! is one more:
+//! The users of filters, recalls, half messages, scheduled records, partition locks and access keys. Each module holds its
+//! own promises; here is one more:
 //!
 //! - K1: no two access keys have the same id.
 
 mod halves;
+mod lockers;
+mod scheduled;
 mod selection;
 
 use super::admin::AdminAction;
@@ -17,19 +19,22 @@ use crate::run_config::RunConfig;
 use crate::time::EPOCH_WALL_MS;
 use bytes::Bytes;
 use halves::Halves;
+use lockers::Lockers;
 use mq_model::access::{ADMIN_ROLE, AccessKey, Change, CreateKey, CreateUser};
 use mq_model::api::{Acks, Error, Outcome, Produce};
 use mq_model::controller::{AddCompanion, QueueAction, QueueChange, Request};
-use mq_model::image::Image;
+use mq_model::image::{Companion, Image};
 use mq_model::queues::Operation;
 use mq_types::batch::{Record, RecordHeader};
 use mq_types::{Offset, QuorumId, TopicId};
+use scheduled::Scheduled;
 use selection::Selection;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 pub(crate) const TOPIC: &str = "orders";
 pub(crate) const COMPANION: &str = "orders~half";
+pub(crate) const SCHEDULED: &str = "orders~due";
 const TOPIC_ID: TopicId = TopicId([23; 16]);
 const TURN_US: u64 = 80_000;
 const NO_REPLY: Error = Error::OutcomeUnknown { why: "there was no reply" };
@@ -39,6 +44,8 @@ const NO_REPLY: Error = Error::OutcomeUnknown { why: "there was no reply" };
 pub(super) enum DecisionCall {
     Selection(selection::Call),
     Half(halves::Call),
+    Scheduled(scheduled::Call),
+    Locker(lockers::Call),
     Ignored,
 }
 
@@ -46,6 +53,8 @@ pub(crate) struct Decisions {
     turn: Turn,
     selection: Selection,
     halves: Halves,
+    scheduled: Scheduled,
+    lockers: Lockers,
     /// Responses are judged in the next turn, by the newest metadata.
     responses: Vec<(DecisionCall, Outcome)>,
 }
@@ -92,9 +101,12 @@ impl Turn {
     }
 
     fn create_topics(&mut self) {
-        let add = AddCompanion { topic_id: Bytes::from_static(&TOPIC_ID.0), brokers: Vec::new() };
         match self.image.topic(TOPIC) {
-            Some(_) => self.change_queues("", QueueAction::AddCompanion(add)),
+            Some(_) => {
+                for kind in Companion::ALL {
+                    self.change_queues("", QueueAction::AddCompanion(AddCompanion::new(TOPIC_ID, kind)));
+                }
+            }
             None => self.changes.push(Request::CreateTopic {
                 name: TOPIC.to_owned(),
                 topic_id: TOPIC_ID,
@@ -152,7 +164,14 @@ impl Decisions {
             outbox: Vec::new(),
             changes: Vec::new(),
         };
-        Decisions { turn, selection: Selection::default(), halves: Halves::default(), responses: Vec::new() }
+        Decisions {
+            turn,
+            selection: Selection::default(),
+            halves: Halves::default(),
+            scheduled: Scheduled::default(),
+            lockers: Lockers::default(),
+            responses: Vec::new(),
+        }
     }
 
     /// Takes a response; `None`: there was none in time.
@@ -165,21 +184,28 @@ impl Decisions {
     }
 
     pub(crate) fn are_carried_out(&self) -> Result<(), String> {
-        self.halves.are_copied().and_then(|()| self.selection.is_drained(&self.turn))
+        self.halves.are_copied()?;
+        self.scheduled.are_copied(&self.turn)?;
+        self.lockers.have_made_way()?;
+        self.selection.is_drained(&self.turn)
     }
 
     fn act(&mut self) -> Result<(), String> {
-        let Decisions { turn, selection, halves, responses } = self;
+        let Decisions { turn, selection, halves, scheduled, lockers, responses } = self;
         selection.excuse(turn);
         for (call, outcome) in responses.drain(..) {
             match call {
                 DecisionCall::Selection(call) => selection.answered(call, outcome, turn)?,
                 DecisionCall::Half(call) => halves.answered(call, outcome, turn)?,
+                DecisionCall::Scheduled(call) => scheduled.answered(call, outcome, turn)?,
+                DecisionCall::Locker(call) => lockers.answered(&call, outcome, turn)?,
                 DecisionCall::Ignored => {}
             }
         }
         selection.act(turn);
         halves.act(turn);
+        scheduled.act(turn);
+        lockers.act(turn);
         if !turn.is_draining && turn.random.one_in(60) { turn.change_keys() } else { Ok(()) }
     }
 }
@@ -197,8 +223,8 @@ impl Clients {
         (turn.now_ms, turn.is_draining) =
             (EPOCH_WALL_MS + (io.context.now_us() / 1_000) as i64, self.is_draining);
         let mut quorums = Vec::new();
-        if turn.image.topic(COMPANION).is_some() {
-            quorums.extend([TOPIC, COMPANION].map(|topic| turn.quorum(topic)));
+        if turn.image.topic(COMPANION).is_some() && turn.image.topic(SCHEDULED).is_some() {
+            quorums.extend([TOPIC, COMPANION, SCHEDULED].map(|topic| turn.quorum(topic)));
             self.decisions.act()?;
         } else if self.metadata.brokers >= self.config.brokers && turn.random.one_in(4) {
             turn.create_topics();

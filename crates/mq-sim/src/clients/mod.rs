@@ -23,7 +23,7 @@ use crate::run_config::{Contest, RunConfig};
 pub(crate) use admin::MAIN;
 use admin::{Admin, AdminAction};
 use consumer::{Consumer, PendingFetch};
-pub(crate) use decisions::{COMPANION, TOPIC as ORDERS};
+pub(crate) use decisions::{COMPANION, SCHEDULED, TOPIC as ORDERS};
 use decisions::{DecisionCall, Decisions};
 pub(crate) use groups::GroupOptions;
 use groups::{ClassicGroup, GroupCall, Groups, MemberFetch, Streams};
@@ -45,7 +45,7 @@ use transactions::{TransactionCall, Transactions};
 const JOIN_TIMEOUT_US_MIN: u64 = 650_000;
 
 /// The topics that have clients and judges of their own. All other clients leave them alone.
-pub(crate) const HIDDEN_TOPICS: [&str; 8] = [
+pub(crate) const HIDDEN_TOPICS: [&str; 9] = [
     LEDGER,
     CALLS,
     crate::job::JOBS,
@@ -53,6 +53,7 @@ pub(crate) const HIDDEN_TOPICS: [&str; 8] = [
     publishers::TOPICS[1],
     ORDERS,
     COMPANION,
+    SCHEDULED,
     crate::archive::RESTORED,
 ];
 

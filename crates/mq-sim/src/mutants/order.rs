@@ -26,6 +26,7 @@ enum Hint {
 /// Each hint is for the bugs whose name or file contains one of its texts.
 const HINTS: &[(Hint, &[&str])] = &[
     (Hint::Feature(Feature::Groups), &["mq-groups/", "/coordinator_driver"]),
+    (Hint::Feature(Feature::Decisions), &["/self_assigned", "/leases"]),
     (Hint::Feature(Feature::ClassicGroup), &["/classic"]),
     (Hint::Feature(Feature::MigratingGroup), &["/migration", "/mixed"]),
     (
@@ -78,7 +79,10 @@ const HINTS: &[(Hint, &[&str])] = &[
     (Hint::Run(|run| run.trims), &["install_snapshot", "replicas_trim"]),
     (Hint::Run(|run| run.damages_all_replicas), &["incomplete_state"]),
     (Hint::Run(|run| run.level == Levels::SUPPORTED.newest), &["sleep", "resume", "discards"]),
-    (Hint::Run(|run| !run.has_wrong_clocks()), &["recall", "delay_ignored", "mq-queues/src/scan.rs"]),
+    (
+        Hint::Run(|run| !run.has_wrong_clocks()),
+        &["recall", "scheduled", "delay_ignored", "mq-queues/src/scan.rs"],
+    ),
     (Hint::Run(RunConfig::are_clocks_believed), &["/collector", "floor_ignores", "tombstone"]),
 ];
 
@@ -98,7 +102,7 @@ impl Hint {
 pub(super) fn scenario_for(bug: &str, planted_in: &[String]) -> Scenario {
     let is_in = |part: &str| planted_in.iter().any(|file| file.contains(part));
     let of_corruption = ["healing", "damage", "incomplete_state", "corrupt", "lost_state"];
-    let of_decisions = ["filter", "recall", "recalls", "half", "access"];
+    let of_decisions = ["filter", "recall", "recalls", "half", "scheduled", "access"];
     let is_of_queues =
         is_in("/queues/") || is_in("/queue_driver") || is_in("mq-queues/") && !is_in("/client/");
 

@@ -134,7 +134,7 @@ fn filters_half_messages_and_access_keys_wait_for_their_level() {
     let key = AccessKey { id: "id".to_owned(), secret: "a secret".to_owned(), created_at_ms: 0 };
     for request in [
         change(QueueAction::Configure(Configure { topic_id: topic_id.clone(), set, ..Configure::default() })),
-        change(QueueAction::AddCompanion(AddCompanion { topic_id, brokers: Vec::new() })),
+        change(QueueAction::AddCompanion(AddCompanion { topic_id, ..AddCompanion::default() })),
         Request::ChangeAccess {
             change: Change::CreateKey(CreateKey { user: "ada".to_owned(), key }.into()),
             validate_only: false,

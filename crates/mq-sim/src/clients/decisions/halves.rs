@@ -61,7 +61,7 @@ impl Halves {
         match turn.random.below(40) {
             _ if turn.is_draining => {}
             0..10 => {
-                let half = half::wrap(record([]), turn.now_ms + turn.random.below(800) as i64);
+                let half = half::wrap(record([]), turn.now_ms + turn.random.below(800) as i64, None);
                 turn.produce(COMPANION, &[half], DecisionCall::Half(Call::Prepare));
             }
             10..22 => self.decide(turn),
