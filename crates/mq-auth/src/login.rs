@@ -67,6 +67,12 @@ impl Credentials {
         Credentials(Signature::parse(authorization, date).map_or(malformed, Shown::Signature))
     }
 
+    /// The same for RocketMQ's classic clients, which sign `head` followed by `body`.
+    pub fn from_signed_request(key_id: &str, digest: &str, head: Vec<u8>, body: bytes::Bytes) -> Credentials {
+        let malformed = Shown::Unusable("the field `Signature` is no HMAC-SHA1 in base64");
+        Credentials(Signature::of_request(key_id, digest, head, body).map_or(malformed, Shown::Signature))
+    }
+
     /// A user's name and password.
     pub fn from_password(user: &str, password: &str) -> Credentials {
         Credentials(Shown::Password { user: user.to_owned(), password: Password(password.into()) })

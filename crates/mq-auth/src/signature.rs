@@ -5,15 +5,19 @@
 //! ```
 //!
 //! Only the date is signed, so whoever sees a signature can use it. Therefore no other port takes one.
+//! The classic clients sign the fields and the body of each request, without a date.
 
 use crate::authority::Authority;
 use crate::lockout::{Failure, Pair};
 use crate::login::Rejected;
 use crate::policy::Policy;
 use crate::session::{Login, Proof, Session};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use bytes::Bytes;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 use ring::hmac;
+use subtle::ConstantTimeEq;
 
 /// Most clients label their local time as UTC, which is up to 14 hours off.
 const SKEW_MS_MAX: u64 = 15 * 3_600_000;
@@ -23,8 +27,10 @@ const HEADER_BYTES_MAX: usize = 512;
 /// A signature that is well formed, and not checked yet.
 pub struct Signature {
     key_id: String,
-    date: String,
-    signed_at_ms: i64,
+    /// The signed bytes, in two parts so that a body is not copied.
+    head: Vec<u8>,
+    body: Bytes,
+    signed_at_ms: Option<i64>,
     digest: [u8; 20],
 }
 
@@ -52,10 +58,20 @@ impl Signature {
         let signed_at = TimeZone::UTC.to_timestamp(DateTime::strptime("%Y%m%dT%H%M%SZ", date).ok()?).ok()?;
         Some(Signature {
             key_id: key_id(authorization)?.to_owned(),
-            date: date.to_owned(),
-            signed_at_ms: signed_at.as_millisecond(),
+            head: date.into(),
+            body: Bytes::new(),
+            signed_at_ms: Some(signed_at.as_millisecond()),
             digest: hex::FromHex::from_hex(part(authorization, "Signature")?).ok()?,
         })
+    }
+
+    /// The signature of a classic client's request, with its digest in base64.
+    pub(crate) fn of_request(key_id: &str, digest: &str, head: Vec<u8>, body: Bytes) -> Option<Signature> {
+        if key_id.len() + digest.len() > HEADER_BYTES_MAX {
+            return None;
+        }
+        let digest = BASE64_STANDARD.decode(digest).ok()?.try_into().ok()?;
+        Some(Signature { key_id: key_id.to_owned(), head, body, signed_at_ms: None, digest })
     }
 
     /// Says the same whether the key exists or not.
@@ -65,7 +81,7 @@ impl Signature {
         policy: &Policy,
         client: &Session,
     ) -> Result<Login, Rejected> {
-        if self.signed_at_ms.abs_diff(crate::now_ms()) > SKEW_MS_MAX {
+        if self.signed_at_ms.is_some_and(|at_ms| at_ms.abs_diff(crate::now_ms()) > SKEW_MS_MAX) {
             return Err(Rejected::because(
                 "the signature's date is over 15 hours off; set the client's clock",
             ));
@@ -75,7 +91,10 @@ impl Signature {
             hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY,
             found.map_or("", |(_, key)| &key.secret).as_bytes(),
         );
-        let is_right = hmac::verify(&secret, self.date.as_bytes(), &self.digest).is_ok() && found.is_some();
+        let mut expected = hmac::Context::with_key(&secret);
+        expected.update(&self.head);
+        expected.update(&self.body);
+        let is_right = bool::from(expected.sign().as_ref().ct_eq(&self.digest)) && found.is_some();
         let (pair, mut lockout) = (Pair::new(client.ip(), self.key_id.as_bytes()), authority.lockout.lock());
         match (lockout.check(&pair).and_then(|()| lockout.note(pair, is_right)), found) {
             (Ok(()), Some((user, key))) => Ok(Login { user: user.clone(), proof: Proof::Key(key.clone()) }),

@@ -1,4 +1,4 @@
-//! The login of a connection, for protocols that log in once and not with each request.
+//! The login of a connection, for protocols that run directly on TCP.
 //!
 //! A front end gets its [`BrokerSession`] from [`Login::admit`], and in no other way does a connection stop being a
 //! stranger. So no protocol can skip the audit log, the quotas of connections and requests, or the user's share.
@@ -30,6 +30,16 @@ impl Login {
     pub async fn log_in(&mut self, credentials: Credentials) {
         let session = Box::pin(self.broker.authority().log_in(&self.connection.session, credentials)).await;
         self.adopt(session).await;
+    }
+
+    /// The same as [`Login::log_in`] for a protocol that signs each request. Only another user counts as a new connection.
+    pub async fn log_in_again(&mut self, credentials: Credentials) {
+        let session = self.broker.authority().log_in(&self.connection.session, credentials).await;
+        if session.logged_in_user() == self.session().logged_in_user() {
+            self.broker = self.broker.clone().logged_in(session);
+        } else {
+            self.adopt(session).await;
+        }
     }
 
     /// Takes the session that an exchange of SASL has given. Waits if its user connects more often than its quota allows.
