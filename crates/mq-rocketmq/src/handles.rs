@@ -1,7 +1,7 @@
 //! The texts by which clients name a delivery, or a delayed message. Any broker takes them.
 
-use mq_broker::LockOrigin;
 use mq_broker::queues::Token;
+use mq_broker::{HalfHandle, LockOrigin};
 use mq_types::{Offset, TopicId};
 use std::fmt;
 
@@ -55,5 +55,31 @@ impl RecallHandle {
 impl fmt::Display for RecallHandle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}-{}-{}-{}", hex::encode(self.topic.0), self.partition, self.offset, self.message_id)
+    }
+}
+
+/// Names a delayed message that waits in its topic's companion.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ScheduledHandle {
+    pub(crate) held: HalfHandle,
+    pub(crate) due_ms: i64,
+    pub(crate) message_id: String,
+}
+
+impl ScheduledHandle {
+    /// `None`: no broker has written this text.
+    pub fn parse(text: &str) -> Option<ScheduledHandle> {
+        let mut parts = text.splitn(3, '_');
+        Some(ScheduledHandle {
+            due_ms: parts.next()?.parse().ok()?,
+            held: parts.next()?.parse().ok()?,
+            message_id: parts.next()?.to_owned(),
+        })
+    }
+}
+
+impl fmt::Display for ScheduledHandle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}_{}_{}", self.due_ms, self.held, self.message_id)
     }
 }

@@ -2,16 +2,20 @@
 //!
 //! Reading order: `server` (admits and lists the calls), `call`, `route`, `send`, `receive` with `push` and
 //! `presence`, `acks`, `telemetry`. They translate with `message`, `names`, `handles` and `status`.
+//!
+//! [`remoting`] is the front end for the classic clients. Both store a message as `content` says.
 
 mod acks;
 mod call;
 mod codec;
+mod content;
 mod handles;
 mod message;
 mod names;
 mod presence;
 mod push;
 mod receive;
+pub mod remoting;
 mod retries;
 mod route;
 mod send;
@@ -20,7 +24,7 @@ mod status;
 mod telemetry;
 
 pub use codec::DESCRIPTORS;
-pub use handles::{RecallHandle, ReceiptHandle};
+pub use handles::{RecallHandle, ReceiptHandle, ScheduledHandle};
 pub use message::{GROUP_BYTES_MAX, PROPERTIES_BYTES_MAX, PROPERTIES_MAX_COUNT};
 pub use receive::INVISIBLE_TIME_MAX;
 pub use server::RocketMq;

@@ -1,28 +1,14 @@
-//! A message as a record, and back. The body is the value, the message group the key, and all else is headers.
+//! The messages of the gRPC protocol: checks them, and fills them from their [`Content`].
 
+use crate::content::{Content, OWN_PREFIX};
 use crate::status::{Answer, refusal, require};
 use crate::wire::{
     Code, DeadLetterQueue, Digest, DigestType, Encoding, Message, MessageType, Resource, SystemProperties,
 };
-use bytes::Bytes;
-use mq_amqp_wire::packed::{AMQP_HEADER, unpack};
 use mq_broker::BrokerSession;
-use mq_types::Offset;
 use mq_types::batch::{Record, RecordHeader};
-use mq_types::queue_header::{
-    BORN_HOST_HEADER, DELIVER_AT_HEADER, MESSAGE_ID_HEADER, MESSAGE_KEY_HEADER, PRIORITY_HEADER, TAG_HEADER,
-    number,
-};
 use prost_types::Timestamp;
-use std::collections::BTreeMap;
 
-const ENCODING_HEADER: &str = "mq-body-encoding";
-const TRACE_HEADER: &str = "mq-trace-context";
-/// The broker gives this to a dead letter: `TOPIC/PARTITION@OFFSET`.
-const ORIGIN_HEADER: &str = "mq-dead-origin";
-const OWN_PREFIX: &str = "mq-";
-/// The property for the key of an AMQP message, which asks for no order.
-const ROUTING_KEY_PROPERTY: &str = "amqp.routing_key";
 /// Those of RocketMQ's own properties that programs for its older clients set by hand, and expect an effect of.
 const RESERVED: [&str; 9] = [
     "TAGS",
@@ -95,63 +81,35 @@ fn check(message: &Message, system: &SystemProperties, body_bytes_max: usize) ->
 /// The record for a message whose system properties were taken out of it.
 pub(crate) fn to_record(message: Message, system: SystemProperties, body_bytes_max: usize) -> Answer<Record> {
     check(&message, &system, body_bytes_max)?;
-    let own = [
-        (ENCODING_HEADER, (system.body_encoding() == Encoding::Gzip).then(|| "gzip".to_owned())),
-        (MESSAGE_ID_HEADER, Some(system.message_id)),
-        (TAG_HEADER, system.tag),
-        (BORN_HOST_HEADER, Some(system.born_host)),
-        (TRACE_HEADER, system.trace_context),
-        (DELIVER_AT_HEADER, system.delivery_timestamp.map(|time| to_ms(time).to_string())),
-        (PRIORITY_HEADER, system.priority.map(|priority| priority.to_string())),
-    ];
-    let own = own.into_iter().chain(system.keys.into_iter().map(|key| (MESSAGE_KEY_HEADER, Some(key))));
-    let own =
-        own.filter_map(|(key, value)| value.filter(|it| !it.is_empty()).map(|value| (key.to_owned(), value)));
-    let headers = Vec::from_iter(own.chain(message.user_properties));
-    let size_bytes: usize = headers.iter().map(|(key, value)| key.len() + value.len()).sum();
+    let content = Content {
+        body: message.body,
+        is_compressed: system.body_encoding() == Encoding::Gzip,
+        born_at_ms: system.born_timestamp.map_or_else(mq_broker::wall_ms, to_ms),
+        born_host: Some(system.born_host),
+        id: Some(system.message_id),
+        tag: system.tag,
+        keys: system.keys,
+        message_group: system.message_group,
+        trace_context: system.trace_context,
+        due_ms: system.delivery_timestamp.map(to_ms),
+        priority: system.priority,
+        user_properties: message.user_properties,
+        ..Content::default()
+    };
+    let record = content.into_record();
+
+    let header_bytes =
+        |header: &RecordHeader| header.key.len() + header.value.as_ref().map_or(0, bytes::Bytes::len);
+    let size_bytes: usize = record.headers.iter().map(header_bytes).sum();
     require(
         size_bytes <= HEADERS_BYTES_MAX,
         Code::MessagePropertiesTooLarge,
         "id, tag, keys and properties have at most 32 KiB",
     )?;
-    Ok(Record {
-        offset: Offset(0),
-        timestamp_ms: system.born_timestamp.map_or_else(mq_broker::wall_ms, to_ms),
-        key: system.message_group.filter(|group| !group.is_empty()).map(Into::into),
-        value: Some(message.body),
-        headers: headers
-            .into_iter()
-            .map(|(key, value)| RecordHeader { key, value: Some(value.into()) })
-            .collect(),
-    })
+    Ok(record)
 }
 
-/// The headers with those of an AMQP message unpacked, and whether it is one.
-fn plain_headers(headers: Vec<RecordHeader>) -> (Vec<(String, Option<Bytes>)>, bool) {
-    let (mut plain, mut is_amqp) = (Vec::with_capacity(headers.len()), false);
-    for RecordHeader { key, value } in headers {
-        if key != AMQP_HEADER {
-            plain.push((key, value));
-            continue;
-        }
-        is_amqp = true;
-        // A publisher's tag is matched by filters. Its other headers must not pass for those that mq acts on.
-        let unpacked = value.as_ref().and_then(unpack).into_iter().flatten();
-        plain.extend(unpacked.filter(|(name, _)| name == TAG_HEADER || !name.starts_with(OWN_PREFIX)));
-    }
-    (plain, is_amqp)
-}
-
-/// Whether a body begins like gzip or zlib, which clients both send as gzip. Any program can write or keep the header.
-fn is_compressed(body: &[u8]) -> bool {
-    match *body {
-        [0x1f, 0x8b, ..] => true,
-        [method @ 0x78, flags, ..] => u16::from_be_bytes([method, flags]).is_multiple_of(31),
-        _ => false,
-    }
-}
-
-/// The message for a record. What is not UTF-8 is left out and counted, like all but the last of the headers with one name.
+/// The message for a record.
 /// `system` has what belongs to this delivery, and `position` makes an id for a record of another protocol.
 pub(crate) fn of_record(
     broker: &BrokerSession,
@@ -160,37 +118,18 @@ pub(crate) fn of_record(
     mut system: SystemProperties,
     position: impl FnOnce() -> String,
 ) -> Message {
-    let (mut user_properties, mut died_in) = (BTreeMap::new(), None);
-    let as_text =
-        |bytes: Bytes| String::from_utf8(bytes.into()).inspect_err(|_| broker.count_dropped_fields(1)).ok();
-    let (headers, is_amqp) = plain_headers(record.headers);
-    let body = record.value.unwrap_or_default();
-    system.set_body_encoding(Encoding::Identity);
-    for (key, value) in headers {
-        let Some(text) = as_text(value.unwrap_or_default()) else { continue };
-        match key.as_str() {
-            MESSAGE_ID_HEADER => system.message_id = text,
-            TAG_HEADER => system.tag = Some(text),
-            MESSAGE_KEY_HEADER => system.keys.push(text),
-            BORN_HOST_HEADER => system.born_host = text,
-            TRACE_HEADER => system.trace_context = Some(text),
-            ENCODING_HEADER if text == "gzip" && is_compressed(&body) => {
-                system.set_body_encoding(Encoding::Gzip);
-            }
-            DELIVER_AT_HEADER => system.delivery_timestamp = number(text.as_bytes()).map(timestamp),
-            PRIORITY_HEADER => system.priority = text.parse().ok(),
-            ORIGIN_HEADER => died_in = text.split('/').next().map(str::to_owned),
-            own if own.starts_with(OWN_PREFIX) => {}
-            _ => _ = user_properties.insert(key, text).inspect(|_| broker.count_dropped_fields(1)),
-        }
-    }
-    if system.message_id.is_empty() {
-        system.message_id = position();
-    }
-    match record.key.and_then(as_text) {
-        Some(key) if is_amqp => _ = user_properties.insert(ROUTING_KEY_PROPERTY.to_owned(), key),
-        key => system.message_group = key,
-    }
+    system.queue_offset = Some(record.offset.as_i64());
+    let content = Content::of_record(broker, record);
+    let Content { body, user_properties, died_in, .. } = content;
+    system.set_body_encoding(if content.is_compressed { Encoding::Gzip } else { Encoding::Identity });
+    system.message_id = content.id.unwrap_or_else(position);
+    system.tag = content.tag;
+    system.keys = content.keys;
+    system.born_host = content.born_host.unwrap_or_default();
+    system.trace_context = content.trace_context;
+    system.delivery_timestamp = content.due_ms.map(timestamp);
+    system.priority = content.priority;
+    system.message_group = content.message_group;
     system.dead_letter_queue =
         died_in.map(|topic| DeadLetterQueue { topic, message_id: system.message_id.clone() });
     system.set_message_type(match system.message_type() {
@@ -200,8 +139,7 @@ pub(crate) fn of_record(
         _ if system.priority.is_some() => MessageType::Priority,
         _ => MessageType::Normal,
     });
-    (system.born_timestamp, system.queue_offset) =
-        (Some(timestamp(record.timestamp_ms)), Some(record.offset.as_i64()));
+    system.born_timestamp = Some(timestamp(content.born_at_ms));
     system.store_timestamp = system.born_timestamp;
     // CRC32 would be cheaper, but clients spell it in three ways.
     let checksum = hex::encode_upper(ring::digest::digest(&ring::digest::SHA1_FOR_LEGACY_USE_ONLY, &body));

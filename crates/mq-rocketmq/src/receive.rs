@@ -1,6 +1,7 @@
 //! ReceiveMessage: a long poll on the group's queue. The locks of a simple consumer belong to nobody, and end by their time.
 
 use crate::call::{Call, Responses};
+use crate::content::id_of_position;
 use crate::handles::ReceiptHandle;
 use crate::status::{Answer, Refusal, ok, refusal, require};
 use crate::wire::receive_message_response::Content;
@@ -9,9 +10,11 @@ use crate::{message, names};
 use futures::{StreamExt, stream};
 use mq_broker::api::Error;
 use mq_broker::auth::Meter;
+use mq_broker::groups::{Describe, GroupDescription, Request};
 use mq_broker::queues::{Condition, Delivery};
 use mq_broker::{Credit, LockOrigin, Locked, PULL_BYTES_MAX, QueueDefaults, ResolvedQueue, wall_ms};
 use mq_port::{COPIES, FollowedPartitions, ResponsePermit};
+use mq_types::Offset;
 use mq_types::batch::Record;
 use prost::Message;
 use std::time::Duration;
@@ -92,6 +95,7 @@ async fn poll(call: &Call, request: wire::ReceiveMessageRequest) -> Answer<Recei
         _ => Condition::text_for_tags(&filter.expression),
     };
     call.wait_for_quota(Meter::BytesOut).await?;
+    refuse_classic_group(call, &topic, group).await?;
     let opened = call
         .broker
         .queues()
@@ -112,6 +116,25 @@ async fn poll(call: &Call, request: wire::ReceiveMessageRequest) -> Answer<Recei
         Some(lock_ms) => poll.of_simple_consumer(&queue, lock_ms).await,
         None => poll.of_push_consumer(queue, request.attempt_id).await,
     }
+}
+
+/// Refuses to begin a queue for a group that classic clients read the topic with. The queue would deliver all records again.
+async fn refuse_classic_group(call: &Call, topic: &str, group: &str) -> Answer<()> {
+    let Ok(topic) = call.broker.topic(topic) else { return Ok(()) };
+    if topic.queues.contains_key(group) || !call.broker.routes().is_remoting_served() {
+        return Ok(());
+    }
+    let describing = call.broker.groups().call(Request::Describe(Describe { group: group.to_owned() }));
+    let found = match Box::pin(describing).await {
+        Err(error) if error.reason() == mq_types::ErrorReason::UnknownGroup => return Ok(()),
+        reply => GroupDescription::try_from(reply?)?,
+    };
+
+    let reads_topic = found.offsets.iter().any(|it| it.position.partition.topic() == topic.id)
+        || found.members.iter().any(|it| it.subscription.topics.contains(&topic.name));
+    let problem = "classic clients read this topic with this group, and the two protocols cannot share their progress; use \
+                   another group, or stop those clients and create the queue with `mqctl queue alter`";
+    require(!(found.is_self_assigned() && reads_topic), Code::IllegalConsumerGroup, problem)
 }
 
 impl Poll<'_> {
@@ -167,9 +190,7 @@ impl Poll<'_> {
                 delivery_attempt: Some(token.attempts.saturating_add(1).cast_signed()),
                 ..Default::default()
             };
-            let position = || {
-                format!("{}{:08X}{:016X}", hex::encode_upper(origin.topic.0), origin.partition, token.offset)
-            };
+            let position = || id_of_position(origin.topic, origin.partition, Offset(token.offset));
             encode(Content::Message(message::of_record(
                 &self.call.broker,
                 &self.topic,

@@ -6,6 +6,8 @@ use crate::names;
 use crate::status::{Answer, Refusal, ok, require};
 use crate::wire::{self, Code, MessageType, Permission, Resource};
 use bytes::Bytes;
+use mq_broker::BrokerSession;
+use mq_broker::api::Error;
 use mq_broker::config::QueueConfig;
 
 /// The most that a route repeats of its request.
@@ -15,14 +17,15 @@ pub(crate) async fn route(call: &Call, request: wire::QueryRouteRequest) -> Answ
     let (topic, dying) = (names::topic(&request.topic)?, names::dead_letters_of(&request.topic));
     let message_queues = vec![message_queue(request.topic.clone(), request.endpoints)?];
     if call.shared.auto_create_topics || dying.is_some() {
-        let bytes_max = call.shared.body_bytes_max + 2 * HEADERS_BYTES_MAX;
+        let bytes_max = (call.shared.body_bytes_max + 2 * HEADERS_BYTES_MAX)
+            .min(call.shared.pool.limits.request_bytes_max);
         let configs = [("max.message.bytes".to_owned(), bytes_max.to_string())];
         call.broker.publishing().open_topic(&topic, None, configs.into()).await?;
     } else {
         find_topic(call, &topic)?;
     }
     if let Some(group) = dying {
-        pass_dead_letters_on(call, group, &topic).await?;
+        pass_dead_letters_on(&call.broker, group, &topic).await?;
     }
     Ok(wire::QueryRouteResponse { status: ok(), message_queues })
 }
@@ -56,8 +59,12 @@ fn message_queue(topic: Option<Resource>, endpoints: Bytes) -> Answer<wire::Mess
 
 /// Dead letters wait in their queues until somebody asks for them. Clients ask for their routes every 30 s, so queues
 /// that the group gets later follow.
-async fn pass_dead_letters_on(call: &Call, group: &str, target: &str) -> Answer<()> {
-    let queues = call.broker.queues();
+pub(crate) async fn pass_dead_letters_on(
+    broker: &BrokerSession,
+    group: &str,
+    target: &str,
+) -> Result<(), Error> {
+    let queues = broker.queues();
     for queue in queues.list().into_iter().filter(|queue| queue.group == group && queue.topic.name != target)
     {
         if queues.dead_letter_route(&queue).is_none() && !queue.topic.is_companion() {

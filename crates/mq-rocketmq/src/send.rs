@@ -1,13 +1,13 @@
 //! The calls of producers: sending, recalling a delayed message, and ending a transaction.
 
 use crate::call::Call;
-use crate::handles::RecallHandle;
+use crate::handles::{RecallHandle, ScheduledHandle};
 use crate::status::{Answer, Refusal, common, done, ok, refusal, require, status_of};
 use crate::wire::{self, Code, MessageType, SendResultEntry, TransactionResolution};
 use crate::{message, names};
 use mq_broker::config::TopicConfig;
 use mq_broker::image::Topic;
-use mq_broker::{Receipt, ResolvedPartition, TopicPartition, wall_ms};
+use mq_broker::{Held, Receipt, ResolvedPartition, TopicPartition, wall_ms};
 use mq_types::batch::Record;
 use mq_types::partitioner::partition_for_key;
 use mq_types::queue_header::MESSAGE_ID_HEADER;
@@ -25,8 +25,20 @@ struct Outgoing {
 #[derive(Clone, Copy)]
 enum Kind {
     Plain,
+    /// Appended at once; queues hold it back.
     Delayed,
-    Half { check_after: Option<Duration> },
+    /// Appended when it is due, because classic consumers read the log.
+    Scheduled {
+        due_ms: i64,
+    },
+    Half {
+        check_after: Option<Duration>,
+    },
+}
+
+enum Queued {
+    InTopic(Receipt),
+    InCompanion { held: Held, due_ms: i64 },
 }
 
 /// All messages are checked first, so a request that is refused has stored nothing.
@@ -63,7 +75,7 @@ pub(crate) async fn send(
         require(!has_half, Code::BadRequest, "a transactional message is sent alone")?;
         let mut receipts = Vec::with_capacity(all.len());
         for outgoing in &all {
-            receipts.push(call.broker.publishing().publish(&outgoing.to, &outgoing.record).await?);
+            receipts.push(queue(call, outgoing).await?);
         }
         for (outgoing, receipt) in all.into_iter().zip(receipts) {
             entries.push(entry(call, outgoing, receipt).await);
@@ -88,10 +100,12 @@ fn check(
         );
         return Err(refusal(Code::IllegalDeliveryTime, problem));
     }
+    let due_ms = system.delivery_timestamp.map_or(0, message::to_ms);
     let kind = match system.message_type() {
         MessageType::Transaction => Kind::Half {
             check_after: system.orphaned_transaction_recovery_duration.and_then(|it| it.try_into().ok()),
         },
+        _ if due_ms > wall_ms() && call.broker.routes().is_remoting_served() => Kind::Scheduled { due_ms },
         _ if system.delivery_timestamp.is_some() => Kind::Delayed,
         _ => Kind::Plain,
     };
@@ -104,20 +118,36 @@ fn check(
     Ok(Outgoing { id, to: ResolvedPartition::of(topic, partition.into())?, record, kind })
 }
 
-async fn entry(call: &Call, Outgoing { id, to, kind, .. }: Outgoing, receipt: Receipt) -> SendResultEntry {
-    let mut entry = SendResultEntry { message_id: id, ..Default::default() };
-    let stored = receipt.offset().await.map(|offset| {
-        entry.offset = offset.as_i64();
-        if matches!(kind, Kind::Delayed) {
-            let handle = RecallHandle {
-                topic: to.topic.id,
-                partition: to.partition,
-                offset,
-                message_id: entry.message_id.clone(),
-            };
-            entry.recall_handle = handle.to_string();
+async fn queue(call: &Call, Outgoing { to, record, kind, .. }: &Outgoing) -> Answer<Queued> {
+    Ok(match *kind {
+        Kind::Scheduled { due_ms } => {
+            let held = Box::pin(call.broker.halves().schedule(to, record.clone(), due_ms)).await?;
+            Queued::InCompanion { held, due_ms }
         }
-    });
+        _ => Queued::InTopic(call.broker.publishing().publish(to, record).await?),
+    })
+}
+
+async fn entry(call: &Call, Outgoing { id, to, kind, .. }: Outgoing, queued: Queued) -> SendResultEntry {
+    let mut entry = SendResultEntry { message_id: id, ..Default::default() };
+    let stored = match queued {
+        Queued::InCompanion { held, due_ms } => held.handle().await.map(|held| {
+            entry.recall_handle =
+                ScheduledHandle { held, due_ms, message_id: entry.message_id.clone() }.to_string();
+        }),
+        Queued::InTopic(receipt) => receipt.offset().await.map(|offset| {
+            entry.offset = offset.as_i64();
+            if matches!(kind, Kind::Delayed) {
+                let handle = RecallHandle {
+                    topic: to.topic.id,
+                    partition: to.partition,
+                    offset,
+                    message_id: entry.message_id.clone(),
+                };
+                entry.recall_handle = handle.to_string();
+            }
+        }),
+    };
     SendResultEntry {
         status: status_of(&call.broker, stored.map_err(|error| Refusal::counting(&call.broker, error))),
         ..entry
@@ -128,6 +158,17 @@ pub(crate) async fn recall(
     call: &Call,
     request: wire::RecallMessageRequest,
 ) -> Answer<wire::RecallMessageResponse> {
+    if let Some(ScheduledHandle { held, due_ms, message_id }) = ScheduledHandle::parse(&request.recall_handle)
+    {
+        let is_taken_back = call.broker.halves().unschedule(&names::topic(&request.topic)?, held).await?;
+        // A message that is gone before its time was recalled by an earlier attempt.
+        require(
+            is_taken_back || wall_ms() < due_ms,
+            Code::BadRequest,
+            "it is too late to recall this message",
+        )?;
+        return Ok(wire::RecallMessageResponse { status: ok(), message_id });
+    }
     let RecallHandle { topic, partition, offset, message_id } =
         RecallHandle::parse(&request.recall_handle)
             .ok_or_else(|| refusal(Code::BadRequest, "this is no recall handle"))?;

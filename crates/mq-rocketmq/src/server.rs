@@ -25,8 +25,8 @@ use tonic::body::Body;
 const PROTOCOL: HttpProtocol = HttpProtocol {
     name: "rocketmq",
     port: Port::RocketMq,
-    wrong_port: "the RocketMQ port: it speaks no gRPC. mq does not serve the older remoting protocol of rocketmq-client, \
-                 4.x and the usual Spring starter; use a client for RocketMQ 5, such as rocketmq-client-java",
+    wrong_port: "the RocketMQ port: it speaks no gRPC. The older remoting protocol, of rocketmq-client and the \
+                 usual Spring starter, has a port of its own: rocketmq_remoting.listen",
 };
 const SERVICE: &str = "/apache.rocketmq.v2.MessagingService/";
 /// The largest request that has no messages.

@@ -105,6 +105,9 @@ pub(crate) struct Serve {
     /// The addresses for RocketMQ 5's clients, usually 127.0.0.1:8081 [default: none].
     #[arg(long, value_name = "ADDR,…")]
     rocketmq_listen: Option<String>,
+    /// The addresses for RocketMQ's classic clients, usually 127.0.0.1:9876 [default: none].
+    #[arg(long, value_name = "ADDR,…")]
+    rocketmq_remoting_listen: Option<String>,
     /// The addresses for ZeroMQ's sockets with their topics, such as 127.0.0.1:5557=jobs [default: none].
     #[arg(long, value_name = "ADDR=TOPIC,…")]
     zeromq_listen: Option<String>,
@@ -117,6 +120,9 @@ pub(crate) struct Serve {
     /// Where the clients of each Kafka listener reach this broker [default: the addresses of --kafka-listen].
     #[arg(long, value_name = "HOST:PORT,…")]
     kafka_advertise: Option<String>,
+    /// The same for RocketMQ's classic clients [default: the addresses of --rocketmq-remoting-listen].
+    #[arg(long, value_name = "HOST:PORT,…")]
+    rocketmq_remoting_advertise: Option<String>,
     /// Where other brokers reach this one [default: the address of --peer-listen].
     #[arg(long, value_name = "HOST:PORT")]
     peer_advertise: Option<String>,
@@ -145,13 +151,23 @@ pub(crate) struct Serve {
 
 impl Serve {
     /// Flags that set a configuration key: the flag, the key, and the value if given.
-    pub(crate) fn settings(&self) -> [(&'static str, &'static str, Option<&str>); 15] {
+    pub(crate) fn settings(&self) -> [(&'static str, &'static str, Option<&str>); 17] {
         [
             ("--data-dir", "broker.data_dir", self.data_dir.as_deref()),
             ("--grpc-listen", "grpc.listen", self.grpc_listen.as_deref()),
             ("--kafka-listen", "kafka.listen", self.kafka_listen.as_deref()),
             ("--amqp-listen", "amqp.listen", self.amqp_listen.as_deref()),
             ("--rocketmq-listen", "rocketmq.listen", self.rocketmq_listen.as_deref()),
+            (
+                "--rocketmq-remoting-listen",
+                "rocketmq_remoting.listen",
+                self.rocketmq_remoting_listen.as_deref(),
+            ),
+            (
+                "--rocketmq-remoting-advertise",
+                "rocketmq_remoting.advertise",
+                self.rocketmq_remoting_advertise.as_deref(),
+            ),
             ("--zeromq-listen", "zeromq.listen", self.zeromq_listen.as_deref()),
             ("--kafka-advertise", "kafka.advertise", self.kafka_advertise.as_deref()),
             ("--peer-listen", "peer.listen", self.peer_listen.as_deref()),

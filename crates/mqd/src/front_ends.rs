@@ -60,6 +60,12 @@ front_ends! {
         auto_create_topics: config.rocketmq.auto_create_topics,
         body_bytes_max: config.rocketmq.body_bytes_max as usize,
     };
+    rocketmq_remoting: "classic RocketMQ" = mq_rocketmq::remoting::Remoting {
+        auto_create_topics: config.rocketmq.auto_create_topics,
+        body_bytes_max: config.rocketmq.body_bytes_max as usize,
+        partitions_count: config.rocketmq_remoting.partitions,
+        has_anonymous_routes: config.rocketmq_remoting.anonymous_routes,
+    };
     zeromq: "ZeroMQ" = mq_zmtp::ZeroMq { topics: config.zeromq.listen.iter().map(|it| it.topic.clone()).collect() };
 }
 
@@ -90,6 +96,19 @@ impl Bound {
         let (listeners, addresses) = bind_each(&format!("{section}.listen"), wanted).await?;
         Ok(Bound { name, front_end: Box::new(front_end), listeners, addresses })
     }
+}
+
+/// Where the clients of a front end's listeners are told to connect: to what is advertised, or else to the listeners.
+pub(crate) fn endpoints_of(name: &str, advertised: &[String], bound: &[Bound]) -> Vec<String> {
+    if !advertised.is_empty() {
+        return advertised.to_vec();
+    }
+    bound
+        .iter()
+        .filter(|it| it.name == name)
+        .flat_map(|it| &it.addresses)
+        .map(SocketAddr::to_string)
+        .collect()
 }
 
 /// The same as [`bind`] for a key with several addresses.

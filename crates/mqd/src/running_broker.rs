@@ -3,7 +3,7 @@
 
 use crate::admin::{self, Admin};
 use crate::config::Config;
-use crate::front_ends::{Bound, FrontEnds, bind, bind_all, bind_each};
+use crate::front_ends::{Bound, FrontEnds, bind, bind_all, bind_each, endpoints_of};
 use crate::memory::budget_bytes;
 use crate::open_files::OpenFileLimits;
 use crate::security::{Security, SocketFile, path};
@@ -79,8 +79,7 @@ impl RunningBroker {
         tokio::spawn(admin::serve(admin_listener, Arc::clone(&admin), admin_stop.clone()));
 
         let begun = Instant::now();
-        let kafka = bound.iter().find(|it| it.name == "Kafka").expect("it is in the list");
-        let options = broker_options(config, grpc_address, &kafka.addresses, peer_address, files, security);
+        let options = broker_options(config, grpc_address, &bound, peer_address, files, security);
         crate::security::warn_of_missing_host(&options);
         let start = Broker::start_reporting(options, peer_listener, admin.progress.clone());
         let (broker, Opened { socket, held }) =
@@ -185,7 +184,7 @@ fn shards(config: &Config) -> u16 {
 fn broker_options(
     config: &Config,
     grpc_address: SocketAddr,
-    kafka_addresses: &[SocketAddr],
+    bound: &[Bound],
     peer_address: SocketAddr,
     files: OpenFileLimits,
     Security { tls, auth }: Security,
@@ -198,10 +197,8 @@ fn broker_options(
     mq_broker::Options {
         shards: shards(config),
         grpc_endpoint: advertised(&config.grpc.advertise, grpc_address),
-        kafka_endpoints: match config.kafka.advertise.is_empty() {
-            true => kafka_addresses.iter().map(SocketAddr::to_string).collect(),
-            false => config.kafka.advertise.clone(),
-        },
+        kafka_endpoints: endpoints_of("Kafka", &config.kafka.advertise, bound),
+        remoting_endpoints: endpoints_of("classic RocketMQ", &config.rocketmq_remoting.advertise, bound),
         peer_endpoint: advertised(&config.peer.advertise, peer_address),
         seeds: config.peer.seeds.clone(),
         catch_up_bytes_per_second: config.peer.catch_up_bytes_per_second,

@@ -5,7 +5,7 @@
 
 use mq_broker::HalfHandle;
 use mq_broker::auth::Signature;
-use mq_rocketmq::{RecallHandle, ReceiptHandle};
+use mq_rocketmq::{RecallHandle, ReceiptHandle, ScheduledHandle};
 use std::fmt::{Debug, Display};
 
 fn check_handle<T: Debug + Display + PartialEq>(text: &str, parse: fn(&str) -> Option<T>) {
@@ -19,6 +19,7 @@ pub fn check(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
     check_handle(&text, ReceiptHandle::parse);
     check_handle(&text, RecallHandle::parse);
+    check_handle(&text, ScheduledHandle::parse);
     check_handle(&text, |text| text.parse::<HalfHandle>().ok());
     let mut lines = data.splitn(2, |byte| *byte == b'\n');
     let (authorization, date) = (lines.next().unwrap_or_default(), lines.next().unwrap_or_default());

@@ -87,12 +87,14 @@ impl LoadedConfig {
                 config.peer.advertise.is_empty() && !config.peer.seeds.is_empty(),
             ),
         ];
-        let kafka = config
-            .kafka
-            .listen
-            .iter()
-            .map(|address| ("kafka", "clients", *address, config.kafka.advertise.is_empty()));
-        for (section, callers, address, is_missing) in unadvertised.into_iter().chain(kafka) {
+        let lists = [
+            ("kafka", &config.kafka.listen, &config.kafka.advertise),
+            ("rocketmq_remoting", &config.rocketmq_remoting.listen, &config.rocketmq_remoting.advertise),
+        ];
+        let listed = lists.iter().flat_map(|(section, listen, advertise)| {
+            listen.iter().map(|address| (*section, "clients", *address, advertise.is_empty()))
+        });
+        for (section, callers, address, is_missing) in unadvertised.into_iter().chain(listed) {
             if is_missing && address.ip().is_unspecified() && may_be_exposed {
                 let at = self.source(&format!("{section}.listen"));
                 problems.push(format!(
@@ -101,13 +103,16 @@ impl LoadedConfig {
                 ));
             }
         }
-        let (endpoints_count, listeners_count) = (config.kafka.advertise.len(), config.kafka.listen.len());
-        if endpoints_count != 0 && endpoints_count != listeners_count {
-            let at = self.source("kafka.advertise");
-            problems.push(format!(
-                "{at}: kafka.advertise has {endpoints_count} addresses, and kafka.listen has {listeners_count}; give one \
-                 for each listener, in the same order"
-            ));
+        for (section, listen, advertise) in lists {
+            if !advertise.is_empty() && advertise.len() != listen.len() {
+                let at = self.source(&format!("{section}.advertise"));
+                problems.push(format!(
+                    "{at}: {section}.advertise has {} addresses, and {section}.listen has {}; give one for each listener, \
+                     in the same order",
+                    advertise.len(),
+                    listen.len()
+                ));
+            }
         }
         if config.log.preallocate_bytes > config.log.segment_bytes {
             let [configured, _] = self.configured_first(["log.preallocate_bytes", "log.segment_bytes"]);

@@ -24,6 +24,7 @@ mod oidc;
 mod peer;
 mod retention;
 mod rocketmq;
+mod rocketmq_remoting;
 mod scrub;
 mod security;
 mod store;
@@ -48,7 +49,7 @@ macro_rules! sections {
 }
 
 sections! {
-    broker grpc kafka amqp rocketmq zeromq peer admin http limits topic_defaults cluster groups
+    broker grpc kafka amqp rocketmq rocketmq_remoting zeromq peer admin http limits topic_defaults cluster groups
     retention log compaction scrub store telemetry security tls oidc audit
 }
 

@@ -167,6 +167,13 @@ fn of_rocketmq(Config { rocketmq, .. }: &Config) -> Vec<Row> {
             "maxUserPropertySize",
         ),
         ("their number", Count(PROPERTIES_MAX_COUNT as u64), "", Some(Count(128)), "userPropertyMaxNum"),
+        (
+            "the properties of a classic client's message",
+            Bytes(mq_rocketmq::remoting::PROPERTIES_BYTES_MAX as u64),
+            "",
+            Some(Bytes(32 * KIB - 1)),
+            "",
+        ),
         ("a message group", Bytes(GROUP_BYTES_MAX as u64), "", Some(Bytes(63)), "maxMessageGroupSize"),
         ("the invisible time", invisible, "", Some(Seconds(12 * 3_600)), "maxInvisibleTimeMills"),
         ("a filter", Bytes(mq_broker::queues::FILTER_BYTES_MAX as u64), "", None, ""),

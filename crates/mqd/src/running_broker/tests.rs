@@ -21,6 +21,9 @@ const PASSED_ON: &[(&str, &str)] = &[
     ("amqp.consumer_timeout", "5s"),
     ("rocketmq.auto_create_topics", "false"),
     ("rocketmq.body_bytes_max", "1MiB"),
+    ("rocketmq_remoting.advertise", "mq.example.org:9876"),
+    ("rocketmq_remoting.partitions", "8"),
+    ("rocketmq_remoting.anonymous_routes", "true"),
     ("peer.advertise", "mq.example.org:9651"),
     ("peer.seeds", "a:1,b:1"),
     ("peer.catch_up_bytes_per_second", "1MiB"),
@@ -105,6 +108,7 @@ const USED_BY_MQD: [&str; 18] = [
     "kafka.listen",
     "amqp.listen",
     "rocketmq.listen",
+    "rocketmq_remoting.listen",
     "zeromq.listen",
     "peer.listen",
     "admin.listen",
@@ -130,6 +134,7 @@ async fn handed_over(config: &Config) -> String {
         shards,
         grpc_endpoint,
         kafka_endpoints,
+        remoting_endpoints,
         peer_endpoint,
         seeds,
         catch_up_bytes_per_second,
@@ -156,21 +161,25 @@ async fn handed_over(config: &Config) -> String {
         tls: _,
         admin_password_file,
         fatal: _,
-    } = broker_options(
-        config,
-        address,
-        &[address],
-        address,
-        files,
-        Security::open(config).expect("it is legal"),
+    } = broker_options(config, address, &[], address, files, Security::open(config).expect("it is legal"));
+    let names = (
+        data_dir,
+        broker_id,
+        shards,
+        grpc_endpoint,
+        kafka_endpoints,
+        remoting_endpoints,
+        peer_endpoint,
+        seeds,
+        rack,
+        version,
     );
-    let names =
-        (data_dir, broker_id, shards, grpc_endpoint, kafka_endpoints, peer_endpoint, seeds, rack, version);
     let sizes = (catch_up_bytes_per_second, segment_size_bytes_max, preallocate_step_bytes, cached_bytes_max);
     let times = (retention_interval_ms, clock_pause_ms, election_timeout_ms);
     let access = (auth, admin_password_file);
     let mut without_ports = config.clone();
     without_ports.kafka.listen.clear();
+    without_ports.rocketmq_remoting.listen.clear();
     without_ports.amqp.listen.clear();
     let front_ends = bind_all(&without_ports, Default::default()).await.expect("nothing is bound");
     format!(
@@ -194,18 +203,22 @@ async fn handed_over(config: &Config) -> String {
 
 #[tokio::test]
 async fn every_key_has_an_effect() {
-    let [issuer, audience, console, kafka] = [
+    let [issuer, audience, console, kafka, remoting] = [
         ("oidc.issuer", "https://id.example"),
         ("oidc.audience", "mq"),
         ("oidc.console_client_id", "console"),
         ("kafka.listen", "127.0.0.1:1"),
+        ("rocketmq_remoting.listen", "127.0.0.1:2"),
     ]
     .map(|(key, value)| ("--test", key, Some(value)));
-    let default = config::load(None, [], &[issuer, audience, console, kafka]).expect("it is legal");
+    let default = config::load(None, [], &[issuer, audience, console, kafka, remoting]).expect("it is legal");
     for &(key, value) in PASSED_ON {
-        let changed =
-            config::load(None, [], &[issuer, audience, console, kafka, ("--test", key, Some(value))])
-                .expect("it is legal");
+        let changed = config::load(
+            None,
+            [],
+            &[issuer, audience, console, kafka, remoting, ("--test", key, Some(value))],
+        )
+        .expect("it is legal");
         assert_ne!(
             handed_over(&changed.config).await,
             handed_over(&default.config).await,

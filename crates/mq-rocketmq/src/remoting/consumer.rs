@@ -1,0 +1,313 @@
+//! One connection's consumer in one group: speaks for it at the coordinator, and gathers its commits.
+//!
+//! A client sends a heartbeat only every 30 s, to all brokers. Each of them keeps it on its group's list in between, for as
+//! long as its connection is open, so a broker's failure changes no list.
+
+use super::reply::{Answer, Code, Outgoing, refusal};
+use super::subscription::{Filter, Subscribed};
+use futures::future::BoxFuture;
+use mq_broker::api::Error;
+use mq_broker::groups::{
+    MEMBER_ID_BYTES_MAX, MemberAction, PartitionLocks, PartitionOffset, Positions, Profile, Request, Roster,
+    SelfAssigned, Subscription, TopicPartition,
+};
+use mq_broker::{BrokerSession, ResolvedPartition};
+use mq_port::StatePermit;
+use mq_types::{Offset, PartitionId};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use tokio::sync::{Notify, SetOnce, mpsc, watch};
+use tokio::time::{Instant, sleep};
+
+/// The request that has a client divide the partitions anew.
+const MEMBERS_CHANGED: i32 = 40;
+/// How often the coordinator is told that the member is there, and of the offsets that came with its pulls.
+const REPORT_INTERVAL: Duration = Duration::from_secs(2);
+/// After so long without a heartbeat a client has hung. RocketMQ has the same time.
+const SILENCE_MAX: Duration = Duration::from_secs(120);
+/// Clients renew a lock every 20 s, and trust it for 30 s. The rest is for the message that they are working on.
+const LOCK_MS: u32 = 60_000;
+const CLIENT_ID_BYTES_MAX: usize = 255;
+
+/// The newest epoch of each group that has consumers on this broker. So all of them hear of a change at once.
+#[derive(Default)]
+pub(super) struct Rosters(Mutex<BTreeMap<String, Weak<watch::Sender<i32>>>>);
+
+impl Rosters {
+    fn epoch_of(&self, group: &str) -> Arc<watch::Sender<i32>> {
+        let mut all = self.0.lock();
+        if let Some(epoch) = all.get(group).and_then(Weak::upgrade) {
+            return epoch;
+        }
+        if all.len().is_power_of_two() {
+            all.retain(|_, epoch| epoch.strong_count() > 0);
+        }
+        let epoch = Arc::default();
+        all.insert(group.to_owned(), Arc::downgrade(&epoch));
+        epoch
+    }
+}
+
+/// What the client's last heartbeat has said.
+pub(super) struct Registration {
+    /// By the topic, as the client names it.
+    pub(super) subscriptions: BTreeMap<String, Subscribed>,
+    /// `None`: the consumer gets all messages, and is no member.
+    pub(super) membership: Option<Membership>,
+    pub(super) heard_at: Instant,
+    pub(super) _memory: StatePermit,
+}
+
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Membership {
+    pub(super) topics: Vec<String>,
+    pub(super) filters_hash: u32,
+}
+
+/// The partitions that a commit has stored, once that is known.
+pub(super) type CommitResult = Arc<SetOnce<Result<Vec<TopicPartition>, Error>>>;
+
+struct State {
+    broker: BrokerSession,
+    called_at: Instant,
+    /// Empty until a request has named it.
+    client_id: String,
+    registration: Option<Registration>,
+    uncommitted: BTreeMap<TopicPartition, Offset>,
+    next_commit: CommitResult,
+    /// How many requests about locks were read.
+    lock_requests_count: u64,
+    /// For each truncated log, the revision of the cut that the client's position is known to be newer than.
+    followed_cuts: BTreeMap<TopicPartition, u64>,
+}
+
+pub(super) struct Consumer {
+    pub(super) group: String,
+    /// See [`PartitionLocks::connection`].
+    connection: u64,
+    state: Mutex<State>,
+    registered: Notify,
+    epoch: Arc<watch::Sender<i32>>,
+    /// Held during a commit, so that an older one cannot overtake it.
+    committing: tokio::sync::Mutex<()>,
+    /// Whether this connection may have put the member on the list. Held while the coordinator is told.
+    may_be_listed: tokio::sync::Mutex<bool>,
+}
+
+pub(super) fn key_of(partition: &ResolvedPartition) -> TopicPartition {
+    TopicPartition::new(partition.topic.id, PartitionId(partition.partition))
+}
+
+/// A client's id, shortened by a hash if it is too long for a member's.
+fn member_id(client_id: &str) -> String {
+    if client_id.len() <= MEMBER_ID_BYTES_MAX {
+        return client_id.to_owned();
+    }
+    let hash = hex::encode(&ring::digest::digest(&ring::digest::SHA256, client_id.as_bytes()).as_ref()[..12]);
+    format!("{}~{hash}", &client_id[..client_id.floor_char_boundary(MEMBER_ID_BYTES_MAX - hash.len() - 1)])
+}
+
+impl State {
+    fn membership(&self) -> Option<&Membership> {
+        self.registration.as_ref()?.membership.as_ref()
+    }
+}
+
+impl Consumer {
+    pub(super) fn new(group: &str, broker: &BrokerSession, rosters: &Rosters) -> Consumer {
+        let state = State {
+            broker: broker.clone(),
+            called_at: Instant::now(),
+            client_id: String::new(),
+            registration: None,
+            uncommitted: BTreeMap::new(),
+            next_commit: CommitResult::default(),
+            lock_requests_count: 0,
+            followed_cuts: BTreeMap::new(),
+        };
+        Consumer {
+            group: group.to_owned(),
+            connection: rand::random::<u64>().max(1),
+            state: Mutex::new(state),
+            registered: Notify::new(),
+            epoch: rosters.epoch_of(group),
+            committing: tokio::sync::Mutex::default(),
+            may_be_listed: tokio::sync::Mutex::default(),
+        }
+    }
+
+    pub(super) fn note_call(&self, broker: &BrokerSession) {
+        let mut state = self.state.lock();
+        state.broker = broker.clone();
+        state.called_at = Instant::now();
+    }
+
+    /// Takes the client's id, which stays the same on a connection.
+    pub(super) fn identify(&self, client_id: &str) -> Answer<()> {
+        let mut state = self.state.lock();
+        if !(1..=CLIENT_ID_BYTES_MAX).contains(&client_id.len()) {
+            return Err(refusal(
+                Code::SystemError,
+                format!("a client's id has 1 to {CLIENT_ID_BYTES_MAX} bytes"),
+            ));
+        }
+        if state.client_id.is_empty() {
+            client_id.clone_into(&mut state.client_id);
+        }
+        if state.client_id != client_id {
+            return Err(refusal(Code::SystemError, "two members of a group cannot share a connection"));
+        }
+        Ok(())
+    }
+
+    /// Takes a heartbeat, or with `None` the consumer's end. Returns whether the coordinator must be told.
+    pub(super) fn register(&self, registration: Option<Registration>) -> bool {
+        let mut state = self.state.lock();
+        let old = std::mem::replace(&mut state.registration, registration);
+        self.registered.notify_waiters();
+        old.and_then(|old| old.membership).as_ref() != state.membership()
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        let state = self.state.lock();
+        state.registration.is_none() && state.called_at.elapsed() >= SILENCE_MAX
+    }
+
+    pub(super) fn is_broadcasting(&self) -> bool {
+        self.state.lock().registration.as_ref().is_some_and(|it| it.membership.is_none())
+    }
+
+    pub(super) fn is_orderly(&self) -> bool {
+        self.state.lock().lock_requests_count > 0
+    }
+
+    /// Waits for the heartbeat with a topic's filter. A pull can overtake it, and an older filter could skip records.
+    pub(super) async fn filter(&self, topic: &str, version: i64) -> Answer<Filter> {
+        loop {
+            let registered = self.registered.notified();
+            if let Some(registration) = &self.state.lock().registration
+                && let Some(subscribed) = registration.subscriptions.get(topic)
+                && subscribed.version >= version
+            {
+                return subscribed.filter.clone();
+            }
+            registered.await;
+        }
+    }
+
+    /// Numbers a request about locks. Must be called in the order of the connection's requests.
+    pub(super) fn number_locks(&self, partitions: Vec<TopicPartition>) -> PartitionLocks {
+        let mut state = self.state.lock();
+        state.lock_requests_count += 1;
+        PartitionLocks { partitions, connection: self.connection, sequence: state.lock_requests_count }
+    }
+
+    pub(super) fn has_followed_cut(&self, partition: &ResolvedPartition, revision: u64) -> bool {
+        self.state.lock().followed_cuts.get(&key_of(partition)) == Some(&revision)
+    }
+
+    pub(super) fn note_followed_cut(&self, partition: &ResolvedPartition, revision: u64) {
+        self.state.lock().followed_cuts.insert(key_of(partition), revision);
+    }
+
+    /// Adds an offset to the next commit.
+    pub(super) fn note_offset(&self, partition: &ResolvedPartition, offset: Offset) -> CommitResult {
+        let mut state = self.state.lock();
+        state.uncommitted.insert(key_of(partition), offset);
+        Arc::clone(&state.next_commit)
+    }
+
+    /// Commits the offsets that were noted. A commit that fails is not repeated: clients send their offsets every 5 s.
+    pub(super) async fn commit(&self) {
+        let _turn = self.committing.lock().await;
+        let (uncommitted, result) = {
+            let mut state = self.state.lock();
+            (std::mem::take(&mut state.uncommitted), std::mem::take(&mut state.next_commit))
+        };
+        if uncommitted.is_empty() {
+            return;
+        }
+
+        let position =
+            |(partition, Offset(offset))| PartitionOffset { partition, offset, ..PartitionOffset::default() };
+        let offsets = uncommitted.into_iter().map(position).collect();
+        let outcome = self.ask(MemberAction::Commit(Positions { offsets })).await;
+        drop(result.set(outcome.map(|roster| roster.granted)));
+    }
+
+    /// Tells the coordinator whether the client is a member now.
+    pub(super) async fn report(&self) -> Result<(), Error> {
+        let mut may_be_listed = self.may_be_listed.lock().await;
+        let topics = self.state.lock().membership().map(|membership| membership.topics.clone());
+        if let Some(topics) = topics {
+            *may_be_listed = true;
+            return self
+                .ask(MemberAction::Stay(Subscription { topics, ..Subscription::default() }))
+                .await
+                .map(drop);
+        }
+
+        // The next reader must find the last offsets.
+        self.commit().await;
+        if std::mem::take(&mut *may_be_listed) {
+            self.ask(MemberAction::Leave(())).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn ask(&self, action: MemberAction) -> BoxFuture<'_, Result<Roster, Error>> {
+        let state = self.state.lock();
+        let broker = state.broker.clone();
+        let profile = Profile {
+            client_id: state.client_id.clone(),
+            address: broker.session().address.to_string(),
+            rebalance_timeout_ms: LOCK_MS,
+            filters_hash: state.membership().map_or(0, |membership| membership.filters_hash),
+            ..Profile::default()
+        };
+        let member = member_id(&state.client_id);
+        let request =
+            SelfAssigned { group: self.group.clone(), member, profile, member_action: Some(action) };
+        Box::pin(async move {
+            let roster = Roster::try_from(broker.groups().call(Request::SelfAssigned(request)).await?)?;
+            self.epoch.send_if_modified(|epoch| std::mem::replace(epoch, roster.epoch) != roster.epoch);
+            Ok(roster)
+        })
+    }
+
+    /// Reports to the coordinator, and tells the client of changes, until `is_forgotten`.
+    pub(super) async fn serve(
+        &self,
+        outbox: &mpsc::Sender<Outgoing>,
+        is_forgotten: &(dyn Fn() -> bool + Sync),
+    ) {
+        let reporting = async {
+            while !is_forgotten() {
+                sleep(REPORT_INTERVAL).await;
+                self.state.lock().registration.take_if(|it| it.heard_at.elapsed() >= SILENCE_MAX);
+                // The client hears of a refusal when it asks for the members.
+                drop(self.report().await);
+                self.commit().await;
+            }
+        };
+        let notifying = async {
+            let mut epoch = self.epoch.subscribe();
+            while epoch.changed().await.is_ok() {
+                self.notify(outbox).await;
+            }
+        };
+        tokio::select! {
+            () = reporting => {}
+            () = notifying => {}
+        }
+    }
+
+    /// Has a member ask for the list of members.
+    pub(super) async fn notify(&self, outbox: &mpsc::Sender<Outgoing>) {
+        if self.state.lock().membership().is_some() {
+            drop(outbox.send(Outgoing::one_way(MEMBERS_CHANGED).with("consumerGroup", &self.group)).await);
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! A group's committed offsets, and the offsets of a partition's ends and times.
+
+use super::call::{Call, Pending};
+use super::consumer::{CommitResult, Consumer, key_of};
+use super::frame::Frame;
+use super::names;
+use super::reply::{Answer, Code, Outgoing, refusal};
+use mq_broker::access::{Operation, ResourceType};
+use mq_broker::groups::{FetchOffsets, Offsets, Request};
+use mq_broker::image::Cut;
+use mq_broker::{FoundOffset, Isolation, OffsetSpec, ResolvedPartition, wall_ms};
+use mq_types::Offset;
+
+/// RocketMQ starts a new group at the first message of a queue that has lost none, whatever the consumer asks for. It keeps
+/// messages for so long, in ms.
+const YOUNG_PARTITION_MS: i64 = 72 * 3_600_000;
+
+async fn named_partition(call: &Call, request: &Frame) -> Answer<ResolvedPartition> {
+    let topic = call.open_topic(request.text("topic")?).await?;
+    Ok(ResolvedPartition::of(&topic, request.number("queueId")?)?)
+}
+
+async fn find(call: &Call, partition: &ResolvedPartition, spec: OffsetSpec) -> Answer<FoundOffset> {
+    Ok(call.broker.reading(Isolation::Committed).find_offset(partition, spec).await?)
+}
+
+fn reply(offset: Offset) -> Outgoing {
+    Outgoing::success().with("offset", &offset)
+}
+
+pub(super) async fn bound(call: Call, request: Frame, spec: OffsetSpec) -> Answer<Outgoing> {
+    let partition = named_partition(&call, &request).await?;
+    Ok(reply(find(&call, &partition, spec).await?.offset))
+}
+
+pub(super) async fn by_time(call: Call, request: Frame) -> Answer<Outgoing> {
+    let partition = named_partition(&call, &request).await?;
+    let time_ms = request.number::<i64>("timestamp")?.max(0);
+    if !request.fields.get("boundaryType").is_some_and(|boundary| boundary.eq_ignore_ascii_case("upper")) {
+        return Ok(reply(find(&call, &partition, OffsetSpec::TimeMs(time_ms)).await?.offset));
+    }
+    let later = find(&call, &partition, OffsetSpec::TimeMs(time_ms.saturating_add(1))).await?;
+    Ok(reply(Offset(later.offset.0.saturating_sub(1)).max(later.log_start)))
+}
+
+pub(super) async fn earliest_time(call: Call, request: Frame) -> Answer<Outgoing> {
+    let partition = named_partition(&call, &request).await?;
+    let first = find(&call, &partition, OffsetSpec::Earliest).await?;
+    Ok(Outgoing::success().with("timestamp", &first.appended_at_ms.unwrap_or(-1)))
+}
+
+/// The offset at which the client is to go on, which is newer than any cut of the log so far.
+async fn fetch_committed(
+    call: &Call,
+    consumer: &Consumer,
+    partition: &ResolvedPartition,
+) -> Answer<Option<Offset>> {
+    let cut = call.broker.last_cut(partition);
+    consumer.commit().await;
+    let fetch = FetchOffsets {
+        group: consumer.group.clone(),
+        partitions: vec![key_of(partition)],
+        ..FetchOffsets::default()
+    };
+    let found = Offsets::try_from(call.broker.groups().call(Request::FetchOffsets(fetch)).await?)?;
+    if let Some(cut) = cut {
+        consumer.note_followed_cut(partition, cut.revision);
+    }
+    Ok(found.offsets.first().map(|committed| Offset(committed.position.offset)))
+}
+
+pub(super) async fn committed(call: Call, request: Frame) -> Answer<Outgoing> {
+    let partition = named_partition(&call, &request).await?;
+    let consumer = call.consumer(request.text("consumerGroup")?)?;
+    if let Some(offset) = fetch_committed(&call, &consumer, &partition).await? {
+        return Ok(reply(offset));
+    }
+
+    // An empty partition counts as young. Told nothing, the client would ask for its end, and skip what arrives in between.
+    let first = find(&call, &partition, OffsetSpec::Earliest).await?;
+    let is_young = first.offset == Offset(0)
+        && first.appended_at_ms.is_none_or(|ms| wall_ms() - ms < YOUNG_PARTITION_MS);
+    let starts_at_first = is_young || request.text("topic")?.starts_with(names::RETRY_PREFIX);
+    if starts_at_first && request.fields.get("setZeroIfNotFound") != Some("false") {
+        return Ok(reply(first.offset));
+    }
+    Ok(Outgoing::response(Code::NoOffset))
+}
+
+/// The truncation of the log that this position of a client may be older than. New records have the offsets behind it.
+pub(super) fn unfollowed_cut(
+    call: &Call,
+    consumer: &Consumer,
+    partition: &ResolvedPartition,
+    position: Offset,
+) -> Option<Cut> {
+    let cut = call.broker.last_cut(partition)?;
+    (cut.next_offset < position.0 && !consumer.has_followed_cut(partition, cut.revision)).then_some(cut)
+}
+
+/// Where a client must go back to, because its group has not passed this cut.
+pub(super) async fn before_cut(
+    call: &Call,
+    consumer: &Consumer,
+    partition: &ResolvedPartition,
+    cut: Cut,
+) -> Answer<Option<Offset>> {
+    Ok(fetch_committed(call, consumer, partition).await?.filter(|offset| offset.0 <= cut.next_offset))
+}
+
+/// Adds an offset to the consumer's next commit, unless it would spoil that for the other partitions, or skip records.
+pub(super) fn note(
+    call: &Call,
+    consumer: &Consumer,
+    partition: &ResolvedPartition,
+    offset: Offset,
+) -> Answer<CommitResult> {
+    call.broker.refuse_early(Operation::Read, ResourceType::Group, &consumer.group)?;
+    call.broker.refuse_early(Operation::Read, ResourceType::Topic, &partition.topic.name)?;
+    if unfollowed_cut(call, consumer, partition, offset).is_some() {
+        return Err(refusal(
+            Code::NotAvailable,
+            "the log was truncated below this offset; pull before you commit",
+        ));
+    }
+    Ok(consumer.note_offset(partition, offset))
+}
+
+pub(super) fn commit(call: &Call, request: &Frame) -> Answer<Pending> {
+    let partition = call.partition(request.text("topic")?, request.number("queueId")?)?;
+    let consumer = call.consumer(request.text("consumerGroup")?)?;
+    // Go's client says by -1 that it has no offset yet.
+    let Ok(offset) = u64::try_from(request.number::<i64>("commitOffset")?) else {
+        return Ok(Box::pin(async { Ok(Outgoing::success()) }));
+    };
+    let result = note(call, &consumer, &partition, Offset(offset))?;
+
+    Ok(Box::pin(async move {
+        consumer.commit().await;
+        match result.get() {
+            Some(Ok(stored)) if stored.binary_search(&key_of(&partition)).is_ok() => Ok(Outgoing::success()),
+            Some(Ok(_)) => {
+                Err(refusal(Code::NotAvailable, format!("another member has the lock of {partition}")))
+            }
+            Some(Err(error)) => Err(error.clone().into()),
+            None => Err(refusal(Code::NotAvailable, "the connection has ended during the commit")),
+        }
+    }))
+}

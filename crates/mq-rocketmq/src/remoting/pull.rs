@@ -1,0 +1,244 @@
+//! A pull: a long poll on a partition's log, from the offset that the client names.
+
+use super::call::{Call, Pending};
+use super::consumer::Consumer;
+use super::delivery::{self, Place, Position};
+use super::frame::Frame;
+use super::reply::{Answer, Code, Outgoing, refusal};
+use super::subscription::{Filter, parse_filter};
+use super::{names, offsets};
+use mq_broker::access::{Operation, ResourceType};
+use mq_broker::api::Error;
+use mq_broker::auth::Meter;
+use mq_broker::cursor::{self, Cursor, RETRY_PAUSE, Stall};
+use mq_broker::{Bounds, FetchedRecords, Isolation};
+use mq_port::COPIES;
+use mq_types::{ErrorReason, Offset};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep, timeout_at};
+
+/// In a pull's flags: it has an offset to commit, it may wait, it has its filter.
+const COMMITS: i32 = 1;
+const MAY_WAIT: i32 = 2;
+const HAS_FILTER: i32 = 4;
+
+/// How much of the log one pull reads and returns, unless one batch or message is larger. RocketMQ has the same limit.
+const PULL_BYTES: usize = 256 << 10;
+/// How much a pull may decompress while it looks for records that match.
+const SEARCHED_BYTES_MAX: usize = 4 << 20;
+
+/// Where a pull's filter comes from.
+enum FilterSource {
+    Request(Filter),
+    Heartbeat { version: i64 },
+}
+
+struct Pull {
+    call: Call,
+    consumer: Arc<Consumer>,
+    /// As the client has named it.
+    topic: String,
+    cursor: Cursor,
+    count_max: usize,
+    bytes_max: usize,
+    until: Instant,
+}
+
+/// The result of one read of the log.
+struct Found {
+    messages: Vec<u8>,
+    next: Offset,
+    bounds: Bounds,
+}
+
+pub(super) fn pull(mut call: Call, request: &Frame) -> Answer<Pending> {
+    let topic = request.text("topic")?.to_owned();
+    let group = request.text("consumerGroup")?;
+    call.broker.refuse_early(Operation::Read, ResourceType::Group, group)?;
+    let partition = call.partition(&topic, request.number("queueId")?)?;
+    let consumer = call.consumer(group)?;
+
+    let flags: i32 = request.number("sysFlag")?;
+    if flags & COMMITS != 0
+        && let Ok(offset) = u64::try_from(request.number::<i64>("commitOffset")?)
+    {
+        // The read meets whatever refuses this.
+        drop(offsets::note(&call, &consumer, &partition, Offset(offset)));
+    }
+    let source = if flags & HAS_FILTER != 0 {
+        FilterSource::Request(parse_filter(
+            request.fields.get("expressionType"),
+            request.fields.get("subscription"),
+        )?)
+    } else {
+        FilterSource::Heartbeat { version: request.number_or("subVersion", 0)? }
+    };
+    let wait_ms =
+        if flags & MAY_WAIT != 0 { request.number::<i64>("suspendTimeoutMillis")?.max(0) } else { 0 };
+    let wait =
+        Duration::from_millis(wait_ms.cast_unsigned().min(call.server().pool.limits.fetch_wait_ms_max));
+
+    call.broker = call.broker.reading(Isolation::Committed);
+    let pull = Pull {
+        cursor: Cursor::at(partition, request.number("queueOffset")?),
+        count_max: request.number::<i64>("maxMsgNums")?.max(1) as usize,
+        bytes_max: request.number_or("maxMsgBytes", i64::MAX)?.clamp(1, PULL_BYTES as i64) as usize,
+        until: Instant::now() + wait,
+        call,
+        consumer,
+        topic,
+    };
+    Ok(Box::pin(pull.answer(source)))
+}
+
+impl Pull {
+    async fn answer(self, source: FilterSource) -> Answer<Outgoing> {
+        let Pull { call, consumer, cursor, .. } = &self;
+        let filter = match source {
+            FilterSource::Request(filter) => filter,
+            FilterSource::Heartbeat { version } => {
+                let unknown =
+                    |_| refusal(Code::NoSubscription, "no heartbeat has told this subscription yet");
+                timeout_at(self.until, consumer.filter(&self.topic, version)).await.map_err(unknown)??
+            }
+        };
+        self.refuse_group_of_queue()?;
+        if let Some(cut) = offsets::unfollowed_cut(call, consumer, &cursor.partition, cursor.offset())
+            && let Some(offset) =
+                Box::pin(offsets::before_cut(call, consumer, &cursor.partition, cut)).await?
+        {
+            return Box::pin(self.moved(Some(offset))).await;
+        }
+
+        let mut stall = Stall::default();
+        loop {
+            let left = self.until.saturating_duration_since(Instant::now());
+            if !left.is_zero() && cursor.is_at_end(&call.broker) {
+                self.wait().await;
+                continue;
+            }
+            // Boxed, so that a pull takes little memory while it waits.
+            let read = Box::pin(self.read(&filter)).await;
+            if stall.hides(&read, Instant::now()) && !left.is_zero() {
+                sleep(RETRY_PAUSE).await;
+                continue;
+            }
+            match read {
+                Ok(reply) if reply.frame.code == Code::NothingNew as i32 && !left.is_zero() => {
+                    self.wait().await
+                }
+                Err(error) if error.reason() == ErrorReason::OffsetOutOfRange => {
+                    return Box::pin(self.moved(None)).await;
+                }
+                outcome => return Ok(outcome?),
+            }
+        }
+    }
+
+    async fn wait(&self) {
+        let left = self.until.saturating_duration_since(Instant::now());
+        cursor::wait_for_any(&self.call.broker, vec![(&self.cursor.partition, self.cursor.offset())], left)
+            .await;
+    }
+
+    /// A queue keeps its progress by record, so each of the two would get all records.
+    fn refuse_group_of_queue(&self) -> Answer<()> {
+        let topic = &self.cursor.partition.topic;
+        let group = &self.consumer.group;
+        if !topic.queues.contains_key(group) || self.consumer.is_broadcasting() {
+            return Ok(());
+        }
+        let why = format!(
+            "group {group:?} consumes {} as a queue, as RocketMQ's gRPC clients do, and the two protocols cannot share their \
+             progress; use another group, or stop those clients and run `mqctl queue delete`",
+            topic.name
+        );
+        Err(refusal(Code::SystemError, why))
+    }
+
+    async fn read(&self, filter: &Filter) -> Result<Outgoing, Error> {
+        let Pull { call, cursor, .. } = self;
+        let budget = &call.client.budget;
+        call.broker.wait_for_quota(Meter::BytesOut).await;
+        let mut needed_bytes = COPIES * PULL_BYTES;
+        loop {
+            let mut permit = budget.acquire_in_time(needed_bytes).await?;
+            let take = |records: &mut FetchedRecords| self.take(records, filter);
+            let (found, charge) =
+                call.broker.fetch_records(&cursor.partition, cursor.next, PULL_BYTES, take).await?;
+            needed_bytes = found.messages.len();
+            if !permit.fits(needed_bytes, budget) {
+                call.broker.refund(charge);
+                continue;
+            }
+
+            permit.shrink(found.messages.capacity());
+            if !found.messages.is_empty() {
+                let reply = reply(Code::Success, found.next, found.bounds).with_body(found.messages.into());
+                return Ok(Outgoing { permit: Some(permit), ..reply });
+            }
+            let code = if found.next > cursor.offset() { Code::NothingMatched } else { Code::NothingNew };
+            return Ok(reply(code, found.next, found.bounds));
+        }
+    }
+
+    fn take(&self, records: &mut FetchedRecords, filter: &Filter) -> Result<Found, Error> {
+        let from = &self.cursor.partition;
+        let is_retry = self.topic.strip_prefix(names::RETRY_PREFIX) == Some(&self.consumer.group);
+        let mut messages = Vec::new();
+        let mut count = 0;
+        while count < self.count_max && records.taken_bytes < SEARCHED_BYTES_MAX {
+            let record = match records.next_record() {
+                Ok(Some((record, _))) => record,
+                Err(error) if count == 0 => return Err(error),
+                // The next pull meets the error.
+                Ok(None) | Err(_) => break,
+            };
+            if filter.as_ref().is_some_and(|filter| !filter.matches(&record)) {
+                continue;
+            }
+
+            let offset = record.offset;
+            let commit_log_offset = Position { is_retry, partition: from.partition, offset }.to_number();
+            let place = Place { topic: &self.topic, partition: from.partition, offset, commit_log_offset };
+            let before_bytes = messages.len();
+            delivery::write(
+                &self.call,
+                &place,
+                &delivery::content_in(&self.call, from, record),
+                &mut messages,
+            );
+            if count > 0 && messages.len() > self.bytes_max {
+                messages.truncate(before_bytes);
+                messages.shrink_to_fit();
+                records.put_back(offset);
+                break;
+            }
+            count += 1;
+        }
+        Ok(Found { messages, next: records.next_offset.max(self.cursor.offset()), bounds: records.bounds })
+    }
+
+    /// Sends the client to this offset, or else to the nearest one that skips no record of the log.
+    async fn moved(&self, to: Option<Offset>) -> Answer<Outgoing> {
+        let Pull { call, cursor: Cursor { partition, next: asked, .. }, .. } = self;
+        let bounds = call.broker.bounds(partition).await?;
+        let end = call.broker.last_cut(partition).map_or(bounds.last_stable, |cut| Offset(cut.next_offset));
+        let next = to.unwrap_or(self.cursor.offset().min(end)).max(bounds.log_start);
+        // Clients ask for offset 0 when they mean the first record.
+        if *asked > 0 {
+            let group = &self.consumer.group;
+            call.report(&format!("group {group:?} goes on in {partition} at {next}, since the log has lost or never had offset {asked}"));
+        }
+        Ok(reply(Code::OffsetMoved, next, bounds))
+    }
+}
+
+fn reply(code: Code, next: Offset, bounds: Bounds) -> Outgoing {
+    Outgoing::response(code)
+        .with("nextBeginOffset", &next)
+        .with("minOffset", &bounds.log_start)
+        .with("maxOffset", &bounds.last_stable)
+        .with("suggestWhichBrokerId", &0)
+}
