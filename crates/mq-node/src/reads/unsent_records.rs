@@ -189,7 +189,8 @@ impl UnsentRecords {
     /// Keeps the remaining records for a reader that will ask for `next_offset`.
     pub fn keep(&self, source: Source, fetched: FetchedRecords) {
         let bytes = fetched.held_bytes();
-        if fetched.decoded.is_none() || bytes > self.bytes_max {
+        let is_used_up = fetched.decoded.is_none() || fetched.next_offset >= fetched.end_offset;
+        if is_used_up || bytes > self.bytes_max {
             return;
         }
         let mut kept = self.kept.lock();
