@@ -10,6 +10,7 @@ mod consumer;
 mod delivery;
 pub mod frame;
 mod heartbeat;
+mod local_groups;
 mod locks;
 mod names;
 mod offsets;

@@ -1,6 +1,7 @@
 //! What all connections share, what the requests of one connection share, and who has sent a request.
 
-use super::consumer::{Consumer, Rosters};
+use super::consumer::Consumer;
+use super::local_groups::LocalGroups;
 use super::names;
 use super::reply::{Answer, Code, Outgoing, refusal};
 use super::settings::Remoting;
@@ -32,7 +33,7 @@ pub(super) struct Server {
     /// The memory for groups and subscriptions.
     pub(super) state_budget: StateBudget,
     pub(super) producer_groups: Arc<ProducerGroups>,
-    pub(super) rosters: Rosters,
+    pub(super) local_groups: LocalGroups,
 }
 
 impl Server {
@@ -129,7 +130,7 @@ impl Call {
 
         check_group_name(group).map_err(|error| refusal(Code::SystemError, error.to_string()))?;
         let memory = self.take_memory(GROUP_BYTES)?;
-        let consumer = Arc::new(Consumer::new(group, &self.broker, &self.server().rosters));
+        let consumer = Arc::new(Consumer::new(group, &self.broker, &self.server().local_groups));
         consumers.insert(group.to_owned(), (Arc::clone(&consumer), memory));
 
         let client = Arc::clone(&self.client);

@@ -91,7 +91,7 @@ async fn serve_stream(
 ) -> End {
     let pool = &server.pool;
     let login = || Login::new(&pool.broker, Arc::clone(connection));
-    let mut logins = Logins { unsigned: login(), signed: login() };
+    let mut logins = Logins { unsigned: login(), signed: login(), admitted: None };
     if let Some(certificate) = tls::certificate_of(&stream) {
         logins.unsigned.log_in(Credentials::from_certificate(certificate)).await;
     }
@@ -175,15 +175,10 @@ async fn read_requests(
     let mut input = BufReader::with_capacity(BUFFER_BYTES, input);
     loop {
         let slot = Arc::clone(in_flight).acquire_owned().await.expect("it is never closed");
-        let login = if logins.signed.session().logged_in_user().is_some() {
-            &logins.signed
-        } else {
-            &logins.unsigned
-        };
         let (request, mut memory) = tokio::select! {
             biased;
             read = read_frame(&mut input, client) => read?,
-            _ = login.until_ended() => return Err(End::Dismissed),
+            () = logins.until_ended() => return Err(End::Dismissed),
         };
         if request.kind == Kind::Response {
             continue;

@@ -3,6 +3,7 @@
 //! A client sends a heartbeat only every 30 s, to all brokers. Each of them keeps it on its group's list in between, for as
 //! long as its connection is open, so a broker's failure changes no list.
 
+use super::local_groups::{LocalGroup, LocalGroups};
 use super::reply::{Answer, Code, Outgoing, refusal};
 use super::subscription::{Filter, Subscribed};
 use futures::future::BoxFuture;
@@ -16,9 +17,9 @@ use mq_port::StatePermit;
 use mq_types::{Offset, PartitionId};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Notify, SetOnce, mpsc, watch};
+use tokio::sync::{Notify, SetOnce, mpsc};
 use tokio::time::{Instant, sleep};
 
 /// The request that has a client divide the partitions anew.
@@ -30,25 +31,6 @@ const SILENCE_MAX: Duration = Duration::from_secs(120);
 /// Clients renew a lock every 20 s, and trust it for 30 s. The rest is for the message that they are working on.
 const LOCK_MS: u32 = 60_000;
 const CLIENT_ID_BYTES_MAX: usize = 255;
-
-/// The newest epoch of each group that has consumers on this broker. So all of them hear of a change at once.
-#[derive(Default)]
-pub(super) struct Rosters(Mutex<BTreeMap<String, Weak<watch::Sender<i32>>>>);
-
-impl Rosters {
-    fn epoch_of(&self, group: &str) -> Arc<watch::Sender<i32>> {
-        let mut all = self.0.lock();
-        if let Some(epoch) = all.get(group).and_then(Weak::upgrade) {
-            return epoch;
-        }
-        if all.len().is_power_of_two() {
-            all.retain(|_, epoch| epoch.strong_count() > 0);
-        }
-        let epoch = Arc::default();
-        all.insert(group.to_owned(), Arc::downgrade(&epoch));
-        epoch
-    }
-}
 
 /// What the client's last heartbeat has said.
 pub(super) struct Registration {
@@ -89,7 +71,7 @@ pub(super) struct Consumer {
     connection: u64,
     state: Mutex<State>,
     registered: Notify,
-    epoch: Arc<watch::Sender<i32>>,
+    local: Arc<LocalGroup>,
     /// Held during a commit, so that an older one cannot overtake it.
     committing: tokio::sync::Mutex<()>,
     /// Whether this connection may have put the member on the list. Held while the coordinator is told.
@@ -115,8 +97,14 @@ impl State {
     }
 }
 
+impl Drop for Consumer {
+    fn drop(&mut self) {
+        self.local.release(&self.state.lock().client_id, self.connection);
+    }
+}
+
 impl Consumer {
-    pub(super) fn new(group: &str, broker: &BrokerSession, rosters: &Rosters) -> Consumer {
+    pub(super) fn new(group: &str, broker: &BrokerSession, groups: &LocalGroups) -> Consumer {
         let state = State {
             broker: broker.clone(),
             called_at: Instant::now(),
@@ -132,7 +120,7 @@ impl Consumer {
             connection: rand::random::<u64>().max(1),
             state: Mutex::new(state),
             registered: Notify::new(),
-            epoch: rosters.epoch_of(group),
+            local: groups.open(group),
             committing: tokio::sync::Mutex::default(),
             may_be_listed: tokio::sync::Mutex::default(),
         }
@@ -167,7 +155,24 @@ impl Consumer {
         let mut state = self.state.lock();
         let old = std::mem::replace(&mut state.registration, registration);
         self.registered.notify_waiters();
+        match state.membership() {
+            Some(_) => self.local.claim(&state.client_id, self.connection),
+            None => self.local.release(&state.client_id, self.connection),
+        }
         old.and_then(|old| old.membership).as_ref() != state.membership()
+    }
+
+    /// Refuses the second of two programs with one client id. Both would take the same partitions.
+    pub(super) fn check_unique(&self) -> Answer<()> {
+        let state = self.state.lock();
+        if !self.local.is_claimed_by_another(&state.client_id, self.connection) {
+            return Ok(());
+        }
+        let why = format!(
+            "another member of group {:?} has the client id {:?}; give each program its own instanceName",
+            self.group, state.client_id
+        );
+        Err(refusal(Code::SystemError, why))
     }
 
     pub(super) fn is_idle(&self) -> bool {
@@ -183,18 +188,32 @@ impl Consumer {
         self.state.lock().lock_requests_count > 0
     }
 
-    /// Waits for the heartbeat with a topic's filter. A pull can overtake it, and an older filter could skip records.
+    /// A topic's filter, if a heartbeat has told this version. An older filter could skip records.
+    pub(super) fn known_filter(&self, topic: &str, version: i64) -> Option<Answer<Filter>> {
+        let state = self.state.lock();
+        let subscribed = state.registration.as_ref()?.subscriptions.get(topic)?;
+        (subscribed.version >= version).then(|| subscribed.filter.clone())
+    }
+
+    /// Waits for [`Consumer::known_filter`].
     pub(super) async fn filter(&self, topic: &str, version: i64) -> Answer<Filter> {
         loop {
             let registered = self.registered.notified();
-            if let Some(registration) = &self.state.lock().registration
-                && let Some(subscribed) = registration.subscriptions.get(topic)
-                && subscribed.version >= version
-            {
-                return subscribed.filter.clone();
+            if let Some(filter) = self.known_filter(topic, version) {
+                return filter;
             }
             registered.await;
         }
+    }
+
+    /// The ids of the group's members. A member that is missing would give up its partitions, so it joins again first.
+    pub(super) async fn members(&self) -> Result<Vec<String>, Error> {
+        let listed = self.ask(MemberAction::List(())).await?.client_ids;
+        if listed.contains(&self.state.lock().client_id) {
+            return Ok(listed);
+        }
+        self.report().await?;
+        Ok(self.ask(MemberAction::List(())).await?.client_ids)
     }
 
     /// Numbers a request about locks. Must be called in the order of the connection's requests.
@@ -272,7 +291,7 @@ impl Consumer {
             SelfAssigned { group: self.group.clone(), member, profile, member_action: Some(action) };
         Box::pin(async move {
             let roster = Roster::try_from(broker.groups().call(Request::SelfAssigned(request)).await?)?;
-            self.epoch.send_if_modified(|epoch| std::mem::replace(epoch, roster.epoch) != roster.epoch);
+            self.local.epoch.send_if_modified(|epoch| std::mem::replace(epoch, roster.epoch) != roster.epoch);
             Ok(roster)
         })
     }
@@ -293,7 +312,7 @@ impl Consumer {
             }
         };
         let notifying = async {
-            let mut epoch = self.epoch.subscribe();
+            let mut epoch = self.local.epoch.subscribe();
             while epoch.changed().await.is_ok() {
                 self.notify(outbox).await;
             }

@@ -7,7 +7,6 @@ use super::reply::{Answer, Code, Outgoing, refusal};
 use super::subscription::{Subscribed, SubscriptionData};
 use super::{names, transactions};
 use futures::future::join_all;
-use mq_broker::groups::MemberAction;
 use serde::Deserialize;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
@@ -145,13 +144,11 @@ pub(super) fn unregister(call: &Call, request: &Frame) -> Pending {
 
 pub(super) async fn members(call: Call, request: Frame) -> Answer<Outgoing> {
     let consumer = call.consumer(request.text("consumerGroup")?)?;
-    // A client that is missing from the list gives up its partitions, without knowing why.
-    consumer.report().await?;
-    let roster = consumer.ask(MemberAction::List(())).await?;
-    if roster.client_ids.is_empty() {
+    let members = consumer.members().await?;
+    if members.is_empty() {
         return Err(refusal(Code::NotAvailable, "the group has no members before their next heartbeats"));
     }
-    Ok(Outgoing::json(&json!({ "consumerIdList": roster.client_ids })))
+    Ok(Outgoing::json(&json!({ "consumerIdList": members })))
 }
 
 #[derive(Deserialize)]

@@ -46,6 +46,7 @@ fn read(call: &Call, request: &Frame) -> Answer<Asked> {
 
 pub(super) fn lock(call: &Call, request: &Frame) -> Answer<Pending> {
     let Asked { consumer, locks, queues } = read(call, request)?;
+    consumer.check_unique()?;
     Ok(Box::pin(async move {
         let granted = consumer.ask(MemberAction::Lock(locks.clone())).await?.granted;
         let locked = locks

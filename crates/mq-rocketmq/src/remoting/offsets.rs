@@ -6,7 +6,7 @@ use super::frame::Frame;
 use super::names;
 use super::reply::{Answer, Code, Outgoing, refusal};
 use mq_broker::access::{Operation, ResourceType};
-use mq_broker::groups::{FetchOffsets, Offsets, Request};
+use mq_broker::groups::{CommittedOffset, FetchOffsets, Offsets, Request};
 use mq_broker::image::Cut;
 use mq_broker::{FoundOffset, Isolation, OffsetSpec, ResolvedPartition, wall_ms};
 use mq_types::Offset;
@@ -49,24 +49,32 @@ pub(super) async fn earliest_time(call: Call, request: Frame) -> Answer<Outgoing
     Ok(Outgoing::success().with("timestamp", &first.appended_at_ms.unwrap_or(-1)))
 }
 
+async fn ask_coordinator(
+    call: &Call,
+    group: &str,
+    partition: &ResolvedPartition,
+) -> Answer<Option<CommittedOffset>> {
+    let fetch = FetchOffsets {
+        group: group.to_owned(),
+        partitions: vec![key_of(partition)],
+        ..FetchOffsets::default()
+    };
+    Ok(Offsets::try_from(call.broker.groups().call(Request::FetchOffsets(fetch)).await?)?.offsets.pop())
+}
+
 /// The offset at which the client is to go on, which is newer than any cut of the log so far.
-async fn fetch_committed(
+pub(super) async fn fetch_committed(
     call: &Call,
     consumer: &Consumer,
     partition: &ResolvedPartition,
 ) -> Answer<Option<Offset>> {
     let cut = call.broker.last_cut(partition);
     consumer.commit().await;
-    let fetch = FetchOffsets {
-        group: consumer.group.clone(),
-        partitions: vec![key_of(partition)],
-        ..FetchOffsets::default()
-    };
-    let found = Offsets::try_from(call.broker.groups().call(Request::FetchOffsets(fetch)).await?)?;
+    let found = ask_coordinator(call, &consumer.group, partition).await?;
     if let Some(cut) = cut {
         consumer.note_followed_cut(partition, cut.revision);
     }
-    Ok(found.offsets.first().map(|committed| Offset(committed.position.offset)))
+    Ok(found.map(|committed| Offset(committed.position.offset)))
 }
 
 pub(super) async fn committed(call: Call, request: Frame) -> Answer<Outgoing> {
@@ -76,15 +84,31 @@ pub(super) async fn committed(call: Call, request: Frame) -> Answer<Outgoing> {
         return Ok(reply(offset));
     }
 
-    // An empty partition counts as young. Told nothing, the client would ask for its end, and skip what arrives in between.
     let first = find(&call, &partition, OffsetSpec::Earliest).await?;
-    let is_young = first.offset == Offset(0)
-        && first.appended_at_ms.is_none_or(|ms| wall_ms() - ms < YOUNG_PARTITION_MS);
-    let starts_at_first = is_young || request.text("topic")?.starts_with(names::RETRY_PREFIX);
-    if starts_at_first && request.fields.get("setZeroIfNotFound") != Some("false") {
+    let is_retry = request.text("topic")?.starts_with(names::RETRY_PREFIX);
+    let may_guess = request.fields.get("setZeroIfNotFound") != Some("false");
+    if may_guess && (is_retry || starts_at_first(&call, &consumer.group, &partition, first).await?) {
         return Ok(reply(first.offset));
     }
     Ok(Outgoing::response(Code::NoOffset))
+}
+
+/// Whether a group without an offset begins at the partition's first record. Otherwise its client chooses, mostly the end.
+async fn starts_at_first(
+    call: &Call,
+    group: &str,
+    partition: &ResolvedPartition,
+    first: FoundOffset,
+) -> Answer<bool> {
+    // Told nothing of an empty partition, the client would ask for its end, and skip what arrives in between.
+    let Some(appended_at_ms) = first.appended_at_ms else { return Ok(true) };
+    if first.offset == Offset(0) && wall_ms() - appended_at_ms < YOUNG_PARTITION_MS {
+        return Ok(true);
+    }
+
+    // The partition may have been added while the group was away.
+    let of_oldest = ask_coordinator(call, group, &ResolvedPartition::of(&partition.topic, 0)?).await?;
+    Ok(of_oldest.is_some_and(|committed| committed.committed_at_ms <= appended_at_ms))
 }
 
 /// The truncation of the log that this position of a client may be older than. New records have the offsets behind it.

@@ -25,12 +25,14 @@ const HAS_FILTER: i32 = 4;
 
 /// How much of the log one pull reads and returns, unless one batch or message is larger. RocketMQ has the same limit.
 const PULL_BYTES: usize = 256 << 10;
+/// How many messages one pull returns. Programs rely on RocketMQ's limit.
+const PULL_MAX_COUNT: i64 = 32;
 /// How much a pull may decompress while it looks for records that match.
 const SEARCHED_BYTES_MAX: usize = 4 << 20;
 
 /// Where a pull's filter comes from.
 enum FilterSource {
-    Request(Filter),
+    Known(Filter),
     Heartbeat { version: i64 },
 }
 
@@ -58,6 +60,7 @@ pub(super) fn pull(mut call: Call, request: &Frame) -> Answer<Pending> {
     call.broker.refuse_early(Operation::Read, ResourceType::Group, group)?;
     let partition = call.partition(&topic, request.number("queueId")?)?;
     let consumer = call.consumer(group)?;
+    consumer.check_unique()?;
 
     let flags: i32 = request.number("sysFlag")?;
     if flags & COMMITS != 0
@@ -66,14 +69,7 @@ pub(super) fn pull(mut call: Call, request: &Frame) -> Answer<Pending> {
         // The read meets whatever refuses this.
         drop(offsets::note(&call, &consumer, &partition, Offset(offset)));
     }
-    let source = if flags & HAS_FILTER != 0 {
-        FilterSource::Request(parse_filter(
-            request.fields.get("expressionType"),
-            request.fields.get("subscription"),
-        )?)
-    } else {
-        FilterSource::Heartbeat { version: request.number_or("subVersion", 0)? }
-    };
+    let source = filter_source(request, flags, &consumer)?;
     let wait_ms =
         if flags & MAY_WAIT != 0 { request.number::<i64>("suspendTimeoutMillis")?.max(0) } else { 0 };
     let wait =
@@ -82,7 +78,7 @@ pub(super) fn pull(mut call: Call, request: &Frame) -> Answer<Pending> {
     call.broker = call.broker.reading(Isolation::Committed);
     let pull = Pull {
         cursor: Cursor::at(partition, request.number("queueOffset")?),
-        count_max: request.number::<i64>("maxMsgNums")?.max(1) as usize,
+        count_max: request.number::<i64>("maxMsgNums")?.clamp(1, PULL_MAX_COUNT) as usize,
         bytes_max: request.number_or("maxMsgBytes", i64::MAX)?.clamp(1, PULL_BYTES as i64) as usize,
         until: Instant::now() + wait,
         call,
@@ -92,11 +88,25 @@ pub(super) fn pull(mut call: Call, request: &Frame) -> Answer<Pending> {
     Ok(Box::pin(pull.answer(source)))
 }
 
+fn filter_source(request: &Frame, flags: i32, consumer: &Consumer) -> Answer<FilterSource> {
+    let language = request.fields.get("expressionType");
+    if flags & HAS_FILTER != 0 {
+        return parse_filter(language, request.fields.get("subscription")).map(FilterSource::Known);
+    }
+    let version = request.number_or("subVersion", 0)?;
+    match consumer.known_filter(request.text("topic")?, version) {
+        Some(filter) => filter.map(FilterSource::Known),
+        // The heartbeat may be 30 s away. Clients compare the tags themselves too, since RocketMQ compares only their hashes.
+        None if language == Some("TAG") => Ok(FilterSource::Known(None)),
+        None => Ok(FilterSource::Heartbeat { version }),
+    }
+}
+
 impl Pull {
     async fn answer(self, source: FilterSource) -> Answer<Outgoing> {
         let Pull { call, consumer, cursor, .. } = &self;
         let filter = match source {
-            FilterSource::Request(filter) => filter,
+            FilterSource::Known(filter) => filter,
             FilterSource::Heartbeat { version } => {
                 let unknown =
                     |_| refusal(Code::NoSubscription, "no heartbeat has told this subscription yet");
@@ -104,6 +114,11 @@ impl Pull {
             }
         };
         self.refuse_group_of_queue()?;
+        // Older clients pull from -1 when they have failed to fetch their offset.
+        if cursor.next < 0 {
+            let committed = Box::pin(offsets::fetch_committed(call, consumer, &cursor.partition)).await?;
+            return Box::pin(self.moved(committed)).await;
+        }
         if let Some(cut) = offsets::unfollowed_cut(call, consumer, &cursor.partition, cursor.offset())
             && let Some(offset) =
                 Box::pin(offsets::before_cut(call, consumer, &cursor.partition, cut)).await?

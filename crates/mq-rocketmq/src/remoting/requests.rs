@@ -4,10 +4,10 @@ use super::call::{Call, Client, Pending};
 use super::frame::{Frame, Kind};
 use super::reply::{Answer, Code, Outgoing, Refusal, refusal};
 use super::{heartbeat, locks, offsets, pull, retries, route, send, transactions};
-use mq_broker::OffsetSpec;
 use mq_broker::api::invalid;
 use mq_broker::auth::{Credentials, Meter};
 use mq_broker::image::BrokerInfo;
+use mq_broker::{BrokerSession, OffsetSpec};
 use mq_port::Login;
 use std::sync::Arc;
 
@@ -73,6 +73,18 @@ pub(super) struct Logins {
     /// Nobody, or the user of the connection's certificate.
     pub(super) unsigned: Login,
     pub(super) signed: Login,
+    /// The sender of the last request that was let in.
+    pub(super) admitted: Option<BrokerSession>,
+}
+
+impl Logins {
+    /// Completes when the client that was let in is not logged in any more, so that it cannot keep its connection.
+    pub(super) async fn until_ended(&self) {
+        match &self.admitted {
+            Some(client) => drop(client.until_session_ends().await),
+            None => std::future::pending().await,
+        }
+    }
 }
 
 /// The signed text is the values of the other fields in the order of their names, and then the body.
@@ -140,6 +152,7 @@ pub(super) async fn begin(
     }
 
     responder.is_admitted = true;
+    logins.admitted = Some(call.broker.clone());
     (responder, dispatch(call, asked, request).await)
 }
 

@@ -19,7 +19,7 @@ impl FrontEnd for Remoting {
             settings: *self,
             state_budget: StateBudget::new(STATE_LIMITS),
             producer_groups: Arc::default(),
-            rosters: Default::default(),
+            local_groups: Default::default(),
         });
         Box::pin(async move {
             let serve = |number, slot, socket| connection::serve(Arc::clone(&server), number, slot, socket);
