@@ -75,7 +75,7 @@ impl Trial {
 
     async fn replace_rules(&self, administrator: &BrokerSession, rules: &BTreeSet<Rule>) {
         let wanted = BTreeSet::from_iter(rules.iter().cloned().map(|mut rule| {
-            if rule.resource.name.starts_with(char::is_uppercase) {
+            if rule.resource.name.contains(char::is_uppercase) {
                 rule.resource.name = self.name(&rule.resource.name);
             }
             rule

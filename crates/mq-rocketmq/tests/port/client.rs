@@ -13,7 +13,7 @@ use tonic::Streaming;
 use tonic::transport::Channel;
 
 pub(crate) struct Server {
-    started: Started,
+    pub(crate) started: Started,
     pub(crate) address: SocketAddr,
 }
 
@@ -27,7 +27,15 @@ pub(crate) struct Client {
 
 /// A broker with the topic `t`, and a client of that.
 pub(crate) async fn start() -> (Server, Client) {
-    let started = mq_testkit::start(|options| options.limits = mq_testkit::patient(options.limits)).await;
+    start_with(|_| {}).await
+}
+
+pub(crate) async fn start_with(adjust: impl FnOnce(&mut mq_broker::Options)) -> (Server, Client) {
+    let started = mq_testkit::start(|options| {
+        options.limits = mq_testkit::patient(options.limits);
+        adjust(options);
+    })
+    .await;
     let ((listener, address), pool) =
         (mq_testkit::listen().await, Pool::new(started.broker.clone(), Limits::default()));
     tokio::spawn(mq_port::serve(

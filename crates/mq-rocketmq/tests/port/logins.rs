@@ -6,10 +6,10 @@ use mq_rocketmq::wire::{self, Code, SystemProperties};
 use mq_testkit::permissions::{Trial, USER, trials};
 use ring::hmac;
 
-const SECRET: &str = "only-for-tests";
+pub(crate) const SECRET: &str = "only-for-tests";
 
 /// Enforces rules. The users `admin` and [`USER`] have keys of their own names.
-async fn secure(server: &Server) {
+pub(crate) async fn secure(server: &Server) {
     let administrator = server.administrator();
     let change = async |change| administrator.access().change(change, false).await.expect("it is valid");
     for (name, roles) in [("admin", vec!["admin".to_owned()]), (USER, vec![])] {

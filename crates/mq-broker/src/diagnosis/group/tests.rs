@@ -16,7 +16,7 @@ fn a_member_is_reported_when_it_misses_two_heartbeats_or_keeps_a_revoked_partiti
     {
         let mut member = MemberDescription { silent_ms, interval_ms: 1_000, ..Default::default() };
         member.assignment.revoking.push(HeldPartition { changed_at_ms: revoked_at_ms, ..Default::default() });
-        assert_eq!(code_and_since(member_finding(&member, 10_000)), expected);
+        assert_eq!(code_and_since(member_finding(&GroupDescription::default(), &member, 10_000)), expected);
     }
 }
 
