@@ -78,6 +78,21 @@ impl LoadedConfig {
                 }
             }
         }
+        self.check_advertised(may_be_exposed, problems);
+        if config.log.preallocate_bytes > config.log.segment_bytes {
+            let [configured, _] = self.configured_first(["log.preallocate_bytes", "log.segment_bytes"]);
+            let at = self.source(configured);
+            problems.push(format!(
+                "{at}: log.preallocate_bytes is {} bytes, more than log.segment_bytes with {}; set \
+                 log.preallocate_bytes to at most as much",
+                config.log.preallocate_bytes, config.log.segment_bytes
+            ));
+        }
+    }
+
+    /// Finds listeners for which the broker would have no address to give out.
+    fn check_advertised(&self, may_be_exposed: bool, problems: &mut Vec<String>) {
+        let config = &self.config;
         let unadvertised = [
             ("grpc", "clients", config.grpc.listen, config.grpc.advertise.is_empty()),
             (
@@ -113,15 +128,6 @@ impl LoadedConfig {
                     listen.len()
                 ));
             }
-        }
-        if config.log.preallocate_bytes > config.log.segment_bytes {
-            let [configured, _] = self.configured_first(["log.preallocate_bytes", "log.segment_bytes"]);
-            let at = self.source(configured);
-            problems.push(format!(
-                "{at}: log.preallocate_bytes is {} bytes, more than log.segment_bytes with {}; set \
-                 log.preallocate_bytes to at most as much",
-                config.log.preallocate_bytes, config.log.segment_bytes
-            ));
         }
     }
 

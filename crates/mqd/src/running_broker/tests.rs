@@ -101,7 +101,7 @@ const PASSED_ON: &[(&str, &str)] = &[
     ("oidc.console_origins", "https://token.example"),
 ];
 /// Keys that `mqd` uses itself. They are tested with the process and the configuration.
-const USED_BY_MQD: [&str; 18] = [
+const USED_BY_MQD: [&str; 19] = [
     "broker.stop_timeout",
     "grpc.listen",
     "http.listen",
