@@ -93,6 +93,8 @@ fn credentials(request: &Frame) -> Option<Credentials> {
     let is_signed = |name: &str| name != "Signature" && (name != "SecurityToken" || request.is_java);
     let mut fields = Vec::from_iter(request.fields.iter().filter(|(name, _)| is_signed(name)));
     fields.sort_unstable();
+    // Java's binary header has the fields of a signed send or pull twice.
+    fields.dedup();
     let head = String::from_iter(fields.into_iter().map(|(_, value)| value));
     let digest = request.fields.get("Signature").unwrap_or_default();
     Some(Credentials::from_signed_request(key_id, digest, head.into(), request.body.clone()))
