@@ -12,6 +12,7 @@ pub mod network;
 pub mod originals;
 pub mod process;
 pub mod recorded;
+pub mod remoting;
 pub mod secured;
 pub mod stored;
 pub mod toolchain;

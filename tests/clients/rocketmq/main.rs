@@ -4,6 +4,7 @@
 //! `all`. One whose toolchain is missing is skipped.
 
 mod kills;
+mod remoting;
 
 use mq_tests::process::{self, Mqd, free_address};
 use mq_tests::secured::{mqctl, stdout};
@@ -95,8 +96,11 @@ fn main() {
         |it: &Language| why_skipped(it.probes).inspect(|why| println!("{}: {why}", it.name)).is_none();
     let languages =
         Vec::from_iter([PYTHON, NODE, JAVA].into_iter().filter(|it| is_named(it.name) && can_run(it)));
+    if is_named("remoting") {
+        remoting::run();
+    }
     if languages.is_empty() {
-        return eprintln!("to run RocketMQ's clients, name their languages, or `all`");
+        return eprintln!("to run RocketMQ's clients for gRPC, name their languages, or `all`");
     }
     thread::scope(|scope| {
         languages
@@ -117,6 +121,17 @@ fn timed(what: &str, work: impl FnOnce()) {
     println!("ok {:>5.1} s  {what}", begun.elapsed().as_secs_f64());
 }
 
+/// Enforces rules on a new broker, whose administrator `app` has a password and an access key.
+fn enforce_rules(data_dir: &Path, grpc: std::net::SocketAddr) {
+    let run = |line: &str| stdout(&mqctl(&format!("--local {} {line}", data_dir.display())));
+    stdout(&mqctl(&format!("--brokers {grpc} healthcheck --timeout 1m")));
+    let secret = data_dir.with_file_name("secret");
+    fs::write(&secret, SECRET).expect("the directory is writable");
+    run(&format!("user create app --role admin --new-password-file {}", secret.display()));
+    run(&format!("key create app --id app --secret-file {}", secret.display()));
+    run("auth enforce");
+}
+
 /// Runs all programs side by side, against a broker that has no certificates and enforces rules.
 fn run_programs(languages: &[Language]) {
     let (dir, [grpc, admin, kafka, rocketmq]) = (process::scratch(), std::array::from_fn(|_| free_address()));
@@ -126,12 +141,7 @@ fn run_programs(languages: &[Language]) {
     command.args(["--zeromq-listen", &ports.map(|(topic, address)| format!("{address}={topic}")).join(",")]);
     let mut mqd = Mqd::start_by(command, &data_dir, grpc, admin);
     let run = |line: &str| stdout(&mqctl(&format!("--local {} {line}", data_dir.display())));
-    stdout(&mqctl(&format!("--brokers {grpc} healthcheck --timeout 1m")));
-    let secret = dir.path().join("secret");
-    fs::write(&secret, SECRET).expect("the directory is writable");
-    run(&format!("user create app --role admin --new-password-file {}", secret.display()));
-    run(&format!("key create app --id app --secret-file {}", secret.display()));
-    run("auth enforce");
+    enforce_rules(&data_dir, grpc);
     let program = |language: &Language, line: &str| {
         let fill_in = |line: String, (topic, address): &(&str, std::net::SocketAddr)| {
             line.replace(&format!("@{topic}"), &address.to_string())

@@ -1,4 +1,6 @@
 import java.io.OutputStream;
+import org.apache.rocketmq.client.ClientConfig;
+import org.apache.rocketmq.client.impl.MQClientManager;
 
 /**
  * A workload for fault runs: {@code Faults NAMESRV produce [FIRST_NUMBER]} or {@code Faults NAMESRV
@@ -43,6 +45,17 @@ final class Faults {
     }
     System.out.print(line.append('\n'));
     System.out.flush();
+  }
+
+  /** A client would choose at random, and could miss the broker that gets the fault. */
+  static void beginAtFirst(ClientConfig client, String nameServers) {
+    Clients.setAddresses(client, nameServers.split(";")[0]);
+  }
+
+  /** Gives a client all name servers. It stays with its present one until that fails. */
+  static void allowAll(ClientConfig client, String nameServers) {
+    var instance = MQClientManager.getInstance().getOrCreateMQClientInstance(client);
+    instance.getMQClientAPIImpl().updateNameServerAddressList(nameServers);
   }
 
   static void awaitEndOfInput() throws Exception {

@@ -28,10 +28,12 @@ final class FaultsConsumer {
     var concurrent = member("concurrent", "plain", "delayed", "transaction");
     concurrent.registerMessageListener((MessageListenerConcurrently) this::takeConcurrent);
     concurrent.start();
+    Faults.allowAll(concurrent, nameServers);
 
     var orderly = member("orderly", "ordered");
     orderly.registerMessageListener((MessageListenerOrderly) this::takeOrderly);
     orderly.start();
+    Faults.allowAll(orderly, nameServers);
     Faults.print("ready");
 
     // There is no shutdown: it would unlock the queues while the listener is still in them.
@@ -41,7 +43,7 @@ final class FaultsConsumer {
   private DefaultMQPushConsumer member(String group, String... kinds) throws Exception {
     var strategy = new AllocateMessageQueueAveragely();
     var consumer = new DefaultMQPushConsumer(Faults.PREFIX + group, Clients.hook(), strategy);
-    Clients.setAddresses(consumer, nameServers);
+    Faults.beginAtFirst(consumer, nameServers);
     consumer.setInstanceName(name + "-" + group);
     consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
     for (String kind : kinds) {

@@ -24,17 +24,21 @@ final class FaultsProducer implements TransactionListener {
     SendResult run(String topic, long number) throws Exception;
   }
 
+  private final String nameServers;
   private final TransactionMQProducer producer;
   private volatile boolean isStopping;
 
   FaultsProducer(String nameServers) {
+    this.nameServers = nameServers;
     producer = new TransactionMQProducer(Faults.PREFIX + "producer", Clients.hook());
-    Clients.setAddresses(producer, nameServers);
+    Faults.beginAtFirst(producer, nameServers);
     producer.setTransactionListener(this);
   }
 
   void run(long firstNumber) throws Exception {
     producer.start();
+    producer.fetchPublishMessageQueues(Faults.PREFIX + "plain");
+    Faults.allowAll(producer, nameServers);
     Faults.print("ready");
 
     var threads = List.of(
