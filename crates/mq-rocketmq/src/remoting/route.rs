@@ -82,5 +82,14 @@ fn addresses(call: &Call, request: &Frame) -> Vec<String> {
         crc32fast::hash(call.broker.session().address.ip().to_string().as_bytes()) as usize
             % brokers.len().max(1)
     };
-    brokers.iter().cycle().skip(first).take(names_count).map(|broker| broker.endpoint.clone()).collect()
+    let spell = if request.is_java { with_padded_port } else { str::to_owned };
+    brokers.iter().cycle().skip(first).take(names_count).map(|broker| spell(&broker.endpoint)).collect()
+}
+
+/// The same address as `host:09876`, so that Java's client, which has a connection for each text, gives its name server one
+/// of its own. It leaves a name server only if that connection is closed, and its pulls would keep opening it to a broker that
+/// hangs. With the usual text it also sends a heartbeat on each new connection, which never ends at a broker that closes them.
+fn with_padded_port(endpoint: &str) -> String {
+    let (host, port) = endpoint.rsplit_once(':').expect("an endpoint has a port");
+    format!("{host}:0{port}")
 }

@@ -156,3 +156,14 @@ async fn without_automatic_creation_only_the_topics_of_groups_are_created() {
     }
     assert_eq!(Vec::from_iter(both.server.administrator().image().names.keys()), ["retry.eu.a.-.b", "t"]);
 }
+
+#[tokio::test]
+async fn java_gets_the_address_of_its_name_server_in_another_spelling() {
+    let both = Both::start().await;
+    let mut client = both.connect("a").await;
+    let route: serde_json::Value =
+        serde_json::from_slice(&client.ok(client.about_queue(105)).await.body).unwrap();
+    let address = route["brokerDatas"][0]["brokerAddrs"]["0"].as_str().unwrap();
+    assert_ne!(address, both.address.to_string());
+    assert_eq!(address.parse(), Ok(both.address));
+}
