@@ -19,6 +19,9 @@ use mq_types::{Offset, QuorumId};
 const SCAN_BYTES: usize = 4_000;
 /// The longest that a scan waits for a free thread, in microseconds. Much can happen to its leader meanwhile.
 const SCAN_WAIT_US_MAX: u64 = 800_000;
+/// For how long scans stay slow after the other faults, so that they also meet the jobs that were put off until then. The
+/// time in which a queue must drain could not cover them for ever.
+const SLOW_AFTER_FAULTS_US: u64 = 20_000_000;
 
 /// The record at this location, and when it was appended there; `None`: there is none.
 pub(crate) fn read_record(
@@ -37,7 +40,8 @@ impl Broker {
         let mut random = Random::new(context.now_us() ^ scan.queue, "scans");
         let is_slow = self.config.jobs.is_some_and(|options| random.one_in(options.slow_scans_one_in))
             || (scan.filter.is_some() && random.one_in(3));
-        let wait_us = if is_slow { random.below(SCAN_WAIT_US_MAX) } else { 0 };
+        let may_be_slow = context.now_us() < self.config.safety_us + SLOW_AFTER_FAULTS_US;
+        let wait_us = if is_slow && may_be_slow { random.below(SCAN_WAIT_US_MAX) } else { 0 };
         let event =
             Event::Scan { broker: self.index, incarnation: self.incarnation, shard, scan: Box::new(scan) };
         context.schedule_after(self.disk.read_us() + wait_us, event);

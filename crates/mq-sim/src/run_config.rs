@@ -36,7 +36,7 @@ pub enum Scenario {
     Queues,
     /// Any faults, and in every run bits flip often and replicas heal.
     Corruption,
-    /// No flipped bits, and every run has filters, recalls, half messages and access keys.
+    /// No flipped bits, and every run has filters, recalls, half messages, scheduled records and access keys.
     Decisions,
     /// Any faults, and every run has a store, tiered topics, backups and restores.
     Archive,
