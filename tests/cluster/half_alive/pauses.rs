@@ -3,9 +3,12 @@
 //! Broker 1 leads everything, and the clients of `flows.py` begin there, with their defaults.
 //! `MQ_FAULTS` can name some of the faults, separated by commas.
 
+mod classic;
+
 use super::{Frozen, Scene, address, own_disk, put_first_broker_on};
 use crate::chaos::disks::SlowSyncs;
 use mq_tests::cluster::BROKERS;
+use mq_tests::file_system::FileSystem;
 use mq_tests::network::Network;
 use mq_tests::process::{program, scratch};
 use mq_tests::toolchain::{run_to_success, shell};
@@ -200,49 +203,73 @@ fn measure(fault: Fault) -> BTreeMap<&'static str, Duration> {
 
     let mut clients = Clients::start(fault);
     clients.wait_for_all();
-    for number in 0..8 {
-        scene.wait_for_success(&format!("partition move @groups/{number} --to 1,2,3"));
-    }
-    for topic in TOPICS.iter().chain(&["amqp"]) {
-        scene.wait_for_success(&format!("partition transfer {topic}/0 --to 1"));
-    }
+    let partitions = TOPICS.iter().chain(&["amqp"]).map(|topic| format!("{topic}/0"));
+    let_first_broker_lead(&mut scene, partitions);
     clients.watch_until(Instant::now() + SETTLING);
     clients.wait_for_all();
 
     let begun = Instant::now();
-    let slow_syncs = |scene: &Scene| SlowSyncs::attach(&scene.cluster, &[0], &dir.path().join("strace"));
-    let _slow = (fault == Fault::SlowDisk).then(|| slow_syncs(&scene).expect("strace is installed"));
-    let _frozen = (fault == Fault::HungDisk).then(|| Frozen::new(disk.path()));
+    let _lasting = inflict(fault, &mut scene, &disk, dir.path(), &mut |end| clients.watch_until(end));
+    clients.watch_until(begun + WATCHED_FOR);
+    clients.longest_pauses(begun)
+}
+
+/// Moves the leaders of all coordinators, and of these partitions.
+fn let_first_broker_lead(scene: &mut Scene, partitions: impl Iterator<Item = String>) {
+    for number in 0..8 {
+        scene.wait_for_success(&format!("partition move @groups/{number} --to 1,2,3"));
+    }
+    for partition in partitions {
+        scene.wait_for_success(&format!("partition transfer {partition} --to 1"));
+    }
+}
+
+/// Gives broker 1 a fault. One of its disk lasts until the result is dropped.
+fn inflict<'disk>(
+    fault: Fault,
+    scene: &mut Scene,
+    disk: &'disk FileSystem,
+    dir: &Path,
+    watch_until: &mut dyn FnMut(Instant),
+) -> impl Sized + use<'disk> {
+    let slow_syncs = |scene: &Scene| SlowSyncs::attach(&scene.cluster, &[0], &dir.join("strace"));
+    let slow = (fault == Fault::SlowDisk).then(|| slow_syncs(scene).expect("strace is installed"));
+    let frozen = (fault == Fault::HungDisk).then(|| Frozen::new(disk.path()));
     match fault {
         Fault::Killed => scene.cluster.kill(0),
         Fault::CutOff => scene.change_links(Network::cut, &[1, 2]),
         Fault::WrongMtu => scene.network.drop_large_packets(0),
         Fault::BrokenLink => scene.change_links(Network::cut, &[1]),
-        Fault::Flapping => flap(&scene, &mut clients, begun),
+        Fault::Flapping => flap(scene, watch_until),
         Fault::Paused => scene.cluster.process(0).signal(Signal::STOP),
         Fault::SlowDisk | Fault::HungDisk => {}
     }
-    clients.watch_until(begun + WATCHED_FOR);
-    clients.longest_pauses(begun)
+    (slow, frozen)
 }
 
-fn flap(scene: &Scene, clients: &mut Clients, begun: Instant) {
+fn flap(scene: &Scene, watch_until: &mut dyn FnMut(Instant)) {
+    let begun = Instant::now();
     for third in 0..3 {
         let cut_at = begun + WATCHED_FOR / 3 * third;
-        clients.watch_until(cut_at);
+        watch_until(cut_at);
         scene.change_links(Network::cut, &[1, 2]);
-        clients.watch_until(cut_at + OUTAGE);
+        watch_until(cut_at + OUTAGE);
         scene.change_links(Network::heal, &[1, 2]);
     }
+}
+
+fn wanted_faults() -> Vec<Fault> {
+    let wanted = std::env::var("MQ_FAULTS").ok();
+    let is_wanted = |fault: &Fault| wanted.as_ref().is_none_or(|names| names.contains(&format!("{fault:?}")));
+    let faults = Vec::from_iter(FAULTS.into_iter().filter(is_wanted));
+    assert!(!faults.is_empty(), "MQ_FAULTS names none of {FAULTS:?}");
+    faults
 }
 
 #[test]
 #[ignore = "needs root, strace and Python, and takes five minutes: cargo xtask long"]
 fn the_client_of_each_port_goes_on_under_each_fault() {
-    let wanted = std::env::var("MQ_FAULTS").ok();
-    let is_wanted = |fault: &Fault| wanted.as_ref().is_none_or(|names| names.contains(&format!("{fault:?}")));
-    let faults = Vec::from_iter(FAULTS.into_iter().filter(is_wanted));
-    assert!(!faults.is_empty(), "MQ_FAULTS names none of {FAULTS:?}");
+    let faults = wanted_faults();
     install();
 
     let mut too_long = Vec::new();

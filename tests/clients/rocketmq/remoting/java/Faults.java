@@ -1,4 +1,5 @@
 import java.io.OutputStream;
+import java.util.concurrent.atomic.AtomicInteger;
 import org.apache.rocketmq.client.ClientConfig;
 import org.apache.rocketmq.client.impl.MQClientManager;
 
@@ -53,9 +54,16 @@ final class Faults {
   }
 
   /** Gives a client all name servers. It stays with its present one until that fails. */
-  static void allowAll(ClientConfig client, String nameServers) {
+  static void allowAll(ClientConfig client, String nameServers) throws Exception {
     var instance = MQClientManager.getInstance().getOrCreateMQClientInstance(client);
     instance.getMQClientAPIImpl().updateNameServerAddressList(nameServers);
+
+    // The list is shuffled. A client that had chosen the present one from it would try the next.
+    var remoting = instance.getMQClientAPIImpl().getRemotingClient();
+    int present = remoting.getNameServerAddressList().indexOf(nameServers.split(";")[0]);
+    var index = remoting.getClass().getDeclaredField("namesrvIndex");
+    index.setAccessible(true);
+    ((AtomicInteger) index.get(remoting)).set(present);
   }
 
   static void awaitEndOfInput() throws Exception {

@@ -13,8 +13,8 @@ import org.apache.rocketmq.common.message.MessageExt;
 /** One member of the concurrent group of a fault run, and one of its orderly group. */
 final class FaultsConsumer {
   private static final int REFUSE_EVERY = 7;
-  /** A queue gets a message every 200 ms. Two holders overlap only if handling takes a while. */
-  private static final int HANDLING_MS = 40;
+  /** A queue gets a message every 800 ms. Two holders overlap only if handling takes a while. */
+  private static final int HANDLING_MS = 160;
 
   private final String nameServers;
   private final String name;

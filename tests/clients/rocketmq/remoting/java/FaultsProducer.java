@@ -14,7 +14,7 @@ import org.apache.rocketmq.common.message.MessageExt;
  * <p>A line of input stops the sends. Check-backs are still answered until the input closes.
  */
 final class FaultsProducer implements TransactionListener {
-  private static final int INTERVAL_MS = 50;
+  private static final int INTERVAL_MS = 200;
   /** The delay of level 2. */
   private static final int DELAY_MS = 5000;
   private static final int ROLLBACK_EVERY = 3;
