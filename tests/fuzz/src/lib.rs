@@ -21,6 +21,7 @@ mod live_broker;
 pub mod log_operations;
 pub mod peer_message;
 mod recovered;
+pub mod remoting_frames;
 pub mod rocketmq_texts;
 pub mod segment_recovery;
 pub mod state_log;
@@ -41,7 +42,7 @@ pub struct Target {
 }
 
 /// All fuzz targets.
-pub const TARGETS: [Target; 14] = [
+pub const TARGETS: [Target; 16] = [
     Target { name: "batch_decoder", check: batch_decoder::check, seeds: batch_decoder::seeds },
     Target { name: "segment_recovery", check: segment_recovery::check, seeds: segment_recovery::seeds },
     Target { name: "state_log", check: state_log::check, seeds: state_log::seeds },
@@ -52,6 +53,12 @@ pub const TARGETS: [Target; 14] = [
     Target { name: "kafka_request", check: kafka_request::check, seeds: kafka_request::seeds },
     Target { name: "condition", check: condition::check, seeds: condition::seeds },
     Target { name: "rocketmq_texts", check: rocketmq_texts::check, seeds: rocketmq_texts::seeds },
+    Target { name: "remoting_json", check: remoting_frames::check_json, seeds: remoting_frames::json_seeds },
+    Target {
+        name: "remoting_binary",
+        check: remoting_frames::check_binary,
+        seeds: remoting_frames::binary_seeds,
+    },
     Target { name: "zmtp_frames", check: zmtp_frames::check, seeds: zmtp_frames::seeds },
     Target { name: "http_request", check: http_request::check, seeds: http_request::seeds },
     Target { name: "archive_object", check: archive_object::check, seeds: archive_object::seeds },

@@ -94,3 +94,8 @@ fn the_corpus_of_the_kafka_request_passes() {
 fn the_corpora_of_filters_handles_zmtp_and_http_pass() {
     ["condition", "rocketmq_texts", "zmtp_frames", "http_request"].into_iter().for_each(run);
 }
+
+#[test]
+fn the_corpora_of_remoting_headers_pass() {
+    ["remoting_json", "remoting_binary"].into_iter().for_each(run);
+}

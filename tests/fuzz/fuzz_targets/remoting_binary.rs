@@ -1,0 +1,10 @@
+//! Fuzzes RocketMQ's binary headers: `cargo fuzz` feeds it; built otherwise, it replays the files it is given.
+#![cfg_attr(fuzzing, no_main)]
+
+#[cfg(fuzzing)]
+libfuzzer_sys::fuzz_target!(|data: &[u8]| mq_fuzz::remoting_frames::check_binary(data));
+
+#[cfg(not(fuzzing))]
+fn main() -> std::io::Result<()> {
+    mq_fuzz::replay("remoting_binary")
+}
