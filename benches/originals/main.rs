@@ -61,7 +61,12 @@ fn main() -> Result<()> {
             1,
             &[
                 ("AMQP: publish to ack", amqp::measure),
-                ("RocketMQ: send to delivery", rocketmq::measure),
+                ("RocketMQ: send to delivery", |run, cluster, entry| {
+                    rocketmq::measure(&rocketmq::GRPC, run, cluster, entry)
+                }),
+                ("remoting: send to delivery", |run, cluster, entry| {
+                    rocketmq::measure(&rocketmq::REMOTING, run, cluster, entry)
+                }),
                 ("ZeroMQ: PUSH to PULL", zeromq::measure),
             ],
         )?);

@@ -1,4 +1,4 @@
-//! RocketMQ's Java client with 256 sends in flight and a push consumer, on mq and on a RocketMQ that runs already.
+//! RocketMQ's Java clients with 256 sends in flight and a push consumer, on mq and on a RocketMQ that runs already.
 //!
 //! RocketMQ is not started here, since some of its ports cannot be kept to loopback by settings.
 
@@ -12,20 +12,53 @@ use std::cell::RefCell;
 use std::io::{BufRead, BufReader, Write};
 use std::process::Stdio;
 
-pub(crate) fn measure(run: &Run, cluster: &mut Cluster, entry: &mut Entry) -> Result<()> {
-    let named = std::env::var("MQ_ROCKETMQ").unwrap_or_default();
+/// One of RocketMQ's two protocols.
+pub(crate) struct Protocol {
+    /// The variable with the address and the process ids of RocketMQ.
+    variable: &'static str,
+    /// The flag for mq's listener.
+    flag: &'static str,
+    /// The directory of the client.
+    directory: &'static str,
+    round_count: usize,
+    /// The JVMs need more than the first turn to reach their speed.
+    warm_up_rounds: usize,
+}
+
+pub(crate) const GRPC: Protocol = Protocol {
+    variable: "MQ_ROCKETMQ",
+    flag: "--rocketmq-listen",
+    directory: "rocketmq",
+    round_count: 20_000,
+    warm_up_rounds: 1,
+};
+pub(crate) const REMOTING: Protocol = Protocol {
+    variable: "MQ_ROCKETMQ_REMOTING",
+    flag: "--rocketmq-remoting-listen",
+    directory: "remoting",
+    round_count: 100_000,
+    warm_up_rounds: 5,
+};
+
+pub(crate) fn measure(
+    protocol: &Protocol,
+    run: &Run,
+    cluster: &mut Cluster,
+    entry: &mut Entry,
+) -> Result<()> {
+    let &Protocol { variable, flag, directory, round_count, warm_up_rounds } = protocol;
+    let named = std::env::var(variable).unwrap_or_default();
     let Some((original, process_ids)) = named.split_once(' ') else {
-        entry.notes.push(
-            "skipped: MQ_ROCKETMQ does not have the address and the process ids of a RocketMQ".to_owned(),
-        );
+        entry
+            .notes
+            .push(format!("skipped: {variable} does not have the address and the process ids of a RocketMQ"));
         return Ok(());
     };
     let process_ids: Vec<u32> =
-        process_ids.split_whitespace().map(str::parse).collect::<Result<_, _>>().context("MQ_ROCKETMQ")?;
-    let (address, dir) =
-        (cluster.brokers[0].restart_listening("--rocketmq-listen", "")?.to_string(), cluster.dir.path());
+        process_ids.split_whitespace().map(str::parse).collect::<Result<_, _>>().context(variable)?;
+    let (address, dir) = (cluster.brokers[0].restart_listening(flag, "")?.to_string(), cluster.dir.path());
     let mut java =
-        Java::install("rocketmq", &["Load.java"], run.target.join("tmp/originals/rocketmq"))?.command();
+        Java::install(directory, &["Load.java"], run.target.join("tmp/originals").join(directory))?.command();
     // One JVM serves all rounds, so it is as warm for one side as for the other.
     let mut client = java
         .args(["-Duser.home=.", "Load"])
@@ -35,7 +68,7 @@ pub(crate) fn measure(run: &Run, cluster: &mut Cluster, entry: &mut Entry) -> Re
         .spawn()?;
     let lines = RefCell::new(BufReader::new(client.stdout.take().context("it is piped")?).lines());
     let round = |processes: &[u32], address: &str| {
-        let (records, mut medians) = (Records::new(run, 20_000), [0.0; 2]);
+        let (records, mut medians) = (Records::new(run, round_count), [0.0; 2]);
         let round = Round::of(processes, records, || {
             writeln!(client.stdin.as_ref().context("it is piped")?, "{address} {}", records.count)?;
             let line = lines.borrow_mut().next().context("the client has failed")??;
@@ -47,8 +80,9 @@ pub(crate) fn measure(run: &Run, cluster: &mut Cluster, entry: &mut Entry) -> Re
         })?;
         anyhow::Ok((round, medians))
     };
-    // The JVMs need more than one turn to reach their speed.
-    round(&process_ids, original)?;
+    for _ in 0..warm_up_rounds {
+        round(&process_ids, original)?;
+    }
     let results =
         by_turns(run, dir, [&|| round(&cluster.process_ids(), &address), &|| round(&process_ids, original)])?;
     client.wait()?;
