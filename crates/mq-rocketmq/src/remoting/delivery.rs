@@ -63,7 +63,8 @@ pub(super) struct Place<'a> {
 
 /// The id from which clients read a broker's address and a commit log offset.
 pub(super) fn offset_id(host: SocketAddrV4, commit_log_offset: i64) -> String {
-    format!("{:08X}{:08X}{commit_log_offset:016X}", host.ip().to_bits(), host.port())
+    let address = u128::from(host.ip().to_bits()) << 32 | u128::from(host.port());
+    format!("{:032X}", address << 64 | u128::from(commit_log_offset.cast_unsigned()))
 }
 
 /// The content of a record, with an id that a client can name it by, and a body that it can read.

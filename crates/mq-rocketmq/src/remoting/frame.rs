@@ -92,6 +92,10 @@ pub struct Fields {
 impl Fields {
     /// Adds a field.
     pub fn push(&mut self, name: &str, value: &dyn Display) {
+        self.push_with(name, |text| write!(text, "{value}").expect("a string takes any text"));
+    }
+
+    fn push_with(&mut self, name: &str, write_value: impl FnOnce(&mut String)) {
         if self.places.is_empty() {
             self.text.reserve(256);
             self.places.reserve(16);
@@ -99,7 +103,7 @@ impl Fields {
         let start = self.text.len();
         self.text.push_str(name);
         let middle = self.text.len();
-        write!(self.text, "{value}").expect("a string takes any text");
+        write_value(&mut self.text);
         self.places.push((start..middle, middle..self.text.len()));
     }
 
@@ -119,7 +123,7 @@ impl Fields {
         if self.places.len() == FIELDS_MAX_COUNT {
             return Err(Malformed(format!("a header has at most {FIELDS_MAX_COUNT} fields")));
         }
-        self.push(name, &value);
+        self.push_with(name, |text| text.push_str(value));
         Ok(())
     }
 }
@@ -284,12 +288,42 @@ fn decode_json(header: &[u8]) -> Result<Frame, Malformed> {
     })
 }
 
-/// The text of a JSON string. Any other value stands for itself: the client for C++ writes numbers without quotes.
-fn unquoted(raw: &RawValue) -> serde_json::Result<Cow<'_, str>> {
-    let raw = raw.get();
-    match raw.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
-        Some(inner) if inner.contains('\\') => serde_json::from_str::<String>(raw).map(Cow::Owned),
-        inner => Ok(Cow::Borrowed(inner.unwrap_or(raw))),
+/// A field's name or value. The client for C++ writes numbers and booleans without quotes.
+struct Text<'a>(Cow<'a, str>);
+
+struct TextVisitor;
+
+impl<'de> Deserialize<'de> for Text<'de> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Text<'de>, D::Error> {
+        deserializer.deserialize_any(TextVisitor).map(Text)
+    }
+}
+
+impl<'de> Visitor<'de> for TextVisitor {
+    type Value = Cow<'de, str>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a string, a whole number or a boolean")
+    }
+
+    fn visit_borrowed_str<E>(self, text: &'de str) -> Result<Self::Value, E> {
+        Ok(text.into())
+    }
+
+    fn visit_str<E>(self, text: &str) -> Result<Self::Value, E> {
+        Ok(text.to_owned().into())
+    }
+
+    fn visit_i64<E>(self, number: i64) -> Result<Self::Value, E> {
+        Ok(number.to_string().into())
+    }
+
+    fn visit_u64<E>(self, number: u64) -> Result<Self::Value, E> {
+        Ok(number.to_string().into())
+    }
+
+    fn visit_bool<E>(self, value: bool) -> Result<Self::Value, E> {
+        Ok(value.to_string().into())
     }
 }
 
@@ -307,10 +341,8 @@ impl<'de> Visitor<'de> for Fields {
     }
 
     fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Fields, A::Error> {
-        while let Some((name, value)) = map.next_entry::<&RawValue, Option<&RawValue>>()? {
-            let Some(value) = value else { continue };
-            let name = unquoted(name).map_err(de::Error::custom)?;
-            let value = unquoted(value).map_err(de::Error::custom)?;
+        while let Some((Text(name), value)) = map.next_entry()? {
+            let Some(Text(value)) = value else { continue };
             self.push_received(&name, &value).map_err(de::Error::custom)?;
         }
         Ok(self)
