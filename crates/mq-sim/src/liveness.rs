@@ -15,6 +15,7 @@ use mq_model::api::Isolation;
 use mq_model::image::{Assignment, Drain};
 use mq_types::persist::ReplicaHealth;
 use mq_types::{BrokerId, Index, Offset, QuorumId};
+use std::cell::RefCell;
 use std::ops::Range;
 
 /// How often to check a condition, in microseconds.
@@ -95,9 +96,7 @@ pub(crate) fn check(world: &mut World) -> Result<(), String> {
         })?;
     }
     // While a leader appends, its followers are an entry behind, and only chance would show them equal.
-    // With an archive, tombstones wait for an upload, and the smaller log may be uploaded again. Each takes a pass.
-    let rest_us = REST_US_MAX * if world.context.archive.is_some() { 3 } else { 1 };
-    wait_behind_compaction(world, rest_us, "idle partitions keep writing", partitions_are_at_rest)?;
+    wait_for_rest(world)?;
     let until_us = world.context.now_us() + EQUAL_US_MAX;
     wait(world, until_us, "replicas do not converge", |world| {
         replicas_are_equal(world).and_then(|()| producer_tables_are_equal(world))
@@ -185,10 +184,25 @@ fn membership_is_settled(world: &World) -> Result<(), String> {
     badly_led.map_or(Ok(()), |quorum| Err(format!("a damaged replica of quorum {quorum} leads")))
 }
 
-/// Whether no partition has committed anything for longer than it takes from one pass of retention to the next.
-fn partitions_are_at_rest(world: &World) -> Result<(), String> {
+/// Waits until each partition has been at rest, and then until all are at once. That can take longer: after a clock was
+/// ahead, each notes the present time once, whenever that has caught up with its own log.
+fn wait_for_rest(world: &mut World) -> Result<(), String> {
+    // With an archive, tombstones wait for an upload, and the smaller log may be uploaded again. Each takes a pass.
+    let rest_us = REST_US_MAX * if world.context.archive.is_some() { 3 } else { 1 };
+    let restless = RefCell::new(world.clients.partitions());
+    wait_behind_compaction(world, rest_us, "idle partitions keep writing", |world| {
+        remove_resting(world, &mut restless.borrow_mut())
+    })?;
+
+    let all_rest = |world: &World| remove_resting(world, &mut world.clients.partitions());
+    all_rest(world)
+        .or_else(|_| wait_behind_compaction(world, rest_us, "idle partitions write in turn", all_rest))
+}
+
+/// Removes the partitions that have committed nothing for longer than it takes from one pass of retention to the next.
+/// Fails if some are left.
+fn remove_resting(world: &World, busy: &mut Vec<QuorumId>) -> Result<(), String> {
     let quiet_us_min = world.config.retention_interval_ms * 1_000 + 2 * TICK_US;
-    let mut busy = world.clients.partitions();
     busy.retain(|quorum| {
         world.context.now_us() - world.context.history.last_commit_at_us(*quorum) < quiet_us_min
     });
