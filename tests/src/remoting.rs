@@ -47,12 +47,11 @@ impl Library {
         let run = |line: &str| run_to_success(self.shell(line, work_dir));
         run(&format!("cp -R '{}/.' .", self.sources().display()));
         match self {
-            Library::Java4 => {
-                [&format!("{MAVEN} -Drocketmq.version=4.9.8 -Pacl"), JAVAC].into_iter().for_each(run)
-            }
-            Library::Java5 | Library::Spring => [MAVEN, JAVAC].into_iter().for_each(run),
-            Library::Go => run("go build -o checks ."),
+            Library::Go => return run("go build -o checks ."),
+            Library::Java4 => run(&format!("{MAVEN} -Drocketmq.version=4.9.8 -Pacl")),
+            Library::Java5 | Library::Spring => run(MAVEN),
         }
+        run(JAVAC);
     }
 
     /// Starts Go's program, or Java with these options and its main class. Logs and offsets go below `home`.

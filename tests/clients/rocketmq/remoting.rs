@@ -41,7 +41,7 @@ pub(crate) fn run() {
             let expected =
                 fs::read_to_string(library.sources().join("expected.txt")).expect("it is in the repository");
             let check = move || {
-                assert_eq!(stdout(&program.output().expect("there is a shell")), expected, "{library:?}")
+                assert_eq!(stdout(&program.output().expect("there is a shell")), expected, "{library:?}");
             };
             scope.spawn(move || timed(&format!("remoting: {library:?} {words}"), check));
         }

@@ -49,7 +49,7 @@ pub(crate) fn answer_self_assigned(
         MemberAction::Lock(locks) => roster.granted = lock(draft, membership, &request, &locks)?,
         MemberAction::Unlock(locks) => unlock(draft, membership, &request, &locks),
         MemberAction::Commit(positions) => {
-            roster.granted = commit(draft, membership, &request, positions.offsets)?
+            roster.granted = commit(draft, membership, &request, positions.offsets)?;
         }
     }
     roster.epoch = draft.group(name).map_or(0, |group| group.info.epoch);

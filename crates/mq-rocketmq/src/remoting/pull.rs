@@ -141,7 +141,7 @@ impl Pull {
             }
             match read {
                 Ok(reply) if reply.frame.code == Code::NothingNew as i32 && !left.is_zero() => {
-                    self.wait().await
+                    self.wait().await;
                 }
                 Err(error) if error.reason() == ErrorReason::OffsetOutOfRange => {
                     return Box::pin(self.moved(None)).await;

@@ -38,7 +38,7 @@ pub(super) async fn end(call: Call, request: Frame) -> Answer<Outgoing> {
     match request.number("commitOrRollback")? {
         UNDECIDED => {}
         decision @ (COMMIT | ROLLBACK) => {
-            _ = call.broker.halves().resolve_short(handle, decision == COMMIT).await?
+            _ = call.broker.halves().resolve_short(handle, decision == COMMIT).await?;
         }
         other => {
             return Err(refusal(Code::SystemError, format!("{other} is neither a commit nor a rollback")));
