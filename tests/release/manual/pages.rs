@@ -34,6 +34,7 @@ pages! {
         management: "docs/use/management.md" needs NOTHING,
     move_from_rabbitmq: "docs/use/move-from-rabbitmq.md" needs A_BROKER,
     rocketmq: "docs/use/rocketmq.md" needs NOTHING,
+    rocketmq_classic: "docs/use/rocketmq-classic.md" needs NOTHING,
     zeromq: "docs/use/zeromq.md" needs NOTHING,
     halves: "docs/use/halves.md" needs A_BROKER,
     tiering: "docs/use/tiering.md" needs A_BROKER,
