@@ -192,6 +192,8 @@ async fn produce_half_and_kill(
     let partitions =
         partitions.with_context(|| format!("the replicas were not in sync after {IN_SYNC_WAIT:?}"))??;
     let killed = partitions[partition].leader_id;
+    let spared = tokio::time::timeout(IN_SYNC_WAIT, until_spared(client, killed)).await;
+    spared.with_context(|| format!("the cluster could not spare a broker after {IN_SYNC_WAIT:?}"))??;
 
     let begun = Instant::now();
     cluster.kill(killed.cast_unsigned()).await?;
@@ -219,6 +221,17 @@ async fn partitions_in_sync(client: &Client) -> anyhow::Result<Vec<Partition>> {
         let partitions = client.describe_topic(TOPIC).await?.partitions;
         if partitions.iter().all(is_in_sync) {
             return Ok(partitions);
+        }
+        tokio::time::sleep(IN_SYNC_POLL_INTERVAL).await;
+    }
+}
+
+/// Waits until no quorum needs this broker. In a new cluster, the founder is the controller's only voter for a moment.
+async fn until_spared(client: &Client, broker_id: i32) -> anyhow::Result<()> {
+    loop {
+        let check = client.check_stop(broker_id).await?;
+        if check.can_stop && check.without_redundancy_count == 0 {
+            return Ok(());
         }
         tokio::time::sleep(IN_SYNC_POLL_INTERVAL).await;
     }
