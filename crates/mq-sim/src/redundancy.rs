@@ -85,6 +85,10 @@ pub(crate) fn check_quorum(
         // A damaged replica goes on. Whether it heals is checked at the end of the run.
         let is_as_it_should = match info.health {
             ReportedHealth::Sound => true,
+            // A snapshot can bring a peer's incomplete state, and at these levels no report of damage is taken back.
+            ReportedHealth::Damaged if brokers[0].config.level < mq_types::Level::THIRD => {
+                assignment.ids().any(|replica| has_flipped_bits(brokers, quorum, replica))
+            }
             ReportedHealth::Damaged => has_flipped_bits(brokers, quorum, info.replica),
             ReportedHealth::Lost => false,
         };
