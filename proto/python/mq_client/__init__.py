@@ -4,9 +4,30 @@ from queue import Empty
 
 from ._async_client import AsyncClient
 from ._client import Client
+from ._consumer import AsyncConsumer, Consumer
 from ._durable_queue import Queue
 from ._errors import Error
 from ._jobs import Job
 from ._messages import Batch, Record, Stored
+from ._outbox import Sent
+from ._producer import AsyncProducer, Producer
+from ._worker import AsyncWorker, Worker
 
-__all__ = ["AsyncClient", "Batch", "Client", "Empty", "Error", "Job", "Queue", "Record", "Stored"]
+__all__ = [
+    "AsyncClient",
+    "AsyncConsumer",
+    "AsyncProducer",
+    "AsyncWorker",
+    "Batch",
+    "Client",
+    "Consumer",
+    "Empty",
+    "Error",
+    "Job",
+    "Producer",
+    "Queue",
+    "Record",
+    "Sent",
+    "Stored",
+    "Worker",
+]

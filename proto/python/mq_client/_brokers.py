@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import base64
-import logging
+import copy
+import math
 import os
 import time
 from collections.abc import Callable, Iterable
@@ -12,10 +13,9 @@ from typing import Any
 
 import grpc  # type: ignore[import-untyped,unused-ignore]
 
-from ._errors import Error
+from ._calls import Call, T
+from ._errors import Error, of_status
 from ._messages import POOL, message
-
-log = logging.getLogger("mq_client")
 
 #: The longest timeout, in seconds. Brokers remember an idempotency key for at least twice as long.
 TIMEOUT_MAX = 60.0
@@ -78,6 +78,32 @@ class Brokers:
         self._channels: dict[str, Any] = {}
         self._methods: dict[tuple[str, str], Any] = {}
 
+    def for_background(self) -> Brokers:
+        """The same brokers with blocking connections of their own, which outlive the client's and its event loop."""
+        brokers = copy.copy(self)
+        brokers.is_closed = False
+        brokers._api = grpc
+        brokers._channels = {}
+        brokers._methods = {}
+        return brokers
+
+    def call(self, call: Call[T], timeout: float = math.inf) -> T:
+        """Makes a blocking call, and repeats it for up to `timeout` seconds or the client's timeout."""
+        attempts = Attempts(self, call, timeout)
+        while True:
+            broker = self.current
+            try:
+                return self.attempt(call, broker, attempts.timeout())
+            except Error as error:
+                pause = attempts.pause_after(broker, error)
+            time.sleep(pause)
+
+    def attempt(self, call: Call[T], broker: str, timeout: float) -> T:
+        try:
+            return call.result(self.method(broker, call.method)(call.request, timeout=timeout, metadata=self.metadata()))
+        except grpc.RpcError as status:
+            raise of_status(broker, status) from None
+
     def metadata(self) -> list[tuple[str, str]]:
         if self._basic is not None:
             return [("authorization", f"Basic {self._basic}")]
@@ -118,27 +144,38 @@ class Brokers:
         self.is_closed = True
         return list(self._channels.values())
 
+    def disconnect(self) -> None:
+        """Closes blocking connections, which cancels their calls."""
+        for channel in self.close():
+            channel.close()
+
 
 class Attempts:
     """The attempts of one call, which end at the client's timeout."""
 
-    def __init__(self, brokers: Brokers, wait: float = 0.0) -> None:
-        """`wait` is how long the broker may hold the call, in seconds."""
+    def __init__(self, brokers: Brokers, call: Call[Any], timeout: float = math.inf) -> None:
+        timeout = min(timeout, brokers.timeout)
         self._brokers = brokers
-        self._deadline = time.monotonic() + brokers.timeout + wait
-        self._next_limit = _FIRST_ATTEMPT + wait
+        self._idempotency_key = call.idempotency_key
+        self._deadline = time.monotonic() + timeout + call.wait
+        # A broker that hangs must leave time to try another.
+        share = timeout / 2 if len(brokers.addresses) > 1 else timeout
+        self._next_limit = min(_FIRST_ATTEMPT, share) + call.wait
         self._pause = _PAUSE_MIN
         self._is_in_doubt = False
 
     def timeout(self) -> float:
         """How long the next attempt may take, in seconds."""
-        return min(self._next_limit, max(self._deadline - time.monotonic(), _PAUSE_MIN))
+        return max(min(self._next_limit, self._deadline - time.monotonic()), _PAUSE_MIN)
 
     def pause_after(self, broker: str, error: Error) -> float:
         """How long to wait before the next attempt, in seconds. Raises the error if there is none."""
         # A refusal says nothing about the attempts before it.
         self._is_in_doubt |= error.outcome_unknown
         error.outcome_unknown = self._is_in_doubt
+        error.idempotency_key = self._idempotency_key
+        if error.may_pass:
+            self._brokers.leave(broker)  # also after the last attempt, for the sake of the next call
         if error.reason == "DEADLINE_EXCEEDED":
             self._next_limit = float("inf")
 
@@ -146,14 +183,4 @@ class Attempts:
         if not error.may_pass or self._brokers.is_closed or time.monotonic() + pause >= self._deadline:
             raise error from None
         self._pause *= 2
-        self._brokers.leave(broker)
         return pause
-
-
-def reconnect_pause(brokers: Brokers, broker: str, error: Error) -> float:
-    """How long a stream waits before it opens again, which it tries for ever. Raises an error that does not pass."""
-    if not error.may_pass:
-        raise error from None
-    log.warning("reconnecting: %s", error.message)
-    brokers.leave(broker)
-    return 0.5

@@ -6,10 +6,22 @@ import uuid
 from collections.abc import Callable, Mapping
 from typing import Any, Generic, TypeVar
 
-from ._errors import of_item
-from ._messages import Batch, Records, Stored, as_records, message
+from ._errors import log, of_item
+from ._messages import (
+    Batch,
+    Record,
+    Records,
+    Stored,
+    as_records,
+    message,
+    origin,
+    with_origin,
+)
 
 T = TypeVar("T")
+
+#: The broker's limit of lock tokens in one request.
+TOKENS_MAX = 10_000
 
 
 class Call(Generic[T]):
@@ -21,11 +33,49 @@ class Call(Generic[T]):
         self.result = result
         #: How long the broker may hold the call, in seconds.
         self.wait = wait
+        self.idempotency_key: str | None = getattr(request, "idempotency_key", None)
 
 
 def create_topic(topic: str, partitions: int, configs: Mapping[str, str] | None) -> Call[None]:
     request = message("CreateTopicRequest")(topic=topic, partition_count=partitions, configs=configs)
     return Call("AdminService.CreateTopic", request, lambda _: None)
+
+
+def topic_differences(topic: str, partitions: int, configs: Mapping[str, str] | None) -> Call[list[str]]:
+    """Returns how an existing topic differs from what `create_topic` was asked for."""
+
+    def differences(response: Any) -> list[str]:
+        actual = {**response.topic.configs, "partitions": response.topic.partition_count}
+        wanted = {**(configs or {}), "partitions": partitions or actual["partitions"]}
+        return [f"{key} is {actual.get(key, 'unset')}, not {value}" for key, value in wanted.items() if actual.get(key) != value]
+
+    return Call("AdminService.DescribeTopic", message("DescribeTopicRequest")(topic=topic), differences)
+
+
+def check_topic(topic: str) -> Call[None]:
+    """Fails if the topic does not exist. Unlike DescribeTopic, the call asks no other broker."""
+    request = message("DescribeConfigsRequest")(scope="CONFIG_SCOPE_TOPIC", name=topic, keys=["cleanup.policy"])
+    return Call("AdminService.DescribeConfigs", request, lambda _: None)
+
+
+def partition_count(topic: str) -> Call[int]:
+    request = message("DescribeTopicRequest")(topic=topic)
+    return Call("AdminService.DescribeTopic", request, lambda response: response.topic.partition_count)
+
+
+def init_producer() -> Call[Any]:
+    """Returns the message mq.v1.ProducerIdentity."""
+
+    def identity(response: Any) -> Any:
+        return message("ProducerIdentity")(producer_id=response.producer_id, producer_epoch=response.producer_epoch)
+
+    return Call("ProducerService.InitProducer", message("InitProducerRequest")(), identity)
+
+
+def append(topic: str, partition: int, records: list[Record], identity: Any) -> Call[int]:
+    """Returns the offset of the first record."""
+    request = message("ProduceRequest")(topic=topic, partition=partition, records=records, producer=identity)
+    return Call("ProducerService.Produce", request, lambda response: response.partitions[0].base_offset)
 
 
 def produce(
@@ -41,14 +91,20 @@ def produce(
 
 
 def atomic(writes: Mapping[str, Records], commit: Any, idempotency_key: str | None) -> Call[Stored]:
+    if not hasattr(writes, "items"):
+        raise TypeError(f"the records to write have the type {type(writes).__name__}; expected a dict by topic, or {{}}")
     request = message("ProduceAtomicRequest")(idempotency_key=_or_random(idempotency_key), commit=commit)
     for topic, records in writes.items():
         request.writes.add(topic=topic, records=as_records(records))
     return Call("ProducerService.ProduceAtomic", request, _stored)
 
 
-def offsets(group: str, next_offsets: Mapping[tuple[str, int], int]) -> Any:
-    """The message mq.v1.GroupOffsets, without a member."""
+def offsets(group: str | None, next_offsets: Mapping[tuple[str, int], int] | None) -> Any:
+    """The message mq.v1.GroupOffsets, without a member, or None."""
+    if next_offsets is None:
+        if group is not None:
+            log.warning("group=%r has no effect without offsets; nothing is committed", group)
+        return None
     commit = message("GroupOffsets")(group=group)
     for (topic, partition), offset in next_offsets.items():
         commit.offsets.add(topic_partition={"topic": topic, "partition": partition}, next_offset=offset)
@@ -63,7 +119,7 @@ def fetch(topic: str, partition: int, offset: int, wait: float) -> Call[Batch]:
         for fetched in response.partitions:
             if fetched.HasField("error"):
                 raise of_item(fetched.error)
-            return Batch(topic, partition, fetched.records, fetched.next_offset)
+            return Batch(topic, partition, with_origin(fetched.records, origin(fetched.topic_partition)), fetched.next_offset)
         return Batch(topic, partition, [], offset)
 
     return Call("ConsumerService.Fetch", request, batch, wait)

@@ -3,25 +3,24 @@
 from __future__ import annotations
 
 import os
-import queue
-import threading
-import time
-from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
-from typing import Any, TypeVar
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 
 import grpc  # type: ignore[import-untyped,unused-ignore]
 
-from . import _calls, _groups, _jobs
-from ._brokers import Attempts, Brokers, reconnect_pause
-from ._errors import Error, of_status
+from . import _calls
+from ._background import begin_closing_all, close_all
+from ._batches import BatchMember
+from ._brokers import Brokers
+from ._consumer import Consumer
+from ._errors import Error, log
+from ._jobs import Jobs
+from ._member import RecordMember
 from ._messages import Batch, Record, Records, Stored
-
-T = TypeVar("T")
-
-#: How long a stream that ends waits for the broker to store its last commits and acks, in seconds.
-CLOSE_WAIT = 2.0
+from ._outbox import Outbox
+from ._processor import Processor
+from ._producer import Producer, resolve
+from ._worker import Worker
 
 
 class Client:
@@ -48,10 +47,14 @@ class Client:
     def create_topic(self, topic: str, partitions: int = 0, configs: Mapping[str, str] | None = None) -> None:
         """Creates a topic, unless it exists. With 0 partitions it gets the cluster's default."""
         try:
-            self._call(_calls.create_topic(topic, partitions, configs))
+            self._brokers.call(_calls.create_topic(topic, partitions, configs))
         except Error as error:
             if error.reason != "TOPIC_EXISTS":
                 raise
+            if partitions or configs:
+                with suppress(Error):  # describing needs a permission of its own
+                    for difference in self._brokers.call(_calls.topic_differences(topic, partitions, configs)):
+                        log.warning("the topic %s exists, and is left unchanged: %s", topic, difference)
 
     def produce(
         self,
@@ -62,11 +65,11 @@ class Client:
         partition: int | None = None,
         idempotency_key: str | None = None,
     ) -> Stored:
-        """Stores a record or several, once and durably. `key` is for those that are only a value.
+        """Stores a record or several, once and durably. `key` is for those that have none of their own.
 
         With an `idempotency_key`, the program may repeat the call too, for five minutes by default.
         """
-        return self._call(_calls.produce(topic, records, key, partition, idempotency_key))
+        return self._brokers.call(_calls.produce(topic, records, key, partition, idempotency_key))
 
     def produce_atomic(
         self,
@@ -77,33 +80,44 @@ class Client:
         idempotency_key: str | None = None,
     ) -> Stored:
         """Stores records by topic, and a group's next offsets by topic and partition: all or nothing."""
-        commit = None if offsets is None else _calls.offsets(group or "", offsets)
-        return self._call(_calls.atomic(writes, commit, idempotency_key))
+        return self._brokers.call(_calls.atomic(writes, _calls.offsets(group, offsets), idempotency_key))
 
     def fetch(self, topic: str, offset: int = 0, *, partition: int = 0, wait: float = 0.5) -> Batch:
         """The records from an offset on, up to about 1 MiB. There are none if none comes within `wait` seconds."""
-        return self._call(_calls.fetch(topic, partition, offset, wait))
+        return self._brokers.call(_calls.fetch(topic, partition, offset, wait))
 
-    def consume(self, group: str, topics: str | Iterable[str], *, from_end: bool = False) -> Generator[Record, None, None]:
-        """This member's share of the records, each at least once. A new group begins at the start, or `from_end`."""
-        batches = self.consume_batches(group, topics, from_end=from_end)
-        try:
-            for batch in batches:
-                yield from batch.records
-        finally:
-            batches.close()
+    def producer(self, *, linger: float = 0.005, buffer_bytes: int = 32 << 20) -> Producer:
+        """A producer that sends in the background. A record waits up to `linger` seconds for others to join its batch."""
+        return Producer(Outbox(self._brokers, linger, buffer_bytes, resolve))
+
+    def consume(
+        self,
+        group: str,
+        topics: str | Iterable[str],
+        *,
+        from_end: bool = False,
+        auto_commit: bool = True,
+        rebalance_timeout: float | None = None,
+    ) -> Consumer[Record]:
+        """This member's share of the records, each at least once. A new group begins at the start, or `from_end`.
+
+        With `auto_commit`, asking for more records commits the previous ones. Another member waits up to
+        `rebalance_timeout` seconds for the records that this one is working on.
+        """
+        return Consumer(RecordMember(self._brokers, group, topics, from_end, auto_commit, rebalance_timeout))
 
     def consume_batches(
-        self, group: str, topics: str | Iterable[str], *, from_end: bool = False
-    ) -> Generator[Batch, None, None]:
-        """The same as `consume`, by partition. A batch is committed when the program asks for the next one."""
-        start = _groups.start(group, topics, from_end, is_atomic=False)
-        while not self._brokers.is_closed:
-            with self._stream(_groups.METHOD) as (send, responses):
-                send(start)
-                for response in responses:
-                    yield _groups.batch(response, is_atomic=False)
-                    send(_groups.PROCESSED)
+        self,
+        group: str,
+        topics: str | Iterable[str],
+        *,
+        from_end: bool = False,
+        auto_commit: bool = True,
+        rebalance_timeout: float | None = None,
+        max_records: int | None = None,
+    ) -> Consumer[Batch]:
+        """The same as `consume`, in batches of one partition. Without `max_records`, their size adapts to the program."""
+        return Consumer(BatchMember(self._brokers, group, topics, from_end, auto_commit, rebalance_timeout, max_records))
 
     def process(
         self,
@@ -112,132 +126,47 @@ class Client:
         handler: Callable[[Batch], Mapping[str, Records]],
         *,
         from_end: bool = False,
+        rebalance_timeout: float | None = None,
+        max_records: int | None = None,
     ) -> None:
         """Stores what `handler` returns for each batch, by topic, exactly once. Runs until it raises, or the client is closed.
 
-        After a failure the handler may get the same records again, so it should have no other effect.
+        After a failure, or results that are too large for one request, the handler gets the same records again. So it should
+        have no other effect.
         """
-        start = _groups.start(group, topics, from_end, is_atomic=True)
-        while not self._brokers.is_closed:
-            with self._stream(_groups.METHOD) as (send, responses), ThreadPoolExecutor(1) as storing:
-                send(start)
-                # The handler works on a batch while the one before is stored. Its results wait for that to succeed.
-                stored = storing.submit(lambda: True)
-                for response in responses:
-                    batch = _groups.batch(response, is_atomic=True)
-                    call = _calls.atomic(handler(batch) if batch.records else {}, batch.commit, None)
-                    if not stored.result():
-                        break
-                    stored = storing.submit(self._store, call, send)
-                stored.result()
-
-    def _store(self, call: _calls.Call[Stored], send: Callable[[Any], None]) -> bool:
-        """Stores the results of a batch. After a failure it ends the stream, whose next batch would skip this one."""
-        is_stored = False
+        processor = Processor(self._brokers, group, topics, from_end, rebalance_timeout, max_records)
         try:
-            self._call(call)
-            is_stored = True
-        except Error as error:
-            if not self._brokers.is_closed:
-                _groups.check_failed_call(error)
+            while (batch := processor.run(processor.read(processor.take_one))) is not None:
+                processor.run(processor.store(batch, handler(batch) if batch.records else {}))
         finally:
-            send(_groups.PROCESSED if is_stored else None)
-        return is_stored
+            processor.close()
 
     def work(
-        self, group: str, topics: str | Iterable[str], *, prefetch: int = 1, lock: float = 1800.0
-    ) -> Generator[_jobs.Job, None, None]:
-        """The jobs of a queue, each for one worker. If this one dies or leaves the loop, its jobs go to the others.
+        self,
+        group: str,
+        topics: str | Iterable[str],
+        *,
+        prefetch: int | None = None,
+        lock: float | None = None,
+        auto_accept: bool = True,
+    ) -> Worker:
+        """The jobs of a queue, each for one worker. If this one dies or is closed, its unsettled jobs go to the others.
 
-        It holds up to `prefetch` jobs, each for up to `lock` seconds.
+        With `auto_accept`, asking for more jobs accepts the previous ones. The worker holds up to `prefetch` jobs; by default,
+        as many as its first read asks for. A lock lasts `lock` seconds, and is renewed in `run` or without `auto_accept`.
         """
-        worker = _jobs.Worker(group, topics, prefetch, lock)
-        while not self._brokers.is_closed:
-            try:
-                with self._stream(_jobs.METHOD) as (send, responses):
-                    worker.begin(send)
-                    yield from _run_jobs(worker, responses)
-            finally:
-                self._acknowledge(group, worker.take_unconfirmed())
-
-    def _acknowledge(self, group: str, acks: list[Any]) -> None:
-        if not acks or self._brokers.is_closed:
-            return
-        try:
-            _jobs.warn_of_failed_acks(self._call(_calls.acknowledge(group, acks)))
-        except Error as error:
-            _jobs.warn_of_failed_acks([str(error)])
+        return Worker(Jobs(self._brokers, group, topics, prefetch, lock, auto_accept))
 
     def close(self) -> None:
-        """Closes the connections, which ends the loops of all threads."""
-        for channel in self._brokers.close():
-            channel.close()
+        """Closes the client with its consumers, workers and producers, which ends the loops of all threads."""
+        try:
+            close_all(self._brokers)
+        finally:
+            self._brokers.disconnect()
+            begin_closing_all(self._brokers)  # another thread may have started one meanwhile
 
     def __enter__(self) -> Client:  # noqa: PYI034 - Python 3.9 has no Self
         return self
 
     def __exit__(self, *_: object) -> None:
         self.close()
-
-    def _call(self, call: _calls.Call[T]) -> T:
-        attempts = Attempts(self._brokers, call.wait)
-        while True:
-            broker = self._brokers.current
-            method = self._brokers.method(broker, call.method)
-            try:
-                return call.result(method(call.request, timeout=attempts.timeout(), metadata=self._brokers.metadata()))
-            except grpc.RpcError as status:
-                pause = attempts.pause_after(broker, of_status(broker, status))
-            except Error as error:
-                pause = attempts.pause_after(broker, error)
-            time.sleep(pause)
-
-    @contextmanager
-    def _stream(self, name: str) -> Iterator[tuple[Callable[[Any], None], Iterator[Any]]]:
-        """A function that sends, and the responses. These end where the caller should open another stream."""
-        broker = self._brokers.current
-        requests: queue.SimpleQueue[Any] = queue.SimpleQueue()
-        stream = self._brokers.method(broker, name, is_stream=True)(iter(requests.get, None), metadata=self._brokers.metadata())
-
-        def responses() -> Iterator[Any]:
-            try:
-                yield from stream
-            except grpc.RpcError as status:
-                if not self._brokers.is_closed:
-                    time.sleep(reconnect_pause(self._brokers, broker, of_status(broker, status)))
-
-        try:
-            yield requests.put, responses()
-        finally:
-            requests.put(None)
-            _wait_for_end(stream)
-
-
-def _run_jobs(worker: _jobs.Worker, responses: Iterator[Any]) -> Generator[_jobs.Job, None, None]:
-    try:
-        for response in responses:
-            worker.handle(response)
-            while worker.waiting:
-                job = worker.waiting.popleft()
-                yield job
-                job.accept()
-    except GeneratorExit:
-        worker.stop()
-        with suppress(Error):
-            for response in responses:
-                if worker.has_stopped(response):
-                    break
-        raise
-
-
-def _wait_for_end(stream: Any) -> None:
-    """The broker ends a stream that is half-closed when it has stored all that came before."""
-    if not stream.done():
-        timer = threading.Timer(CLOSE_WAIT, stream.cancel)
-        timer.daemon = True
-        with suppress(grpc.RpcError, RuntimeError):  # no thread can start while the interpreter ends
-            timer.start()
-            for _ in stream:
-                pass
-        timer.cancel()
-    stream.cancel()

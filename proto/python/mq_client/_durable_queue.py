@@ -3,28 +3,26 @@
 from __future__ import annotations
 
 import math
-import threading
 import time
 from collections.abc import Iterable
 from queue import Empty
 from typing import Any, Generic, TypeVar, cast
 
-from . import _calls, _jobs
-from ._brokers import log
+from . import _calls
 from ._client import Client
-from ._errors import Error, of_item
+from ._errors import Error, log, of_item
+from ._held_items import UNNAMED, HeldItems
+from ._jobs import Decision, Jobs, warn_of_failed_acks
 from ._messages import message
 from ._pickling import Pickling
 
 T = TypeVar("T")
 
-#: How long an item stays locked after its process has died, in seconds. A thread renews the locks three times as often.
+#: How long an item stays locked after its process has died, in seconds.
 _LOCK = 15.0
 #: How long one pull waits at most, and how often `join` looks, in seconds.
 _PULL_WAIT = 5.0
 _JOIN_INTERVAL = 0.05
-#: The broker's limit for one request.
-_TOKENS_MAX = 10_000
 
 
 class Queue(Generic[T]):
@@ -37,14 +35,13 @@ class Queue(Generic[T]):
     def __init__(
         self, topic: str, client: Client | None = None, *, group: str = "workers", classes: Iterable[type] = ()
     ) -> None:
+        if client is not None and not isinstance(client, Client):
+            raise TypeError(f"client has the type {type(client).__name__}; expected a Client")
         self._topic = topic
         self._group = group
         self._client = client or Client()
         self._pickling = Pickling(classes)
-        self._mutex = threading.Lock()
-        #: The thread that has got each item, by lock token, the oldest first.
-        self._held: dict[bytes, int] = {}
-        self._is_renewing = False
+        self._held = HeldItems(self._client._brokers, group, _LOCK)
         self._open()
 
     def _open(self) -> None:
@@ -58,15 +55,9 @@ class Queue(Generic[T]):
             self._open_queue()
 
     def _open_queue(self) -> None:
-        """A stream creates its queue, and with a limit of 0 it locks nothing."""
+        """A stream creates its queue, and with a limit of 0 it locks nothing. With one message each way, it is a unary call."""
         start = {"group": self._group, "topics": [self._topic], "first_limit": 0}
-        deadline = time.monotonic() + self._client._brokers.timeout
-        while time.monotonic() < deadline:
-            with self._client._stream(_jobs.METHOD) as (send, responses):
-                send(message("StreamingPullRequest")(start=start))
-                if next(responses, None) is not None:
-                    return
-        raise Error("UNAVAILABLE", f"no broker has opened the queue of {self._topic!r}", may_pass=True)
+        self._client._brokers.call(_calls.Call(Jobs.METHOD, message("StreamingPullRequest")(start=start), lambda _: None))
 
     def put(self, item: T, block: bool = True, timeout: float | None = None) -> None:
         """Returns when the item is durable. The queue is never full, so `block` and `timeout` have no effect."""
@@ -93,23 +84,20 @@ class Queue(Generic[T]):
                 item = self._pickling.loads(delivery.record.value)
             except Exception as error:  # noqa: BLE001 - bytes that are no pickle raise nearly anything
                 log.warning("offset %d of %s becomes a dead letter: %r", delivery.record.offset, self._topic, error)
-                self._acknowledge([delivery.lock_token], action="ACK_ACTION_REJECT", reason=repr(error))
+                warn_of_failed_acks(self._held.send(Decision("REJECT", reason=repr(error)), [delivery.lock_token]))
                 continue
-            self._hold(delivery.lock_token)
+            self._held.add(delivery.lock_token, item)
             return cast(T, item)
 
     def get_nowait(self) -> T:
         return self.get(block=False)
 
-    def task_done(self) -> None:
-        """Settles the oldest item that this thread has got, or else the oldest of any thread."""
-        with self._mutex:
-            own = (token for token, thread in self._held.items() if thread == threading.get_ident())
-            token = next(own, None) or next(iter(self._held), None)
-            if token is None:
-                raise ValueError("task_done() called too many times")
-            del self._held[token]
-        self._acknowledge([token], action="ACK_ACTION_ACCEPT")
+    def task_done(self, item: object = UNNAMED) -> None:
+        """Settles `item`, which is an object that `get` has returned, or else the one item that this thread holds.
+
+        If the call could stand for several items, they are settled together when all of them are done.
+        """
+        self._held.task_done(item)
 
     def join(self) -> None:
         """Waits until each item is done or a dead letter, whichever process has put it."""
@@ -129,10 +117,10 @@ class Queue(Generic[T]):
     def _pull(self, wait: float, is_patient: bool) -> Any:
         """The next delivery, or None. A patient caller waits for a cluster that is down."""
         request = message("PullRequest")(
-            group=self._group, topics=[self._topic], max_records=1, max_wait_ms=int(wait * 1000), lock_ms=int(_LOCK * 1000)
+            group=self._group, topics=[self._topic], max_records=1, max_wait_ms=int(wait * 1000), lock_ms=self._held.lock_ms
         )
         try:
-            locked = self._client._call(_calls.Call("QueueService.Pull", request, lambda response: response.locked, wait))
+            locked = self._client._brokers.call(_calls.Call("QueueService.Pull", request, lambda it: it.locked, wait))
         except Error as error:
             if not (is_patient and error.may_pass):
                 raise
@@ -148,34 +136,4 @@ class Queue(Generic[T]):
             return list(response.partitions)
 
         request = message("DescribeQueueRequest")(topic=self._topic, group=self._group)
-        return self._client._call(_calls.Call("QueueService.DescribeQueue", request, partitions))
-
-    def _acknowledge(self, tokens: list[bytes], **fields: Any) -> None:
-        ack = message("Ack")(lock_tokens=tokens, **fields)
-        _jobs.warn_of_failed_acks(self._client._call(_calls.acknowledge(self._group, [ack])))
-
-    def _hold(self, token: bytes) -> None:
-        with self._mutex:
-            self._held[token] = threading.get_ident()
-            if not self._is_renewing:
-                self._is_renewing = True
-                threading.Thread(target=self._renew_while_held, name="mq-locks", daemon=True).start()
-
-    def _renew_while_held(self) -> None:
-        while True:
-            time.sleep(_LOCK / 3)
-            with self._mutex:
-                tokens = list(self._held)
-                self._is_renewing = bool(tokens) and not self._client._brokers.is_closed
-                if not self._is_renewing:
-                    return
-
-            for first in range(0, len(tokens), _TOKENS_MAX):
-                ack = message("Ack")(
-                    lock_tokens=tokens[first : first + _TOKENS_MAX], action="ACK_ACTION_RENEW", delay_ms=int(_LOCK * 1000)
-                )
-                try:
-                    # An item may be done by now. If its lock is lost instead, `task_done` says so.
-                    self._client._call(_calls.acknowledge(self._group, [ack]))
-                except Error as error:
-                    log.warning("could not renew the locks of items: %s", error)
+        return self._client._brokers.call(_calls.Call("QueueService.DescribeQueue", request, partitions))

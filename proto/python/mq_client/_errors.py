@@ -2,19 +2,23 @@
 
 from __future__ import annotations
 
+import logging
 from typing import Any
+
+log = logging.getLogger("mq_client")
 
 #: The codes with which gRPC or a proxy says that a broker was not reached, or has gone.
 _TRANSPORT_CODES = {"UNAVAILABLE", "DEADLINE_EXCEEDED", "UNKNOWN", "INTERNAL", "CANCELLED"}
 #: The reasons that pass although the broker does not call them retriable. All calls of this package may be repeated.
-_PASSING_REASONS = {"OUTCOME_UNKNOWN", "RESPONSES_NOT_READ"}
+_PASSING_REASONS = {"OUTCOME_UNKNOWN", "RESPONSES_NOT_READ", "SESSION_EXPIRED"}
 
 
 class Error(Exception):
     """A call has failed.
 
     `reason` is the broker's, such as "UNKNOWN_TOPIC", or else the gRPC code, such as "UNAVAILABLE". If `may_pass` is set, the
-    client has tried until its timeout. If `outcome_unknown` is set, an attempt may have been carried out.
+    client has tried until its timeout. If `outcome_unknown` is set, an attempt may have been carried out. To repeat a
+    write without storing it twice, pass the error's `idempotency_key` to the same call.
     """
 
     def __init__(
@@ -26,9 +30,12 @@ class Error(Exception):
         self.may_pass = may_pass
         self.outcome_unknown = outcome_unknown
         self.retry_after = retry_after
+        self.idempotency_key: str | None = None
 
     def __str__(self) -> str:
         doubt = "; an attempt may have been carried out" if self.outcome_unknown else ""
+        if self.idempotency_key is not None and (self.may_pass or self.outcome_unknown):
+            doubt += f"; repeat the call with idempotency_key={self.idempotency_key!r}"
         return f"{self.message} ({self.reason}){doubt}"
 
 

@@ -1,105 +1,330 @@
-"""The jobs of a worker on a queue, and their acks. Both clients use this."""
+"""The jobs that a worker holds: their locks, and their acknowledgements until the broker has confirmed them."""
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Callable, Iterable
-from typing import Any
+import math
+import time
+from collections import defaultdict, deque
+from collections.abc import Iterable
+from typing import Any, NamedTuple
 
-from ._brokers import log
-from ._errors import of_item
-from ._groups import names
-from ._messages import Record, message
+from . import _calls
+from ._arguments import deadline_after, milliseconds, positive, topic_names
+from ._background import CLOSE_WAIT, Steps
+from ._brokers import Brokers
+from ._errors import Error, log, of_item
+from ._messages import Record, message, origin
+from ._session import RETRY_PAUSE, Session
 
-METHOD = "QueueService.StreamingPull"
+_Request = message("StreamingPullRequest")
+
+#: The default duration of a lock that is renewed, and of one that is not, in seconds.
+_RENEWED_LOCK = 60.0
+_FIXED_LOCK = 1800.0
+_RENEWALS_PER_LOCK = 3
+#: What the broker takes a prefetch of 0 for.
+_BROKER_PREFETCH = 100
+
+
+class Decision(NamedTuple):
+    #: An mq.v1.AckAction without its prefix.
+    action: str
+    delay_ms: int | None = None
+    reason: str = ""
+
+    def acks(self, tokens: list[bytes]) -> list[Any]:
+        """Messages mq.v1.Ack, each of which fits into a request."""
+        fields = {"action": f"ACK_ACTION_{self.action}", "delay_ms": self.delay_ms, "reason": self.reason}
+        firsts = range(0, len(tokens), _calls.TOKENS_MAX)
+        return [message("Ack")(lock_tokens=tokens[first : first + _calls.TOKENS_MAX], **fields) for first in firsts]
+
+
+ACCEPT = Decision("ACCEPT")
+#: For work that was begun and abandoned.
+ABANDON = Decision("RELEASE", delay_ms=0)
+_RETURN = Decision("RETURN")
+_OUTCOMES = {"ACCEPT": "accepted", "RELEASE": "released for a retry", "REJECT": "rejected"}
 
 
 class Job:
-    """A record that is locked for this worker. It is accepted when the worker asks for the next one."""
+    """A record that is locked for this worker. Any thread may settle it, once."""
 
-    def __init__(self, topic: str, delivery: Any, send: Callable[[Any], None]) -> None:
-        self.topic = topic
+    def __init__(self, named: Any, delivery: Any, jobs: Jobs) -> None:
+        self.topic: str = named.topic
+        self.partition: int = named.partition
         self.record: Record = delivery.record
         #: 1, plus the number of attempts that have failed.
         self.attempt: int = delivery.attempt
-        self._token = delivery.lock_token
-        self._send = send
-        self._is_settled = False
+        self._token: bytes = delivery.lock_token
+        self._jobs = jobs
+        self._decision: Decision | None = None
+        self._is_decided_by_default = False
 
     def accept(self) -> None:
-        """The job is done. Needed only before leaving the loop, which otherwise counts as a failure."""
-        self._settle(action="ACK_ACTION_ACCEPT")
+        """The job is done."""
+        self._jobs.decide(self, ACCEPT)
 
     def retry(self, delay: float | None = None) -> None:
         """The attempt has failed. The job comes again after `delay` seconds, or as the queue is configured."""
-        self._settle(action="ACK_ACTION_RELEASE", delay_ms=None if delay is None else int(delay * 1000))
+        self._jobs.decide(self, Decision("RELEASE", None if delay is None else milliseconds("delay", delay)))
 
     def reject(self, reason: str = "") -> None:
         """No attempt can succeed. The job becomes a dead letter."""
-        self._settle(action="ACK_ACTION_REJECT", reason=reason)
+        checked = message("Ack")(reason=reason)  # a wrong type must fail here, not in the background
+        self._jobs.decide(self, Decision("REJECT", reason=checked.reason))
 
-    def _settle(self, **fields: Any) -> None:
-        if not self._is_settled:
-            self._is_settled = True
-            self._send(message("Ack")(lock_tokens=[self._token], **fields))
+    def __repr__(self) -> str:
+        return f"<job at offset {self.record.offset} of {self.topic}/{self.partition}>"
 
 
-class Worker:
-    """What a worker keeps from one stream to the next: the acks that have no result yet."""
+class Jobs(Session[Job]):
+    """A job moves from `_waiting` to `_running` to `_decided`, and is forgotten when the broker has answered."""
 
-    def __init__(self, group: str, topics: str | Iterable[str], prefetch: int, lock: float) -> None:
-        start = {"group": group, "topics": names(topics), "max_outstanding_records": prefetch, "lock_ms": int(lock * 1000)}
-        self._start = message("StreamingPullRequest")(start=start)
-        self._send: Callable[[Any], None] = lambda _: None
+    METHOD = "QueueService.StreamingPull"
+    HEADER = ("mq-keep-locks", "true")
+
+    def __init__(
+        self, owner: Brokers, group: str, topics: str | Iterable[str], prefetch: int | None, lock: float | None, auto_accept: bool
+    ) -> None:
+        super().__init__(owner, auto_accept)
+        if prefetch == 0:
+            log.warning("prefetch is 0, which stands for the broker's default of %d jobs", _BROKER_PREFETCH)
+            prefetch = _BROKER_PREFETCH
+        self._start_message = message("StreamingPullStart")(group=group, topics=topic_names(topics))
+        #: 0 until the first read chooses it.
+        self._prefetch = 0 if prefetch is None else positive("prefetch", prefetch)
+        self._lock_ms = None if lock is None else milliseconds("lock", lock)
+        self._waiting: dict[bytes, Job] = {}
+        self._running: dict[bytes, Job] = {}
+        self._decided: dict[bytes, Decision] = {}
+        #: The running jobs from earlier streams, which the end of this one does not release.
+        self._inherited: set[bytes] = set()
+        #: The running jobs whose locks are lost.
+        self._lost: set[bytes] = set()
+        #: Each token of `_decided` is in one of these two. The second has the correlation ids.
+        self._unsent: list[bytes] = []
+        self._sent: deque[tuple[int, list[bytes]]] = deque()
         self._last_id = 0
-        #: The jobs that the program has not got yet.
-        self.waiting: deque[Job] = deque()
-        #: By correlation id.
-        self.unconfirmed: dict[int, Any] = {}
+        self._send_at = 0.0
+        self._renew_at = math.inf
+        self._has_sent_stop = False
+        self._has_stopped = False
+        self._has_warned_of_late_accept = False
+        #: The first acknowledgement that has failed since the last `commit`.
+        self._refusal: Error | None = None
 
-    def begin(self, send: Callable[[Any], None]) -> None:
-        """Begins a stream that takes its requests through `send`."""
-        self._send = send
-        self.waiting.clear()
-        send(self._start)
+    def use_handlers(self, concurrency: int) -> None:
+        with self.lock:
+            if self._is_started:
+                raise RuntimeError("run() needs a worker that has not been read from")
+            if positive("concurrency", concurrency) > (self._prefetch or concurrency):
+                raise ValueError(f"concurrency is {concurrency}; expected at most prefetch, which is {self._prefetch}")
+            self._prefetch = self._prefetch or concurrency
+            self.is_automatic = False
 
-    def handle(self, response: Any) -> None:
-        if response.HasField("acked"):
-            self._confirm(response.acked)
-        topic = response.locked.topic_partition.topic
-        self.waiting.extend(Job(topic, delivery, self._acknowledge) for delivery in response.locked.deliveries)
+    def take_one(self) -> Job | None:
+        self._prefetch = self._prefetch or 1
+        # The broker does not count inherited jobs towards the prefetch.
+        if not self._waiting or len(self._running) >= self._prefetch:
+            return None
+        token = next(iter(self._waiting))
+        job = self._running[token] = self._waiting.pop(token)
+        return job
 
-    def stop(self) -> None:
-        """Asks for no more jobs. Pass all further responses to `has_stopped`."""
-        self._send(message("StreamingPullRequest")(stop={}))
+    def poll(self, max_records: int, timeout: float | None, pauses: bool) -> Steps[list[Job]]:
+        positive("max_records", max_records)
+        self._prefetch = self._prefetch or max_records
 
-    def has_stopped(self, response: Any) -> bool:
-        """Gives back the jobs that the program has not got. At the end of the stream, each would use up an attempt."""
-        self.handle(response)
-        while self.waiting:
-            self.waiting.popleft()._settle(action="ACK_ACTION_RETURN")
-        return bool(response.HasField("stopped"))
+        def take() -> list[Job] | None:
+            return [job for _, job in zip(range(max_records), iter(self.take_one, None))] or None
 
-    def take_unconfirmed(self) -> list[Any]:
-        acks = list(self.unconfirmed.values())
-        self.unconfirmed.clear()
-        return acks
+        return (yield from self.read(take, deadline_after(timeout), pauses)) or []
 
-    def _acknowledge(self, ack: Any) -> None:
-        self._last_id += 1
-        self.unconfirmed[self._last_id] = ack
-        self._send(message("StreamingPullRequest")(ack={"correlation_id": self._last_id, "acks": [ack]}))
+    def finish(self) -> None:
+        for job in list(self._running.values()):
+            self.decide_by_default(job, ACCEPT)
 
-    def _confirm(self, result: Any) -> None:
-        answered = [self.unconfirmed.pop(id_) for id_ in list(self.unconfirmed) if id_ <= result.correlation_id]
-        for failure in result.failures:
-            error = of_item(failure.error)
-            if not error.may_pass:
+    def commit(self) -> Steps[None]:
+        if self.is_automatic:
+            if self._has_ended and self._running:
+                self.raise_failure()
+                raise ValueError("cannot commit after close()")
+            self.finish()
+        tokens = list(self._decided)
+        yield from self._until_confirmed(lambda: self._decided.keys().isdisjoint(tokens))
+
+        refusal = self._refusal
+        self._refusal = None
+        if refusal is not None:
+            raise refusal
+
+    def decide_by_default(self, job: Job, decision: Decision) -> None:
+        with self.lock:
+            if job._decision is None and not self._has_ended:
+                job._is_decided_by_default = True
+                self.decide(job, decision)
+
+    def decide(self, job: Job, decision: Decision) -> None:
+        with self.lock:
+            if job._decision is not None:
+                self._check_repeat(job, job._decision, decision)
+                return
+            job._decision = decision
+            is_held = self._running.pop(job._token, None) is not None
+            if is_held and not self._has_ended:
+                self._acknowledge(job._token, decision)
+                return
+        self._decide_after_close(job, decision)
+
+    def _check_repeat(self, job: Job, first: Decision, second: Decision) -> None:
+        problem = f"{job} was already {_OUTCOMES[first.action]}"
+        if job._is_decided_by_default:
+            problem += " automatically; to settle jobs later or in other threads, pass auto_accept=False to work()"
+        if first == second:
+            if job._is_decided_by_default and not self._has_warned_of_late_accept:
+                self._has_warned_of_late_accept = True
+                log.warning("%s", problem)
+            return
+
+        # The exception alone could vanish in a future of a thread pool.
+        log.warning("cannot change a decision: %s", problem)
+        # A plain loop may end each job with accept(), also after retry(), and rely on the first decision.
+        if job._is_decided_by_default or not self.is_automatic:
+            raise Error("ALREADY_SETTLED", problem)
+
+    def _decide_after_close(self, job: Job, decision: Decision) -> None:
+        """A late acknowledgement still counts, unless another worker has the job by now."""
+        log.warning("%s is settled after its worker was closed, and may run again", job)
+        brokers = self.owner.for_background()
+        try:
+            call = _calls.acknowledge(self._start_message.group, decision.acks([job._token]))
+            warn_of_failed_acks(brokers.call(call, CLOSE_WAIT))
+        except Error as error:
+            warn_of_failed_acks([str(error)])
+        finally:
+            brokers.disconnect()
+
+    def _acknowledge(self, token: bytes, decision: Decision) -> None:
+        if not self._unsent:
+            self.wake()
+        self._decided[token] = decision
+        self._unsent.append(token)
+        self._inherited.discard(token)
+        self._lost.discard(token)
+
+    def _return_waiting(self) -> None:
+        """Gives back the jobs that the program has not seen. At the end of the stream, each would use up an attempt."""
+        for token in self._waiting:
+            self._acknowledge(token, _RETURN)
+        self._waiting.clear()
+
+    def _first_request(self) -> Any:
+        if self._lock_ms is None:
+            self._lock_ms = milliseconds("lock", _FIXED_LOCK if self.is_automatic else _RENEWED_LOCK)
+        self._start_message.lock_ms = self._lock_ms
+        self._start_message.max_outstanding_records = self._prefetch
+        if self.is_stopped:
+            self._start_message.first_limit = 0
+        return _Request(start=self._start_message)
+
+    def _handle(self, response: Any) -> None:
+        event = response.WhichOneof("event")
+        if event == "locked":
+            self._locked(response.locked)
+        elif event == "acked":
+            self._acked(response.acked)
+        elif event == "stopped":
+            self._has_stopped = True
+
+    def _locked(self, locked: Any) -> None:
+        source = origin(locked.topic_partition)
+        for delivery in locked.deliveries:
+            job = Job(locked.topic_partition, delivery, self)
+            job.record.MergeFromString(source)
+            self._waiting[job._token] = job
+        if not self.is_automatic:
+            self._lock_ms = self._lock_ms or locked.lock_ms
+            self._renew_at = min(self._renew_at, time.monotonic() + locked.lock_ms / 1000 / _RENEWALS_PER_LOCK)
+
+    def _acked(self, result: Any) -> None:
+        errors = {token: of_item(failure.error) for failure in result.failures for token in failure.lock_tokens}
+        while self._sent and self._sent[0][0] <= result.correlation_id:
+            for token in self._sent.popleft()[1]:
+                error = errors.pop(token, None)
+                if error is not None and error.may_pass:
+                    self._unsent.append(token)
+                    self._send_at = time.monotonic() + max(RETRY_PAUSE, error.retry_after)
+                elif self._decided.pop(token) != _RETURN and error is not None:
+                    self._refusal = self._refusal or error
+                    warn_of_failed_acks([error.message])
+
+        for token, error in errors.items():  # the rest are renewals
+            if error.may_pass:
+                self._renew_at = min(self._renew_at, time.monotonic() + max(RETRY_PAUSE, error.retry_after))
+            elif token in self._running:
+                self._lost.add(token)
                 warn_of_failed_acks([error.message])
-                continue
-            for ack in answered:
-                if ack.lock_tokens[0] in failure.lock_tokens:
-                    self._acknowledge(ack)
+            elif self._waiting.pop(token, None) is not None:
+                self._acknowledge(token, _RETURN)
+
+    def _send_due(self) -> None:
+        if self.is_stopped:
+            if not self._has_sent_stop:
+                self._has_sent_stop = True
+                self._send(_Request(stop={}))
+            self._return_waiting()
+        if self.is_closing:
+            for token in list(self._inherited):
+                self._running.pop(token, None)
+                self._acknowledge(token, ABANDON)
+
+        if self._unsent and self._is_due(self._send_at):
+            self._send_decisions()
+        while self._is_due(self._renew_at):
+            self._renew()
+
+        if self.is_closing and self._has_stopped and not self._decided:
+            self._has_ended = True
+            self._half_close()
+
+    def _send_decisions(self) -> None:
+        by_decision = defaultdict(list)
+        for token in self._unsent:
+            by_decision[self._decided[token]].append(token)
+        self._unsent = []
+        for decision, tokens in by_decision.items():
+            for ack in decision.acks(tokens):
+                self._sent.append((self._send_ack(ack), list(ack.lock_tokens)))
+
+    def _renew(self) -> None:
+        assert self._lock_ms, "a job has been received"
+        tokens = [token for token in (*self._running, *self._waiting) if token not in self._lost]
+        for ack in Decision("RENEW", self._lock_ms).acks(tokens):
+            self._send_ack(ack)
+        self._renew_at = time.monotonic() + self._lock_ms / 1000 / _RENEWALS_PER_LOCK if tokens else math.inf
+
+    def _send_ack(self, ack: Any) -> int:
+        self._last_id += 1
+        self._send(_Request(ack={"correlation_id": self._last_id, "acks": [ack]}))
+        return self._last_id
+
+    def _disconnected(self, error: Error | None) -> None:
+        if self._has_ended:
+            return
+        self._has_sent_stop = False
+        self._has_stopped = False
+        self._sent.clear()
+        self._unsent = list(self._decided)
+        self._inherited = set(self._running)
+        self._return_waiting()  # their locks may have ended with the stream
+        if self._running and not self.is_automatic:
+            self._renew_at = 0.0
+        if error is not None and not error.may_pass:
+            raise error
+
+    def _unconfirmed(self) -> str:
+        count = len(self._decided) + len(self._inherited)
+        return f"the acknowledgements of {count} jobs" if count else ""
 
 
 def warn_of_failed_acks(reasons: list[str]) -> None:

@@ -5,13 +5,27 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from importlib.resources import files
+from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Protocol, Union
 
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory  # type: ignore[import-untyped,unused-ignore]
 
+
+def _add_origin_fields(record: Any) -> None:
+    """Gives Record two fields that only this package knows, and that brokers skip when a record is produced again.
+
+    A message cannot have other attributes, and a wrapper would be slower and no longer a Record.
+    """
+    kinds = descriptor_pb2.FieldDescriptorProto
+    record.field.add(name="origin_topic", number=2046, type=kinds.TYPE_STRING, label=kinds.LABEL_OPTIONAL)
+    record.field.add(name="origin_partition", number=2047, type=kinds.TYPE_INT32, label=kinds.LABEL_OPTIONAL)
+
+
 POOL = descriptor_pool.DescriptorPool()
 _FILES = descriptor_pb2.FileDescriptorSet.FromString((files("mq_client") / "descriptors.bin").read_bytes()).file
 for _file in _FILES:
+    if _file.name == "mq/v1/record.proto":
+        _add_origin_fields(next(it for it in _file.message_type if it.name == "Record"))
     POOL.Add(_file)
 
 # All classes are kept. Some versions of protobuf crash if that of a nested message has been collected.
@@ -47,10 +61,25 @@ if TYPE_CHECKING:
             timestamp: Any = None,
         ) -> None: ...
 
+        @property
+        def topic(self) -> str: ...
+
+        @property
+        def partition(self) -> int: ...
+
         def HasField(self, name: str) -> bool: ...
+
+        def ByteSize(self) -> int: ...
+
+        def MergeFromString(self, encoded: bytes) -> int: ...
+
+        def SerializeToString(self) -> bytes: ...
 
 else:
     Record = message("Record")
+    # Read-only, so that Record(partition=1) is refused: the arguments of a call say where a record goes.
+    Record.topic = property(attrgetter("origin_topic"))
+    Record.partition = property(attrgetter("origin_partition"))
 
 #: A record, or only its value. A text is stored as UTF-8.
 Sendable = Union[Record, bytes, str]
@@ -81,12 +110,44 @@ class Batch:
     commit: Any = field(default=None, repr=False)
 
 
+def origin(named: Any) -> bytes:
+    """What to merge into a record of this mq.v1.TopicPartition, which is faster than setting two fields."""
+    record: Record = message("Record")(origin_topic=named.topic, origin_partition=named.partition)
+    return record.SerializeToString()
+
+
+def with_origin(records: Sequence[Record], encoded_origin: bytes) -> Sequence[Record]:
+    merge = Record.MergeFromString
+    for record in records:
+        merge(record, encoded_origin)
+    return records
+
+
+def as_bytes(name: str, data: object) -> bytes | None:
+    if data is None or isinstance(data, bytes):
+        return data
+    if isinstance(data, str):
+        return data.encode()
+    if isinstance(data, (bytearray, memoryview)):
+        return bytes(data)
+    raise TypeError(f"{name} has the type {type(data).__name__}; expected bytes or str, for example from json.dumps()")
+
+
 def as_records(records: Records, key: bytes | str | None = None) -> list[Record]:
-    """`key` is for those that are only a value."""
-    if isinstance(records, (Record, bytes, str)):
-        records = [records]
-    key = key.encode() if isinstance(key, str) else key
-    return [
-        item if isinstance(item, Record) else Record(key=key, value=item.encode() if isinstance(item, str) else item)
-        for item in records
-    ]
+    """`key` is for those that have none of their own."""
+    # A mapping counts as one value, and is refused. Iterating over it would store its keys.
+    is_one = isinstance(records, (Record, bytes, str, bytearray, memoryview, Mapping))
+    items: Any = [records] if is_one else records
+    key = as_bytes("key", key)
+    made = [_with_key(it, key) if isinstance(it, Record) else Record(key=key, value=as_bytes("a value", it)) for it in items]
+    if key is not None and made and all(record.key != key for record in made):
+        raise ValueError(f"key={key!r} would have no effect, since each record has a key of its own")
+    return made
+
+
+def _with_key(record: Record, key: bytes | None) -> Record:
+    if key is None or record.HasField("key"):
+        return record
+    keyed = Record(key=key)
+    keyed.MergeFromString(record.SerializeToString())
+    return keyed

@@ -11,13 +11,13 @@ import queue
 import re
 import socket
 import threading
-import time
 import unittest
 import uuid
 from pathlib import Path
+from unittest import mock
 
 import mq_client
-from mq_client import AsyncClient, Client, Error, Queue, Record, _durable_queue
+from mq_client import AsyncClient, Client, Error, Queue, Record
 
 ROOT = Path(__file__).resolve().parents[3]
 
@@ -173,8 +173,9 @@ class Threads(WithTopic, unittest.TestCase):
         (code,) = re.findall(r"```python\n(.*?)```", (ROOT / "README.md").read_text(), re.DOTALL)
         printed = io.StringIO()
         with contextlib.redirect_stdout(printed):
-            exec(code, {})  # noqa: S102
-        self.assertEqual(printed.getvalue(), "0 b'tea'\n1 b'rice'\n")
+            for _ in range(2):
+                exec(code, {})  # noqa: S102
+        self.assertEqual(printed.getvalue(), "0 b'tea'\n1 b'rice'\n2 b'tea'\n3 b'rice'\n")
 
 
 class Asyncio(WithTopic, unittest.IsolatedAsyncioTestCase):
@@ -254,18 +255,25 @@ class Queues(WithTopic, unittest.TestCase):
         self.assertEqual(program(durable, mq_client.Empty), program(queue.Queue(), queue.Empty))
 
     def test_an_item_stays_with_its_process_while_that_lives_and_comes_again_afterwards(self):
-        self.addCleanup(setattr, _durable_queue, "_LOCK", _durable_queue._LOCK)
-        _durable_queue._LOCK = 1.5
-        with Client() as dying:
+        with mock.patch("mq_client._durable_queue._LOCK", 3600), Client() as dying:
             held = Queue(self.topic, dying)
             held.put("slow")
             held.get()
             other = Queue(self.topic, self.client)
-            self.assertRaises(queue.Empty, other.get, timeout=3)
+            self.assertRaises(queue.Empty, other.get, timeout=0.1)
 
-        began = time.monotonic()
-        self.assertEqual(other.get(timeout=30), "slow", f"after {time.monotonic() - began} s")
+        self.assertEqual(other.get(timeout=30), "slow")
         other.task_done()
+
+    def test_the_lock_of_an_item_is_renewed(self):
+        with mock.patch("mq_client._durable_queue._LOCK", 3600), mock.patch("mq_client._held_items._RENEWALS_PER_LOCK", 7200):
+            held = Queue(self.topic, self.client)
+        held.put("slow")
+        held.get()
+
+        # A renewal that extends a short lock would race with its expiry. One that shortens a long lock cannot.
+        held._held.lock_ms = 1
+        self.assertEqual(Queue(self.topic, self.client).get(timeout=30), "slow")
 
     def test_no_record_can_make_a_reader_run_code(self):
         jobs = Queue(self.topic, self.client)

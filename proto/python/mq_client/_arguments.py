@@ -1,0 +1,36 @@
+"""Checks of arguments, so that a wrong one is refused where it is passed instead of being taken for something else."""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Iterable
+
+_MILLISECONDS_MAX = 2**31 - 1
+
+
+def topic_names(topics: str | Iterable[str]) -> list[str]:
+    return [topics] if isinstance(topics, str) else list(topics)
+
+
+def positive(name: str, count: int) -> int:
+    if not isinstance(count, int):
+        raise TypeError(f"{name} is {count!r}; expected an int")
+    if count < 1:
+        raise ValueError(f"{name} is {count}; expected 1 or more")
+    return count
+
+
+def milliseconds(name: str, seconds: float) -> int:
+    """A positive time never becomes 0, which the broker would take for its default."""
+    if not 0 <= seconds * 1000 <= _MILLISECONDS_MAX:
+        raise ValueError(f"{name} is {seconds}; expected 0 to {_MILLISECONDS_MAX // 1000} seconds")
+    return max(round(seconds * 1000), 1) if seconds else 0
+
+
+def deadline_after(timeout: float | None) -> float:
+    if timeout is None:
+        return math.inf
+    if not timeout >= 0:
+        raise ValueError(f"timeout is {timeout}; expected 0 or more seconds, or None for no limit")
+    return time.monotonic() + timeout

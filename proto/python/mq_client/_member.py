@@ -1,0 +1,307 @@
+"""A member of a consumer group.
+
+The member uses `GroupService.Consume`, on which it outlives a broker's restart and each commit is confirmed. A revoked
+partition is released as soon as everything that the program was handed of it is committed, and never earlier.
+"""
+
+from __future__ import annotations
+
+import time
+import uuid
+from collections.abc import Iterable
+from functools import partial
+from typing import Any
+
+from . import _calls
+from ._arguments import deadline_after, milliseconds, positive, topic_names
+from ._background import Steps
+from ._brokers import Brokers
+from ._errors import Error, log, of_item
+from ._fetched import Fetched, Partition
+from ._messages import Record, message
+from ._session import RETRY_PAUSE, Item, Session
+
+_Request = message("ConsumeRequest")
+
+#: The least time between commits that nobody waits for, in seconds.
+_COMMIT_INTERVAL = 0.02
+#: How often the member checks that its topics exist, in seconds. The stream would wait for them in silence.
+_TOPIC_CHECK_INTERVAL = 5.0
+#: The reasons with which a broker says that the member has lost a partition or its place.
+_LOST_REASONS = {"UNKNOWN_MEMBER", "FENCED_EPOCH"}
+
+
+class Member(Session[Item]):
+    METHOD = "GroupService.Consume"
+    HEADER = ("mq-leave-on-disconnect", "true")
+    HANDS_OUT_GAPS = False
+
+    def __init__(
+        self,
+        owner: Brokers,
+        group: str,
+        topics: str | Iterable[str],
+        from_end: bool,
+        auto_commit: bool,
+        rebalance_timeout: float | None,
+    ) -> None:
+        super().__init__(owner, auto_commit)
+        if rebalance_timeout == 0:
+            raise ValueError("rebalance_timeout is 0; expected a positive time, or None for the broker's default")
+        self._topics = topic_names(topics)
+        if not self._topics:
+            raise Error("INVALID_REQUEST", "no topic is named; expected at least one")
+        self._subscribe = message("Subscribe")(
+            group=group,
+            topics=self._topics,
+            member_id=str(uuid.uuid4()),
+            start={"anchor": "ANCHOR_LATEST" if from_end else "ANCHOR_EARLIEST"},
+            rebalance_timeout_ms=milliseconds("rebalance_timeout", rebalance_timeout or 0),
+            explicit_release=True,
+        )
+        self._epoch = 0
+        self._partitions: dict[tuple[bytes, int], Partition] = {}
+        self._fetched = Fetched(self.HANDS_OUT_GAPS)
+        #: How many records the program takes at a time. 0 keeps a removed member from joining: a program that hangs would
+        #: take partitions from the others again.
+        self._wanted_count = 0
+        #: The partitions of which the program was handed records since it last finished all.
+        self._in_hand: set[Partition] = set()
+        #: The offsets of the one commit that is under way.
+        self._committing: dict[Partition, int] = {}
+        self._commit_at = 0.0
+        #: Whether the background thread will look at the positions without being woken.
+        self._is_commit_planned = False
+        #: Whether the member was removed for being slow, and has committed nothing since.
+        self._was_too_slow = False
+
+    def poll(self, max_records: int, timeout: float | None, min_records: int, pauses: bool) -> Steps[list[Record]]:
+        if positive("min_records", min_records) > positive("max_records", max_records):
+            raise ValueError(f"min_records is {min_records}; expected at most max_records, which is {max_records}")
+        deadline = deadline_after(timeout)
+
+        def take() -> list[Record] | None:
+            self._want(max_records)
+            is_urgent = self._fetched.is_full or self.commit_requested() or time.monotonic() >= deadline
+            if self._fetched.count < min_records and not is_urgent:
+                return None
+            records: list[Record] = []
+            while self._fetched.ready and len(records) < max_records:
+                records += self._take(max_records - len(records))
+            return records
+
+        return (yield from self.read(take, deadline, pauses)) or []
+
+    def commit_requested(self) -> bool:
+        with self.lock:
+            return any(it.is_revoked and not it.is_lost and it.finished < it.handed for it in self._in_hand)
+
+    def _want(self, count: int) -> None:
+        if self._wanted_count != count:
+            self._wanted_count = count
+            self.wake()
+
+    def _take(self, count_max: int) -> list[Record]:
+        self._in_hand.add(self._fetched.ready[0])
+        self.wake()  # to grant credit
+        return self._fetched.take(count_max)
+
+    def finish(self) -> None:
+        if self._in_hand:
+            for partition in self._in_hand:
+                partition.finished = partition.handed
+            self._in_hand.clear()
+            if not self._is_commit_planned:
+                self.wake()
+                self._is_commit_planned = True
+
+    def commit(self, record: Record | None) -> Steps[None]:
+        if record is None:
+            partitions = {*self._in_hand, *self._partitions.values()}
+            self.finish()
+        else:
+            partitions = self._finish_through(record)
+        targets = {partition: partition.finished for partition in partitions}
+
+        self._commit_at = 0.0
+        yield from self._until_confirmed(lambda: all(it.is_lost or it.committed >= to for it, to in targets.items()))
+        lost = sorted(str(it) for it, to in targets.items() if it.committed < to)
+        if lost:
+            problem = f"the member has lost {', '.join(lost)}, whose uncommitted records are delivered again"
+            if self._was_too_slow:
+                problem += "; it took longer than rebalance_timeout to finish them"
+            raise Error("FENCED_EPOCH", problem)
+
+    def _finish_through(self, record: Record) -> set[Partition]:
+        name = f"{record.topic}/{record.partition}"
+        assignments = {it for it in (*self._in_hand, *self._partitions.values()) if str(it) == name}
+        handed = {it for it in assignments if record.offset < it.handed}
+        # Without any assignment, the partition was released, and so all its records are committed.
+        if record.topic not in self._topics or (assignments and not handed):
+            raise ValueError(f"this consumer has not handed out offset {record.offset} of {name}")
+
+        for partition in handed:
+            if record.offset >= partition.last_offset:
+                partition.finished = partition.handed
+                self._in_hand.discard(partition)
+            else:
+                partition.finished = max(partition.finished, record.offset + 1)
+        return {it for it in handed if not it.is_lost} or handed
+
+    def _start(self) -> None:
+        super()._start()
+        self._spawn(self._watch_topics)
+
+    def _watch_topics(self) -> None:
+        while not self.is_closing:
+            for topic in self._topics:
+                try:
+                    self._brokers.attempt(_calls.check_topic(topic), self._brokers.current, _TOPIC_CHECK_INTERVAL)
+                except Exception as error:  # noqa: BLE001 - the stream reports all other problems
+                    if isinstance(error, Error) and error.reason == "UNKNOWN_TOPIC":
+                        self._events.put(partial(self.fail, error))
+            self.run(self._pause(_TOPIC_CHECK_INTERVAL))
+
+    def _first_request(self) -> Any:
+        if not self._wanted_count:
+            return None
+        self._subscribe.stream_number += 1
+        self._subscribe.credit_bytes = self._fetched.grant(self._wanted_count)
+        return _Request(subscribe=self._subscribe)
+
+    def _handle(self, response: Any) -> None:
+        event = response.WhichOneof("event")
+        if event == "assigned":
+            self._assigned(response.assigned)
+        elif event == "revoked":
+            self._revoked(response.revoked)
+        elif event == "committed":
+            self._committed(response.committed)
+        elif event == "fetched":
+            fetched = response.fetched
+            if not fetched.HasField("error"):
+                self._fetched.add(self._partitions.get(_key(fetched.topic_partition)), fetched)
+            elif not fetched.error.retriable:
+                self.fail(of_item(fetched.error))
+
+    def _assigned(self, assigned: Any) -> None:
+        self._epoch = assigned.member_epoch
+        added = {_key(it.topic_partition): it for it in assigned.added}
+        if not self._is_open:  # the first response lists the partitions that the member has kept
+            self._lose([it for key, it in self._partitions.items() if key not in added])
+
+        for key, start in added.items():
+            kept = self._partitions.get(key)
+            if kept is not None and kept.committed <= start.next_offset <= kept.finished:
+                kept.committed = start.next_offset
+                kept.is_revoked = False
+                continue
+            if kept is not None:  # another member or a seek has moved the offset
+                self._lose([kept])
+            self._partitions[key] = Partition(start.topic_partition, start.next_offset)
+
+    def _revoked(self, revoked: Any) -> None:
+        known = [self._partitions[key] for key in map(_key, revoked.partitions) if key in self._partitions]
+        if revoked.lost:
+            self._check_speed(known)
+            self._lose(known)
+            return
+        for partition in known:
+            partition.is_revoked = True
+            self._fetched.drop(partition)
+
+    def _committed(self, result: Any) -> None:
+        offsets = self._committing
+        self._committing = {}
+        if not result.HasField("error"):
+            self._was_too_slow = False
+            for partition, offset in offsets.items():
+                partition.committed = offset
+            return
+
+        error = of_item(result.error)
+        # After a loss, the stream says which partitions are gone, and the next commit leaves them out.
+        if not error.may_pass and error.reason not in _LOST_REASONS:
+            raise error
+        self._commit_at = time.monotonic() + max(RETRY_PAUSE, error.retry_after)
+
+    def _lose(self, partitions: list[Partition]) -> None:
+        for partition in partitions:
+            partition.is_lost = True
+            self._fetched.drop(partition)
+            del self._partitions[_key(partition.named)]
+            if partition.committed < partition.handed:
+                log.warning("lost %s; its records from offset %d on may be delivered again", partition, partition.committed)
+
+    def _check_speed(self, lost: list[Partition]) -> None:
+        """Slow members that joined again and again would evict each other for ever, so the second time in a row is fatal."""
+        late = [str(it) for it in lost if it.is_revoked and it.finished < it.handed]
+        if not late:
+            return
+        problem = (
+            f"the member was removed from its group before it finished its records of {', '.join(late)}; increase "
+            "rebalance_timeout (by default the broker's groups.rebalance_timeout), or take fewer records at a time"
+        )
+        log.error("%s", problem)
+        if self._was_too_slow:
+            self.fail(Error("UNKNOWN_MEMBER", problem))
+        self._was_too_slow = True
+
+    def _send_due(self) -> None:
+        offsets = {it: it.finished for it in self._partitions.values() if it.committed < it.finished}
+        self._is_commit_planned = bool(offsets)
+        if offsets and not self._committing and self._is_due(self._commit_at):
+            self._committing = offsets
+            self._commit_at = time.monotonic() + _COMMIT_INTERVAL
+            committed = [{"topic_partition": it.named, "next_offset": offset} for it, offset in offsets.items()]
+            self._send(_Request(commit={"offsets": committed}))
+
+        released = [key for key, it in self._partitions.items() if it.is_revoked and it.committed == it.handed]
+        if released:
+            self._send(_Request(release={"partitions": [self._partitions.pop(key).named for key in released]}))
+
+        if self.is_closing and not self._unconfirmed():
+            self._leave()
+        elif not self.is_stopped and (credit_bytes := self._fetched.grant(self._wanted_count)):
+            self._send(_Request(credit={"bytes": credit_bytes}))
+
+    def _leave(self) -> None:
+        self._has_ended = self.is_closing
+        if self._is_open:
+            self._send(_Request(leave={}))
+        self._half_close()
+
+    def _disconnected(self, error: Error | None) -> None:
+        # Nothing is handed out without a stream, since the member would not hear that it has lost a partition.
+        for partition in self._partitions.values():
+            self._fetched.drop(partition)
+        self._fetched = Fetched(self.HANDS_OUT_GAPS)
+        self._committing = {}
+
+        if error is not None and error.reason in _LOST_REASONS:
+            self._check_speed(list(self._partitions.values()))
+            self._become_new_member()
+        elif error is not None and not error.may_pass:
+            raise error
+
+    def _become_new_member(self) -> None:
+        self._lose(list(self._partitions.values()))
+        self._subscribe.member_id = str(uuid.uuid4())
+        self._wanted_count = 0
+
+    def _unconfirmed(self) -> str:
+        behind = [str(it) for it in self._partitions.values() if it.committed < it.finished]
+        return f"the commits of {', '.join(behind)}" if behind else ""
+
+
+class RecordMember(Member[Record]):
+    def take_one(self) -> Record | None:
+        if not self._fetched.ready:
+            self._want(1)
+            return None
+        self._in_hand.add(self._fetched.ready[0])
+        return self._fetched.take_inner() or self._take(1)[0]
+
+
+def _key(named: Any) -> tuple[bytes, int]:
+    return named.topic_id, named.partition

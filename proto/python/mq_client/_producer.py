@@ -1,0 +1,159 @@
+"""The background producers that programs get from `producer`."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable, Mapping
+from concurrent.futures import Future
+from contextlib import suppress
+from typing import Any, Union
+
+from ._errors import log
+from ._messages import Record, Sendable, as_bytes, as_records
+from ._outbox import Outbox, Outcome, Sent
+
+_HeaderValue = Union[bytes, str, None]
+Headers = Union[Mapping[str, _HeaderValue], Iterable[tuple[str, _HeaderValue]]]
+
+#: A task that only sends must let the event loop run now and then, or results would pile up there without a limit.
+_SENDS_PER_TURN = 256
+
+
+class _Delivery(Future[Sent]):
+    def cancel(self) -> bool:
+        """A record cannot be taken back."""
+        return False
+
+
+class Producer:
+    """Sends records in batches, each once, and in order within its partition. Threads may share a producer."""
+
+    def __init__(self, outbox: Outbox) -> None:
+        self._outbox = outbox
+
+    def send(
+        self,
+        topic: str,
+        value: Sendable | None,
+        *,
+        key: bytes | str | None = None,
+        headers: Headers | None = None,
+        partition: int | None = None,
+    ) -> Future[Sent]:
+        """Buffers one record, and blocks only while the buffer is full. The future is resolved when the record is durable."""
+        record = _record(value, key, headers, partition)
+        future = _Delivery()
+        if not self._outbox.try_add(topic, record, partition, future):
+            self._outbox.run(self._outbox.add(topic, record, partition, future))
+        return future
+
+    def flush(self, timeout: float | None = None) -> None:
+        """Waits for the records that were sent before. Raises the first failure since the last flush."""
+        self._outbox.run(self._outbox.flush(timeout))
+
+    def close(self) -> None:
+        """Flushes, for up to the client's timeout, and closes the producer."""
+        self._outbox.close()
+        self.flush(0)
+
+    def __enter__(self) -> Producer:  # noqa: PYI034 - Python 3.9 has no Self
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        self._outbox.close()
+        if kind is None:  # failures are logged, and must not replace the program's own exception
+            self.flush(0)
+
+    def __del__(self) -> None:
+        self._outbox.begin_close()
+
+
+class AsyncProducer:
+    """The same as `Producer`, for the tasks of one event loop. Cancelling a future does not take its record back."""
+
+    def __init__(self, outbox: Outbox) -> None:
+        self._outbox = outbox
+        self._send_count = 0
+
+    async def send(
+        self,
+        topic: str,
+        value: Sendable | None,
+        *,
+        key: bytes | str | None = None,
+        headers: Headers | None = None,
+        partition: int | None = None,
+    ) -> asyncio.Future[Sent]:
+        record = _record(value, key, headers, partition)
+        self._send_count += 1
+        if self._send_count % _SENDS_PER_TURN == 0:
+            await asyncio.sleep(0)
+
+        future: asyncio.Future[Sent] = asyncio.get_running_loop().create_future()
+        if not self._outbox.try_add(topic, record, partition, future):
+            await self._outbox.run_async(self._outbox.add(topic, record, partition, future))
+        return future
+
+    async def flush(self, timeout: float | None = None) -> None:
+        try:
+            await self._outbox.run_async(self._outbox.flush(timeout))
+        finally:
+            await asyncio.sleep(0)  # the last futures may still wait for the loop to resolve them
+
+    async def close(self) -> None:
+        await self._outbox.close_async()
+        await self.flush(0)
+
+    async def __aenter__(self) -> AsyncProducer:  # noqa: PYI034 - Python 3.9 has no Self
+        return self
+
+    async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        await self._outbox.close_async()
+        if kind is None:
+            await self.flush(0)
+
+    def __del__(self) -> None:
+        self._outbox.begin_close()
+
+
+def resolve(futures: list[Any], outcome: Outcome) -> None:
+    for index, future in enumerate(futures):
+        try:
+            if isinstance(outcome, Exception):
+                future.set_exception(outcome)
+                future.exception()  # the failure is logged once, and asyncio would log it for each record
+            else:
+                future.set_result(Sent(outcome.topic, outcome.partition, outcome.offset + index))
+        except asyncio.InvalidStateError:
+            pass  # the program has cancelled the future
+        except SystemExit:
+            if isinstance(future, asyncio.Future):
+                raise
+            log.exception("a future's callback cannot end the program, since it runs in a background thread")
+
+
+def resolve_in_loop(futures: list[Any], outcome: Outcome) -> None:
+    with suppress(RuntimeError):  # the loop is closed
+        futures[-1].get_loop().call_soon_threadsafe(resolve, futures, outcome)
+
+
+def _record(value: Sendable | None, key: bytes | str | None, headers: Headers | None, partition: int | None) -> Record:
+    if partition is not None and not (isinstance(partition, int) and 0 <= partition < 2**31):
+        raise ValueError(f"partition is {partition!r}; expected 0 or more, or None to let the key choose")
+
+    record: Any = Record()
+    if isinstance(value, Record):
+        record.CopyFrom(as_records(value, key)[0])  # the program may change its record before it is sent
+    else:
+        if value is not None:
+            record.value = as_bytes("value", value)
+        if key is not None:
+            record.key = as_bytes("key", key)
+
+    if headers is not None:
+        for header in headers.items() if isinstance(headers, Mapping) else headers:
+            if not isinstance(header, (tuple, list)):
+                raise TypeError(f"a header is {header!r}; expected a dict of headers, or pairs of name and value")
+            name, content = header
+            record.headers.add(key=name, value=as_bytes("a header's value", content))
+    return record  # type: ignore[no-any-return]

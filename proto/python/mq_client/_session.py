@@ -1,0 +1,250 @@
+"""What group members and queue workers share: a stream that reconnects, handing out its items, and closing in order."""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Callable
+from functools import partial
+from queue import Empty, SimpleQueue
+from typing import Any, Generic, TypeVar
+
+import grpc  # type: ignore[import-untyped,unused-ignore]
+
+from ._background import Background, Steps
+from ._brokers import Brokers
+from ._errors import Error, log, of_status
+
+T = TypeVar("T")
+Item = TypeVar("Item")
+
+#: The pause before a stream is opened again, which doubles up to the maximum, and before a request is repeated, in seconds.
+RETRY_PAUSE = 0.05
+_RECONNECT_PAUSE_MAX = 1.0
+
+
+class Session(Background, Generic[Item]):
+    """One thread reads the stream, and another handles its events and the timers. The first read starts both."""
+
+    METHOD: str
+    HEADER: tuple[str, str]
+
+    def __init__(self, owner: Brokers, is_automatic: bool) -> None:
+        super().__init__(owner)
+        #: Whether asking for more items says that the previous ones are finished.
+        self.is_automatic = is_automatic
+        self._brokers = owner.for_background()
+        self._failure: BaseException | None = None
+        self._is_started = False
+        self._is_stopped = False
+        self._is_reading = False
+        #: Whether nothing more can be sent, on this stream or a later one.
+        self._has_ended = False
+        #: The broker's flow control bounds this queue. None only wakes the thread.
+        self._events: SimpleQueue[Callable[[], None] | None] = SimpleQueue()
+        #: The requests of the stream; None: there is no stream.
+        self._requests: SimpleQueue[Any] | None = None
+        #: Whether the broker has answered on the stream, and the stream is not half-closed.
+        self._is_open = False
+        self._is_half_closed = False
+        self._connect_at = 0.0
+        self._reconnect_pause = RETRY_PAUSE
+        self._alarm = math.inf
+
+    def finish(self) -> None:
+        """Notes that the program has finished everything that it was handed."""
+        raise NotImplementedError
+
+    def take_one(self) -> Item | None:
+        raise NotImplementedError
+
+    def _first_request(self) -> Any:
+        """None: no stream should be opened yet."""
+        raise NotImplementedError
+
+    def _handle(self, response: Any) -> None:
+        raise NotImplementedError
+
+    def _send_due(self) -> None:
+        """Sends what the state calls for. Called after each event while the stream is open."""
+        raise NotImplementedError
+
+    def _disconnected(self, error: Error | None) -> None:
+        """Forgets the state of a stream. Raises an error that another stream would not overcome."""
+        raise NotImplementedError
+
+    def _unconfirmed(self) -> str:
+        """Describes what the broker has yet to store before the session may end; empty if there is nothing."""
+        raise NotImplementedError
+
+    @property
+    def is_stopped(self) -> bool:
+        return self._is_stopped or self.is_closing or self.owner.is_closed
+
+    @property
+    def has_stopped_cleanly(self) -> bool:
+        """A failure does not count, so that a loop on this condition reads once more and gets the error."""
+        return self._is_stopped or (self.is_stopped and self._failure is None)
+
+    def stop(self) -> None:
+        self._is_stopped = True
+        self.wake()
+
+    def wake(self) -> None:
+        self._events.put(None)
+
+    def fail(self, failure: BaseException) -> None:
+        if self._failure is None:
+            self._failure = failure
+        self.begin_close()
+
+    def raise_failure(self) -> None:
+        if self._failure is not None:
+            raise self._failure
+
+    def next_now(self) -> Item | None:
+        """The fast path of iteration: the next item, if that needs no waiting."""
+        with self.lock:
+            if self._is_reading or self.is_stopped:
+                return None
+            if self.is_automatic:
+                self.finish()
+            return self.take_one()
+
+    def read(self, take: Callable[[], T | None], deadline: float = math.inf, pauses: bool = False) -> Steps[T | None]:
+        """Waits until `take` returns something. None: the session has stopped, or the deadline has passed.
+
+        A task `pauses` first, or a backlog would keep the event loop from running anything else.
+        """
+        if self._is_reading:
+            raise RuntimeError("another thread or task is reading, and each would acknowledge the work of the other")
+        try:
+            self._is_reading = self.is_automatic
+            if self.is_automatic:
+                self.finish()
+            if pauses:
+                yield 0.0
+
+            while not self.is_stopped:
+                if not self._is_started:
+                    self._is_started = True
+                    self._start()
+                is_late = time.monotonic() >= deadline
+                taken = take()
+                if taken is not None or is_late:
+                    return taken
+                yield deadline
+            self.raise_failure()
+            return None
+        finally:
+            self._is_reading = False
+
+    def _until_confirmed(self, is_confirmed: Callable[[], bool]) -> Steps[None]:
+        deadline = time.monotonic() + self._brokers.timeout
+        self.wake()
+        while not is_confirmed():
+            if self._has_ended:
+                self.raise_failure()
+                raise ValueError("cannot commit after close()")
+            if time.monotonic() >= deadline:
+                problem = f"{self._unconfirmed()} are unconfirmed after {self._brokers.timeout} s; the client keeps trying"
+                raise Error("DEADLINE_EXCEEDED", problem, may_pass=True, outcome_unknown=True)
+            yield deadline
+
+    def _start(self) -> None:
+        self._spawn(self._serve)
+
+    def _serve(self) -> None:
+        event = None
+        while self._turn(event):
+            try:
+                event = self._events.get(timeout=None if self._alarm == math.inf else max(self._alarm - time.monotonic(), 0))
+            except Empty:
+                event = None
+
+        with self.lock:
+            self._has_ended = True
+            self._half_close()
+            unconfirmed = self._unconfirmed()
+            self.notify()
+        if unconfirmed:
+            log.warning("closing although %s are unconfirmed; their records may be delivered again", unconfirmed)
+        self._brokers.disconnect()
+
+    def _turn(self, event: Callable[[], None] | None) -> bool:
+        """Returns whether the session continues."""
+        with self.lock:
+            self._alarm = math.inf
+            self.notify()
+            try:
+                if event is not None:
+                    event()
+                return self._advance()
+            except Exception as error:  # noqa: BLE001 - the program gets the error from its next read
+                is_first = self._failure is None
+                self.fail(error)
+                return is_first
+
+    def _advance(self) -> bool:
+        if self._is_due(self._close_deadline):
+            return False
+        if self._is_open:
+            self._send_due()
+        elif self._requests is None:
+            if self._has_ended or (self.is_closing and not self._unconfirmed()):
+                return False
+            if self._is_due(self._connect_at) and (first := self._first_request()) is not None:
+                requests: SimpleQueue[Any] = SimpleQueue()
+                self._spawn(partial(self._receive, requests))
+                self._requests = requests
+                self._send(first)
+        return True
+
+    def _is_due(self, at: float) -> bool:
+        """Whether a time has come. If not, the next turn is at that time at the latest."""
+        if time.monotonic() >= at:
+            return True
+        self._alarm = min(self._alarm, at)
+        return False
+
+    def _send(self, request: Any) -> None:
+        assert self._requests is not None and not self._is_half_closed
+        self._requests.put(request)
+
+    def _half_close(self) -> None:
+        """The broker then ends the stream, after it has carried out all requests."""
+        self._is_open = False
+        if self._requests is not None:
+            self._is_half_closed = True
+            self._requests.put(None)
+
+    def _receive(self, requests: SimpleQueue[Any]) -> None:
+        broker = self._brokers.current
+        error = None
+        try:
+            method = self._brokers.method(broker, self.METHOD, is_stream=True)
+            for response in method(iter(requests.get, None), metadata=[*self._brokers.metadata(), self.HEADER]):
+                self._events.put(partial(self._received, response))
+        except grpc.RpcError as status:
+            error = of_status(broker, status)
+        except Exception as failure:  # noqa: BLE001 - the function that gives the token may raise anything
+            self._events.put(partial(self.fail, failure))
+        self._events.put(partial(self._ended, broker, error))
+
+    def _received(self, response: Any) -> None:
+        if not self._is_half_closed:
+            self._handle(response)
+            self._is_open = True
+            self._reconnect_pause = RETRY_PAUSE
+
+    def _ended(self, broker: str, error: Error | None) -> None:
+        self._half_close()
+        self._requests = None
+        self._is_half_closed = False
+        self._connect_at = time.monotonic() + self._reconnect_pause
+        self._reconnect_pause = min(self._reconnect_pause * 2, _RECONNECT_PAUSE_MAX)
+
+        self._disconnected(error)
+        if error is not None:
+            log.warning("reconnecting: %s", error.message)
+            self._brokers.leave(broker)
