@@ -6,7 +6,7 @@
 
 use crate::wire::Vitals;
 use mq_model::image::{Image, Topic};
-use mq_types::{BrokerId, planted};
+use mq_types::{Backoff, BrokerId, planted};
 use std::collections::{BTreeMap, VecDeque};
 
 /// The time between two calls of [`Monitor::look`], in ms.
@@ -27,9 +27,8 @@ const BETTER_FACTOR: u32 = 4;
 const DELAYS_COUNT: usize = 32;
 /// A shorter outage does not count as flapping, in ms.
 const OUTAGE_MS_MIN: u32 = 500;
-/// How long a broker avoids leadership after its second outage, in ms. Each further one doubles that.
-const PROBATION_MS_MIN: u32 = 15_000;
-const PROBATION_MS_MAX: u32 = 300_000;
+/// How long a broker avoids leadership after its second outage. Each further one doubles that.
+const PROBATION: Backoff = Backoff { first_ms: 15_000, max_ms: 300_000 };
 /// Outages are forgotten after this time without one, in ms.
 const OUTAGES_KEPT_MS: u32 = 600_000;
 
@@ -274,7 +273,6 @@ impl Outages {
             return false;
         }
         let Some(doublings) = self.count.checked_sub(2) else { return false };
-        let probation_ms = PROBATION_MS_MIN.saturating_mul(2_u32.saturating_pow(doublings));
-        self.since_last_ms < probation_ms.min(PROBATION_MS_MAX)
+        u64::from(self.since_last_ms) < PROBATION.nth_ms(doublings)
     }
 }
