@@ -1,15 +1,11 @@
-//! Decides where a client's read is served: by this broker as the leader, by its follower replica, or by the leader.
+//! Decides where a client's read is served: by this broker as the leader, by its `follower` replica, or by the leader.
 //! What the leader cannot read from its disk is left to `copies`.
-//!
-//! A follower reads the records that it has from its own disk, but asks the leader for the bounds. Its own may be
-//! behind: a reader would stop before records that were acknowledged, or get records whose deletion was. `near_reads` has
-//! the two exceptions.
 
 pub(crate) mod copies;
 pub(crate) mod copy_reads;
 pub(crate) mod fetch;
+pub(crate) mod follower;
 pub(crate) mod logs;
-pub(crate) mod near_reads;
 pub(crate) mod record_cache;
 pub(crate) mod records;
 pub(crate) mod rereads;
@@ -18,16 +14,15 @@ pub(crate) mod threads;
 pub mod timestamp_index;
 pub(crate) mod unsent_records;
 
-use crate::forward::{Caller, calls, is_not_leading};
+use crate::forward::{Caller, calls};
 use crate::node::Node;
 use crate::partition::{Bounds, Fetched, FoundOffset, OffsetSpec, ResolvedPartition};
 use crate::reads::copies::is_unreadable;
-use crate::reads::near_reads::FOLLOWER_WAIT_MAX;
+use crate::reads::follower::FOLLOWER_WAIT_MAX;
 use crate::reads::unsent_records::FetchedRecords;
 use crate::routing;
 use futures::future::BoxFuture;
 use mq_engine::PartitionView;
-use mq_engine::fetch::follower_can_read;
 use mq_model::api::Error;
 use mq_types::{ErrorReason, Offset, QuorumId};
 use std::sync::Arc;
@@ -49,11 +44,8 @@ impl Node {
         bytes_max: usize,
     ) -> Result<Fetched, Error> {
         let bytes_max = bytes_max.min(self.limits.fetch_bytes_max);
-        if let Some(fetched) = near_reads::fetch(self, caller, partition, from, bytes_max).await {
-            return Ok(fetched);
-        }
-        if let Some((view, from)) = self.follower_view(caller, partition, from)
-            && let Some(fetched) = self.fetch_as_follower(caller, partition, view, from, bytes_max).await
+        if let Some(view) = follower::view(self, caller, partition)
+            && let Some(fetched) = follower::fetch(self, caller, partition, view, from, bytes_max).await
         {
             return Ok(fetched);
         }
@@ -124,53 +116,6 @@ impl Node {
         })
     }
 
-    /// The view of this broker's replica, if that follows and has the caller's next records; and `from` as an offset.
-    fn follower_view(
-        &self,
-        caller: &Caller,
-        partition: &ResolvedPartition,
-        from: i64,
-    ) -> Option<(PartitionView, Offset)> {
-        let from = Offset(from.try_into().ok()?);
-        let if_readable = |view: &PartitionView| {
-            let can_read = caller.follows_leader() && follower_can_read(view, from);
-            (can_read && from < Bounds::of(view).end(caller.isolation)).then(|| view.clone())
-        };
-        let view = self.views.with_view(partition.quorum, if_readable)??;
-        self.check_running().ok()?;
-        Some((view, from))
-    }
-
-    /// `None` leaves the fetch to the leader, also after an error: the leader's copy may be good.
-    fn fetch_as_follower<'a>(
-        &'a self,
-        caller: &'a Caller,
-        partition: &'a ResolvedPartition,
-        view: PartitionView,
-        from: Offset,
-        bytes_max: usize,
-    ) -> BoxFuture<'a, Option<Fetched>> {
-        Box::pin(async move {
-            let bounds = match self.router.bounds(&caller.without_waiting(), partition).await {
-                Ok(bounds) => bounds,
-                // Committed records stay readable while there is no leader.
-                Err(error) if is_not_leading(&error) => Bounds::of(&view),
-                Err(_) => return None,
-            };
-            if from < bounds.log_start {
-                return None;
-            }
-            let mut fetched = self
-                .local
-                .reads
-                .read_batches(partition, &view, from, bytes_max, caller.isolation)
-                .await
-                .ok()?;
-            fetched.bounds.raise_to(bounds);
-            Some(fetched)
-        })
-    }
-
     /// The same as [`Node::fetch`], for readers of single records. Continues with those kept in `unsent_records`.
     pub async fn fetch_records(
         &self,
@@ -199,7 +144,7 @@ impl Node {
     pub fn known_bounds(&self, caller: &Caller, partition: &ResolvedPartition) -> Option<Bounds> {
         self.check_running().ok()?;
         routing::check_live(&self.images.current(), partition).ok()?;
-        if let Some(view) = near_reads::preferred_view(self, caller, partition) {
+        if let Some(view) = follower::preferred_view(self, caller, partition) {
             return Some(Bounds::of(&view));
         }
         let own = self.views.with_view(partition.quorum, |view| view.serving.then(|| Bounds::of(view)));
@@ -288,7 +233,7 @@ impl Node {
         if !self.needs_watch(caller, partition) {
             return self.local.reads.wait_here(partition, wait, should_wake).await;
         }
-        if near_reads::preferred_view(self, caller, partition).is_some() {
+        if follower::preferred_view(self, caller, partition).is_some() {
             let has_news = |view: &PartitionView| should_wake(Bounds::of(view));
             return self.local.reads.wait_for_view(partition, wait.min(FOLLOWER_WAIT_MAX), has_news).await;
         }

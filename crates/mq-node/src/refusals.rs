@@ -3,10 +3,14 @@
 use crate::partition::WhenFull;
 use mq_model::api::Error;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::{Semaphore, TryAcquireError};
 
 /// After how long a client should try again when the reason passes quickly, in ms.
 pub const RETRY_SOON_MS: u32 = mq_model::api::RETRY_SOON_MS;
+
+/// The pause before the broker repeats a consumer's request after a transient error, such as during an election.
+pub const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// The refusal while no leader is known, or it cannot be reached.
 pub const NO_LEADER: Error = Error::NoLeader { retry_after_ms: RETRY_SOON_MS };

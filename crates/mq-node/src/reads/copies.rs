@@ -7,6 +7,7 @@
 use crate::forward::{Call, Caller, Leader, Router, calls};
 use crate::partition::{Bounds, Fetched, FoundOffset, OffsetSpec, ResolvedPartition};
 use crate::reads::copy_reads::{CopySearch, check_within};
+use crate::refusals::RETRY_PAUSE;
 use crate::routing;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt};
@@ -21,9 +22,8 @@ use tokio::time::{Instant, sleep};
 const COPY_READS: Feature =
     Feature { name: "reading corrupt records from another broker", level: Level::THIRD };
 
-/// For how long a replica that is behind is asked again, and how often. A follower hears of a commit a moment late.
+/// For how long a replica that is behind is asked again. A follower hears of a commit a moment late.
 const BEHIND_WAIT: Duration = Duration::from_secs(5);
-const BEHIND_PAUSE: Duration = Duration::from_millis(50);
 
 /// Whether another replica may succeed where a read has failed with this error. A read that the disk refuses is an
 /// internal error.
@@ -151,7 +151,7 @@ impl Router {
             if !is_behind || Instant::now() >= deadline {
                 return answer;
             }
-            sleep(BEHIND_PAUSE).await;
+            sleep(RETRY_PAUSE).await;
         }
     }
 }

@@ -5,18 +5,15 @@ use crate::node::Node;
 use crate::partition::ResolvedPartition;
 use crate::reads::record_cache::Span;
 use crate::reads::scans::read_bytes;
-use crate::refusals::RETRY_SOON_MS;
+use crate::refusals::{RETRY_PAUSE, RETRY_SOON_MS};
 use mq_model::api::{Error, Isolation};
 use mq_types::Offset;
 use mq_types::batch::Record;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::time::Instant;
 
 /// A reader that has taken records from spans of this size copies all further ones, in bytes.
 const SHARED_SPANS_BYTES_MAX: usize = 4 << 20;
-/// The pause between two attempts to read a partition that has no leader.
-const LEADER_PAUSE: Duration = Duration::from_millis(50);
 
 /// Reads records of one partition by their locations. Neighbours share a read.
 pub struct RecordReader<'a> {
@@ -59,12 +56,12 @@ impl RecordReader<'_> {
             self.caller.waits_until.unwrap_or_else(|| Instant::now() + self.node.limits.leaders_wait());
         loop {
             match self.try_read_span(location, wanted_count).await {
-                Err(error) if is_not_leading(&error) && Instant::now() + LEADER_PAUSE < deadline => {
+                Err(error) if is_not_leading(&error) && Instant::now() + RETRY_PAUSE < deadline => {
                     self.node.check_running()?;
                 }
                 outcome => return outcome,
             }
-            tokio::time::sleep(LEADER_PAUSE).await;
+            tokio::time::sleep(RETRY_PAUSE).await;
         }
     }
 
