@@ -95,7 +95,7 @@ impl StreamReader {
             client.budget.follow(1, &mut followed)?;
             let partition = ResolvedPartition::of(&queue.queue.topic, 0)?;
             let mut reader = Reader::new(&broker, &client.budget, OnError::Resume);
-            reader.add(Cursor::near(&broker, partition, start).await?);
+            reader.add(&Cursor::near(&broker, partition, start).await?);
             let stamp = queue.stamp;
             Ok(StreamReader { reader, filter, stamp, _followed: followed, _memory: memory })
         };

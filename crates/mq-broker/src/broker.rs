@@ -67,6 +67,7 @@ pub(crate) struct Parts {
     pub(crate) watched_limits: WatchedLimits,
     pub(crate) refused_clients: crate::clients::refused_clients::RefusedClients,
     pub(crate) recent_cuts: crate::diagnosis::recent_cuts::RecentCuts,
+    pub(crate) resume_points: crate::search::ResumePoints,
 }
 
 impl Broker {

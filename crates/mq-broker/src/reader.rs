@@ -13,16 +13,16 @@ pub(crate) use self::cuts::log_cut;
 pub use self::cuts::{CutCheck, CutsSeen};
 pub use self::encoder::Encoder;
 pub(crate) use self::waiting::Stall;
-pub use self::waiting::{RETRY_PAUSE, is_transient, long_poll, try_wait_for_any, wait_for_any};
+pub use self::waiting::{is_transient, long_poll, try_wait_for_any, wait_for_any};
+pub use mq_node::RETRY_PAUSE;
 
 use crate::api::Error;
 use crate::responses::{ResponsePermit, ResponseShare};
-use crate::{BrokerSession, OffsetSpec, ResolvedPartition, TopicPartition};
-use mq_auth::Meter;
+use crate::{BrokerSession, OffsetSpec, TopicPartition};
+use mq_auth::{Meter, Session};
 use mq_types::TopicId;
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -53,14 +53,17 @@ pub enum OnError {
     Report,
     /// For a member of a group. No other member reads the partition, so a transient error that lasts is reported, but does not
     /// end the reading. A missing partition is not reported: it is about to be revoked, or some broker's metadata is behind.
+    ///
+    /// After a truncation the partition pauses, because the coordinator is about to remove the member and rewind the group.
+    /// A member that is not removed within some seconds is rewound. An error could make it reset to the end of the log.
     ReportAndRetry,
-    /// For a client that cannot be told: skips deleted records, rewinds to a truncation, and retries all transient errors.
+    /// For a client that cannot be told: logs and skips deleted records, rewinds to a truncation, and retries transient errors.
     Resume,
 }
 
 /// A response that is ready in the [`Encoder`].
 pub struct Response {
-    /// The read. Its cursor is not beyond the stop offset, but the encoder's records may be.
+    /// The cursor of this read is not beyond the stop offset, but the encoder's records may be.
     pub read: Read,
     /// The memory of the response, to be kept until it is in the socket.
     pub permit: ResponsePermit,
@@ -85,8 +88,6 @@ pub struct Reader {
     pub has_credit: bool,
     /// Where each partition that is opened from now on ends; `None`: nowhere.
     pub stop: Option<OffsetSpec>,
-    /// The offsets that [`OnError::Resume`] has last skipped.
-    pub skipped: Option<(ResolvedPartition, Range<i64>)>,
     broker: BrokerSession,
     memory: Arc<ResponseShare>,
     on_error: OnError,
@@ -105,6 +106,8 @@ struct PartitionReader {
     stop: Option<i64>,
     is_failed: bool,
     stall: Stall,
+    /// How long a member has waited for its removal after a truncation.
+    cut_stall: Stall,
 }
 
 impl Reader {
@@ -113,7 +116,6 @@ impl Reader {
         Reader {
             has_credit: true,
             stop: None,
-            skipped: None,
             broker: broker.waiting_for_leaders(Duration::ZERO),
             memory: Arc::clone(memory),
             on_error,
@@ -124,22 +126,27 @@ impl Reader {
     }
 
     /// Adds a partition, or continues it at another offset. The next pass looks the offset up.
-    pub fn seek(&mut self, request: PartitionRequest, correlation_id: i64) {
-        let stall = Stall::default();
-        let partition =
-            PartitionReader { request, correlation_id, cursor: None, stop: None, is_failed: false, stall };
+    pub fn seek(&mut self, mut request: PartitionRequest, correlation_id: i64) {
+        if self.on_error == OnError::ReportAndRetry {
+            request.cuts = CutCheck::from_now(&self.broker);
+        }
+        let partition = PartitionReader {
+            request,
+            correlation_id,
+            cursor: None,
+            stop: None,
+            is_failed: false,
+            stall: Stall::default(),
+            cut_stall: Stall::default(),
+        };
         self.partitions.insert(key(&partition.request.to), partition);
     }
 
     /// Adds the partition of a cursor.
-    pub fn add(&mut self, Cursor { partition, next, cuts, .. }: Cursor) {
-        let topic = &partition.topic;
-        let to = TopicPartition {
-            topic: topic.name.clone(),
-            partition: partition.partition.into(),
-            topic_id: Some(topic.id),
-        };
-        self.seek(PartitionRequest { to, start: OffsetSpec::Offset(next), bytes_max: usize::MAX, cuts }, 0);
+    pub fn add(&mut self, cursor: &Cursor) {
+        let to = cursor.topic_partition();
+        let start = OffsetSpec::Offset(cursor.next);
+        self.seek(PartitionRequest { to, start, bytes_max: usize::MAX, cuts: cursor.cuts }, 0);
     }
 
     /// Looks up and validates the offsets of all partitions now. `broker` may wait for leaders.
@@ -210,9 +217,12 @@ impl Reader {
 
                 let is_hidden = match self.on_error {
                     OnError::Report => is_brief,
+                    OnError::ReportAndRetry if matches!(error, Error::LogCut { .. }) => {
+                        partition.cut_stall.is_brief(Instant::now()) || partition.reposition(broker, &error)
+                    }
                     OnError::ReportAndRetry => is_brief || error.reason().is_gone(),
                     // A pause would let retention overtake the cursor again.
-                    OnError::Resume if partition.reposition(&error, &mut self.skipped) => continue,
+                    OnError::Resume if partition.reposition(broker, &error) => continue,
                     OnError::Resume => error.reason().retriable(),
                 };
                 if !is_hidden {
@@ -242,8 +252,10 @@ impl Reader {
 
 impl PartitionReader {
     fn has_ended(&self) -> bool {
-        self.is_failed
-            || self.cursor.as_ref().zip(self.stop).is_some_and(|(cursor, stop)| cursor.next >= stop)
+        match (&self.cursor, self.stop) {
+            (Some(cursor), Some(stop)) if cursor.next >= stop => true,
+            _ => self.is_failed,
+        }
     }
 
     /// Whether finding the start later would silently skip the records that are produced meanwhile.
@@ -254,7 +266,7 @@ impl PartitionReader {
     async fn open(&mut self, broker: &BrokerSession, stop: Option<OffsetSpec>) -> Result<&mut Cursor, Error> {
         let PartitionRequest { to, start, cuts, .. } = &mut self.request;
         // An offset that is looked up now belongs to the present log.
-        if matches!(cuts, CutCheck::Revision(_)) && !matches!(start, OffsetSpec::Offset(_)) {
+        if matches!(cuts, CutCheck::Metadata(_)) && !matches!(start, OffsetSpec::Offset(_)) {
             *cuts = CutCheck::from_now(broker);
         }
         if let Some(stop) = stop {
@@ -304,18 +316,26 @@ impl PartitionReader {
     }
 
     /// Moves the cursor back to a truncation or forward to the log start, if the error names one.
-    fn reposition(&mut self, error: &Error, skipped: &mut Option<(ResolvedPartition, Range<i64>)>) -> bool {
+    fn reposition(&mut self, broker: &BrokerSession, error: &Error) -> bool {
         let Some(cursor) = &mut self.cursor else { return false };
         let next = match (error, error.log_start()) {
             (Error::LogCut { cut, .. }, _) => *cut,
             (_, Some(log_start)) if log_start > cursor.offset() => {
-                *skipped = Some((cursor.partition.clone(), cursor.next..log_start.as_i64()));
+                let Session { listener, address, .. } = broker.session();
+                tracing::warn!(
+                    "the {listener} client at {address} has missed offsets {} to {} of {}: they were deleted before it \
+                     received them",
+                    cursor.next,
+                    log_start.0 - 1,
+                    cursor.partition
+                );
                 log_start
             }
             _ => return false,
         };
         cursor.next = next.as_i64();
         cursor.told = None;
+        self.cut_stall = Stall::default();
         true
     }
 
@@ -330,5 +350,6 @@ impl PartitionReader {
 }
 
 fn key(to: &TopicPartition) -> Key {
-    (to.topic.clone(), to.topic_id.filter(|_| to.topic.is_empty()), to.partition)
+    let topic_id = if to.topic.is_empty() { to.topic_id } else { None };
+    (to.topic.clone(), topic_id, to.partition)
 }

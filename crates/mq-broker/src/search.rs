@@ -5,9 +5,13 @@
 //! priority. `range` finds where the scans begin and end.
 
 mod range;
+mod resume_points;
 mod scan;
 mod threads;
 
+pub(crate) use self::resume_points::ResumePoints;
+
+use self::resume_points::ResumePoint;
 use self::scan::Scan;
 use crate::api::{Error, invalid};
 use crate::reader::{CutsSeen, RETRY_PAUSE, Stall, log_cut, wait_for_any};
@@ -132,11 +136,16 @@ impl Query {
 
     /// Refuses to resume beyond a truncation. Returns what the ranges account for from now on.
     fn check_resume(&self, client: &BrokerSession, topic: TopicId) -> Result<CutsSeen, Error> {
-        let mut seen = self.cuts_seen.clone().unwrap_or_else(|| CutsSeen::now(client));
+        // A backward search moves towards `from`, and so has passed nothing below it.
+        if self.is_backward || self.resume.is_empty() {
+            return Ok(CutsSeen::now(client));
+        }
+
+        let positions = self.resume.iter().map(|(partition, range)| (*partition, range.from));
+        let recall = || client.parts.resume_points.recall(ResumePoint::new(topic, positions));
+        let mut seen = self.cuts_seen.or_else(recall).unwrap_or_else(|| CutsSeen::now(client));
         for (partition, cut) in seen.catch_up(client, topic) {
-            // A backward search moves towards `from`, and so has passed nothing below it.
             if let Some(range) = self.resume.get(&i64::from(partition))
-                && !self.is_backward
                 && cut.0 < range.from
             {
                 return Err(log_cut(Offset(range.from), cut, None));
@@ -172,7 +181,7 @@ impl Search {
         let cuts_seen = client.count_if_error(query.check_resume(client, topic.id))?;
         let scans = range::scans(client, &query, &topic).await?;
         query.topic_id = Some(topic.id);
-        Ok(Search {
+        let search = Search {
             client: client.waiting_for_leaders(Duration::ZERO),
             query,
             filter,
@@ -184,7 +193,9 @@ impl Search {
             progress: Progress::default(),
             match_count: 0,
             stall: Stall::default(),
-        })
+        };
+        search.remember_resume_point();
+        Ok(search)
     }
 
     /// The topic that is searched.
@@ -193,8 +204,8 @@ impl Search {
     }
 
     /// The truncations that [`Search::remaining`] accounts for. A later one ends the search.
-    pub fn cuts_seen(&self) -> &CutsSeen {
-        &self.cuts_seen
+    pub fn cuts_seen(&self) -> CutsSeen {
+        self.cuts_seen
     }
 
     /// What the search has done so far.
@@ -257,7 +268,9 @@ impl Search {
             let scanned = self.scan().await;
             let checked = self.check_cuts(&positions);
             self.client.count_if_error(checked)?;
-            scanned.map(|matches| (self, matches))
+            let matches = scanned?;
+            self.remember_resume_point();
+            Ok((self, matches))
         };
         threads::run(turn).await?
     }
@@ -275,6 +288,14 @@ impl Search {
             checked = Err(Error::OffsetNotAvailable { asked: position, retry_after_ms: RETRY_SOON_MS });
         }
         checked
+    }
+
+    fn remember_resume_point(&self) {
+        if self.query.cuts_seen.is_none() && !self.query.is_backward {
+            let positions = self.remaining().map(|(partition, range)| (i64::from(partition), range.from));
+            let point = ResumePoint::new(self.topic_id, positions);
+            self.client.parts.resume_points.remember(point, self.cuts_seen);
+        }
     }
 
     fn has_enough(&self) -> bool {

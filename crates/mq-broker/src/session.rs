@@ -80,6 +80,7 @@ use mq_model::queues::ConsumerId;
 use mq_node::forward::{Call, Caller};
 use mq_node::{Node, OffsetSpec, ResolvedPartition, TopicPartition, WhenFull, routing};
 use mq_types::{BrokerId, ErrorReason, Index, Offset, QuorumId, TopicId};
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -161,8 +162,11 @@ impl BrokerSession {
     }
 
     /// A handle for the next read of a stream, whose last read of the partition came with these bounds.
-    pub(crate) fn reading_on(&self, told: Option<mq_node::Bounds>) -> BrokerSession {
-        self.with_caller(|caller| caller.told_bounds = told)
+    pub(crate) fn reading_on(&self, told: Option<mq_node::Bounds>) -> Cow<'_, BrokerSession> {
+        match told {
+            None => Cow::Borrowed(self),
+            Some(_) => Cow::Owned(self.with_caller(|caller| caller.told_bounds = told)),
+        }
     }
 
     /// A handle whose batches may be appended although the partition lacks their producer's batch before. The cluster

@@ -101,18 +101,14 @@ async fn start(
         surveyor: Arc::new(Surveyor::new(node())),
         history: Arc::new(History::open(node(), measured.clone(), &options.data_dir)),
         measured,
-        settings: Settings {
-            segment_bytes_default: options.segment_size_bytes_max,
-            retention_interval_ms: options.retention_interval_ms,
-            controller: options.controller,
-            groups: options.groups,
-        },
+        settings: settings(&options),
         kafka_endpoints: options.kafka_endpoints.clone(),
         remoting_endpoints: options.remoting_endpoints.clone(),
         connections: Default::default(),
         open_connections,
         watched_limits: Default::default(),
         refused_clients: Default::default(),
+        resume_points: Default::default(),
         recent_cuts: crate::diagnosis::recent_cuts::RecentCuts::new(&starting.node.images.current()),
     });
     start_tasks(&options, &parts);
@@ -133,6 +129,15 @@ async fn start(
     let watching = watch_health(session, Duration::from_millis(options.group_metrics_interval_ms));
     tokio::spawn(broker.parts.node.stopping.clone().run_until_cancelled_owned(watching));
     Ok(broker)
+}
+
+fn settings(options: &Options) -> Settings {
+    Settings {
+        segment_bytes_default: options.segment_size_bytes_max,
+        retention_interval_ms: options.retention_interval_ms,
+        controller: options.controller,
+        groups: options.groups,
+    }
 }
 
 fn start_tasks(options: &Options, parts: &Parts) {

@@ -16,6 +16,7 @@ mod transport;
 pub use gateway::{Gateway, Services, Web};
 pub use server::Grpc;
 pub use services::keyed::{IDEMPOTENCY_KEY, header_key};
+pub use services::search::RESUME_TOKEN;
 pub use starting::serve_while_starting;
 pub use status::status;
 

@@ -16,7 +16,7 @@ use http::StatusCode;
 use http::header::CONTENT_TYPE;
 use http::uri::PathAndQuery;
 use mq_broker::api::Error;
-use mq_grpc::{IDEMPOTENCY_KEY, Services};
+use mq_grpc::{IDEMPOTENCY_KEY, RESUME_TOKEN, Services};
 use prost_reflect::{DescriptorPool, MessageDescriptor, MethodDescriptor};
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -70,11 +70,10 @@ pub(crate) async fn call(
     let (has_envelopes, timeout) = (envelope_type(&request).is_some(), timeout(&request)?);
     let mut call = tonic::Request::new(Bytes::new());
     timeout.inspect(|timeout| call.set_timeout(*timeout));
-    if let Some(name) = request.headers().get(CLIENT_ID) {
-        call.metadata_mut().as_mut().insert(CLIENT_ID, name.clone());
-    }
-    for key in request.headers().get_all(IDEMPOTENCY_KEY) {
-        call.metadata_mut().as_mut().append(IDEMPOTENCY_KEY, key.clone());
+    for name in [CLIENT_ID, IDEMPOTENCY_KEY, RESUME_TOKEN] {
+        for value in request.headers().get_all(name) {
+            call.metadata_mut().as_mut().append(name, value.clone());
+        }
     }
     *call.get_mut() = {
         let may_be_packed = body::is_gzip(request.headers().get(ENVELOPE_ENCODING), ENVELOPE_ENCODING)?;
@@ -94,11 +93,16 @@ pub(crate) async fn call(
         return Ok(respond::translated(services, content_type, body));
     }
     let deadline = timeout.map(|timeout| Instant::now() + timeout);
-    let messages = grpc.server_streaming(call, path, Encoded).await?.into_inner();
+    let (metadata, messages, _) = grpc.server_streaming(call, path, Encoded).await?.into_parts();
     let responses = Responses { messages, descriptor: method.output(), encoding, has_envelopes, deadline };
     let chunks =
         futures::stream::unfold(Some(responses), |responses| async { responses?.next_chunk().await });
-    Ok(respond::stream(services, if has_envelopes { content_type } else { JSON_LINES }, chunks))
+    let mut response =
+        respond::stream(services, if has_envelopes { content_type } else { JSON_LINES }, chunks);
+    if let Some(token) = metadata.into_headers().remove(RESUME_TOKEN) {
+        response.headers_mut().insert(RESUME_TOKEN, token);
+    }
+    Ok(response)
 }
 
 /// A stream from the broker.

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use mq_broker::BrokerSession;
 use mq_broker::reader::CutsSeen;
 use mq_proto::v1;
-use mq_types::{Index, TopicId};
+use mq_types::TopicId;
 use prost::Message;
 
 /// A cursor for more partitions might not fit into a header.
@@ -27,26 +27,25 @@ struct Cursor {
     to_offsets: Vec<i64>,
     #[prost(bool, tag = "5")]
     is_backward: bool,
-    /// With `cluster_id`, the reader's [`CutsSeen`]. Cursors from before 0.14 have neither.
-    #[prost(uint64, optional, tag = "6")]
-    revision: Option<u64>,
-    #[prost(string, tag = "7")]
-    cluster_id: String,
+    /// See [`CutsSeen::to_token`]. Cursors from before 0.14 have none.
+    #[prost(string, tag = "6")]
+    resume_token: String,
 }
 
 /// Where a read begins.
 pub(crate) struct Start {
     pub(crate) search: v1::SearchRequest,
-    /// `None`: the read is new, or its cursor is from before 0.14.
-    pub(crate) cuts_seen: Option<CutsSeen>,
+    /// Empty: the read is new, or its cursor is from before 0.14.
+    pub(crate) resume_token: String,
 }
 
 impl Start {
     /// Rewinds the search to the truncations that it has missed, as a consumer group is rewound. An error would not help the
-    /// client, which cannot edit a cursor. Returns what the search accounts for from now on.
-    pub(crate) fn follow_cuts(&mut self, broker: &BrokerSession) -> CutsSeen {
-        let seen = self.cuts_seen.get_or_insert_with(|| CutsSeen::now(broker));
-        let Some(topic) = TopicId::from_slice(&self.search.topic_id) else { return seen.clone() };
+    /// client, which cannot edit a cursor. Returns the resume token of the rewound search.
+    pub(crate) fn follow_cuts(&mut self, broker: &BrokerSession) -> String {
+        let mut seen =
+            CutsSeen::from_token(broker, &self.resume_token).unwrap_or_else(|| CutsSeen::now(broker));
+        let Some(topic) = TopicId::from_slice(&self.search.topic_id) else { return seen.to_token(broker) };
         let cuts = seen.catch_up(broker, topic);
 
         // A backward read moves towards `from_offset`, and so has passed nothing below it.
@@ -57,7 +56,7 @@ impl Start {
                 }
             }
         }
-        seen.clone()
+        seen.to_token(broker)
     }
 }
 
@@ -65,7 +64,7 @@ impl Start {
 pub(crate) fn encode(
     search: &v1::SearchRequest,
     response: &v1::SearchResponse,
-    cuts_seen: &CutsSeen,
+    resume_token: &str,
 ) -> String {
     let ranges = || response.remaining.iter();
     let cursor = Cursor {
@@ -74,8 +73,7 @@ pub(crate) fn encode(
         from_offsets: ranges().map(|range| range.from_offset).collect(),
         to_offsets: ranges().filter_map(|range| range.to_offset).collect(),
         is_backward: search.backward,
-        revision: Some(cuts_seen.revision.0),
-        cluster_id: cuts_seen.cluster_id.clone(),
+        resume_token: resume_token.to_owned(),
     };
     let mut bytes = cursor.encode_to_vec();
     bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
@@ -89,7 +87,7 @@ pub(crate) fn decode(text: &[u8]) -> Result<Start, Refusal> {
         bytes.split_last_chunk().filter(|(body, sum)| crc32fast::hash(body) == u32::from_le_bytes(**sum));
     let cursor =
         checked.and_then(|(body, _)| Cursor::decode(body).ok()).filter(|it| !it.from_offsets.is_empty());
-    let Cursor { topic_id, partitions, from_offsets, to_offsets, is_backward, revision, cluster_id } = cursor
+    let Cursor { topic_id, partitions, from_offsets, to_offsets, is_backward, resume_token } = cursor
         .ok_or_else(|| {
             Refusal::invalid("cursor", "expected the header mq-cursor, or the id of an event, unchanged")
         })?;
@@ -105,6 +103,5 @@ pub(crate) fn decode(text: &[u8]) -> Result<Start, Refusal> {
         backward: is_backward,
         ..Default::default()
     };
-    let cuts_seen = revision.map(|revision| CutsSeen { cluster_id, revision: Index(revision) });
-    Ok(Start { search, cuts_seen })
+    Ok(Start { search, resume_token })
 }

@@ -13,14 +13,12 @@ use futures::stream::{self, StreamExt};
 use http::header::ACCEPT;
 use http::{HeaderValue, Method};
 use mq_broker::api::Error;
-use mq_broker::reader::CutsSeen;
-use mq_grpc::Services;
+use mq_grpc::{RESUME_TOKEN, Services};
 use mq_notation::json_record::Record;
 use mq_notation::offset_range::{OffsetBound, OffsetRange};
-use mq_port::{RETRY_AFTER_MS, ResponsePermit};
+use mq_port::ResponsePermit;
 use mq_proto::v1::search_service_client::SearchServiceClient;
 use mq_proto::v1::{SearchMatch, SearchRequest, SearchResponse};
-use mq_types::TopicId;
 use prost::Message;
 use std::time::{Duration, SystemTime};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -44,7 +42,7 @@ pub(crate) const WAIT_MS_MAX: i32 = 60_000;
 struct Reading {
     search: SearchRequest,
     /// Valid for all responses, because a search ends at a truncation.
-    cuts_seen: CutsSeen,
+    resume_token: String,
     latest: SearchResponse,
     responses: Streaming<SearchResponse>,
     /// Whether this call has had a response above [`RENEWAL_BYTES`].
@@ -60,7 +58,7 @@ pub(crate) async fn records(
     let wants_events = wants_events(&request);
     let wait_ms = query.number("wait_ms", 0..=WAIT_MS_MAX)?.unwrap_or(0);
     let limit = query.number("limit", 1..=i32::MAX)?;
-    let Start { search: range, cuts_seen } = range(&request, &query)?;
+    let Start { search: range, resume_token } = range(&request, &query)?;
     let has_end =
         range.backward || range.stop.is_some() || range.resume.iter().any(|it| it.to_offset.is_some());
     let search = SearchRequest {
@@ -70,7 +68,7 @@ pub(crate) async fn records(
         max_matches: limit.unwrap_or(if wants_events { 0 } else { PAGE_DEFAULT_RECORDS }).into(),
         ..range
     };
-    let reading = Reading::start(Start { search, cuts_seen }, services).await?;
+    let reading = Reading::start(Start { search, resume_token }, services).await?;
     if !wants_events {
         return reading.page(services, Duration::from_millis(wait_ms.unsigned_abs().into())).await;
     }
@@ -111,16 +109,18 @@ fn range(request: &Request, query: &Query) -> Result<Start, Refusal> {
         ..search
     };
     let given = request.headers().get("last-event-id").map(HeaderValue::as_bytes).or(query.bytes("cursor"));
-    given.map_or(Ok(Start { search, cuts_seen: None }), cursor::decode)
+    given.map_or(Ok(Start { search, resume_token: String::new() }), cursor::decode)
 }
 
 impl Reading {
     async fn start(mut start: Start, services: &Services) -> Result<Reading, Refusal> {
-        let mut cuts_seen = start.follow_cuts(services.broker());
+        let token = start.follow_cuts(services.broker());
         let search = start.search;
+        let mut request = tonic::Request::new(search.clone());
+        request.metadata_mut().insert(RESUME_TOKEN, token.parse().or(Err(Error::WRONG_REPLY))?);
 
         let mut client = SearchServiceClient::new(services.clone()).max_decoding_message_size(usize::MAX);
-        let mut responses = client.search(search.clone()).await?.into_inner();
+        let (metadata, mut responses, _) = client.search(request).await?.into_parts();
         let latest = responses.message().await?.ok_or(Error::WRONG_REPLY)?;
         if latest.remaining.len() > cursor::PARTITIONS_MAX {
             let problem =
@@ -128,16 +128,13 @@ impl Reading {
             return Err(Refusal::invalid("partition", problem));
         }
 
-        // The search itself notices only the truncations after its start.
-        let topic = TopicId::from_slice(&latest.topic_id).ok_or(Error::WRONG_REPLY)?;
-        if !cuts_seen.catch_up(services.broker(), topic).is_empty() {
-            return Err(Error::NoLeader { retry_after_ms: RETRY_AFTER_MS }.into());
-        }
-        Ok(Reading { search, cuts_seen, latest, responses, has_large_buffers: false })
+        let token = metadata.get(RESUME_TOKEN).and_then(|token| token.to_str().ok());
+        let resume_token = token.ok_or(Error::WRONG_REPLY)?.to_owned();
+        Ok(Reading { search, resume_token, latest, responses, has_large_buffers: false })
     }
 
     fn cursor(&self) -> String {
-        cursor::encode(&self.search, &self.latest, &self.cuts_seen)
+        cursor::encode(&self.search, &self.latest, &self.resume_token)
     }
 
     /// Goes on from the latest response with a new call.

@@ -11,6 +11,7 @@ mod consumer;
 mod delivery;
 pub mod frame;
 mod heartbeat;
+mod known_logs;
 mod local_groups;
 mod locks;
 mod names;

@@ -87,8 +87,8 @@ async fn run(
             }
             Kind::Pull => worker::serve(&peer, (input, output), &topic.name, &budget, closing()).await,
             Kind::Sub => {
-                let memory = (pool, &budget, prefixes.open_account(None));
-                subscriber::serve(&peer, (input, output), &topic, memory, closing()).await
+                let account = prefixes.open_account(None);
+                subscriber::serve(&peer, (input, output), &topic, &budget, account, closing()).await
             }
         }
     };

@@ -9,7 +9,7 @@ use mq_broker::api::{Error, Isolation};
 use mq_broker::image::Topic;
 use mq_broker::reader::{Cursor, CutCheck, Encoder, OnError, Reader, Start};
 use mq_broker::{BrokerSession, FetchedRecords, ResolvedPartition, TopicPartition};
-use mq_port::{Account, COPIES, CallBudget, Pool, ResponsePermit, StateLimits, StatePermit};
+use mq_port::{Account, COPIES, CallBudget, ResponsePermit, StateLimits, StatePermit};
 use mq_types::batch::Record;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -86,20 +86,21 @@ pub(crate) async fn serve(
     peer: &Peer,
     (input, mut output): (Input, Output),
     topic: &Arc<Topic>,
-    (pool, budget, account): (&Pool, &CallBudget, Account),
+    budget: &CallBudget,
+    account: Account,
     closing: impl Future<Output = ()>,
 ) -> Result<Infallible, End> {
     let broker = peer.broker.reading(Isolation::Committed);
     let mut reader = Reader::new(&broker, budget, OnError::Resume);
     for info in &topic.partitions {
         reader
-            .add(Cursor::near(&broker, ResolvedPartition::of(topic, info.id.0.into())?, Start::Next).await?);
+            .add(&Cursor::near(&broker, ResolvedPartition::of(topic, info.id.0.into())?, Start::Next).await?);
     }
     peer.ready(&mut output).await?;
 
     let first = TopicPartition { topic: topic.name.clone(), partition: 0, topic_id: Some(topic.id) };
     let reads = stream::unfold(reader, |mut reader| async {
-        Some((next_records(&mut reader, &broker, &first, pool).await, reader))
+        Some((next_records(&mut reader, &broker, &first).await, reader))
     });
     let later = stream::once(async {
         sleep(PREFIXES_WAIT).await;
@@ -143,31 +144,20 @@ async fn deliver(
 }
 
 /// Waits for records of the topic whose first partition this is. New partitions are read from their beginning.
-async fn next_records(
-    reader: &mut Reader,
-    broker: &BrokerSession,
-    first: &TopicPartition,
-    pool: &Pool,
-) -> Read {
+async fn next_records(reader: &mut Reader, broker: &BrokerSession, first: &TopicPartition) -> Read {
     loop {
         let revision = broker.revision();
         let topic = broker.resolve_without_metrics(first)?.topic;
         for number in reader.partitions_count()..topic.partitions.len() {
-            reader.add(Cursor::at(
+            reader.add(&Cursor::at(
                 ResolvedPartition::of(&topic, number as i64)?,
                 0,
-                CutCheck::Revision(revision),
+                CutCheck::from_now(broker),
             ));
         }
 
         let mut taken = Records::default();
         let response = reader.read(&mut taken, READ_BYTES).await.map_err(|failure| failure.error)?;
-        if let Some((partition, offsets)) = reader.skipped.take() {
-            pool.warn(&format!(
-                "the ZeroMQ subscriber at {} has missed offsets {} to {} of {partition}: they were deleted before it received them",
-                broker.session().address, offsets.start, offsets.end - 1
-            ));
-        }
         if let Some(response) = response {
             return Ok((taken.records, response.permit));
         }

@@ -123,20 +123,14 @@ pub(super) async fn consume(target: Target, output: Output) -> Ended {
     }
 }
 
-/// Reads in pages, each of which resumes the previous one. HTTP's events are a search that stays open.
+/// Reads in pages without resume tokens, as clients before 0.14 do. The HTTP readers are searches with tokens.
 pub(super) async fn search(target: Target, output: Output) -> Ended {
     let mut client = SearchServiceClient::new(channel(target));
     let mut query =
         v1::SearchRequest { topic: TOPIC.to_owned(), follow: true, max_matches: 2, ..Default::default() };
-    let mut token = None;
     loop {
         let page = async {
-            let mut request = as_user(query.clone());
-            if let Some(token) = token.clone() {
-                request.metadata_mut().insert("mq-resume-token", token);
-            }
-            let (headers, mut responses, _) = client.search(request).await?.into_parts();
-            token = headers.get("mq-resume-token").cloned();
+            let mut responses = client.search(as_user(query.clone())).await?.into_inner();
             while let Some(response) = responses.message().await? {
                 query.topic_id = response.topic_id;
                 query.resume = response.remaining;

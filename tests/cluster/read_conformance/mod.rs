@@ -7,10 +7,13 @@
 mod classic_client;
 mod grpc;
 mod reader;
+mod resume_tokens;
 mod scene;
 mod sockets;
 
+use mq_wait::{require, within};
 use reader::{Api, End};
+use resume_tokens::FirstPage;
 use scene::{Scene, TOPIC, values};
 
 /// More than the broker and a socket buffer for a client that does not receive.
@@ -36,6 +39,7 @@ async fn a_trim_is_reported_unless_the_protocol_resumes_at_the_log_start() {
     scene.produce(&kept);
     scene.run(&format!("topic trim {TOPIC} --to -2 --yes"));
 
+    let mut skips_count = 0;
     for mut reader in readers {
         let mut missing = trimmed.iter().peekable();
         let mut next = reader.next().await;
@@ -45,7 +49,12 @@ async fn a_trim_is_reported_unless_the_protocol_resumes_at_the_log_start() {
         let resumes = matches!(reader.api, Api::Amqp | Api::ZeroMq) || missing.peek().is_none();
         let expected = if resumes { Ok(kept[0].clone()) } else { Err(End::OutOfRange) };
         assert_eq!(next, expected, "{:?}", reader.api);
+        skips_count += usize::from(resumes && missing.peek().is_some());
     }
+    scene.cluster.wait_for(|cluster| {
+        let logged_count = cluster.log(0).matches("has missed offsets").count();
+        require(logged_count == skips_count, format!("{logged_count} of {skips_count} skips are logged"))
+    });
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -67,7 +76,8 @@ async fn a_position_does_not_carry_over_to_a_new_topic_of_the_same_name() {
     let readers = scene.readers().await;
     scene.run(&format!("topic delete {TOPIC} --purge --yes"));
     scene.run(&format!("topic create {TOPIC} --partitions 1"));
-    let new = values("new", 1);
+    // The new log grows past the readers' positions.
+    let new = values("new", 5);
     scene.produce(&new);
 
     for mut reader in readers {
@@ -99,6 +109,7 @@ async fn a_truncation_rewinds_a_reader_or_is_reported() {
     scene.run_until_done(&format!("partition move {TOPIC}/0 --to 2 --yes"));
     scene.target.resumes_by_offset = false;
     let readers = scene.readers().await;
+    let stale = within(FirstPage::read(scene.target)).await;
     scene.cluster.kill(1);
     scene.run_until_done(&format!("partition recover {TOPIC}/0 --give-up --yes"));
     // The log grows past the readers' positions, which are in range again.
@@ -111,16 +122,15 @@ async fn a_truncation_rewinds_a_reader_or_is_reported() {
             // A stream also ends if the recovery takes more than a few seconds.
             Api::Read => vec![Err(End::OutOfRange), Err(End::Unavailable)],
             Api::HttpEvents => vec![Err(End::OutOfRange), Ok(new[0].clone())],
-            Api::Consume => vec![Err(End::OutOfRange), Err(End::Closed), Ok(new[0].clone())],
+            Api::Consume => vec![Err(End::Closed), Ok(new[0].clone())],
             _ => vec![Err(End::OutOfRange)],
         };
-        let mut next = reader.next().await;
-        // A member continues from its old position until its coordinator has removed it and rewound the group.
-        for value in &new[2..] {
-            if matches!(reader.api, Api::Consume) && next.as_ref() == Ok(value) {
-                next = reader.next().await;
-            }
-        }
+        let next = reader.next().await;
         assert!(allowed.contains(&next), "{:?}: {next:?}", reader.api);
     }
+
+    // Both pages end at the same offset, so only their tokens tell them apart.
+    let fresh = within(FirstPage::read(scene.target)).await;
+    assert_eq!(within(stale.resume()).await, [Err(End::OutOfRange), Err(End::OutOfRange)]);
+    assert_eq!(within(fresh.resume()).await, [Ok(()), Ok(())]);
 }

@@ -42,6 +42,23 @@ pub(super) async fn http(target: Target, output: Output, accepted: &str) -> Ende
     }
 }
 
+/// Calls `Search` with JSON. Returns the whole response, with its headers.
+pub(super) async fn json_search(target: Target, more_headers: &str, request: &Value) -> String {
+    let body = request.to_string();
+    let request = format!(
+        "POST /mq.v1.SearchService/Search HTTP/1.0\r\nhost: localhost\r\ncontent-type: application/json\r\n\
+         content-length: {}\r\nauthorization: {}\r\n{more_headers}\r\n{body}",
+        body.len(),
+        authorization()
+    );
+    let mut socket = TcpStream::connect(target.grpc).await.expect("the port is open");
+    socket.write_all(request.as_bytes()).await.expect("the broker reads");
+
+    let mut response = String::new();
+    socket.read_to_string(&mut response).await.expect("the response is text");
+    response
+}
+
 /// Fetches by topic id, and validates its position after a leader change as KIP-320 says.
 pub(super) async fn kafka(target: Target, output: Output) -> Ended {
     let mut client = kafka_client::Client::connect(target.kafka).await;
@@ -115,7 +132,6 @@ pub(super) async fn rocketmq(target: Target, output: Output) -> Ended {
     client.topic = TOPIC.to_owned();
     client.key = Some(("ada-key", PASSWORD));
     let mut offset = 0;
-    client.ok(client.commit(offset)).await;
     loop {
         let response = client.call(client.pull(offset)).await;
         match response.code {

@@ -225,8 +225,8 @@ impl Cursor {
         }
     }
 
-    /// Whether there is nothing to read, as far as the broker knows without asking the leader. For readers that go on
-    /// to wait for records: it saves them a call to another broker for each idle partition.
+    /// Whether there is nothing to read, as far as the broker knows without asking the leader. A reader that will
+    /// wait for records thus saves a call to another broker for each idle partition.
     pub fn is_at_end(&self, broker: &BrokerSession) -> bool {
         // A reader with one busy partition never waits, so nothing else would watch its idle ones.
         broker.watch_bounds(&self.partition);
@@ -253,8 +253,7 @@ impl Cursor {
 
     /// Checks, without reading, that the topic still exists and that the record at the cursor's offset was not deleted.
     pub(super) async fn check(&self, broker: &BrokerSession) -> Result<(), Error> {
-        let (topic, partition) = (self.partition.topic.name.clone(), i64::from(self.partition.partition));
-        broker.resolve(&TopicPartition { topic, partition, topic_id: Some(self.partition.topic.id) })?;
+        broker.resolve(&self.topic_partition())?;
         let Bounds { log_start, high_watermark, .. } = match broker.known_bounds(&self.partition) {
             Some(bounds) => bounds,
             None => broker.bounds(&self.partition).await?,
@@ -263,6 +262,15 @@ impl Cursor {
             return Ok(());
         }
         broker.count_if_error(Err(Error::OffsetOutOfRange { asked: self.next, log_start, high_watermark }))
+    }
+
+    pub(super) fn topic_partition(&self) -> TopicPartition {
+        let ResolvedPartition { topic, partition, .. } = &self.partition;
+        TopicPartition {
+            topic: topic.name.clone(),
+            partition: i64::from(*partition),
+            topic_id: Some(topic.id),
+        }
     }
 
     /// The cursor's offset, for waiting until there are records. A negative offset, which no log has, becomes 0.

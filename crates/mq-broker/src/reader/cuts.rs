@@ -5,24 +5,25 @@
 
 use crate::api::Error;
 use crate::{Bounds, BrokerSession, OffsetSpec, ReadCharge, ResolvedPartition};
-use mq_types::{Batch, Index, Offset, Term, TopicId};
+use mq_model::image::Image;
+use mq_types::{Batch, Index, Offset, QuorumId, Term, TopicId};
 use std::collections::BTreeMap;
 
 /// What a reader knows of the log that its position belongs to.
 #[derive(Clone, Copy, Debug)]
 pub enum CutCheck {
-    /// The revision of the metadata whose truncations the position accounts for.
-    Revision(Index),
+    /// The metadata whose truncations the position accounts for.
+    Metadata(CutsSeen),
     /// The leader epoch of the reader's last record (0: unknown), for a client that keeps its own position.
     Epoch(i32),
-    /// The check is made elsewhere: by a group's coordinator, by a Kafka client, or with [`CutsSeen`].
+    /// The check is made elsewhere: by a Kafka client, by a search, or by the reader of a group's member.
     Delegated,
 }
 
 impl CutCheck {
     /// For a reader that is about to look up its offset.
     pub fn from_now(broker: &BrokerSession) -> CutCheck {
-        CutCheck::Revision(broker.revision())
+        CutCheck::Metadata(CutsSeen::now(broker))
     }
 
     /// Advances to this broker's metadata, and returns the lowest truncation on the way.
@@ -31,10 +32,8 @@ impl CutCheck {
         broker: &BrokerSession,
         partition: &ResolvedPartition,
     ) -> Option<Offset> {
-        let CutCheck::Revision(seen) = self else { return None };
-        let image = broker.node().images.current();
-        let seen = std::mem::replace(seen, image.revision);
-        if seen == image.revision { None } else { image.cut_after(partition.quorum, seen) }
+        let CutCheck::Metadata(seen) = self else { return None };
+        seen.catch_up_with(broker, partition)
     }
 
     /// Checks a read from the offset `from`, whose last record has `read_epoch`. Records that reuse offsets have a later
@@ -77,8 +76,10 @@ async fn first_unread(
     offsets: std::ops::Range<i64>,
     term: Term,
 ) -> Result<Option<Offset>, Error> {
-    // Mostly the leader has only changed, which the first lookup shows.
-    let (mut low, mut high, mut middle) = (offsets.start, offsets.end, offsets.end - 1);
+    let mut low = offsets.start;
+    let mut high = offsets.end;
+    // Usually only the leader has changed, which one lookup at the end shows.
+    let mut middle = high - 1;
     while low < high {
         match broker.find_offset(partition, OffsetSpec::Offset(middle)).await {
             Ok(found) if found.term > term => high = middle,
@@ -87,6 +88,7 @@ async fn first_unread(
         }
         middle = low.midpoint(high);
     }
+
     let is_unread = |batch: &Batch| {
         !batch.attributes().is_control()
             && batch.record_count() > 0
@@ -108,42 +110,60 @@ async fn first_unread(
 }
 
 /// The metadata whose truncations a reader's offsets already account for.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// No permission is checked here, so only a client that may read the topic may be told of a truncation.
+#[derive(Clone, Copy, Debug)]
 pub struct CutsSeen {
-    /// The cluster's id, which each `mqd recover` changes.
-    pub cluster_id: String,
-    /// The revision of the metadata.
-    pub revision: Index,
+    revision: Index,
+    /// Whether the revision dates from another cluster id. Each `mqd recover` changes the id.
+    is_foreign: bool,
 }
 
 impl CutsSeen {
     /// For a reader that is about to look up its offsets.
-    pub fn now(client: &BrokerSession) -> CutsSeen {
-        let image = client.node().images.current();
-        CutsSeen { cluster_id: image.cluster_id.clone(), revision: image.revision }
+    pub fn now(broker: &BrokerSession) -> CutsSeen {
+        CutsSeen { revision: broker.revision(), is_foreign: false }
     }
 
-    /// Advances to this broker's metadata, and returns the lowest missed truncation of each affected partition. No permission
-    /// is checked, so only a client that may read the topic may be told the result.
-    pub fn catch_up(&mut self, client: &BrokerSession, topic: TopicId) -> BTreeMap<u32, Offset> {
-        let image = client.node().images.current();
-        let is_same_cluster = image.cluster_id == self.cluster_id;
-        // The reader may come from a broker with newer metadata, and must not be rewound twice.
-        if is_same_cluster && image.revision <= self.revision {
-            return BTreeMap::new();
-        }
+    /// The text that a client keeps with its offsets.
+    pub fn to_token(self, broker: &BrokerSession) -> String {
+        let image = broker.node().images.current();
+        let cluster_id = if self.is_foreign { "" } else { &image.cluster_id };
+        format!("{}@{cluster_id}", self.revision.0)
+    }
 
-        let mut missed = BTreeMap::new();
-        for partition in image.topics.get(&topic).iter().flat_map(|topic| &topic.partitions) {
-            let mut cut = image.cut_after(partition.quorum, self.revision);
-            if cut.is_none() && !is_same_cluster {
-                // A second recovery from the same copy of the data reuses the revisions of the first.
-                cut = image.cut_after(partition.quorum, Index(0));
-            }
-            missed.extend(cut.map(|cut| (partition.id.0, cut)));
-        }
+    /// The inverse of [`CutsSeen::to_token`]; `None` if the token is malformed.
+    pub fn from_token(broker: &BrokerSession, token: &str) -> Option<CutsSeen> {
+        let (revision, cluster_id) = token.split_once('@')?;
+        let is_foreign = cluster_id != broker.node().images.current().cluster_id;
+        Some(CutsSeen { revision: Index(revision.parse().ok()?), is_foreign })
+    }
 
-        *self = CutsSeen { cluster_id: image.cluster_id.clone(), revision: image.revision };
-        missed
+    /// Advances to this broker's metadata, and returns the partition's lowest truncation on the way.
+    pub fn catch_up_with(&mut self, broker: &BrokerSession, partition: &ResolvedPartition) -> Option<Offset> {
+        let image = broker.node().images.current();
+        self.advance(&image)?.lowest_missed(&image, partition.quorum)
+    }
+
+    /// The same as [`CutsSeen::catch_up_with`] for all partitions of a topic.
+    pub fn catch_up(&mut self, broker: &BrokerSession, topic: TopicId) -> BTreeMap<u32, Offset> {
+        let image = broker.node().images.current();
+        let Some(before) = self.advance(&image) else { return BTreeMap::new() };
+        let partitions = image.topics.get(&topic).into_iter().flat_map(|topic| &topic.partitions);
+        partitions.filter_map(|it| Some((it.id.0, before.lowest_missed(&image, it.quorum)?))).collect()
+    }
+
+    /// Returns the previous value, if the image is newer. A reader may come from a broker that is ahead of this one, and
+    /// must not be rewound twice.
+    fn advance(&mut self, image: &Image) -> Option<CutsSeen> {
+        let is_behind = self.is_foreign || self.revision < image.revision;
+        is_behind.then(|| std::mem::replace(self, CutsSeen { revision: image.revision, is_foreign: false }))
+    }
+
+    fn lowest_missed(self, image: &Image, quorum: QuorumId) -> Option<Offset> {
+        match image.cut_after(quorum, self.revision) {
+            // A second recovery from the same copy of the data reuses the revisions of the first.
+            None if self.is_foreign => image.cut_after(quorum, Index(0)),
+            cut => cut,
+        }
     }
 }

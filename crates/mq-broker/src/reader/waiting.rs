@@ -7,13 +7,12 @@ use crate::api::Error;
 use crate::responses::{ResponsePermit, ResponseShare};
 use futures::stream::{FuturesUnordered, StreamExt};
 use mq_auth::Meter;
+use mq_node::RETRY_PAUSE;
 use mq_types::ErrorReason;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// The pause after a transient error, such as during an election.
-pub const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// For how long a stream hides the transient errors of a partition. Longer than a failover.
 const STALL_MAX: Duration = Duration::from_secs(5);
 
@@ -31,8 +30,16 @@ impl Stall {
     /// Notes the result of a read, and returns whether it is an error to retry without telling the client. An error that
     /// lasts is not hidden: another broker may be able to reach the leader.
     pub(crate) fn hides<T>(&mut self, read: &Result<T, Error>, now: Instant) -> bool {
-        self.0 = read.as_ref().is_err_and(is_transient).then_some(self.0.unwrap_or(now));
-        self.0.is_some_and(|since| now - since < STALL_MAX)
+        if read.as_ref().is_err_and(is_transient) {
+            return self.is_brief(now);
+        }
+        self.0 = None;
+        false
+    }
+
+    /// Notes a failed read, and returns whether the stall has only just begun.
+    pub(super) fn is_brief(&mut self, now: Instant) -> bool {
+        now - *self.0.get_or_insert(now) < STALL_MAX
     }
 }
 
@@ -106,8 +113,9 @@ pub async fn long_poll(
                 sleep(RETRY_PAUSE).await;
                 continue;
             }
-            if is_due || !read.as_ref().is_ok_and(|(read, _)| read.cursor.next == cursor.next) {
-                return read;
+            let (read, permit) = read?;
+            if is_due || read.cursor.next > cursor.next {
+                return Ok((read, permit));
             }
         }
         wait_for_any(broker, vec![&cursor], deadline.saturating_duration_since(Instant::now())).await;
@@ -120,7 +128,8 @@ mod tests {
 
     #[test]
     fn transient_errors_are_hidden_until_they_have_lasted_five_seconds() {
-        let (mut stall, start) = (Stall::default(), Instant::now());
+        let mut stall = Stall::default();
+        let start = Instant::now();
         let failed = Err(Error::NoLeader { retry_after_ms: 1 });
         let hidden = [(0, &failed), (4, &Ok(())), (6, &failed), (10, &failed), (11, &failed)]
             .map(|(seconds, read)| stall.hides(read, start + Duration::from_secs(seconds)));

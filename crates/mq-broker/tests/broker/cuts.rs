@@ -50,9 +50,11 @@ async fn a_cursor_beyond_a_cut_goes_back_once_and_health_names_the_place() {
     let memory = ResponseShare::new(session.session().clone(), budget, 100, &Arc::default());
     let [mut below, mut at_cut, mut at_end, mut waiting] = [3, 5, 9, 7].map(|next| {
         let mut reader = Reader::new(&session, &memory, OnError::Resume);
-        reader.add(Cursor::at(at.clone(), next, CutCheck::from_now(&session)));
+        reader.add(&Cursor::at(at.clone(), next, CutCheck::from_now(&session)));
         reader
     });
+    let mut member = Reader::new(&session, &memory, OnError::ReportAndRetry);
+    member.add(&Cursor::at(at.clone(), 7, CutCheck::Delegated));
     let all_memory = memory.acquire(100).await;
     let mut without_memory = Box::pin(next_offset(&mut waiting));
     assert!(futures::poll!(&mut without_memory).is_pending());
@@ -66,6 +68,16 @@ async fn a_cursor_beyond_a_cut_goes_back_once_and_health_names_the_place() {
     assert_eq!(next_offset(&mut at_end).await, 5);
     create(&broker, "other", 1).await;
     assert_eq!(next_offset(&mut at_end).await, 6);
+
+    // No coordinator removes this member, so its pause ends with a rewind.
+    let mut taken = OneOffset(None);
+    mq_testkit::within(async {
+        while member.read(&mut taken, 1).await.expect("a member is not told").is_none() {
+            member.wait().await;
+        }
+    })
+    .await;
+    assert_eq!(taken.0, Some(5));
 
     assert_eq!(findings(&broker), ["Info LOG_WAS_CUT cluster"]);
     assert!(broker.health()[0].message.contains("t/0 at offset 5"));

@@ -78,7 +78,7 @@ impl ReadCall {
     fn add(&mut self, partition: i64, start: OffsetSpec) -> Result<(), Error> {
         self.call.budget.follow(1, &mut self.followed)?;
         let to = TopicPartition { topic: self.topic.clone(), partition, topic_id: Some(self.topic_id) };
-        let cuts = CutCheck::Revision(self.seen);
+        let cuts = CutCheck::from_now(&self.call.broker);
         self.reader.seek(PartitionRequest { to, start, bytes_max: usize::MAX, cuts }, 0);
         Ok(())
     }

@@ -13,7 +13,6 @@ use mq_broker::search::{Match, Query, Remaining, Search, TURN_BYTES_MAX};
 use mq_port::{COPIES, FollowedPartitions, ResponsePermit};
 use mq_proto::v1;
 use mq_proto::v1::search_service_server::SearchService;
-use mq_types::Index;
 use prost::Message;
 use tokio::sync::mpsc;
 
@@ -29,30 +28,30 @@ service! {
 const SEARCH_COPIES: usize = COPIES + 1;
 
 /// The header that says which truncations a search's ranges account for. The released messages can gain no field for that.
-const RESUME_TOKEN: &str = "mq-resume-token";
+pub const RESUME_TOKEN: &str = "mq-resume-token";
 
-fn resume_token(headers: &HeaderMap) -> Result<Option<CutsSeen>, Error> {
-    let parse = |token: &HeaderValue| {
-        let (revision, cluster_id) = token.to_str().ok()?.split_once('@')?;
-        Some(CutsSeen { revision: Index(revision.parse().ok()?), cluster_id: cluster_id.to_owned() })
-    };
-    let malformed = || invalid(RESUME_TOKEN, "expected the header of an earlier search, unchanged");
-    headers.get(RESUME_TOKEN).map(|token| parse(token).ok_or_else(malformed)).transpose()
+fn resume_token(headers: &HeaderMap) -> Option<HeaderValue> {
+    headers.get(RESUME_TOKEN).cloned()
+}
+
+fn parse_token(call: &Call, token: &HeaderValue) -> Result<CutsSeen, Error> {
+    CutsSeen::from_token(&call.broker, token.to_str().unwrap_or_default())
+        .ok_or_else(|| invalid(RESUME_TOKEN, "expected the header of an earlier search, unchanged"))
 }
 
 /// Starts a search. An invalid request fails here, before the stream begins.
 async fn search(
     call: &Call,
     request: v1::SearchRequest,
-    cuts_seen: Result<Option<CutsSeen>, Error>,
+    token: Option<HeaderValue>,
 ) -> Answer<tonic::Response<Responses<v1::SearchResponse>>> {
     let call = call.clone().with_isolation(request.isolation_level)?;
     call.check_count(request.partitions.len().max(request.resume.len()).max(1))?;
-    let search = Search::open(&call.broker, query(request, cuts_seen?)?).await.map_err(counted)?;
-    let CutsSeen { revision, cluster_id } = search.cuts_seen();
-    let token = format!("{}@{cluster_id}", revision.0)
-        .parse()
-        .or(Err(Error::Internal { what: "the cluster's id is not valid in a header" }))?;
+    let cuts_seen = token.map(|token| parse_token(&call, &token)).transpose()?;
+    let search = Search::open(&call.broker, query(request, cuts_seen)?).await.map_err(counted)?;
+    let token = search.cuts_seen().to_token(&call.broker);
+    let token =
+        token.parse().or(Err(Error::Internal { what: "the cluster's id is not valid in a header" }))?;
 
     let mut response = tonic::Response::new(stream_with_permits(&call, |responses| {
         until_stopped(call.clone(), run(call.clone(), search, responses))

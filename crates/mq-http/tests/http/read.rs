@@ -152,7 +152,7 @@ async fn a_cursor_without_a_revision_continues_and_one_from_another_recovery_is_
     // The topic's id, and offset 2 in both partitions, as 0.13 encodes them.
     let released = [&[0x0a, 16][..], &server.local().topic("t").unwrap().id.0, &[0x1a, 2, 2, 2]].concat();
     // Revision 16,383 of the cluster "x".
-    let foreign = [&released[..], &[0x30, 0xff, 0x7f, 0x3a, 1, b'x']].concat();
+    let foreign = [&released[..], &[0x32, 7], b"16383@x"].concat();
     for (mut cursor, values) in [(released, "4 5"), (foreign, "3 4 5")] {
         cursor.extend(crc32fast::hash(&cursor).to_le_bytes());
         assert_eq!(server.read(&format!("cursor={}", BASE64.encode(cursor))).await.values(), values);

@@ -3,6 +3,7 @@
 //! A client sends a heartbeat only every 30 s, to all brokers. Each of them keeps it on its group's list in between, for as
 //! long as its connection is open, so a broker's failure changes no list.
 
+use super::known_logs::KnownLogs;
 use super::local_groups::{LocalGroup, LocalGroups};
 use super::names::RETRY_PREFIX;
 use super::reply::{Answer, Code, Outgoing, refusal};
@@ -62,12 +63,11 @@ struct State {
     next_commit: CommitResult,
     /// How many requests about locks were read.
     lock_requests_count: u64,
-    /// For each truncated log, the revision of the cut that the client's position is known to be newer than.
-    followed_cuts: BTreeMap<TopicPartition, u64>,
 }
 
 pub(super) struct Consumer {
     pub(super) group: String,
+    pub(super) logs: KnownLogs,
     /// See [`PartitionLocks::connection`].
     connection: u64,
     state: Mutex<State>,
@@ -114,10 +114,10 @@ impl Consumer {
             uncommitted: BTreeMap::new(),
             next_commit: CommitResult::default(),
             lock_requests_count: 0,
-            followed_cuts: BTreeMap::new(),
         };
         Consumer {
             group: group.to_owned(),
+            logs: KnownLogs::default(),
             connection: rand::random::<u64>().max(1),
             state: Mutex::new(state),
             registered: Notify::new(),
@@ -231,14 +231,6 @@ impl Consumer {
         let mut state = self.state.lock();
         state.lock_requests_count += 1;
         PartitionLocks { partitions, connection: self.connection, sequence: state.lock_requests_count }
-    }
-
-    pub(super) fn has_followed_cut(&self, partition: &ResolvedPartition, revision: u64) -> bool {
-        self.state.lock().followed_cuts.get(&key_of(partition)) == Some(&revision)
-    }
-
-    pub(super) fn note_followed_cut(&self, partition: &ResolvedPartition, revision: u64) {
-        self.state.lock().followed_cuts.insert(key_of(partition), revision);
     }
 
     /// Adds an offset to the next commit.

@@ -7,7 +7,7 @@ use super::names;
 use super::reply::{Answer, Code, Outgoing, refusal};
 use mq_broker::access::{Operation, ResourceType};
 use mq_broker::groups::{CommittedOffset, FetchOffsets, Offsets, Request};
-use mq_broker::image::Cut;
+use mq_broker::reader::CutsSeen;
 use mq_broker::{FoundOffset, Isolation, OffsetSpec, ResolvedPartition, wall_ms};
 use mq_types::Offset;
 
@@ -68,19 +68,19 @@ pub(super) async fn fetch_committed(
     consumer: &Consumer,
     partition: &ResolvedPartition,
 ) -> Answer<Option<Offset>> {
-    let cut = call.broker.last_cut(partition);
     consumer.commit().await;
     let found = ask_coordinator(call, &consumer.group, partition).await?;
-    if let Some(cut) = cut {
-        consumer.note_followed_cut(partition, cut.revision);
-    }
     Ok(found.map(|committed| Offset(committed.position.offset)))
 }
 
 pub(super) async fn committed(call: Call, request: Frame) -> Answer<Outgoing> {
     let partition = named_partition(&call, &request).await?;
     let consumer = call.consumer(request.text("consumerGroup")?)?;
-    if let Some(offset) = fetch_committed(&call, &consumer, &partition).await? {
+    let cuts_seen = CutsSeen::now(&call.broker);
+    let committed = fetch_committed(&call, &consumer, &partition).await?;
+    // Clients take an error for a missing offset, so a lack of memory is left to the next pull.
+    drop(consumer.logs.note(&call, &partition, cuts_seen));
+    if let Some(offset) = committed {
         return Ok(reply(offset));
     }
 
@@ -111,27 +111,6 @@ async fn starts_at_first(
     Ok(of_oldest.is_some_and(|committed| committed.committed_at_ms <= appended_at_ms))
 }
 
-/// The truncation of the log that this position of a client may be older than. New records have the offsets behind it.
-pub(super) fn unfollowed_cut(
-    call: &Call,
-    consumer: &Consumer,
-    partition: &ResolvedPartition,
-    position: Offset,
-) -> Option<Cut> {
-    let cut = call.broker.last_cut(partition)?;
-    (cut.next_offset < position.0 && !consumer.has_followed_cut(partition, cut.revision)).then_some(cut)
-}
-
-/// Where a client must go back to, because its group has not passed this cut.
-pub(super) async fn before_cut(
-    call: &Call,
-    consumer: &Consumer,
-    partition: &ResolvedPartition,
-    cut: Cut,
-) -> Answer<Option<Offset>> {
-    Ok(fetch_committed(call, consumer, partition).await?.filter(|offset| offset.0 <= cut.next_offset))
-}
-
 /// Adds an offset to the consumer's next commit, unless it would spoil that for the other partitions, or skip records.
 pub(super) fn note(
     call: &Call,
@@ -141,10 +120,10 @@ pub(super) fn note(
 ) -> Answer<CommitResult> {
     call.broker.refuse_early(Operation::Read, ResourceType::Group, &consumer.group)?;
     call.broker.refuse_early(Operation::Read, ResourceType::Topic, &partition.topic.name)?;
-    if unfollowed_cut(call, consumer, partition, offset).is_some() {
+    if consumer.logs.divergence(&call.broker, partition, offset).is_some() {
         return Err(refusal(
             Code::NotAvailable,
-            "the log was truncated below this offset; pull before you commit",
+            "the log was truncated below this offset, or the topic was recreated; pull before you commit",
         ));
     }
     Ok(consumer.note_offset(partition, offset))

@@ -9,7 +9,7 @@ use super::subscription::{Filter, parse_filter};
 use super::{names, offsets};
 use mq_broker::access::{Operation, ResourceType};
 use mq_broker::api::Error;
-use mq_broker::reader::{Cursor, CutCheck, Encoder, long_poll};
+use mq_broker::reader::{Cursor, CutCheck, CutsSeen, Encoder, long_poll};
 use mq_broker::{Bounds, FetchedRecords, Isolation, ResolvedPartition};
 use mq_types::{ErrorReason, Offset};
 use std::sync::Arc;
@@ -135,12 +135,17 @@ impl Pull {
             let committed = Box::pin(offsets::fetch_committed(call, consumer, &cursor.partition)).await?;
             return Box::pin(self.moved(committed)).await;
         }
-        if let Some(cut) = offsets::unfollowed_cut(call, consumer, &cursor.partition, cursor.offset())
-            && let Some(offset) =
-                Box::pin(offsets::before_cut(call, consumer, &cursor.partition, cut)).await?
-        {
-            return Box::pin(self.moved(Some(offset))).await;
+        let cuts_seen = CutsSeen::now(&call.broker);
+        if let Some(divergence) = consumer.logs.divergence(&call.broker, &cursor.partition, cursor.offset()) {
+            let committed = Box::pin(offsets::fetch_committed(call, consumer, &cursor.partition)).await?;
+            if let Some(offset) = divergence.resume_at(committed) {
+                let log_start = Box::pin(call.broker.bounds(&cursor.partition)).await?.log_start;
+                if offset.max(log_start) < cursor.offset() {
+                    return Box::pin(self.moved(Some(offset))).await;
+                }
+            }
         }
+        consumer.logs.note(call, &cursor.partition, cuts_seen)?;
 
         let mut found = Found { pull: &self, filter, messages: Vec::new() };
         let polled =

@@ -6,7 +6,7 @@ use crate::queueing::{Credit, Locked, QueuePartition, ResolvedQueue};
 use mq_model::queues::{
     Ack, LEASE_MS, Operation, PREFETCH_CHANGES, PrefetchChange, Presence, Pull, Pulled, Role,
 };
-use mq_node::NO_LEADER;
+use mq_node::{NO_LEADER, RETRY_PAUSE};
 use mq_queues::client::consumer::{AckResult, FeedId};
 use mq_queues::client::credit::PULL_BYTES_MAX;
 use std::pin::pin;
@@ -20,8 +20,6 @@ use tokio::time::{Instant, sleep, timeout};
 const GET_PULLS_MAX_COUNT: usize = 20;
 /// After this long without a reply a pull is given up, in time to keep the lease at another leader.
 const PULL_TIME_MAX: Duration = Duration::from_millis(LEASE_MS * 6 / 10);
-/// The pause after a request that has failed.
-const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 pub(super) struct Feed {
     pub(super) id: FeedId,

@@ -13,6 +13,7 @@ import { atTime, END, parsePosition, START } from "../position";
 const PAGE_RECORDS = 50;
 const FIELD_BYTES_MAX = 4096;
 const RECONNECT_MS = 1_000;
+const RESUME_TOKEN = "mq-resume-token";
 
 /** Which records a view shows. */
 export interface Selection {
@@ -79,6 +80,8 @@ export class Reader {
   private abort = new AbortController();
   /** Where the present page begins. */
   private begin: () => Promise<Leg>;
+  /** From the last search. Lets the broker refuse to resume beyond a log truncation, which would skip records. */
+  private resumeToken = "";
 
   constructor(private readonly selection: Selection) {
     const { at, range } = selection;
@@ -160,7 +163,11 @@ export class Reader {
       maxFieldBytes: FIELD_BYTES_MAX,
       skipDeleted: true,
     };
-    for await (const response of api.search.search(request, { signal, timeoutMs: 0 })) {
+    const headers = leg.resume && this.resumeToken ? { [RESUME_TOKEN]: this.resumeToken } : undefined;
+    const onHeader = (received: Headers) => {
+      this.resumeToken = received.get(RESUME_TOKEN) ?? this.resumeToken;
+    };
+    for await (const response of api.search.search(request, { signal, timeoutMs: 0, headers, onHeader })) {
       signal.throwIfAborted();
       yield response;
     }

@@ -25,7 +25,9 @@ test("pages go both ways without a gap, from the end and from a jump", async ({ 
     ["Newer", 69, 20],
     ["Newer", 119, 70],
   ]) {
+    const resumed = page.waitForRequest((request) => "mq-resume-token" in request.headers());
     await press(page, button);
+    await resumed;
     await shows(from, to);
   }
   await search(page, { "Jump to": "20" });

@@ -223,3 +223,42 @@ async fn a_reader_is_sent_to_the_log_start_after_a_trim_and_back_after_a_cut() {
     assert_eq!(client.bodies_from(2).await, ["2", "3", "4"]);
     client.ok(client.commit(5)).await;
 }
+
+#[tokio::test]
+async fn a_position_in_a_deleted_topic_is_neither_pulled_nor_committed_in_its_successor() {
+    let both = Both::start().await;
+    let operator = both.server.local();
+    let mut first = both.connect("a").await;
+    let mut second = both.connect("b").await;
+    for body in ["old 0", "old 1"] {
+        first.ok(first.send(body, "")).await;
+    }
+    for client in [&mut first, &mut second] {
+        assert_eq!(client.bodies_from(0).await, ["old 0", "old 1"]);
+    }
+
+    let delete = controller::Request::DeleteTopic {
+        name: "t".to_owned(),
+        topic_id: None,
+        purge: true,
+        validate_only: false,
+    };
+    operator.change_metadata(delete).await.unwrap();
+    operator.publishing().open_topic("t", Some(1), Default::default()).await.unwrap();
+    for body in ["0", "1", "2"] {
+        both.append("t", Some(body.into()), &[]).await;
+    }
+
+    // The second client resumes where the first has committed.
+    for (client, resumed) in [(&mut first, "0"), (&mut second, "1")] {
+        // A client that has missed the first response is redirected again.
+        for _ in 0..2 {
+            assert!(client.call(client.commit(2)).await.remark.contains("recreated"));
+            let moved = client.call(client.pull(2)).await;
+            assert_eq!((moved.code, field(&moved, "nextBeginOffset")), (21, resumed));
+        }
+        assert_eq!(client.bodies_from(resumed.parse().unwrap()).await[0], resumed);
+        client.ok(client.commit(1)).await;
+        assert_eq!(client.bodies_from(2).await, ["2"]);
+    }
+}
