@@ -17,7 +17,8 @@ pub fn value(producer: Producer, sequence: u64, value_bytes: usize) -> Vec<u8> {
     value.extend(producer.id.to_le_bytes());
     value.extend(producer.epoch.to_le_bytes());
     value.extend(sequence.to_le_bytes());
-    value.resize(value_bytes.max(VALUE_BYTES_MIN), (sequence ^ u64::from(producer.id)) as u8);
+    let filler = (sequence ^ u64::from(producer.id)) as u8;
+    value.append(&mut vec![filler; value_bytes.max(VALUE_BYTES_MIN) - value.len()]);
     value
 }
 

@@ -54,7 +54,11 @@ struct Pages {
 
 impl Pages {
     fn new(ring: Ring, mut bytes: Vec<u8>) -> Pages {
-        bytes.resize(ring.size_bytes() as usize, 0);
+        // The file is short during its first lap. An unoptimised `resize` would take a second to fill the rest.
+        let ring_bytes = ring.size_bytes() as usize;
+        bytes.truncate(ring_bytes);
+        bytes.append(&mut vec![0; ring_bytes - bytes.len()]);
+
         let content = Vec::from_iter(bytes.chunks(SECTOR_BYTES).map(block::content_of)).concat();
         Pages { ring, bytes, content }
     }
