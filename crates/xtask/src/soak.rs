@@ -17,7 +17,7 @@ use crate::{
 
 /// Each scenario of the simulator with its share of the time, in percent.
 pub const SCENARIOS: [(&str, u32); 11] = [
-    ("swarm", 37),
+    ("swarm", 32),
     ("calm", 1),
     ("network", 3),
     ("disk", 3),
@@ -64,6 +64,8 @@ pub fn run(metadata: &Metadata, soak: &Soak) -> Result<bool> {
     let mut searches =
         Vec::from(SCENARIOS.map(|(name, percent)| (name, simulator(percent, &["--scenario", name]))));
     searches.push(("twice", simulator(TWICE_PERCENT, &["--twice"])));
+    // Fails if the simulated clients or faults have stalled. The seeds are fixed, since the average load varies with them.
+    searches.push(("load", search::simulator(metadata, &["--hours", "2"])));
 
     let mut power_cuts = search::tests(metadata, "power_cuts");
     power_cuts.env("MQ_FIRST_SEED", first.to_string());

@@ -146,8 +146,7 @@ const SEARCH: &[Step] = &[
     step("decisions", Work::Search(Search::Simulator(&["--scenario", "decisions", "--seeds", "0..6"]))),
     step("archive", Work::Search(Search::Simulator(&["--scenario", "archive", "--seeds", "0..10"]))),
     step("liveness", Work::Search(Search::Simulator(&["--scenario", "liveness", "--seeds", "0..6"]))),
-    // Counts simulated hours under load; idle hours do not count. With fewer, the average load varies too much.
-    step("simulate", Work::Search(Search::Simulator(&["--hours", "2"]))),
+    step("simulate", Work::Search(Search::Simulator(&["--seeds", "4..34"]))),
 ];
 
 /// The steps of `cargo xtask ci`.

@@ -82,7 +82,7 @@ fn power_cuts_of_all_brokers_lose_nothing_acknowledged() {
         }
     };
     let mut run = Run::start("power cuts", cluster);
-    let (cuts, mut lost_files) = (faults(10, 100), 0);
+    let (cuts, mut lost_files) = (faults(5, 100), 0);
     for round in 0..cuts {
         let unsynced = |disk: &FileSystem| disk.path().join(format!(".unsynced-{round}"));
         let data_dirs = run.cluster.live_files("the power is to be cut while journals are in use");

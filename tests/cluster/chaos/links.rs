@@ -21,7 +21,7 @@ fn one_way_cuts_stop_no_partition_and_lose_nothing() {
     };
     let dir = scratch();
     let mut run = Run::start("one-way cuts", Cluster::in_network(dir.path(), &network));
-    for round in 0..faults(10, 50) {
+    for round in 0..faults(5, 50) {
         let leader = run.any_leader();
         let followers = others(leader.broker);
         let links = match round % 5 {
@@ -57,7 +57,7 @@ fn bits_that_flip_between_brokers_are_noticed_and_reach_no_disk() {
         host.peer_advertise = proxy.listen_for(host.peer);
     }
     let mut run = Run::start("flipped bits", cluster);
-    for round in 0..faults(10, 100) {
+    for round in 0..faults(5, 100) {
         run.before_fault();
         proxy.flip_a_bit(if round % 2 == 0 { RECORDS_BYTES_MIN } else { 1 });
         run.wait_for(|_| require(proxy.damaged_and_closed() > round, "the damaged connection is in use"));

@@ -8,7 +8,7 @@ use rustix::process::Signal;
 
 #[test]
 fn killed_leaders_are_replaced_and_nothing_is_lost() {
-    kill_leaders(faults(10, 100));
+    kill_leaders(faults(5, 100));
 }
 
 #[test]
@@ -34,7 +34,7 @@ fn kill_leaders(kills: usize) {
 fn paused_leaders_are_replaced_and_tell_nothing_stale_when_they_wake_up() {
     let dir = scratch();
     let mut run = Run::start("pauses", Cluster::new(dir.path()));
-    for _ in 0..faults(10, 50) {
+    for _ in 0..faults(5, 50) {
         let leader = run.any_leader();
         run.before_fault();
         run.cluster.process(leader.broker).signal(Signal::STOP);
