@@ -1,8 +1,8 @@
 //! Runs [steps](crate::steps) and reports them. A failed step does not stop the others, so that one run shows everything
 //! that is wrong.
 //!
-//! The lane `search` runs at the lowest priority beside the other lanes, which often wait for timeouts, disks and
-//! downloads. A search needs only processors, and its result does not depend on how fast it runs.
+//! The searches and the linters of other languages run at the lowest priority beside the other steps, which often wait for
+//! timeouts, disks and downloads. Their results do not depend on how fast they run, and they do not lock the debug build.
 
 use std::{
     sync::mpsc::{Receiver, sync_channel},
@@ -19,26 +19,31 @@ use crate::{
     watch::{self, Priority},
 };
 
-/// A search that has printed more waits until its output is shown.
+/// A background step that has printed more waits until its output is shown.
 const KEPT_LINES_MAX: usize = 10_000;
 const SLOWEST_TESTS_COUNT: usize = 10;
 
 /// Runs the steps, prints a summary, and returns whether they have passed.
 #[must_use]
 pub fn run(metadata: &Metadata, steps: &[&'static Step]) -> bool {
-    let is_search = |step: &Step| matches!(step.work, Work::Search(_));
-    let searches = Vec::from_iter(steps.iter().copied().filter(|step| is_search(step)));
-    let background = Background::start(metadata, searches);
+    let start = |is_included: fn(Work) -> bool| {
+        Background::start(metadata, steps.iter().copied().filter(|step| is_included(step.work)).collect())
+    };
+    let searches = start(|work| matches!(work, Work::Search(_)));
+    let linters = start(|work| work == Work::Lint);
+
+    // Background steps report last, so that no other step waits for them.
+    let mut steps = steps.to_vec();
+    steps.sort_by_key(|step| matches!(step.work, Work::Search(_) | Work::Lint));
 
     let mut slow_tests = Vec::new();
-    let outcomes = run_with(steps, |step| {
-        if is_search(step) {
-            return background.show_next();
-        }
-        watch_step(metadata, step, Priority::Normal, |line| {
+    let outcomes = run_with(&steps, |step| match step.work {
+        Work::Search(_) => searches.show_next(),
+        Work::Lint => linters.show_next(),
+        _ => watch_step(metadata, step, Priority::Normal, |line| {
             println!("{line}");
             slow_tests.extend(pool::timed_test(line).map(|(seconds, test)| (seconds, test.to_owned())));
-        })
+        }),
     });
 
     print_slowest(slow_tests);
