@@ -29,6 +29,11 @@ pub struct KeyedProduce {
     pub timeout: Duration,
 }
 
+impl KeyedProduce {
+    /// The longest idempotency key.
+    pub const KEY_BYTES_MAX: usize = 255;
+}
+
 /// A record as its client has sent it.
 #[derive(Clone, Debug, Default)]
 pub struct SentRecord {

@@ -9,7 +9,7 @@ use mq_model::groups::keys::KeyId;
 use std::hash::Hasher;
 use twox_hash::XxHash3_64;
 
-const KEY_BYTES_MAX: usize = 255;
+const KEY_BYTES_MAX: usize = KeyedProduce::KEY_BYTES_MAX;
 
 /// The id of the call's key. The hash is cryptographic, so that no user can reach the keys of another.
 pub(crate) fn key_id(user: &str, call: &KeyedProduce) -> Result<KeyId, Error> {

@@ -1,17 +1,19 @@
-//! ProduceOnce and ProduceAtomic: the calls with an idempotency key.
+//! The calls with an idempotency key: ProduceOnce, ProduceAtomic, and Produce with the header.
 
-use super::convert::{to_ms, topic_name};
+use super::convert::{to_ms, to_topic_partition, topic_id, topic_name};
 use super::group::next_offsets;
-use super::producer::{compression, timeout};
+use super::producer::{acks, compression, timeout};
 use crate::call::Call;
 use crate::status::{Answer, counted};
+use futures::future::join_all;
 use http::HeaderMap;
 use mq_broker::api::{Error, invalid};
-use mq_broker::{KeyedAnswer, KeyedProduce, SentRecord};
+use mq_broker::{KeyedAnswer, KeyedProduce, SentRecord, TopicPartition};
 use mq_proto::v1;
 use mq_types::batch::RecordHeader;
 use std::collections::BTreeMap;
 use std::time::Duration;
+use tonic::metadata::MetadataValue;
 
 /// The header that may have the key in the place of the request's field.
 pub const IDEMPOTENCY_KEY: &str = "idempotency-key";
@@ -33,6 +35,85 @@ pub fn header_key(headers: &HeaderMap) -> Result<String, Error> {
         ));
     }
     Ok(key.to_owned())
+}
+
+/// Whether a Produce request can be carried out as ProduceOnce. `producer` and `expected_next_offset` already prevent
+/// duplicates, and a keyed call builds its own batches and follows their leaders.
+pub(super) fn can_use_key(call: &Call, request: &v1::ProduceRequest, key: &str) -> bool {
+    (1..=KeyedProduce::KEY_BYTES_MAX).contains(&key.len())
+        && request.producer.is_none()
+        && request.expected_next_offset.is_none()
+        && request.kafka_batch.is_empty()
+        && request.leader_id == 0
+        && call.broker.keyed().are_available()
+}
+
+pub(super) async fn produce_with_key(
+    call: &Call,
+    request: v1::ProduceRequest,
+    time_left: Option<Duration>,
+    key: String,
+) -> Answer<tonic::Response<v1::ProduceResponse>> {
+    acks(request.acks)?;
+    call.hold_after_pause().await;
+    let to = TopicPartition {
+        topic: topic_name(request.topic)?,
+        topic_id: topic_id(&request.topic_id)?,
+        partition: request.partition.unwrap_or(0).into(),
+    };
+    let named = to_topic_partition(&call.broker.resolve_for_writing(&to)?);
+
+    let mut keyed = begin(call, String::new(), key, request.compression, time_left)?;
+    keyed.timeout = keyed.timeout.min(timeout(&call.shared.limits, request.timeout_ms)?);
+    keyed.topics.push(to.topic.clone());
+    add_records(&mut keyed, 0, request.records, request.partition.as_slice())?;
+    let answer = call.broker.keyed().produce(&keyed).await.map_err(counted)?;
+
+    let mut partitions = produced_partitions(&answer, &named);
+    join_all(partitions.iter_mut().map(|produced| add_bounds(call, &to, produced))).await;
+    let mut response = tonic::Response::new(v1::ProduceResponse { partitions });
+    let is_repeat = MetadataValue::from_static(if answer.is_repeat { "true" } else { "false" });
+    response.metadata_mut().insert("idempotent-replayed", is_repeat);
+    Ok(response)
+}
+
+/// One result for each run of consecutive offsets. A partition has several only if its records needed several batches.
+fn produced_partitions(answer: &KeyedAnswer, named: &v1::TopicPartition) -> Vec<v1::ProducedPartition> {
+    let mut records = Vec::from_iter(answer.places.iter().copied().zip(0..));
+    records.sort_unstable();
+
+    let mut partitions = Vec::new();
+    for run in records.chunk_by(|((partition, offset), _), (next, _)| *next == (*partition, *offset + 1)) {
+        let ((partition, base_offset), _) = run[0];
+        let has_all = run.len() == records.len();
+        partitions.push(v1::ProducedPartition {
+            topic_partition: Some(v1::TopicPartition {
+                partition: partition.0.cast_signed(),
+                ..named.clone()
+            }),
+            error: None,
+            record_indexes: if has_all { Vec::new() } else { run.iter().map(|(_, index)| *index).collect() },
+            base_offset: base_offset.as_i64(),
+            record_count: i32::try_from(run.len()).unwrap_or(i32::MAX),
+            durability: v1::Durability::MajorityFsync.into(),
+            log_start_offset: -1,
+            high_watermark: -1,
+            duplicate: answer.is_repeat,
+        });
+    }
+    partitions
+}
+
+/// The records are stored already, so bounds that cannot be found stay unknown instead of failing the call.
+async fn add_bounds(call: &Call, to: &TopicPartition, produced: &mut v1::ProducedPartition) {
+    let broker = call.broker.waiting_for_leaders(Duration::ZERO);
+    let partition = produced.topic_partition.as_ref().map_or(0, |named| named.partition).into();
+    if let Ok(partition) = broker.resolve_without_metrics(&TopicPartition { partition, ..to.clone() })
+        && let Ok(bounds) = broker.bounds(&partition).await
+    {
+        produced.log_start_offset = bounds.log_start.as_i64();
+        produced.high_watermark = bounds.high_watermark.as_i64();
+    }
 }
 
 pub(super) async fn produce_once(

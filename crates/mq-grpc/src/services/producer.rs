@@ -3,7 +3,7 @@
 
 use super::convert::{to_topic_partition, topic_id, topic_name};
 use super::decisions::{prepare, recall, resolve, watch_unresolved};
-use super::keyed::{header_key, produce_atomic, produce_once};
+use super::keyed::{can_use_key, header_key, produce_atomic, produce_once, produce_with_key};
 use super::produce_stream::produce_stream;
 use super::record;
 use super::response_stream::Responses;
@@ -48,19 +48,16 @@ async fn produce(
     request: v1::ProduceRequest,
     time_left: Option<Duration>,
     header_key: Result<String, Error>,
-) -> Answer<v1::ProduceResponse> {
-    // Its sender would repeat the call, and trust that to be safe.
-    if header_key.is_ok_and(|key| !key.is_empty())
-        && request.producer.is_none()
-        && call.broker.keyed().are_available()
+) -> Answer<tonic::Response<v1::ProduceResponse>> {
+    // Gateways add the header to every request, so a request that cannot use it is not refused.
+    if let Ok(key) = header_key
+        && can_use_key(call, &request, &key)
     {
-        return Err(
-            invalid("idempotency_key", "Produce takes no header Idempotency-Key; call ProduceOnce").into()
-        );
+        return Box::pin(produce_with_key(call, request, time_left, key)).await;
     }
 
     match submit(call, request, WhenFull::Refuse, time_left).await?.outcome().await {
-        (response, None) => Ok(response),
+        (response, None) => Ok(response.into()),
         (response, Some(error)) if error.reason() == ErrorReason::PartlyAppended => {
             Err(Failure::Status(partly_appended(&error, &response)))
         }
@@ -287,7 +284,7 @@ pub(crate) fn payload_bytes(request: &v1::ProduceRequest) -> usize {
     request.kafka_batch.len() + request.records.iter().map(record::size_bytes).sum::<usize>()
 }
 
-fn acks(acks: i32) -> Result<Acks, Error> {
+pub(super) fn acks(acks: i32) -> Result<Acks, Error> {
     match v1::Acks::try_from(acks) {
         Ok(v1::Acks::None) => Ok(Acks::None),
         Ok(v1::Acks::Leader) => Ok(Acks::Leader),

@@ -299,22 +299,59 @@ async fn an_atomic_call_that_its_client_cancels_holds_no_reader_back() {
     tokio::time::timeout(Duration::from_secs(8), is_readable).await.expect("no transaction is left open");
 }
 
+fn with_key<T>(message: T) -> tonic::Request<T> {
+    let mut request = tonic::Request::new(message);
+    request.metadata_mut().insert("idempotency-key", tonic::metadata::MetadataValue::from_static("\"k\""));
+    request
+}
+
+#[tokio::test]
+async fn produce_with_a_key_answers_as_without_one_and_stores_once() {
+    let running = start().await;
+    let records = Vec::from_iter(["a", "b", "c", "d", "e"].map(|key| crate::running::record(Some(key), key)));
+    let to = |topic: &str| v1::ProduceRequest {
+        topic: topic.into(),
+        records: records.clone(),
+        ..Default::default()
+    };
+    running.create("t", 3).await;
+    let topic_id = running.create("u", 3).await.topic_id;
+    let mut expected = running.producer().produce(to("t")).await.unwrap().into_inner().partitions;
+    assert!(expected.len() > 1);
+
+    for is_repeat in [false, true] {
+        for produced in &mut expected {
+            let named = produced.topic_partition.as_mut().unwrap();
+            named.topic = "u".into();
+            named.topic_id = topic_id.clone();
+            produced.duplicate = is_repeat;
+        }
+        let response = running.producer().produce(with_key(to("u"))).await.unwrap();
+        assert_eq!(response.metadata().get("idempotent-replayed").unwrap(), is_repeat.to_string().as_str());
+        assert_eq!(response.into_inner().partitions, expected);
+    }
+
+    for (request, refusal) in [
+        (to("t"), "INVALID_REQUEST"),
+        (v1::ProduceRequest { topic_id, ..to("t") }, "TOPIC_ID_MISMATCH"),
+        (
+            v1::ProduceRequest { partition: Some(0), expected_next_offset: Some(99), ..to("u") },
+            "UNEXPECTED_NEXT_OFFSET",
+        ),
+    ] {
+        assert_eq!(reason(&running.producer().produce(with_key(request)).await.unwrap_err()), refusal);
+    }
+}
+
 #[tokio::test]
 async fn a_key_in_the_header_counts_or_is_refused() {
     let running = start().await;
     running.create("t", 1).await;
-    fn with_key<T>(message: T) -> tonic::Request<T> {
-        let mut request = tonic::Request::new(message);
-        request.metadata_mut().insert("idempotency-key", "\"k\"".parse().unwrap());
-        request
-    }
 
     running.producer().produce_once(with_key(once("", "t", &["a"]))).await.unwrap();
     assert!(running.once(&once("k", "t", &["a"])).await.unwrap().is_repeat);
 
     let other_key = running.producer().produce_once(with_key(once("other", "t", &["a"]))).await;
     assert_eq!(reason(&other_key.unwrap_err()), "INVALID_REQUEST");
-    let plain = running.producer().produce(with_key(crate::running::to_partition("t", 0, &["a"]))).await;
-    assert!(plain.unwrap_err().message().contains("call ProduceOnce"));
     assert_eq!(running.stored("t").await, ["a"]);
 }
