@@ -38,6 +38,7 @@ use mq_proto::v1::stats_service_server::StatsServiceServer;
 use mq_proto::v1::transaction_service_server::TransactionServiceServer;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::net::{TcpStream, UnixListener};
 use tonic::codec::CompressionEncoding::Gzip;
 use tonic::server::NamedService;
@@ -51,6 +52,8 @@ const PROTOCOL: HttpProtocol = HttpProtocol {
     port: Port::Grpc,
     wrong_port: "the gRPC port: it speaks neither gRPC nor HTTP; Kafka clients use kafka.listen, AMQP's amqp.listen, \
                  brokers peer.listen, and TLS needs tls.dir",
+    // Node.js answers pings on its event loop. Closing the connection while a handler blocks that would repeat its work.
+    ping_timeout: Duration::from_secs(100),
 };
 
 /// The gRPC front end. When it stops, health becomes NOT_SERVING, long polls are answered, and streams end with

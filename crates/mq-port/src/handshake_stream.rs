@@ -19,14 +19,26 @@ const DISCARDED_BYTES: usize = 16 << 10;
 pub(crate) struct HandshakeStream<S> {
     stream: S,
     handshake_done: CancellationToken,
+    /// Called once, when the connection turns out to be one of HTTP/2.
+    on_preface: fn(&S),
     address_lists: AddressLists,
     /// Ends the wait for the client to close its side. `None`: this side is still open.
     linger: Option<Pin<Box<Sleep>>>,
 }
 
 impl<S> HandshakeStream<S> {
-    pub(crate) fn new(stream: S, handshake_done: CancellationToken) -> HandshakeStream<S> {
-        HandshakeStream { stream, handshake_done, address_lists: AddressLists::START, linger: None }
+    pub(crate) fn new(
+        stream: S,
+        handshake_done: CancellationToken,
+        on_preface: fn(&S),
+    ) -> HandshakeStream<S> {
+        HandshakeStream {
+            stream,
+            handshake_done,
+            on_preface,
+            address_lists: AddressLists::START,
+            linger: None,
+        }
     }
 }
 
@@ -42,6 +54,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for HandshakeStream<S> {
         self.address_lists.shorten(&mut buffer.filled_mut()[before..]);
         if !had_preface && self.address_lists.has_seen_preface() {
             self.handshake_done.cancel();
+            (self.on_preface)(&self.stream);
         }
         Poll::Ready(Ok(()))
     }

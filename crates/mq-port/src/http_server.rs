@@ -6,7 +6,7 @@
 
 use crate::connection::Connection;
 use crate::handshake_stream::HandshakeStream;
-use crate::http_listeners::{Incoming, incoming};
+use crate::http_listeners::{Incoming, Stream, incoming};
 use crate::listeners::{Ports, serve_each};
 use crate::pool::{ConnectionSlot, Pool};
 use http::{Request, Response, Version};
@@ -15,9 +15,10 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::service::TowerToHyperService;
 use mq_broker::memory::Permit;
-use mq_broker::tls::Port;
+use mq_broker::tls::{self, Port};
 use std::convert::Infallible;
 use std::net::SocketAddr;
+use std::os::fd::AsFd;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,8 +57,8 @@ const LOCAL_ERROR_RESETS_MAX_COUNT: usize = 100;
 const PENDING_ACCEPT_RESETS_MAX_COUNT: usize = 512;
 /// A connection without traffic is pinged this often.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(20);
-/// A connection that does not acknowledge a ping in this time is closed.
-const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
+/// A connection of HTTP/2 is closed if the client's host accepts no data, such as a ping, for this long.
+const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(30);
 
 /// A protocol on top of HTTP.
 #[derive(Clone, Copy, Debug)]
@@ -68,6 +69,8 @@ pub struct HttpProtocol {
     pub port: Port,
     /// The log's words for a client that speaks no HTTP, after "is disconnected from".
     pub wrong_port: &'static str,
+    /// A connection whose client does not answer a ping in this time is closed.
+    pub ping_timeout: Duration,
 }
 
 /// Serves HTTP/2 and HTTP/1 until the front end stops and the last connection has ended. Each request carries its
@@ -86,7 +89,7 @@ pub async fn serve_http<S, B>(
 {
     let (pool, stopping) = (&pool, &stopping);
     let serve = move |slot: ConnectionSlot, incoming| {
-        let (builder, window) = builder(pool);
+        let (builder, window) = builder(pool, protocol);
         let (pool, connection) = (Arc::clone(pool), Arc::clone(&slot.connection));
         let serving = Serving { pool, connection, builder, protocol, stopping: stopping.clone() };
         let service = service.clone();
@@ -99,7 +102,7 @@ pub async fn serve_http<S, B>(
 }
 
 /// The HTTP settings of a new connection, with the permit for its flow-control window.
-fn builder(pool: &Pool) -> (Builder<TokioExecutor>, Option<Permit>) {
+fn builder(pool: &Pool, protocol: HttpProtocol) -> (Builder<TokioExecutor>, Option<Permit>) {
     let most = u32::try_from(pool.windows.available_bytes() / WINDOW_PART).unwrap_or(u32::MAX);
     let window = most.min(CONNECTION_WINDOW_BYTES_MAX);
     let taken = pool.windows.try_acquire(window as usize);
@@ -125,7 +128,7 @@ fn builder(pool: &Pool) -> (Builder<TokioExecutor>, Option<Permit>) {
             PENDING_ACCEPT_RESETS_MAX_COUNT.max(pool.limits.connection_streams_max_count as usize),
         )
         .keep_alive_interval(KEEPALIVE_INTERVAL)
-        .keep_alive_timeout(KEEPALIVE_TIMEOUT);
+        .keep_alive_timeout(protocol.ping_timeout);
     (builder, taken)
 }
 
@@ -160,7 +163,7 @@ impl Serving {
             request.extensions_mut().insert(Arc::clone(&client));
             request
         });
-        let stream = TokioIo::new(HandshakeStream::new(stream, handshake_done.clone()));
+        let stream = TokioIo::new(HandshakeStream::new(stream, handshake_done.clone(), detect_dead_host));
         let mut served = pin!(self.builder.serve_connection(stream, TowerToHyperService::new(service)));
         let handshake_is_late = async {
             if timeout_at(deadline, handshake_done.cancelled()).await.is_ok() {
@@ -184,6 +187,16 @@ impl Serving {
         {
             let _ = served.await;
         }
+    }
+}
+
+/// The kernel of a blocked process still acknowledges pings, so a dead host can be detected before the ping timeout. HTTP/1
+/// is exempt, because its clients pause a response by not reading the socket.
+fn detect_dead_host(stream: &Stream) {
+    if let Stream::Left(stream) = stream {
+        // If this fails, the ping timeout still applies.
+        _ = mq_broker::platform()
+            .set_unacknowledged_timeout(tls::socket_of(stream).as_fd(), UNACKNOWLEDGED_MAX);
     }
 }
 

@@ -27,6 +27,7 @@ const PROTOCOL: HttpProtocol = HttpProtocol {
     port: Port::RocketMq,
     wrong_port: "the RocketMQ port: it speaks no gRPC. The older remoting protocol, of rocketmq-client and the \
                  usual Spring starter, has a port of its own: rocketmq_remoting.listen",
+    ping_timeout: Duration::from_secs(10),
 };
 const SERVICE: &str = "/apache.rocketmq.v2.MessagingService/";
 /// The largest request that has no messages.

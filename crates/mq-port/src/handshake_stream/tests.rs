@@ -14,7 +14,7 @@ async fn connected() -> (TcpStream, HandshakeStream<TcpStream>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a loopback port");
     let client = TcpStream::connect(listener.local_addr().expect("it is bound")).await.expect("it listens");
     let (stream, _) = listener.accept().await.expect("the client has connected");
-    (client, HandshakeStream::new(stream, CancellationToken::new()))
+    (client, HandshakeStream::new(stream, CancellationToken::new(), |_| {}))
 }
 
 #[tokio::test]
