@@ -61,7 +61,7 @@ const BOXED: [&str; 18] = [
 ];
 
 /// The types that are sorted, by their fields in the order of the file.
-const ORDERED: [&str; 16] = [
+const ORDERED: [&str; 18] = [
     "access.Resource",
     "access.Rule",
     "archive.ObjectName",
@@ -75,6 +75,8 @@ const ORDERED: [&str; 16] = [
     "queues.Discard",
     "queues.Discards",
     "queues.Failures",
+    "queues.KeptLock",
+    "queues.KeptLocks",
     "queues.QueueCommand.change",
     "queues.Token",
     "queues.TtlChange",

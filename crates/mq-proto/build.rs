@@ -27,18 +27,12 @@ const FILES: [&str; 14] = [
     "mq/v1/transaction_service.proto",
 ];
 
-/// The types that may gain members after their release.
-const NON_EXHAUSTIVE: [&str; 9] = [
-    "GroupOffsets",
-    "ProduceAtomicRequest",
-    "ProduceAtomicResponse",
-    "ProduceOnceRequest",
-    "ProduceOnceResponse",
-    "TopicRecords",
-    "ReceiveRequest.action",
-    "ReceiveResponse",
-    "ReceiveStart",
-];
+/// The messages and enums that were released without `#[non_exhaustive]`, which cannot be added later. This list never grows.
+const EXHAUSTIVE: &str = include_str!("build/exhaustive.txt");
+
+/// `ReceiveRequest` was released with `Eq` and `Hash`, which prost does not derive for anything that contains a list of
+/// messages.
+const HASHABLE: [&str; 3] = ["CommitOffsets", "ReceiveRequest", "Release"];
 
 fn main() -> Result<(), Box<dyn Error>> {
     let root = PathBuf::from(env::var("CARGO_MANIFEST_DIR")?).join("../../proto");
@@ -50,21 +44,35 @@ fn main() -> Result<(), Box<dyn Error>> {
 
     let mut config = prost_build::Config::new();
     config.enable_type_names(); // the codec finds the schema of a request by its name
-    for name in NON_EXHAUSTIVE {
+    let pool = DescriptorPool::from_file_descriptor_set(descriptors.clone())?;
+    for name in growing_types(&pool) {
         config.type_attribute(format!(".mq.v1.{name}"), "#[non_exhaustive]");
+    }
+    for name in HASHABLE {
+        config.type_attribute(format!(".mq.v1.{name}"), "#[derive(Eq, Hash)]");
     }
     tonic_prost_build::configure()
         .bytes(".") // decoded keys and values share the buffer of the request
         .btree_map(".") // equal messages have equal bytes
         .codec_path("crate::codec::BoundedCodec")
-        .compile_fds_with_config(descriptors.clone(), config)?;
+        .compile_fds_with_config(descriptors, config)?;
 
     let generated = out.join("mq.v1.rs");
-    let pool = DescriptorPool::from_file_descriptor_set(descriptors)?;
     let code = defaults::with_defaults(&fs::read_to_string(&generated)?);
     let code = unary::with_shared_path(&code, unary_count(&pool));
     fs::write(&generated, with_aliases(code, &pool))?;
     Ok(())
+}
+
+/// The types that may gain members after their release. prost applies a message's attributes to its oneofs too.
+fn growing_types(pool: &DescriptorPool) -> Vec<String> {
+    let mut names = vec!["ReceiveRequest.action".to_owned()];
+    for file in pool.files().filter(|file| file.package_name() == "mq.v1") {
+        names.extend(file.messages().map(|message| message.name().to_owned()));
+        names.extend(file.enums().map(|enumeration| enumeration.name().to_owned()));
+    }
+    names.retain(|name| !EXHAUSTIVE.split_whitespace().any(|released| released == name));
+    names
 }
 
 fn unary_count(pool: &DescriptorPool) -> usize {

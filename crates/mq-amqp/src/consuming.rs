@@ -116,6 +116,7 @@ impl Channel {
             label: requested.tag.clone(),
             priority: priority(&queue, arguments),
             is_auto_ack: requested.no_ack,
+            keeps_locks: false,
             shared_credit: (!requested.no_ack).then(|| self.shared_credit.clone()),
         };
         let holder = subscribe(client, queue, options, memory).await;

@@ -3,17 +3,18 @@
 use crate::broker::Broker;
 use mq_node::{Node, StopError};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// How long a stop waits for the history to be saved.
 const HISTORY_WAIT: Duration = Duration::from_millis(500);
+/// How long a stop waits for the consumers that keep their locks to end.
+const CONSUMERS_WAIT_MAX: Duration = Duration::from_secs(3);
 
 impl Broker {
     /// For a program that ends some clients' connections before it calls [`Broker::stop`]: from here on, the records of
     /// consumers that end count no attempt.
     pub fn expect_stop(&self) {
-        self.parts.queues.is_stop_expected.store(true, Ordering::Relaxed);
+        self.parts.queues.is_stop_expected.send_replace(true);
     }
 
     /// Stops the broker. It goes on serving until other brokers lead its partitions.
@@ -25,6 +26,10 @@ impl Broker {
     /// Stopping took too long, or the logs could not be closed. Nothing acknowledged is lost by that.
     pub async fn stop(&self, within: Duration) -> Result<(), StopError> {
         self.expect_stop();
+        // A node that stops takes no requests, so these consumers could no longer tell their leaders to keep the locks.
+        let consumers_ended = self.parts.queues.is_stop_expected.closed();
+        _ = tokio::time::timeout(CONSUMERS_WAIT_MAX.min(within / 4), consumers_ended).await;
+
         // A disk that hangs must not keep this broker from handing its partitions over.
         _ = tokio::time::timeout(HISTORY_WAIT, Arc::clone(&self.parts.history).close()).await;
         self.parts.node.stop(within).await

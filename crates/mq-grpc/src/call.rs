@@ -3,7 +3,7 @@
 use crate::services::convert::isolation;
 use crate::services::group::budget::WaitingRequests;
 use crate::status::{Answer, stopping};
-use http::Extensions;
+use http::{Extensions, HeaderMap};
 use mq_broker::BrokerSession;
 use mq_broker::api::{Error, invalid};
 use mq_broker::memory::MemoryPool;
@@ -48,6 +48,30 @@ pub(crate) struct Call {
     /// The memory that the call's responses may take.
     pub(crate) budget: CallBudget,
     pub(crate) shared: Arc<Shared>,
+    pub(crate) flags: Flags,
+}
+
+/// Options that travel as request headers, because the messages of their calls were released and cannot gain fields.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Flags {
+    /// The locks of Pull and StreamingPull outlast a restart.
+    pub(crate) keeps_locks: bool,
+    /// The member of a Consume stream leaves its group when the stream breaks.
+    pub(crate) leaves_on_disconnect: bool,
+}
+
+impl Flags {
+    pub(crate) fn parse(headers: &HeaderMap) -> Result<Flags, Error> {
+        let flag = |name: &'static str| match headers.get(name).map(http::HeaderValue::as_bytes) {
+            None | Some(b"false" | b"0") => Ok(false),
+            Some(b"true" | b"1") => Ok(true),
+            Some(_) => Err(invalid(name, "expected true or false")),
+        };
+        Ok(Flags {
+            keeps_locks: flag("mq-keep-locks")?,
+            leaves_on_disconnect: flag("mq-leave-on-disconnect")?,
+        })
+    }
 }
 
 impl Call {

@@ -94,7 +94,7 @@ impl Local {
         let connection = Arc::new(Connection::new(session(), responses(1_000_000), 0));
         let budget = CallBudget::new(&FollowLimit::new(0), Arc::clone(&connection));
         let shared = Arc::new(Shared::new(Limits::default(), &MemoryPool::default()));
-        (Call { broker: self.session.clone(), budget, shared }, connection)
+        (Call { broker: self.session.clone(), budget, shared, flags: Default::default() }, connection)
     }
 
     pub(crate) fn call_with(&self, limits: Limits) -> Call {

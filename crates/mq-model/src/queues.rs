@@ -11,10 +11,10 @@ pub use crate::store::queues::reply::Reply;
 pub use crate::store::queues::request::Operation;
 pub use crate::store::queues::{
     Ack, Acknowledge, Cause, ConsumerId, ConsumerSummary, Death, Deferral, Delivery, Discard, DiscardCause,
-    DiscardHistory, DiscardRecords, Discards, Failures, IsolationOffer, Item, OffsetRange, Offsets, Peek,
-    Peeked, Prefetch, PrefetchChange, Presence, ProvisionalRollback, Pull, Pulled, QueueCommand,
-    QueueCommands, Recall, Request, Resolve, Role, Selection, Status, Summary, Token, Tokens, Totals,
-    TtlChange, TtlPeriod, Verdict,
+    DiscardHistory, DiscardRecords, Discards, Failures, IsolationOffer, Item, KeptLock, KeptLocks,
+    OffsetRange, Offsets, Peek, Peeked, Prefetch, PrefetchChange, Presence, ProvisionalRollback, Pull,
+    Pulled, QueueCommand, QueueCommands, Recall, Request, Resolve, Role, Selection, Status, Summary, Token,
+    Tokens, Totals, TtlChange, TtlPeriod, Verdict,
 };
 pub use dead_path::{DEAD_PATH_HEADER, DeadPath};
 pub use mq_queue_filter::{Condition, TEXT_BYTES_MAX as FILTER_BYTES_MAX};
@@ -64,6 +64,9 @@ pub const DISCARD_HISTORY: Feature =
 /// [`Status::failures`]. Without it, every failed delivery counts towards the delivery limit.
 pub const OWN_FAILURES: Feature =
     Feature { name: "the count of a record's own failures", level: Level::FOURTEENTH };
+
+/// [`Pull::keeps_locks`] and [`Change::KeepLocks`].
+pub const KEPT_LOCKS: Feature = Feature { name: "a lock that outlasts a restart", level: Level::FOURTEENTH };
 
 /// What a cluster must have before a queue gets this filter.
 pub fn feature_of_filter(filter: &Condition) -> Feature {

@@ -6,19 +6,26 @@
 use crate::discards::DiscardLog;
 use crate::ttl::TtlHistory;
 use mq_model::invariants::{Check, RECOUNTED_MAX_COUNT};
-use mq_model::queues::{Change, Status};
+use mq_model::queues::{Change, KeptLock, Status};
 use mq_types::Offset;
 use rangemap::RangeMap;
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 /// Where the last run ends: beyond all offsets.
 pub(crate) const END: Offset = Offset(i64::MAX as u64);
 /// All offsets.
 pub(crate) const ALL: Range<Offset> = Offset(0)..END;
-/// What one run counts for, in bytes.
+/// What one run counts for in `limits.queue_state_bytes_max`. A higher value would lower the capacity of existing
+/// configurations. Runs that are added in order leave the nodes of their B-tree half empty, and so take about twice this
+/// much memory, which `mqd` allows for when it fits the key to the memory limit.
 const RUN_BYTES: u64 = 64;
+const _: () =
+    assert!(size_of::<(Range<Offset>, Status)>() <= 72, "larger runs need a larger part of the memory limit");
 /// What a parked record with a key counts for besides, in bytes: the leader keeps each one in the order of its key.
 const KEY_BYTES: u64 = 32;
+/// What a kept lock counts for, in bytes.
+const KEPT_LOCK_BYTES: u64 = 128;
 
 /// Records whose status has changed.
 pub struct Transition {
@@ -40,6 +47,8 @@ pub(crate) struct QueueBacklog {
     pub(crate) trimmed_count: u64,
     pub(crate) ttls: TtlHistory,
     pub(crate) discards: DiscardLog,
+    /// The locks that a new leader restores. Their records are ready.
+    pub(crate) kept_locks: BTreeMap<Offset, KeptLock>,
     /// How many offsets the runs have, up to `END`.
     count: u64,
     parked_count: u64,
@@ -96,9 +105,12 @@ impl QueueBacklog {
         self.runs.len()
     }
 
-    /// About how much memory the backlog takes. A snapshot of it is smaller.
+    /// What the backlog counts for; see [`RUN_BYTES`]. A snapshot of the backlog is smaller.
     pub(crate) fn size_bytes(&self) -> u64 {
-        self.runs.len() as u64 * RUN_BYTES + self.extra_bytes + self.discards.size_bytes()
+        self.runs.len() as u64 * RUN_BYTES
+            + self.extra_bytes
+            + self.discards.size_bytes()
+            + self.kept_locks.len() as u64 * KEPT_LOCK_BYTES
     }
 
     /// Adds records that were settled until now.
@@ -132,6 +144,7 @@ impl QueueBacklog {
         }));
         for Transition { offsets, from, to } in &transitions[first_new..] {
             self.count_in(offsets, from, u64::wrapping_sub);
+            self.end_locks(offsets.clone());
             match to {
                 Some(to) => self.insert(offsets.clone(), to.clone()),
                 None => self.runs.remove(offsets.clone()),
@@ -140,6 +153,18 @@ impl QueueBacklog {
                 self.discards.add(*discard, offsets.clone());
             }
         }
+    }
+
+    /// Keeps a lock, unless an earlier command has ended its delivery.
+    pub(crate) fn keep_lock(&mut self, lock: KeptLock) {
+        let offset = Offset(lock.token.offset);
+        if self.status(offset).is_some_and(Status::is_ready) {
+            self.kept_locks.insert(offset, lock);
+        }
+    }
+
+    pub(crate) fn end_locks(&mut self, offsets: Range<Offset>) {
+        self.kept_locks.extract_if(offsets, |_, _| true).for_each(drop);
     }
 
     /// Makes discarded records ready, as if they were dead letters that are redriven.
@@ -164,6 +189,13 @@ impl QueueBacklog {
                 [it.count, it.parked_count, it.dead_count, it.committed_count, it.extra_bytes]
             };
             assert_eq!(counts(self), counts(&recounted), "the counts of a backlog are those of its runs");
+
+            for offset in self.kept_locks.keys().take(RECOUNTED_MAX_COUNT) {
+                assert!(
+                    self.status(*offset).is_some_and(Status::is_ready),
+                    "only ready records have kept locks"
+                );
+            }
         }
     }
 

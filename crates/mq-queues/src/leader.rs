@@ -12,6 +12,7 @@ mod death_times;
 mod decisions;
 mod filter;
 mod inspection;
+mod kept_locks;
 mod key_order;
 mod limits;
 mod lookahead;
@@ -244,6 +245,7 @@ impl Leader {
                 (None, Some(_)) => {
                     let queue = Queue::new(listed, !opened_here.contains(&listed.id), context);
                     let queue = self.queues.entry(listed.id).or_insert(queue);
+                    queue.restore_locks(context);
                     queue.paused_until = self.recalling.values().max().copied().unwrap_or_default();
                 }
                 (_, None) => {

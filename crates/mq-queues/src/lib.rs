@@ -9,7 +9,7 @@
 //! ```
 //!
 //! The image says which queues a topic has. What has become of each record is part of its partition's state machine,
-//! and changes by *commands* in the partition's log. Locks are only in the leader's memory.
+//! and changes by *commands* in the partition's log. Locks are only in the leader's memory, unless a pull asks to keep them.
 //!
 //! - `backlog` and `state` are what every replica keeps, and `command` is how the leader changes that.
 //! - `leader` has the rules. `leader/queue` expires locks and leases, `leader/pulls` delivers, and `leader/acks` settles.

@@ -116,6 +116,7 @@ impl QueueState {
         let renumber = |(id, mut backlog): (u64, QueueBacklog)| {
             backlog.delivery_bound = backlog.delivery_bound.max(end);
             backlog.had_subscriber = false; // or the queue would end before its consumers are back
+            backlog.kept_locks.clear();
             Some((*new_ids.get(&id)?, backlog))
         };
         state.backlogs = state.backlogs.into_iter().filter_map(renumber).collect();
@@ -198,6 +199,10 @@ impl QueueState {
                     self.open(command.queue, end.min(Offset(*from)));
                 }
                 (Change::SetTtl(change), Some(backlog)) => backlog.ttls.apply(*change, end),
+                (Change::KeepLocks(kept), Some(backlog)) => {
+                    command.runs().for_each(|run| backlog.end_locks(run));
+                    kept.locks.iter().for_each(|lock| backlog.keep_lock(*lock));
+                }
                 (Change::CountDiscards(it), Some(backlog)) => backlog.discards.count(it.cause(), it.count),
                 (Change::Close(()), _) => drop(self.backlogs.remove(&command.queue)),
                 (Change::Subscribe(()), Some(backlog)) => backlog.had_subscriber = true,
@@ -283,6 +288,7 @@ impl QueueState {
                 trimmed_count: backlog.trimmed_count,
                 ttls: backlog.ttls.encode(),
                 discards: backlog.discards.encode(usize::MAX),
+                kept_locks: backlog.kept_locks.values().copied().collect(),
             }
         });
         let copies = self.copies.iter().map(|(run, distance)| RunWire { distance: *distance, ..run_of(run) });
@@ -302,8 +308,16 @@ impl QueueState {
         let StateWire { backlogs, copies, announced, has_missed_entries, recalled } =
             StateWire::decode(bytes).ok()?;
         let mut state = QueueState { index, term, announced, has_missed_entries, ..QueueState::default() };
-        for BacklogWire { queue, runs, delivery_bound, trimmed_count, had_subscriber, ttls, discards } in
-            backlogs
+        for BacklogWire {
+            queue,
+            runs,
+            delivery_bound,
+            trimmed_count,
+            had_subscriber,
+            ttls,
+            discards,
+            kept_locks,
+        } in backlogs
         {
             let (mut backlog, mut end) = (QueueBacklog::default(), Offset(0));
             backlog.delivery_bound = Offset(delivery_bound);
@@ -316,6 +330,7 @@ impl QueueState {
                 end = offsets.end;
                 backlog.insert(offsets, run.status?);
             }
+            kept_locks.into_iter().for_each(|lock| backlog.keep_lock(lock));
             state.backlogs.insert(queue, backlog);
         }
         for run in copies {

@@ -34,11 +34,12 @@ use crate::metadata::change_metadata;
 use futures::FutureExt;
 use mq_model::controller::{self, QueueAction, QueueChange};
 use mq_model::image::{DeclaredQueue, Image, QueueInfo};
-use mq_model::queues::{ConsumerId, LOCK_SECRETS, Operation, Pull, Pulled, Reply};
+use mq_model::queues::{ConsumerId, KEPT_LOCKS, LOCK_SECRETS, Operation, Pull, Pulled, Reply};
 use mq_node::forward::{Caller, calls};
 use mq_node::{Node, wall_ms};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
+use tokio::sync::watch;
 
 /// Calls the leaders of queues, and appends the records that the broker joins into batches.
 pub(crate) struct Queues {
@@ -50,8 +51,9 @@ pub(crate) struct Queues {
     last_number: AtomicU64,
     /// How many partitions the cluster may have.
     partitions_max: u32,
-    /// Whether the broker is about to stop, so that consumers which end have not failed.
-    pub(crate) is_stop_expected: AtomicBool,
+    /// Whether the broker is about to stop, so that consumers which end have not failed. Each consumer that keeps its locks
+    /// holds a receiver until it has told its leaders that it has ended.
+    pub(crate) is_stop_expected: watch::Sender<bool>,
 }
 
 impl Queues {
@@ -78,7 +80,7 @@ impl Queues {
     /// Whether this broker ends its clients' connections, because it stops or cannot serve. Its consumers have then not
     /// failed.
     pub(crate) fn interrupts_consumers(&self) -> bool {
-        self.is_stop_expected.load(Ordering::Relaxed) || self.node.condition().withdrawal().is_some()
+        *self.is_stop_expected.borrow() || self.node.condition().withdrawal().is_some()
     }
 
     pub(crate) async fn change_queues(
@@ -203,6 +205,7 @@ impl Queues {
         if pull.records_max > 0 && image.has(LOCK_SECRETS) {
             pull.secret = rand::random();
         }
+        pull.keeps_locks &= image.has(KEPT_LOCKS);
         pull.broker = pull.presence.is_none().then_some(self.node.meta.broker_id.0);
         self.call_queue(caller, from, Operation::Pull(pull)).map(|reply| reply?.try_into())
     }

@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use tokio::runtime::Handle;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
@@ -34,6 +34,8 @@ pub struct SubscribeOptions {
     pub pull_records_max: u64,
     /// How long its locks last. 0: as the queues' configs say.
     pub lock_ms: u32,
+    /// Whether its locks outlast a stop of this broker. It must then be closed at [`Subscription::until_stop_is_expected`].
+    pub keeps_locks: bool,
     /// A subscriber is sent records; a holder asks for each with [`Subscription::get`].
     pub role: Role,
     /// Who it is, for operators. Its user and address are added.
@@ -54,6 +56,7 @@ impl Default for SubscribeOptions {
             credit: Credit::NONE,
             pull_records_max: u64::MAX,
             lock_ms: 0,
+            keeps_locks: false,
             role: Role::Subscriber,
             label: String::new(),
             priority: 0,
@@ -81,6 +84,8 @@ struct Shared {
     cancelled: CancellationToken,
     /// Ends the tasks of the feeds.
     closed: CancellationToken,
+    /// Only for a consumer that keeps its locks. A broker that stops waits until this is dropped.
+    is_stop_expected: Option<watch::Receiver<bool>>,
 }
 
 struct State {
@@ -114,13 +119,20 @@ impl Subscription {
             credit,
             pull_records_max,
             lock_ms,
+            keeps_locks,
             role,
             label,
             priority,
             is_auto_ack,
             shared_credit,
         } = options;
+        let is_stop_expected = keeps_locks.then(|| session.parts.queues.is_stop_expected.subscribe());
+        if is_stop_expected.as_ref().is_some_and(|is_expected| *is_expected.borrow()) {
+            return session.count_if_error(Err(NO_LEADER));
+        }
+
         let mut consumer = Consumer::new(role, credit);
+        consumer.keeps_locks = keeps_locks;
         consumer.lock_ms = lock_ms;
         consumer.pull_records_max = pull_records_max;
         consumer.priority = priority;
@@ -142,6 +154,7 @@ impl Subscription {
             changed: Notify::new(),
             cancelled: CancellationToken::new(),
             closed: CancellationToken::new(),
+            is_stop_expected,
         });
         shared_credit.inspect(|credit| credit.join(&shared));
         shared.state.lock().read_shared_limit();
@@ -221,6 +234,14 @@ impl Subscription {
         }
     }
 
+    /// Completes when the broker is about to stop, if the consumer keeps its locks.
+    pub async fn until_stop_is_expected(&self) {
+        match self.shared.is_stop_expected.clone() {
+            Some(mut is_expected) => drop(is_expected.wait_for(|is_expected| *is_expected).await),
+            None => std::future::pending().await,
+        }
+    }
+
     /// Why the consumer has ended, if it has.
     pub fn failure(&self) -> Option<Error> {
         self.shared.state.lock().consumer.failure.clone()
@@ -294,7 +315,8 @@ impl Subscription {
     }
 
     /// Ends the consumer. The records that it still holds are ready again before a successor gets any. They count as
-    /// failed, unless the broker stops or their leader was lost. Returns how many subscribers are left.
+    /// failed, unless the broker stops or their leader was lost. See also [`SubscribeOptions::keeps_locks`]. Returns how
+    /// many subscribers are left.
     pub async fn close(&self) -> u32 {
         // In a task of its own, so that it is finished even if the caller goes away.
         let shared = Arc::clone(&self.shared);
@@ -390,6 +412,10 @@ impl Shared {
         self.flush().await;
         self.change(|state| {
             state.consumer.role = if state.consumer.role == Role::Gone { Role::Gone } else { role };
+            if role == Role::Gone {
+                // A worker that has gone by itself will not settle its records.
+                state.consumer.keeps_locks &= *self.session.parts.queues.is_stop_expected.borrow();
+            }
             if let Some(shared) = state.shared_credit.take_if(|_| role == Role::Gone) {
                 shared.leave(self.id, state.consumer.used_count());
             }

@@ -12,6 +12,12 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 impl QueueCalls<'_> {
+    /// Chooses whether the locks of [`QueueCalls::pull`] outlast their leader.
+    #[must_use]
+    pub fn keeping_locks(self, keeps_locks: bool) -> Self {
+        QueueCalls { keeps_locks, ..self }
+    }
+
     /// Locks records in any of these partitions, and waits for the first one if none is ready. The locks belong to nobody:
     /// they last for `lock_ms`, or with 0 as their queue says. No record is locked while the call waits, so it may be dropped.
     ///
@@ -107,7 +113,7 @@ impl QueueCalls<'_> {
             }
 
             let is_whole_batch = from.len() == 1 || (all.is_empty() && credit.records == 1);
-            let pull = Pull { is_whole_batch, ..credit.pull(0, lock_ms) };
+            let pull = Pull { is_whole_batch, keeps_locks: self.keeps_locks, ..credit.pull(0, lock_ms) };
             match client.queues().pull_for(of, pull, Role::Holder).await {
                 Ok(mut pulled) => {
                     client.queues().give_back_surplus(of, &mut pulled.deliveries, &mut size).await;

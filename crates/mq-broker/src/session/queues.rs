@@ -34,6 +34,7 @@ pub(super) const FAILURE_PAUSE: Duration = Duration::from_millis(100);
 #[derive(Clone, Copy)]
 pub struct QueueCalls<'a> {
     pub(super) client: &'a BrokerSession,
+    pub(super) keeps_locks: bool,
 }
 
 impl QueueCalls<'_> {

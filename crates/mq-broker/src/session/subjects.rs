@@ -27,7 +27,7 @@ impl BrokerSession {
 
     /// Queues.
     pub fn queues(&self) -> QueueCalls<'_> {
-        QueueCalls { client: self }
+        QueueCalls { client: self, keeps_locks: false }
     }
 
     /// What was attached to the broker as its exchanges; `None`: nothing of this type is.

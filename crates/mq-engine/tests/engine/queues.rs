@@ -8,6 +8,7 @@ mod discards;
 mod filters;
 mod headers;
 mod isolation;
+mod kept_locks;
 mod limits;
 mod returns;
 mod rollbacks;

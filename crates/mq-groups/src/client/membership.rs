@@ -19,6 +19,7 @@ pub struct Membership {
     /// What every heartbeat says. The epoch is 0 while the member is not in the group.
     base: Heartbeat,
     has_resubscribed: bool,
+    has_progressed: bool,
     assignment: Assignment,
     sent_at_ms: u64,
     next_at_ms: u64,
@@ -69,6 +70,11 @@ impl Membership {
         self.next_at_ms = 0;
     }
 
+    /// The client has finished some of the work that it must do before it can release its revoked partitions.
+    pub fn note_progress(&mut self) {
+        self.has_progressed |= !self.assignment.revoking.is_empty();
+    }
+
     /// The next heartbeat, which may be repeated until it is answered. `owned` lists the partitions that the client has
     /// not released.
     pub fn heartbeat(&mut self, now_ms: u64, owned: impl FnOnce() -> Vec<TopicPartition>) -> Heartbeat {
@@ -78,6 +84,7 @@ impl Membership {
         let owned = || if planted!("released_while_it_is_read") { Vec::new() } else { owned() };
         Heartbeat {
             owned: (!self.assignment.revoking.is_empty()).then(|| Owned { partitions: owned() }),
+            has_progressed: std::mem::take(&mut self.has_progressed),
             max_wait_ms: if may_hold { self.hold_ms } else { 0 },
             ..self.base.clone()
         }

@@ -19,10 +19,10 @@ use self::round::{Outcome, Round};
 use super::consumer::partition_request;
 use super::convert::partition;
 use super::paced_requests::PacedRequests;
-use super::readers::{Next, Readers, correlation_id, credit_bytes};
+use super::readers::{Next, ReadLimit, Readers, correlation_id, credit_bytes};
 use super::response_stream::{Responses, stream_with_permits};
 use crate::call::Call;
-use crate::status::{Answer, counted, rejected, stopping};
+use crate::status::{Answer, Failure, counted, rejected, stopping};
 use futures::future::{BoxFuture, OptionFuture};
 use mq_broker::api::{Error, invalid};
 use mq_broker::reader::OnError;
@@ -75,14 +75,23 @@ enum Phase {
     Stopping,
 }
 
-/// Who sends the requests of a stream.
-enum Driven {
-    ByClient,
-    /// For a client of Receive. No later stream can continue as this member, so it leaves when its stream breaks.
-    ByBroker {
-        /// The size of the next response, in bytes.
-        read_bytes_max: watch::Receiver<usize>,
-    },
+/// What a stream is told besides its `subscribe`.
+struct Options {
+    client_id: String,
+    on_break: OnBreak,
+    /// For a client of Receive.
+    read_limit: Option<watch::Receiver<ReadLimit>>,
+}
+
+/// What becomes of a member whose stream ends without its leaving.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum OnBreak {
+    /// The member keeps its partitions for the session timeout.
+    Stay,
+    /// The member stays only if this broker has told the client to continue on another one.
+    LeaveUnlessRedirected,
+    /// No later stream can continue as this member.
+    Leave,
 }
 
 /// Serves one stream until its member leaves or is fenced, the client cancels the call, or the broker stops.
@@ -92,29 +101,38 @@ pub(super) async fn consume(
     client_id: String,
 ) -> Answer<Responses<v1::ConsumeResponse>> {
     let requests = PacedRequests::new(requests);
-    Ok(stream_with_permits(call, |responses| {
-        serve(call.clone().for_reading(), requests, client_id, responses, Driven::ByClient)
-    }))
+    let on_break =
+        if call.flags.leaves_on_disconnect { OnBreak::LeaveUnlessRedirected } else { OnBreak::Stay };
+    let options = Options { client_id, on_break, read_limit: None };
+    Ok(stream_with_permits(call, |responses| serve(call.clone().for_reading(), requests, responses, options)))
 }
 
 async fn serve(
     call: Call,
     requests: PacedRequests<v1::ConsumeRequest>,
-    client_id: String,
     responses: mpsc::Sender<Response>,
-    driven: Driven,
+    Options { client_id, on_break, read_limit }: Options,
 ) -> Answer<()> {
     let opened = call.until_stopping(Stream::open(call.clone(), requests, client_id, responses));
     let (mut stream, mut readers) = opened.await?;
-    if let Driven::ByBroker { read_bytes_max } = driven {
-        stream.membership.leave_when_dropped();
-        readers.limit_reads(read_bytes_max);
+    stream.membership.leaves_when_dropped = on_break != OnBreak::Stay;
+    if let Some(limit) = read_limit {
+        readers.limit_reads(limit);
     }
 
-    if let Some(ended) = call.shared.stopping.run_until_cancelled(stream.run(readers)).await {
+    let ended = call.shared.stopping.run_until_cancelled(stream.run(readers)).await;
+    let is_redirected = match &ended {
+        None => true,
+        Some(Err(Failure::Counted(error))) => error.reason().retriable(),
+        Some(_) => false,
+    };
+    if is_redirected {
+        stream.membership.leaves_when_dropped = on_break == OnBreak::Leave;
+    }
+    if let Some(ended) = ended {
         return ended;
     }
-    // The member stays in the group: its client continues on another broker.
+
     stream.phase = Phase::Stopping;
     if let Ok(Err(failure)) = timeout(STOPPING_PATIENCE, stream.finish()).await {
         failure.count(&call.broker);
@@ -268,7 +286,10 @@ impl Stream {
             Action::Commit(commit) => {
                 let result = self.outbox.expect_result(&commit);
                 let check = |offset| self.partitions.to_commit(offset, self.membership.member());
-                let offsets: Result<_, _> = commit.offsets.into_iter().map(check).collect();
+                let offsets: Result<Vec<_>, _> = commit.offsets.into_iter().map(check).collect();
+                if offsets.as_ref().is_ok_and(|offsets| self.partitions.note_commit(offsets)) {
+                    self.membership.note_progress();
+                }
                 let offsets = offsets.map_err(|error| rejected(&self.call.broker, error));
                 self.next_round.add_commit(result, offsets);
             }
@@ -296,8 +317,11 @@ impl Stream {
     /// Follows the assignment after the answer to a heartbeat.
     fn reconcile(&mut self, answered: Result<(), Error>) -> Answer<()> {
         answered.map_err(counted)?;
-        for revoked in self.partitions.reconcile(self.membership.assignment(), &mut self.next_round.releases)
-        {
+        let assignment = match self.phase {
+            Phase::Joining => &self.partitions.inherited(self.membership.assignment()),
+            _ => self.membership.assignment(),
+        };
+        for revoked in self.partitions.reconcile(assignment, &mut self.next_round.releases) {
             self.outbox.push(Event::Revoked(revoked));
         }
         Ok(())
@@ -337,6 +361,7 @@ impl Stream {
         resets.into_iter().for_each(|reset| self.outbox.push(Event::OffsetReset(reset)));
         if self.phase == Phase::Joining {
             self.phase = Phase::Open;
+            self.reconcile(Ok(()))?; // revokes what was inherited only to be released
         }
         Ok(())
     }

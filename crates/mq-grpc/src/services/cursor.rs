@@ -15,11 +15,15 @@ use prost::Message;
 
 /// The size of a response's fields that are set after the read (numbers, tags and lengths), in bytes.
 const OTHER_FIELDS_BYTES: usize = 64;
+/// How much the first fetch for a given number of records reads for each of them, in bytes.
+const RECORD_ESTIMATE_BYTES: usize = 1 << 10;
 
 /// Builds the response for one partition, which has `bytes_max` at most unless a single record or stored batch is larger.
 #[derive(Default)]
 pub(crate) struct PartitionEncoder {
     format: v1::BatchFormat,
+    /// The number of decoded records that the response should have; `None`: only its size counts.
+    batch_count: Option<usize>,
     envelope: v1::FetchedPartition,
     bytes_max: usize,
     decoded: Decoded,
@@ -30,6 +34,10 @@ pub(crate) struct PartitionEncoder {
 impl PartitionEncoder {
     pub(crate) fn new(format: v1::BatchFormat) -> PartitionEncoder {
         PartitionEncoder { format, ..PartitionEncoder::default() }
+    }
+
+    pub(crate) fn with_batch_count(self, batch_count: Option<usize>) -> PartitionEncoder {
+        PartitionEncoder { batch_count, ..self }
     }
 
     pub(crate) fn into_message(self, read: &Read) -> v1::FetchedPartition {
@@ -66,10 +74,10 @@ impl Encoder for PartitionEncoder {
     }
 
     fn begin(&mut self, partition: &ResolvedPartition, bytes_max: usize) -> usize {
-        *self = PartitionEncoder::new(self.format);
+        *self = PartitionEncoder::new(self.format).with_batch_count(self.batch_count);
         self.envelope.topic_partition = Some(to_topic_partition(partition));
         self.bytes_max = bytes_max.saturating_sub(self.envelope.encoded_len() + OTHER_FIELDS_BYTES);
-        self.bytes_max
+        self.bytes_max.min(self.batch_count.unwrap_or(usize::MAX).saturating_mul(RECORD_ESTIMATE_BYTES))
     }
 
     fn stored_batches(&mut self) -> Option<&mut Vec<Batch>> {
@@ -77,14 +85,17 @@ impl Encoder for PartitionEncoder {
     }
 
     fn take(&mut self, records: &mut FetchedRecords) -> Result<(), Error> {
-        self.is_full = self.decoded.take(records, self.bytes_max)?;
+        let records_max = self.batch_count.unwrap_or(usize::MAX);
+        self.is_full = self.decoded.take(records, self.bytes_max, records_max)?
+            || self.decoded.records.len() == records_max;
         Ok(())
     }
 
     /// The first fetch may return only the few records that the last response had no room for.
     fn missing_bytes(&self) -> usize {
+        let enough_bytes = if self.batch_count.is_some() { self.bytes_max } else { self.bytes_max / 2 };
         // An aborted transaction may have gigabytes, so a read without records tells the client how far it has come.
-        if self.is_full || self.decoded.records.is_empty() || self.decoded.size_bytes >= self.bytes_max / 2 {
+        if self.is_full || self.decoded.records.is_empty() || self.decoded.size_bytes >= enough_bytes {
             return 0;
         }
         self.bytes_max - self.decoded.size_bytes

@@ -32,9 +32,14 @@ pub(crate) struct Decoded {
 }
 
 impl Decoded {
-    /// Takes records until the response has `bytes_max`, but at least one. True if the response had no room for the
-    /// next record, which then stays in `fetched`.
-    pub(crate) fn take(&mut self, fetched: &mut FetchedRecords, bytes_max: usize) -> Result<bool, Error> {
+    /// Takes records until the response has `bytes_max` or `records_max`, but at least one. True if the response had no
+    /// room for the next record, which then stays in `fetched`.
+    pub(crate) fn take(
+        &mut self,
+        fetched: &mut FetchedRecords,
+        bytes_max: usize,
+        records_max: usize,
+    ) -> Result<bool, Error> {
         let is_full = loop {
             let (record, leader_epoch) = match fetched.next_record() {
                 Ok(Some(record)) => record,
@@ -46,7 +51,8 @@ impl Decoded {
             let offset = record.offset;
             let message = message(record);
             let size_bytes = decoded_bytes(&message);
-            if self.size_bytes + size_bytes > bytes_max && !self.records.is_empty() {
+            let has_room = self.size_bytes + size_bytes <= bytes_max && self.records.len() < records_max;
+            if !has_room && !self.records.is_empty() {
                 fetched.put_back(offset);
                 break true;
             }

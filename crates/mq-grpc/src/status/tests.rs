@@ -51,6 +51,7 @@ fn every_error() -> Vec<Error> {
         Error::PartlyStored { stored_count: 1, batch_count: 2, cause: Box::new(Error::DiskFull) },
         Error::AttemptForgotten,
         Error::UnknownGroup { group: "g".to_owned() },
+        Error::RebalanceTimeout { member: "m".to_owned(), timeout_ms: 1 },
         Error::UnknownMember { group: "g".to_owned(), member: "m".to_owned() },
         Error::FencedMember { member: "m".to_owned(), current_epoch: 2, problem: "is late".to_owned() },
         Error::GroupNotEmpty { group: "g".to_owned(), member_count: 2 },
@@ -108,6 +109,7 @@ fn assert_one_of_each(all: &[Error]) {
             | Error::AttemptForgotten
             | Error::UnknownGroup { .. }
             | Error::UnknownMember { .. }
+            | Error::RebalanceTimeout { .. }
             | Error::FencedMember { .. }
             | Error::GroupNotEmpty { .. }
             | Error::InstanceInUse { .. }
@@ -181,6 +183,7 @@ fn codes_and_keys_are_those_that_the_proto_promises() {
     }
     for error in every_error() {
         let mut keys = promised(error.reason().name()).1;
+        keys.extend(matches!(error, Error::RebalanceTimeout { .. }).then(|| "setting".to_owned()));
         keys.sort();
         assert_eq!(error.metadata().into_keys().collect::<Vec<_>>(), keys, "{error:?}");
     }

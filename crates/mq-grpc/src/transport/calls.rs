@@ -2,7 +2,7 @@
 //! a budget for its responses. All calls are treated alike.
 
 use super::guard;
-use crate::call::{Call, Shared};
+use crate::call::{Call, Flags, Shared};
 use crate::gateway::Web;
 use crate::status::{add_reason, rejection_status};
 use futures::FutureExt;
@@ -97,8 +97,9 @@ where
             broker = broker.without_forwarding();
         }
         let opened = self.check_slot(&connection, &request).and_then(|()| self.pool.open_call(&connection));
-        let permit = match opened.map_err(|error| rejection_status(&broker, &error)) {
-            Ok(permit) => permit,
+        let opened = opened.and_then(|permit| Ok((permit, Flags::parse(request.headers())?)));
+        let (permit, flags) = match opened.map_err(|error| rejection_status(&broker, &error)) {
+            Ok(opened) => opened,
             Err(status) => {
                 let refusal = match self.web.as_ref().filter(|_| !guard::is_call(&request)) {
                     Some(web) => web.refuse(&request, status),
@@ -108,7 +109,7 @@ where
             }
         };
         let budget = CallBudget::new(&self.pool.follow_limit, connection);
-        let call = Call { broker, budget, shared: Arc::clone(&self.shared) };
+        let call = Call { broker, budget, shared: Arc::clone(&self.shared), flags };
         request.extensions_mut().insert(call.clone());
         let is_of_browser = guard::is_web_call(&request);
         let answered = self.inner.call(request);

@@ -2,7 +2,7 @@
 
 use crate::running::{
     Connected, at_anchor, at_offset, from, partition_of, reason, start, start_three, start_with, values,
-    within,
+    with_flags, within,
 };
 use mq_proto::v1::consume_request::Action;
 use mq_proto::v1::consume_response::Event;
@@ -44,8 +44,13 @@ async fn join(running: &Connected, subscribe: Subscribe) -> Member {
 }
 
 async fn join_on(channel: Channel, subscribe: Subscribe) -> Member {
+    join_with(channel, subscribe, &[]).await
+}
+
+async fn join_with(channel: Channel, subscribe: Subscribe, headers: &[&'static str]) -> Member {
     let (actions, queue) = mpsc::channel(16);
-    let opened = GroupServiceClient::new(channel).consume(ReceiverStream::new(queue)).await;
+    let opened =
+        GroupServiceClient::new(channel).consume(with_flags(ReceiverStream::new(queue), headers)).await;
     let member = Member { actions, responses: opened.expect("it opens").into_inner() };
     member.send(Action::Subscribe(subscribe)).await;
     member
@@ -413,4 +418,24 @@ async fn a_stream_with_a_lower_number_leaves_its_successor_alone() {
     assert_eq!(late.failure().await, "FENCED_EPOCH");
     running.append("t", 0, &["a"]).await;
     assert_eq!(successor.values().await, ["a"]);
+}
+
+#[tokio::test]
+async fn a_member_can_ask_to_leave_when_its_stream_breaks_and_still_stays_when_the_broker_stops() {
+    const LEAVE: &[&str] = &["mq-leave-on-disconnect"];
+    let mut running = with_topic(1).await;
+    let mut member = join_with(running.channel(), subscribe(), LEAVE).await;
+    member.assigned(1).await;
+    member.send(Action::Credit(v1::Credit { bytes: -1 })).await;
+    assert_eq!(member.failure().await, "INVALID_REQUEST");
+
+    let mut successor = join_with(running.channel(), subscribe(), LEAVE).await;
+    successor.assigned(1).await;
+    running.port.begin_close();
+    assert_eq!(successor.failure().await, "NO_LEADER");
+
+    let describe = mq_broker::groups::Request::Describe(mq_broker::groups::Describe { group: "g".into() });
+    let reply = running.anonymous().groups().call(describe).await.unwrap();
+    let group = <mq_broker::groups::Describe as mq_broker::api::GroupCall>::open(reply).unwrap();
+    assert_eq!(group.members.len(), 1);
 }

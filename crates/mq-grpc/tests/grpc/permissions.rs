@@ -28,6 +28,10 @@ fn declared() -> BTreeMap<String, String> {
             for method in &service.method {
                 let (before, _) =
                     source.split_once(&format!("\n  rpc {}(", method.name())).expect("it is declared");
+                let audience = before.lines().nth_back(1).and_then(|line| line.strip_prefix("  // For: "));
+                let is_marked = matches!(audience, Some("applications." | "libraries." | "operators."));
+                assert!(is_marked, "{} does not say whom it is for", method.name());
+
                 let needs =
                     before.lines().last().and_then(|line| line.strip_prefix("  // Needs: ")?.split_once('.'));
                 let (needs, _) =

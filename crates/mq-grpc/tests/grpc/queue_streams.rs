@@ -2,7 +2,7 @@
 
 use crate::forward::{create, move_leader};
 use crate::queues::{ack, configure, shown};
-use crate::running::{Connected, connect, start, start_three, within};
+use crate::running::{Connected, connect, start, start_three, with_flags, within};
 use crate::users::next;
 use mq_proto::v1::queue_service_client::QueueServiceClient;
 use mq_proto::v1::streaming_pull_request::Action;
@@ -31,8 +31,18 @@ impl Worker {
     }
 
     async fn start_with(channel: Channel, max_outstanding_records: i32, first_limit: Option<i32>) -> Worker {
+        Worker::open(channel, max_outstanding_records, first_limit, &[]).await
+    }
+
+    async fn open(
+        channel: Channel,
+        max_outstanding_records: i32,
+        first_limit: Option<i32>,
+        headers: &[&'static str],
+    ) -> Worker {
         let (requests, queue) = mpsc::channel(16);
-        let responses = QueueServiceClient::new(channel).streaming_pull(ReceiverStream::new(queue)).await;
+        let request = with_flags(ReceiverStream::new(queue), headers);
+        let responses = QueueServiceClient::new(channel).streaming_pull(request).await;
         let mut worker = Worker { requests, responses: responses.expect("it is served").into_inner() };
         let (group, topics) = ("g".into(), vec!["t".into()]);
         let start = v1::StreamingPullStart {
@@ -237,4 +247,45 @@ async fn any_broker_serves_workers_and_their_locks_outlast_the_leader() {
     for broker in brokers {
         broker.stop().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn kept_locks_outlast_a_broker_that_stops_but_not_a_worker_that_leaves() {
+    const KEEP: &[&str] = &["mq-keep-locks"];
+    let brokers = start_three().await;
+    let (_, leader) = create(&brokers, "t", 3).await;
+    let (stopping, other) = (&brokers[leader], &brokers[(leader + 1) % 3]);
+    other.append("t", 0, &["b", "c"]).await;
+    let mut worker = Worker::open(stopping.channel(), 1, None, KEEP).await;
+    let mut held = worker.receive(1, 0).await;
+    let pull = v1::PullRequest {
+        group: "g".into(),
+        topics: vec!["t".into()],
+        max_records: 1,
+        max_wait_ms: Some(30_000),
+        lock_ms: LOCK_MS,
+        filter: None,
+    };
+    held.extend(
+        stopping
+            .queues()
+            .pull(with_flags(pull, KEEP))
+            .await
+            .unwrap()
+            .into_inner()
+            .locked
+            .remove(0)
+            .deliveries,
+    );
+
+    stopping.broker.stop(mq_testkit::LONG).await.unwrap();
+    assert_eq!(worker.next().await, Err("NO_LEADER".to_owned()));
+    let mut worker = Worker::open(other.channel(), 9, None, KEEP).await;
+    assert_eq!(shown(&worker.receive(1, 0).await)[0].0, 2);
+    worker.acknowledge(1, AckAction::Renew, &held).await;
+    worker.acknowledge(2, AckAction::Accept, &held).await;
+    assert_eq!(worker.receive(0, 2).await, []);
+
+    drop(worker);
+    assert_eq!(shown(&other.pull("t", 1).await)[0].0, 2);
 }

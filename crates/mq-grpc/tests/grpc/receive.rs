@@ -1,8 +1,13 @@
 //! Receive: the broker commits and hands over for a client that only says what it has processed.
 
+mod batches;
+mod manual;
+
 use crate::forward::{create, move_leader};
 use crate::keyed::atomic;
-use crate::running::{Connected, assert_refused, connect, reason, start, start_three, values, within};
+use crate::running::{
+    Connected, assert_refused, connect, reason, start, start_three, values, with_flags, within,
+};
 use mq_proto::v1;
 use mq_proto::v1::group_service_client::GroupServiceClient;
 use mq_proto::v1::receive_request::Action;
@@ -31,21 +36,20 @@ async fn join_on(channel: Channel, topic: &str, rebalance_timeout_ms: i32) -> Me
 }
 
 async fn join_atomic(running: &Connected) -> Member {
+    join_with(running, &|start| start.atomic = true).await
+}
+
+async fn join_with(running: &Connected, set: &(dyn Fn(&mut v1::ReceiveStart) + Sync)) -> Member {
     let mut start = v1::ReceiveStart::default();
     start.group = "g".into();
     start.topics = vec!["t".into()];
-    start.atomic = true;
+    set(&mut start);
     open(running.channel(), start, &[]).await
 }
 
-/// Each of `headers` is sent with the value 1.
 async fn open(channel: Channel, start: v1::ReceiveStart, headers: &[&'static str]) -> Member {
     let (actions, queue) = mpsc::channel(16);
-    let mut request = tonic::Request::new(ReceiverStream::new(queue));
-    for header in headers {
-        request.metadata_mut().insert(*header, 1.into());
-    }
-
+    let request = with_flags(ReceiverStream::new(queue), headers);
     let opened = GroupServiceClient::new(channel).receive(request).await;
     let member = Member { actions, responses: opened.expect("it opens").into_inner() };
     member.send(Action::Start(start)).await;
@@ -59,6 +63,13 @@ impl Member {
 
     async fn processed(&self) {
         self.send(Action::Processed(v1::Processed {})).await;
+    }
+
+    async fn commit(&self, partition: Option<&v1::TopicPartition>, next_offset: i64) {
+        let offset =
+            v1::CommittedOffset { topic_partition: partition.cloned(), next_offset, ..Default::default() };
+        self.send(Action::Commit(v1::CommitOffsets { correlation_id: next_offset, offsets: vec![offset] }))
+            .await;
     }
 
     async fn response(&mut self) -> v1::ReceiveResponse {
@@ -207,7 +218,9 @@ async fn a_member_that_hangs_loses_its_partitions_to_a_new_one_and_does_not_take
         other.processed().await;
     }
 
-    tokio::time::sleep(Duration::from_millis(500)).await;
+    let failure = hanging.failure().await;
+    assert_refused(&failure, Code::Unavailable, "NO_LEADER");
+    assert!(failure.message().contains("rebalance_timeout_ms"), "{failure}");
     assert_eq!(describe(&running).await.members.len(), 1);
 }
 

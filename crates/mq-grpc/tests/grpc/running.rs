@@ -186,6 +186,15 @@ impl Connected {
     }
 }
 
+/// A request that has each of these headers, with the value 1.
+pub(crate) fn with_flags<T>(message: T, headers: &[&'static str]) -> tonic::Request<T> {
+    let mut request = tonic::Request::new(message);
+    for header in headers {
+        request.metadata_mut().insert(*header, 1.into());
+    }
+    request
+}
+
 pub(crate) fn record(key: Option<&str>, value: &str) -> v1::Record {
     v1::Record {
         key: key.map(|key| key.as_bytes().to_vec().into()),

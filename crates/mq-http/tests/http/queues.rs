@@ -35,3 +35,16 @@ async fn a_record_is_released_rejected_and_its_lost_lock_is_an_error() {
     assert_eq!(server.call("QueueService/ExplainQueue", queue).await["findings"][0]["code"], "DEAD_LETTERS");
     server.stop().await;
 }
+
+#[tokio::test]
+async fn the_header_that_keeps_locks_is_read_on_both_routes() {
+    let server = start().await;
+    let headers = [("mq-keep-locks", "maybe"), ("content-type", "application/json")];
+    for (route, body) in [
+        ("POST /v1/queues/t/g/pull", "{}"),
+        ("POST /mq.v1.QueueService/Pull", r#"{"group":"g","topics":["t"]}"#),
+    ] {
+        server.send(route, &headers, body).await.refused(400, "true or false");
+    }
+    server.stop().await;
+}

@@ -318,6 +318,17 @@ pub enum Error {
         /// The member in the request.
         member: String,
     },
+    /// The member has lost its place, because it has kept a revoked partition for too long.
+    #[error(
+        "member {member:?} was removed because it kept a revoked partition for more than {timeout_ms} ms, so its records \
+         may be processed twice; raise rebalance_timeout_ms (default: groups.rebalance_timeout), or use smaller batches"
+    )]
+    RebalanceTimeout {
+        /// The member in the request.
+        member: String,
+        /// The member's rebalance timeout.
+        timeout_ms: u32,
+    },
     /// The request is from an earlier session of the member, or about a partition that the member does not hold.
     #[error("member {member:?} has epoch {current_epoch}, and {problem}")]
     FencedMember {

@@ -56,7 +56,7 @@ impl Error {
             Error::PartlyStored { cause, .. } if cause.reason().is_transient() => ErrorReason::OutcomeUnknown,
             Error::PartlyAppended { .. } | Error::PartlyStored { .. } => ErrorReason::PartlyAppended,
             Error::UnknownGroup { .. } => ErrorReason::UnknownGroup,
-            Error::UnknownMember { .. } => ErrorReason::UnknownMember,
+            Error::UnknownMember { .. } | Error::RebalanceTimeout { .. } => ErrorReason::UnknownMember,
             Error::FencedMember { .. } => ErrorReason::FencedEpoch,
             Error::GroupNotEmpty { .. } => ErrorReason::GroupNotEmpty,
             Error::GroupKindMismatch { .. } => ErrorReason::GroupKindMismatch,
@@ -109,6 +109,11 @@ impl Error {
         self.detail("room")
     }
 
+    /// Whether a member was removed by its rebalance timeout, on this broker or another.
+    pub fn is_rebalance_timeout(&self) -> bool {
+        self.reason() == ErrorReason::UnknownMember && self.metadata().contains_key("setting")
+    }
+
     fn detail<T: FromStr>(&self, key: &str) -> Option<T> {
         self.metadata().get(key)?.parse().ok()
     }
@@ -150,6 +155,7 @@ impl Error {
                 vec![("current_epoch", current_epoch.to_string())]
             }
             Error::GroupNotEmpty { member_count, .. } => vec![("member_count", member_count.to_string())],
+            Error::RebalanceTimeout { .. } => vec![("setting", "rebalance_timeout_ms".to_owned())],
             Error::QueueFull { room, .. } => vec![("room", room.to_string())],
             Error::InstanceInUse { member, .. } => vec![("member_id", member.clone())],
             Error::Remote { metadata, .. } => {

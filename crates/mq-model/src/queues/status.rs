@@ -54,6 +54,7 @@ impl Status {
             | Change::CountDiscards(_)
             | Change::Restore(())
             | Change::SetTtl(_)
+            | Change::KeepLocks(_)
             | Change::Copy(()) => false,
         }
     }

@@ -44,6 +44,8 @@ pub struct Consumer<W> {
     pub is_finishing: bool,
     /// See [`Pull::lock_ms`].
     pub lock_ms: u32,
+    /// See [`Pull::keeps_locks`].
+    pub keeps_locks: bool,
     /// The most records that one pull asks for.
     pub pull_records_max: u64,
     /// Whether its records are accepted as soon as they are sent.
@@ -92,6 +94,7 @@ impl<W> Consumer<W> {
             priority: 0,
             is_finishing: false,
             lock_ms: 0,
+            keeps_locks: false,
             pull_records_max: u64::MAX,
             is_auto_ack: false,
             shared_records_max: None,
@@ -240,7 +243,7 @@ impl<W> Consumer<W> {
             isolation,
             ..feed.holder.presence(self.role)
         };
-        Pull { presence: Some(presence), ..*pull }
+        Pull { presence: Some(presence), keeps_locks: self.keeps_locks, ..*pull }
     }
 
     fn offer_isolation(&mut self, feed: FeedId, pull: &Pull) -> IsolationOffer {

@@ -5,6 +5,7 @@
 //! that may have been delivered.
 
 use super::context::TurnContext;
+use super::kept_locks::time_left_ms;
 use super::queue::Queue;
 use super::taken::{Hold, Lock, Outcome, Owner, TakenRecord};
 use crate::backlog::END;
@@ -14,7 +15,7 @@ use mq_model::Feature;
 use mq_model::api::Error;
 use mq_model::queues::{
     Ack, Acknowledge, Cause, Change, DISCARD_HISTORY, Deferral, Discard, DiscardCause, DiscardRecords,
-    Discards, OWN_FAILURES, Status, Token, Tokens, Verdict,
+    Discards, LEASE_MS, OWN_FAILURES, Status, Token, Tokens, Verdict,
 };
 use mq_types::{Level, Offset};
 use std::ops::Range;
@@ -141,6 +142,25 @@ impl Queue {
             self.hold(offset, Hold::Locked(lock), context);
         }
         is_valid
+    }
+
+    /// Takes over the locks that earlier leaders have logged.
+    pub(super) fn restore_locks(&mut self, context: &mut TurnContext<'_>) {
+        for (offset, kept) in &context.backlog(self.id).kept_locks {
+            let mut left_ms = time_left_ms(kept, context.now.wall_ms);
+            if kept.has_consumer {
+                // A consumer that does not name the lock has failed, or has never received the record.
+                left_ms = left_ms.min(LEASE_MS);
+            }
+
+            let lock = Lock::new(kept.token, Owner::Anonymous(None), context.now_ms() + left_ms);
+            if left_ms > 0 && self.claim(Lock { is_kept: true, is_excused: true, ..lock }, context) {
+                self.keeper.changed.remove(offset);
+                self.keeper.orphans.push(kept.token);
+            } else {
+                self.keeper.changed.insert(*offset);
+            }
+        }
     }
 
     /// Ends the delivery of a locked record without counting an attempt.

@@ -1,11 +1,12 @@
 //! Pulls: who waits for records, and who gets which.
 //!
 //! No record is delivered before a *delivery bound* above it is committed. So the next leader knows which records may have been
-//! delivered, although locks are not logged.
+//! delivered, although most locks are not logged.
 
 use super::consumers::{CreditAbove, Receivers};
 use super::context::TurnContext;
 use super::credit::Moment;
+use super::kept_locks::time_left_ms;
 use super::limits::Later;
 use super::lookahead::{Head, Known};
 use super::queue::Queue;
@@ -16,8 +17,8 @@ use crate::failures::is_suspect;
 use crate::isolation::{Admission, Company, Ending};
 use mq_model::api::{Error, RequestId};
 use mq_model::queues::{
-    Change, ConsumerId, Delivery, PULL_WAIT_MS_MAX, Prefetch, PrefetchChange, Presence, Pull, Pulled, Reply,
-    Role, Token,
+    Change, ConsumerId, Delivery, KEPT_LOCKS, PULL_WAIT_MS_MAX, Prefetch, PrefetchChange, Presence, Pull,
+    Pulled, Reply, Role, Token,
 };
 use mq_types::{BrokerId, Index, Offset};
 
@@ -43,8 +44,10 @@ impl Queue {
         let lock_ms = if pull.lock_ms == 0 { self.config.lock_ms } else { pull.lock_ms };
         let consumer = pull.presence.as_ref().map(|presence| presence.consumer);
         let role = pull.presence.as_ref().map(Presence::role);
-        let is_heard =
-            pull.presence.map_or(Ok(true), |it| self.renew_lease(it, pull.prefetch, lock_ms, context))?;
+        let keeps_locks = pull.keeps_locks && context.image.has(KEPT_LOCKS);
+        let is_heard = pull
+            .presence
+            .map_or(Ok(true), |it| self.renew_lease(it, pull.prefetch, lock_ms, keeps_locks, context))?;
         self.used_at_ms = context.now_ms();
         if role == Some(Role::Gone) {
             return Ok(Some(Reply::Pulled(self.nothing(context))));
@@ -81,6 +84,7 @@ impl Queue {
             bytes_max: pull.bytes_max,
             lock_ms,
             wants_secret: pull.secret != 0,
+            keeps_locks,
             is_whole_batch: pull.is_whole_batch,
             broker: pull.broker.filter(|_| consumer.is_none()).map(BrokerId),
             deadline_ms: context.now_ms() + u64::from(pull.wait_ms.min(PULL_WAIT_MS_MAX)),
@@ -96,6 +100,7 @@ impl Queue {
         presence: Presence,
         prefetch: Option<Prefetch>,
         lock_ms: u32,
+        keeps_locks: bool,
         context: &mut TurnContext<'_>,
     ) -> Result<bool, Error> {
         let (id, role) = (presence.consumer, presence.role());
@@ -122,7 +127,10 @@ impl Queue {
             }
         }
         for token in presence.held.into_iter().flat_map(|held| held.tokens) {
-            self.claim(Lock::new(token, owner, context.now_ms() + u64::from(lock_ms)), context);
+            let kept = context.backlog(self.id).kept_locks.get(&Offset(token.offset));
+            let kept_ms = kept.map_or(0, |kept| time_left_ms(kept, context.now.wall_ms));
+            let lock = Lock::new(token, owner, context.now_ms() + kept_ms.max(lock_ms.into()));
+            self.claim(Lock { is_kept: keeps_locks, ..lock }, context);
         }
         self.count_held();
         prefetch.into_iter().for_each(|prefetch| self.consumers.set_prefetch(id, prefetch));
@@ -130,12 +138,26 @@ impl Queue {
             self.credit.restore(self.consumers.all[&id].credit()); // it has had this credit at an earlier leader
         }
         if role == Role::Gone {
+            if keeps_locks {
+                self.orphan_locks(id, context);
+            }
             // One that has left before this leader has heard of it may have done so for want of a leader.
             self.remove_consumers(&[id], !presence.is_interrupted && last_sequence.is_some(), context);
         } else if presence.is_finishing {
             self.consumers.finish(id);
         }
         Ok(true)
+    }
+
+    /// Lets the locks of a consumer outlast it. The worker settles them through another broker.
+    fn orphan_locks(&mut self, consumer: ConsumerId, context: &mut TurnContext<'_>) {
+        for offset in self.consumers.all[&consumer].held.clone().into_iter().flat_map(Offset::each) {
+            let lock = self.taken.get(offset).and_then(|taken| taken.lock());
+            let lock = *lock.expect("a consumer's offsets are those of its locks");
+            let orphan = Lock { owner: Owner::Anonymous(None), is_kept: true, is_excused: true, ..lock };
+            self.hold(offset, Hold::Locked(orphan), context);
+            self.keeper.orphans.push(lock.token);
+        }
     }
 
     /// Removes consumers. Their records are ready again before later ones are delivered.
@@ -317,7 +339,7 @@ impl Queue {
         let expires_ms = context.now_ms() + u64::from(pull.lock_ms);
         let locked = |delivery: &Delivery, company: Company| {
             let lock = Lock::new(delivery.token, owner, expires_ms);
-            Hold::Locked(Lock { size_bytes: delivery.size_bytes, company, ..lock })
+            Hold::Locked(Lock { size_bytes: delivery.size_bytes, company, is_kept: pull.keeps_locks, ..lock })
         };
 
         let attempts_max = if self.delivers_check_backs { None } else { self.config.attempts_max };
@@ -454,10 +476,14 @@ impl Queue {
     }
 
     pub(super) fn receivers(&mut self, now_ms: u64) -> Receivers {
-        match self.config.has_single_consumer {
-            true => self.consumers.single(now_ms >= self.grace_ends_ms),
-            false => Receivers::All,
+        if !self.config.has_single_consumer {
+            return Receivers::All;
         }
+        // The last single consumer is still at work, and a successor would overtake it.
+        if !self.keeper.orphans.is_empty() && self.consumers.subscribers_count > 0 {
+            return Receivers::Nobody;
+        }
+        self.consumers.single(now_ms >= self.grace_ends_ms)
     }
 
     /// Brings the free credit up to date. Credit counts only if it can get records.

@@ -6,6 +6,7 @@ use super::credit::FreeCredit;
 use super::death_times::DeathTimes;
 use super::decisions::finish_rollbacks;
 use super::filter::{Filter, UNUSED_MS_MIN};
+use super::kept_locks::LockKeeper;
 use super::lookahead::{Known, Lookahead};
 use super::taken::{Hold, Outcome, TakenRecords};
 use super::waiting_pulls::WaitingPulls;
@@ -63,6 +64,7 @@ pub(super) struct Queue {
     pub(super) ttl: TtlRecorder,
     pub(super) lookahead: Lookahead,
     pub(super) taken: TakenRecords,
+    pub(super) keeper: LockKeeper,
     /// Taken records that a command changes without settling them, by the entry of the command.
     changing: VecDeque<(Index, Offset)>,
     /// Some of these runs may have been settled since they were parked.
@@ -124,6 +126,7 @@ impl Queue {
             ttl: TtlRecorder::new(listed.config.ttl_ms),
             lookahead: Lookahead::default(),
             taken: TakenRecords::default(),
+            keeper: LockKeeper::default(),
             changing: VecDeque::new(),
             parked: BTreeSet::new(),
             committed: RangeSet::new(),
@@ -267,6 +270,10 @@ impl Queue {
 
     /// Frees a taken record, which goes where its status says. Without `keeps_facts`, it is scanned again.
     pub(super) fn put_back(&mut self, offset: Offset, backlog: &QueueBacklog, keeps_facts: bool) {
+        if self.taken.get(offset).and_then(|taken| taken.lock()).is_some_and(|lock| lock.is_kept) {
+            self.keeper.changed.insert(offset);
+        }
+
         let mut known = None;
         self.free(offset.alone(), |freed| known = Some(freed).filter(|_| keeps_facts));
         let Some(status) = backlog.status(offset) else { return };
@@ -287,6 +294,10 @@ impl Queue {
 
     /// Takes a record that is not settled, out of its window if it is there.
     pub(super) fn hold(&mut self, offset: Offset, hold: Hold, context: &mut TurnContext<'_>) {
+        if matches!(hold, Hold::Locked(lock) if lock.is_kept) {
+            self.keeper.changed.insert(offset);
+        }
+
         let lookahead = &mut self.lookahead;
         self.taken.hold(offset, hold, || {
             context.locks_left = context.locks_left.saturating_sub(1);
@@ -345,7 +356,7 @@ impl Queue {
     pub(super) fn alarm(&self) -> Alarm {
         let is_in_use =
             !self.pulls.is_empty() || !self.consumers.all.is_empty() || self.credit.expects_callers();
-        if is_in_use || self.scan_pause.is_some() {
+        if is_in_use || self.scan_pause.is_some() || !self.keeper.changed.is_empty() {
             return Alarm::NOW;
         }
         let wish_ends_ms = self.filter.wishes.next_expiry_ms();
@@ -367,6 +378,7 @@ impl Queue {
         // Brokers renew the leases, so it is the broker that has failed.
         self.remove_consumers(&expired, mq_types::planted!("broker_failure_counts_an_attempt"), context);
         self.expire_locks(context);
+        self.keeper.prune_orphans(&self.taken);
         self.wake_due(context);
         self.park_followers(context);
         self.wake_followers(context);
@@ -381,6 +393,7 @@ impl Queue {
         self.count_credit(context);
         self.expire_and_drop_head(context);
         self.scan_ahead(context);
+        self.keeper.log(self.id, &self.taken, context);
         context.backlog(self.id).assert_counts(Check::ALWAYS);
         self.assert_counts(Check::ALWAYS);
     }

@@ -35,11 +35,21 @@ pub(super) struct Lock {
     pub(super) is_excused: bool,
     /// Only meaningful with an anonymous owner.
     pub(super) company: Company,
+    /// Whether the lock is logged, see `kept_locks`.
+    pub(super) is_kept: bool,
 }
 
 impl Lock {
     pub(super) fn new(token: Token, owner: Owner, expires_ms: u64) -> Lock {
-        Lock { token, owner, expires_ms, size_bytes: 0, is_excused: false, company: Company::Others }
+        Lock {
+            token,
+            owner,
+            expires_ms,
+            size_bytes: 0,
+            is_excused: false,
+            company: Company::Others,
+            is_kept: false,
+        }
     }
 }
 

@@ -197,3 +197,19 @@ fn members_that_keep_joining_delay_a_rebalance_for_600_ms_at_most() {
     }
     assert_eq!(groups.describe().rebalance_count, 1);
 }
+
+#[test]
+fn progress_restarts_the_rebalance_timeout_from_level_14() {
+    for (level, expected) in [(Level::THIRTEENTH, "UNKNOWN_MEMBER"), (Level::FOURTEENTH, "4: a0 -a1")] {
+        let options = Options { rebalance_timeout_ms: 2_000, ..Options::default() };
+        let mut groups = Groups::start_at(level, 1, options).with_y_waiting();
+        groups.pass(2_000);
+        assert_eq!(groups.send(Heartbeat { has_progressed: true, ..beat("x", 4, &[0, 1]) }), "4: a0 -a1");
+        groups.pass(2_000);
+        assert_eq!(groups.send(beat("x", 4, &[0, 1])), expected);
+
+        groups.pass(1_000);
+        let error = groups.call(Request::Heartbeat(beat("x", 4, &[0, 1]))).unwrap_err();
+        assert!(error.is_rebalance_timeout(), "{error}");
+    }
+}

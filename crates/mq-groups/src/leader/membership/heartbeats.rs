@@ -6,12 +6,18 @@ use super::rebalance::release_partitions;
 use super::replies::{end_hold, heartbeat_reply};
 use super::sessions::{Awaited, Held, configured_timing, is_overdue, member_in_session};
 use crate::leader::draft::Draft;
-use crate::leader::refusals::{check_user, mismatch, unknown_member};
+use crate::leader::refusals::{check_user, mismatch};
+use mq_model::Feature;
 use mq_model::api::{Error, RequestId};
 use mq_model::config::GroupConfig;
 use mq_model::groups::facts::Member;
 use mq_model::groups::{Heartbeat, HeartbeatReply, TopicPartition};
+use mq_types::Level;
 use std::collections::BTreeSet;
+
+/// [`Heartbeat::has_progressed`], which an older leader skips.
+const PROGRESS: Feature =
+    Feature { name: "a rebalance timeout that restarts with progress", level: Level::FOURTEENTH };
 
 /// The reply to a heartbeat; `None`: it is held.
 pub(crate) fn answer_heartbeat(
@@ -99,9 +105,14 @@ fn later_heartbeat(
                 || mq_types::planted!("late_heartbeat_releases")
         }));
     }
+    if heartbeat.has_progressed && draft.image.has(PROGRESS) {
+        // The reply starts the timeout again.
+        membership.sessions.get_mut(group, member).revoking_since_ms = None;
+    }
     if released.is_empty() && is_overdue(draft, membership, group, state) {
         // The member has a lease, so its partitions cannot move before it releases them or its session expires.
-        return Err(unknown_member(group, member));
+        let timeout_ms = state.member.profile.rebalance_timeout_ms;
+        return Err(Error::RebalanceTimeout { member: member.clone(), timeout_ms });
     }
     if let Some(subscription) =
         heartbeat.subscription.as_ref().filter(|new| **new != state.member.subscription)

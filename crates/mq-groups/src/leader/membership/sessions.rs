@@ -27,7 +27,7 @@ pub(crate) struct Sessions(pub(crate) BTreeMap<String, BTreeMap<String, Session>
 pub(crate) struct Session {
     /// When the last heartbeat arrived; `None`: not in this term.
     pub(crate) heard_ms: Option<u64>,
-    /// Since when the member has been told of revoked partitions without releasing any.
+    /// Since when the member has been told of revoked partitions without releasing any, or reporting progress.
     pub(crate) revoking_since_ms: Option<u64>,
     /// The last generation in which a guest has fetched its assignment, as far as this leader has heard.
     pub(crate) synced_generation: i32,

@@ -67,7 +67,8 @@ pub(super) struct Membership {
     /// Completes when the client may no longer read what it has subscribed to.
     refusal: BoxFuture<'static, Error>,
     in_flight: Option<BoxFuture<'static, Result<HeartbeatReply, Error>>>,
-    leaves_when_dropped: bool,
+    /// Frees the member's partitions as soon as its stream ends, instead of after the session timeout.
+    pub(super) leaves_when_dropped: bool,
 }
 
 impl Membership {
@@ -108,11 +109,6 @@ impl Membership {
         })
     }
 
-    /// Frees the member's partitions as soon as its stream ends, instead of after the session timeout.
-    pub(super) fn leave_when_dropped(&mut self) {
-        self.leaves_when_dropped = true;
-    }
-
     fn now_ms(&self) -> u64 {
         self.started_at.elapsed().as_millis() as u64
     }
@@ -133,6 +129,11 @@ impl Membership {
     pub(super) fn subscribe(&mut self, subscription: Subscription) {
         self.refusal = Box::pin(self.member.clone().until_refused(subscription.clone()));
         self.rules.subscribe(subscription);
+    }
+
+    /// Restarts the rebalance timeout with the next heartbeat.
+    pub(super) fn note_progress(&mut self) {
+        self.rules.note_progress();
     }
 
     /// Replaces the held heartbeat, so that the coordinator hears of a release at once.

@@ -46,6 +46,12 @@ struct Held {
     state: State,
     /// Lower commits are from before another member had the partition, and would take back its progress.
     commit_offset_min: u64,
+    /// The offset of the client's last commit, or else the one at which reading began.
+    committed_offset: u64,
+    /// The offset after the last response.
+    sent_offset: u64,
+    /// `sent_offset` at the last revocation of any partition. A client that works in order gets to the revocation after this.
+    backlog_end: u64,
     /// From the client's last seek.
     correlation_id: i64,
     /// The offset and the correlation id of the last reset that a seek has overtaken. Its commit may be on its way.
@@ -111,6 +117,16 @@ impl Partitions {
         self.held.keys().copied().collect()
     }
 
+    /// The assignment with which a stream begins. The client may still be working on a partition that was revoked on its last
+    /// stream, so that partition is assigned first, and revoked again afterwards.
+    pub(super) fn inherited(&self, assignment: &Assignment) -> Assignment {
+        let mut inherited = assignment.clone();
+        if self.explicit_release {
+            inherited.partitions.append(&mut inherited.revoking);
+        }
+        inherited
+    }
+
     /// Follows the coordinator's assignment. Returns what the client must be told, and adds to `releases`.
     pub(super) fn reconcile(&mut self, assignment: &Assignment, releases: &mut Vec<Key>) -> Vec<v1::Revoked> {
         let keys = |list: &[HeldPartition]| list.iter().map(|held| held.partition).collect::<BTreeSet<_>>();
@@ -145,11 +161,17 @@ impl Partitions {
                     topic: topic_name.clone(),
                     state,
                     commit_offset_min: 0,
+                    committed_offset: 0,
+                    sent_offset: 0,
+                    backlog_end: 0,
                     correlation_id: 0,
                     overtaken_reset: None,
                     bytes_max: self.bytes_max,
                 }
             });
+        }
+        if events.iter().any(|event| !event.partitions.is_empty()) {
+            self.held.values_mut().for_each(|held| held.backlog_end = held.sent_offset);
         }
         events.into_iter().filter(|event| !event.partitions.is_empty()).collect()
     }
@@ -203,6 +225,7 @@ impl Partitions {
                 State::Revoked | State::Releasing => continue,
             }
             held.state = State::Reading;
+            held.committed_offset = offset;
             held.commit_offset_min = if self.expects_late_commits { offset } else { 0 };
             self.changes.insert(key, Some(OffsetSpec::Offset(next_offset)));
         }
@@ -237,6 +260,18 @@ impl Partitions {
             return Err(invalid("metadata", problem));
         }
         Ok(PartitionOffset { partition, offset, leader_epoch, metadata })
+    }
+
+    /// Notes a valid commit, and returns whether it restarts the rebalance timeout. Records that were sent after a revocation do
+    /// not count, or a client that never releases would stall the partition for ever.
+    pub(super) fn note_commit(&mut self, offsets: &[PartitionOffset]) -> bool {
+        let mut has_progressed = offsets.is_empty();
+        for PartitionOffset { partition, offset, .. } in offsets {
+            let held = self.held.get_mut(partition).expect("the commit was checked");
+            let before = std::mem::replace(&mut held.committed_offset, *offset);
+            has_progressed |= *offset > before && (held.state == State::Revoked || before < held.backlog_end);
+        }
+        has_progressed
     }
 
     /// Continues a partition elsewhere. Others are ignored: their revocation may be on its way to the client.
@@ -292,6 +327,10 @@ impl Partitions {
 
     /// Whether a response is for the client. If it is an error that the client wants a reset for, that begins instead.
     pub(super) fn admit(&mut self, fetched: &v1::FetchedPartition) -> bool {
+        if let Some(held) = key_of(fetched).and_then(|key| self.held.get_mut(&key)) {
+            held.sent_offset = u64::try_from(fetched.next_offset).unwrap_or(held.sent_offset);
+        }
+
         let reason = fetched.error.as_ref().map(v1::ItemError::reason);
         if reason != Some(v1::ErrorReason::OffsetOutOfRange) || self.out_of_range.is_none() {
             return true;

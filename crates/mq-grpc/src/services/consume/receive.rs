@@ -2,21 +2,27 @@
 //!
 //! A correct client of Consume grants credit, commits, and releases revoked partitions after their last commit. A client
 //! of Receive only says when it has processed a response. This file runs a Consume stream and translates between the two:
-//! `unprocessed` says what to commit and release, and `window` how much to send ahead.
+//! `unprocessed` says what to commit and release, and `window` how much to send ahead. A *manual* client commits and
+//! releases itself, and is the only one to get notices, which any other would take for records.
 
 mod atomic;
+mod batch_probe;
+mod positions;
 mod unprocessed;
 mod window;
 
 use self::atomic::AtomicCommits;
+use self::positions::Positions;
 use self::unprocessed::Unprocessed;
 use self::window::Window;
 use super::outbox::Response;
-use super::{Driven, check_size, serve};
+use super::{OnBreak, Options, check_size, serve};
 use crate::call::Call;
+use crate::services::group::messages::not_negative;
 use crate::services::paced_requests::PacedRequests;
+use crate::services::readers::ReadLimit;
 use crate::services::response_stream::{Responses, client_gone, stream_with_permits};
-use crate::status::{Answer, Failure, item_status, unreadable};
+use crate::status::{Answer, Failure, item_error, item_status, unreadable};
 use futures::StreamExt;
 use futures::future::OptionFuture;
 use mq_broker::api::{Error, invalid};
@@ -40,6 +46,18 @@ const TOPIC_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const REJOIN_PAUSE: Duration = Duration::from_millis(100);
 /// While so many responses are not processed, none without records is sent. Those need no credit.
 const UNPROCESSED_COUNT_MAX: usize = 1_024;
+/// The longest `max_wait_ms`.
+const BATCH_WAIT_MS_MAX: u64 = 30_000;
+
+/// Room for one response to the client.
+type Slot = mpsc::OwnedPermit<(v1::ReceiveResponse, ResponsePermit)>;
+
+/// Who is told the result of a commit.
+#[derive(PartialEq, Eq)]
+enum ResultFor {
+    Client,
+    Broker,
+}
 
 struct Stream {
     call: Call,
@@ -47,7 +65,13 @@ struct Stream {
     subscribe: v1::Subscribe,
     requests: Streaming<v1::ReceiveRequest>,
     responses: mpsc::Sender<(v1::ReceiveResponse, ResponsePermit)>,
+    is_manual: bool,
+    /// The batches that the client has asked for.
+    batches: Option<ReadLimit>,
     unprocessed: Unprocessed,
+    positions: Positions,
+    /// The commits without a result, oldest first. The Consume stream's outbox bounds them.
+    commits: VecDeque<ResultFor>,
     /// `None`: the broker commits.
     atomic: Option<AtomicCommits>,
     window: Window,
@@ -56,7 +80,7 @@ struct Stream {
     /// Actions that the Consume stream has not taken yet. While any waits, no request of the client is read. To wait for
     /// room instead could deadlock: that stream takes no action while its own events wait.
     waiting_actions: VecDeque<Action>,
-    read_bytes_max: watch::Sender<usize>,
+    read_limit: watch::Sender<ReadLimit>,
 }
 
 /// Serves one stream until the client ends it, a partition fails for good, or the broker stops.
@@ -85,15 +109,16 @@ impl Stream {
         let Some(ClientAction::Start(start)) = first.and_then(|request| request.action) else {
             return Err(invalid("action", "the first message of Receive must be `start`").into());
         };
-        if start.topics.is_empty() {
-            return Err(invalid("topics", "none is named; expected at least one").into());
-        }
+        check_start(&start)?;
+        let batches = chosen_batches(&start)?;
 
         let atomic = start.atomic.then(|| AtomicCommits::new(&start.group));
         let subscribe = v1::Subscribe {
             group: start.group,
             topics: start.topics,
             start: start.start,
+            member_id: start.member_id,
+            stream_number: start.stream_number,
             isolation_level: start.isolation_level,
             rebalance_timeout_ms: start.rebalance_timeout_ms,
             credit_bytes: Window::FIRST_BYTES,
@@ -102,22 +127,31 @@ impl Stream {
         };
         check_size(&subscribe)?;
 
-        let window = Window::new(start.atomic);
+        let window = Window::new(start.atomic, batches);
         let stream = Stream {
             call,
             client_id,
             subscribe,
             requests,
             responses,
+            is_manual: start.manual,
+            batches,
             unprocessed: Unprocessed::default(),
+            positions: Positions::default(),
+            commits: VecDeque::new(),
             atomic,
-            read_bytes_max: watch::Sender::new(window.read_bytes_max()),
+            read_limit: watch::Sender::new(window.read_limit()),
             window,
             actions: None,
             waiting_actions: VecDeque::new(),
         };
         stream.check_topics()?;
         Ok(stream)
+    }
+
+    /// Whether several streams, one after the other, can act as the same member.
+    fn is_resumable(&self) -> bool {
+        !self.subscribe.member_id.is_empty()
     }
 
     fn check_topics(&self) -> Result<(), Error> {
@@ -130,9 +164,13 @@ impl Stream {
     async fn run(mut self) -> Answer<()> {
         loop {
             let ended = self.run_as_new_member().await;
-            let has_lost_place = matches!(&ended, Err(Failure::Counted(error)) if is_lost(error.reason()));
-            if !has_lost_place || self.actions.is_none() {
-                return ended;
+            match &ended {
+                _ if self.is_manual || self.actions.is_none() => return ended,
+                Err(Failure::Counted(error)) if error.is_rebalance_timeout() => {
+                    return Err(as_retriable(error));
+                }
+                Err(Failure::Counted(error)) if is_lost(error.reason()) => {}
+                _ => return ended,
             }
 
             let call = self.call.clone();
@@ -141,8 +179,8 @@ impl Stream {
                 return Ok(());
             }
 
-            self.window = Window::new(self.atomic.is_some());
-            self.read_bytes_max.send_replace(self.window.read_bytes_max());
+            self.window = Window::new(self.atomic.is_some(), self.batches);
+            self.read_limit.send_replace(self.window.read_limit());
             sleep(REJOIN_PAUSE).await;
         }
     }
@@ -153,21 +191,33 @@ impl Stream {
         while !self.unprocessed.is_empty() && self.actions.is_some() {
             let request = self.requests.message().await.map_err(unreadable)?;
             self.handle_request(request)?;
+            self.forget_member();
         }
         Ok(())
+    }
+
+    /// Drops what would speak for a member that is gone.
+    fn forget_member(&mut self) {
+        self.waiting_actions.clear();
+        self.commits.clear();
+        self.positions = Positions::default();
     }
 
     /// Runs one Consume stream to its end.
     async fn run_as_new_member(&mut self) -> Answer<()> {
         let (actions, requests) = mpsc::channel(1);
         self.actions = Some(actions);
-        self.waiting_actions.clear(); // they would speak for a member that is gone
+        self.forget_member();
         self.act(Action::Subscribe(self.subscribe.clone()));
 
         let (responses, mut events) = mpsc::channel(1);
         let requests = PacedRequests::new(ReceiverStream::new(requests).map(Ok));
-        let driven = Driven::ByBroker { read_bytes_max: self.read_bytes_max.subscribe() };
-        let consume = serve(self.call.clone(), requests, self.client_id.clone(), responses, driven);
+        let options = Options {
+            client_id: self.client_id.clone(),
+            on_break: if self.is_resumable() { OnBreak::Stay } else { OnBreak::Leave },
+            read_limit: Some(self.read_limit.subscribe()),
+        };
+        let consume = serve(self.call.clone(), requests, responses, options);
 
         // The two run side by side: heartbeats must go on while a response waits for the client.
         tokio::select! {
@@ -176,8 +226,9 @@ impl Stream {
         }
 
         // The last commit may have failed.
-        while let Ok((response, permit)) = events.try_recv() {
-            self.handle_event(response.event, permit).await?;
+        while let Ok(response) = events.try_recv() {
+            let slot = self.responses.clone().reserve_owned().await.map_err(|_| client_gone())?;
+            self.handle_event(response, slot)?;
         }
         Ok(())
     }
@@ -196,7 +247,7 @@ impl Stream {
                 request = self.requests.message(), if self.actions.is_some() && !has_actions => {
                     request.map_err(unreadable).and_then(|request| self.handle_request(request))
                 }
-                Some((response, permit)) = events.recv() => self.handle_event(response.event, permit).await,
+                Some((response, slot)) = next_event(events, self.responses.clone()) => self.handle_event(response, slot),
                 _ = topic_checks.tick() => self.check_topics().map_err(Failure::from),
             };
             if let Err(failure) = handled {
@@ -219,6 +270,12 @@ impl Stream {
         };
         match request.action {
             Some(ClientAction::Processed(_)) => Ok(self.processed()?),
+            Some(ClientAction::Commit(commit)) => Ok(self.commit_for_client(commit)?),
+            Some(ClientAction::Release(release)) if self.is_manual => {
+                self.release(release.partitions);
+                Ok(())
+            }
+            Some(ClientAction::Release(_)) => Err(invalid("action", "`release` requires `manual`").into()),
             Some(ClientAction::Start(_)) => Err(invalid("action", "`start` comes once").into()),
             _ => Err(Error::Unimplemented { what: "this action of Receive".to_owned() }.into()),
         }
@@ -228,48 +285,110 @@ impl Stream {
         let too_many = || invalid("processed", "no response is open; send it once for each response");
         let processed = self.unprocessed.pop().ok_or_else(too_many)?;
 
-        if let Some(offset) = processed.commit
-            && self.atomic.is_none()
+        if self.atomic.is_some() {
+            // The Consume stream does not see this client's commits, and must hear of its progress.
+            if self.unprocessed.has_releases() {
+                self.send_commit(v1::CommitOffsets::default(), ResultFor::Broker);
+            }
+        } else if let Some(offset) = processed.commit
+            && !self.is_manual
         {
             self.commit(offset);
         }
-        if let Some(partition) = processed.release {
-            self.act(Action::Release(v1::Release { partitions: vec![partition] }));
+        if let Some(partition) = processed.release
+            && !self.is_manual
+        {
+            self.release(vec![partition]);
         }
 
-        let bytes = self.window.processed(processed.credit_bytes, Instant::now());
-        self.read_bytes_max.send_replace(self.window.read_bytes_max());
-        self.act(Action::Credit(v1::Credit { bytes }));
+        self.window.processed(Instant::now());
+        self.follow_window();
         Ok(())
+    }
+
+    fn follow_window(&mut self) {
+        self.read_limit.send_replace(self.window.read_limit());
+        let bytes = self.window.take_credit();
+        if bytes > 0 {
+            self.act(Action::Credit(v1::Credit { bytes }));
+        }
     }
 
     fn commit(&mut self, offset: v1::CommittedOffset) {
-        self.act(Action::Commit(v1::CommitOffsets { correlation_id: 0, offsets: vec![offset] }));
+        self.send_commit(v1::CommitOffsets { correlation_id: 0, offsets: vec![offset] }, ResultFor::Broker);
     }
 
-    async fn handle_event(&mut self, event: Option<Event>, permit: ResponsePermit) -> Answer<()> {
-        match (&mut self.atomic, &event) {
-            (Some(atomic), Some(Event::Assigned(assigned))) => atomic.assigned(assigned.clone()),
-            (Some(atomic), Some(Event::Revoked(revoked))) => atomic.revoked(&revoked.partitions),
-            _ => {}
+    fn commit_for_client(&mut self, mut commit: v1::CommitOffsets) -> Result<(), Error> {
+        if self.atomic.is_some() && !commit.offsets.is_empty() {
+            return Err(invalid("commit", "with `atomic`, offsets are committed by ProduceAtomic"));
+        }
+        let is_resumable = self.is_resumable();
+        for offset in &mut commit.offsets {
+            self.positions.adjust(offset, is_resumable)?;
+        }
+        self.send_commit(commit, if self.is_manual { ResultFor::Client } else { ResultFor::Broker });
+        Ok(())
+    }
+
+    fn send_commit(&mut self, commit: v1::CommitOffsets, result_for: ResultFor) {
+        commit.offsets.iter().for_each(|offset| self.positions.committing(offset));
+        self.commits.push_back(result_for);
+        self.act(Action::Commit(commit));
+    }
+
+    fn release(&mut self, partitions: Vec<v1::TopicPartition>) {
+        self.positions.remove(&partitions);
+        self.act(Action::Release(v1::Release { partitions }));
+    }
+
+    fn handle_event(&mut self, (response, permit): Response, slot: Slot) -> Answer<()> {
+        let mut notice = v1::ReceiveResponse::default();
+        match response.event {
+            Some(Event::Fetched(fetched)) => return self.pass_on(fetched, permit, slot),
+            Some(Event::Assigned(assigned)) => {
+                self.positions.assigned(&assigned.added);
+                if let Some(atomic) = &mut self.atomic {
+                    atomic.assigned(assigned.clone());
+                }
+                notice.assigned = Some(assigned);
+            }
+            Some(Event::Revoked(revoked)) => {
+                self.revoked(&revoked);
+                notice.revoked = Some(revoked);
+            }
+            Some(Event::Committed(result)) => {
+                if self.commits.pop_front().expect("each result has its commit") == ResultFor::Broker {
+                    let error = result.error.filter(|error| !is_harmless(error));
+                    return error.map_or(Ok(()), |error| Err(Failure::Status(item_status(error))));
+                }
+                notice.committed = Some(result);
+            }
+            Some(Event::OffsetReset(_)) | None => return Ok(()),
         }
 
-        match event {
-            Some(Event::Fetched(fetched)) => return self.pass_on(fetched, permit).await,
-            Some(Event::Revoked(revoked)) if revoked.lost => self.unprocessed.lose(&revoked.partitions),
-            Some(Event::Revoked(revoked)) => {
-                let partitions = self.unprocessed.revoke(revoked.partitions);
-                self.act(Action::Release(v1::Release { partitions }));
-            }
-            Some(Event::Committed(v1::CommitResult { error: Some(error), .. })) if !is_harmless(&error) => {
-                return Err(Failure::Status(item_status(error)));
-            }
-            _ => {}
+        if self.is_manual {
+            slot.send((notice, permit));
         }
         Ok(())
     }
 
-    async fn pass_on(&mut self, fetched: v1::FetchedPartition, permit: ResponsePermit) -> Answer<()> {
+    fn revoked(&mut self, v1::Revoked { partitions, lost }: &v1::Revoked) {
+        if let Some(atomic) = &mut self.atomic {
+            atomic.revoked(partitions);
+        }
+        if *lost {
+            self.unprocessed.lose(partitions);
+            self.positions.remove(partitions);
+            return;
+        }
+
+        let idle = self.unprocessed.revoke(partitions.clone());
+        if !self.is_manual {
+            self.release(idle);
+        }
+    }
+
+    fn pass_on(&mut self, fetched: v1::FetchedPartition, permit: ResponsePermit, slot: Slot) -> Answer<()> {
         match fetched.error {
             // The Consume stream keeps trying, and the other partitions go on. After NOT_LEADER, which only a call with
             // `mq-no-forward` gets, it waits for a seek instead, and this client has none.
@@ -279,6 +398,7 @@ impl Stream {
             None => {}
         }
 
+        let is_caught_up = self.positions.read(&fetched);
         let v1::FetchedPartition { topic_partition, records, next_offset, leader_epoch, .. } = fetched;
         let offset =
             v1::CommittedOffset { topic_partition, next_offset, leader_epoch, metadata: String::new() };
@@ -291,7 +411,12 @@ impl Stream {
             let Some(commit) = atomic.advance(partition, next_offset) else { return Ok(()) };
             response.commit = Some(commit);
         } else if records.is_empty() {
-            if let Some(offset) = self.unprocessed.skip_to(offset) {
+            let skipped = if self.is_manual {
+                is_caught_up.then_some(offset)
+            } else {
+                self.unprocessed.skip_to(offset)
+            };
+            if let Some(offset) = skipped {
                 self.commit(offset);
             }
             return Ok(());
@@ -301,13 +426,52 @@ impl Stream {
         response.records = records;
         response.next_offset = next_offset;
 
-        // The response is noted only when it is sure to be sent: this future is dropped if the member loses its place.
-        let slot = self.responses.reserve().await.map_err(|_| client_gone())?;
-        self.window.sent(Instant::now());
-        self.unprocessed.push(offset, fetched.credit_bytes.into());
+        self.window.sent(fetched.credit_bytes.into(), response.records.len(), Instant::now());
+        self.follow_window();
+        self.unprocessed.push(offset);
         slot.send((response, permit));
         Ok(())
     }
+}
+
+/// Takes an event only when the client has room for it, so that its requests are read while it is too busy to receive.
+async fn next_event(
+    events: &mut mpsc::Receiver<Response>,
+    responses: mpsc::Sender<(v1::ReceiveResponse, ResponsePermit)>,
+) -> Option<(Response, Slot)> {
+    let slot = responses.reserve_owned().await.ok()?;
+    Some((events.recv().await?, slot))
+}
+
+fn check_start(start: &v1::ReceiveStart) -> Result<(), Error> {
+    if start.topics.is_empty() {
+        return Err(invalid("topics", "none is named; expected at least one"));
+    }
+    if !start.member_id.is_empty() && (!start.manual || start.atomic) {
+        return Err(invalid("member_id", "it requires `manual`, and cannot be used with `atomic`"));
+    }
+    if start.member_id.is_empty() && start.stream_number != 0 {
+        return Err(invalid("stream_number", "it requires `member_id`"));
+    }
+    Ok(())
+}
+
+fn chosen_batches(start: &v1::ReceiveStart) -> Result<Option<ReadLimit>, Error> {
+    let count: usize = not_negative("max_records", start.max_records)?;
+    let wait_ms: u64 = not_negative("max_wait_ms", start.max_wait_ms)?;
+    if wait_ms > BATCH_WAIT_MS_MAX {
+        return Err(invalid("max_wait_ms", format!("it is {wait_ms}; expected {BATCH_WAIT_MS_MAX} at most")));
+    }
+    if wait_ms > 0 && count == 0 {
+        return Err(invalid("max_wait_ms", "it requires `max_records`, the batch size to wait for"));
+    }
+    Ok((count > 0).then_some(ReadLimit::Records { count, wait: Duration::from_millis(wait_ms) }))
+}
+
+/// A client that is not manual calls again only after UNAVAILABLE, and would stop for good at UNKNOWN_MEMBER.
+fn as_retriable(error: &Error) -> Failure {
+    let reason = v1::ErrorReason::NoLeader.into();
+    Failure::Status(item_status(v1::ItemError { reason, retriable: true, ..item_error(error) }))
 }
 
 /// Whether the member is no longer in its group. A new one can take its place.

@@ -81,6 +81,7 @@ pub(super) fn heartbeat(
         owned: owned.map(|partitions| groups::Owned { partitions }),
         leave: request.leave.map(|leave| groups::Leave { coming_back: leave.coming_back }),
         max_wait_ms: not_negative("max_wait_ms", request.max_wait_ms)?,
+        has_progressed: false,
     })
 }
 

@@ -94,7 +94,8 @@ async fn lock_and_read(
     let (queues, _followed) = open_queues(call, &request.group, request.topics, filter).await?;
     let wait = if filter.is_some() { wait.saturating_sub(begun.elapsed()) } else { wait };
     let partitions = Vec::from_iter(queues.iter().flat_map(ResolvedQueue::partitions));
-    let pulled = broker.queues().pull(&partitions, credit, wait, lock_ms).await.map_err(counted)?;
+    let calls = broker.queues().keeping_locks(call.flags.keeps_locks);
+    let pulled = calls.pull(&partitions, credit, wait, lock_ms).await.map_err(counted)?;
     let mut permit = match budget.acquire_in_time(pulled.iter().map(held_bytes).sum()).await {
         Ok(permit) => permit,
         Err(error) => {

@@ -1,7 +1,8 @@
 //! StreamingPull: the broker subscribes to queues on behalf of its client, and pushes what the subscription locks.
 //!
 //! Each stream has one task, in which reading records, taking acks and sending go on side by side, so that none can
-//! hold up another. However the task ends, the subscription is dropped, which releases its records.
+//! hold up another. However the task ends, the subscription is dropped, which releases its records unless the
+//! client has asked to keep its locks and the broker stops.
 
 use super::messages::{held_bytes, locked_records};
 use super::pull::{open_queues, record_count};
@@ -97,9 +98,11 @@ async fn serve(
 ) -> Answer<()> {
     let mut stream = call.until_stopping(Stream::open(call.clone(), requests, client_id, responses)).await?;
     let stop = &call.shared.stopping;
+    let subscription = Arc::clone(&stream.subscription);
     tokio::select! {
         biased;
         error = call.broker.until_session_ends() => return Err(counted(error)),
+        () = subscription.until_stop_is_expected() => {}
         Some(ended) = stop.run_until_cancelled(stream.run()) => return ended,
         () = stop.cancelled() => {}
     }
@@ -122,6 +125,7 @@ impl Stream {
         };
         let _held = call.shared.waiting.admit(&start, start.topics.len())?;
         let mut options = options(&start, client_id)?;
+        options.keeps_locks = call.flags.keeps_locks;
         let credit_max = options.credit;
         options.credit = limited(credit_max, "first_limit", start.first_limit.unwrap_or(i32::MAX))?;
         let is_paused = options.credit.records == 0;

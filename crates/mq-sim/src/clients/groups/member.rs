@@ -331,7 +331,9 @@ impl Clients {
                 }
                 member.record_reads(context);
             }
-            Err(Error::UnknownMember { .. } | Error::FencedMember { .. }) => {
+            Err(
+                Error::UnknownMember { .. } | Error::RebalanceTimeout { .. } | Error::FencedMember { .. },
+            ) => {
                 sometimes!("a member was expelled");
                 // A broker's clock may be a tenth too fast. A rival may replace a static member when its lease has
                 // ended.

@@ -230,7 +230,9 @@ impl MigratingGroup {
                 member.step = Step::Join;
                 member.is_pending = false;
             }
-            Err(Error::UnknownMember { .. } | Error::FencedMember { .. }) => {
+            Err(
+                Error::UnknownMember { .. } | Error::RebalanceTimeout { .. } | Error::FencedMember { .. },
+            ) => {
                 return self.replace(slot, context);
             }
             Err(error @ Error::GroupKindMismatch { .. }) => panic!("{} is refused: {error}", member.id()),

@@ -13,8 +13,6 @@ pub(super) struct Processed {
     pub(super) commit: Option<CommittedOffset>,
     /// The response is the last one of this revoked partition.
     pub(super) release: Option<TopicPartition>,
-    /// The credit that the response has used.
-    pub(super) credit_bytes: i64,
 }
 
 impl Processed {
@@ -37,9 +35,14 @@ impl Unprocessed {
         self.responses.len()
     }
 
+    /// Whether a revoked partition waits for a response.
+    pub(super) fn has_releases(&self) -> bool {
+        self.responses.iter().any(|response| response.release.is_some())
+    }
+
     /// Notes a response that ends at this offset.
-    pub(super) fn push(&mut self, offset: CommittedOffset, credit_bytes: i64) {
-        let response = Processed { commit: Some(offset), release: None, credit_bytes };
+    pub(super) fn push(&mut self, offset: CommittedOffset) {
+        let response = Processed { commit: Some(offset), release: None };
         self.responses.push_back(response);
     }
 

@@ -14,7 +14,7 @@ fn offset(number: i32, next_offset: i64) -> CommittedOffset {
 fn three_responses() -> Unprocessed {
     let mut unprocessed = Unprocessed::default();
     for offset in [offset(0, 10), offset(1, 5), offset(0, 20)] {
-        unprocessed.push(offset, 100);
+        unprocessed.push(offset);
     }
     unprocessed
 }
@@ -45,7 +45,7 @@ fn responses_from_before_a_loss_do_not_touch_a_partition_that_has_come_back() {
     let mut unprocessed = three_responses();
     unprocessed.revoke(vec![partition(0)]);
     unprocessed.lose(&[partition(0)]);
-    unprocessed.push(offset(0, 50), 100);
+    unprocessed.push(offset(0, 50));
 
     let expected = [(None, false), (Some(5), false), (None, false), (Some(50), false)];
     assert_eq!(process_all(unprocessed), expected);
