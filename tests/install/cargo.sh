@@ -21,6 +21,8 @@ cargo new --quiet --vcs none outside
 cp "$repository/proto/examples/rust/producer.rs" outside/src/main.rs
 (cd outside && cargo add --quiet --git "$url" mq-client && cargo add --quiet tokio --features macros,rt-multi-thread)
 CARGO_PROFILE_DEV_DEBUG=false cargo build --quiet --manifest-path outside/Cargo.toml
+features=$(cargo tree --manifest-path outside/Cargo.toml --edges features --invert tokio)
+[[ $features != *test-util* ]] || fail "mq-client enables tokio's test-util"
 
 # After a failure below, the time limit ends the broker.
 timeout 120 mqd --data-dir data --grpc-listen 127.0.0.1:0 --peer-listen 127.0.0.1:0 --admin-listen 127.0.0.1:0 >log 2>&1 &
