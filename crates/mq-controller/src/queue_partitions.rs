@@ -45,7 +45,7 @@ pub(crate) fn check(
     }
 
     let max = options.queue_partitions_max as usize;
-    let present: usize = image.topics.values().map(|topic| topic.queues.len() * topic.partitions.len()).sum();
+    let present = image.topics.queue_partition_count();
     if present + added > max {
         let problem = format_args!(
             "{added} more queue partitions are too many: the cluster has {present} of at most {max}; delete unused \

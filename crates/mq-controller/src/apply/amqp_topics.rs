@@ -61,9 +61,11 @@ pub(crate) fn release_topic(image: &mut Image, id: TopicId, was_adopted: bool) {
 
 /// Ends the AMQP queue on this topic, if there is one, with its bindings.
 pub(crate) fn undeclare_queue(image: &mut Image, topic_id: TopicId) {
-    let topic =
-        image.topics.get_mut(&topic_id).filter(|topic| topic.queues.contains_key(DeclaredQueue::GROUP));
-    let removed = topic.and_then(|topic| Arc::make_mut(topic).queues.remove(DeclaredQueue::GROUP));
+    if !image.topics.get(&topic_id).is_some_and(|topic| topic.queues.contains_key(DeclaredQueue::GROUP)) {
+        return;
+    }
+
+    let removed = image.topics.change_queues(topic_id, |queues| queues.remove(DeclaredQueue::GROUP));
     if let Some(QueueInfo { amqp_host: Some(host), amqp_name, .. }) = removed {
         change_host(image, &host, |host| host.delete_queue(&amqp_name));
     }

@@ -89,9 +89,10 @@ fn declare_queue(
         acting_user: declare.acting_user.as_ref().and_then(|user| user_to_store(user, &image.access)),
         charged_to: String::new(),
     };
-    let queues = &mut live_topic_mut(image, queue.topic())?.queues;
-    if !queues.contains_key(DeclaredQueue::GROUP) {
-        queues.insert(DeclaredQueue::GROUP.to_owned(), info);
+    if !live_topic_mut(image, queue.topic())?.queues.contains_key(DeclaredQueue::GROUP) {
+        image
+            .topics
+            .change_queues(queue.topic(), |queues| queues.insert(DeclaredQueue::GROUP.to_owned(), info));
         change_host(image, &change.host, |host| host.queues.insert(change.name.clone(), queue.clone()));
         follow_policies(image, &change.host, &change.name, None);
     }
@@ -103,17 +104,19 @@ fn configure_queue(image: &mut Image, group: &str, id: u64, configure: &Configur
     let Configure { topic_id, set, unset, only_if_new, .. } = configure;
     let configs = GroupConfig::for_queues(&image.configs_of_group(group));
     let access = Arc::clone(&image.access);
-    let topic = live_topic_mut(image, TopicId::from_slice(topic_id).unwrap_or(Topic::COORDINATORS_ID))?;
+    let topic_id = live_topic_mut(image, TopicId::from_slice(topic_id).unwrap_or(Topic::COORDINATORS_ID))?.id;
     // With `only_if_new`, `set` has a consumer's defaults, and the group's configs count before those.
     let mut new = QueueInfo { id, configs: set.clone(), later_quorums_from, ..QueueInfo::default() };
     new.configs.extend(configs);
     new.start_offsets.clone_from(&configure.start_offsets);
-    let queue = topic.queues.entry(group.to_owned()).or_insert(new);
-    if !only_if_new {
-        follow_acting_user(queue, configure, &access);
-        queue.configs.retain(|key, _| !unset.contains(key));
-        queue.configs.extend(set.clone());
-    }
+    image.topics.change_queues(topic_id, |queues| {
+        let queue = queues.entry(group.to_owned()).or_insert(new);
+        if !only_if_new {
+            follow_acting_user(queue, configure, &access);
+            queue.configs.retain(|key, _| !unset.contains(key));
+            queue.configs.extend(set.clone());
+        }
+    });
     Ok(())
 }
 
@@ -124,7 +127,7 @@ fn delete_queue(image: &mut Image, group: &str, id: u64) -> Result<(), Rejection
     let declared = if group == DeclaredQueue::GROUP { image.declared_queue(&topic) } else { None };
     match declared.cloned() {
         Some(declared) => delete_declared_queue(image, &declared)?,
-        None => image.topics.change(topic.id, |topic| drop(topic.queues.remove(group))),
+        None => image.topics.change_queues(topic.id, |queues| drop(queues.remove(group))),
     }
     Ok(())
 }
@@ -186,7 +189,8 @@ pub(crate) fn add_companion(
         placement,
     )?;
     let queue = QueueInfo { id: queue_id, configs: owned(COMPANION_QUEUE_CONFIGS), ..QueueInfo::default() };
-    live_topic_mut(image, kind.counterpart(topic_id))?.queues.insert(kind.group().to_owned(), queue);
+    let companion_id = live_topic_mut(image, kind.counterpart(topic_id))?.id;
+    image.topics.change_queues(companion_id, |queues| queues.insert(kind.group().to_owned(), queue));
     Ok(())
 }
 

@@ -114,9 +114,13 @@ pub(crate) fn add_closed_topic(image: &mut Image, closed: &ClosedTopic, at_ms: i
 
 pub(crate) fn add_closed_queue(image: &mut Image, closed: &ClosedQueue) -> Result<(), Rejection> {
     let (topic_id, id) = (topic_id(&closed.topic_id), image.revision.next().0);
-    let topic = image.topics.get_mut(&topic_id).filter(|topic| topic.is_closed());
-    let queues = &mut Arc::make_mut(topic.ok_or(Rejection::UnknownTopic { topic_id })?).queues;
-    queues.entry(closed.group.clone()).or_insert_with(|| QueueInfo { id, ..closed.info.clone() });
+    if !image.topics.get(&topic_id).is_some_and(|topic| topic.is_closed()) {
+        return Err(Rejection::UnknownTopic { topic_id });
+    }
+
+    image.topics.change_queues(topic_id, |queues| {
+        queues.entry(closed.group.clone()).or_insert_with(|| QueueInfo { id, ..closed.info.clone() });
+    });
     Ok(())
 }
 

@@ -352,6 +352,12 @@ fn queues_and_new_partitions_stay_within_the_limit_on_queue_partitions() {
         assert!(refusal.contains("raise limits.queue_partitions_max"), "{refusal}");
     }
     broker.control(configure("first")).expect("an existing queue adds nothing");
+
+    let action = Some(QueueAction::Delete(broker.image.topics[&topic_id].queues["first"].id));
+    let delete = QueueChange { name: "first".to_owned(), action, ..QueueChange::default() };
+    broker.control(Request::ChangeQueues(delete)).unwrap();
+    assert_eq!(broker.image.topics.queue_partition_count(), 4);
+    broker.control(configure("fourth")).expect("the deleted queue has made room");
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! The topics of an image, with indexes. Copies share all that has not changed, so a command costs by what it changes.
 
-use super::{Assignment, PartitionInfo, Topic};
+use super::{Assignment, PartitionInfo, QueueInfo, Topic};
 use imbl::ordmap::DiffItem::{Add, Remove, Update};
 use imbl::{OrdMap, OrdSet};
 use mq_types::{BrokerId, QuorumId, TopicId};
@@ -17,6 +17,7 @@ pub struct Topics {
     in_trash: OrdSet<TopicId>,
     /// Without the brokers that hold nothing.
     assigned: BTreeMap<BrokerId, AssignedCounts>,
+    queue_partition_count: usize,
 }
 
 /// Replaced at each change of a topic, and equal only to its own copies. Comparing topics would not do: one whose queue was
@@ -32,9 +33,15 @@ impl PartialEq for Stamp {
 
 impl PartialEq for Topics {
     fn eq(&self, other: &Topics) -> bool {
-        let Topics { by_id, stamps: _, by_quorum, in_trash, assigned } = self;
-        (by_id, by_quorum, in_trash, assigned)
-            == (&other.by_id, &other.by_quorum, &other.in_trash, &other.assigned)
+        let Topics { by_id, stamps: _, by_quorum, in_trash, assigned, queue_partition_count } = self;
+        (by_id, by_quorum, in_trash, assigned, queue_partition_count)
+            == (
+                &other.by_id,
+                &other.by_quorum,
+                &other.in_trash,
+                &other.assigned,
+                &other.queue_partition_count,
+            )
     }
 }
 
@@ -78,6 +85,11 @@ impl Topics {
         self.by_quorum.len()
     }
 
+    /// The number of queues, where each counts once for every partition of its topic.
+    pub fn queue_partition_count(&self) -> usize {
+        self.queue_partition_count
+    }
+
     /// The topics in the trash, and the closed ones.
     pub fn in_trash(&self) -> impl Iterator<Item = &Arc<Topic>> {
         self.in_trash.iter().filter_map(|id| self.by_id.get(id))
@@ -95,6 +107,7 @@ impl Topics {
             self.by_quorum.insert(partition.quorum, topic.id);
             count(&mut self.assigned, &partition.assignment, 1);
         }
+        self.queue_partition_count += queue_partitions_of(&topic);
         self.in_trash.extend(topic.deleted_at_ms.map(|_| topic.id));
         self.stamps.insert(topic.id, Stamp::default());
         self.by_id.insert(topic.id, topic);
@@ -108,6 +121,7 @@ impl Topics {
             self.by_quorum.remove(&partition.quorum);
             count(&mut self.assigned, &partition.assignment, -1);
         }
+        self.queue_partition_count -= queue_partitions_of(&topic);
         self.in_trash.remove(&id);
         self.stamps.remove(&id);
         Some(topic)
@@ -120,6 +134,20 @@ impl Topics {
         self.insert(topic);
     }
 
+    /// Adds or removes queues of a topic that exists.
+    pub fn change_queues<T>(
+        &mut self,
+        id: TopicId,
+        change: impl FnOnce(&mut BTreeMap<String, QueueInfo>) -> T,
+    ) -> T {
+        self.stamps.insert(id, Stamp::default());
+        let topic = Arc::make_mut(self.by_id.get_mut(&id).expect("the caller has found the topic"));
+        self.queue_partition_count -= queue_partitions_of(topic);
+        let result = change(&mut topic.queues);
+        self.queue_partition_count += queue_partitions_of(topic);
+        result
+    }
+
     /// Changes the brokers of a partition that exists.
     pub fn reassign(&mut self, id: TopicId, partition: u32, change: impl FnOnce(&mut Assignment)) {
         self.stamps.insert(id, Stamp::default());
@@ -130,8 +158,8 @@ impl Topics {
         count(&mut self.assigned, assignment, 1);
     }
 
-    /// A topic for a change that the indexes need not know of: its partitions stay on their brokers, and it neither
-    /// enters nor leaves the trash. [`super::Image::check`] notices any other.
+    /// A topic for a change that the indexes need not know of: its partitions stay on their brokers, it keeps its
+    /// queues, and it neither enters nor leaves the trash. [`super::Image::check`] notices any other.
     pub fn get_mut(&mut self, id: &TopicId) -> Option<&mut Arc<Topic>> {
         *self.stamps.get_mut(id)? = Stamp::default();
         self.by_id.get_mut(id)
@@ -153,6 +181,10 @@ impl Topics {
     pub(super) fn show_only(&mut self, shown: &[&Arc<Topic>]) {
         self.by_id = shown.iter().map(|topic| (topic.id, Arc::clone(topic))).collect();
     }
+}
+
+fn queue_partitions_of(topic: &Topic) -> usize {
+    topic.queues.len() * topic.partitions.len()
 }
 
 fn count(assigned: &mut BTreeMap<BrokerId, AssignedCounts>, assignment: &Assignment, step: isize) {
