@@ -31,13 +31,20 @@ trait Shrinkable: Send + Sync {
 pub(super) struct IdleMemory {
     size_bytes: AtomicUsize,
     caches: RwLock<Vec<Weak<dyn Shrinkable>>>,
-    /// The length of `caches`, for use without its lock.
+    /// The number of caches that divide the memory, including those that consist of [`CachePart`]s.
     caches_count: AtomicUsize,
+    /// The memory of all [`CachePart`]s.
+    parts_bytes: AtomicUsize,
 }
 
 impl IdleMemory {
     pub(super) fn new(size_bytes: usize) -> IdleMemory {
-        IdleMemory { size_bytes: size_bytes.into(), caches: RwLock::default(), caches_count: 0.into() }
+        IdleMemory {
+            size_bytes: size_bytes.into(),
+            caches: RwLock::default(),
+            caches_count: 0.into(),
+            parts_bytes: 0.into(),
+        }
     }
 
     pub(super) fn set(&self, size_bytes: usize) {
@@ -49,12 +56,10 @@ impl IdleMemory {
     }
 
     pub(super) fn cached_bytes(&self) -> usize {
-        self.caches.read().iter().filter_map(Weak::upgrade).map(|cache| cache.used_bytes()).sum()
-    }
-
-    fn add(&self, cache: Weak<dyn Shrinkable>) {
-        self.caches_count.fetch_add(1, Ordering::Relaxed);
-        self.caches.write().push(cache);
+        let caches = self.caches.read();
+        let caches_bytes: usize =
+            caches.iter().filter_map(Weak::upgrade).map(|cache| cache.used_bytes()).sum();
+        caches_bytes + self.parts_bytes.load(Ordering::Relaxed)
     }
 
     fn share_bytes(&self) -> usize {
@@ -62,9 +67,8 @@ impl IdleMemory {
     }
 }
 
-/// How much memory a cache has, and may have.
+/// How much memory a cache may have.
 struct Allowance {
-    used_bytes: AtomicUsize,
     cap_bytes: usize,
     reserve_bytes: usize,
     idle: Arc<IdleMemory>,
@@ -72,7 +76,8 @@ struct Allowance {
 
 impl Allowance {
     fn new(idle: &Arc<IdleMemory>, cap_bytes: usize, reserve_bytes: usize) -> Allowance {
-        Allowance { used_bytes: 0.into(), cap_bytes, reserve_bytes, idle: Arc::clone(idle) }
+        idle.caches_count.fetch_add(1, Ordering::Relaxed);
+        Allowance { cap_bytes, reserve_bytes, idle: Arc::clone(idle) }
     }
 
     /// What the pool can spare for the cache now.
@@ -83,15 +88,6 @@ impl Allowance {
     fn bytes_max(&self) -> usize {
         self.cap_bytes.min(self.spared_bytes())
     }
-}
-
-impl Shrinkable for Allowance {
-    fn used_bytes(&self) -> usize {
-        self.used_bytes.load(Ordering::Relaxed)
-    }
-
-    /// The owners of the parts evict, in [`CachePart::fit`].
-    fn shrink(&self) {}
 }
 
 /// One of the equal parts of a cache whose entries are kept by their owners, such as the shards.
@@ -109,7 +105,6 @@ impl CachePart {
         parts_count: usize,
     ) -> Vec<CachePart> {
         let whole = Arc::new(Allowance::new(idle, cap_bytes, reserve_bytes));
-        idle.add(Arc::<Allowance>::downgrade(&whole));
         (0..parts_count)
             .map(|_| CachePart { whole: Arc::clone(&whole), parts_count, used_bytes: 0 })
             .collect()
@@ -124,7 +119,8 @@ impl CachePart {
 
         if used_bytes != self.used_bytes {
             // Atomic additions wrap, so this also subtracts.
-            self.whole.used_bytes.fetch_add(used_bytes.wrapping_sub(self.used_bytes), Ordering::Relaxed);
+            let added_bytes = used_bytes.wrapping_sub(self.used_bytes);
+            self.whole.idle.parts_bytes.fetch_add(added_bytes, Ordering::Relaxed);
             self.used_bytes = used_bytes;
         }
     }
@@ -133,15 +129,16 @@ impl CachePart {
 /// A cache in the pool's memory.
 pub struct Cache<T> {
     entries: Mutex<T>,
-    /// Has the size of `entries`, so that a budget takes their lock only to evict.
+    /// The size of `entries`, so that a budget takes their lock only to evict.
+    used_bytes: AtomicUsize,
     allowance: Allowance,
 }
 
 impl<T: CacheEntries> Cache<T> {
     pub(super) fn new(idle: &Arc<IdleMemory>, cap_bytes: usize, reserve_bytes: usize) -> Arc<Cache<T>> {
         let allowance = Allowance::new(idle, cap_bytes, reserve_bytes);
-        let cache = Arc::new(Cache { entries: Mutex::default(), allowance });
-        idle.add(Arc::<Cache<T>>::downgrade(&cache));
+        let cache = Arc::new(Cache { entries: Mutex::default(), used_bytes: 0.into(), allowance });
+        idle.caches.write().push(Arc::<Cache<T>>::downgrade(&cache));
         cache
     }
 
@@ -165,7 +162,7 @@ impl<T: CacheEntries> Cache<T> {
         while entries.size_bytes() > bytes_max && entries.count() > kept_count {
             evicted.push(entries.pop_oldest().expect("the cache has entries"));
         }
-        self.allowance.used_bytes.store(entries.size_bytes(), Ordering::Relaxed);
+        self.used_bytes.store(entries.size_bytes(), Ordering::Relaxed);
 
         drop(entries);
         drop(evicted);
@@ -175,7 +172,7 @@ impl<T: CacheEntries> Cache<T> {
 
 impl<T: CacheEntries> Shrinkable for Cache<T> {
     fn used_bytes(&self) -> usize {
-        self.allowance.used_bytes()
+        self.used_bytes.load(Ordering::Relaxed)
     }
 
     fn shrink(&self) {
