@@ -15,6 +15,9 @@ use tokio::time::timeout;
 
 /// Up to this size, unfinished messages need no permit: they are hardly more than the buffer that they are read into.
 const UNBUDGETED_BYTES_MAX: usize = 128 << 10;
+/// With little memory, a message above this size gets its permit before its body is read. Otherwise each publisher that waits
+/// for memory would hold a whole message outside the pool.
+const TIGHT_UNBUDGETED_BYTES_MAX: usize = 16 << 10;
 /// So many messages may be unfinished before they count against the memory for channels.
 const UNCOUNTED_MAX_COUNT: usize = 8;
 /// The exchanges and routing keys of all unfinished messages together: 128 bytes for each possible channel.
@@ -172,14 +175,21 @@ impl Assembler {
     pub(crate) async fn make_room(&mut self, channel: u16, client: &Client) -> Result<(), Refusal> {
         let message = self.by_channel.get(&channel).filter(|it| it.permit.is_none() && it.pieces.is_empty());
         let Some(size_bytes) = message.map(Incoming::size_bytes) else { return Ok(()) };
-        if self.size_bytes <= UNBUDGETED_BYTES_MAX {
+        let is_alone = self.by_channel.len() == 1;
+        let permit = if self.size_bytes > UNBUDGETED_BYTES_MAX {
+            if !is_alone {
+                check_share(client, self.size_bytes)?;
+            }
+            self.acquire_in_time(client, size_bytes).await?
+        } else if is_alone
+            && size_bytes > TIGHT_UNBUDGETED_BYTES_MAX
+            && client.pool.broker.memory().limit().is_tight()
+        {
+            client.pool.request_budget.acquire(&client.connection, size_bytes).await
+        } else {
             return Ok(());
-        }
-        if self.by_channel.len() > 1 {
-            check_share(client, self.size_bytes)?;
-        }
+        };
 
-        let permit = self.acquire_in_time(client, size_bytes).await?;
         self.by_channel.get_mut(&channel).expect("it was found above").permit = Some(permit);
         self.permits_count += 1;
         Ok(())

@@ -50,7 +50,7 @@ pub(crate) async fn serve(server: Arc<Server>, slot: ConnectionSlot, socket: std
     let certificate = tls::certificate_of(&stream);
     let address = tls::socket_of(&stream).local_addr().ok();
     let listener = Listener { address, has_tls: matches!(stream, Stream::Right(_)) };
-    let mut socket = Socket::new(connection.fence.watch(stream));
+    let mut socket = Socket::new(connection.fence.watch(stream), &server);
     let handshake =
         Box::pin(shake_hands(&server, connection, certificate, &mut socket.input, &socket.outbox));
     let ending = match in_time(&server, connection, handshake).await {
@@ -131,12 +131,12 @@ async fn serve_frames(server: &Server, client: Arc<Client>, socket: &mut Socket)
 }
 
 impl Socket {
-    fn new(stream: SharedStream) -> Socket {
+    fn new(stream: SharedStream, server: &Server) -> Socket {
         let output = stream.clone();
         let (outbox, mut writer) = (Arc::<Outbox>::default(), JoinSet::new());
         let written = Arc::clone(&outbox);
         writer.spawn(async move { written.write_to(output).await });
-        Socket { input: Input::new(stream), outbox, writer }
+        Socket { input: Input::new(stream, &server.budgets.read_ahead), outbox, writer }
     }
 
     async fn close(mut self, ending: &Ending) {

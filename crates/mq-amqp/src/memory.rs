@@ -6,13 +6,14 @@
 //! | unconfirmed messages | each is stored before the next is read |
 //! | unacknowledged deliveries | consumers wait; `basic.get` is refused with 506 |
 //! | uncommitted messages | refused with 406 or 506 |
+//! | input that is read ahead | the socket is read frame by frame |
 //!
 //! Besides, a connection holds at most 1 MiB: its reserves in these budgets (256 KiB), its `input` (256), its `outbox`
 //! (256), small `assembler` (128), one small decoded table (32), and its tasks and TLS.
 
 use mq_amqp_wire::{Method, Table, Value};
 use mq_broker::Broker;
-use mq_broker::memory::MemoryPool;
+use mq_broker::memory::{Budget, MemoryPool, Purpose};
 use mq_exchanges::refusal::{PRECONDITION_FAILED, RESOURCE_ERROR, Refusal};
 use mq_port::{Account, Pool, Shortage, StateBudget, StateLimits, StatePermit};
 use std::time::Duration;
@@ -38,6 +39,8 @@ const OBJECTS_RESERVED_BYTES: usize = 64 << 10;
 const IN_FLIGHT_RESERVED_BYTES: usize = 32 << 10;
 const TRANSACTION_LIMITS: StateLimits =
     StateLimits { bytes_max: 256 << 20, share_bytes: 64 << 20, reserved_bytes: 128 << 10 };
+/// Reading ahead only saves system calls, so it gets at most the memory limit divided by this.
+const READ_AHEAD_DIVISOR: usize = 32;
 /// How often the first consumer of a connection that waits for memory looks for it.
 const RETRY_PAUSE: Duration = Duration::from_millis(25);
 
@@ -46,6 +49,7 @@ pub(crate) struct Budgets {
     objects: StateBudget,
     in_flight: StateBudget,
     transactions: StateBudget,
+    pub(crate) read_ahead: Budget,
 }
 
 /// A connection's accounts in the [`Budgets`].
@@ -70,6 +74,7 @@ impl Budgets {
             objects: budget(OBJECTS_RESERVED_BYTES),
             in_flight: budget(IN_FLIGHT_RESERVED_BYTES),
             transactions: StateBudget::new(memory, TRANSACTION_LIMITS),
+            read_ahead: memory.budget(Purpose::ReadAhead, memory.limit().fit(usize::MAX, READ_AHEAD_DIVISOR)),
         }
     }
 

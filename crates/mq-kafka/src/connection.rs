@@ -133,7 +133,7 @@ async fn read_requests(
         login.check_not_failed()?;
         let (frame, permit) = tokio::select! {
             biased;
-            read = read_frame(&mut input, &client.server.pool, &client.connection) => read?,
+            read = read_frame(&mut input, &client.server, &client.connection) => read?,
             fault = login.until_ended() => return Err(fault),
         };
         let (header, body) = match answer_without_login(&mut login, frame).await? {

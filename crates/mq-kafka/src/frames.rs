@@ -1,10 +1,11 @@
 //! Reads frames from a client within the budget for requests, and writes replies in the order of the requests.
 
 use crate::fault::Fault;
+use crate::server::Server;
 use bytes::{BufMut, Bytes};
 use futures::future::{BoxFuture, poll_immediate};
 use mq_kafka_wire::Frame;
-use mq_port::{Connection, Pool, RequestPermit, ResponsePermit};
+use mq_port::{Connection, RequestPermit, ResponsePermit};
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
@@ -15,6 +16,8 @@ use tokio::time::timeout;
 
 /// The largest frame of a client that has yet to log in. Such frames need none of the memory that requests share.
 pub const FRAME_BEFORE_LOGIN_BYTES_MAX: usize = 512 << 10;
+/// Passwords and all but the largest tokens fit into this size, so strangers who send large frames cannot hold up a login.
+const SMALL_LOGIN_BYTES: usize = 32 << 10;
 /// Frames up to this size need no shared memory, so heartbeats get through while large requests wait.
 const SMALL_FRAME_BYTES: usize = 1 << 10;
 /// How long a frame may hold shared memory while it arrives, and a second more for each so many of its bytes.
@@ -45,7 +48,7 @@ impl From<Frame> for Reply {
 /// The next frame without its length, and the memory that it is charged with.
 pub(crate) async fn read_frame(
     input: &mut (impl AsyncRead + Unpin),
-    pool: &Pool,
+    Server { pool, logins, .. }: &Server,
     connection: &Arc<Connection>,
 ) -> Result<(Bytes, Option<RequestPermit>), Fault> {
     let prefix = input.read_u32().await?;
@@ -62,6 +65,10 @@ pub(crate) async fn read_frame(
             first if first.iter().all(|byte| byte.is_ascii_uppercase() || *byte == b' ') => Fault::Http,
             _ => Fault::TooLarge { size_bytes, max_bytes },
         });
+    }
+    if needs_login && size_bytes > SMALL_LOGIN_BYTES {
+        let _memory = logins.acquire(size_bytes).await;
+        return Ok((read_exactly(input, size_bytes).await?, None));
     }
     if size_bytes <= SMALL_FRAME_BYTES || needs_login {
         return Ok((read_exactly(input, size_bytes).await?, None));

@@ -38,6 +38,8 @@ pub(crate) struct Server {
     pub(crate) waiting_responses: Budget,
     /// See [`ALL_GATHERED_BYTES_MAX`].
     pub(crate) gathered: Budget,
+    /// The memory for large frames of clients that have yet to log in.
+    pub(crate) logins: Budget,
     /// Cancelled when no more requests are to be read.
     pub(crate) stopping: CancellationToken,
 }
@@ -53,6 +55,7 @@ impl Server {
             mechanisms,
             waiting_responses: memory.budget(Purpose::PendingCalls, WAITING_RESPONSES_BYTES_MAX),
             gathered: memory.budget(Purpose::PendingCalls, ALL_GATHERED_BYTES_MAX),
+            logins: memory.budget(Purpose::Logins, usize::MAX),
             stopping,
         }
     }

@@ -26,7 +26,8 @@ const PATIENCE: Duration = Duration::from_millis(500);
 /// A connection is slow when a request has held some of the reserve for this long without arriving.
 const SLOW_AFTER: Duration = Duration::from_secs(3);
 
-/// The budget of a whole server.
+/// Chooses which of three budgets of the memory pool a request draws from. The pool alone counts the bytes and queues the
+/// requests; this type adds the rules that concern connections.
 #[derive(Clone, Debug)]
 pub struct RequestBudget {
     bytes: Budget,

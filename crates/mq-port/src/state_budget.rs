@@ -24,7 +24,8 @@ pub struct StateLimits {
     pub reserved_bytes: usize,
 }
 
-/// The budget of a whole server.
+/// Divides one permit of the memory pool among users and connections. The permit grows and shrinks with their accounts, so
+/// the pool decides whether there is memory, and this type decides who may have it.
 #[derive(Clone, Debug)]
 pub struct StateBudget {
     limits: StateLimits,

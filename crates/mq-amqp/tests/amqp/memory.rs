@@ -1,7 +1,7 @@
 //! What clients make a broker hold is counted. Most brokers here have nothing but the reserve of each connection.
 
 use crate::client::{Client, ack, consume, declare, publish};
-use crate::running::{AmqpPort, REQUEST_BYTES_MAX, start, start_with};
+use crate::running::{AmqpPort, REQUEST_BYTES_MAX, start, start_with, start_with_memory};
 use mq_amqp_wire::{Method, Properties, Table, Value};
 use mq_testkit::Running;
 
@@ -162,4 +162,21 @@ async fn a_message_is_no_larger_than_the_largest_request() {
     client.publish("nowhere", vec![0; bytes_max + 1]);
     let (code, text) = client.channel_error().await;
     assert!(code == 406 && text.ends_with(&format!("max size {bytes_max}")), "{code} {text}");
+}
+
+#[tokio::test]
+async fn frames_of_all_sizes_arrive_without_memory_for_reading_ahead() {
+    let running = start_with_memory(256 << 10).await;
+    let mut client = running.connect().await;
+    client.ok(&declare("q", false, &[])).await;
+
+    let body = |size_bytes: usize| Vec::from_iter((0..size_bytes).map(|at| (at % 251) as u8));
+    let bodies = [100_000, 1, 20_000, 300_000, 0, 4_090, 131_064, 7].map(body);
+    for body in &bodies {
+        client.publish("q", body);
+    }
+    assert_eq!(client.count("q").await, 8);
+    for body in bodies {
+        assert!(client.get("q", true).await.body == body, "the message of {} bytes differs", body.len());
+    }
 }

@@ -327,3 +327,15 @@ async fn a_writer_of_a_topic_needs_a_rule_for_each_transactional_id() {
     let listed = ada.call(&list_transactions::Request::default()).await.transaction_states;
     assert_eq!(Vec::from_iter(listed.into_iter().map(|it| it.transactional_id)), ["ada-1"]);
 }
+
+#[tokio::test]
+async fn a_large_frame_of_a_stranger_counts_in_the_memory_pool() {
+    let (running, _, _) = start_secured().await;
+    let has = |bytes| mq_testkit::require(running.memory().usage()["requests"] == bytes, "the usage differs");
+    let mut stranger = running.connect().await;
+    stranger.send_bytes(&400_000_u32.to_be_bytes()[..]).await;
+    mq_testkit::eventually(async || has(400_000)).await;
+
+    drop(stranger);
+    mq_testkit::eventually(async || has(0)).await;
+}

@@ -14,6 +14,10 @@ pub enum Purpose {
     InterleavedRequests,
     /// Requests that the broker retries itself, because their clients never learn of a failure.
     RepeatedRequests,
+    /// Large requests of clients that have not logged in, which must not hold up those that have.
+    Logins,
+    /// What a connection reads from its socket beyond the request that it is receiving.
+    ReadAhead,
     /// The flow-control windows of HTTP/2.
     Windows,
     /// Batches that wait to be committed on this broker.
@@ -45,7 +49,9 @@ impl Purpose {
             Purpose::Requests
             | Purpose::OrdinaryRequests
             | Purpose::InterleavedRequests
-            | Purpose::RepeatedRequests => "requests",
+            | Purpose::RepeatedRequests
+            | Purpose::Logins
+            | Purpose::ReadAhead => "requests",
             Purpose::Windows => "windows",
             Purpose::Batches | Purpose::ForwardedBatches => "batches",
             Purpose::Responses | Purpose::QueueReads => "responses",
@@ -70,7 +76,7 @@ impl Purpose {
             Purpose::ForwardedBatches | Purpose::QueueReads | Purpose::Windows => 4,
             Purpose::Coordination => 3,
             Purpose::PendingCalls | Purpose::ClientState | Purpose::Uploads => 2,
-            Purpose::InterleavedRequests => 1,
+            Purpose::InterleavedRequests | Purpose::Logins | Purpose::ReadAhead => 1,
         };
         (pool_bytes / PARTS_COUNT * parts_count).max(1)
     }
