@@ -82,7 +82,8 @@ pub(crate) fn fit_defaults(mut config: Config, is_set: &dyn Fn(&str) -> bool) ->
     fit!(store.object_bytes, 16);
     fit!(groups.state_bytes_max, 64);
     fit!(groups.idempotency_bytes_max, 128);
-    fit!(limits.queue_state_bytes_max, 8);
+    // Queue state takes about twice the memory that it counts for.
+    fit!(limits.queue_state_bytes_max, 16);
     fit!(limits.cluster_partitions_max, 40 * KIB);
     fit!(limits.connections_max, 128 * KIB);
     fit!(limits.calls_max, 128 * KIB);

@@ -1,11 +1,14 @@
 //! The memory pool: reserves, order, cancellation, oversized requests and caches, and a broker with a tiny pool.
 
-use crate::running::{LONG, batch, client, create, metric, partition, read_all, request, start_with};
+use crate::running::{
+    LONG, batch, client, compressed, create, create_with, metric, partition, read_all, request, resolved,
+    start_with, unary,
+};
 use futures::FutureExt;
 use futures::future::join_all;
 use mq_broker::WhenFull;
 use mq_broker::memory::{Budget, CacheEntries, MemoryLimit, MemoryPool, Permit, Purpose};
-use mq_types::ErrorReason;
+use mq_types::{Compression, ErrorReason};
 use std::collections::VecDeque;
 use tokio::task::yield_now;
 use tokio::time::timeout;
@@ -220,5 +223,31 @@ async fn batches_larger_than_the_whole_pool_are_stored_in_order_while_it_is_over
     assert!(read_all(&broker, "orders", 0, 0).await.iter().map(|(_, value)| value).eq(&values));
     assert_eq!(metric(&broker, "mq_memory_pool_bytes"), 24_576.0);
     assert_eq!(metric(&broker, "mq_memory_pool_used_bytes{use=\"client_state\"}"), 65_536.0);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_small_limit_refuses_new_batches_that_expand_too_much_and_still_decodes_stored_ones() {
+    let value = "x".repeat(2_048 * KIB);
+    let expanding = |topic| request(partition(topic, 0), compressed([value.as_str()], Compression::Zstd));
+    let broker = start_with(&|_| {}).await;
+    create(&broker, "orders", 1).await;
+    unary(&client(&broker), expanding("orders")).await.expect("memory is ample");
+
+    let limit = MemoryLimit::new(32 * 1_536 * KIB);
+    let broker = broker.stop().await.with(&|options| options.limits.memory = limit).start().await;
+    let refusal = unary(&client(&broker), expanding("orders")).await.unwrap_err().to_string();
+    assert!(refusal.contains("limits.decompressed_bytes_max is 1572864"), "{refusal}");
+
+    // A search by time decompresses the batch.
+    let found = client(&broker).find_timestamp(&resolved(&broker, "orders", 0), 1).await.unwrap();
+    assert_eq!(found.map(|record| record.offset.0), Some(0));
+
+    let copier = client(&broker).waiving_default_size_limit();
+    create_with(&broker, "dead", 1, &[("max.message.bytes", "100000")]).await.unwrap();
+    unary(&copier, expanding("dead")).await.expect("the record can still become a dead letter");
+
+    create_with(&broker, "large", 1, &[("max.message.bytes", "3000000")]).await.unwrap();
+    unary(&client(&broker), expanding("large")).await.expect("the topic would take it uncompressed");
     broker.stop().await;
 }

@@ -15,6 +15,8 @@ use tokio::time::{Instant, timeout_at};
 
 /// The longest time until a batch must be acknowledged.
 const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+/// A new batch may decompress to the memory limit divided by this.
+const DECOMPRESSED_DIVISOR: usize = 32;
 
 /// The deadline of a batch with this timeout.
 pub fn deadline_after(timeout: Duration) -> Instant {
@@ -53,7 +55,8 @@ impl Replicas {
         let quorum = partition.quorum;
         let config = TopicConfig::of(&partition.topic)
             .waiving_default_size_limit(append.provenance.waives_default_size_limit);
-        let batch = self.validate_and_compress(&sent, &config, transaction)?;
+        let options = self.validate_options(&sent, &config, append.provenance);
+        let batch = validate_within(&options, &sent, &config, transaction)?;
         let size_bytes = match when_full {
             WhenFull::Wait => batch.batch().len_bytes(),
             WhenFull::Refuse => batch.batch().len_bytes().max(sent.len_bytes()), // kept for the next leader
@@ -67,7 +70,7 @@ impl Replicas {
                 let problem = "timed out waiting for buffer space for this batch".to_owned();
                 let permits =
                     permits.unwrap_or(Err(Error::Overloaded { problem, retry_after_ms: RETRY_SOON_MS }))?;
-                (permits, kept.map_or_else(|| self.validate_and_compress(&sent, &config, transaction), Ok)?)
+                (permits, kept.map_or_else(|| validate_within(&options, &sent, &config, transaction), Ok)?)
             }
             permits => (permits?, batch),
         };
@@ -97,19 +100,50 @@ impl Replicas {
         topic: &TopicConfig,
         transaction: Option<i32>,
     ) -> Result<ValidatedBatch, Error> {
-        let options = ValidateOptions {
-            size_bytes_max: usize::try_from(topic.max_message_bytes).unwrap_or(usize::MAX),
-            decompressed_bytes_max: self.limits.decompressed_bytes_max,
-        };
-        let checked = validate_in(transaction, batch, &options).map_err(batch_error)?;
-        check_timestamps(&checked, topic)?;
-        let Some(compression) = topic.compression else { return Ok(checked) };
-        if batch.compression().map_err(batch_error)? == compression {
-            return Ok(checked);
-        }
-        let batch = compress(batch, compression, options.decompressed_bytes_max)?;
-        validate_in(transaction, &batch, &options).map_err(batch_error)
+        validate_within(
+            &self.validate_options(batch, topic, Provenance::default()),
+            batch,
+            topic,
+            transaction,
+        )
     }
+
+    /// Readers decompress a batch in one piece, and cannot take a permit first since its size is not stored. So a batch that
+    /// would not fit into the memory is refused here. Reads keep the configured limit, so that older batches stay readable.
+    fn validate_options(
+        &self,
+        batch: &Batch,
+        topic: &TopicConfig,
+        provenance: Provenance,
+    ) -> ValidateOptions {
+        let size_bytes_max = usize::try_from(topic.max_message_bytes).unwrap_or(usize::MAX);
+        let configured_bytes = self.limits.decompressed_bytes_max;
+        let fitted_bytes = self.limits.memory.fit(configured_bytes, DECOMPRESSED_DIVISOR).max(size_bytes_max);
+
+        // Dead letters are copies of accepted records, and must not be refused. Only their waiver identifies them.
+        let is_lowered = fitted_bytes < configured_bytes
+            && batch.compression() != Ok(Compression::None)
+            && !provenance.waives_default_size_limit
+            && self.images.current().has(TopicConfig::SIZE_WAIVERS);
+        let decompressed_bytes_max = if is_lowered { fitted_bytes } else { configured_bytes };
+        ValidateOptions { size_bytes_max, decompressed_bytes_max }
+    }
+}
+
+fn validate_within(
+    options: &ValidateOptions,
+    batch: &Batch,
+    topic: &TopicConfig,
+    transaction: Option<i32>,
+) -> Result<ValidatedBatch, Error> {
+    let checked = validate_in(transaction, batch, options).map_err(batch_error)?;
+    check_timestamps(&checked, topic)?;
+    let Some(compression) = topic.compression else { return Ok(checked) };
+    if batch.compression().map_err(batch_error)? == compression {
+        return Ok(checked);
+    }
+    let batch = compress(batch, compression, options.decompressed_bytes_max)?;
+    validate_in(transaction, &batch, options).map_err(batch_error)
 }
 
 /// Checks the topic's limits on how far timestamps may be from the broker's clock.

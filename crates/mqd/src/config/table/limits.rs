@@ -25,7 +25,8 @@ section! {
     /// The maximum bytes per partition waiting to be written to disk. Above it, produce requests to that
     /// partition are rejected.
     partition_inflight_bytes_max: Size(MIB..=4 * GIB) = BROKER.limits.partition_inflight_bytes_max as u64;
-    /// The maximum size of a batch after decompression.
+    /// The maximum size of a batch after decompression. For new batches, capped at 1/32 of
+    /// limits.memory_bytes_max or at the topic's max.message.bytes, whichever is larger.
     decompressed_bytes_max: Size(MIB..=4 * GIB) = BROKER.limits.decompressed_bytes_max as u64;
     /// Records are rejected with DISK_FULL when free disk space falls below this value. Capped at 5% of the
     /// file system.
