@@ -5,11 +5,11 @@ from queue import Empty
 from ._async_client import AsyncClient
 from ._client import Client
 from ._consumer import AsyncConsumer, Consumer
+from ._deliveries import Sent
 from ._durable_queue import Queue
 from ._errors import Error
 from ._jobs import Job
 from ._messages import Batch, Record, Stored
-from ._outbox import Sent
 from ._producer import AsyncProducer, Producer
 from ._worker import AsyncWorker, Worker
 

@@ -15,13 +15,14 @@ from ._background import begin_closing_all
 from ._batches import BatchMember
 from ._brokers import Attempts, Brokers
 from ._consumer import AsyncConsumer
+from ._deliveries import resolve_in_loop
 from ._errors import Error, log, of_status
 from ._jobs import Jobs
 from ._member import RecordMember
 from ._messages import Batch, Record, Records, Stored
 from ._outbox import Outbox
 from ._processor import Processor
-from ._producer import AsyncProducer, resolve_in_loop
+from ._producer import AsyncProducer
 from ._worker import AsyncWorker
 
 T = TypeVar("T")

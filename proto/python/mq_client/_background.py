@@ -88,7 +88,11 @@ class Background:
 
         try:
             while True:
-                timer = loop.call_later(self._step(steps, waiter), changed.set)
+                wait = self._step(steps, waiter)
+                if not wait:
+                    await asyncio.sleep(0)
+                    continue
+                timer = loop.call_later(wait, changed.set)
                 await changed.wait()
                 timer.cancel()
                 changed.clear()

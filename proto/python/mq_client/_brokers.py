@@ -8,6 +8,7 @@ import math
 import os
 import time
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -23,6 +24,7 @@ TIMEOUT_MAX = 60.0
 _FIRST_ATTEMPT = 10.0
 _PAUSE_MIN = 0.02
 _PAUSE_MAX = 1.0
+_HANDSHAKE_WAIT = 0.02
 
 _CHANNEL_OPTIONS = [
     ("grpc.max_receive_message_length", -1),
@@ -102,7 +104,19 @@ class Brokers:
         try:
             return call.result(self.method(broker, call.method)(call.request, timeout=timeout, metadata=self.metadata()))
         except grpc.RpcError as status:
-            raise of_status(broker, status) from None
+            raise self.failed(broker, status) from None
+
+    def failed(self, broker: str, status: Any) -> Error:
+        """The error of a blocking call. If the broker was not reached, first gives its connection a moment to recover.
+
+        Older versions of grpcio advance a handshake only while a call waits, so calls that fail at once would fail for ever.
+        """
+        error = of_status(broker, status)
+        if error.reason == "UNAVAILABLE":
+            with suppress(grpc.RpcError, ValueError):  # the second: the client was closed meanwhile
+                check = self._channel(broker).unary_unary("/grpc.health.v1.Health/Check")
+                check(b"", timeout=_HANDSHAKE_WAIT, wait_for_ready=True)
+        return error
 
     def metadata(self) -> list[tuple[str, str]]:
         if self._basic is not None:

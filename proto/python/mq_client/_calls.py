@@ -7,16 +7,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, Generic, TypeVar
 
 from ._errors import log, of_item
-from ._messages import (
-    Batch,
-    Record,
-    Records,
-    Stored,
-    as_records,
-    message,
-    origin,
-    with_origin,
-)
+from ._messages import Batch, Records, Stored, as_records, message, origin, with_origin
 
 T = TypeVar("T")
 
@@ -72,9 +63,9 @@ def init_producer() -> Call[Any]:
     return Call("ProducerService.InitProducer", message("InitProducerRequest")(), identity)
 
 
-def append(topic: str, partition: int, records: list[Record], identity: Any) -> Call[int]:
-    """Returns the offset of the first record."""
-    request = message("ProduceRequest")(topic=topic, partition=partition, records=records, producer=identity)
+def append(topic: str, partition: int, records: list[bytes], identity: Any) -> Call[int]:
+    """Takes encoded records, and returns the offset of the first record."""
+    request = message("EncodedProduceRequest")(topic=topic, partition=partition, records=records, producer=identity)
     return Call("ProducerService.Produce", request, lambda response: response.partitions[0].base_offset)
 
 

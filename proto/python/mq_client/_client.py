@@ -13,13 +13,14 @@ from ._background import begin_closing_all, close_all
 from ._batches import BatchMember
 from ._brokers import Brokers
 from ._consumer import Consumer
+from ._deliveries import resolve
 from ._errors import Error, log
 from ._jobs import Jobs
 from ._member import RecordMember
 from ._messages import Batch, Record, Records, Stored
 from ._outbox import Outbox
 from ._processor import Processor
-from ._producer import Producer, resolve
+from ._producer import Producer
 from ._worker import Worker
 
 

@@ -68,13 +68,15 @@ class Fetched:
     def is_full(self) -> bool:
         return self._size_bytes >= _WINDOW_BYTES_MAX * 3 // 4
 
-    def grant(self, wanted_count: int) -> int:
+    def due_credit(self, wanted_count: int) -> int:
         """The credit to grant now, in bytes, for a program that takes `wanted_count` records at a time."""
         while self.count < 2 * wanted_count and self._window_bytes < min(4 * self._size_bytes, _WINDOW_BYTES_MAX):
             self._window_bytes = min(2 * self._window_bytes, _WINDOW_BYTES_MAX)
         credit_bytes = self._window_bytes - self._granted_bytes
-        if credit_bytes < self._window_bytes // 4:
-            return 0
+        return credit_bytes if credit_bytes >= self._window_bytes // 4 else 0
+
+    def grant(self, wanted_count: int) -> int:
+        credit_bytes = self.due_credit(wanted_count)
         self._granted_bytes += credit_bytes
         return credit_bytes
 

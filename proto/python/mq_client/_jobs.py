@@ -57,6 +57,7 @@ class Job:
         self.attempt: int = delivery.attempt
         self._token: bytes = delivery.lock_token
         self._jobs = jobs
+        self._received_at = time.monotonic()
         self._decision: Decision | None = None
         self._is_decided_by_default = False
 
@@ -242,8 +243,8 @@ class Jobs(Session[Job]):
             job = Job(locked.topic_partition, delivery, self)
             job.record.MergeFromString(source)
             self._waiting[job._token] = job
+        self._lock_ms = self._lock_ms or locked.lock_ms
         if not self.is_automatic:
-            self._lock_ms = self._lock_ms or locked.lock_ms
             self._renew_at = min(self._renew_at, time.monotonic() + locked.lock_ms / 1000 / _RENEWALS_PER_LOCK)
 
     def _acked(self, result: Any) -> None:
@@ -298,10 +299,17 @@ class Jobs(Session[Job]):
 
     def _renew(self) -> None:
         assert self._lock_ms, "a job has been received"
-        tokens = [token for token in (*self._running, *self._waiting) if token not in self._lost]
-        for ack in Decision("RENEW", self._lock_ms).acks(tokens):
+        now = time.monotonic()
+        lock = self._lock_ms / 1000
+        tokens = {*self._running, *self._waiting}
+        if self.is_automatic:
+            # An inherited lock would outlive a killed worker. So the rest of a long one is taken in short pieces.
+            tokens = {token for token in self._inherited if now < self._running[token]._received_at + lock}
+            lock = min(lock, _RENEWED_LOCK)
+
+        for ack in Decision("RENEW", milliseconds("lock", lock)).acks(list(tokens - self._lost)):
             self._send_ack(ack)
-        self._renew_at = time.monotonic() + self._lock_ms / 1000 / _RENEWALS_PER_LOCK if tokens else math.inf
+        self._renew_at = time.monotonic() + lock / _RENEWALS_PER_LOCK if tokens else math.inf
 
     def _send_ack(self, ack: Any) -> int:
         self._last_id += 1
@@ -317,7 +325,7 @@ class Jobs(Session[Job]):
         self._unsent = list(self._decided)
         self._inherited = set(self._running)
         self._return_waiting()  # their locks may have ended with the stream
-        if self._running and not self.is_automatic:
+        if self._running:
             self._renew_at = 0.0
         if error is not None and not error.may_pass:
             raise error

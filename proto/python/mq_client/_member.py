@@ -103,8 +103,10 @@ class Member(Session[Item]):
 
     def _take(self, count_max: int) -> list[Record]:
         self._in_hand.add(self._fetched.ready[0])
-        self.wake()  # to grant credit
-        return self._fetched.take(count_max)
+        records = self._fetched.take(count_max)
+        if self._fetched.due_credit(self._wanted_count):
+            self.wake()
+        return records
 
     def finish(self) -> None:
         if self._in_hand:

@@ -21,11 +21,25 @@ def _add_origin_fields(record: Any) -> None:
     record.field.add(name="origin_partition", number=2047, type=kinds.TYPE_INT32, label=kinds.LABEL_OPTIONAL)
 
 
+def _add_encoded_request(file: Any) -> None:
+    """Adds a ProduceRequest whose records are already encoded. On the wire, the two are the same."""
+    request = file.message_type.add()
+    request.CopyFrom(_named(file.message_type, "ProduceRequest"))
+    request.name = "EncodedProduceRequest"
+    records = _named(request.field, "records")
+    records.type = descriptor_pb2.FieldDescriptorProto.TYPE_BYTES
+    records.ClearField("type_name")
+
+
+def _named(descriptors: Any, name: str) -> Any:
+    return next(it for it in descriptors if it.name == name)
+
+
 POOL = descriptor_pool.DescriptorPool()
 _FILES = descriptor_pb2.FileDescriptorSet.FromString((files("mq_client") / "descriptors.bin").read_bytes()).file
+_add_origin_fields(_named(_named(_FILES, "mq/v1/record.proto").message_type, "Record"))
+_add_encoded_request(_named(_FILES, "mq/v1/producer_service.proto"))
 for _file in _FILES:
-    if _file.name == "mq/v1/record.proto":
-        _add_origin_fields(next(it for it in _file.message_type if it.name == "Record"))
     POOL.Add(_file)
 
 # All classes are kept. Some versions of protobuf crash if that of a nested message has been collected.
@@ -68,8 +82,6 @@ if TYPE_CHECKING:
         def partition(self) -> int: ...
 
         def HasField(self, name: str) -> bool: ...
-
-        def ByteSize(self) -> int: ...
 
         def MergeFromString(self, encoded: bytes) -> int: ...
 

@@ -14,39 +14,31 @@ from collections import defaultdict
 from collections.abc import Callable
 from contextlib import suppress
 from queue import SimpleQueue
-from typing import Any, NamedTuple, Optional, Union
+from typing import Any, Optional
 
 from . import _calls
 from ._arguments import deadline_after, milliseconds, positive
 from ._background import Background, Steps, is_background_thread
 from ._brokers import Brokers
+from ._deliveries import Outcome, Sent
 from ._errors import Error, log
-from ._messages import Record
-from ._partitioner import partition_of
+from ._partitioner import partitions_of
 
 _THREAD_COUNT_MAX = 16
 _BATCH_BYTES_MAX = 900_000
 #: The memory of a buffered record and its future besides the data, in bytes.
-_RECORD_OVERHEAD_BYTES = 2_000
+_RECORD_OVERHEAD_BYTES = 400
 #: How long a topic's number of partitions is trusted, in seconds.
 _PARTITION_COUNT_AGE_MAX = 10.0
 _SEQUENCE_LIMIT = 2**31
 #: The reasons with which a partition refuses a producer id, mostly because it has forgotten an idle one.
 _STALE_IDENTITY_REASONS = {"UNKNOWN_PRODUCER", "OUT_OF_ORDER_SEQUENCE", "FENCED_EPOCH"}
 
+#: The program may have seeded the shared generator, and rely on its sequence.
+_random = random.Random()
 
-class Sent(NamedTuple):
-    """Where a record is stored."""
-
-    topic: str
-    partition: int
-    offset: int
-
-
-#: Where the first of some consecutive records is stored, or why they have failed.
-Outcome = Union[Sent, Exception]
-#: The number of the `send`, the record, its size in bytes, the chosen partition and the future. A class would be slower.
-_Entry = tuple[int, Record, int, Optional[int], Any]
+#: The number of the `send`, the encoded record, its key, the chosen partition and the future. A class would be slower.
+_Entry = tuple[int, bytes, Optional[bytes], Optional[int], Any]
 
 
 class _Lane:
@@ -96,9 +88,8 @@ class Outbox(Background):
     def wake(self) -> None:
         self._due.put(None)
 
-    def try_add(self, topic: str, record: Record, partition: int | None, future: Any) -> bool:
+    def try_add(self, topic: str, record: bytes, key: bytes | None, partition: int | None, future: Any) -> bool:
         """False: the buffer is full."""
-        size_bytes = record.ByteSize()
         with self.lock:
             if self.is_closing or self.owner.is_closed:
                 raise ValueError("the producer is closed")
@@ -111,13 +102,13 @@ class Outbox(Background):
                 lane.lingers_until = time.monotonic() + self._linger
                 self._schedule(lane)
             self._last_number += 1
-            self._room_bytes -= size_bytes + _RECORD_OVERHEAD_BYTES
-            lane.entries.append((self._last_number, record, size_bytes, partition, future))
+            self._room_bytes -= len(record) + _RECORD_OVERHEAD_BYTES
+            lane.entries.append((self._last_number, record, key, partition, future))
         return True
 
-    def add(self, topic: str, record: Record, partition: int | None, future: Any) -> Steps[None]:
+    def add(self, topic: str, record: bytes, key: bytes | None, partition: int | None, future: Any) -> Steps[None]:
         self._end_linger()
-        while not self.try_add(topic, record, partition, future):
+        while not self.try_add(topic, record, key, partition, future):
             yield math.inf  # each request ends within the client's timeout
 
     def _add_topic(self, topic: str) -> _TopicLane:
@@ -205,12 +196,13 @@ class Outbox(Background):
 
         entries = lane.entries[:]
         routed = defaultdict(list)
-        keyless = random.SystemRandom().randrange(lane.partition_count)  # leaves the program's seeded generator alone
+        keyless = _random.randrange(lane.partition_count)
+        keys = {key for _, _, key, partition, _ in entries if key is not None and partition is None}
+        by_key = partitions_of(keys, lane.partition_count)
         for entry in entries:
-            _, record, _, partition, _ = entry
+            _, _, key, partition, _ = entry
             if partition is None:
-                is_keyed = lane.partition_count > 1 and record.HasField("key")
-                partition = partition_of(record.key, lane.partition_count) if is_keyed else keyless
+                partition = keyless if key is None else by_key[key]
             routed[partition].append(entry)
 
         with self.lock:
@@ -223,13 +215,13 @@ class Outbox(Background):
                 target.entries += share
 
     def _send_batch(self, lane: _PartitionLane) -> None:
-        records: list[Record] = []
+        records: list[bytes] = []
         batch_bytes = 0
-        for _, record, size_bytes, _, _ in lane.entries[:]:
-            if records and batch_bytes + size_bytes >= lane.batch_bytes_max:
+        for _, record, _, _, _ in lane.entries[:]:
+            if records and batch_bytes + len(record) >= lane.batch_bytes_max:
                 break
             records.append(record)
-            batch_bytes += size_bytes
+            batch_bytes += len(record)
 
         is_new = lane.identity is None
         identity = lane.identity or self._call(_calls.init_producer())
@@ -256,7 +248,7 @@ class Outbox(Background):
             log.error("could not send %d records to %s: %s", count, lane.topic, outcome)
         self._resolve([future for _, _, _, _, future in entries], outcome)
 
-        freed_bytes = sum(size_bytes for _, _, size_bytes, _, _ in entries) + count * _RECORD_OVERHEAD_BYTES
+        freed_bytes = sum(len(record) for _, record, _, _, _ in entries) + count * _RECORD_OVERHEAD_BYTES
         with self.lock:
             del lane.entries[:count]
             self._room_bytes += freed_bytes

@@ -3,26 +3,20 @@
 from __future__ import annotations
 
 import asyncio
+import copy
 from collections.abc import Iterable, Mapping
 from concurrent.futures import Future
-from contextlib import suppress
 from typing import Any, Union
 
-from ._errors import log
+from ._deliveries import Delivery, Sent
 from ._messages import Record, Sendable, as_bytes, as_records
-from ._outbox import Outbox, Outcome, Sent
+from ._outbox import Outbox
 
 _HeaderValue = Union[bytes, str, None]
 Headers = Union[Mapping[str, _HeaderValue], Iterable[tuple[str, _HeaderValue]]]
 
 #: A task that only sends must let the event loop run now and then, or results would pile up there without a limit.
-_SENDS_PER_TURN = 256
-
-
-class _Delivery(Future[Sent]):
-    def cancel(self) -> bool:
-        """A record cannot be taken back."""
-        return False
+_SENDS_PER_TURN = 5_000
 
 
 class Producer:
@@ -41,10 +35,10 @@ class Producer:
         partition: int | None = None,
     ) -> Future[Sent]:
         """Buffers one record, and blocks only while the buffer is full. The future is resolved when the record is durable."""
-        record = _record(value, key, headers, partition)
-        future = _Delivery()
-        if not self._outbox.try_add(topic, record, partition, future):
-            self._outbox.run(self._outbox.add(topic, record, partition, future))
+        record, key = _encode(value, key, headers, partition)
+        future = Delivery(self._outbox.lock)
+        if not self._outbox.try_add(topic, record, key, partition, future):
+            self._outbox.run(self._outbox.add(topic, record, key, partition, future))
         return future
 
     def flush(self, timeout: float | None = None) -> None:
@@ -84,14 +78,14 @@ class AsyncProducer:
         headers: Headers | None = None,
         partition: int | None = None,
     ) -> asyncio.Future[Sent]:
-        record = _record(value, key, headers, partition)
+        record, key = _encode(value, key, headers, partition)
         self._send_count += 1
         if self._send_count % _SENDS_PER_TURN == 0:
             await asyncio.sleep(0)
 
-        future: asyncio.Future[Sent] = asyncio.get_running_loop().create_future()
-        if not self._outbox.try_add(topic, record, partition, future):
-            await self._outbox.run_async(self._outbox.add(topic, record, partition, future))
+        future: asyncio.Future[Sent] = asyncio.Future()
+        if not self._outbox.try_add(topic, record, key, partition, future):
+            await self._outbox.run_async(self._outbox.add(topic, record, key, partition, future))
         return future
 
     async def flush(self, timeout: float | None = None) -> None:
@@ -116,39 +110,20 @@ class AsyncProducer:
         self._outbox.begin_close()
 
 
-def resolve(futures: list[Any], outcome: Outcome) -> None:
-    for index, future in enumerate(futures):
-        try:
-            if isinstance(outcome, Exception):
-                future.set_exception(outcome)
-                future.exception()  # the failure is logged once, and asyncio would log it for each record
-            else:
-                future.set_result(Sent(outcome.topic, outcome.partition, outcome.offset + index))
-        except asyncio.InvalidStateError:
-            pass  # the program has cancelled the future
-        except SystemExit:
-            if isinstance(future, asyncio.Future):
-                raise
-            log.exception("a future's callback cannot end the program, since it runs in a background thread")
-
-
-def resolve_in_loop(futures: list[Any], outcome: Outcome) -> None:
-    with suppress(RuntimeError):  # the loop is closed
-        futures[-1].get_loop().call_soon_threadsafe(resolve, futures, outcome)
-
-
-def _record(value: Sendable | None, key: bytes | str | None, headers: Headers | None, partition: int | None) -> Record:
+def _encode(
+    value: Sendable | None, key: bytes | str | None, headers: Headers | None, partition: int | None
+) -> tuple[bytes, bytes | None]:
+    """The encoded mq.v1.Record, which takes far less memory than the message, and its key."""
     if partition is not None and not (isinstance(partition, int) and 0 <= partition < 2**31):
         raise ValueError(f"partition is {partition!r}; expected 0 or more, or None to let the key choose")
 
-    record: Any = Record()
+    record: Any
     if isinstance(value, Record):
-        record.CopyFrom(as_records(value, key)[0])  # the program may change its record before it is sent
+        record = copy.deepcopy(as_records(value, key)[0])
+        key = record.key if record.HasField("key") else None
     else:
-        if value is not None:
-            record.value = as_bytes("value", value)
-        if key is not None:
-            record.key = as_bytes("key", key)
+        key = as_bytes("key", key)
+        record = Record(key=key, value=as_bytes("value", value))
 
     if headers is not None:
         for header in headers.items() if isinstance(headers, Mapping) else headers:
@@ -156,4 +131,4 @@ def _record(value: Sendable | None, key: bytes | str | None, headers: Headers | 
                 raise TypeError(f"a header is {header!r}; expected a dict of headers, or pairs of name and value")
             name, content = header
             record.headers.add(key=name, value=as_bytes("a header's value", content))
-    return record  # type: ignore[no-any-return]
+    return record.SerializeToString(), key

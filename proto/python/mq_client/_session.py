@@ -13,7 +13,7 @@ import grpc  # type: ignore[import-untyped,unused-ignore]
 
 from ._background import Background, Steps
 from ._brokers import Brokers
-from ._errors import Error, log, of_status
+from ._errors import Error, log
 
 T = TypeVar("T")
 Item = TypeVar("Item")
@@ -226,7 +226,7 @@ class Session(Background, Generic[Item]):
             for response in method(iter(requests.get, None), metadata=[*self._brokers.metadata(), self.HEADER]):
                 self._events.put(partial(self._received, response))
         except grpc.RpcError as status:
-            error = of_status(broker, status)
+            error = self._brokers.failed(broker, status)
         except Exception as failure:  # noqa: BLE001 - the function that gives the token may raise anything
             self._events.put(partial(self.fail, failure))
         self._events.put(partial(self._ended, broker, error))
