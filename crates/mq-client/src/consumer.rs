@@ -3,6 +3,7 @@
 //! The broker sends the heartbeats, so the consumer needs no task of its own. It commits, releases and reconnects
 //! within the application's calls, and so never while the application is in the middle of its records.
 
+mod inbox;
 mod partitions;
 mod stream;
 
@@ -12,9 +13,10 @@ use mq_proto::v1::{
     Anchor, BatchFormat, FetchedPartition, IsolationLevel, Leave, OffsetReset, OffsetSpec, Subscribe,
     TopicPartition, consume_request::Action, consume_response::Event, offset_spec::Spec,
 };
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout};
 
 use self::{
+    inbox::Batching,
     partitions::Partitions,
     stream::{Received, Stream},
 };
@@ -102,6 +104,7 @@ pub struct Consumer {
     commit_interval: Option<Duration>,
     committed_at: Instant,
     is_static: bool,
+    format: BatchFormat,
 }
 
 impl Client {
@@ -132,6 +135,7 @@ impl Client {
         let mut consumer = Consumer {
             client: self.clone(),
             is_static: !subscribe.instance_id.is_empty(),
+            format: options.format,
             partitions: Partitions::new(subscribe.credit_bytes),
             stream: Stream::new(self.clone(), subscribe, options.reconnect_timeout),
             commit_interval: options.commit_interval.map(|interval| interval.max(COMMIT_INTERVAL_MIN)),
@@ -145,11 +149,30 @@ impl Client {
 }
 
 impl Consumer {
+    /// Returns at most `records_max` records at a time, all of one partition. A smaller batch is held back for up to
+    /// `wait_max` after its first record has arrived, unless [`ConsumerOptions::credit_bytes`] is used up.
+    ///
+    /// # Panics
+    /// If `records_max` is zero, or the format is [`BatchFormat::KafkaV2`], whose batches cannot be split.
+    #[must_use]
+    pub fn with_batches(mut self, records_max: usize, wait_max: Duration) -> Consumer {
+        assert!(records_max > 0, "a batch needs room for a record");
+        assert!(self.format != BatchFormat::KafkaV2, "only decoded records can be batched");
+        self.partitions.inbox.batching = Some(Batching { records_max, wait_max });
+        self
+    }
+
     /// The next records; the same as [`Consumer::next_event`] without the other events.
+    ///
+    /// Fails if the last records took longer than [`ConsumerOptions::rebalance_timeout`] while another member waited for
+    /// a partition. The group gets those records again, and the next call rejoins it.
     pub async fn next(&mut self) -> Result<FetchedPartition, ClientError> {
         loop {
-            if let ConsumerEvent::Records(fetched) = self.next_event().await? {
-                return Ok(fetched);
+            match self.next_event().await? {
+                ConsumerEvent::Records(fetched) => return Ok(fetched),
+                // Unreported, slow members could evict each other and repeat the same records for ever.
+                ConsumerEvent::CommitFailed(error) if error.is_eviction() => return Err(error),
+                _ => {}
             }
         }
     }
@@ -170,10 +193,12 @@ impl Consumer {
             }
             self.send_due();
             // Receive all that has arrived first: a revocation must not wait until the records before it are processed.
-            let commit_at = self.commit_interval.and_then(|interval| self.committed_at.checked_add(interval));
-            let received = match commit_at {
-                _ if self.partitions.has_records() => futures::FutureExt::now_or_never(self.receive()),
-                Some(commit_at) => timeout_at(commit_at, self.receive()).await.ok(),
+            let commit_in =
+                self.commit_interval.map(|interval| interval.saturating_sub(self.committed_at.elapsed()));
+            let ready_in = self.partitions.inbox.ready_in(Instant::now());
+            let received = match commit_in.into_iter().chain(ready_in).min() {
+                Some(Duration::ZERO) => futures::FutureExt::now_or_never(self.receive()),
+                Some(wait) => timeout(wait, self.receive()).await.ok(),
                 None => Some(self.receive().await),
             };
             if received.transpose()?.is_none()
@@ -199,6 +224,17 @@ impl Consumer {
     /// again. Partitions that were released or lost before this call are left out.
     pub async fn commit(&mut self) -> Result<(), ClientError> {
         self.mark_processed();
+        self.commit_processed().await
+    }
+
+    /// Commits a part of the records returned last, up to and including the one at `offset`, and all earlier records.
+    /// Waits until that is durable. After [`Consumer::close`], the next member begins with the rest.
+    pub async fn commit_through(&mut self, offset: i64) -> Result<(), ClientError> {
+        self.partitions.mark_processed_through(offset)?;
+        self.commit_processed().await
+    }
+
+    async fn commit_processed(&mut self) -> Result<(), ClientError> {
         self.partitions.commit_error = None;
         let waited = self.client.options().request_timeout;
         let committing = async {
@@ -219,8 +255,7 @@ impl Consumer {
     /// last are not committed without [`Consumer::mark_processed`]: the application may close because it failed on
     /// them.
     pub async fn close(mut self) -> Result<(), ClientError> {
-        self.partitions.rewind_unprocessed();
-        let committed = if self.commit_interval.is_some() { self.commit().await } else { Ok(()) };
+        let committed = if self.commit_interval.is_some() { self.commit_processed().await } else { Ok(()) };
         self.stream.send(Some(Action::Leave(Leave { coming_back: self.is_static })));
         // If leaving fails, the member times out instead.
         let _ = timeout(self.client.options().request_timeout, self.stream.ended()).await;
@@ -254,6 +289,7 @@ impl Consumer {
             Received::Event(Event::Fetched(fetched)) => self.partitions.fetched(fetched),
             Received::Event(Event::Committed(result)) => self.partitions.committed(result),
             Received::Event(Event::OffsetReset(reset)) => self.partitions.reset(reset),
+            Received::Evicted(error) => self.partitions.commit_failed(error),
             Received::Nothing => {}
         }
         Ok(())

@@ -206,6 +206,11 @@ impl ClientError {
         self.retriable() || (self.outcome_unknown() && !self.is_unknown_call())
     }
 
+    /// Whether a group has removed the member because it kept a revoked partition for too long.
+    pub(crate) fn is_eviction(&self) -> bool {
+        matches!(self, ClientError::Refused(failure) if failure.metadata("setting") == Some("rebalance_timeout_ms"))
+    }
+
     /// Whether the broker does not know the call, for example because it is older than this client.
     pub(crate) fn is_unknown_call(&self) -> bool {
         matches!(self, ClientError::Transport { code: Code::Unimplemented, .. })

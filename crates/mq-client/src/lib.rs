@@ -129,7 +129,7 @@ pub use mq_types::batch::{BatchBuilder, NewRecord};
 pub use options::{DEFAULT_ENDPOINT, Options};
 pub use processor::Processor;
 pub use producer::{Ack, BatchAck, BatchDelivery, Delivery, Producer, ProducerOptions, ProducerRecord};
-pub use queue_consumer::{QueueConsumer, QueueEvent, QueueOptions};
+pub use queue_consumer::{Locks, QueueConsumer, QueueEvent, QueueOptions};
 pub use reader::{Reader, ReaderOptions};
 pub use search::Search;
 pub use security::{Credentials, Tls};

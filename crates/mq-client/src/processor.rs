@@ -1,5 +1,7 @@
 //! Exactly-once processing: receives records in a group, and stores their results together with their offset.
 
+use std::{ops::Range, time::Duration};
+
 use mq_proto::v1::{
     ErrorReason, GroupOffsets, Processed, ReceiveRequest, ReceiveResponse, ReceiveStart,
     receive_request::Action,
@@ -22,6 +24,8 @@ pub struct Processor {
     call: Option<Call<ReceiveRequest, ReceiveResponse>>,
     /// The offset of the records that the application has, until their results are stored.
     unfinished: Option<GroupOffsets>,
+    /// The offsets of those records whose results are not stored yet.
+    unfinished_offsets: Range<i64>,
 }
 
 impl Client {
@@ -31,11 +35,36 @@ impl Client {
         group.clone_into(&mut start.group);
         start.topics = topics.into_iter().map(|topic| topic.as_ref().to_owned()).collect();
         start.atomic = true;
-        Processor { client: self.clone(), start, call: None, unfinished: None }
+        Processor { client: self.clone(), start, call: None, unfinished: None, unfinished_offsets: 0..0 }
     }
 }
 
 impl Processor {
+    /// Asks for at most `records_max` records at a time. The broker holds a smaller batch back for up to `wait_max`, which
+    /// may be 30 seconds at most. Brokers before version 0.14 choose the size themselves.
+    ///
+    /// # Panics
+    /// If `records_max` is zero, or the processor has joined its group.
+    #[must_use]
+    pub fn with_batches(mut self, records_max: usize, wait_max: Duration) -> Processor {
+        assert!(records_max > 0, "a batch needs room for a record");
+        assert!(self.call.is_none(), "options are set before `next`");
+        self.start.max_records = i32::try_from(records_max).unwrap_or(i32::MAX);
+        self.start.max_wait_ms = i32::try_from(wait_max.as_millis()).unwrap_or(i32::MAX);
+        self
+    }
+
+    /// Sets how long one batch may take while another member waits for a partition. Default: that of the group.
+    ///
+    /// # Panics
+    /// If the processor has joined its group.
+    #[must_use]
+    pub fn with_rebalance_timeout(mut self, timeout: Duration) -> Processor {
+        assert!(self.call.is_none(), "options are set before `next`");
+        self.start.rebalance_timeout_ms = i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX);
+        self
+    }
+
     /// The next records of one partition; there may be none. If the last ones were not finished, the group gets them again.
     ///
     /// Waits for as long as no broker can be reached. The future can be dropped at any time.
@@ -77,6 +106,8 @@ impl Processor {
         broker: &Connection,
         response: ReceiveResponse,
     ) -> Result<ReceiveResponse, ClientError> {
+        let first_offset = response.records.first().map_or(response.next_offset, |record| record.offset);
+        self.unfinished_offsets = first_offset..response.next_offset;
         self.unfinished.clone_from(&response.commit);
         if self.unfinished.is_none() {
             self.call = None;
@@ -98,12 +129,51 @@ impl Processor {
         results: impl IntoIterator<Item = (impl AsRef<str>, ProducerRecord)>,
     ) -> Result<bool, ClientError> {
         let commit = self.unfinished.clone().expect("`finish` follows `next`");
+        let is_stored = self.store(results, commit).await?;
+        if is_stored {
+            self.unfinished = None;
+            self.send(Action::Processed(Processed {}));
+        }
+        Ok(is_stored)
+    }
+
+    /// Like [`Processor::finish`], but only for the records up to and including the one at `offset`. Use this if the
+    /// results of a batch are too large for one request, and end the batch with `finish`. After anything but true, the
+    /// batch is over: continue with [`Processor::next`].
+    ///
+    /// # Panics
+    /// If `offset` is not among the unfinished records.
+    pub async fn finish_through(
+        &mut self,
+        offset: i64,
+        results: impl IntoIterator<Item = (impl AsRef<str>, ProducerRecord)>,
+    ) -> Result<bool, ClientError> {
+        assert!(
+            self.unfinished_offsets.contains(&offset),
+            "offset {offset} is not among the unfinished records"
+        );
+        // The batch and the call are put back only on success. Otherwise a later commit could pass over this part.
+        let whole = self.unfinished.take().expect("`finish_through` follows `next`");
+        let call = self.call.take();
+
+        let mut part = whole.clone();
+        part.offsets.iter_mut().for_each(|next| next.next_offset = offset + 1);
+        let is_stored = self.store(results, part).await?;
+        if is_stored {
+            self.unfinished = Some(whole);
+            self.unfinished_offsets.start = offset + 1;
+            self.call = call;
+        }
+        Ok(is_stored)
+    }
+
+    async fn store(
+        &mut self,
+        results: impl IntoIterator<Item = (impl AsRef<str>, ProducerRecord)>,
+        commit: GroupOffsets,
+    ) -> Result<bool, ClientError> {
         match self.client.produce_atomic(results, KeyedOptions::default().with_commit(commit)).await {
-            Ok(_) => {
-                self.unfinished = None;
-                self.send(Action::Processed(Processed {}));
-                Ok(true)
-            }
+            Ok(_) => Ok(true),
             Err(error) if error.may_pass() || error.reason() == ErrorReason::FencedEpoch => {
                 self.call = None;
                 Ok(false)

@@ -55,6 +55,16 @@ impl Default for QueueOptions {
     }
 }
 
+/// Where the brokers keep the locks of a queue consumer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Locks {
+    /// In the partition's log, so that records in progress stay locked when the consumer's broker restarts.
+    Durable,
+    /// In memory, which saves a write for each batch. Records in progress come again when the consumer's broker restarts.
+    InMemory,
+}
+
 /// What [`QueueConsumer::next_event`] returns.
 #[derive(Debug)]
 pub enum QueueEvent {
@@ -69,6 +79,9 @@ pub enum QueueEvent {
 /// The consumer renews the lock of a record for as long as the application keeps its `lock_token`, or a clone of it,
 /// up to [`QueueOptions::hold_max`]. It does so on a thread of the library, so the application may block. A record whose
 /// token is dropped without an ack comes again when its lock expires.
+///
+/// When its broker shuts down, the consumer continues on another one and keeps the records that the application has
+/// taken, from level 14 of the cluster on. If it is dropped after that, those records wait until their locks expire.
 ///
 /// When its broker fails, the consumer continues on another one. The records that it held then come again, to it or to
 /// another worker, unless their acks are there first. The same happens to those of a consumer that is dropped.
@@ -89,6 +102,17 @@ impl Client {
         topics: impl IntoIterator<Item = impl AsRef<str>>,
         options: QueueOptions,
     ) -> Result<QueueConsumer, ClientError> {
+        self.queue_consumer_with_locks(group, topics, options, Locks::Durable).await
+    }
+
+    /// Like [`Client::queue_consumer`], which uses [`Locks::Durable`].
+    pub async fn queue_consumer_with_locks(
+        &self,
+        group: &str,
+        topics: impl IntoIterator<Item = impl AsRef<str>>,
+        options: QueueOptions,
+        locks: Locks,
+    ) -> Result<QueueConsumer, ClientError> {
         let start = StreamingPullStart {
             group: group.to_owned(),
             topics: topics.into_iter().map(|topic| topic.as_ref().to_owned()).collect(),
@@ -99,7 +123,7 @@ impl Client {
             first_limit: None,
             filter: None,
         };
-        let stream = Stream::new(self.clone(), start, options.reconnect_timeout);
+        let stream = Stream::new(self.clone(), start, locks, options.reconnect_timeout);
         let task = Task::spawn(stream, State::new(options));
         task.wait_for(|state| state.has_started().then_some(())).await?;
         Ok(QueueConsumer { client: self.clone(), task, failure: None })

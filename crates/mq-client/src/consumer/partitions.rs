@@ -8,26 +8,28 @@ use mq_proto::v1::{
     OffsetReset, OffsetSpec, Release, Revoked, Seek, TopicPartition, consume_request::Action,
     offset_spec::Spec,
 };
+use tokio::time::Instant;
 
-use super::ConsumerEvent;
+use super::{ConsumerEvent, inbox::Inbox};
 use crate::{
     error::{ClientError, Failure},
     reader::with_partition,
 };
 
+/// Credit is granted for several small responses together. A grant for each would double the number of messages.
+const GRANTS_PER_CREDIT: i64 = 4;
+
 /// A topic's id and a partition's number. A name may pass to another topic, where the offsets mean nothing.
-type Key = (Bytes, i32);
+pub(super) type Key = (Bytes, i32);
 
 #[derive(Debug, Default)]
 pub(super) struct Partitions {
     progress: BTreeMap<Key, Progress>,
     /// Events other than records and resets. The application gets them first.
     notices: VecDeque<ConsumerEvent>,
-    /// Responses that the application has not taken yet. The credit limits them. A reset waits here as a response
-    /// without records, so that the position moves exactly when the application is told.
-    records: VecDeque<(FetchedPartition, Option<OffsetReset>)>,
-    /// The partition whose records the application is working on, and its position before them.
-    unprocessed: Option<(Key, CommittedOffset)>,
+    pub(super) inbox: Inbox,
+    /// The partition whose records the application is working on.
+    working_on: Option<Key>,
     revoked: BTreeSet<Key>,
     /// Partitions whose new position the broker has yet to be told.
     sought: BTreeSet<Key>,
@@ -42,6 +44,8 @@ pub(super) struct Partitions {
 struct Progress {
     /// The offset after the last record that was returned.
     position: CommittedOffset,
+    /// Where the unprocessed records begin, while the application is working on this partition.
+    unprocessed: Option<CommittedOffset>,
     committed_offset: i64,
     /// The commits without a result, oldest first: their correlation ids and offsets.
     committing: VecDeque<(i64, i64)>,
@@ -50,8 +54,13 @@ struct Progress {
 }
 
 impl Progress {
+    /// The offset to commit.
+    fn processed(&self) -> &CommittedOffset {
+        self.unprocessed.as_ref().unwrap_or(&self.position)
+    }
+
     fn is_committed(&self) -> bool {
-        self.committing.is_empty() && self.committed_offset == self.position.next_offset
+        self.committing.is_empty() && self.committed_offset == self.processed().next_offset
     }
 
     /// Whether the group's offset is one that this member began at or has committed.
@@ -62,13 +71,14 @@ impl Progress {
 
 impl Partitions {
     pub(super) fn new(credit_bytes: i64) -> Partitions {
-        Partitions { credit_bytes, ..Partitions::default() }
+        let inbox = Inbox::new(credit_bytes - credit_bytes / GRANTS_PER_CREDIT);
+        Partitions { inbox, credit_bytes, ..Partitions::default() }
     }
 
     /// A new stream begins at these committed offsets. A partition continues at its own position instead, unless
     /// another member or an operator has moved the offset meanwhile.
     pub(super) fn joined(&mut self, offsets: Vec<CommittedOffset>) {
-        self.records.clear();
+        self.inbox.clear();
         self.sought.clear();
         self.credit_to_return_bytes = 0;
         let mut lost: BTreeSet<Key> = self.progress.keys().cloned().collect();
@@ -80,7 +90,7 @@ impl Partitions {
                     (kept.committed_offset, kept.seek) = (offset.next_offset, 0);
                     kept.committing.clear();
                     lost.remove(&key);
-                    self.sought.extend((!kept.is_committed()).then_some(key));
+                    self.sought.extend((kept.position.next_offset != offset.next_offset).then_some(key));
                 }
                 _ => added.push(offset),
             }
@@ -98,8 +108,9 @@ impl Partitions {
         for position in added {
             let (key, committed_offset) = (key(position.topic_partition.as_ref()), position.next_offset);
             let position = CommittedOffset { metadata: String::new(), ..position };
-            self.progress
-                .insert(key, Progress { position, committed_offset, committing: VecDeque::new(), seek: 0 });
+            let committing = VecDeque::new();
+            let progress = Progress { position, unprocessed: None, committed_offset, committing, seek: 0 };
+            self.progress.insert(key, progress);
         }
     }
 
@@ -122,7 +133,7 @@ impl Partitions {
         let is_current =
             self.progress.get(&key).is_some_and(|progress| progress.seek == fetched.correlation_id);
         match is_current && !self.sought.contains(&key) {
-            true => self.records.push_back((fetched, reset)),
+            true => self.inbox.push(fetched, reset, Instant::now()),
             false => self.credit_to_return_bytes += i64::from(fetched.credit_bytes),
         }
     }
@@ -150,45 +161,63 @@ impl Partitions {
                 }
             }
         }
-        if let Some(error) = error.map(ClientError::from) {
-            self.commit_error = Some(error.clone());
-            self.notices.retain(|notice| !matches!(notice, ConsumerEvent::CommitFailed(_)));
-            self.notices.push_back(ConsumerEvent::CommitFailed(error));
+        if let Some(error) = error {
+            self.commit_failed(error.into());
         }
+    }
+
+    pub(super) fn commit_failed(&mut self, error: ClientError) {
+        self.commit_error = Some(error.clone());
+        self.notices.retain(|notice| !matches!(notice, ConsumerEvent::CommitFailed(_)));
+        self.notices.push_back(ConsumerEvent::CommitFailed(error));
     }
 
     pub(super) fn next_notice(&mut self) -> Option<ConsumerEvent> {
         self.notices.pop_front()
     }
 
-    pub(super) fn has_records(&self) -> bool {
-        !self.records.is_empty()
-    }
-
     /// Takes the next response for the application, and moves its partition's position past it.
     pub(super) fn next_records(&mut self) -> Option<Result<ConsumerEvent, ClientError>> {
-        let (fetched, reset) = self.records.pop_front()?;
+        let (fetched, reset) = self.inbox.pop(Instant::now())?;
         self.credit_to_return_bytes += i64::from(fetched.credit_bytes);
         if let Some(error) = fetched.error {
             let named = fetched.topic_partition.unwrap_or_default();
             return Some(Err(with_partition(error.into(), &(named.topic, named.partition))));
         }
         let key = key(fetched.topic_partition.as_ref());
-        let position = &mut self.progress.get_mut(&key)?.position;
-        self.unprocessed = reset.is_none().then(|| (key, position.clone()));
+        let Progress { position, unprocessed, .. } = self.progress.get_mut(&key)?;
+        if reset.is_none() {
+            *unprocessed = Some(position.clone());
+            self.working_on = Some(key);
+        }
         (position.next_offset, position.leader_epoch) = (fetched.next_offset, fetched.leader_epoch);
         Some(Ok(reset.map_or(ConsumerEvent::Records(fetched), ConsumerEvent::Reset)))
     }
 
     pub(super) fn mark_processed(&mut self) {
-        self.unprocessed = None;
+        if let Some(progress) = self.working_on.take().and_then(|key| self.progress.get_mut(&key)) {
+            progress.unprocessed = None;
+        }
     }
 
-    /// Keeps the records that the application is working on out of the last commit.
-    pub(super) fn rewind_unprocessed(&mut self) {
-        if let Some((key, before)) = self.unprocessed.take() {
-            self.progress.entry(key).and_modify(|progress| progress.position = before);
+    /// Marks the records that the application is working on as processed, up to and including this offset.
+    pub(super) fn mark_processed_through(&mut self, offset: i64) -> Result<(), ClientError> {
+        let invalid = || {
+            let message = format!("offset {offset} is not among the records that are being processed");
+            refusal(ErrorReason::InvalidRequest, message)
+        };
+        let key = self.working_on.as_ref().ok_or_else(invalid)?;
+        let Some(Progress { position, unprocessed: Some(first), .. }) = self.progress.get_mut(key) else {
+            return Err(lost_before_commit());
+        };
+        // The last processed offset is valid, so that a commit can be repeated.
+        if !(first.next_offset - 1..position.next_offset).contains(&offset) {
+            return Err(invalid());
         }
+
+        first.next_offset = offset + 1;
+        first.leader_epoch = 0;
+        Ok(())
     }
 
     pub(super) fn seek(&mut self, topic: &str, partition: i32, offset: i64) -> bool {
@@ -200,7 +229,9 @@ impl Partitions {
         };
         (position.next_offset, position.leader_epoch) = (offset, 0);
         let key = key(position.topic_partition.as_ref());
-        self.unprocessed.take_if(|(unprocessed, _)| *unprocessed == key);
+        if self.working_on.as_ref() == Some(&key) {
+            self.mark_processed();
+        }
         self.drop_records(&[key.clone()].into());
         self.sought.insert(key);
         true
@@ -218,10 +249,13 @@ impl Partitions {
     pub(super) fn commit(&mut self) -> Option<Action> {
         self.last_correlation_id += 1;
         let (correlation_id, mut offsets) = (self.last_correlation_id, Vec::new());
-        for Progress { position, committed_offset, committing, .. } in self.progress.values_mut() {
-            if position.next_offset != committing.back().map_or(*committed_offset, |&(_, offset)| offset) {
-                committing.push_back((correlation_id, position.next_offset));
-                offsets.push(position.clone());
+        for progress in self.progress.values_mut() {
+            let next_offset = progress.processed().next_offset;
+            if next_offset
+                != progress.committing.back().map_or(progress.committed_offset, |&(_, offset)| offset)
+            {
+                progress.committing.push_back((correlation_id, next_offset));
+                offsets.push(progress.processed().clone());
             }
         }
         (!offsets.is_empty()).then_some(Action::Commit(CommitOffsets { correlation_id, offsets }))
@@ -251,9 +285,8 @@ impl Partitions {
         (!partitions.is_empty()).then_some(Action::Seek(Seek { correlation_id, partitions }))
     }
 
-    /// Credit is granted for several small responses together. A grant for each would double the number of messages.
     pub(super) fn take_credit(&mut self) -> Option<Action> {
-        let is_due = self.credit_to_return_bytes > self.credit_bytes / 4;
+        let is_due = self.credit_to_return_bytes > self.credit_bytes / GRANTS_PER_CREDIT;
         is_due.then(|| Action::Credit(Credit { bytes: std::mem::take(&mut self.credit_to_return_bytes) }))
     }
 
@@ -261,9 +294,7 @@ impl Partitions {
         self.revoked.retain(|key| !keys.contains(key));
         let lost: Vec<_> = keys.iter().filter_map(|key| self.progress.remove(key)).collect();
         if !lost.iter().all(Progress::is_committed) {
-            let message = "the member has lost partitions before their offsets were committed".to_owned();
-            let failure = Failure { reason: ErrorReason::UnknownMember, message, ..Failure::default() };
-            self.commit_error = Some(ClientError::Refused(Box::new(failure)));
+            self.commit_error = Some(lost_before_commit());
         }
         if !lost.is_empty() {
             let named = lost.into_iter().filter_map(|progress| progress.position.topic_partition);
@@ -272,14 +303,19 @@ impl Partitions {
     }
 
     fn drop_records(&mut self, keys: &BTreeSet<Key>) {
-        self.records.retain(|(fetched, _)| {
-            let is_dropped = keys.contains(&key(fetched.topic_partition.as_ref()));
-            self.credit_to_return_bytes += if is_dropped { i64::from(fetched.credit_bytes) } else { 0 };
-            !is_dropped
-        });
+        self.credit_to_return_bytes += self.inbox.remove(keys);
     }
 }
 
-fn key(named: Option<&TopicPartition>) -> Key {
+fn refusal(reason: ErrorReason, message: String) -> ClientError {
+    ClientError::Refused(Box::new(Failure { reason, message, ..Failure::default() }))
+}
+
+fn lost_before_commit() -> ClientError {
+    let message = "the member has lost partitions before their offsets were committed";
+    refusal(ErrorReason::UnknownMember, message.to_owned())
+}
+
+pub(super) fn key(named: Option<&TopicPartition>) -> Key {
     named.map(|named| (named.topic_id.clone(), named.partition)).unwrap_or_default()
 }

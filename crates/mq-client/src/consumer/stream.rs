@@ -38,11 +38,12 @@ pub(super) struct Stream {
     retry_at: Instant,
 }
 
-#[expect(clippy::large_enum_variant, reason = "it is never stored, and the large variant is the usual one")]
 pub(super) enum Received {
     /// A new call has joined the group. The member has these partitions, and no others.
     Joined(Vec<CommittedOffset>),
     Event(Event),
+    /// The group has removed the member for being too slow. The next call joins again.
+    Evicted(ClientError),
     Nothing,
 }
 
@@ -143,7 +144,7 @@ impl Stream {
         };
         if may_retry && self.joining_since.get_or_insert_with(Instant::now).elapsed() < self.reconnect_timeout
         {
-            return Ok(Received::Nothing);
+            return Ok(if error.is_eviction() { Received::Evicted(error) } else { Received::Nothing });
         }
         self.joining_since = None;
         Err(error)

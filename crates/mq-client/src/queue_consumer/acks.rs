@@ -69,6 +69,11 @@ impl Acks {
         self.unanswered.iter().any(|it| it.number.is_none() && it.ack.action() == AckAction::Return)
     }
 
+    /// Whether any ack other than the consumer's own renewals is unanswered.
+    pub(super) fn is_pending(&self) -> bool {
+        !self.is_flushed() || self.is_returning()
+    }
+
     /// Hands the unsent acks to `send`, until it returns false.
     pub(super) fn send(&mut self, mut send: impl FnMut(StreamingAck) -> bool) {
         while let Some(Unanswered { correlation_id, ack, .. }) = self.unanswered.get(self.sent_count)
@@ -102,9 +107,9 @@ impl Acks {
         self.result.take()
     }
 
-    /// The application's acks go to the next call: lock tokens are valid on every broker.
+    /// The application's acks and the returns go to the next call: lock tokens are valid on every broker.
     pub(super) fn call_ended(&mut self) {
-        self.unanswered.retain(|it| it.number.is_some());
+        self.unanswered.retain(|it| it.number.is_some() || it.ack.action() == AckAction::Return);
         self.sent_count = 0;
     }
 }

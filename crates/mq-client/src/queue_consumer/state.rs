@@ -35,9 +35,13 @@ pub(super) struct State {
     wants_records: bool,
     is_closing: bool,
     call: Call,
+    /// Records that the application took from earlier calls. They stay locked if their broker has shut down, and take no
+    /// room in the present call.
+    carried: TakenRecords,
+    shortest_lock: Option<Duration>,
 }
 
-/// What belongs to the present call. When that ends, the broker releases its records.
+/// What belongs to the present call.
 #[derive(Debug, Default)]
 struct Call {
     has_started: bool,
@@ -52,7 +56,6 @@ struct Call {
     is_resending: bool,
     prefetched: VecDeque<Prefetched>,
     taken: TakenRecords,
-    shortest_lock: Option<Duration>,
 }
 
 /// Records of one partition that the application has not taken yet.
@@ -74,6 +77,8 @@ impl State {
             wants_records: true,
             is_closing: false,
             call: Call::default(),
+            carried: TakenRecords::default(),
+            shortest_lock: None,
         }
     }
 
@@ -113,12 +118,16 @@ impl State {
 
     /// Takes an ack of the application, and returns its number.
     pub(super) fn acknowledge(&mut self, ack: Ack, now: Instant) -> i64 {
-        let (taken, tokens) = (&mut self.call.taken, ack.lock_tokens.iter());
-        match ack.action() {
-            AckAction::Renew => tokens.for_each(|token| taken.extend(token, ack.delay_ms.map(duration), now)),
-            // The broker refuses it.
-            AckAction::Unspecified => {}
-            _ => tokens.for_each(|token| taken.remove(token)),
+        for taken in [&mut self.call.taken, &mut self.carried] {
+            let tokens = ack.lock_tokens.iter();
+            match ack.action() {
+                AckAction::Renew => {
+                    tokens.for_each(|token| taken.extend(token, ack.delay_ms.map(duration), now));
+                }
+                // The broker refuses it.
+                AckAction::Unspecified => {}
+                _ => tokens.for_each(|token| taken.remove(token)),
+            }
         }
         self.acks.add(Author::Application, ack)
     }
@@ -132,13 +141,16 @@ impl State {
         self.stop();
         self.is_closing = true;
         self.give_back();
+
+        // The end of the present call would not release these.
+        let carried = std::mem::take(&mut self.carried);
+        self.acks.add(Author::Consumer, ack(AckAction::Return, carried.into_tokens()));
     }
 
     /// Whether the call can end without costing a record an attempt, except those that the application has kept.
     pub(super) fn is_drained(&self) -> bool {
-        self.acks.is_flushed()
-            && !self.acks.is_returning()
-            && (self.call.has_stopped || !self.call.has_started)
+        let has_returned_all = self.call.has_stopped && !self.acks.is_returning();
+        self.acks.is_flushed() && (has_returned_all || !self.call.has_started)
     }
 
     fn give_back(&mut self) {
@@ -157,7 +169,7 @@ impl State {
             Event::Acked(result) => {
                 self.forget_lost(&result);
                 self.acks.answer(result);
-                self.call.is_resending &= !self.acks.is_flushed();
+                self.call.is_resending = self.call.is_resending && self.acks.is_pending();
             }
         }
     }
@@ -165,7 +177,7 @@ impl State {
     fn prefetch(&mut self, locked: LockedRecords, now: Instant) {
         let LockedRecords { topic_partition, deliveries, lock_ms } = locked;
         let lock = Lock { duration: duration(lock_ms), expires_at: now + duration(lock_ms) };
-        self.call.shortest_lock = Some(lock.duration.min(self.call.shortest_lock.unwrap_or(Duration::MAX)));
+        self.shortest_lock = Some(lock.duration.min(self.shortest_lock.unwrap_or(Duration::MAX)));
         if !deliveries.is_empty() {
             let deliveries = deliveries.into();
             self.call.prefetched.push_back(Prefetched { topic_partition, deliveries, lock, arrived_at: now });
@@ -183,6 +195,7 @@ impl State {
         }
         for token in &lost {
             self.call.taken.remove(token);
+            self.carried.remove(token);
         }
         self.call.prefetched.retain_mut(|prefetched| {
             prefetched.deliveries.retain(|delivery| !lost.contains(&delivery.lock_token));
@@ -192,18 +205,24 @@ impl State {
 
     /// The limit for a call that is about to be opened.
     pub(super) fn first_limit(&mut self) -> i32 {
-        self.call.is_resending = !self.acks.is_flushed();
-        if self.call.is_resending { 0 } else { 1 }
+        self.call.is_resending = self.acks.is_pending();
+        if self.has_carried_over() { 0 } else { 1 }
+    }
+
+    /// Whether earlier calls have left locks to renew or acks to send.
+    pub(super) fn has_carried_over(&self) -> bool {
+        self.carried.count() > 0 || self.acks.is_pending()
     }
 
     pub(super) fn call_ended(&mut self) {
-        self.call = Call::default();
+        self.give_back();
+        self.carried.append(std::mem::take(&mut self.call).taken);
         self.acks.call_ended();
     }
 
     /// How often [`State::tick`] must be called.
     pub(super) fn tick_interval(&self) -> Duration {
-        (self.call.shortest_lock.unwrap_or(Duration::MAX) / 6).clamp(TICK_INTERVAL_MIN, TICK_INTERVAL_MAX)
+        (self.shortest_lock.unwrap_or(Duration::MAX) / 6).clamp(TICK_INTERVAL_MIN, TICK_INTERVAL_MAX)
     }
 
     /// Gives back the records that have waited too long, and renews the locks that are due.
@@ -226,6 +245,9 @@ impl State {
         // A clone of the application's token would look like the application holding it.
         let mut renew = |token: &[u8], lock| due.entry(lock).or_default().push(Bytes::copy_from_slice(token));
         self.call.taken.renew(self.options.hold_max, now, &mut renew);
+        if self.call.has_started {
+            self.carried.renew(self.options.hold_max, now, &mut renew);
+        }
         for Prefetched { deliveries, lock, .. } in &mut self.call.prefetched {
             if lock.renew_if_due(now) {
                 deliveries.iter().for_each(|delivery| renew(&delivery.lock_token, lock.duration));

@@ -7,7 +7,9 @@ use mq_proto::v1::{
     streaming_pull_request::Action, streaming_pull_response::Event,
 };
 use tokio::time::{Instant, sleep_until};
+use tonic::{Request, metadata::MetadataValue};
 
+use super::Locks;
 use crate::{
     call::{Call, drain},
     client::Client,
@@ -20,6 +22,7 @@ use crate::{
 pub(super) struct Stream {
     client: Client,
     start: StreamingPullStart,
+    locks: Locks,
     reconnect_timeout: Duration,
     call: Option<Call<StreamingPullRequest, StreamingPullResponse>>,
     /// Since when the consumer has been trying to start a call.
@@ -28,10 +31,16 @@ pub(super) struct Stream {
 }
 
 impl Stream {
-    pub(super) fn new(client: Client, start: StreamingPullStart, reconnect_timeout: Duration) -> Stream {
+    pub(super) fn new(
+        client: Client,
+        start: StreamingPullStart,
+        locks: Locks,
+        reconnect_timeout: Duration,
+    ) -> Stream {
         Stream {
             client,
             start,
+            locks,
             reconnect_timeout,
             call: None,
             starting_since: None,
@@ -81,7 +90,15 @@ impl Stream {
         self.starting_since.get_or_insert_with(Instant::now);
         sleep_until(self.retry_at).await;
         let broker = self.client.brokers.best();
-        match Call::open(&self.client.brokers, &broker, rpc!(queue.streaming_pull)).await {
+        let locks = self.locks;
+        let begin = move |broker: Connection, actions| async move {
+            let mut request = Request::new(actions);
+            if locks == Locks::Durable {
+                request.metadata_mut().insert("mq-keep-locks", MetadataValue::from_static("true"));
+            }
+            broker.queue().streaming_pull(request).await
+        };
+        match Call::open(&self.client.brokers, &broker, begin).await {
             Ok(call) => self.call = Some(call),
             Err(error) => return self.failed(&broker, error),
         }

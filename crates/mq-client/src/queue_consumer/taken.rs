@@ -61,6 +61,15 @@ impl TakenRecords {
         }
     }
 
+    pub(super) fn append(&mut self, other: TakenRecords) {
+        self.older.extend(other.recent);
+        self.older.extend(other.older);
+    }
+
+    pub(super) fn into_tokens(self) -> impl Iterator<Item = Bytes> {
+        self.recent.into_iter().chain(self.older).map(|(token, _)| token)
+    }
+
     /// The application renews a lock itself.
     pub(super) fn extend(&mut self, token: &Bytes, duration: Option<Duration>, now: Instant) {
         self.older.extend(self.recent.drain(..));

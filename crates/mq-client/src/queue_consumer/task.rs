@@ -40,7 +40,8 @@ struct Inner {
     state: State,
     /// Why the stream has ended for good, until the application has been told.
     error: Option<ClientError>,
-    /// A stream is opened only while the application waits: it may create the queue anew, and locks records.
+    /// A stream may create the queue anew, and locks records. So one is opened only while the application waits, or to
+    /// finish the work of one that was interrupted.
     is_awaited: bool,
     must_end: bool,
 }
@@ -97,6 +98,7 @@ impl Task {
 
 async fn run(mut stream: Stream, shared: Arc<Shared>) {
     let mut ticked_at = Instant::now();
+    let mut must_resume = false;
     loop {
         let is_open = stream.is_open();
         let (tick_at, may_receive) = {
@@ -113,7 +115,7 @@ async fn run(mut stream: Stream, shared: Arc<Shared>) {
                 ticked_at = now;
             }
             inner.state.send_due(|action| stream.send(action));
-            (ticked_at + inner.state.tick_interval(), is_open || inner.is_awaited)
+            (ticked_at + inner.state.tick_interval(), is_open || inner.is_awaited || must_resume)
         };
         // An attempt to connect is not interrupted, or a busy application could keep it from ever succeeding.
         let received = tokio::select! {
@@ -125,6 +127,7 @@ async fn run(mut stream: Stream, shared: Arc<Shared>) {
         if !stream.is_open() {
             inner.state.call_ended();
             inner.is_awaited = false;
+            must_resume = received.is_ok() && inner.state.has_carried_over();
         }
         match received {
             Ok(Some(event)) => inner.state.receive(event, Instant::now()),

@@ -130,3 +130,83 @@ async fn closing_does_not_take_back_a_reset_that_the_application_was_told_of() {
     second.close().await.unwrap();
     assert_eq!(committed(&running).await, [1]);
 }
+
+async fn append(running: &Connected, partition: i32, count: usize) {
+    let producer = running.producer().await;
+    let sent = futures::future::join_all((0..count).map(|_| send(&producer, Some(partition), "a"))).await;
+    assert!(sent.iter().all(Result::is_ok));
+}
+
+async fn join_with_batches(client: &Client, records_max: usize, wait_max: Duration) -> Consumer {
+    let options = ConsumerOptions { session_timeout: LONG, ..Default::default() };
+    client.consumer("g", ["t"], options).await.unwrap().with_batches(records_max, wait_max)
+}
+
+async fn next_offsets(consumer: &mut Consumer) -> Vec<i64> {
+    within(consumer.next()).await.unwrap().records.iter().map(|record| record.offset).collect()
+}
+
+#[tokio::test]
+async fn responses_are_split_and_joined_into_batches_and_only_returned_records_are_committed() {
+    let running = start().await;
+    running.create(2).await;
+    append(&running, 0, 1).await;
+    append(&running, 1, 5).await;
+    let mut consumer = join_with_batches(&running.client, 3, LONG).await;
+    assert_eq!(next_offsets(&mut consumer).await, [0, 1, 2]);
+    consumer.commit().await.unwrap();
+    assert_eq!(committed(&running).await, [0, 3]);
+    assert_eq!(pass(&running, &mut consumer, 1).await, [3, 4, 5]);
+
+    let mut impatient = consumer.with_batches(3, Duration::from_millis(50));
+    assert_eq!(next_offsets(&mut impatient).await, [0]);
+    assert_eq!(pass(&running, &mut impatient, 1).await, [6]);
+}
+
+#[tokio::test]
+async fn a_batch_does_not_wait_for_records_that_the_credit_has_no_room_for() {
+    let running = start().await;
+    running.create(1).await;
+    let mut consumer = join(&running.client, None).await.with_batches(3, LONG);
+    assert_eq!(pass(&running, &mut consumer, 0).await, [0]);
+    assert_eq!(pass(&running, &mut consumer, 0).await, [1]);
+}
+
+#[tokio::test]
+async fn the_next_member_begins_after_the_committed_part_of_a_batch() {
+    let running = start().await;
+    running.create(1).await;
+    append(&running, 0, 8).await;
+    let mut first = join_with_batches(&running.client, 3, LONG).await;
+    assert_eq!(next_offsets(&mut first).await, [0, 1, 2]);
+    first.commit_through(0).await.unwrap();
+    assert_eq!(committed(&running).await, [1]);
+
+    assert_eq!(next_offsets(&mut first).await, [3, 4, 5]);
+    for outside in [1, 6] {
+        assert_eq!(first.commit_through(outside).await.unwrap_err().name(), "INVALID_REQUEST");
+    }
+    first.commit_through(4).await.unwrap();
+    first.close().await.unwrap();
+
+    let mut second = join_with_batches(&running.client, 3, LONG).await;
+    assert_eq!(next_offsets(&mut second).await, [5, 6, 7]);
+}
+
+#[tokio::test]
+async fn a_member_that_was_too_slow_is_told_which_setting_to_raise() {
+    let running = start().await;
+    running.create(2).await;
+    let options = ConsumerOptions { rebalance_timeout: Duration::from_secs(1), ..Default::default() };
+    let mut slow = running.client.consumer("g", ["t"], options).await.unwrap();
+    pass(&running, &mut slow, 0).await;
+
+    let _waiting = join(&running.client, None).await;
+    eventually(async || {
+        let members = running.client.describe_group("g").await.unwrap().members;
+        require(members.len() == 1, "the slow member is still there")
+    })
+    .await;
+    let error = within(slow.next()).await.unwrap_err();
+    assert!(error.to_string().contains("rebalance_timeout_ms"), "{error}");
+}

@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test ends where it cannot go on")]
 
+use std::time::Duration;
+
 use mq_client::{Processor, ProducerRecord, v1};
 use mq_testkit::within;
 
@@ -48,5 +50,23 @@ async fn a_processor_that_has_lost_its_partition_stores_nothing_and_goes_on() {
 
     assert!(!finish(&mut processor).await);
     assert_eq!(next_offset(&mut processor).await, 0);
+    assert!(finish(&mut processor).await);
+}
+
+#[tokio::test]
+async fn only_the_unfinished_part_of_a_batch_comes_again() {
+    let (running, first) = with_first_record().await;
+    drop(first);
+    send(&running.producer().await, None, "c").await.unwrap();
+    let mut processor = running.client.processor("h", ["t"]).with_batches(2, Duration::from_secs(30));
+    assert_eq!(within(processor.next()).await.unwrap().records.len(), 2);
+    assert!(processor.finish_through(0, [("u", ProducerRecord::value("part"))]).await.unwrap());
+    assert_eq!(next_offset(&mut processor).await, 1);
+
+    let failed = processor.finish_through(1, [("missing", ProducerRecord::value("part"))]).await;
+    assert_eq!(failed.unwrap_err().name(), "UNKNOWN_TOPIC");
+    assert_eq!(next_offset(&mut processor).await, 1);
+
+    assert!(processor.finish_through(1, [("u", ProducerRecord::value("part"))]).await.unwrap());
     assert!(finish(&mut processor).await);
 }

@@ -1,11 +1,12 @@
 //! Queue consumers against a real broker: what they hold, and what they leave to others.
 
-use std::time::Duration;
+use std::{net::TcpListener, time::Duration};
 
 use mq_client::{
-    Client, QueueConsumer, QueueOptions,
+    Client, Locks, QueueConsumer, QueueOptions,
     v1::{ConfigureQueueRequest, Delivery},
 };
+use mq_testkit::Running;
 use tokio::time::timeout;
 
 use crate::broker::{Connected, send, start};
@@ -21,6 +22,14 @@ async fn start_with(count: usize) -> Connected {
     let sent = futures::future::join_all((0..count).map(|_| send(&producer, None, "job"))).await;
     assert!(sent.iter().all(Result::is_ok));
     running
+}
+
+async fn serve_on(mut server: Running, socket: &TcpListener) -> Connected {
+    let listener = socket.try_clone().and_then(tokio::net::TcpListener::from_std).expect("it is open");
+    server.serve_on(Box::<mq_grpc::Grpc>::default(), Default::default(), vec![listener]);
+    let address = socket.local_addr().expect("it is bound").to_string();
+    let client = Client::connect([address], Default::default()).await.expect("it listens");
+    Connected { client, server }
 }
 
 async fn worker(client: &Client, lock: Duration) -> QueueConsumer {
@@ -73,4 +82,22 @@ async fn a_worker_that_is_stuck_keeps_only_what_it_has_taken() {
     assert!(rest.iter().all(|delivery| delivery.attempt == 1));
     stuck.accept(held.into_iter().map(|delivery| delivery.lock_token));
     stuck.close().await.expect("the locks are held");
+}
+
+#[tokio::test]
+async fn only_a_durable_lock_outlasts_the_restart_of_its_broker() {
+    for (locks, next_offset) in [(Locks::Durable, 1), (Locks::InMemory, 0)] {
+        // The socket stays bound during the restart, so that no other test can take its port.
+        let socket = mq_testkit::listen().await.0.into_std().expect("it is a socket");
+        let Connected { client, server } = serve_on(start_with(1).await.server, &socket).await;
+        let options = QueueOptions { lock: Duration::from_secs(3_600), ..QueueOptions::default() };
+        let mut worker =
+            client.queue_consumer_with_locks("g", ["t"], options, locks).await.expect("it starts");
+        let _in_progress = take(&mut worker, 1).await;
+
+        let running = serve_on(server.stop_and_drain().await.start().await, &socket).await;
+        send(&running.producer().await, None, "job").await.expect("it is stored");
+        let next = take(&mut worker, 1).await.swap_remove(0);
+        assert_eq!(next.record.map(|record| record.offset), Some(next_offset), "{locks:?}");
+    }
 }

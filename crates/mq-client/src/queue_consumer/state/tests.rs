@@ -222,8 +222,8 @@ fn a_new_call_gets_no_records_until_the_acks_of_the_last_one_are_answered() {
     let mut run = Run::start(true);
     run.deliver(1);
     let held = run.take();
-    run.state.call_ended();
     assert_eq!(run.state.first_limit(), 1);
+    run.state.call_ended();
     run.state.acknowledge(ack(AckAction::Accept, held), run.now);
     assert_eq!(run.state.first_limit(), 0);
     run.state
@@ -233,4 +233,21 @@ fn a_new_call_gets_no_records_until_the_acks_of_the_last_one_are_answered() {
     run.answer(&[]);
     assert!(run.take().is_empty());
     assert!(run.limit > Some(0));
+}
+
+#[test]
+fn a_new_call_renews_what_the_application_holds_and_returns_the_rest() {
+    let mut run = Run::start(true);
+    run.deliver(3);
+    let held = run.take();
+    run.state.call_ended();
+    assert!(run.state.has_carried_over());
+
+    run.state.receive(Event::Started(StreamingPullStarted::default()), run.now);
+    run.pass(LOCK / 2);
+    assert_eq!(run.sent(AckAction::Return), ["2", "3"]);
+    assert_eq!(run.sent(AckAction::Renew), held);
+
+    run.answer(&["1"]);
+    assert!(!run.state.has_carried_over());
 }

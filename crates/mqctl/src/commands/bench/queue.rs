@@ -8,7 +8,7 @@ use std::{
 };
 
 use mq_client::{
-    ClientError, QueueConsumer, QueueEvent, QueueOptions,
+    ClientError, Locks, QueueConsumer, QueueEvent, QueueOptions,
     v1::{AckResult, ConfigureQueueRequest, Delivery, LockedRecords},
 };
 use tokio::sync::Semaphore;
@@ -58,7 +58,9 @@ async fn measure(session: &Session, args: BenchQueue, run: u32, group: &str) -> 
         bytes_max: args.backlog as u64,
         ..QueueOptions::default()
     };
-    let consumer = session.call(session.client.queue_consumer(group, [&load.args.topic], options)).await?;
+    let starting =
+        session.client.queue_consumer_with_locks(group, [&load.args.topic], options, Locks::InMemory);
+    let consumer = session.call(starting).await?;
     let worker =
         Worker { load: &load, consumer, sequences: Sequences::new(true), unanswered: VecDeque::new() };
     let senders = Senders::open(session, &load).await?;
