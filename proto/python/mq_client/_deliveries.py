@@ -67,17 +67,25 @@ def resolve(deliveries: list[Delivery], outcome: Outcome) -> None:
 
 def resolve_in_loop(futures: list[asyncio.Future[Sent]], outcome: Outcome) -> None:
     def set_all() -> None:
-        for index, future in enumerate(futures):
+        if isinstance(outcome, Exception):
+            for future in futures:
+                if not future.done():
+                    future.set_exception(outcome)
+                    future.exception()  # the failure is logged once, and asyncio would log it for each record
+            return
+
+        topic, partition, first_offset = outcome
+        make = tuple.__new__  # several times as fast as the constructor of a NamedTuple
+        for offset, future in enumerate(futures, first_offset):
             if not future.done():
-                _set(future, outcome, index)
+                future.set_result(make(Sent, (topic, partition, offset)))
 
     with suppress(RuntimeError):  # the loop is closed
         futures[-1].get_loop().call_soon_threadsafe(set_all)
 
 
-def _set(future: Future[Sent] | asyncio.Future[Sent], outcome: Outcome, index: int) -> None:
+def _set(future: Future[Sent], outcome: Outcome, index: int) -> None:
     if isinstance(outcome, Sent):
         future.set_result(Sent(outcome.topic, outcome.partition, outcome.offset + index))
     else:
         future.set_exception(outcome)
-        future.exception()  # the failure is logged once, and asyncio would log it for each record

@@ -10,9 +10,11 @@ from __future__ import annotations
 import math
 import random
 import time
+from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Callable
 from contextlib import suppress
+from itertools import accumulate
 from queue import SimpleQueue
 from typing import Any, Optional
 
@@ -26,6 +28,7 @@ from ._partitioner import partitions_of
 
 _THREAD_COUNT_MAX = 16
 _BATCH_BYTES_MAX = 900_000
+_BATCH_COUNT_MAX = 10_000
 #: The memory of a buffered record and its future besides the data, in bytes.
 _RECORD_OVERHEAD_BYTES = 400
 #: How long a topic's number of partitions is trusted, in seconds.
@@ -215,13 +218,9 @@ class Outbox(Background):
                 target.entries += share
 
     def _send_batch(self, lane: _PartitionLane) -> None:
-        records: list[bytes] = []
-        batch_bytes = 0
-        for _, record, _, _, _ in lane.entries[:]:
-            if records and batch_bytes + len(record) >= lane.batch_bytes_max:
-                break
-            records.append(record)
-            batch_bytes += len(record)
+        records = [record for _, record, _, _, _ in lane.entries[:_BATCH_COUNT_MAX]]
+        sizes = list(accumulate(map(len, records)))
+        del records[max(bisect_left(sizes, lane.batch_bytes_max), 1) :]
 
         is_new = lane.identity is None
         identity = lane.identity or self._call(_calls.init_producer())
@@ -233,7 +232,7 @@ class Outbox(Background):
             if error.may_pass or error.outcome_unknown:
                 raise  # the records behind these fail too, since they could overtake them
             if error.reason == "BATCH_TOO_LARGE" and len(records) > 1:
-                lane.batch_bytes_max = batch_bytes // 2
+                lane.batch_bytes_max = sizes[len(records) - 1] // 2
             elif is_new or error.reason not in _STALE_IDENTITY_REASONS:
                 self._complete(lane, len(records), error)
             return

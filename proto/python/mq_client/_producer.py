@@ -6,6 +6,7 @@ import asyncio
 import copy
 from collections.abc import Iterable, Mapping
 from concurrent.futures import Future
+from functools import lru_cache
 from typing import Any, Union
 
 from ._deliveries import Delivery, Sent
@@ -17,6 +18,7 @@ Headers = Union[Mapping[str, _HeaderValue], Iterable[tuple[str, _HeaderValue]]]
 
 #: A task that only sends must let the event loop run now and then, or results would pile up there without a limit.
 _SENDS_PER_TURN = 5_000
+_PREFIX_COUNT_MAX = 4_096
 
 
 class Producer:
@@ -110,12 +112,34 @@ class AsyncProducer:
         self._outbox.begin_close()
 
 
+@lru_cache(_PREFIX_COUNT_MAX)
+def _key_prefix(length: int) -> bytes:
+    """What precedes a key of this length in an encoded record."""
+    return Record(key=bytes(length)).SerializeToString().removesuffix(bytes(length))
+
+
+@lru_cache(_PREFIX_COUNT_MAX)
+def _value_prefix(length: int) -> bytes:
+    return Record(value=bytes(length)).SerializeToString().removesuffix(bytes(length))
+
+
 def _encode(
     value: Sendable | None, key: bytes | str | None, headers: Headers | None, partition: int | None
 ) -> tuple[bytes, bytes | None]:
     """The encoded mq.v1.Record, which takes far less memory than the message, and its key."""
     if partition is not None and not (isinstance(partition, int) and 0 <= partition < 2**31):
         raise ValueError(f"partition is {partition!r}; expected 0 or more, or None to let the key choose")
+
+    if type(value) is str:
+        value = value.encode()
+    if type(key) is str:
+        key = key.encode()
+    if headers is None and type(value) is bytes:
+        # The common case needs no message, which would cost twice as much.
+        if key is None:
+            return _value_prefix(len(value)) + value, None
+        if type(key) is bytes:
+            return b"".join((_key_prefix(len(key)), key, _value_prefix(len(value)), value)), key
 
     record: Any
     if isinstance(value, Record):
