@@ -1,0 +1,141 @@
+"""Workers on queues, and `Queue`: which jobs are settled, and when."""
+
+import asyncio
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from mq_client import AsyncClient, Error, Queue
+from observe import PATIENCE, unsettled, wait_until
+
+
+def test_explicit_jobs_stay_unsettled_and_the_prefetch_bounds_them(client, new_topic):
+    topic = new_topic(count=3)
+    with client.work("workers", topic, prefetch=2, auto_accept=False) as worker:
+        first = next(worker)
+        second = next(worker)
+        assert worker.poll(timeout=0.1) == []
+        second.accept()
+        worker.commit()
+        assert list(unsettled(client, topic, "workers")) == [0, 2]
+        assert (first.partition, first.record.topic) == (0, topic)
+        with pytest.raises(Error, match="ALREADY_SETTLED"):
+            second.reject()
+
+
+def test_a_decision_that_comes_too_late_is_reported(client, new_topic, caplog):
+    with client.work("workers", new_topic(count=2)) as worker:
+        first = next(worker)
+        second = next(worker)
+        with pytest.raises(Error, match="auto_accept=False"):
+            first.retry()
+        second.reject()
+        second.accept()
+        assert "already rejected" in caplog.text
+
+
+def test_a_plain_loop_accepts_a_job_from_before_a_restart(mq_broker, mq_client):
+    mq_client.create_topic("jobs", 1)
+    mq_client.produce("jobs", ["slow", "next"])
+    with mq_client.work("workers", "jobs") as worker:
+        next(worker)
+        mq_broker.restart()
+        wait_until(lambda: worker._session._waiting)
+        assert next(worker).record.value == b"next"
+    assert list(unsettled(mq_client, "jobs", "workers")) == [1]
+
+
+def test_a_decision_after_closing_is_still_sent(client, new_topic):
+    topic = new_topic(count=1)
+    next(client.work("workers", topic)).accept()
+    assert not unsettled(client, topic, "workers")
+
+
+def test_handlers_run_side_by_side_and_stop_waits_for_them(client, new_topic):
+    topic = new_topic(count=6)
+    worker = client.work("workers", topic)
+    together = threading.Barrier(4, action=worker.stop)
+
+    def handler(job):
+        together.wait(PATIENCE)
+        if job.record.offset == 1:
+            raise KeyError
+
+    worker.run(handler, concurrency=4)
+    assert unsettled(client, topic, "workers") == {1: 1, 4: 0, 5: 0}
+
+
+def test_tasks_run_side_by_side(client, broker, new_topic):
+    topic = new_topic(count=6)
+
+    async def main():
+        worker = AsyncClient(broker.address).work("workers", topic, prefetch=6)
+        begun = []
+
+        async def handler(job):
+            begun.append(job)
+            while len(begun) < 4:
+                await asyncio.sleep(0.01)
+            worker.stop()
+
+        await worker.run(handler, concurrency=4)
+
+    asyncio.run(main())
+    assert unsettled(client, topic, "workers") == {4: 0, 5: 0}
+
+
+def test_a_handler_that_does_not_run_its_job_accepts_nothing(client, new_topic):
+    topic = new_topic(count=1)
+    unstarted = asyncio.sleep(0)
+    with pytest.raises(TypeError, match="instead of running"):
+        client.work("workers", topic).run(lambda _: unstarted)
+    unstarted.close()
+    assert list(unsettled(client, topic, "workers")) == [0]
+
+
+def test_locks_are_renewed_and_commit_reports_a_lost_one(client, new_topic, monkeypatch):
+    monkeypatch.setattr("mq_client._jobs._RENEWALS_PER_LOCK", 36_000)
+    topic = new_topic(count=1)
+    with client.work("workers", topic, lock=3600, auto_accept=False) as worker, client.work("workers", topic) as other:
+        job = next(worker)
+        worker.stop()
+        # A renewal that extends a short lock would race with its expiry. One that shortens a long lock cannot.
+        with worker._session.lock:
+            worker._session._lock_ms = 1
+            monkeypatch.setattr("mq_client._jobs._RENEWALS_PER_LOCK", 1e-6)
+        assert next(other).attempt == 2
+
+        job.accept()
+        with pytest.raises(Error, match="LOCK_LOST"):
+            worker.commit()
+
+
+def test_a_job_in_progress_survives_a_restart_of_the_broker(mq_broker, mq_client, caplog):
+    mq_client.create_topic("jobs", 1)
+    mq_client.produce("jobs", "slow")
+    with mq_client.work("workers", "jobs", prefetch=2, lock=3600, auto_accept=False) as worker:
+        slow = next(worker)
+        mq_broker.restart()
+        mq_client.produce("jobs", "next")
+        assert next(worker).record.value == b"next"
+        slow.accept()
+        worker.commit()
+    assert list(unsettled(mq_client, "jobs", "workers")) == [1]
+    assert "may run again" not in caplog.text
+
+
+@pytest.mark.parametrize("in_pool", [False, True])
+def test_task_done_never_guesses_its_item(client, new_topic, in_pool):
+    topic = new_topic()
+    items = Queue(topic, client)
+    for name in ["long", "short", "named"]:
+        items.put(name)
+    *_, named = [items.get() for _ in range(3)]
+
+    with ThreadPoolExecutor() as pool:
+        for arguments, left in [([], [0, 1, 2]), ([named], [0, 1]), ([], [])]:
+            if in_pool:
+                pool.submit(items.task_done, *arguments).result()
+            else:
+                items.task_done(*arguments)
+            assert list(unsettled(client, topic, "workers")) == left
