@@ -1,5 +1,5 @@
 //! Ordinary workloads against brokers with the default configuration, each in a memory cgroup. No broker may be killed, and
-//! every workload reads back all that it has written. The printed peaks are the table in docs/operate/sizing.md.
+//! every workload checks that all it has written is there. The printed peaks are in docs/operate/sizing.md.
 //!
 //! `MQ_LIMITS_MIB=256`, `MQ_CLUSTER_SIZES=1,3` and `MQ_WORKLOADS=workers,fan-out` select some of the runs.
 
@@ -27,6 +27,7 @@ fn workload(name: &str) -> Workload {
         "workers" => |cluster| block_on(queues::returning_workers(cluster, 300)),
         "readers" => |cluster| block_on(readers::slow_readers(cluster)),
         "producers" => logs::many_producers,
+        "publishers" => |cluster| block_on(queues::publishers(cluster, 1_800, 120 << 10)),
         "fan-out" => |cluster| block_on(queues::fan_out(cluster)),
         "follower" => logs::follower_catching_up,
         "archive" => logs::backup_and_tiered_read,
@@ -77,13 +78,18 @@ fn selected(variable: &str, all: &str) -> Vec<String> {
     std::env::var(variable).as_deref().unwrap_or(all).split(',').map(str::to_owned).collect()
 }
 
+/// The large messages alone are as large as the limit, so a broker that receives them all at once is killed.
 #[test]
 #[ignore = "needs root: cargo xtask ci"]
-fn returning_workers_fit_into_256_mib() {
+fn returning_workers_and_large_messages_fit_into_256_mib() {
     // Even root cannot create a cgroup in most containers. The peak is then all that is checked.
     let cgroup = Cgroup::create(256 << 20).inspect_err(|error| print_always(&format!("no cgroup: {error}")));
-    let peak_mib = measure(|cluster| block_on(queues::returning_workers(cluster, 40)), 256, &[cgroup.ok()]);
-    print_always(&format!("40 returning workers: peak {peak_mib} MiB"));
+    let workload: Workload = |cluster| {
+        block_on(queues::returning_workers(cluster, 20));
+        block_on(queues::publishers(cluster, 32, 8 << 20));
+    };
+    let peak_mib = measure(workload, 256, &[cgroup.ok()]);
+    print_always(&format!("returning workers and large messages: peak {peak_mib} MiB"));
     assert!(peak_mib < 256);
 }
 
@@ -99,7 +105,8 @@ fn all_workloads_fit_into_a_container() {
         let limit_mib: u64 = limit_mib.parse().expect("a whole number");
         for brokers_count in selected("MQ_CLUSTER_SIZES", "1,3") {
             let brokers_count: usize = brokers_count.parse().expect("a whole number");
-            let names = selected("MQ_WORKLOADS", "workers,readers,producers,fan-out,follower,archive");
+            let names =
+                selected("MQ_WORKLOADS", "workers,readers,producers,publishers,fan-out,follower,archive");
             for name in names.iter().filter(|name| brokers_count > 1 || *name != "follower") {
                 let create = |_| Some(Cgroup::create(limit_mib << 20).expect("root can create a cgroup"));
                 let cgroups = Vec::from_iter((0..brokers_count).map(create));

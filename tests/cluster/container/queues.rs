@@ -1,4 +1,4 @@
-//! Workloads with many AMQP queues.
+//! Workloads of AMQP clients.
 
 use crate::chaos::amqp_client::{Client, ack, consume, declare, publish, qos};
 use crate::hostile::amqp::open;
@@ -84,4 +84,23 @@ pub(super) async fn fan_out(cluster: &Cluster) {
 
     let draining = join_all(workers.iter_mut().map(|worker| worker.drain(MESSAGES_COUNT)));
     tokio::join!(draining, publisher.confirms(0, MESSAGES_COUNT.into()));
+}
+
+/// All publishers send one message at the same moment, to the same queue.
+pub(super) async fn publishers(cluster: &Cluster, count: usize, message_bytes: usize) {
+    let connect = |number: usize| async move {
+        let mut client = open(cluster.hosts[number % cluster.count()].address(Port::Amqp)).await;
+        client.ok(&declare("burst", false, &[])).await;
+        client.ok(&Method::ConfirmSelect { no_wait: false }).await;
+        client
+    };
+    let mut clients: Vec<Client> =
+        stream::iter(0..count).map(connect).buffered(PREPARING_MAX_COUNT).collect().await;
+
+    let body = vec![7; message_bytes];
+    for client in &mut clients {
+        client.publish("burst", &body);
+    }
+    join_all(clients.iter_mut().map(|client| client.confirms(0, 1))).await;
+    assert_eq!(clients[0].count("burst").await as usize, count);
 }

@@ -23,7 +23,8 @@ ROUND_SECONDS_MAX = 180
 
 
 def mqctl(address, line):
-    subprocess.run([os.environ["MQCTL"], "-q", "--brokers", address, *line.split()], check=True, stdout=subprocess.PIPE)
+    options = ["-q", "--brokers", address, "-X", "connect.timeout.ms=60000", "-X", "request.timeout.ms=60000"]
+    subprocess.run([os.environ["MQCTL"], *options, *line.split()], check=True, stdout=subprocess.PIPE)
 
 
 def use_kafka(address, name):
@@ -57,8 +58,10 @@ def use_rocketmq(address, name):
         named = {"name": name}
         poll = wire.ReceiveMessageRequest(group=named, message_queue={"topic": named}, batch_size=32, auto_renew=True)
         options = {"metadata": [("x-mq-client-id", name)], "timeout": 60}
-        responses = service_pb2_grpc.MessagingServiceStub(channel).ReceiveMessage(poll, **options)
-        assert [response for response in responses if response.HasField("message")]
+        receive = service_pb2_grpc.MessagingServiceStub(channel).ReceiveMessage
+        # On a busy machine, a poll can end before the new queue has opened. The round's alarm limits the wait.
+        while not [response for response in receive(poll, **options) if response.HasField("message")]:
+            time.sleep(0.5)
 
 
 def use_zeromq(address, name):

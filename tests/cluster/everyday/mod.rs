@@ -18,8 +18,8 @@ struct ProxiedListener {
     proxy: SocketAddr,
 }
 
-/// Starts a cluster with all ports.
-fn start_cluster(dir: &Path) -> (Cluster, [ProxiedListener; BROKERS]) {
+/// Starts a cluster with all ports. The first brokers get these memory limits.
+fn start_cluster(dir: &Path, memory_limits: &[&str]) -> (Cluster, [ProxiedListener; BROKERS]) {
     let mut cluster = Cluster::new(dir);
     cluster.listen(&[Port::Kafka, Port::Amqp, Port::RocketMq, Port::ZeroMq]);
     let proxied = std::array::from_fn(|_| ProxiedListener { listen: free_address(), proxy: free_address() });
@@ -29,6 +29,9 @@ fn start_cluster(dir: &Path) -> (Cluster, [ProxiedListener; BROKERS]) {
             ("MQ__KAFKA__LISTEN", format!("{direct},{listen}")),
             ("MQ__KAFKA__ADVERTISE", format!("{direct},{proxy}")),
         ];
+    }
+    for (host, limit) in cluster.hosts.iter_mut().zip(memory_limits) {
+        host.environment.push(("MQ__LIMITS__MEMORY_BYTES_MAX", (*limit).to_owned()));
     }
 
     cluster.start_all();

@@ -116,7 +116,7 @@ fn the_manual_has_each_version() {
 #[ignore = "needs nginx, HAProxy, Python, Go and Java, and takes a quarter of an hour: cargo xtask long"]
 fn old_and_new_clients_send_a_burst_and_read_it_back() {
     let dir = scratch();
-    let (brokers, kafka) = start_cluster(dir.path());
+    let (brokers, kafka) = start_cluster(dir.path(), &[]);
     let proxies = Proxies::start(&brokers, &kafka, dir.path());
     let wanted = std::env::var("MQ_CLIENTS").ok();
     let is_wanted =

@@ -20,21 +20,44 @@ use std::net::SocketAddr;
 use std::time::Duration;
 use tonic::transport::{Channel, Endpoint};
 
-const CONNECTIONS_MAX: u64 = 256;
-pub(crate) const CALLS_MAX: u64 = 500;
-pub(crate) const FOLLOWED_PARTITIONS_MAX: u64 = 1_500;
-pub(crate) const MEMBERS_MAX: u64 = 50;
+/// The limits that the clients expect to reach.
+#[derive(Clone, Copy)]
+pub(crate) struct Caps {
+    /// The connections besides the idle ones.
+    connections_max: u64,
+    pub(crate) calls_max: u64,
+    pub(crate) followed_partitions_max: u64,
+    pub(crate) members_max: u64,
+    /// How long a stage may take at scale 1. This only ends a hung test.
+    stage_time_max: Duration,
+}
+
+const SMALL_CAPS: Caps = Caps {
+    connections_max: 256,
+    calls_max: 500,
+    followed_partitions_max: 1_500,
+    members_max: 50,
+    stage_time_max: Duration::from_secs(240),
+};
+const CONTAINER_BYTES: u64 = 1_024 * MIB;
+const CONTAINER_IDLE_COUNT: u64 = 7_800;
+/// The defaults of a broker with [`CONTAINER_BYTES`].
+const CONTAINER_CAPS: Caps = Caps {
+    connections_max: 8_192 - CONTAINER_IDLE_COUNT,
+    calls_max: 4_096,
+    followed_partitions_max: 65_536,
+    members_max: 5_000,
+    stage_time_max: Duration::from_secs(900),
+};
 const FURTHER_LIMITS: [(&str, u64); 7] = [
     ("groups.state_bytes_max", manual::COORDINATOR_BYTES / 4),
-    ("limits.calls_max", CALLS_MAX),
-    ("limits.followed_partitions_max", FOLLOWED_PARTITIONS_MAX),
-    ("groups.members_max", MEMBERS_MAX),
+    ("limits.calls_max", SMALL_CAPS.calls_max),
+    ("limits.followed_partitions_max", SMALL_CAPS.followed_partitions_max),
+    ("groups.members_max", SMALL_CAPS.members_max),
     ("compaction.key_map_bytes", MIB),
     ("log.journal_bytes", 4 * MIB),
     ("log.tail_bytes", 4 * MIB),
 ];
-/// How long a stage may take at scale 1. This only ends a hung test.
-const STAGE_TIME_MAX: Duration = Duration::from_secs(240);
 
 /// The broker as the clients see it.
 pub(crate) struct Target<'test> {
@@ -44,6 +67,7 @@ pub(crate) struct Target<'test> {
     pub(crate) rocketmq: SocketAddr,
     pub(crate) classic: SocketAddr,
     pub(crate) zeromq: SocketAddr,
+    pub(crate) caps: Caps,
     pub(crate) scale: u32,
     pub(crate) bound_bytes: u64,
 }
@@ -77,7 +101,7 @@ pub(crate) async fn pause() {
 
 impl Target<'_> {
     async fn stage<T>(&self, what: &str, stage: impl Future<Output = T>) -> T {
-        let done = tokio::time::timeout(STAGE_TIME_MAX * self.scale, Box::pin(stage)).await;
+        let done = tokio::time::timeout(self.caps.stage_time_max * self.scale, Box::pin(stage)).await;
         let done = done.unwrap_or_else(|_| panic!("{what}: no end; log:\n{}", self.broker.mqd.log()));
         print_always(&format!("{what}: peak {} MiB", self.broker.mqd.memory_peak_bytes() / MIB));
         done
@@ -161,8 +185,8 @@ impl Target<'_> {
     }
 
     async fn take_all_connections(&self) -> Load {
-        let open = self.connect(CONNECTIONS_MAX + 1, 4).await;
-        assert!(open.len() as u64 <= CONNECTIONS_MAX, "more connections than there are places");
+        let open = self.connect(self.caps.connections_max + 1, 4).await;
+        assert!(open.len() as u64 <= self.caps.connections_max, "more connections than there are places");
         Load::new(&format!("{} more connections, then none", open.len()), 0, open)
     }
 }
@@ -184,22 +208,41 @@ async fn hostile_load_on_all_ports_stays_below_the_stated_bound_and_loses_nothin
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root: cargo xtask long --only container"]
 async fn hostile_clients_fit_into_a_container_of_1_gib() {
-    load_all_ports(Some(1_024 * MIB)).await;
+    load_all_ports(Some(&Cgroup::create(CONTAINER_BYTES).expect("root can create a cgroup"))).await;
 }
 
-/// `container_bytes`: the limit of a cgroup, which replaces the stated bound.
-async fn load_all_ports(container_bytes: Option<u64>) {
-    let cgroup = container_bytes.map(|bytes| Cgroup::create(bytes).expect("root can create a cgroup"));
+/// Starts a broker with the default limits in the cgroup, and returns it with its bound.
+async fn start_in_container(cgroup: &Cgroup, variables: &[(&str, &str)]) -> (Broker, u64) {
+    // The broker joins the cgroup too late to detect its limit.
+    let broker =
+        Broker::start_with(&[("limits.memory_bytes_max", CONTAINER_BYTES)], CONTAINER_BYTES, variables).await;
+    cgroup.add(broker.mqd.id());
+    (broker, CONTAINER_BYTES)
+}
+
+/// Starts a broker with small limits, and returns it with the bound that the manual states for them.
+async fn start_with_small_caps(scale: u32, idle_count: u64, variables: &[(&str, &str)]) -> (Broker, u64) {
+    let connections = ("limits.connections_max", SMALL_CAPS.connections_max + idle_count);
+    let limits = [&LIMITS[..], &FURTHER_LIMITS, &[connections]].concat();
+    let coordinators_bytes = u64::from(groups::filled_count(scale)) * manual::COORDINATOR_BYTES;
+    let bound_bytes = manual::bound_bytes(&limits) + coordinators_bytes;
+
+    // The allocator would reserve a GiB at a time, which the cap counts as used.
+    let variables = [variables, &[("MIMALLOC_ARENA_RESERVE", "64MiB")]].concat();
+    let broker = Broker::start_with(&limits, bound_bytes, &variables).await;
+    cap_memory(&broker, bound_bytes);
+    (broker, bound_bytes)
+}
+
+async fn load_all_ports(container: Option<&Cgroup>) {
     let scale = std::env::var("MQ_HOSTILE_SCALE").map_or(1, |scale| scale.parse().expect("a whole number"));
     let idle_count =
         std::env::var("MQ_HOSTILE_IDLE").map_or(0, |count| count.parse().expect("a whole number"));
-    let limits =
-        [&LIMITS[..], &FURTHER_LIMITS, &[("limits.connections_max", CONNECTIONS_MAX + idle_count)]].concat();
+    let (caps, idle_count) =
+        if container.is_some() { (CONTAINER_CAPS, CONTAINER_IDLE_COUNT) } else { (SMALL_CAPS, idle_count) };
     let most = getrlimit(Resource::Nofile).maximum;
     setrlimit(Resource::Nofile, Rlimit { current: most, maximum: most })
         .expect("a process may raise its limit");
-    let coordinators_bytes = u64::from(groups::filled_count(scale)) * manual::COORDINATOR_BYTES;
-    let bound_bytes = container_bytes.unwrap_or(manual::bound_bytes(&limits) + coordinators_bytes);
     let [kafka, amqp, rocketmq, classic, zeromq] = std::array::from_fn(|_| free_address());
     let (kafka_listen, amqp_listen) = (kafka.to_string(), amqp.to_string());
     let variables = [
@@ -208,21 +251,17 @@ async fn load_all_ports(container_bytes: Option<u64>) {
         ("MQ__ROCKETMQ__LISTEN", &rocketmq.to_string()),
         ("MQ__ROCKETMQ_REMOTING__LISTEN", &classic.to_string()),
         ("MQ__ZEROMQ__LISTEN", &format!("{zeromq}=t")),
-        ("MQ__LIMITS__MEMORY_BYTES_MAX", &container_bytes.unwrap_or(0).to_string()),
         ("MQ__LIMITS__HANDSHAKE_TIMEOUT", "10m"),
-        // The allocator would reserve a GiB at a time, which the cap counts as used.
-        ("MIMALLOC_ARENA_RESERVE", "64MiB"),
     ];
-    let mut broker = Broker::start_with(&limits, bound_bytes, &variables).await;
-    match &cgroup {
-        Some(cgroup) => cgroup.add(broker.mqd.id()),
-        None => cap_memory(&broker, bound_bytes),
-    }
+    let (mut broker, bound_bytes) = match container {
+        Some(cgroup) => start_in_container(cgroup, &variables).await,
+        None => start_with_small_caps(scale, idle_count, &variables).await,
+    };
     broker.create_topic("orders", 1).await;
     let (mut kafka_client, mut amqp_client) =
         (kafka_client::Client::connect(kafka).await, amqp::open(amqp).await);
 
-    let target = Target { broker: &broker, kafka, amqp, rocketmq, classic, zeromq, scale, bound_bytes };
+    let target = Target { broker: &broker, kafka, amqp, rocketmq, classic, zeromq, caps, scale, bound_bytes };
     target
         .stage("well-behaved clients", async {
             groups::commit_first_offsets(&target).await;
@@ -242,7 +281,7 @@ async fn load_all_ports(container_bytes: Option<u64>) {
     broker.produce(b"meanwhile".to_vec()).await;
     drop((load, idle));
 
-    let target = Target { broker: &broker, kafka, amqp, rocketmq, classic, zeromq, scale, bound_bytes };
+    let target = Target { broker: &broker, kafka, amqp, rocketmq, classic, zeromq, caps, scale, bound_bytes };
     target
         .stage("afterwards", async {
             kafka::check_kept(&mut kafka_client, offset, &batch).await;

@@ -1,6 +1,6 @@
 //! Badly behaved clients of the AMQP port.
 
-use super::all_ports::{FOLLOWED_PARTITIONS_MAX, Load, Target, pause};
+use super::all_ports::{Load, Target, pause};
 use super::attacker::Attacker;
 use super::broker::MIB;
 use crate::chaos::amqp_client::{Client, FRAME_BYTES_MAX, consume, declare, publish, qos};
@@ -80,16 +80,17 @@ pub(crate) async fn many_consumers(target: &Target<'_>) -> Load {
     let (mut clients, mut count) = (Vec::new(), 0);
     loop {
         let mut client = open(target.amqp).await;
-        client.ok(&declare("idle", false, &[])).await;
+        let queue = format!("idle-{}", clients.len());
+        client.ok(&declare(&queue, false, &[])).await;
         for channel in 2..200 {
             client.open(channel).await;
-            if let Some(text) = refusal(client.call(&consume("idle", false, &[])).await) {
+            if let Some(text) = refusal(client.call(&consume(&queue, false, &[])).await) {
                 return Load::new(&format!("AMQP: {count} consumers, then {text:?}"), 0, clients);
             }
             count += 1;
         }
         clients.push(client);
-        assert!(count < 2 * FOLLOWED_PARTITIONS_MAX, "{count} consumers are taken");
+        assert!(count < 2 * target.caps.followed_partitions_max, "{count} consumers are taken");
     }
 }
 

@@ -1,6 +1,6 @@
 //! Clients that fill coordinators with groups, members, metadata and offsets, by every protocol of groups.
 
-use super::all_ports::{Load, MEMBERS_MAX, Target};
+use super::all_ports::{Load, Target};
 use super::broker::{KIB, MIB};
 use crate::chaos::kafka_client::Client;
 use mq_kafka_wire::join_group::{self, JoinGroupRequestProtocol};
@@ -20,6 +20,8 @@ const OFFSETS_BYTES: u64 = PARTITIONS as u64 * METADATA_BYTES;
 const CLASSIC_METADATA_BYTES: u64 = MIB;
 const SUBSCRIBED_TOPICS: u64 = 600;
 const NAME_BYTES: usize = 249;
+/// A larger group takes minutes to join, and adds no memory since the coordinator is filled anyway.
+const CROWD_MAX_COUNT: u64 = 500;
 const HOUR_MS: i32 = 3_600_000;
 
 /// How many coordinators are filled at this scale.
@@ -160,9 +162,9 @@ pub(crate) async fn commit_first_offsets(target: &Target<'_>) {
 
 pub(crate) async fn fill_coordinators(target: &Target<'_>) -> Load {
     let mut clients = Clients::connect(target).await;
-    for member in 0..=MEMBERS_MAX {
+    for member in 0..=target.caps.members_max.min(CROWD_MAX_COUNT) {
         let joined = clients.join_by_grpc(first_name("crowded"), member, vec!["wide".to_owned()]).await;
-        assert_eq!(joined.is_ok(), member < MEMBERS_MAX, "member {member}: {joined:?}");
+        assert_eq!(joined.is_ok(), member < target.caps.members_max, "member {member}: {joined:?}");
     }
     let mut load = Load::default();
     for coordinator in 0..filled_count(target.scale) {

@@ -1,6 +1,6 @@
 //! Clients that make queues keep much: locks, delayed records, priorities, and receivers that wait.
 
-use super::all_ports::{CALLS_MAX, Load, Target};
+use super::all_ports::{Load, Target};
 use mq_proto::v1;
 use mq_proto::v1::producer_service_client::ProducerServiceClient;
 use mq_proto::v1::queue_service_client::QueueServiceClient;
@@ -99,7 +99,7 @@ pub(crate) async fn waiting_receivers(target: &Target<'_>) -> Load {
                 Err(refused) => break 'refused refused,
             }
         }
-        assert!((streams.len() as u64) < 2 * CALLS_MAX, "{} calls are open", streams.len());
+        assert!((streams.len() as u64) < 2 * target.caps.calls_max, "{} calls are open", streams.len());
     };
     assert!(refused.message().contains("limits.calls_max"), "{refused}");
     let reached = format!("queues: {} waiting receivers, then {:?}", streams.len(), refused.message());
