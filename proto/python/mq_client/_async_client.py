@@ -152,7 +152,7 @@ class AsyncClient:
             broker = self._brokers.current
             method = self._brokers.method(broker, call.method)
             try:
-                response = await method(call.request, timeout=attempts.timeout(), metadata=self._brokers.metadata())
+                response = await method(call.request, timeout=attempts.timeout(), metadata=self._brokers.metadata() + call.headers)
                 return call.result(response)
             except asyncio.CancelledError:
                 self._brokers.leave(broker)  # the program's own timeout must not keep it at a broker that hangs

@@ -19,7 +19,7 @@ import threading
 import time
 from collections.abc import Callable, Generator
 from contextlib import closing, suppress
-from functools import partial
+from functools import cache, partial
 from queue import Empty, SimpleQueue
 from typing import Any, TypeVar, cast
 
@@ -51,6 +51,7 @@ class Background:
         self._close_wait = close_wait or CLOSE_WAIT
         self._close_deadline = math.inf
         self._thread_count = 0
+        self._is_inherited = False
         self._waiters: set[Callable[[], None]] = set()
 
     def wake(self) -> None:
@@ -102,6 +103,7 @@ class Background:
             self._end(steps, waiter)
 
     def _step(self, steps: Steps[T], waiter: Callable[[], None]) -> float:
+        self._check_process()
         with self.lock:
             until = next(steps)
             self._waiters.add(waiter)
@@ -110,6 +112,10 @@ class Background:
     def _end(self, steps: Steps[T], waiter: Callable[[], None]) -> None:
         with self.lock, closing(steps):
             self._waiters.discard(waiter)
+
+    def _check_process(self) -> None:
+        if self._is_inherited:
+            raise RuntimeError("this object was in use before a fork; create clients in the child process")
 
     def _pause(self, seconds: float) -> Steps[None]:
         until = time.monotonic() + seconds
@@ -126,6 +132,7 @@ class Background:
                 with self.lock:
                     self._count_threads(-1)
 
+        _close_at_end_of_child(os.getpid())
         self._count_threads(1)
         try:
             # The interpreter would wait for any other kind of thread before it lets `close_all` end that thread.
@@ -180,6 +187,30 @@ def close_all(owner: Brokers | None = None) -> None:
         background.close()
 
 
+@cache
+def _close_at_end_of_child(_pid: int) -> None:
+    """A child of `multiprocessing` ends without `atexit`: it runs its finalizers, waits for its threads, and exits."""
+
+    def close_after_other_threads() -> None:
+        this = threading.current_thread()
+        while others := [it for it in threading.enumerate() if it is not this and not it.daemon and it.is_alive()]:
+            others[0].join()
+        close_all()
+
+    util = sys.modules.get("multiprocessing.util")
+    if util is not None and sys.modules["multiprocessing"].parent_process() is not None:
+        util.Finalize(None, threading.Thread(target=close_after_other_threads, daemon=False).start, exitpriority=0)
+
+
+def _disown_all() -> None:
+    """A forked child has none of the threads, and one of them may have held a lock."""
+    while _running:
+        background = _running.pop()
+        background.lock = threading.RLock()
+        background.is_closing = True
+        background._is_inherited = True
+
+
 atexit.register(close_all)
 if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_running.clear)  # a child has none of the threads
+    os.register_at_fork(after_in_child=_disown_all)

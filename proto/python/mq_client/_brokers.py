@@ -101,8 +101,9 @@ class Brokers:
             time.sleep(pause)
 
     def attempt(self, call: Call[T], broker: str, timeout: float) -> T:
+        metadata = self.metadata() + call.headers
         try:
-            return call.result(self.method(broker, call.method)(call.request, timeout=timeout, metadata=self.metadata()))
+            return call.result(self.method(broker, call.method)(call.request, timeout=timeout, metadata=metadata))
         except grpc.RpcError as status:
             raise self.failed(broker, status) from None
 

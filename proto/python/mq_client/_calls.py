@@ -24,6 +24,7 @@ class Call(Generic[T]):
         self.result = result
         #: How long the broker may hold the call, in seconds.
         self.wait = wait
+        self.headers: list[tuple[str, str]] = []
         self.idempotency_key: str | None = getattr(request, "idempotency_key", None)
 
 

@@ -119,8 +119,10 @@ class Queue(Generic[T]):
         request = message("PullRequest")(
             group=self._group, topics=[self._topic], max_records=1, max_wait_ms=int(wait * 1000), lock_ms=self._held.lock_ms
         )
+        pull = _calls.Call("QueueService.Pull", request, lambda response: response.locked, wait)
+        pull.headers.append(Jobs.HEADER)
         try:
-            locked = self._client._brokers.call(_calls.Call("QueueService.Pull", request, lambda it: it.locked, wait))
+            locked = self._client._brokers.call(pull)
         except Error as error:
             if not (is_patient and error.may_pass):
                 raise

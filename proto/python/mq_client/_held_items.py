@@ -68,9 +68,9 @@ class HeldItems(Background):
             else:
                 tokens += self._take_named(item)
             tokens += self._take_matched()
-            if not tokens and not self._has_warned:
-                self._has_warned = True
-                log.warning("task_done() cannot tell which item is done, so none is settled until all are; call task_done(item)")
+        if not tokens and not self._has_warned:
+            self._has_warned = True
+            log.warning("task_done() cannot tell which item is done, so none is settled until all are; call task_done(item)")
         self._accept(tokens)
 
     def _tokens_of(self, thread: threading.Thread | None) -> list[bytes]:

@@ -111,6 +111,7 @@ class Jobs(Session[Job]):
         self._has_sent_stop = False
         self._has_stopped = False
         self._has_warned_of_late_accept = False
+        self._warns_of_stall = not auto_accept
         #: The first acknowledgement that has failed since the last `commit`.
         self._refusal: Error | None = None
 
@@ -126,7 +127,7 @@ class Jobs(Session[Job]):
     def take_one(self) -> Job | None:
         self._prefetch = self._prefetch or 1
         # The broker does not count inherited jobs towards the prefetch.
-        if not self._waiting or len(self._running) >= self._prefetch:
+        if not self._waiting or len(self._running) - len(self._lost) >= self._prefetch:
             return None
         token = next(iter(self._waiting))
         job = self._running[token] = self._waiting.pop(token)
@@ -161,21 +162,24 @@ class Jobs(Session[Job]):
 
     def decide_by_default(self, job: Job, decision: Decision) -> None:
         with self.lock:
-            if job._decision is None and not self._has_ended:
+            if self._running.get(job._token) is job and not self._has_ended:
                 job._is_decided_by_default = True
                 self.decide(job, decision)
 
     def decide(self, job: Job, decision: Decision) -> None:
         with self.lock:
-            if job._decision is not None:
-                self._check_repeat(job, job._decision, decision)
-                return
-            job._decision = decision
-            is_held = self._running.pop(job._token, None) is not None
-            if is_held and not self._has_ended:
-                self._acknowledge(job._token, decision)
-                return
-        self._decide_after_close(job, decision)
+            first = job._decision
+            if first is None:
+                job._decision = decision
+                is_held = self._running.pop(job._token, None) is not None
+                if is_held and not self._has_ended:
+                    self._acknowledge(job._token, decision)
+                    return
+
+        if first is None:
+            self._decide_after_close(job, decision)
+        else:
+            self._check_repeat(job, first, decision)
 
     def _check_repeat(self, job: Job, first: Decision, second: Decision) -> None:
         problem = f"{job} was already {_OUTCOMES[first.action]}"
@@ -257,14 +261,14 @@ class Jobs(Session[Job]):
                     self._send_at = time.monotonic() + max(RETRY_PAUSE, error.retry_after)
                 elif self._decided.pop(token) != _RETURN and error is not None:
                     self._refusal = self._refusal or error
-                    warn_of_failed_acks([error.message])
+                    self._log(f"a job may run again: {error.message}")
 
         for token, error in errors.items():  # the rest are renewals
             if error.may_pass:
                 self._renew_at = min(self._renew_at, time.monotonic() + max(RETRY_PAUSE, error.retry_after))
             elif token in self._running:
                 self._lost.add(token)
-                warn_of_failed_acks([error.message])
+                self._log(f"a job may run again: {error.message}")
             elif self._waiting.pop(token, None) is not None:
                 self._acknowledge(token, _RETURN)
 
@@ -306,6 +310,13 @@ class Jobs(Session[Job]):
             # An inherited lock would outlive a killed worker. So the rest of a long one is taken in short pieces.
             tokens = {token for token in self._inherited if now < self._running[token]._received_at + lock}
             lock = min(lock, _RENEWED_LOCK)
+
+        if self._warns_of_stall and sum(job._received_at + lock < now for job in self._running.values()) >= self._prefetch:
+            self._warns_of_stall = False
+            self._log(
+                f"all {self._prefetch} jobs that prefetch allows have been unsettled for {lock} s; the worker gets no more "
+                "until accept(), retry() or reject() is called, which is also needed after an exception"
+            )
 
         for ack in Decision("RENEW", milliseconds("lock", lock)).acks(list(tokens - self._lost)):
             self._send_ack(ack)

@@ -6,6 +6,7 @@ partition is released as soon as everything that the program was handed of it is
 
 from __future__ import annotations
 
+import logging
 import time
 import uuid
 from collections.abc import Iterable
@@ -16,7 +17,7 @@ from . import _calls
 from ._arguments import deadline_after, milliseconds, positive, topic_names
 from ._background import Steps
 from ._brokers import Brokers
-from ._errors import Error, log, of_item
+from ._errors import Error, of_item
 from ._fetched import Fetched, Partition
 from ._messages import Record, message
 from ._session import RETRY_PAUSE, Item, Session
@@ -86,8 +87,16 @@ class Member(Session[Item]):
             if self._fetched.count < min_records and not is_urgent:
                 return None
             records: list[Record] = []
-            while self._fetched.ready and len(records) < max_records:
-                records += self._take(max_records - len(records))
+            positions = {partition: partition.handed for partition in self._fetched.ready}
+            try:
+                while self._fetched.ready and len(records) < max_records:
+                    records += self._take(max_records - len(records))
+            except BaseException:
+                # A signal handler has raised, and the records are gone. No commit may cover them, and no read may pass them.
+                self.stop()
+                for partition, handed in positions.items():
+                    partition.handed = handed
+                raise
             return records
 
         return (yield from self.read(take, deadline, pauses)) or []
@@ -181,6 +190,8 @@ class Member(Session[Item]):
             self._committed(response.committed)
         elif event == "fetched":
             fetched = response.fetched
+            if self.is_stopped:
+                return
             if not fetched.HasField("error"):
                 self._fetched.add(self._partitions.get(_key(fetched.topic_partition)), fetched)
             elif not fetched.error.retriable:
@@ -233,7 +244,7 @@ class Member(Session[Item]):
             self._fetched.drop(partition)
             del self._partitions[_key(partition.named)]
             if partition.committed < partition.handed:
-                log.warning("lost %s; its records from offset %d on may be delivered again", partition, partition.committed)
+                self._log(f"lost {partition}; its records from offset {partition.committed} on may be delivered again")
 
     def _check_speed(self, lost: list[Partition]) -> None:
         """Slow members that joined again and again would evict each other for ever, so the second time in a row is fatal."""
@@ -244,7 +255,7 @@ class Member(Session[Item]):
             f"the member was removed from its group before it finished its records of {', '.join(late)}; increase "
             "rebalance_timeout (by default the broker's groups.rebalance_timeout), or take fewer records at a time"
         )
-        log.error("%s", problem)
+        self._log(problem, logging.ERROR)
         if self._was_too_slow:
             self.fail(Error("UNKNOWN_MEMBER", problem))
         self._was_too_slow = True

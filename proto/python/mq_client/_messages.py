@@ -10,6 +10,8 @@ from typing import TYPE_CHECKING, Any, Protocol, Union
 
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory  # type: ignore[import-untyped,unused-ignore]
 
+from ._errors import log
+
 
 def _add_origin_fields(record: Any) -> None:
     """Gives Record two fields that only this package knows, and that brokers skip when a record is produced again.
@@ -153,7 +155,7 @@ def as_records(records: Records, key: bytes | str | None = None) -> list[Record]
     key = as_bytes("key", key)
     made = [_with_key(it, key) if isinstance(it, Record) else Record(key=key, value=as_bytes("a value", it)) for it in items]
     if key is not None and made and all(record.key != key for record in made):
-        raise ValueError(f"key={key!r} would have no effect, since each record has a key of its own")
+        log.warning("the argument `key` has no effect, since each record has a key of its own")
     return made
 
 

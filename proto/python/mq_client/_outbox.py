@@ -59,6 +59,8 @@ class _PartitionLane(_Lane):
         self.batch_bytes_max = _BATCH_BYTES_MAX
         #: The message mq.v1.ProducerIdentity of the next request; None: a new id is needed.
         self.identity: Any = None
+        #: The last `send` before the lane gave up, and why it did. Some of those records may not be routed yet.
+        self.abandoned: tuple[int, Exception] | None = None
 
 
 class _TopicLane(_Lane):
@@ -95,6 +97,7 @@ class Outbox(Background):
         """False: the buffer is full."""
         with self.lock:
             if self.is_closing or self.owner.is_closed:
+                self._check_process()
                 raise ValueError("the producer is closed")
             # A future's callback would wait for room that only its own thread can make.
             if self._room_bytes <= 0 and not is_background_thread():
@@ -110,8 +113,8 @@ class Outbox(Background):
         return True
 
     def add(self, topic: str, record: bytes, key: bytes | None, partition: int | None, future: Any) -> Steps[None]:
-        self._end_linger()
         while not self.try_add(topic, record, key, partition, future):
+            self._end_linger()
             yield math.inf  # each request ends within the client's timeout
 
     def _add_topic(self, topic: str) -> _TopicLane:
@@ -179,9 +182,14 @@ class Outbox(Background):
         try:
             if isinstance(lane, _TopicLane):
                 self._route(lane)
+            elif lane.abandoned is not None and lane.entries[0][0] <= lane.abandoned[0]:
+                number, failure = lane.abandoned
+                self._complete(lane, sum(entry[0] <= number for entry in lane.entries), failure)
             else:
                 self._send_batch(lane)
         except Exception as error:  # noqa: BLE001 - the futures get the error
+            if isinstance(lane, _PartitionLane):
+                lane.abandoned = (self._last_number, error)
             self._complete(lane, len(lane.entries), error)
 
     def _call(self, call: _calls.Call[_calls.T]) -> _calls.T:

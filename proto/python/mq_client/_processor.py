@@ -15,7 +15,7 @@ from . import _calls
 from ._background import Steps
 from ._batches import BatchMember
 from ._brokers import Brokers
-from ._errors import Error, log
+from ._errors import Error
 from ._fetched import Partition
 from ._messages import Batch, Records, Stored, message
 
@@ -116,7 +116,7 @@ class Processor(BatchMember):
             self.fail(failure)
             return
 
-        log.warning("joining the group again: %s", failure)
+        self._log(f"joining the group again: {failure}")
         self._leave()
         self._become_new_member()
 

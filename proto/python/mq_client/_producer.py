@@ -6,7 +6,7 @@ import asyncio
 import copy
 from collections.abc import Iterable, Mapping
 from concurrent.futures import Future
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from typing import Any, Union
 
 from ._deliveries import Delivery, Sent
@@ -70,6 +70,12 @@ class AsyncProducer:
     def __init__(self, outbox: Outbox) -> None:
         self._outbox = outbox
         self._send_count = 0
+        self._waiting_count = 0
+
+    @cached_property
+    def _line(self) -> asyncio.Lock:
+        """Keeps the sends that wait in their order. Python 3.9 needs the running loop to create a lock."""
+        return asyncio.Lock()
 
     async def send(
         self,
@@ -82,12 +88,19 @@ class AsyncProducer:
     ) -> asyncio.Future[Sent]:
         record, key = _encode(value, key, headers, partition)
         self._send_count += 1
-        if self._send_count % _SENDS_PER_TURN == 0:
-            await asyncio.sleep(0)
-
+        is_turn_over = self._send_count % _SENDS_PER_TURN == 0
         future: asyncio.Future[Sent] = asyncio.Future()
-        if not self._outbox.try_add(topic, record, key, partition, future):
-            await self._outbox.run_async(self._outbox.add(topic, record, key, partition, future))
+        if not is_turn_over and not self._waiting_count and self._outbox.try_add(topic, record, key, partition, future):
+            return future
+
+        self._waiting_count += 1
+        try:
+            async with self._line:
+                if is_turn_over:
+                    await asyncio.sleep(0)
+                await self._outbox.run_async(self._outbox.add(topic, record, key, partition, future))
+        finally:
+            self._waiting_count -= 1
         return future
 
     async def flush(self, timeout: float | None = None) -> None:

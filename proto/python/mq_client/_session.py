@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import logging
 import math
 import time
+from collections import deque
 from collections.abc import Callable
 from functools import partial
 from queue import Empty, SimpleQueue
@@ -50,6 +52,7 @@ class Session(Background, Generic[Item]):
         self._connect_at = 0.0
         self._reconnect_pause = RETRY_PAUSE
         self._alarm = math.inf
+        self._unlogged: deque[tuple[int, str]] = deque()
 
     def finish(self) -> None:
         """Notes that the program has finished everything that it was handed."""
@@ -157,6 +160,7 @@ class Session(Background, Generic[Item]):
     def _serve(self) -> None:
         event = None
         while self._turn(event):
+            self._write_log()
             try:
                 event = self._events.get(timeout=None if self._alarm == math.inf else max(self._alarm - time.monotonic(), 0))
             except Empty:
@@ -165,11 +169,19 @@ class Session(Background, Generic[Item]):
         with self.lock:
             self._has_ended = True
             self._half_close()
-            unconfirmed = self._unconfirmed()
+            if unconfirmed := self._unconfirmed():
+                self._log(f"closing although {unconfirmed} are unconfirmed; their records may be delivered again")
             self.notify()
-        if unconfirmed:
-            log.warning("closing although %s are unconfirmed; their records may be delivered again", unconfirmed)
+        self._write_log()
         self._brokers.disconnect()
+
+    def _log(self, text: str, level: int = logging.WARNING) -> None:
+        """Logs after the lock is released. A signal handler that wants the lock may have interrupted a log handler."""
+        self._unlogged.append((level, text))
+
+    def _write_log(self) -> None:
+        while self._unlogged:
+            log.log(*self._unlogged.popleft())
 
     def _turn(self, event: Callable[[], None] | None) -> bool:
         """Returns whether the session continues."""
@@ -246,5 +258,5 @@ class Session(Background, Generic[Item]):
 
         self._disconnected(error)
         if error is not None:
-            log.warning("reconnecting: %s", error.message)
+            self._log(f"reconnecting: {error.message}")
             self._brokers.leave(broker)

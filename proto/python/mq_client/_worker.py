@@ -35,8 +35,8 @@ class Worker(Reader[Job]):
     def run(self, handler: Callable[[Job], object], *, concurrency: int = 1) -> None:
         """Calls `handler` for each job, in `concurrency` threads, and closes the worker at the end.
 
-        A job that the handler has not settled is accepted if it returns, and retried if it raises. After `stop`, the running
-        handlers are waited for. After an exception in this thread, such as KeyboardInterrupt, they are not.
+        A job that the handler has not settled is retried if it raises, and with `auto_accept` is accepted if it returns.
+        After `stop`, running handlers are waited for. After an exception here, such as KeyboardInterrupt, they are not.
         """
         if inspect.iscoroutinefunction(handler):
             raise TypeError("the handler is a coroutine function; use AsyncClient")
@@ -93,6 +93,7 @@ class AsyncWorker(AsyncReader[Job]):
                 task.add_done_callback(tasks.discard)
         finally:
             self.stop()
+            handlers.accepts = False  # a handler may catch its cancellation, and return
             for task in tasks:
                 task.cancel()
             try:
@@ -105,7 +106,7 @@ class _Handlers:
     """Counts the handlers that run, and turns their outcomes into decisions."""
 
     def __init__(self, jobs: Jobs, concurrency: int) -> None:
-        self._accepts = jobs.is_automatic
+        self.accepts = jobs.is_automatic
         jobs.use_handlers(concurrency)
         self._jobs = jobs
         self._concurrency = concurrency
@@ -135,7 +136,7 @@ class _Handlers:
         except BaseException as failure:  # noqa: BLE001 - `run` raises it; SystemExit would end only this thread
             self.abort(job, failure)
         else:
-            if self._accepts:
+            if self.accepts:
                 self._jobs.decide_by_default(job, ACCEPT)
         finally:
             with self._jobs.lock:

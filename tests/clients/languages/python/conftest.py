@@ -18,6 +18,7 @@ def broker():
 @pytest.fixture(autouse=True)
 def _patience(monkeypatch):
     monkeypatch.setattr("mq_client._background.CLOSE_WAIT", PATIENCE)
+    monkeypatch.setattr("mq_client._jobs.CLOSE_WAIT", PATIENCE)
     signal.signal(signal.SIGALRM, lambda *_: pytest.fail("the test hangs"))
     signal.alarm(2 * PATIENCE)
     yield

@@ -2,6 +2,7 @@
 
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
 
 import pytest
 from mq_client import AsyncClient, Client, Error, Record
@@ -42,6 +43,16 @@ def test_only_commit_commits_without_auto_commit(client, new_topic):
     with pytest.raises(ValueError, match="after close"):
         consumer.commit()
     assert committed(client, topic) == 3
+
+
+def test_a_commit_leaves_out_the_records_of_an_interrupted_poll(client, new_topic):
+    topic = new_topic(partitions=2, count=1)
+    with client.consume(topic, topic) as consumer:
+        interrupted = mock.patch("mq_client._fetched.with_origin", side_effect=[[Record()], KeyboardInterrupt])
+        with interrupted, pytest.raises(KeyboardInterrupt):
+            take(consumer, 2)
+        consumer.commit()
+    assert committed(client, topic) == 0
 
 
 def test_a_group_passes_over_transaction_markers(client, new_topic):

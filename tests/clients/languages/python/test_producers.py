@@ -5,6 +5,8 @@ import concurrent.futures
 import itertools
 import pickle
 import socket
+import subprocess
+import sys
 
 import pytest
 from mq_client import AsyncClient, Client, Error, Record
@@ -101,6 +103,46 @@ def test_futures_of_asyncio(broker, new_topic):
     asyncio.run(main())
 
 
+def test_tasks_that_wait_to_send_keep_their_order(client, broker, new_topic, monkeypatch):
+    monkeypatch.setattr("mq_client._producer._SENDS_PER_TURN", 7)
+    topic = new_topic()
+
+    async def main():
+        async with AsyncClient(broker.address).producer(buffer_bytes=10_000) as producer:
+            await asyncio.gather(*(producer.send(topic, str(number)) for number in range(100)))
+
+    asyncio.run(main())
+    assert list(map(int, values(client, topic))) == list(range(100))
+
+
+def test_a_child_of_multiprocessing_sends_its_records_before_it_ends(client, broker, new_topic):
+    topic = new_topic()
+    program = f"""
+import multiprocessing, mq_client
+producer = mq_client.Client({broker.address!r}).producer(linger=3600)
+multiprocessing.get_context("fork").Process(target=producer.send, args=[{topic!r}, "a"]).start()
+"""
+    subprocess.run([sys.executable, "-c", program], check=True, timeout=PATIENCE)
+    assert values(client, topic) == [b"a"]
+
+
+def test_a_record_that_is_not_routed_yet_fails_with_the_batch_before_it(client, new_topic, monkeypatch):
+    topic = new_topic()
+    producer = client.producer(linger=3600)
+
+    class Errors(list):
+        def pop(self, index):
+            producer.send(topic, "behind")
+            return super().pop(index)
+
+    lose_responses(monkeypatch, "ProducerService.Produce", Errors([Error("INTERNAL", "lost", outcome_unknown=True)]))
+    producer.send(topic, "a")
+    for _ in range(2):
+        with pytest.raises(Error, match="lost"):
+            producer.flush()
+    assert values(client, topic) == [b"a"]
+
+
 def test_an_error_carries_the_key_with_which_to_repeat_the_call(client, new_topic, monkeypatch):
     topic = new_topic()
     lose_responses(monkeypatch, "ProducerService.ProduceOnce", [Error("INTERNAL", "lost", outcome_unknown=True)])
@@ -125,7 +167,6 @@ def test_a_timeout_moves_on_to_the_next_broker(broker):
         (lambda client: client.produce("t", {"customer": "ada"}), "json.dumps"),
         (lambda client: client.produce("t", [{"value": b"a"}]), "json.dumps"),
         (lambda client: client.produce_atomic({"t": {"customer": "ada"}}), "json.dumps"),
-        (lambda client: client.produce("t", Record(key=b"a"), key="b"), "no effect"),
         (lambda client: client.producer().send("t", ["a", "b"]), "type list"),
         (lambda client: client.producer().send("t", "a", key=5), "type int"),
         (lambda client: client.producer().send("t", "a", headers=[{"key": "k", "value": b"v"}]), "a header"),
@@ -149,6 +190,8 @@ def test_an_argument_takes_effect_or_is_reported(client, new_topic, caplog):
     client.produce(topic, bytearray(b"bc"))
     assert [(it.key, it.value) for it in stored(client, topic)] == [(b"k", b"a"), (b"", b"bc")]
 
+    client.produce(topic, Record(key=b"a"), key="b")
+    assert "`key` has no effect" in caplog.text
     client.create_topic(topic, partitions=2)
     assert "partitions is 1, not 2" in caplog.text
     client.produce_atomic({topic: "d"}, group="g")

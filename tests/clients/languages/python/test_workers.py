@@ -3,6 +3,7 @@
 import asyncio
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 
 import pytest
 from mq_client import AsyncClient, Error, Queue
@@ -84,6 +85,32 @@ def test_tasks_run_side_by_side(client, broker, new_topic):
     assert unsettled(client, topic, "workers") == {4: 0, 5: 0}
 
 
+def test_a_handler_that_catches_its_cancellation_accepts_nothing(client, broker, new_topic):
+    topic = new_topic(count=1)
+
+    async def main():
+        async def handler(_):
+            running.cancel()
+            with suppress(asyncio.CancelledError):
+                await asyncio.sleep(PATIENCE)
+
+        running = asyncio.create_task(AsyncClient(broker.address).work("workers", topic).run(handler))
+        await asyncio.wait([running])
+
+    asyncio.run(main())
+    assert list(unsettled(client, topic, "workers")) == [0]
+
+
+def test_an_item_in_progress_survives_a_restart_of_the_broker(mq_broker, mq_client, monkeypatch):
+    monkeypatch.setattr("mq_client._durable_queue._LOCK", 3600)
+    items = Queue("items", mq_client)
+    items.put("slow")
+    items.get()
+    mq_broker.restart()
+    items.put("next")
+    assert items.get() == "next"
+
+
 def test_a_handler_that_does_not_run_its_job_accepts_nothing(client, new_topic):
     topic = new_topic(count=1)
     unstarted = asyncio.sleep(0)
@@ -113,11 +140,12 @@ def test_locks_are_renewed_and_commit_reports_a_lost_one(client, new_topic, monk
 def test_a_job_in_progress_survives_a_restart_of_the_broker(mq_broker, mq_client, caplog):
     mq_client.create_topic("jobs", 1)
     mq_client.produce("jobs", "slow")
-    with mq_client.work("workers", "jobs", prefetch=2, lock=3600, auto_accept=False) as worker:
+    with mq_client.work("workers", "jobs", lock=3600, auto_accept=False) as worker:
         slow = next(worker)
-        mq_broker.restart()
-        mq_client.produce("jobs", "next")
-        assert next(worker).record.value == b"next"
+        with worker._session.lock:  # a renewal could take a released job back before the other worker asks
+            mq_broker.restart()
+            mq_client.produce("jobs", "next")
+            assert next(mq_client.work("workers", "jobs")).record.value == b"next"
         slow.accept()
         worker.commit()
     assert list(unsettled(mq_client, "jobs", "workers")) == [1]
