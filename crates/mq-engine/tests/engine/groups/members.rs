@@ -116,6 +116,18 @@ fn a_new_session_keeps_the_partitions_and_fences_the_old_one() {
 }
 
 #[test]
+fn the_repeated_join_of_a_removed_member_does_not_look_like_a_resumption() {
+    let mut groups = Groups::single().with_x();
+    groups.pass(11_000);
+    let profile = Profile { session_number: 2, ..Profile::default() };
+    let reconnect = Heartbeat { session: 9, profile, ..join("x") };
+    assert_eq!(groups.send(reconnect.clone()), "3:");
+    groups.pass(700);
+    assert_eq!(groups.send(reconnect), "3:");
+    assert_eq!(groups.send(Heartbeat { session: 9, ..beat("x", 3, &[]) }), "4: a0 a1");
+}
+
+#[test]
 fn a_late_join_with_a_lower_number_fences_nobody() {
     let numbered = |session, session_number| Heartbeat {
         session,

@@ -11,7 +11,7 @@ use mq_model::Feature;
 use mq_model::api::{Error, RequestId};
 use mq_model::config::GroupConfig;
 use mq_model::groups::facts::Member;
-use mq_model::groups::{Heartbeat, HeartbeatReply, TopicPartition};
+use mq_model::groups::{Assignment, Heartbeat, HeartbeatReply, TopicPartition};
 use mq_types::Level;
 use std::collections::BTreeSet;
 
@@ -44,7 +44,10 @@ pub(crate) fn answer_heartbeat(
     };
     release_for(draft, membership, group, member, &released);
     end_hold(draft, membership, group, member);
-    let reply = heartbeat_reply(draft, membership, group, member, session, epoch)?;
+    let mut reply = heartbeat_reply(draft, membership, group, member, session, epoch)?;
+    if epoch == 0 && heartbeat.profile.session_number > 1 {
+        hide_gains(draft, heartbeat, &mut reply)?;
+    }
     if is_overdue(draft, membership, group, draft.member(group, member)?) {
         // If a join renewed the lease, a member could keep revoked partitions for ever by joining again and again.
         return Ok(Some(HeartbeatReply { lease_ms: 0, ..reply }));
@@ -58,6 +61,21 @@ pub(crate) fn answer_heartbeat(
     let until_ms = draft.clock_ms + u64::from(heartbeat.max_wait_ms.min(reply.interval_ms));
     known.held = Some(Held { id, awaited: Awaited::Epoch { session, epoch }, until_ms });
     Ok(None)
+}
+
+/// A reconnecting client takes the partitions in the reply to its join as kept, and skips records that it already has. So if
+/// the session has kept nothing, a repeated join gets the original, empty reply. The next heartbeat gets the partitions.
+fn hide_gains(draft: &Draft, join: &Heartbeat, reply: &mut HeartbeatReply) -> Result<(), Error> {
+    let state = draft.member(&join.group, &join.member)?;
+    let holdings = &draft.group(&join.group)?.holdings;
+    let first_epoch = state.member.first_epoch;
+    let held_since =
+        state.assigned.iter().chain(&state.revoking).map(|held| holdings[held].since_epoch).min();
+    if held_since.is_some_and(|epoch| epoch > first_epoch) {
+        reply.epoch = first_epoch;
+        reply.assignment = Some(Assignment::default());
+    }
+    Ok(())
 }
 
 pub(crate) fn release_for(

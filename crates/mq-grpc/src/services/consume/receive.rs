@@ -200,7 +200,7 @@ impl Stream {
     fn forget_member(&mut self) {
         self.waiting_actions.clear();
         self.commits.clear();
-        self.positions = Positions::default();
+        self.positions = Positions::new(self.is_resumable());
     }
 
     /// Runs one Consume stream to its end.
@@ -292,6 +292,7 @@ impl Stream {
             }
         } else if let Some(offset) = processed.commit
             && !self.is_manual
+            && !self.positions.is_overtaken(&offset)
         {
             self.commit(offset);
         }
@@ -322,9 +323,8 @@ impl Stream {
         if self.atomic.is_some() && !commit.offsets.is_empty() {
             return Err(invalid("commit", "with `atomic`, offsets are committed by ProduceAtomic"));
         }
-        let is_resumable = self.is_resumable();
         for offset in &mut commit.offsets {
-            self.positions.adjust(offset, is_resumable)?;
+            self.positions.adjust(offset)?;
         }
         self.send_commit(commit, if self.is_manual { ResultFor::Client } else { ResultFor::Broker });
         Ok(())
@@ -337,7 +337,7 @@ impl Stream {
     }
 
     fn release(&mut self, partitions: Vec<v1::TopicPartition>) {
-        self.positions.remove(&partitions);
+        self.positions.release(&partitions);
         self.act(Action::Release(v1::Release { partitions }));
     }
 
@@ -382,6 +382,7 @@ impl Stream {
             return;
         }
 
+        self.positions.revoke(partitions);
         let idle = self.unprocessed.revoke(partitions.clone());
         if !self.is_manual {
             self.release(idle);

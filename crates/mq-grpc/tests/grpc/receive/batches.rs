@@ -60,6 +60,18 @@ async fn part_of_a_batch_is_committed_and_not_taken_back() {
 }
 
 #[tokio::test]
+async fn processed_does_not_take_back_a_commit_in_a_later_batch() {
+    let running = with_records(1, &["a"; 4]).await;
+    let mut member = join_with(&running, &|start| start.max_records = 2).await;
+    member.response().await;
+    let partition = member.response().await.topic_partition;
+    member.commit(partition.as_ref(), 3).await;
+    member.processed().await;
+    member.leave().await;
+    assert_eq!(running.committed().await, [3]);
+}
+
+#[tokio::test]
 async fn an_atomic_batch_is_stored_in_parts_but_not_by_commit() {
     let running = with_records(1, &["a", "b"]).await;
     running.create("u", 1).await;

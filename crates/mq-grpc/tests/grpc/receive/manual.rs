@@ -4,6 +4,7 @@ use super::{Action, Member, describe, join, join_with, wait_for_group, with_reco
 use crate::keyed::atomic;
 use crate::running::{Connected, assert_refused, within};
 use mq_proto::v1;
+use mq_proto::v1::group_service_client::GroupServiceClient;
 use tonic::Code;
 
 /// Opens a stream of the member "m". Returns how many partitions it has kept.
@@ -73,6 +74,33 @@ async fn a_revoked_partition_moves_only_when_it_is_released_even_across_streams(
 
     member.leave().await;
     assert_eq!(describe(&running).await.members.len(), 1);
+}
+
+#[tokio::test]
+async fn a_removed_member_keeps_nothing_and_cannot_commit_beyond_what_it_is_sent() {
+    let running = with_records(1, &["a"]).await;
+    let (mut removed, _) = join_manual(&running, 0).await;
+    removed.next(|response| response.topic_partition).await;
+    let remove = v1::RemoveMemberRequest { group: "g".into(), member_id: "m".into(), validate_only: false };
+    GroupServiceClient::new(running.channel()).remove_member(remove).await.unwrap();
+    assert_refused(&removed.failure().await, Code::NotFound, "UNKNOWN_MEMBER");
+
+    let (mut member, kept_count) = join_manual(&running, 0).await;
+    assert_eq!(kept_count, 0);
+    let partition = member.next(|response| response.topic_partition).await;
+    member.commit(Some(&partition), 2).await;
+    assert_refused(&member.failure().await, Code::InvalidArgument, "INVALID_REQUEST");
+}
+
+#[tokio::test]
+async fn a_release_without_a_revocation_does_not_let_commits_go_backwards() {
+    let running = with_records(1, &["a", "b"]).await;
+    let (mut member, _) = join_manual(&running, 0).await;
+    let partition = member.next(|response| response.topic_partition).await;
+    member.commit_durably(&partition, 2).await;
+    member.send(Action::Release(v1::Release { partitions: vec![partition.clone()] })).await;
+    member.commit_durably(&partition, 1).await;
+    assert_eq!(running.committed().await, [2]);
 }
 
 #[tokio::test]
