@@ -31,8 +31,8 @@ pub(crate) const LIMITS: [(&str, u64); 8] = [
 ];
 /// Records that the topic has at the beginning.
 pub(crate) const LOG_RECORDS: u8 = 16;
-/// How long a well-behaved client may wait for a response during an attack. After 30 s, silent attackers lose their
-/// connections in any case, and a response would prove nothing.
+/// How long a well-behaved client may wait for a response during an attack. After 30 s, attackers that read nothing can
+/// lose their connections in any case, and a response would prove nothing.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(25);
 
 /// The part of the bound in docs/operate/sizing.md that gRPC's producers and readers can use.

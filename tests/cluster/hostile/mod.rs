@@ -38,7 +38,7 @@ const PRODUCE_STREAM: &str = "/mq.v1.ProducerService/ProduceStream";
 const FETCH: &str = "/mq.v1.ConsumerService/Fetch";
 const FETCH_STREAM: &str = "/mq.v1.ConsumerService/FetchStream";
 pub(crate) const READ: &str = "/mq.v1.ConsumerService/Read";
-/// Longer than the broker takes to close a connection, and shorter than the 30 s after which it closes any silent one.
+/// Longer than the broker takes to close a connection, and shorter than the 30 s after which it closes one that accepts no data.
 const LONG: Duration = Duration::from_secs(20);
 
 /// Sends the frames that `make` returns until the broker accepts no more, at most `count` times. Returns how often they
