@@ -6,6 +6,7 @@
 mod cursor;
 mod cuts;
 mod encoder;
+mod skips;
 mod waiting;
 
 pub use self::cursor::{Cursor, MemoryWait, Read, Start};
@@ -16,10 +17,11 @@ pub(crate) use self::waiting::Stall;
 pub use self::waiting::{is_transient, long_poll, try_wait_for_any, wait_for_any};
 pub use mq_node::RETRY_PAUSE;
 
+use self::skips::SkipLog;
 use crate::api::Error;
 use crate::responses::{ResponsePermit, ResponseShare};
 use crate::{BrokerSession, OffsetSpec, TopicPartition};
-use mq_auth::{Meter, Session};
+use mq_auth::Meter;
 use mq_types::TopicId;
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
@@ -96,6 +98,7 @@ pub struct Reader {
     last_read: Option<Key>,
     /// Whether the last pass has hidden an error.
     must_retry: bool,
+    skips: SkipLog,
 }
 
 struct PartitionReader {
@@ -122,12 +125,13 @@ impl Reader {
             partitions: BTreeMap::new(),
             last_read: None,
             must_retry: false,
+            skips: SkipLog::default(),
         }
     }
 
     /// Adds a partition, or continues it at another offset. The next pass looks the offset up.
     pub fn seek(&mut self, mut request: PartitionRequest, correlation_id: i64) {
-        if self.on_error == OnError::ReportAndRetry {
+        if self.on_error == OnError::ReportAndRetry && matches!(request.cuts, CutCheck::Delegated) {
             request.cuts = CutCheck::from_now(&self.broker);
         }
         let partition = PartitionReader {
@@ -215,14 +219,16 @@ impl Reader {
                     Err(error) => error,
                 };
 
+                let skips = &mut self.skips;
                 let is_hidden = match self.on_error {
                     OnError::Report => is_brief,
                     OnError::ReportAndRetry if matches!(error, Error::LogCut { .. }) => {
-                        partition.cut_stall.is_brief(Instant::now()) || partition.reposition(broker, &error)
+                        partition.cut_stall.is_brief(Instant::now())
+                            || partition.reposition(broker, &error, skips)
                     }
                     OnError::ReportAndRetry => is_brief || error.reason().is_gone(),
                     // A pause would let retention overtake the cursor again.
-                    OnError::Resume if partition.reposition(broker, &error) => continue,
+                    OnError::Resume if partition.reposition(broker, &error, skips) => continue,
                     OnError::Resume => error.reason().retriable(),
                 };
                 if !is_hidden {
@@ -316,19 +322,12 @@ impl PartitionReader {
     }
 
     /// Moves the cursor back to a truncation or forward to the log start, if the error names one.
-    fn reposition(&mut self, broker: &BrokerSession, error: &Error) -> bool {
+    fn reposition(&mut self, broker: &BrokerSession, error: &Error, skips: &mut SkipLog) -> bool {
         let Some(cursor) = &mut self.cursor else { return false };
         let next = match (error, error.log_start()) {
             (Error::LogCut { cut, .. }, _) => *cut,
             (_, Some(log_start)) if log_start > cursor.offset() => {
-                let Session { listener, address, .. } = broker.session();
-                tracing::warn!(
-                    "the {listener} client at {address} has missed offsets {} to {} of {}: they were deleted before it \
-                     received them",
-                    cursor.next,
-                    log_start.0 - 1,
-                    cursor.partition
-                );
+                skips.log(broker, cursor, log_start);
                 log_start
             }
             _ => return false,

@@ -142,7 +142,8 @@ impl Query {
         }
 
         let positions = self.resume.iter().map(|(partition, range)| (*partition, range.from));
-        let recall = || client.parts.resume_points.recall(ResumePoint::new(topic, positions));
+        let recall =
+            || client.parts.resume_points.recall(ResumePoint::new(client.session(), topic, positions));
         let mut seen = self.cuts_seen.or_else(recall).unwrap_or_else(|| CutsSeen::now(client));
         for (partition, cut) in seen.catch_up(client, topic) {
             if let Some(range) = self.resume.get(&i64::from(partition))
@@ -293,7 +294,7 @@ impl Search {
     fn remember_resume_point(&self) {
         if self.query.cuts_seen.is_none() && !self.query.is_backward {
             let positions = self.remaining().map(|(partition, range)| (i64::from(partition), range.from));
-            let point = ResumePoint::new(self.topic_id, positions);
+            let point = ResumePoint::new(self.client.session(), self.topic_id, positions);
             self.client.parts.resume_points.remember(point, self.cuts_seen);
         }
     }

@@ -4,6 +4,7 @@
 //! searches have reported, and recognises them when a search resumes.
 
 use crate::reader::CutsSeen;
+use mq_auth::Session;
 use mq_types::TopicId;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -12,15 +13,20 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 /// How many responses are remembered, with 24 bytes each.
 const POINTS_MAX_COUNT: usize = 16_384;
 
-/// A hash of the offsets at which a forward search continues.
+/// A hash of a client and the offsets at which its forward search continues.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct ResumePoint(u64);
 
 impl ResumePoint {
     /// `positions` has each partition with its next offset, ordered by partition.
-    pub(super) fn new(topic: TopicId, positions: impl Iterator<Item = (i64, u64)>) -> ResumePoint {
+    pub(super) fn new(
+        client: &Session,
+        topic: TopicId,
+        positions: impl Iterator<Item = (i64, u64)>,
+    ) -> ResumePoint {
         let mut hasher = DefaultHasher::new();
-        topic.0.hash(&mut hasher);
+        // The port is left out, because a search often resumes on a new connection.
+        (client.user(), client.address.ip(), topic.0).hash(&mut hasher);
         positions.for_each(|position| position.hash(&mut hasher));
         ResumePoint(hasher.finish())
     }

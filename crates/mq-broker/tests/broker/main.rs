@@ -19,6 +19,7 @@ mod peers;
 mod produce;
 mod queues;
 mod read;
+mod resumed_searches;
 mod running;
 mod safe_recovery;
 mod stop;
