@@ -14,6 +14,7 @@ use mq_broker::groups::{
     MEMBER_ID_BYTES_MAX, MemberAction, PartitionLocks, PartitionOffset, Positions, Profile, Request, Roster,
     SelfAssigned, Subscription, TopicPartition,
 };
+use mq_broker::reader::CutsSeen;
 use mq_broker::{BrokerSession, ResolvedPartition};
 use mq_port::StatePermit;
 use mq_types::{Offset, PartitionId};
@@ -53,13 +54,19 @@ pub(super) struct Membership {
 /// The partitions that a commit has stored, once that is known.
 pub(super) type CommitResult = Arc<SetOnce<Result<Vec<TopicPartition>, Error>>>;
 
+struct NotedOffset {
+    partition: ResolvedPartition,
+    offset: Offset,
+    cuts_seen: CutsSeen,
+}
+
 struct State {
     broker: BrokerSession,
     called_at: Instant,
     /// Empty until a request has named it.
     client_id: String,
     registration: Option<Registration>,
-    uncommitted: BTreeMap<TopicPartition, Offset>,
+    uncommitted: BTreeMap<TopicPartition, NotedOffset>,
     next_commit: CommitResult,
     /// How many requests about locks were read.
     lock_requests_count: u64,
@@ -92,6 +99,15 @@ fn member_id(client_id: &str) -> String {
     format!("{}~{hash}", &client_id[..client_id.floor_char_boundary(MEMBER_ID_BYTES_MAX - hash.len() - 1)])
 }
 
+impl NotedOffset {
+    /// An offset from before a truncation must not undo the coordinator's rewind.
+    fn into_position(mut self, broker: &BrokerSession) -> PartitionOffset {
+        let cut = self.cuts_seen.catch_up_with(broker, &self.partition);
+        let Offset(offset) = cut.map_or(self.offset, |cut| cut.min(self.offset));
+        PartitionOffset { partition: key_of(&self.partition), offset, ..PartitionOffset::default() }
+    }
+}
+
 impl State {
     fn membership(&self) -> Option<&Membership> {
         self.registration.as_ref()?.membership.as_ref()
@@ -117,7 +133,7 @@ impl Consumer {
         };
         Consumer {
             group: group.to_owned(),
-            logs: KnownLogs::default(),
+            logs: KnownLogs::new(broker),
             connection: rand::random::<u64>().max(1),
             state: Mutex::new(state),
             registered: Notify::new(),
@@ -234,9 +250,16 @@ impl Consumer {
     }
 
     /// Adds an offset to the next commit.
-    pub(super) fn note_offset(&self, partition: &ResolvedPartition, offset: Offset) -> CommitResult {
+    pub(super) fn note_offset(
+        &self,
+        partition: &ResolvedPartition,
+        offset: Offset,
+        cuts_seen: CutsSeen,
+    ) -> CommitResult {
         let mut state = self.state.lock();
-        state.uncommitted.insert(key_of(partition), offset);
+        state
+            .uncommitted
+            .insert(key_of(partition), NotedOffset { partition: partition.clone(), offset, cuts_seen });
         Arc::clone(&state.next_commit)
     }
 
@@ -251,9 +274,8 @@ impl Consumer {
             return;
         }
 
-        let position =
-            |(partition, Offset(offset))| PartitionOffset { partition, offset, ..PartitionOffset::default() };
-        let offsets = uncommitted.into_iter().map(position).collect();
+        let broker = self.state.lock().broker.clone();
+        let offsets = uncommitted.into_values().map(|noted| noted.into_position(&broker)).collect();
         let outcome = self.ask(MemberAction::Commit(Positions { offsets })).await;
         drop(result.set(outcome.map(|roster| roster.granted)));
     }
@@ -319,9 +341,16 @@ impl Consumer {
                 self.notify(outbox).await;
             }
         };
+        let settling = async {
+            loop {
+                let cuts_seen = CutsSeen::now(&self.state.lock().broker);
+                self.logs.settle(cuts_seen).await;
+            }
+        };
         tokio::select! {
             () = reporting => {}
             () = notifying => {}
+            () = settling => {}
         }
     }
 

@@ -62,7 +62,7 @@ async fn ask_coordinator(
     Ok(Offsets::try_from(call.broker.groups().call(Request::FetchOffsets(fetch)).await?)?.offsets.pop())
 }
 
-/// The offset at which the client is to go on, which is newer than any cut of the log so far.
+/// The offset at which the client is to go on: the committed one, unless that may lie beyond a truncation.
 pub(super) async fn fetch_committed(
     call: &Call,
     consumer: &Consumer,
@@ -70,7 +70,9 @@ pub(super) async fn fetch_committed(
 ) -> Answer<Option<Offset>> {
     consumer.commit().await;
     let found = ask_coordinator(call, &consumer.group, partition).await?;
-    Ok(found.map(|committed| Offset(committed.position.offset)))
+    let committed = found.map(|committed| Offset(committed.position.offset));
+    let divergence = committed.and_then(|offset| consumer.logs.divergence(&call.broker, partition, offset));
+    Ok(divergence.and_then(|it| it.resume_at(committed)).or(committed))
 }
 
 pub(super) async fn committed(call: Call, request: Frame) -> Answer<Outgoing> {
@@ -78,8 +80,7 @@ pub(super) async fn committed(call: Call, request: Frame) -> Answer<Outgoing> {
     let consumer = call.consumer(request.text("consumerGroup")?)?;
     let cuts_seen = CutsSeen::now(&call.broker);
     let committed = fetch_committed(&call, &consumer, &partition).await?;
-    // Clients take an error for a missing offset, so a lack of memory is left to the next pull.
-    drop(consumer.logs.note(&call, &partition, cuts_seen));
+    consumer.logs.note(&call, &partition, cuts_seen);
     if let Some(offset) = committed {
         return Ok(reply(offset));
     }
@@ -120,13 +121,14 @@ pub(super) fn note(
 ) -> Answer<CommitResult> {
     call.broker.refuse_early(Operation::Read, ResourceType::Group, &consumer.group)?;
     call.broker.refuse_early(Operation::Read, ResourceType::Topic, &partition.topic.name)?;
+    let cuts_seen = CutsSeen::now(&call.broker);
     if consumer.logs.divergence(&call.broker, partition, offset).is_some() {
         return Err(refusal(
             Code::NotAvailable,
             "the log was truncated below this offset, or the topic was recreated; pull before you commit",
         ));
     }
-    Ok(consumer.note_offset(partition, offset))
+    Ok(consumer.note_offset(partition, offset, cuts_seen))
 }
 
 pub(super) fn commit(call: &Call, request: &Frame) -> Answer<Pending> {

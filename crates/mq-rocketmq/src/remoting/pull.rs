@@ -145,7 +145,7 @@ impl Pull {
                 }
             }
         }
-        consumer.logs.note(call, &cursor.partition, cuts_seen)?;
+        consumer.logs.note(call, &cursor.partition, cuts_seen);
 
         let mut found = Found { pull: &self, filter, messages: Vec::new() };
         let polled =
@@ -233,9 +233,11 @@ impl Pull {
     /// Sends the client to this offset, or else to the nearest one that skips no record of the log.
     async fn moved(&self, to: Option<Offset>) -> Answer<Outgoing> {
         let Pull { call, cursor: Cursor { partition, next: asked, .. }, .. } = self;
+        let cuts_seen = CutsSeen::now(&call.broker);
         let bounds = call.broker.bounds(partition).await?;
         let end = call.broker.last_cut(partition).map_or(bounds.last_stable, |cut| Offset(cut.next_offset));
         let next = to.unwrap_or(self.cursor.offset().min(end)).max(bounds.log_start);
+        self.consumer.logs.note_redirect(partition, next, cuts_seen);
         // Clients ask for offset 0 when they mean the first record.
         if *asked > 0 {
             let group = &self.consumer.group;

@@ -6,6 +6,7 @@ mod groups;
 mod logins;
 mod one_way;
 mod records;
+mod redirects;
 mod sizes;
 mod waiting;
 

@@ -3,8 +3,7 @@
 use super::client::{LOCK, UNLOCK, field, messages, with};
 use super::{Both, until};
 use mq_broker::groups::{Heartbeat, PartitionOffset, Request, Seek, Subscription, TopicPartition, Undo};
-use mq_broker::image::Cut;
-use mq_broker::{OffsetSpec, ResolvedPartition, controller};
+use mq_broker::{OffsetSpec, ResolvedPartition};
 use mq_rocketmq::remoting::frame::{Frame, Kind};
 use mq_rocketmq::wire::Code;
 use mq_types::{ErrorReason, Offset, PartitionId};
@@ -196,69 +195,4 @@ async fn a_refusal_that_a_client_would_take_for_a_success_is_not_sent() {
     assert!(client.call(of_another).await.remark.contains("does not have the failed message"));
     client.ok(client.send("b", "")).await;
     assert_eq!(client.unclaimed, []);
-}
-
-#[tokio::test]
-async fn a_reader_is_sent_to_the_log_start_after_a_trim_and_back_after_a_cut() {
-    let both = Both::start().await;
-    let operator = both.server.local();
-    let partition = ResolvedPartition::of(&operator.topic("t").unwrap(), 0).unwrap();
-    let mut client = both.connect("a").await;
-    for body in ["0", "1", "2", "3", "4"] {
-        client.ok(client.send(body, "")).await;
-    }
-    operator.delete_records(&partition, OffsetSpec::Offset(1), false).await.unwrap();
-    assert_eq!(client.call(client.about_queue(14)).await.code, 22);
-    let moved = client.call(client.pull(0)).await;
-    assert_eq!((moved.code, field(&moved, "nextBeginOffset")), (21, "1"));
-
-    client.ok(client.commit(4)).await;
-    operator
-        .change_metadata(controller::Request::RecordCuts(vec![Cut::new(partition.quorum, Offset(2))]))
-        .await
-        .unwrap();
-    assert!(client.call(client.commit(4)).await.remark.contains("truncated"));
-    let moved = client.call(client.pull(4)).await;
-    assert_eq!((moved.code, field(&moved, "nextBeginOffset")), (21, "2"));
-    assert_eq!(client.bodies_from(2).await, ["2", "3", "4"]);
-    client.ok(client.commit(5)).await;
-}
-
-#[tokio::test]
-async fn a_position_in_a_deleted_topic_is_neither_pulled_nor_committed_in_its_successor() {
-    let both = Both::start().await;
-    let operator = both.server.local();
-    let mut first = both.connect("a").await;
-    let mut second = both.connect("b").await;
-    for body in ["old 0", "old 1"] {
-        first.ok(first.send(body, "")).await;
-    }
-    for client in [&mut first, &mut second] {
-        assert_eq!(client.bodies_from(0).await, ["old 0", "old 1"]);
-    }
-
-    let delete = controller::Request::DeleteTopic {
-        name: "t".to_owned(),
-        topic_id: None,
-        purge: true,
-        validate_only: false,
-    };
-    operator.change_metadata(delete).await.unwrap();
-    operator.publishing().open_topic("t", Some(1), Default::default()).await.unwrap();
-    for body in ["0", "1", "2"] {
-        both.append("t", Some(body.into()), &[]).await;
-    }
-
-    // The second client resumes where the first has committed.
-    for (client, resumed) in [(&mut first, "0"), (&mut second, "1")] {
-        // A client that has missed the first response is redirected again.
-        for _ in 0..2 {
-            assert!(client.call(client.commit(2)).await.remark.contains("recreated"));
-            let moved = client.call(client.pull(2)).await;
-            assert_eq!((moved.code, field(&moved, "nextBeginOffset")), (21, resumed));
-        }
-        assert_eq!(client.bodies_from(resumed.parse().unwrap()).await[0], resumed);
-        client.ok(client.commit(1)).await;
-        assert_eq!(client.bodies_from(2).await, ["2"]);
-    }
 }
