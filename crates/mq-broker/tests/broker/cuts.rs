@@ -55,6 +55,7 @@ async fn a_cursor_beyond_a_cut_goes_back_once_and_health_names_the_place() {
     });
     let mut member = Reader::new(&session, &memory, OnError::ReportAndRetry);
     member.add(&Cursor::at(at.clone(), 7, CutCheck::Delegated));
+    let held_back = Cursor::at(at.clone(), 7, CutCheck::from_now(&session));
     let all_memory = memory.acquire(100).await;
     let mut without_memory = Box::pin(next_offset(&mut waiting));
     assert!(futures::poll!(&mut without_memory).is_pending());
@@ -68,6 +69,10 @@ async fn a_cursor_beyond_a_cut_goes_back_once_and_health_names_the_place() {
     assert_eq!(next_offset(&mut at_end).await, 5);
     create(&broker, "other", 1).await;
     assert_eq!(next_offset(&mut at_end).await, 6);
+
+    let mut resumed = Reader::new(&session, &memory, OnError::ReportAndRetry);
+    resumed.add(&held_back);
+    assert!(resumed.read(&mut OneOffset(None), 1).await.unwrap().is_none(), "a held-back batch pauses too");
 
     // No coordinator removes this member, so its pause ends with a rewind.
     let mut taken = OneOffset(None);
