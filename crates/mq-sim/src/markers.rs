@@ -6,7 +6,7 @@ use crate::run_config::Scenario;
 use std::cell::RefCell;
 
 /// All markers. A long run should hit each of them, as far as its scenario has the features.
-pub const ALL: [&str; 128] = [
+pub const ALL: [&str; 130] = [
     "a bit of a journal flipped",
     "a bit of a state file flipped",
     "a broker crashed while a round was on its disk",
@@ -23,6 +23,7 @@ pub const ALL: [&str; 128] = [
     "a client's request met a broker that was down",
     "a clock jumped back",
     "a clock jumped by more than a day",
+    "a consumer left its kept locks behind",
     "a consumer named its locks to a new leader",
     "a consumer's position was above a replica's high watermark",
     "a consumer's position was out of range",
@@ -58,6 +59,7 @@ pub const ALL: [&str; 128] = [
     "a log read for a peer was refused",
     "a member came back with a new session",
     "a member held records back for want of a lease",
+    "a member reported progress during a revocation",
     "a member was expelled",
     "a member's commit was accepted",
     "a member's commit was fenced",

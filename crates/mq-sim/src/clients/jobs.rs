@@ -15,7 +15,7 @@ use bytes::Bytes;
 use mq_model::api::{self, Acks, Produce};
 use mq_model::controller::{self, Configure, QueueAction, QueueChange};
 use mq_model::image::Topic;
-use mq_model::queues::{Ack, Operation, Selection, TTL_HISTORY};
+use mq_model::queues::{Ack, KEPT_LOCKS, Operation, Selection, TTL_HISTORY};
 use mq_types::{Level, QuorumId, TopicId};
 use operator::Operator;
 use std::sync::Arc;
@@ -31,6 +31,8 @@ const TOPIC_ID: TopicId = TopicId([8; 16]);
 pub(crate) struct Jobs {
     options: JobOptions,
     level: Level,
+    /// Whether most workers ask for kept locks.
+    keeps_locks: bool,
     random: Random,
     /// The partition and the ids of its queues, once they exist.
     place: Option<(QuorumId, [u64; 2])>,
@@ -85,6 +87,7 @@ impl Jobs {
         Jobs {
             options,
             level,
+            keeps_locks: level >= KEPT_LOCKS.level && Random::new(seed, "kept locks").one_in(3),
             random: Random::new(seed, "jobs"),
             place: None,
             is_open: [false; 2],

@@ -144,6 +144,14 @@ impl Member {
         }
     }
 
+    /// One session in three restarts its rebalance timeout with each commit. The others can still run into it.
+    fn report_progress(&mut self) {
+        if self.session.0.is_multiple_of(3) && self.held.values().any(|held| held.release_at_us.is_some()) {
+            sometimes!("a member reported progress during a revocation");
+            self.membership.note_progress();
+        }
+    }
+
     fn release_due(&mut self, context: &mut SimContext) {
         let now_us = context.now_us();
         let is_due = |held: &Held| held.release_at_us.is_some_and(|at_us| at_us <= now_us);
@@ -221,6 +229,7 @@ impl Clients {
         }
         // A member whose lease has ended delivers no more, but still commits.
         if self.random.one_in(COMMIT_TURNS) {
+            self.groups.members[slot].report_progress();
             let member = &self.groups.members[slot];
             self.commit(slot, member.membership.epoch(), member.positions().collect(), io);
         }

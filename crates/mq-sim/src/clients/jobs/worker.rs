@@ -66,7 +66,11 @@ impl Worker {
     fn next_pull(&mut self, has_heard_news: bool, now_us: u64) -> Option<Pull> {
         let Worker { consumer, feed, .. } = self;
         if self.is_anonymous {
-            return Some(Pull { broker: Some(self.id.broker), ..consumer.credit().pull(0, 0) });
+            return Some(Pull {
+                broker: Some(self.id.broker),
+                keeps_locks: consumer.keeps_locks,
+                ..consumer.credit().pull(0, 0)
+            });
         }
         let (now_ms, can_take) = (now_us / 1_000, !self.is_stalled);
         let is_due = has_heard_news || consumer.is_finishing || now_us >= self.renews_at_us;
@@ -129,6 +133,7 @@ impl Jobs {
         let is_stalled = slot == WORKERS_COUNT;
         let records = if is_greedy || is_stalled { GREEDY_CREDIT } else { self.draw_credit(queue) };
         let mut consumer = Consumer::new(Role::Subscriber, credit(records));
+        consumer.keeps_locks = self.keeps_locks && !self.random.one_in(4);
         consumer.priority = match self.options.has_ranked_workers {
             _ if is_stalled => 2,
             true => self.random.below(3) as i32 - 1,
@@ -179,7 +184,13 @@ impl Jobs {
         plans.into_iter().for_each(|(_, ack)| self.keep_straggler(queue, ack));
         if says_goodbye && !is_anonymous {
             consumer.role = Role::Gone;
-            let goodbye = consumer.sending(feed, &Pull::default(), self.random.one_in(2));
+            // Locks outlast only a consumer whose broker stops. Its remaining acks come as stragglers.
+            let is_interrupted = self.random.one_in(2);
+            consumer.keeps_locks &= is_interrupted;
+            if consumer.keeps_locks && !consumer.holder(feed).is_empty() {
+                sometimes!("a consumer left its kept locks behind");
+            }
+            let goodbye = consumer.sending(feed, &Pull::default(), is_interrupted);
             self.ask(queue, Operation::Pull(goodbye), JobCall::Ignored);
         }
     }
