@@ -1,26 +1,31 @@
-import { setTimeout } from "node:timers/promises";
-import { credentials, loadPackageDefinition, status } from "@grpc/grpc-js";
-import { loadSync } from "@grpc/proto-loader";
+// Prints the topic hello as a member of a consumer group.
+import { Brokers, shutdownSignal } from "./brokers.js";
 
-const options = { includeDirs: ["../.."], longs: Number, enums: String, defaults: true };
-const { mq } = loadPackageDefinition(loadSync("mq/v1/group_service.proto", options));
-const print = (text) => new Promise((done) => process.stdout.write(text, done)); // console.log does not wait
-// Records of any size, and pings, which find out that a broker hangs.
-const settings = { "grpc.max_receive_message_length": -1, "grpc.keepalive_time_ms": 10_000 };
-const brokers = process.argv[2].split(",");
-for (let attempt = 0; ; attempt++) {
-  const client = new mq.v1.GroupService(brokers[attempt % brokers.length], credentials.createInsecure(), settings);
-  try {
-    const stream = client.receive();
-    stream.write({ start: { group: "readers", topics: ["hello"] } });
-    for await (const { records } of stream) {
-      for (const record of records) await print(`${record.offset} ${record.value}\n`);
-      stream.write({ processed: {} });
-    }
-  } catch (error) {
-    if (error.code !== status.UNAVAILABLE) throw error;
-    console.error(error.message);
+const brokers = new Brokers(process.argv[2]);
+const stopping = shutdownSignal();
+await brokers.retry(consume, stopping);
+brokers.close();
+
+async function consume() {
+  if (stopping.aborted) return;
+  const stream = brokers.service("GroupService").receive();
+  stream.write({ start: { group: "readers", topics: ["hello"], maxRecords: 100 } });
+
+  // A signal half-closes the stream. Cancelling it could lose the last commit.
+  let busy = Promise.resolve();
+  stopping.onabort = () => busy.then(() => stream.end());
+  for await (const response of stream) {
+    if (stopping.aborted) continue;
+    busy = handle(response).then((request) => stream.write(request));
+    await busy;
   }
-  client.close();
-  await setTimeout(500);
+}
+
+// Returns the request that commits the finished records.
+async function handle({ topicPartition, records }) {
+  for (const { offset, value } of records) {
+    await new Promise((done) => process.stdout.write(`${offset} ${value}\n`, done)); // console.log does not wait
+    if (stopping.aborted) return { commit: { offsets: [{ topicPartition, nextOffset: offset + 1 }] } };
+  }
+  return { processed: {} };
 }

@@ -1,25 +1,22 @@
 // Prints partition 0 of the topic hello, from an offset on.
-import { setTimeout } from "node:timers/promises";
-import { credentials, loadPackageDefinition, status } from "@grpc/grpc-js";
-import { loadSync } from "@grpc/proto-loader";
+import { Brokers, shutdownSignal } from "./brokers.js";
 
-const options = { includeDirs: ["../.."], longs: Number, enums: String, defaults: true };
-const { mq } = /** @type {any} */ (loadPackageDefinition(loadSync("mq/v1/consumer_service.proto", options)));
-// Records of any size, and pings, which find out that a broker hangs.
-const settings = { "grpc.max_receive_message_length": -1, "grpc.keepalive_time_ms": 10_000 };
-const brokers = process.argv[2].split(",");
+const brokers = new Brokers(process.argv[2]);
+const stopping = shutdownSignal();
 let offset = Number(process.argv[3] ?? 0);
-for (let attempt = 0; ; attempt++) {
-  const client = new mq.v1.ConsumerService(brokers[attempt % brokers.length], credentials.createInsecure(), settings);
+await brokers.retry(read);
+brokers.close();
+
+async function read() {
+  if (stopping.aborted) return;
+  const stream = brokers.service("ConsumerService").read({ topic: "hello", partitions: [0], start: { offset } });
+  stopping.onabort = () => stream.cancel();
   try {
-    for await (const response of client.read({ topic: "hello", partitions: [0], start: { offset } })) {
+    for await (const response of stream) {
       for (const record of response.records) console.log(`${record.offset} ${record.value}`);
       offset = response.nextOffset;
     }
-  } catch (/** @type {any} */ error) {
-    if (error.code !== status.UNAVAILABLE) throw error;
-    console.error(error.message);
+  } catch (error) {
+    if (!stopping.aborted) throw error;
   }
-  client.close();
-  await setTimeout(500);
 }

@@ -1,30 +1,60 @@
-import { setTimeout } from "node:timers/promises";
-import { credentials, loadPackageDefinition, status } from "@grpc/grpc-js";
-import { loadSync } from "@grpc/proto-loader";
+// Prints the topic hello as a worker on a queue.
+import { Metadata } from "@grpc/grpc-js";
+import { Brokers, shutdownSignal } from "./brokers.js";
 
-const options = { includeDirs: ["../.."], longs: Number, enums: String, defaults: true };
-const { mq } = loadPackageDefinition(loadSync("mq/v1/queue_service.proto", options));
-const print = (text) => new Promise((done) => process.stdout.write(text, done)); // console.log does not wait
-// Records of any size, and pings, which find out that a broker hangs.
-const settings = { "grpc.max_receive_message_length": -1, "grpc.keepalive_time_ms": 10_000 };
-const brokers = process.argv[2].split(",");
-for (let attempt = 0; ; attempt++) {
-  const client = new mq.v1.QueueService(brokers[attempt % brokers.length], credentials.createInsecure(), settings);
-  try {
-    const stream = client.streamingPull();
-    // One job at a time, which may take 30 minutes. If this program dies, the job comes again at once.
-    stream.write({ start: { group: "workers", topics: ["hello"], maxOutstandingRecords: 1, lockMs: 30 * 60_000 } });
-    for await (const { acked, locked } of stream) {
-      for (const { error } of acked?.failures ?? []) console.error(`a job may run again: ${error.message}`);
-      for (const { record, lockToken } of locked?.deliveries ?? []) {
-        await print(`${record.offset} ${record.value}\n`);
-        stream.write({ ack: { acks: [{ lockTokens: [lockToken], action: "ACK_ACTION_ACCEPT" }] } });
-      }
+const brokers = new Brokers(process.argv[2]);
+const stopping = shutdownSignal();
+// The acks without a result, which the next stream repeats.
+let unconfirmed = [];
+let lastId = 0;
+await brokers.retry(work);
+brokers.close();
+
+async function work() {
+  if (stopping.aborted && unconfirmed.length === 0) return;
+  // With this header, the job in progress stays locked when the broker restarts.
+  const headers = new Metadata();
+  headers.set("mq-keep-locks", "true");
+  const stream = brokers.service("QueueService").streamingPull(headers);
+
+  // One job at a time, which may take 30 minutes. If this program dies, the job comes again at once.
+  stream.write({ start: { group: "workers", topics: ["hello"], maxOutstandingRecords: 1, lockMs: 30 * 60_000 } });
+  repeatAcks(stream);
+  const stop = () => stream.write({ stop: {} });
+  stopping.onabort = stop;
+  if (stopping.aborted) stop();
+
+  let hasStopped = false;
+  for await (const { acked, locked, stopped } of stream) {
+    if (acked) confirm(stream, acked);
+    for (const { record, lockToken } of locked?.deliveries ?? []) {
+      acknowledge(stream, [{ lockTokens: [lockToken], action: await run(record) }]);
     }
-  } catch (error) {
-    if (error.code !== status.UNAVAILABLE) throw error;
-    console.error(error.message);
+    hasStopped ||= Boolean(stopped);
+    if (hasStopped && unconfirmed.length === 0) stream.end();
   }
-  client.close();
-  await setTimeout(500);
+}
+
+async function run({ offset, value }) {
+  if (stopping.aborted) return "ACK_ACTION_RETURN";
+  await new Promise((done) => process.stdout.write(`${offset} ${value}\n`, done)); // console.log does not wait
+  return "ACK_ACTION_ACCEPT";
+}
+
+function acknowledge(stream, acks) {
+  const ack = { correlationId: ++lastId, acks };
+  unconfirmed.push(ack);
+  stream.write({ ack });
+}
+
+function repeatAcks(stream) {
+  for (const { acks } of unconfirmed.splice(0)) acknowledge(stream, acks);
+}
+
+function confirm(stream, { correlationId, failures }) {
+  for (const { error } of failures) {
+    if (error.retriable || error.reason === "ERROR_REASON_OUTCOME_UNKNOWN") return repeatAcks(stream);
+    console.error(`a job may run again: ${error.message}`);
+  }
+  unconfirmed = unconfirmed.filter((ack) => ack.correlationId > correlationId);
 }

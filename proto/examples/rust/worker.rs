@@ -1,16 +1,29 @@
 //! Prints records of the topic `hello`, and accepts each. Those that it does not get to accept go to another worker.
-use mq_client::{Client, ClientError};
+use std::time::Duration;
+
+use mq_client::{Client, QueueOptions};
+use tokio::signal::unix::{SignalKind, signal};
 
 #[tokio::main]
-async fn main() -> Result<(), ClientError> {
+async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let brokers = std::env::args().nth(1).unwrap_or_default();
     let client = Client::connect(brokers.split_terminator(','), Default::default()).await?;
-    let mut worker = client.queue_consumer("workers", ["hello"], Default::default()).await?;
+    // The client renews the locks, so they only have to outlast a pause of this process or a broker's restart.
+    let options = QueueOptions { lock: Duration::from_secs(120), ..Default::default() };
+    let mut worker = client.queue_consumer("workers", ["hello"], options).await?;
+
+    let mut terminate = signal(SignalKind::terminate())?;
     loop {
-        for delivery in worker.next().await?.deliveries {
+        let locked = tokio::select! {
+            biased;
+            _ = terminate.recv() => break,
+            locked = worker.next() => locked?,
+        };
+        for delivery in locked.deliveries {
             let record = delivery.record.unwrap_or_default();
             println!("{} {}", record.offset, String::from_utf8_lossy(record.value()));
             worker.accept([delivery.lock_token]);
         }
     }
+    Ok(worker.close().await?)
 }

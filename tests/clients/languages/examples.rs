@@ -65,24 +65,57 @@ pub(crate) fn backlog(driver: &mut Driver) {
     assert_eq!((printed.len(), BTreeSet::from_iter(&printed).len()), (RECORD_COUNT, RECORD_COUNT));
 }
 
-/// A job takes longer than the queue's lock lasts, and each job still runs once.
+/// A job takes longer than the queue's lock lasts, and each job still runs once. Every example asks for a lock of
+/// minutes, so no renewal has to be on time.
 pub(crate) fn jobs(driver: &mut Driver) {
     const JOB_COUNT: i64 = 5;
     driver.replace_topic(TOPIC, 1);
-    driver.configure_queue(WORKERS, "lock.ms", "1000");
+    driver.configure_queue(WORKERS, "lock.ms", "100");
     for _ in 0..JOB_COUNT {
         driver.append(0, ProducerRecord::value("j".repeat(200_000)));
     }
 
     let worker = start(driver, "worker");
     let mut printed = vec![worker.next_line()];
-    hold_up(Duration::from_millis(1_500));
+    hold_up(Duration::from_millis(500));
     printed.extend((1..JOB_COUNT).map(|_| worker.next_line()));
     driver.wait_until_settled(WORKERS, JOB_COUNT);
     printed.extend(worker.lines_until_pause());
 
     let offsets = Vec::from_iter(printed.iter().map(|line| &line[..1]));
     assert_eq!(offsets, ["0", "1", "2", "3", "4"]);
+}
+
+/// The consumer and the worker get SIGTERM in the middle of their work, and their successors when they are idle. Each
+/// record is printed once.
+pub(crate) fn sigterm(driver: &mut Driver) {
+    const RECORD_COUNT: usize = 40;
+    driver.remove_members(READERS);
+    driver.replace_topic(TOPIC, 1);
+    // A job that is neither finished nor returned would not come again.
+    driver.configure_queue(WORKERS, "attempts.max", "1");
+    driver.append_all((0..RECORD_COUNT).map(|_| ProducerRecord::value("s".repeat(20_000))));
+
+    let examples = ["consumer", "worker"];
+    let busy = examples.map(|example| start(driver, example));
+    let printed = busy.map(|program| [vec![program.next_line()], program.terminate()].concat());
+
+    // The successors have a record to print even if the signal was noticed late.
+    driver.append(0, ProducerRecord::value("last"));
+    let successors = examples.map(|example| start(driver, example));
+    for (mut printed, successor) in printed.into_iter().zip(successors) {
+        while printed.len() <= RECORD_COUNT {
+            printed.push(successor.next_line());
+        }
+        printed.extend(successor.terminate());
+        let offsets = printed.iter().filter_map(|line| line.split_once(' ')?.0.parse::<usize>().ok());
+        assert_eq!(Vec::from_iter(offsets), Vec::from_iter(0..=RECORD_COUNT));
+    }
+
+    driver.wait_for_group(READERS, |group| {
+        group.members.is_empty() && group.partitions.iter().all(|partition| partition.lag_records == 0)
+    });
+    driver.wait_until_settled(WORKERS, RECORD_COUNT as i64 + 1);
 }
 
 /// The examples get a record of 12 MB, and go on when the broker that they have called is killed.

@@ -13,8 +13,8 @@ const README_BROKER: &str = "127.0.0.1:9650";
 pub(crate) struct Language {
     /// Its heading in the README, and in lower case its directory.
     pub(crate) name: &'static str,
-    /// The files of the producer and of the consumer.
-    examples: [&'static str; 2],
+    /// The files that the manual shows.
+    examples: &'static [&'static str],
     /// `None` for Rust, whose programs cargo has built with the workspace.
     tools: Option<Tools>,
 }
@@ -32,7 +32,7 @@ struct Tools {
 pub(crate) const LANGUAGES: [Language; 5] = [
     Language {
         name: "Python",
-        examples: ["producer.py", "consumer.py"],
+        examples: &["producer.py", "consumer.py"],
         tools: Some(Tools {
             probes: &["python3 -m ensurepip --version"],
             scenario_path: "scenario.py",
@@ -42,7 +42,7 @@ pub(crate) const LANGUAGES: [Language; 5] = [
     },
     Language {
         name: "Go",
-        examples: ["producer/main.go", "consumer/main.go"],
+        examples: &["producer/main.go", "consumer/main.go"],
         tools: Some(Tools {
             probes: &["go version", "npx --version"],
             scenario_path: "scenario/scenario.go",
@@ -52,7 +52,7 @@ pub(crate) const LANGUAGES: [Language; 5] = [
     },
     Language {
         name: "Java",
-        examples: ["src/main/java/Producer.java", "src/main/java/Consumer.java"],
+        examples: &["src/main/java/Producer.java", "src/main/java/Consumer.java"],
         tools: Some(Tools {
             probes: &["javac --version", "mvn --version"],
             scenario_path: "src/main/java/Scenario.java",
@@ -62,7 +62,7 @@ pub(crate) const LANGUAGES: [Language; 5] = [
     },
     Language {
         name: "Node",
-        examples: ["producer.js", "consumer.js"],
+        examples: &["producer.js", "consumer.js"],
         tools: Some(Tools {
             probes: &["npm --version"],
             scenario_path: "scenario.js",
@@ -70,8 +70,20 @@ pub(crate) const LANGUAGES: [Language; 5] = [
             scenario_command: "node scenario.js",
         }),
     },
-    Language { name: "Rust", examples: ["producer.rs", "consumer.rs"], tools: None },
+    Language { name: "Rust", examples: &["producer.rs", "consumer.rs"], tools: None },
 ];
+
+/// The complete applications, which are installed like the examples of a language.
+pub(crate) const APPLICATIONS: Language = Language {
+    name: "Applications",
+    examples: &[],
+    tools: Some(Tools {
+        probes: &["python3 -m ensurepip --version"],
+        scenario_path: "deployment.py",
+        scenario_install: None,
+        scenario_command: ".venv/bin/python -u deployment.py",
+    }),
+};
 
 impl Language {
     /// The examples that `docs/use/grpc.md` does not show word for word, each as a whole code block.
@@ -150,6 +162,9 @@ impl Language {
     /// A command line in the directory of the examples.
     pub(crate) fn command(&self, line: &str) -> Command {
         let mut command = shell(line);
+        // Without these, pip builds the Python package with the newest tools. The variable depends on pip's version.
+        let pins = root().join("tests/clients/languages/constraints.txt");
+        command.env("PIP_CONSTRAINT", &pins).env("PIP_BUILD_CONSTRAINT", &pins);
         command.current_dir(self.copy_root().join(self.examples_dir()));
         command
     }

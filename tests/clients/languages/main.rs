@@ -2,7 +2,9 @@
 //!
 //! Since packages are installed, languages run only if they are named: `cargo test -p mq-tests --test languages go`,
 //! or `all`. A language that is not installed is skipped. One whose packages cannot be installed fails.
+//! `all` includes `applications`, the test of the complete Python examples.
 
+mod deployment;
 mod driver;
 mod examples;
 mod language;
@@ -31,8 +33,12 @@ fn main() -> Result<(), Box<dyn Error>> {
 
     let is_named = |name| arguments.iter().any(|&word| word == "all" || word.eq_ignore_ascii_case(name));
     let languages: Vec<_> = LANGUAGES.iter().filter(|language| is_named(language.name)).collect();
-    if languages.is_empty() {
+    if is_named("applications") {
+        deployment::run();
+    } else if languages.is_empty() {
         eprintln!("the manual shows the examples; to run clients too, name their languages, or `all`");
+    }
+    if languages.is_empty() {
         return Ok(());
     }
 
@@ -76,7 +82,7 @@ fn run(language: &'static Language) -> Vec<&'static str> {
     let outcome = catch_unwind(AssertUnwindSafe(|| {
         let mut driver = Driver::start(language);
         for step in &STEPS {
-            if step.only_in.is_some_and(|name| name != language.name) {
+            if step.only_in.is_some_and(|names| !names.contains(&language.name)) {
                 cells.push("-");
                 continue;
             }

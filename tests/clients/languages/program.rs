@@ -1,5 +1,6 @@
 //! A client program that runs, and the lines that it prints. Its standard error is that of the test.
 
+use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead, BufReader, Write, read_to_string};
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
@@ -7,6 +8,9 @@ use std::time::Duration;
 
 /// Ends a test that hangs. Whatever a program waits for takes a few seconds.
 const SILENCE_LIMIT: Duration = Duration::from_secs(60);
+
+/// How a JVM ends after SIGTERM, when its shutdown hooks have run. A program that the signal kills has no exit code.
+const JVM_TERMINATED: i32 = 143;
 
 /// Killed with SIGKILL when dropped.
 pub(crate) struct Program {
@@ -66,6 +70,18 @@ impl Program {
     #[track_caller]
     pub(crate) fn finish(mut self) -> Vec<String> {
         self.child.stdin = None;
+        self.wait_for_exit(&[0])
+    }
+
+    /// Sends SIGTERM, waits until the program has shut down by itself, and returns its remaining lines.
+    #[track_caller]
+    pub(crate) fn terminate(self) -> Vec<String> {
+        kill_process(Pid::from_child(&self.child), Signal::TERM).expect("the child has not been waited for");
+        self.wait_for_exit(&[0, JVM_TERMINATED])
+    }
+
+    #[track_caller]
+    fn wait_for_exit(mut self, codes: &[i32]) -> Vec<String> {
         let mut lines = Vec::new();
         loop {
             match self.lines.recv_timeout(SILENCE_LIMIT) {
@@ -75,7 +91,8 @@ impl Program {
             }
         }
         let status = self.child.wait().expect("a child can be waited for");
-        assert!(status.success(), "the program has ended with {status}; it has printed {lines:?}");
+        let is_expected = status.code().is_some_and(|code| codes.contains(&code));
+        assert!(is_expected, "the program has ended with {status}; it has printed {lines:?}");
         lines
     }
 }

@@ -8,7 +8,7 @@ use crate::examples;
 use crate::program::Program;
 use mq_client::{ProducerRecord, v1};
 use mq_tests::cluster::BROKERS;
-use mq_tests::process::{pause, scratch};
+use mq_tests::process::{pause, program, scratch};
 use mq_tests::secured::Secured;
 use mq_tests::stored::hex;
 use mq_tests::toolchain::run_to_success;
@@ -17,8 +17,8 @@ use std::time::UNIX_EPOCH;
 pub(crate) struct Step {
     pub(crate) name: &'static str,
     pub(crate) run: fn(&mut Driver),
-    /// The only language that has this step.
-    pub(crate) only_in: Option<&'static str>,
+    /// The only languages that have this step.
+    pub(crate) only_in: Option<&'static [&'static str]>,
 }
 
 const fn step(name: &'static str, run: fn(&mut Driver)) -> Step {
@@ -26,7 +26,7 @@ const fn step(name: &'static str, run: fn(&mut Driver)) -> Step {
 }
 
 /// `retry` is last, because it leaves a broker dead.
-pub(crate) const STEPS: [Step; 17] = [
+pub(crate) const STEPS: [Step; 18] = [
     step("create", create),
     step("produce", produce),
     step("stream", stream),
@@ -38,11 +38,13 @@ pub(crate) const STEPS: [Step; 17] = [
     step("examples", examples),
     step("backlog", examples::backlog),
     step("jobs", examples::jobs),
+    // In Python, shutting down is the job of the package.
+    Step { name: "sigterm", run: examples::sigterm, only_in: Some(&["Go", "Java", "Node", "Rust"]) },
     step("failover", examples::failover),
     step("copy", examples::copy),
     step("login", login),
-    Step { name: "package", run: package, only_in: Some("Python") },
-    Step { name: "reflect", run: reflect, only_in: Some("Python") },
+    Step { name: "package", run: package, only_in: Some(&["Python"]) },
+    Step { name: "reflect", run: reflect, only_in: Some(&["Python"]) },
     step("retry", retry),
 ];
 
@@ -238,17 +240,40 @@ fn retry(driver: &mut Driver) {
     assert_eq!(driver.stored(0), ["0 null 0x30", "1 null 0x31", "2 null 0x32"]);
 }
 
-/// Runs the tests of the Python package, which get these brokers and a secured one.
+/// Runs the tests of the Python package, which get these brokers and a secured one, and start others themselves. With the
+/// argument `all`, they also run on the oldest libraries that `proto/python/pyproject.toml` allows.
 fn package(driver: &mut Driver) {
+    run_to_success(driver.language.command(".venv/bin/pip install --no-compile pytest"));
+    test_package(driver, None);
+
+    if std::env::args().any(|argument| argument == "all") {
+        let mut install =
+            driver.language.command(".venv/bin/pip install --only-binary :all: --target oldest");
+        install.args(["grpcio==1.50.0", "protobuf==4.22.0", "six==1.17.0"]).env_remove("PIP_CONSTRAINT");
+        run_to_success(install);
+        driver.replace_topic("orders", 1); // the README's example expects it to be empty
+        test_package(driver, Some("oldest"));
+    }
+}
+
+/// `libraries` is a directory whose packages take precedence over those of the virtual environment.
+fn test_package(driver: &Driver, libraries: Option<&str>) {
     let dir = scratch();
     let secured = Secured::start(dir.path(), &[]);
     secured.admin("topic create hello");
     let password = secured.admin("user create shop --role writer --generate-password");
 
-    let tests = concat!(env!("CARGO_MANIFEST_DIR"), "/clients/languages/package.py");
-    let mut command = driver.language.command(".venv/bin/python");
-    command.arg(tests).env("MQ_BROKERS", driver.endpoints.join(","));
-    command.env("SECURED_BROKER", secured.mqd.grpc.to_string());
-    command.env("SECURED_CA", secured.certs.join("ca.crt")).env("SECURED_PASSWORD", password.trim());
-    run_to_success(command);
+    let tests = concat!(env!("CARGO_MANIFEST_DIR"), "/clients/languages");
+    for (runner, path) in [
+        (".venv/bin/python -B", "package.py"),
+        (".venv/bin/python -B", "python/leaving.py"),
+        (".venv/bin/python -B -m pytest -p no:cacheprovider", "python"),
+    ] {
+        let mut command = driver.language.command(runner);
+        command.arg(format!("{tests}/{path}")).envs(libraries.map(|path| ("PYTHONPATH", path)));
+        command.env("MQD", program("mqd")).env("MQ_BROKERS", driver.endpoints.join(","));
+        command.env("SECURED_BROKER", secured.mqd.grpc.to_string());
+        command.env("SECURED_CA", secured.certs.join("ca.crt")).env("SECURED_PASSWORD", password.trim());
+        run_to_success(command);
+    }
 }

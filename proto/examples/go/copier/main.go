@@ -4,57 +4,58 @@ package main
 import (
 	"context"
 	"log"
-	"math"
 	"os"
-	"slices"
-	"strings"
-	"time"
+	"os/signal"
+	"syscall"
 
+	"example/brokers"
 	mq "example/gen/mq/v1"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/grpc/keepalive"
-	"google.golang.org/grpc/status"
+	"google.golang.org/grpc/metadata"
 )
 
-// After these, a new stream begins where the last stored copy has ended. FailedPrecondition: the member is fenced.
-var passing = []codes.Code{codes.Unavailable, codes.Unknown, codes.ResourceExhausted, codes.FailedPrecondition}
-
 func main() {
-	brokers := strings.Split(os.Args[1], ",")
-	for attempt := 0; ; attempt++ {
-		err := copyRecords(brokers[attempt%len(brokers)])
-		if !slices.Contains(passing, status.Code(err)) {
+	stopping, restore := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	context.AfterFunc(stopping, restore) // a second signal ends the program at once
+	cluster := brokers.New(os.Args[1])
+	defer cluster.Close()
+
+	for stopping.Err() == nil {
+		err := cluster.Retry(stopping, func(conn *grpc.ClientConn) (metadata.MD, error) { return copyRecords(stopping, conn) })
+		if err != nil {
 			log.Fatal(err)
 		}
-		log.Print(err)
-		time.Sleep(500 * time.Millisecond)
 	}
 }
 
-func copyRecords(broker string) error {
-	pings := grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second}) // find out that a broker hangs
-	conn, err := grpc.NewClient(broker, pings, grpc.WithTransportCredentials(insecure.NewCredentials()))
+// copyRecords may be cancelled at any time, because a new stream begins after the last stored copy.
+func copyRecords(stopping context.Context, conn *grpc.ClientConn) (metadata.MD, error) {
+	ctx, cancel := context.WithCancel(stopping)
+	defer cancel()
+	stream, err := mq.NewGroupServiceClient(conn).Receive(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	defer conn.Close()
-	stream, err := mq.NewGroupServiceClient(conn).Receive(context.Background(), grpc.MaxCallRecvMsgSize(math.MaxInt32))
-	if err != nil {
-		return err
-	}
-	start := &mq.ReceiveStart{Group: "copiers", Topics: []string{"hello"}, Atomic: true}
+	start := &mq.ReceiveStart{Group: "copiers", Topics: []string{"hello"}, Atomic: true, MaxRecords: 5_000}
 	stream.Send(&mq.ReceiveRequest{Action: &mq.ReceiveRequest_Start{Start: start}})
+
+	producer := mq.NewProducerServiceClient(conn)
 	for {
-		response, err := stream.Recv() // also says why a Send has failed
-		if err != nil {
-			return err
+		response, err := stream.Recv() // also reports why a Send has failed
+		if stopping.Err() != nil {
+			return nil, nil
+		} else if err != nil {
+			return stream.Trailer(), err
 		}
+
+		var trailers metadata.MD
 		writes := []*mq.TopicRecords{{Topic: "copies", Records: response.Records}}
 		request := &mq.ProduceAtomicRequest{Writes: writes, Commit: response.Commit}
-		if _, err := mq.NewProducerServiceClient(conn).ProduceAtomic(context.Background(), request); err != nil {
-			return err
+		_, err = producer.ProduceAtomic(context.Background(), request, grpc.Trailer(&trailers))
+		if brokers.Trailer(trailers, "mq-reason") == "FENCED_EPOCH" {
+			return nil, nil // the member has lost the partition, and must join again
+		} else if err != nil {
+			return trailers, err
 		}
 		stream.Send(&mq.ReceiveRequest{Action: &mq.ReceiveRequest_Processed{Processed: &mq.Processed{}}})
 	}

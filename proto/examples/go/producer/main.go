@@ -1,3 +1,4 @@
+// Appends a record to the topic hello.
 package main
 
 import (
@@ -6,44 +7,33 @@ import (
 	"fmt"
 	"log"
 	"os"
-	"slices"
-	"strings"
 	"time"
 
+	"example/brokers"
 	mq "example/gen/mq/v1"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/grpc/status"
+	"google.golang.org/grpc/metadata"
 )
 
-var passing = []codes.Code{codes.Unavailable, codes.Unknown, codes.DeadlineExceeded, codes.ResourceExhausted}
-
 func main() {
-	record := &mq.Record{Key: []byte("greeting"), Value: []byte("from Go")}
-	// With its key, the request may be sent any number of times.
-	request := &mq.ProduceOnceRequest{IdempotencyKey: rand.Text(), Topic: "hello", Records: []*mq.Record{record}}
-	brokers := strings.Split(os.Args[1], ",")
-	for attempt := 0; ; attempt++ {
-		response, err := produce(brokers[attempt%len(brokers)], request)
-		if err == nil {
-			fmt.Println("stored at offset", response.Offsets[0])
-			return
-		}
-		if attempt == 20 || !slices.Contains(passing, status.Code(err)) {
-			log.Fatal(err)
-		}
-		time.Sleep(500 * time.Millisecond)
-	}
-}
+	cluster := brokers.New(os.Args[1])
+	defer cluster.Close()
 
-func produce(broker string, request *mq.ProduceOnceRequest) (*mq.ProduceOnceResponse, error) {
-	conn, err := grpc.NewClient(broker, grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		return nil, err
-	}
-	defer conn.Close()
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	// The key makes retries safe for five minutes, so they must end before then.
+	record := &mq.Record{Key: []byte("greeting"), Value: []byte("from Go")}
+	request := &mq.ProduceOnceRequest{IdempotencyKey: rand.Text(), Topic: "hello", Records: []*mq.Record{record}}
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	return mq.NewProducerServiceClient(conn).ProduceOnce(ctx, request)
+
+	var response *mq.ProduceOnceResponse
+	err := cluster.Retry(ctx, func(conn *grpc.ClientConn) (trailers metadata.MD, err error) {
+		attempt, cancel := context.WithTimeout(ctx, 5*time.Second)
+		defer cancel()
+		response, err = mq.NewProducerServiceClient(conn).ProduceOnce(attempt, request, grpc.Trailer(&trailers))
+		return trailers, err
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println("stored at offset", response.Offsets[0])
 }

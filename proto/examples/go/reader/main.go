@@ -5,21 +5,23 @@ import (
 	"context"
 	"fmt"
 	"log"
-	"math"
 	"os"
+	"os/signal"
 	"strconv"
-	"strings"
-	"time"
+	"syscall"
 
+	"example/brokers"
 	mq "example/gen/mq/v1"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/grpc/keepalive"
-	"google.golang.org/grpc/status"
+	"google.golang.org/grpc/metadata"
 )
 
 func main() {
+	stopping, restore := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	context.AfterFunc(stopping, restore) // a second signal ends the program at once
+	cluster := brokers.New(os.Args[1])
+	defer cluster.Close()
+
 	var offset int64
 	if len(os.Args) > 2 {
 		var err error
@@ -27,34 +29,25 @@ func main() {
 			log.Fatal(err)
 		}
 	}
-	brokers := strings.Split(os.Args[1], ",")
-	for attempt := 0; ; attempt++ {
-		err := read(brokers[attempt%len(brokers)], &offset)
-		if status.Code(err) != codes.Unavailable {
-			log.Fatal(err)
-		}
-		log.Print(err)
-		time.Sleep(500 * time.Millisecond)
+	err := cluster.Retry(stopping, func(conn *grpc.ClientConn) (metadata.MD, error) { return read(stopping, conn, &offset) })
+	if stopping.Err() == nil {
+		log.Fatal(err)
 	}
 }
 
-func read(broker string, offset *int64) error {
-	pings := grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second}) // find out that a broker hangs
-	conn, err := grpc.NewClient(broker, pings, grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		return err
-	}
-	defer conn.Close()
+func read(stopping context.Context, conn *grpc.ClientConn, offset *int64) (metadata.MD, error) {
 	start := &mq.OffsetSpec{Spec: &mq.OffsetSpec_Offset{Offset: *offset}}
 	request := &mq.ReadRequest{Topic: "hello", Partitions: []int32{0}, Start: start}
-	stream, err := mq.NewConsumerServiceClient(conn).Read(context.Background(), request, grpc.MaxCallRecvMsgSize(math.MaxInt32))
+	stream, err := mq.NewConsumerServiceClient(conn).Read(stopping, request)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	for {
 		response, err := stream.Recv()
-		if err != nil {
-			return err
+		if stopping.Err() != nil {
+			return nil, nil
+		} else if err != nil {
+			return stream.Trailer(), err
 		}
 		for _, record := range response.Records {
 			fmt.Println(record.Offset, string(record.Value))

@@ -1,35 +1,41 @@
 import io.grpc.*;
-import java.util.concurrent.TimeUnit;
 import mq.v1.*;
 
+/** Prints the topic hello as a member of a consumer group. */
 public class Consumer {
   public static void main(String[] args) throws Exception {
-    var brokers = args[0].split(",");
-    for (int attempt = 0; ; attempt++) {
-      var builder = ManagedChannelBuilder.forTarget(brokers[attempt % brokers.length]).usePlaintext();
-      builder.keepAliveTime(10, TimeUnit.SECONDS); // pings find out that a broker hangs
-      var channel = builder.maxInboundMessageSize(Integer.MAX_VALUE).build();
-      try {
-        consume(channel);
-      } catch (StatusException error) {
-        if (error.getStatus().getCode() != Status.Code.UNAVAILABLE) throw error;
-        System.err.println(error.getMessage());
-      } finally {
-        channel.shutdownNow();
-      }
-      Thread.sleep(500);
+    Shutdown.install();
+    try (var brokers = new Brokers(args[0])) {
+      brokers.retry(Consumer::consume, Shutdown::isRequested);
     }
   }
 
   static void consume(Channel channel) throws Exception {
     var stream = GroupServiceGrpc.newBlockingV2Stub(channel).receive();
-    var start = ReceiveStart.newBuilder().setGroup("readers").addTopics("hello");
+    var start = ReceiveStart.newBuilder().setGroup("readers").addTopics("hello").setMaxRecords(100);
     stream.write(ReceiveRequest.newBuilder().setStart(start).build());
-    while (stream.hasNext()) {
-      for (var record : stream.read().getRecordsList()) {
-        System.out.println(record.getOffset() + " " + record.getValue().toStringUtf8());
-      }
-      stream.write(ReceiveRequest.newBuilder().setProcessed(Processed.newBuilder()).build());
+    for (var response = Shutdown.read(stream); response != null; response = Shutdown.read(stream)) {
+      stream.write(process(response));
     }
+
+    // Cancelling the stream could lose the last commit.
+    stream.halfClose();
+    while (stream.hasNext()) {
+      stream.read();
+    }
+  }
+
+  /** Returns the request that commits the finished records. */
+  static ReceiveRequest process(ReceiveResponse response) {
+    var request = ReceiveRequest.newBuilder();
+    for (var record : response.getRecordsList()) {
+      System.out.println(record.getOffset() + " " + record.getValue().toStringUtf8());
+      if (Shutdown.isRequested()) {
+        var offset = request.getCommitBuilder().addOffsetsBuilder();
+        offset.setTopicPartition(response.getTopicPartition()).setNextOffset(record.getOffset() + 1);
+        return request.build();
+      }
+    }
+    return request.setProcessed(Processed.newBuilder()).build();
   }
 }

@@ -1,9 +1,5 @@
 import io.grpc.Channel;
-import io.grpc.ManagedChannelBuilder;
-import io.grpc.Status.Code;
 import io.grpc.StatusException;
-import java.util.Set;
-import java.util.concurrent.TimeUnit;
 import mq.v1.GroupServiceGrpc;
 import mq.v1.Processed;
 import mq.v1.ProduceAtomicRequest;
@@ -13,43 +9,36 @@ import mq.v1.ReceiveStart;
 
 /** Copies the topic hello to the topic copies, exactly once. */
 public class Copier {
-  // After these, a new stream begins where the last stored copy has ended.
-  // FAILED_PRECONDITION: the member is fenced.
-  static final Set<Code> PASSING =
-      Set.of(Code.UNAVAILABLE, Code.UNKNOWN, Code.RESOURCE_EXHAUSTED, Code.FAILED_PRECONDITION);
-
   /** Takes the brokers, separated by commas. */
   public static void main(String[] args) throws Exception {
-    var brokers = args[0].split(",");
-    for (int attempt = 0; ; attempt++) {
-      var builder = ManagedChannelBuilder.forTarget(brokers[attempt % brokers.length]);
-      builder.usePlaintext().maxInboundMessageSize(Integer.MAX_VALUE);
-      builder.keepAliveTime(10, TimeUnit.SECONDS); // pings find out that a broker hangs
-      var channel = builder.build();
-      try {
-        copy(channel);
-      } catch (StatusException error) {
-        if (!PASSING.contains(error.getStatus().getCode())) {
-          throw error;
-        }
-        System.err.println(error.getMessage());
-      } finally {
-        channel.shutdownNow();
+    Shutdown.install();
+    try (var brokers = new Brokers(args[0])) {
+      while (!Shutdown.isRequested()) {
+        brokers.retry(Copier::copy, Shutdown::isRequested);
       }
-      Thread.sleep(500);
     }
   }
 
+  // The stream may be cancelled at any time, because a new one begins after the last stored copy.
   static void copy(Channel channel) throws Exception {
+    var producer = ProducerServiceGrpc.newBlockingV2Stub(channel);
     var stream = GroupServiceGrpc.newBlockingV2Stub(channel).receive();
-    var start = ReceiveStart.newBuilder().setGroup("copiers").addTopics("hello").setAtomic(true);
-    stream.write(ReceiveRequest.newBuilder().setStart(start).build());
-    while (stream.hasNext()) {
-      var response = stream.read();
-      var request = ProduceAtomicRequest.newBuilder().setCommit(response.getCommit());
-      request.addWritesBuilder().setTopic("copies").addAllRecords(response.getRecordsList());
-      ProducerServiceGrpc.newBlockingV2Stub(channel).produceAtomic(request.build());
-      stream.write(ReceiveRequest.newBuilder().setProcessed(Processed.newBuilder()).build());
+    try {
+      var start = ReceiveStart.newBuilder().setGroup("copiers").addTopics("hello").setAtomic(true);
+      stream.write(ReceiveRequest.newBuilder().setStart(start.setMaxRecords(5_000)).build());
+      for (var batch = Shutdown.read(stream); batch != null; batch = Shutdown.read(stream)) {
+        var request = ProduceAtomicRequest.newBuilder().setCommit(batch.getCommit());
+        request.addWritesBuilder().setTopic("copies").addAllRecords(batch.getRecordsList());
+        producer.produceAtomic(request.build());
+        stream.write(ReceiveRequest.newBuilder().setProcessed(Processed.newBuilder()).build());
+      }
+    } catch (StatusException error) {
+      // After FENCED_EPOCH the member has lost the partition, and must join again.
+      if (!"FENCED_EPOCH".equals(Brokers.trailer(error, "mq-reason"))) {
+        throw error;
+      }
+    } finally {
+      stream.cancel("the copier leaves its group", null);
     }
   }
 }
