@@ -44,6 +44,10 @@ func Members(name string) string {
 	awaitShare(firstShare, half)
 	awaitShare(secondShare, half)
 
+	// A share is counted before the client drops its other queues, whose messages it would still
+	// take. Resume rebalances too, and returns only after that.
+	first.Consumer.Resume()
+
 	topic.SendToEach("a")
 	return fmt.Sprint(first.Bodies(half), second.Bodies(half))
 }
