@@ -88,9 +88,11 @@ fn returning_workers_and_large_messages_fit_into_256_mib() {
         block_on(queues::returning_workers(cluster, 20));
         block_on(queues::publishers(cluster, 32, 8 << 20));
     };
+    let is_enforced = cgroup.is_ok();
     let peak_mib = measure(workload, 256, &[cgroup.ok()]);
     print_always(&format!("returning workers and large messages: peak {peak_mib} MiB"));
-    assert!(peak_mib < 256);
+    // A cgroup is the exact judge, since the peak includes mapped program files that the kernel can drop.
+    assert!(is_enforced || peak_mib < 256);
 }
 
 #[test]
