@@ -6,12 +6,17 @@ use mq_proto::v1::{
     ErrorReason, GroupOffsets, Processed, ReceiveRequest, ReceiveResponse, ReceiveStart,
     receive_request::Action,
 };
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::{
     call::Call, client::Client, connection::Connection, error::ClientError, keyed::KeyedOptions,
     producer::ProducerRecord, reader::RETRY_PAUSE,
 };
+
+/// How long a fenced member waits for the end of its call, which gives the reason.
+const STATUS_WAIT: Duration = Duration::from_secs(1);
+
+type ReceiveCall = Call<ReceiveRequest, ReceiveResponse>;
 
 /// A member of a consumer group whose results are stored exactly once, whatever fails. See the
 /// [example](crate#processing-exactly-once).
@@ -21,11 +26,13 @@ use crate::{
 pub struct Processor {
     client: Client,
     start: ReceiveStart,
-    call: Option<Call<ReceiveRequest, ReceiveResponse>>,
+    call: Option<ReceiveCall>,
     /// The offset of the records that the application has, until their results are stored.
     unfinished: Option<GroupOffsets>,
     /// The offsets of those records whose results are not stored yet.
     unfinished_offsets: Range<i64>,
+    /// Whether `finish_through` has already committed the offset in `unfinished`.
+    is_committed: bool,
 }
 
 impl Client {
@@ -35,7 +42,14 @@ impl Client {
         group.clone_into(&mut start.group);
         start.topics = topics.into_iter().map(|topic| topic.as_ref().to_owned()).collect();
         start.atomic = true;
-        Processor { client: self.clone(), start, call: None, unfinished: None, unfinished_offsets: 0..0 }
+        Processor {
+            client: self.clone(),
+            start,
+            call: None,
+            unfinished: None,
+            unfinished_offsets: 0..0,
+            is_committed: false,
+        }
     }
 }
 
@@ -55,6 +69,7 @@ impl Processor {
     }
 
     /// Sets how long one batch may take while another member waits for a partition. Default: that of the group.
+    /// A member that takes longer, even in parts, is removed and gets an error. The next [`Processor::next`] joins again.
     ///
     /// # Panics
     /// If the processor has joined its group.
@@ -82,7 +97,8 @@ impl Processor {
                 Err(error) => {
                     self.call = None;
                     self.client.brokers.note_failure(&broker, &error);
-                    if !error.may_pass() && error.reason() != ErrorReason::ResponsesNotRead {
+                    let may_retry = error.may_pass() || error.reason() == ErrorReason::ResponsesNotRead;
+                    if !may_retry || error.is_eviction() {
                         return Err(error);
                     }
                     sleep(RETRY_PAUSE).await;
@@ -108,6 +124,7 @@ impl Processor {
     ) -> Result<ReceiveResponse, ClientError> {
         let first_offset = response.records.first().map_or(response.next_offset, |record| record.offset);
         self.unfinished_offsets = first_offset..response.next_offset;
+        self.is_committed = false;
         self.unfinished.clone_from(&response.commit);
         if self.unfinished.is_none() {
             self.call = None;
@@ -123,13 +140,18 @@ impl Processor {
     /// [`Processor::next`]: unless the results are stored, a member gets the records again.
     ///
     /// # Panics
-    /// If there are no records to finish.
+    /// If there are no records to finish, or there are results although [`Processor::finish_through`] has finished all.
     pub async fn finish(
         &mut self,
         results: impl IntoIterator<Item = (impl AsRef<str>, ProducerRecord)>,
     ) -> Result<bool, ClientError> {
         let commit = self.unfinished.clone().expect("`finish` follows `next`");
-        let is_stored = self.store(results, commit).await?;
+        let is_stored = if self.is_committed {
+            assert!(results.into_iter().next().is_none(), "no record is left for these results");
+            true
+        } else {
+            self.store(results, commit, None).await?
+        };
         if is_stored {
             self.unfinished = None;
             self.send(Action::Processed(Processed {}));
@@ -154,14 +176,15 @@ impl Processor {
         );
         // The batch and the call are put back only on success. Otherwise a later commit could pass over this part.
         let whole = self.unfinished.take().expect("`finish_through` follows `next`");
-        let call = self.call.take();
+        let mut call = self.call.take();
 
         let mut part = whole.clone();
         part.offsets.iter_mut().for_each(|next| next.next_offset = offset + 1);
-        let is_stored = self.store(results, part).await?;
+        let is_stored = self.store(results, part, call.as_mut()).await?;
         if is_stored {
             self.unfinished = Some(whole);
             self.unfinished_offsets.start = offset + 1;
+            self.is_committed = self.unfinished_offsets.is_empty();
             self.call = call;
         }
         Ok(is_stored)
@@ -171,10 +194,17 @@ impl Processor {
         &mut self,
         results: impl IntoIterator<Item = (impl AsRef<str>, ProducerRecord)>,
         commit: GroupOffsets,
+        taken_call: Option<&mut ReceiveCall>,
     ) -> Result<bool, ClientError> {
         match self.client.produce_atomic(results, KeyedOptions::default().with_commit(commit)).await {
             Ok(_) => Ok(true),
-            Err(error) if error.may_pass() || error.reason() == ErrorReason::FencedEpoch => {
+            Err(error) if error.reason() == ErrorReason::FencedEpoch => {
+                if let Some(call) = taken_call.or(self.call.take().as_mut()) {
+                    check_not_evicted(&self.client, call).await?;
+                }
+                Ok(false)
+            }
+            Err(error) if error.may_pass() => {
                 self.call = None;
                 Ok(false)
             }
@@ -187,4 +217,16 @@ impl Processor {
         let request = ReceiveRequest { action: Some(action) };
         self.call.take_if(|call| call.actions.try_send(request).is_err());
     }
+}
+
+/// Fails if the call has ended with a rebalance timeout. Slow members that rejoined silently could evict each other for ever.
+async fn check_not_evicted(client: &Client, call: &mut ReceiveCall) -> Result<(), ClientError> {
+    let status = async {
+        loop {
+            if let Err(error) = call.receive(&client.brokers).await {
+                break error;
+            }
+        }
+    };
+    timeout(STATUS_WAIT, status).await.ok().filter(ClientError::is_eviction).map_or(Ok(()), Err)
 }

@@ -23,6 +23,9 @@ use self::{
 };
 use crate::{client::Client, error::ClientError};
 
+/// How long a closing consumer tries to reach a broker only to return records, whose locks expire otherwise.
+const RETURN_WAIT: Duration = Duration::from_secs(3);
+
 /// The options of a queue consumer.
 #[derive(Clone, Debug)]
 pub struct QueueOptions {
@@ -173,6 +176,11 @@ impl QueueConsumer {
     pub async fn close(mut self) -> Result<(), ClientError> {
         self.task.change(State::close);
         let flushed = self.flush_until(State::is_drained).await;
+
+        // Between two calls, records that a stopped broker has left locked can only be returned on the next one.
+        let returned =
+            self.task.wait_for(|state| (state.is_drained() && !state.acks.is_returning()).then_some(()));
+        let _ = timeout(RETURN_WAIT, returned).await;
         let _ = timeout(self.client.options().request_timeout, self.task.end()).await;
         flushed
     }

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use mq_client::{Processor, ProducerRecord, v1};
-use mq_testkit::within;
+use mq_testkit::{eventually, require, within};
 
 use crate::broker::{Connected, send, start};
 
@@ -69,4 +69,31 @@ async fn only_the_unfinished_part_of_a_batch_comes_again() {
 
     assert!(processor.finish_through(1, [("u", ProducerRecord::value("part"))]).await.unwrap());
     assert!(finish(&mut processor).await);
+}
+
+#[tokio::test]
+async fn a_batch_can_be_finished_entirely_in_parts() {
+    let (_running, mut processor) = with_first_record().await;
+    assert!(processor.finish_through(0, [("u", ProducerRecord::value("part"))]).await.unwrap());
+    assert!(processor.finish(None::<(&str, ProducerRecord)>).await.unwrap());
+    assert_eq!(next_offset(&mut processor).await, 1);
+}
+
+#[tokio::test]
+async fn a_processor_that_was_too_slow_is_told_which_setting_to_raise() {
+    let running = start().await;
+    running.create(2).await;
+    // A member gives up its last partition first.
+    send(&running.producer().await, Some(1), "a").await.unwrap();
+    let mut slow = running.client.processor("g", ["t"]).with_rebalance_timeout(Duration::from_secs(1));
+    assert_eq!(next_offset(&mut slow).await, 0);
+
+    let _waiting = running.client.consumer("g", ["t"], Default::default()).await.unwrap();
+    eventually(async || {
+        let members = running.client.describe_group("g").await.unwrap().members;
+        require(members.len() == 1, "the slow member is still there")
+    })
+    .await;
+    let error = slow.finish([("t", ProducerRecord::value("late"))]).await.unwrap_err();
+    assert!(error.to_string().contains("rebalance_timeout_ms"), "{error}");
 }
