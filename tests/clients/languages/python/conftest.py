@@ -6,6 +6,7 @@ import uuid
 import pytest
 from mq_client import Client
 from mq_client.testing import Broker
+
 from observe import PATIENCE
 
 

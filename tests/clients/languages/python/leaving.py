@@ -21,10 +21,11 @@ import time
 from pathlib import Path
 
 import grpc
-import observe
-from leaving_programs import TOPIC, Asyncio, Threads
 from mq_client import AsyncClient, Client, _background, _durable_queue
 from mq_client.testing import Broker
+
+import observe
+from leaving_programs import TOPIC, Asyncio, Threads
 
 CONCURRENCY = 8
 #: The exit code of each way. The ways "sigterm", "stop" and "close" are what a handler of SIGTERM does.

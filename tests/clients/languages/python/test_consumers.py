@@ -8,6 +8,7 @@ import pytest
 from mq_client import AsyncClient, Client, Error, Record
 from mq_client._batches import BatchSize
 from mq_client.testing import Broker
+
 from observe import PATIENCE, call, committed, members, stored, wait_until
 
 

@@ -11,6 +11,7 @@ import sys
 import pytest
 from mq_client import AsyncClient, Client, Error, Record
 from mq_client._brokers import Brokers
+
 from observe import PATIENCE, stored
 
 

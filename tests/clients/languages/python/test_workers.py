@@ -7,6 +7,7 @@ from contextlib import suppress
 
 import pytest
 from mq_client import AsyncClient, Error, Queue
+
 from observe import PATIENCE, unsettled, wait_until
 
 
