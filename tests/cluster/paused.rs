@@ -14,6 +14,8 @@ use mq_tests::secured::{mqctl, stdout};
 use mq_tests::stored::records;
 use mq_wait::{eventually, require, wait_for, within};
 use rustix::process::Signal;
+use std::io::Write;
+use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 /// The shortest pause after which a broker fences requests.
@@ -177,16 +179,18 @@ async fn grpc_http_and_rocketmq_store_only_what_is_awaited() {
 async fn zeromq_stores_the_send_of_a_client_that_has_left() {
     let dir = scratch();
     let cluster = start(dir.path(), &[Port::ZeroMq], "zeromq");
-    let mut client = RawClient::connect(cluster.hosts[0].address(Port::ZeroMq)).await;
+    let mut client = TcpStream::connect(cluster.hosts[0].address(Port::ZeroMq)).unwrap();
+    // As in libzmq. Otherwise the last send can wait for an ack, and closing with unread input discards it.
+    client.set_nodelay(true).unwrap();
     let mut handshake = b"\xff\0\0\0\0\0\0\0\0\x7f\x03\0NULL".to_vec();
     handshake.resize(64, 0);
     handshake.extend(b"\x04\x1a\x05READY\x0bSocket-Type\0\0\0\x04PUSH");
-    assert!(client.send(&handshake).await);
-    assert!(client.send(b"\0\x06before").await);
+    client.write_all(&handshake).unwrap();
+    client.write_all(b"\0\x06before").unwrap();
     wait_for_values(&cluster.hosts[0], "zeromq", &["before"]).await;
 
     pause(cluster.process(0));
-    assert!(client.send(b"\0\x06during").await);
+    client.write_all(b"\0\x06during").unwrap();
     drop(client);
     resume_later(cluster.process(0));
 
