@@ -64,7 +64,22 @@ async fn no_broker_lists_a_running_replica_that_lags() {
     std::fs::remove_file(&ballast).expect("the broker made it");
     std::os::unix::fs::symlink("nowhere", &ballast).expect("it is writable");
     start(&mut cluster, &[3]).await;
-    for running in cluster.running.values() {
-        wait_for_isr(running, &[1, 2]).await;
+
+    // Broker 3 can still catch up before its leader hears of the full disk. Further records make it lag again.
+    let producing = async {
+        let mut ticks = tokio::time::interval(std::time::Duration::from_millis(200));
+        loop {
+            ticks.tick().await;
+            client.try_produce(&produce_request(0, batch(b"y").to_bytes())).await;
+        }
+    };
+    let checking = async {
+        for running in cluster.running.values() {
+            wait_for_isr(running, &[1, 2]).await;
+        }
+    };
+    tokio::select! {
+        () = producing => unreachable!("the loop has no end"),
+        () = checking => {}
     }
 }
