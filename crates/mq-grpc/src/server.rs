@@ -125,7 +125,6 @@ async fn run(Grpc { public_health_checks, http, web, socket, held }: Grpc, mut p
         .service_fn(move |request| logins::serve(routes.clone(), request, public_health_checks));
     let served_web = web.clone();
     let calls = ServiceBuilder::new()
-        .map_request(|request: http::Request<hyper::body::Incoming>| request.map(tonic::body::Body::new))
         .layer_fn(|inner| Calls::new(inner, &pool, Arc::clone(&guard), Arc::clone(&shared), web.clone()))
         .layer(cors)
         .service_fn(move |request| match served_web.as_ref().filter(|_| !is_call(&request)) {

@@ -9,8 +9,9 @@ use crate::handshake_stream::HandshakeStream;
 use crate::http_listeners::{Incoming, Stream, incoming};
 use crate::listeners::{Ports, serve_each};
 use crate::pool::{ConnectionSlot, Pool};
+use crate::request_body;
 use http::{Request, Response, Version};
-use hyper::body::{Body, Incoming as RequestBody};
+use hyper::body::Body;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::service::TowerToHyperService;
@@ -25,6 +26,7 @@ use std::time::Duration;
 use tokio::net::{TcpStream, UnixListener};
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
+use tonic::body::Body as RequestBody;
 use tower::{BoxError, Service, ServiceExt};
 
 /// How long a stranger's calls may go on after it was asked to leave. They may be waiting to log in.
@@ -156,12 +158,12 @@ impl Serving {
         let client = Arc::new(client);
         let handshake_done = CancellationToken::new();
         let first_request = handshake_done.clone();
-        let service = service.map_request(move |mut request: Request<RequestBody>| {
+        let service = service.map_request(move |mut request: Request<hyper::body::Incoming>| {
             if request.version() < Version::HTTP_2 {
                 first_request.cancel();
             }
             request.extensions_mut().insert(Arc::clone(&client));
-            request
+            request_body::wrap(request)
         });
         let stream = TokioIo::new(HandshakeStream::new(stream, handshake_done.clone(), detect_dead_host));
         let mut served = pin!(self.builder.serve_connection(stream, TowerToHyperService::new(service)));

@@ -23,6 +23,7 @@ mod listeners;
 mod login;
 mod pauses;
 mod pool;
+mod request_body;
 mod request_budget;
 mod shared_stream;
 mod state_budget;

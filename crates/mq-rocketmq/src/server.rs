@@ -53,8 +53,8 @@ impl Default for RocketMq {
 impl FrontEnd for RocketMq {
     fn serve(self: Box<Self>, ports: Ports) -> BoxFuture<'static, ()> {
         let shared = Arc::new(Shared::new(&ports, self.auto_create_topics, self.body_bytes_max));
-        let service = tower::service_fn(move |request: Request<hyper::body::Incoming>| {
-            Box::pin(serve(Arc::clone(&shared), request.map(Body::new))) as BoxFuture<'static, _>
+        let service = tower::service_fn(move |request: Request<Body>| {
+            Box::pin(serve(Arc::clone(&shared), request)) as BoxFuture<'static, _>
         });
         Box::pin(serve_http(ports, None, Vec::new(), PROTOCOL, service))
     }

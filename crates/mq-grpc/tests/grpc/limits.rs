@@ -161,38 +161,62 @@ async fn a_request_may_name_as_many_partitions_or_topics_as_the_limit_and_no_mor
     running.stop().await;
 }
 
-#[tokio::test]
-async fn calls_whose_deadlines_pass_in_a_stall_leave_their_connection_open() {
-    const HEADERS: u8 = 1;
-    const RST_STREAM: u8 = 3;
-    const GOAWAY: u8 = 7;
-    const END_STREAM_AND_HEADERS: u8 = 5;
-    const CANCEL: [u8; 4] = [0, 0, 0, 8];
-    /// `POST http /` in HPACK.
-    const REQUEST: [u8; 3] = [0x83, 0x86, 0x84];
-    let frame = |kind: u8, flags: u8, id: u32, payload: &[u8]| {
-        [&[0, 0, payload.len() as u8, kind, flags][..], &id.to_be_bytes(), payload].concat()
-    };
-    // All frames come in one write, so the broker finds them together, as it does after a stall.
-    let mut frames = PREFACE_AND_EMPTY_SETTINGS.to_vec();
-    let last_id = 2 * 512 + 1;
-    for id in (1..last_id).step_by(2) {
-        frames.extend(frame(HEADERS, END_STREAM_AND_HEADERS, id, &REQUEST));
-        frames.extend(frame(RST_STREAM, 0, id, &CANCEL));
-    }
-    frames.extend(frame(HEADERS, END_STREAM_AND_HEADERS, last_id, &REQUEST));
-    let running = start_with(Limits::default()).await;
-    let mut stream = connect(&running).await;
-    stream.write_all(&frames).await.expect("it is open");
+const DATA: u8 = 0;
+const HEADERS: u8 = 1;
+const RST_STREAM: u8 = 3;
+const GOAWAY: u8 = 7;
+const END_STREAM: u8 = 1;
+const END_HEADERS: u8 = 4;
+/// `POST http /` in HPACK.
+const REQUEST: [u8; 3] = [0x83, 0x86, 0x84];
+
+fn frame(kind: u8, flags: u8, id: u32, payload: &[u8]) -> Vec<u8> {
+    [&[0, 0, payload.len() as u8, kind, flags][..], &id.to_be_bytes(), payload].concat()
+}
+
+/// Reads frames up to the headers of this stream's response. The connection must stay open.
+async fn until_answered(stream: &mut TcpStream, id: u32) {
     loop {
         let mut head = [0; 9];
         within(stream.read_exact(&mut head)).await.expect("the connection stays open");
         let mut body = vec![0; usize::from(u16::from_be_bytes([head[1], head[2]]))];
         within(stream.read_exact(&mut body)).await.expect("all of it comes");
         assert_ne!(head[3], GOAWAY, "{}", String::from_utf8_lossy(&body));
-        if head[3] == HEADERS && head[5..] == last_id.to_be_bytes() {
-            break;
+        if head[3] == HEADERS && head[5..] == id.to_be_bytes() {
+            return;
         }
+    }
+}
+
+#[tokio::test]
+async fn calls_whose_deadlines_pass_in_a_stall_leave_their_connection_open() {
+    const CANCEL: [u8; 4] = [0, 0, 0, 8];
+    // All frames come in one write, so the broker finds them together, as it does after a stall.
+    let mut frames = PREFACE_AND_EMPTY_SETTINGS.to_vec();
+    let last_id = 2 * 512 + 1;
+    for id in (1..last_id).step_by(2) {
+        frames.extend(frame(HEADERS, END_STREAM | END_HEADERS, id, &REQUEST));
+        frames.extend(frame(RST_STREAM, 0, id, &CANCEL));
+    }
+    frames.extend(frame(HEADERS, END_STREAM | END_HEADERS, last_id, &REQUEST));
+    let running = start_with(Limits::default()).await;
+    let mut stream = connect(&running).await;
+    stream.write_all(&frames).await.expect("it is open");
+    until_answered(&mut stream, last_id).await;
+    drop(stream);
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn requests_that_are_refused_before_their_bodies_arrive_leave_their_connection_open() {
+    let running = start_with(Limits::default()).await;
+    let mut stream = connect(&running).await;
+    let mut frames = PREFACE_AND_EMPTY_SETTINGS.to_vec();
+    for id in (1..600).step_by(2) {
+        frames.extend(frame(HEADERS, END_HEADERS, id, &REQUEST));
+        stream.write_all(&frames).await.expect("it is open");
+        until_answered(&mut stream, id).await;
+        frames = frame(DATA, END_STREAM, id, b"late");
     }
     drop(stream);
     running.stop().await;
