@@ -1,4 +1,4 @@
-import { rmSync } from "node:fs";
+import { renameSync } from "node:fs";
 import { expect, expectUsable, test } from "../fixtures";
 
 test("the overview shows the last backup, what waits for upload, and a store that fails", async ({ page, cluster }) => {
@@ -7,7 +7,7 @@ test("the overview shows the last backup, what waits for upload, and a store tha
   await page.goto(cluster.url);
   await expect(page.locator("main")).toContainText(/Last backup\s*\d.* ago.*Waiting for upload\s*[1-9]/);
   await expect(page.getByText("on the broker’s disk")).toBeVisible();
-  rmSync(`${cluster.directory}/1/archive`, { recursive: true });
+  renameSync(`${cluster.directory}/1/archive`, `${cluster.directory}/unmounted`);
   await expect(page.getByText("has problems")).toBeVisible({ timeout: 60_000 });
   await expect(page.getByText("STORE_FAILING")).toBeVisible();
   await expectUsable(page);

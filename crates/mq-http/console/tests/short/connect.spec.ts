@@ -42,8 +42,13 @@ test("Connect's own client gets from each call what grpc-web gets, in both encod
       (it) => it.matches ?? [],
     );
   for (const transport of transports) {
-    for (const method of methods)
-      expect(shape(await outcome(transport, method)), method.name).toEqual(shape(await outcome(reference, method)));
+    for (const method of methods) {
+      // A field can appear at any time, for example with the first sample of the statistics.
+      const before = shape(await outcome(reference, method));
+      const got = shape(await outcome(transport, method));
+      const after = shape(await outcome(reference, method));
+      expect([before, after], method.name).toContainEqual(got);
+    }
     expect(await matches(transport)).toMatchObject([{ record: { offset: "1", value: btoa("two") } }]);
   }
 });

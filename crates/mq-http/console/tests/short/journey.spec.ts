@@ -80,7 +80,8 @@ test("an operator's day on three brokers with TLS and rules", async ({ page, clu
     await cluster.startBroker(3);
     await expect(page.getByText("BROKER_DOWN")).toBeHidden();
     await expect(page.getByText("3 of 3")).toBeVisible();
-    expect(cluster.mqctl("cluster health")).not.toContain("BROKER_DOWN");
+    // The command fails until the broker's replicas have caught up.
+    await expect(() => expect(cluster.mqctl("cluster health")).not.toContain("BROKER_DOWN")).toPass();
   });
 
   await test.step("a user sees and does only what the rules allow", async () => {

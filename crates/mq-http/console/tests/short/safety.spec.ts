@@ -90,7 +90,7 @@ test("a page of another origin, or under a foreign name, fails on every route", 
       response.setHeader("content-type", "text/html").end(`<iframe src="${cluster.url}"></iframe>`),
     ),
   );
-  expect(page.frames()[1].url()).toContain("chrome-error");
+  await expect.poll(() => page.frames()[1]?.url()).toContain("chrome-error");
   expect(await statuses(new URL(cluster.url).origin, "cors")).toEqual(["failed"]);
   await statuses(new URL(cluster.url).origin, "no-cors");
   await page.goto(cluster.url.replace("127.0.0.1", "rebound.example"));
