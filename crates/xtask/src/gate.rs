@@ -5,6 +5,7 @@
 //! timeouts, disks and downloads. Their results do not depend on how fast they run, and they do not lock the debug build.
 
 use std::{
+    collections::VecDeque,
     sync::mpsc::{Receiver, sync_channel},
     thread,
     time::Duration,
@@ -21,6 +22,8 @@ use crate::{
 
 /// A background step that has printed more waits until its output is shown.
 const KEPT_LINES_MAX: usize = 10_000;
+/// The end of a failed step's output is repeated before the summary, because a CI service may keep only the end of a log.
+const REPEATED_LINES_MAX: usize = 100;
 const SLOWEST_TESTS_COUNT: usize = 10;
 
 /// Runs the steps, prints a summary, and returns whether they have passed.
@@ -37,15 +40,31 @@ pub fn run(metadata: &Metadata, steps: &[&'static Step]) -> bool {
     steps.sort_by_key(|step| matches!(step.work, Work::Search(_) | Work::Lint));
 
     let mut slow_tests = Vec::new();
-    let outcomes = run_with(&steps, |step| match step.work {
-        Work::Search(_) => searches.show_next(),
-        Work::Lint => linters.show_next(),
-        _ => watch_step(metadata, step, Priority::Normal, |line| {
+    let mut failures = Vec::new();
+    let outcomes = run_with(&steps, |step| {
+        let mut last_lines = VecDeque::new();
+        let show = |line: &str| {
             println!("{line}");
             slow_tests.extend(pool::timed_test(line).map(|(seconds, test)| (seconds, test.to_owned())));
-        }),
+            if last_lines.len() == REPEATED_LINES_MAX {
+                last_lines.pop_front();
+            }
+            last_lines.push_back(line.to_owned());
+        };
+        let outcome = match step.work {
+            Work::Search(_) => searches.show_next(show),
+            Work::Lint => linters.show_next(show),
+            _ => watch_step(metadata, step, Priority::Normal, show),
+        };
+        if outcome.fails(step.name) && steps.len() > 1 {
+            failures.push((step.name, Vec::from(last_lines).join("\n")));
+        }
+        outcome
     });
 
+    for (step, output) in failures {
+        println!("\nthe last output of the failed step {step}:\n{output}");
+    }
     print_slowest(slow_tests);
     print_lane_times(&outcomes);
     print!("{}", outcome::summary(&outcomes));
@@ -119,11 +138,11 @@ impl Background {
         Background(received)
     }
 
-    /// Prints the output of the next step until it ends. The outcome has the time that it took in the background.
-    fn show_next(&self) -> Outcome {
+    /// Shows the output of the next step until it ends. The outcome has the time that it took in the background.
+    fn show_next(&self, mut show: impl FnMut(&str)) -> Outcome {
         loop {
             match self.0.recv().expect("each step ends with an outcome") {
-                Event::Line(line) => println!("{line}"),
+                Event::Line(line) => show(&line),
                 Event::End(outcome) => return outcome,
             }
         }
