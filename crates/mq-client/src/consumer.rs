@@ -284,6 +284,7 @@ impl Consumer {
     async fn receive(&mut self) -> Result<(), ClientError> {
         match self.stream.receive().await? {
             Received::Joined(kept) => self.partitions.joined(kept),
+            Received::Rejoined(added) => self.partitions.rejoined(added),
             Received::Event(Event::Assigned(assigned)) => self.partitions.assigned(assigned.added),
             Received::Event(Event::Revoked(revoked)) => self.partitions.revoked(revoked),
             Received::Event(Event::Fetched(fetched)) => self.partitions.fetched(fetched),

@@ -173,6 +173,10 @@ class Member(Session[Item]):
                         self._events.put(partial(self.fail, error))
             self.run(self._pause(_TOPIC_CHECK_INTERVAL))
 
+    def _headers(self) -> list[tuple[str, str]]:
+        # Positions are valid only while the member stays in its group, because a log's truncation removes the members.
+        return [self.HEADER, ("mq-resume-member", "true")] if self._partitions else [self.HEADER]
+
     def _first_request(self) -> Any:
         if not self._wanted_count:
             return None

@@ -230,12 +230,15 @@ class Session(Background, Generic[Item]):
             self._is_half_closed = True
             self._requests.put(None)
 
+    def _headers(self) -> list[tuple[str, str]]:
+        return [self.HEADER]
+
     def _receive(self, requests: SimpleQueue[Any]) -> None:
         broker = self._brokers.current
         error = None
         try:
             method = self._brokers.method(broker, self.METHOD, is_stream=True)
-            for response in method(iter(requests.get, None), metadata=[*self._brokers.metadata(), self.HEADER]):
+            for response in method(iter(requests.get, None), metadata=[*self._brokers.metadata(), *self._headers()]):
                 self._events.put(partial(self._received, response))
         except grpc.RpcError as status:
             error = self._brokers.failed(broker, status)

@@ -102,6 +102,14 @@ impl Partitions {
         }
     }
 
+    /// As [`Partitions::joined`], but every partition begins at its committed offset.
+    pub(super) fn rejoined(&mut self, added: Vec<CommittedOffset>) {
+        self.joined(Vec::new());
+        if !added.is_empty() {
+            self.assigned(added);
+        }
+    }
+
     pub(super) fn assigned(&mut self, added: Vec<CommittedOffset>) {
         let named = added.iter().filter_map(|offset| offset.topic_partition.clone()).collect();
         self.notices.push_back(ConsumerEvent::Assigned(named));

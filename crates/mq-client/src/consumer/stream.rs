@@ -10,6 +10,7 @@ use tokio::{
     sync::mpsc,
     time::{Instant, sleep_until},
 };
+use tonic::{Request, metadata::MetadataValue};
 
 use crate::{
     call::{Call, drain},
@@ -30,6 +31,7 @@ pub(super) struct Stream {
     call: Option<Call<ConsumeRequest, ConsumeResponse>>,
     /// Whether `call` has joined the group.
     has_joined: bool,
+    standing: Standing,
     /// The last call that had joined, until the next one has fenced it. Dropping a call half-closes it, and then its
     /// broker, which may only have been slow, would take the member out of the group.
     abandoned: Option<Call<ConsumeRequest, ConsumeResponse>>,
@@ -38,9 +40,19 @@ pub(super) struct Stream {
     retry_at: Instant,
 }
 
+/// The consumer's place in its group, according to the last response.
+#[derive(Debug, PartialEq)]
+enum Standing {
+    New,
+    Member,
+    Removed,
+}
+
 pub(super) enum Received {
     /// A new call has joined the group. The member has these partitions, and no others.
     Joined(Vec<CommittedOffset>),
+    /// The same for a member that was removed. Its positions are void, because a log may have been truncated.
+    Rejoined(Vec<CommittedOffset>),
     Event(Event),
     /// The group has removed the member for being too slow. The next call joins again.
     Evicted(ClientError),
@@ -55,6 +67,7 @@ impl Stream {
             reconnect_timeout,
             call: None,
             has_joined: false,
+            standing: Standing::New,
             abandoned: None,
             joining_since: None,
             retry_at: Instant::now(),
@@ -93,7 +106,10 @@ impl Stream {
                 self.has_joined = true;
                 self.subscribe.member_id = assigned.member_id;
                 (self.abandoned, self.joining_since) = (None, None);
-                Ok(Received::Joined(assigned.added))
+                match std::mem::replace(&mut self.standing, Standing::Member) {
+                    Standing::New | Standing::Member => Ok(Received::Joined(assigned.added)),
+                    Standing::Removed => Ok(Received::Rejoined(assigned.added)),
+                }
             }
             // The broker keeps trying by itself, but it may be cut off from the partition's leader.
             Some(Event::Fetched(FetchedPartition { error: Some(error), .. })) if error.retriable => {
@@ -115,7 +131,15 @@ impl Stream {
     async fn connect(&mut self) -> Result<Received, ClientError> {
         sleep_until(self.retry_at).await;
         let broker = self.client.brokers.best();
-        match Call::open(&self.client.brokers, &broker, rpc!(group.consume)).await {
+        let is_resuming = self.standing == Standing::Member;
+        let begin = move |broker: Connection, actions| async move {
+            let mut request = Request::new(actions);
+            if is_resuming {
+                request.metadata_mut().insert("mq-resume-member", MetadataValue::from_static("true"));
+            }
+            broker.group().consume(request).await
+        };
+        match Call::open(&self.client.brokers, &broker, begin).await {
             Ok(call) => self.call = Some(call),
             Err(error) => return self.failed(&broker, error),
         }
@@ -128,6 +152,9 @@ impl Stream {
     /// Gives up the call. Returns the error only if another attempt is of no use.
     fn failed(&mut self, broker: &Connection, error: ClientError) -> Result<Received, ClientError> {
         self.abandon();
+        if error.reason() == ErrorReason::UnknownMember && self.standing == Standing::Member {
+            self.standing = Standing::Removed;
+        }
         self.client.brokers.note_failure(broker, &error);
         // A broker that stops asks for a long pause, which another broker does not need.
         let pause = if error.is_about_leader() {

@@ -157,7 +157,7 @@ impl Stream {
             Readers::new(call.clone(), OnError::ReportAndRetry, subscribe.format, subscribe.credit_bytes)?;
         let stream = Stream {
             partitions: Partitions::new(&subscribe, call.stream_bytes_max())?,
-            membership: Membership::new(&call.broker, subscribe, client_id)?,
+            membership: Membership::new(&call, subscribe, client_id)?,
             outbox: Outbox::new(responses, call.clone()),
             call,
             requests,

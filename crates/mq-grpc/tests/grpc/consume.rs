@@ -421,6 +421,20 @@ async fn a_stream_with_a_lower_number_leaves_its_successor_alone() {
 }
 
 #[tokio::test]
+async fn only_a_member_that_is_in_its_group_can_be_resumed() {
+    const RESUME: &[&str] = &["mq-resume-member"];
+    let running = with_topic(1).await;
+    let numbered = |stream_number| Subscribe { member_id: "m".into(), stream_number, ..subscribe() };
+    let unknown = join_with(running.channel(), numbered(1), RESUME).await;
+    assert_eq!(unknown.failure().await, "UNKNOWN_MEMBER");
+
+    let mut member = join(&running, numbered(2)).await;
+    member.assigned(1).await;
+    let mut resumed = join_with(running.channel(), numbered(3), RESUME).await;
+    assert_eq!(resumed.assigned(1).await, [(0, 0)]);
+}
+
+#[tokio::test]
 async fn a_member_can_ask_to_leave_when_its_stream_breaks_and_still_stays_when_the_broker_stops() {
     const LEAVE: &[&str] = &["mq-leave-on-disconnect"];
     let mut running = with_topic(1).await;

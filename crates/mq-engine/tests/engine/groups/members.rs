@@ -225,3 +225,14 @@ fn progress_restarts_the_rebalance_timeout_from_level_14() {
         assert!(error.is_rebalance_timeout(), "{error}");
     }
 }
+
+#[test]
+fn a_resuming_join_adds_no_member_from_level_14() {
+    for (level, is_refused) in [(Level::THIRTEENTH, false), (Level::FOURTEENTH, true)] {
+        let mut groups = Groups::start_at(level, 1, Options::default()).with_y_waiting();
+        let resume = |member| Heartbeat { is_resuming: true, ..join(member) };
+        assert_eq!(groups.send(resume("x")), "4: a0 -a1");
+        assert_eq!(groups.send(resume("z")) == "UNKNOWN_MEMBER", is_refused);
+        assert_eq!(groups.describe().members.len(), if is_refused { 2 } else { 3 });
+    }
+}

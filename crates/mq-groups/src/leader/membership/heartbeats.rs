@@ -18,6 +18,8 @@ use std::collections::BTreeSet;
 /// [`Heartbeat::has_progressed`], which an older leader skips.
 const PROGRESS: Feature =
     Feature { name: "a rebalance timeout that restarts with progress", level: Level::FOURTEENTH };
+/// [`Heartbeat::is_resuming`], which an older leader skips.
+const RESUMING: Feature = Feature { name: "a join that only resumes a member", level: Level::FOURTEENTH };
 
 /// The reply to a heartbeat; `None`: it is held.
 pub(crate) fn answer_heartbeat(
@@ -99,6 +101,16 @@ fn first_heartbeat(
     heartbeat: &Heartbeat,
 ) -> Result<Vec<TopicPartition>, Error> {
     let Heartbeat { group, member, session, .. } = heartbeat;
+    if heartbeat.is_resuming
+        && let Err(unknown) = draft.member(group, member)
+    {
+        draft.check_image()?; // a leader that has just started does not know the level yet
+        if draft.image.has(RESUMING) {
+            // If the member rejoined and the reply were lost, its client would never learn that its positions are void.
+            return Err(unknown);
+        }
+    }
+
     let old = draft.member(group, member).ok();
     let old = old.filter(|old| old.member.session != *session && is_overdue(draft, membership, group, old));
     let released = old.into_iter().flat_map(|old| &old.revoking).copied().collect();

@@ -1,5 +1,6 @@
 //! Sends the heartbeats of the member of a Consume stream. [`rules::Membership`] says what they say, and when.
 
+use crate::call::Call;
 use crate::services::group::messages::not_negative;
 use crate::status::rejected;
 use futures::future::BoxFuture;
@@ -72,11 +73,9 @@ pub(super) struct Membership {
 }
 
 impl Membership {
-    pub(super) fn new(
-        broker: &BrokerSession,
-        subscribe: v1::Subscribe,
-        client_id: String,
-    ) -> Result<Membership, Error> {
+    pub(super) fn new(call: &Call, subscribe: v1::Subscribe, client_id: String) -> Result<Membership, Error> {
+        let broker = &call.broker;
+        let is_resuming = call.flags.resumes_member && !subscribe.member_id.is_empty();
         let profile = Profile {
             instance: subscribe.instance_id,
             client_id,
@@ -97,6 +96,7 @@ impl Membership {
             session: Uuid::new_v4().as_u64_pair().1,
             profile,
             subscription: Some(subscription.clone()),
+            is_resuming,
             ..Heartbeat::default()
         };
         Ok(Membership {

@@ -82,6 +82,7 @@ pub(super) fn heartbeat(
         leave: request.leave.map(|leave| groups::Leave { coming_back: leave.coming_back }),
         max_wait_ms: not_negative("max_wait_ms", request.max_wait_ms)?,
         has_progressed: false,
+        is_resuming: false,
     })
 }
 
