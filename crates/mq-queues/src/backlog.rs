@@ -16,7 +16,7 @@ use std::ops::Range;
 pub(crate) const END: Offset = Offset(i64::MAX as u64);
 /// All offsets.
 pub(crate) const ALL: Range<Offset> = Offset(0)..END;
-/// What one run counts for in `limits.queue_state_bytes_max`. A higher value would lower the capacity of existing
+/// The bytes that one run counts towards `limits.queue_state_bytes_max`. A higher value would lower the capacity of existing
 /// configurations. Runs that are added in order leave the nodes of their B-tree half empty, and so take about twice this
 /// much memory, which `mqd` allows for when it fits the key to the memory limit.
 const RUN_BYTES: u64 = 64;
@@ -24,7 +24,7 @@ const _: () =
     assert!(size_of::<(Range<Offset>, Status)>() <= 72, "larger runs need a larger part of the memory limit");
 /// What a parked record with a key counts for besides, in bytes: the leader keeps each one in the order of its key.
 const KEY_BYTES: u64 = 32;
-/// What a kept lock counts for, in bytes.
+/// The bytes that a kept lock counts.
 const KEPT_LOCK_BYTES: u64 = 128;
 
 /// Records whose status has changed.
@@ -105,7 +105,7 @@ impl QueueBacklog {
         self.runs.len()
     }
 
-    /// What the backlog counts for; see [`RUN_BYTES`]. A snapshot of the backlog is smaller.
+    /// The backlog's accounted size; see [`RUN_BYTES`]. A snapshot of the backlog is smaller.
     pub(crate) fn size_bytes(&self) -> u64 {
         self.runs.len() as u64 * RUN_BYTES
             + self.extra_bytes

@@ -22,7 +22,7 @@ _Request = message("StreamingPullRequest")
 _RENEWED_LOCK = 60.0
 _FIXED_LOCK = 1800.0
 _RENEWALS_PER_LOCK = 3
-#: What the broker takes a prefetch of 0 for.
+#: The prefetch that the broker uses instead of 0.
 _BROKER_PREFETCH = 100
 
 

@@ -125,7 +125,7 @@ class Batch:
 
 
 def origin(named: Any) -> bytes:
-    """What to merge into a record of this mq.v1.TopicPartition, which is faster than setting two fields."""
+    """The fields to merge into a record of this mq.v1.TopicPartition, which is faster than setting two fields."""
     record: Record = message("Record")(origin_topic=named.topic, origin_partition=named.partition)
     return record.SerializeToString()
 

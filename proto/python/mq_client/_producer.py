@@ -127,7 +127,7 @@ class AsyncProducer:
 
 @lru_cache(_PREFIX_COUNT_MAX)
 def _key_prefix(length: int) -> bytes:
-    """What precedes a key of this length in an encoded record."""
+    """The bytes that precede a key of this length in an encoded record."""
     return Record(key=bytes(length)).SerializeToString().removesuffix(bytes(length))
 
 

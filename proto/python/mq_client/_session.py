@@ -1,4 +1,4 @@
-"""What group members and queue workers share: a stream that reconnects, handing out its items, and closing in order."""
+"""The base of group members and queue workers: a stream that reconnects, hands out its items, and closes in order."""
 
 from __future__ import annotations
 

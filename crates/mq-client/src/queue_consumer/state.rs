@@ -41,7 +41,7 @@ pub(super) struct State {
     shortest_lock: Option<Duration>,
 }
 
-/// What belongs to the present call.
+/// The state of the present call.
 #[derive(Debug, Default)]
 struct Call {
     has_started: bool,

@@ -75,7 +75,7 @@ enum Phase {
     Stopping,
 }
 
-/// What a stream is told besides its `subscribe`.
+/// A stream's settings besides its `subscribe`.
 struct Options {
     client_id: String,
     on_break: OnBreak,
@@ -83,7 +83,7 @@ struct Options {
     read_limit: Option<watch::Receiver<ReadLimit>>,
 }
 
-/// What becomes of a member whose stream ends without its leaving.
+/// The treatment of a member whose stream ends before the member has left.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum OnBreak {
     /// The member keeps its partitions for the session timeout.

@@ -1,4 +1,4 @@
-"""What the broker knows of a group or a queue, for the tests of the Python package."""
+"""The broker's view of a group or a queue, for the tests of the Python package."""
 
 import time
 
