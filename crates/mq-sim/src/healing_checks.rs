@@ -12,6 +12,7 @@
 use crate::bit_flips::BitFlips;
 use crate::broker::{Broker, broker_index};
 use crate::context::SimContext;
+use crate::liveness::Awaited;
 use crate::stored_files::{self, Frame};
 use crate::world::World;
 use crate::{payload, redundancy};
@@ -197,10 +198,13 @@ impl World {
         }
     }
 
-    /// Checks H6.
-    pub(crate) fn replicas_are_sound(&self) -> Result<(), String> {
+    /// The quorums that do not meet H6 yet.
+    pub(crate) fn unsound_quorums(&self) -> Awaited {
         let processes = self.brokers.iter().filter_map(|broker| broker.process.as_ref());
-        let newest = processes.max_by_key(|process| process.image.revision).ok_or("all brokers are down")?;
+        let Some(newest) = processes.max_by_key(|process| process.image.revision) else {
+            return Awaited::from([(QuorumId::CONTROLLER, "all brokers are down".to_owned())]);
+        };
+        let mut unsound = Awaited::new();
         for (quorum, assignment, _) in redundancy::quorums(&newest.image) {
             for info in &assignment.replicas {
                 let (replica, reported) = (info.replica, info.health);
@@ -211,14 +215,15 @@ impl World {
                 let is_complete = broker.has_complete_state(quorum);
                 let is_sound = health == Some(ReplicaHealth::Sound) && reported == ReportedHealth::Sound;
                 if !(is_sound && is_complete && corruption.is_none()) {
-                    return Err(format!(
-                        "replica {replica} of quorum {quorum} on broker {} is {health:?} and listed as {reported:?}; \
+                    let why = format!(
+                        "replica {replica} on broker {} is {health:?} and listed as {reported:?}; \
                          complete state: {is_complete}; {corruption:?}",
                         replica.broker()
-                    ));
+                    );
+                    unsound.insert(quorum, why);
                 }
             }
         }
-        Ok(())
+        unsound
     }
 }

@@ -16,6 +16,7 @@ use mq_model::image::{Assignment, Drain};
 use mq_types::persist::ReplicaHealth;
 use mq_types::{BrokerId, Index, Offset, QuorumId};
 use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 /// How often to check a condition, in microseconds.
@@ -36,6 +37,9 @@ const QUEUES_US_MAX: u64 = 40_000_000;
 const READ_BYTES: usize = 1 << 20;
 /// How often a wait gets its time anew while compaction advances.
 const COMPACTION_WAITS_MAX: usize = 10;
+
+/// The quorums that do not meet a condition yet, each with the reason.
+pub(crate) type Awaited = BTreeMap<QuorumId, String>;
 
 /// Records with one key are delivered one at a time, and each may have to be read from the store.
 fn drain_us_max(world: &World) -> u64 {
@@ -62,7 +66,7 @@ pub(crate) fn check(world: &mut World) -> Result<(), String> {
     }
     if world.config.heals() {
         // A replica heals only from one that has compacted as far as itself.
-        wait_behind_compaction(world, HEALED_US_MAX, "replicas do not heal (H6)", World::replicas_are_sound)?;
+        wait_behind_compaction(world, HEALED_US_MAX, "replicas do not heal (H6)", World::unsound_quorums)?;
     }
     let until_us = world.context.now_us() + MEMBERS_US_MAX;
     wait(world, until_us, "membership does not settle", membership_is_settled)?;
@@ -194,19 +198,20 @@ fn wait_for_rest(world: &mut World) -> Result<(), String> {
         remove_resting(world, &mut restless.borrow_mut())
     })?;
 
-    let all_rest = |world: &World| remove_resting(world, &mut world.clients.partitions());
-    all_rest(world)
-        .or_else(|_| wait_behind_compaction(world, rest_us, "idle partitions write in turn", all_rest))
+    let writing = |world: &World| remove_resting(world, &mut world.clients.partitions());
+    if writing(world).is_empty() {
+        return Ok(());
+    }
+    wait_behind_compaction(world, rest_us, "idle partitions write in turn", writing)
 }
 
 /// Removes the partitions that have committed nothing for longer than it takes from one pass of retention to the next.
-/// Fails if some are left.
-fn remove_resting(world: &World, busy: &mut Vec<QuorumId>) -> Result<(), String> {
+/// Returns the others.
+fn remove_resting(world: &World, busy: &mut Vec<QuorumId>) -> Awaited {
     let quiet_us_min = world.config.retention_interval_ms * 1_000 + 2 * TICK_US;
-    busy.retain(|quorum| {
-        world.context.now_us() - world.context.history.last_commit_at_us(*quorum) < quiet_us_min
-    });
-    busy.is_empty().then_some(()).ok_or(format!("{busy:?}"))
+    let quiet_us = |quorum| world.context.now_us() - world.context.history.last_commit_at_us(quorum);
+    busy.retain(|quorum| quiet_us(*quorum) < quiet_us_min);
+    busy.iter().map(|quorum| (*quorum, format!("committed {} us ago", quiet_us(*quorum)))).collect()
 }
 
 fn replicas_are_equal(world: &World) -> Result<(), String> {
@@ -240,33 +245,49 @@ fn producer_tables_are_equal(world: &World) -> Result<(), String> {
     Ok(())
 }
 
-/// Waits for something that comes after compaction. With a tiny key map that takes many passes, so the time begins anew if
-/// compaction has advanced meanwhile.
+/// Waits for something that comes after compaction. With a tiny key map that takes many passes, so the time begins anew
+/// while the awaited quorums advance. A quorum that is awaited for a whole period must advance itself.
 fn wait_behind_compaction(
     world: &mut World,
     time_us: u64,
     what: &str,
-    holds: impl Fn(&World) -> Result<(), String>,
+    find_awaited: impl Fn(&World) -> Awaited,
 ) -> Result<(), String> {
     for _ in 0..COMPACTION_WAITS_MAX {
-        let until_us = world.context.now_us() + time_us;
-        let compacted_before = compacted_offsets_count(world);
-        wait(world, until_us, what, |world| {
-            let is_over = world.context.now_us() >= until_us;
-            let has_advanced = compacted_offsets_count(world) > compacted_before;
-            if is_over && has_advanced { Ok(()) } else { holds(world) }
-        })?;
-        if holds(world).is_ok() {
-            return Ok(());
+        let ends_before = clean_ends(world);
+        let steps_count = time_us / STEP_US;
+        let mut awaited_steps = BTreeMap::<QuorumId, u64>::new();
+        for _ in 0..steps_count {
+            step(world)?;
+            let awaited = find_awaited(world);
+            if awaited.is_empty() {
+                return Ok(());
+            }
+            for quorum in awaited.into_keys() {
+                *awaited_steps.entry(quorum).or_default() += 1;
+            }
+        }
+
+        let mut ends = clean_ends(world);
+        ends.retain(|replica, end| *end > ends_before.get(replica).copied().unwrap_or_default());
+        let advanced = BTreeSet::from_iter(ends.into_keys().map(|(quorum, _)| quorum));
+        let is_any_stuck =
+            awaited_steps.iter().any(|(quorum, count)| *count == steps_count && !advanced.contains(quorum));
+        if is_any_stuck || !awaited_steps.keys().any(|quorum| advanced.contains(quorum)) {
+            break;
         }
     }
-    wait(world, 0, what, holds)
+    Err(overdue(what, &format!("{:?}", find_awaited(world))))
 }
 
-/// How many offsets the clean parts of all replicas have together.
-fn compacted_offsets_count(world: &World) -> u64 {
-    let processes = world.brokers.iter().filter_map(|broker| broker.process.as_ref());
-    processes.flat_map(|process| process.healing.clean_ends.values()).map(|end| end.0).sum()
+/// The offset below which each replica is compacted.
+fn clean_ends(world: &World) -> BTreeMap<(QuorumId, BrokerIndex), Offset> {
+    let mut ends = BTreeMap::new();
+    for broker in &world.brokers {
+        let own = broker.process.iter().flat_map(|process| &process.healing.clean_ends);
+        ends.extend(own.map(|(quorum, end)| ((*quorum, broker.index), *end)));
+    }
+    ends
 }
 
 /// Runs the simulation until the condition holds, or fails at the deadline.
@@ -277,15 +298,23 @@ pub(crate) fn wait(
     holds: impl Fn(&World) -> Result<(), String>,
 ) -> Result<(), String> {
     loop {
-        if world.config.heals() {
-            world.scrub_corrupt_logs();
-        }
-        world.run_until(world.context.now_us() + STEP_US)?;
+        step(world)?;
         let Err(why) = holds(world) else { return Ok(()) };
         if world.context.now_us() >= until_us {
-            return Err(format!("C13: {what} although the faults are over: {why}"));
+            return Err(overdue(what, &why));
         }
     }
+}
+
+fn step(world: &mut World) -> Result<(), String> {
+    if world.config.heals() {
+        world.scrub_corrupt_logs();
+    }
+    world.run_until(world.context.now_us() + STEP_US)
+}
+
+fn overdue(what: &str, why: &str) -> String {
+    format!("C13: {what} although the faults are over: {why}")
 }
 
 /// The assignment of a quorum according to the newest metadata.
