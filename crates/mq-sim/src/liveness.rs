@@ -41,11 +41,6 @@ const COMPACTION_WAITS_MAX: usize = 10;
 /// The quorums that do not meet a condition yet, each with the reason.
 pub(crate) type Awaited = BTreeMap<QuorumId, String>;
 
-/// Records with one key are delivered one at a time, and each may have to be read from the store.
-fn drain_us_max(world: &World) -> u64 {
-    if world.config.archive.is_some() { 3 * QUEUES_US_MAX } else { QUEUES_US_MAX }
-}
-
 /// Waits until the healed cluster has settled, then checks its final state.
 pub(crate) fn check(world: &mut World) -> Result<(), String> {
     let healed_at_us = world.context.now_us();
@@ -83,8 +78,7 @@ pub(crate) fn check(world: &mut World) -> Result<(), String> {
         keyed_calls::judge(world)?;
     }
     if world.config.jobs.is_some() {
-        let until_us = world.context.now_us() + drain_us_max(world);
-        wait(world, until_us, "queues do not drain", |world| world.clients.queues_are_drained())?;
+        wait_for_queues(world)?;
     }
     if world.config.publishers.is_some() {
         let until_us = world.context.now_us() + QUEUES_US_MAX;
@@ -138,6 +132,29 @@ fn settle_groups(world: &mut World, topic: &str) -> Result<(), String> {
     let unsettled =
         || (!is_settled).then(|| "C13: the groups do not settle although the faults are over".to_owned());
     world.context.history.violation().or_else(unsettled).map_or(Ok(()), Err)
+}
+
+/// Waits until the queues have drained. Records with one key are delivered one at a time, and each may have to be read from
+/// the store. So in a run with a store, the time begins anew if every backlog has shrunk.
+fn wait_for_queues(world: &mut World) -> Result<(), String> {
+    let mut until_us = world.context.now_us() + QUEUES_US_MAX;
+    let mut before = world.clients.queue_backlogs();
+    loop {
+        step(world)?;
+        let Err(why) = world.clients.queues_are_drained() else { return Ok(()) };
+        if world.context.now_us() < until_us {
+            continue;
+        }
+
+        let backlogs = world.clients.queue_backlogs();
+        let has_shrunk = |(now, before): (u64, u64)| now < before || now == 0;
+        let has_progress = backlogs != before && backlogs.into_iter().zip(before).all(has_shrunk);
+        if world.config.archive.is_none() || !has_progress {
+            return Err(overdue("queues do not drain", &why));
+        }
+        until_us += QUEUES_US_MAX;
+        before = backlogs;
+    }
 }
 
 fn all_acknowledge(world: &World) -> Result<(), String> {

@@ -199,6 +199,12 @@ impl Clients {
         holding.map_or(Ok(()), |worker| Err(format!("{worker:?}")))
     }
 
+    /// How many jobs each queue had yet to end when it was last described.
+    pub(crate) fn queue_backlogs(&self) -> [u64; 2] {
+        let all = self.jobs.as_ref().expect("this run has queues");
+        std::array::from_fn(|queue| all.operator.backlog(queue))
+    }
+
     pub(crate) fn run_jobs(&mut self, io: &mut ClientIo<'_>) {
         let all = self.jobs.as_mut().expect("this run has queues");
         io.context.schedule_after(all.random.between(TURN_US / 2..=TURN_US * 3 / 2), Event::JobsTurn);

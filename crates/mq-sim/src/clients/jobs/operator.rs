@@ -30,10 +30,10 @@ impl Operator {
         (self.is_listed == [true; 2]).then_some(()).ok_or_else(|| format!("{:?}", self.summaries))
     }
 
-    fn is_empty(&self, queue: usize) -> bool {
-        self.summaries[queue]
-            .as_ref()
-            .is_some_and(|it| it.ready_count + it.locked_count + it.parked_count == 0)
+    /// `u64::MAX` until the queue is described after the producer has stopped.
+    pub(super) fn backlog(&self, queue: usize) -> u64 {
+        let summary = self.summaries[queue].as_ref();
+        summary.map_or(u64::MAX, |it| it.ready_count + it.locked_count + it.parked_count)
     }
 }
 
@@ -87,7 +87,7 @@ impl Jobs {
         let queue = self.random.below(2) as usize;
         match self.random.below(4) {
             _ if self.operator.is_listed[queue] => {}
-            0 if self.operator.is_empty(queue) => self.peek(queue, Selection::All, true),
+            0 if self.operator.backlog(queue) == 0 => self.peek(queue, Selection::All, true),
             1 if has_wrong_clocks => self.peek(queue, Selection::Parked, false),
             2 => self.describe(queue, true),
             _ => {}
