@@ -54,6 +54,7 @@ mod sleep;
 mod stall_detector;
 mod status;
 mod takeover;
+mod uncertain_tail;
 mod work;
 
 pub(crate) use desired_members::{DesiredMembers, is_sole_voter};
@@ -62,7 +63,7 @@ pub(crate) use entry_builder::EntryBuilder;
 pub(crate) use packed::PackedReplica;
 pub(crate) use status::ReplicaStatus;
 
-use self::core::{Core, Lifecycle};
+use self::core::{Core, Lifecycle, Remains};
 use crate::log_reads::is_read_for_healing;
 use crate::machine::Machine;
 use crate::recovery::lacks_machine;
@@ -134,6 +135,7 @@ impl Replica {
         let commit = found.commit.max(found.start.prev_index);
         let mut replica = Replica::bare(found.quorum, found.replica, options, segments, commit, machine);
         replica.core.health = found.health;
+        replica.core.remains = Remains::recovered(found);
         replica.compaction.state = found.compaction;
         replica.recovered_end = (found.vote.term, found.last_index);
         replica.core.is_sole_voter = is_sole_voter(&found.membership, found.replica);
@@ -187,6 +189,7 @@ impl Replica {
             health: ReplicaHealth::Sound,
             is_sole_voter: false,
             member: None,
+            remains: None,
             writes: Writes::new(quorum, replica, commit),
             segments,
             applied: commit,
@@ -469,6 +472,9 @@ impl Replica {
             // A leader that lags behind may offer a lower log start than this replica's. Deleted records must not
             // return.
             offered.start.log_start = offered.start.log_start.max(self.core.machine.log_start());
+        }
+        if uncertain_tail::is_beyond_fetching(&self.core, &message) {
+            return self.mark_lost(LostReason::CorruptEnd);
         }
         self.sleep.note_for_roll_call(&self.core, &message);
         let Some(member) = &mut self.core.member else { return };

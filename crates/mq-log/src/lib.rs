@@ -4,7 +4,7 @@
 //! vote and membership are values that the crate only stores and returns.
 //!
 //! Reading order: [`ShardStore`] (the interface for a shard's writer), `write` (the order in which a round becomes
-//! durable), `log`, `format` (the bytes), `journal`, `recovery`, `read`, `damage`, [`repair`], [`deletion`],
+//! durable), `log`, `format` (the bytes), `journal`, `receipts`, `recovery`, `read`, `damage`, [`repair`], [`deletion`],
 //! [`compaction`], [`healing`], [`format_1`].
 
 #[cfg(mq_planted)]
@@ -25,6 +25,7 @@ mod log;
 mod options;
 pub mod quarantine;
 mod read;
+mod receipts;
 mod recovery;
 pub mod repair;
 mod shard_store;
@@ -33,9 +34,9 @@ mod write;
 
 pub use damage::corrupt_range::CorruptRange;
 pub use damage::file_checks::FileChecks;
-pub use damage::scrub::{ScrubCursor, ScrubOptions, ScrubReport, ScrubStep, Scrubber};
+pub use damage::scrub::{ScrubCursor, ScrubOptions, ScrubProgress, ScrubReport, ScrubStep, Scrubber};
 pub use disk::{Disk, DiskFile, MemDisk, OsDisk};
-pub use journal::{CheckpointStep, FinishedStep};
+pub use journal::{CheckpointStep, FinishedStep, JournalDamage};
 pub use options::Options;
 pub use read::reader::{ReadBatches, ReadError, Reader};
 pub use recovery::{OpenError, OpenedShard, open};

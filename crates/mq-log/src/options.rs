@@ -30,6 +30,9 @@ pub struct Options {
     pub tail_bytes_max: u64,
     /// How many logs of a shard stay open although they are not being written.
     pub open_logs_kept_count: usize,
+    /// Whether a partition's replica whose log has an uncertain end keeps the rest, instead of being lost. For a broker,
+    /// which can fetch that end from its peers. Without receipts in the data directory, this has no effect.
+    pub fetches_lost_tails: bool,
     /// The seed of the segments' salts. Draw it at random for every start: a client that can guess a salt can forge a
     /// frame inside a record.
     pub salt_seed: [u8; 32],
@@ -52,6 +55,7 @@ impl Options {
             journaled_bytes_max: 64 << 10,
             tail_bytes_max: 16 << 20,
             open_logs_kept_count: 512,
+            fetches_lost_tails: false,
             salt_seed,
         }
     }

@@ -1,5 +1,5 @@
-//! Whole replicas in `quarantine/`: those that were deleted while they may have had the last copy of records. Only an
-//! operator removes them.
+//! The directory `quarantine/`, for what may hold the last copy of records: deleted replicas, and files that recovery does
+//! not understand. Only an operator removes them.
 
 use crate::Disk;
 use crate::format::paths;
@@ -9,6 +9,8 @@ use std::path::{Path, PathBuf};
 
 /// Follows the replica's name, and so tells a whole replica from what a repair has cut off.
 const KEPT: &str = ".kept";
+/// Leaves room for a number within the 255 bytes that file systems allow.
+const NAME_BYTES_MAX: usize = 240;
 
 /// The directory of a replica in the quarantine.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,17 +37,31 @@ pub fn kept_replicas<D: Disk>(disk: &D) -> io::Result<Vec<KeptReplica>> {
 
 /// Moves the directory of a replica to the quarantine, durably. An earlier directory of the same replica stays.
 pub(crate) fn keep_replica<D: Disk>(disk: &D, quorum: QuorumId, replica: ReplicaId) -> io::Result<()> {
+    let stem = paths::replica_name(quorum, replica);
+    keep_as(disk, &paths::replica_dir(quorum, replica), &|number| format!("{stem}{KEPT}{number}"))
+}
+
+/// Moves a file or directory to the quarantine, durably, under its path with dashes for slashes.
+pub(crate) fn keep<D: Disk>(disk: &D, path: &Path) -> io::Result<()> {
+    let mut name = path.to_string_lossy().replace('/', "-");
+    while name.len() > NAME_BYTES_MAX {
+        name.pop();
+    }
+    keep_as(disk, path, &|number| if number == 1 { name.clone() } else { format!("{name}.{number}") })
+}
+
+/// Takes the first free name, counting from 1.
+fn keep_as<D: Disk>(disk: &D, path: &Path, name: &dyn Fn(usize) -> String) -> io::Result<()> {
     let quarantine = Path::new(paths::QUARANTINE);
     match disk.create_dir(quarantine) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
         other => other?,
     }
     disk.sync_dir(Path::new(""))?;
-    let (taken, stem) = (disk.list(quarantine)?, paths::replica_name(quorum, replica));
-    let mut names = (1..=taken.len() + 1).map(|number| format!("{stem}{KEPT}{number}"));
-    let free = names.find(|name| taken.iter().all(|entry| entry.name != *name));
-    let free = free.expect("there are more names than entries");
-    disk.rename(&paths::replica_dir(quorum, replica), &quarantine.join(free))?;
+
+    let taken = disk.list(quarantine)?;
+    let free = (1..=taken.len() + 1).map(name).find(|name| taken.iter().all(|entry| entry.name != *name));
+    disk.rename(path, &quarantine.join(free.expect("there are more names than entries")))?;
     disk.sync_dir(quarantine)?;
-    disk.sync_dir(Path::new(paths::QUORUMS))
+    disk.sync_dir(path.parent().expect("the data directory itself is never moved"))
 }

@@ -16,6 +16,7 @@
 //!     certain of the indexes and terms there, and the replica is damaged. Otherwise the replica is lost.
 //!  6. `replica_recovery::examine` reads the snapshot and the entries after it (in a partition: after the commit
 //!     index), and decides on the replica's health. `producer_replay` reads a partition's entries in between.
+//!     A partition's replica that lacks only the end of its log keeps the rest (`lost_tail`).
 //!  7. `replica_recovery::reopen_log` opens the log for appending, with a new segment after a torn write or damage.
 //!     The log of a lost replica is not opened. If there are very many logs, each is closed again (`closed_log`).
 //!
@@ -23,13 +24,16 @@
 //!
 //!  8. `write_state` writes all state records into a new set of state files, and syncs it. From now on this set counts.
 //!  9. `remove_old_state` removes the old state files and journals, and `clean_up` removes what no record lists.
+//!     Whatever is damaged, or no crash explains (`leftovers`), goes to the quarantine instead.
 //! 10. `assemble` builds one store for each shard.
 //!
 //! A crash during recovery does no harm: no record lists a new segment before step 8 is done, and the old state files
 //! stay until then.
 
 pub(crate) mod header_recovery;
+mod leftovers;
 pub(crate) mod log_recovery;
+mod lost_tail;
 pub(crate) mod replica_recovery;
 pub(crate) mod replica_tail;
 pub(crate) mod state_recovery;
@@ -37,11 +41,11 @@ pub(crate) mod torn_end;
 pub(crate) mod torn_write;
 pub(crate) mod walk_start;
 
-use crate::disk::{DirEntry, Disk};
-use crate::format::paths;
+use crate::disk::Disk;
+use crate::format::paths::{self, ReplicaFile};
 use crate::format::salts::Salts;
 use crate::format::state_record::{StateBlock, StateFileSet};
-use crate::journal::{JournalUse, Redo};
+use crate::journal::{JournalDamage, JournalUse, Redo};
 use crate::log::closed_log::OpenLogs;
 use crate::read::memory_tail::TailBudget;
 use crate::recovery::replica_recovery::{ReopenedReplica, recover};
@@ -72,6 +76,8 @@ pub struct OpenedShard<D: Disk> {
     pub store: ShardStore<D>,
     /// The shard's replicas, ordered by quorum. Deleted ones are left out.
     pub recovered: Vec<RecoveredReplica>,
+    /// The damaged journals of the whole directory. Only the first shard has them, since the shards may have changed.
+    pub damaged_journals: Vec<JournalDamage>,
 }
 
 /// Why a data directory could not be opened. Nothing was served from it.
@@ -94,7 +100,8 @@ pub enum OpenError {
     #[error(
         "{} holds {replicas} replicas but {} has no complete set of state files. The broker must not start without \
          them. Put the directory back. Only if other brokers serve all its partitions, you can instead move the data \
-         directory away, keep it, and start again",
+         directory away, keep it, and start again. As a last resort, `mqctl log dump DIR --records` prints its \
+         records for a new cluster",
         .quorums.display(), .state.display()
     )]
     StateMissing {
@@ -173,8 +180,13 @@ pub fn open<D: Disk>(disk: D, options: Options) -> Result<Vec<OpenedShard<D>>, O
         Err(error @ OpenError::StateUnknown { .. }) => give_up_uncertain(&disk, &present)?.ok_or(error)?,
         other => other?,
     };
-    Redo::read(&disk, &mut state, Purpose::Recovery)?.apply(&disk)?;
-    open_state(disk, options, &present, state, &BTreeMap::new())
+    let redo = Redo::read(&disk, &mut state, Purpose::Recovery)?;
+    let damaged_journals = redo.damage.clone();
+    redo.apply(&disk)?;
+
+    let mut shards = open_state(disk, options, &present, state, &BTreeMap::new())?;
+    shards[0].damaged_journals = damaged_journals;
+    Ok(shards)
 }
 
 /// Recovery step 1: creates missing directories and makes their entries durable. Returns the replicas' directories.
@@ -191,11 +203,13 @@ pub(crate) fn prepare<D: Disk>(disk: &D) -> Result<BTreeSet<(QuorumId, ReplicaId
 /// agreed to cut, each with the last index that stays.
 pub(crate) fn open_state<D: Disk>(
     disk: D,
-    options: Options,
+    mut options: Options,
     present: &BTreeSet<(QuorumId, ReplicaId)>,
     mut state: FoundState,
     approved_cuts: &BTreeMap<(QuorumId, ReplicaId), Index>,
 ) -> Result<Vec<OpenedShard<D>>, OpenError> {
+    let has_receipts = !state.receipts.is_empty();
+    options.fetches_lost_tails &= has_receipts;
     let options = Arc::new(options);
     // The record of a deleted replica can be forgotten once its directory is gone.
     state.replicas.retain(|ids, record| record.health != ReplicaHealth::Deleted || present.contains(ids));
@@ -207,7 +221,12 @@ pub(crate) fn open_state<D: Disk>(
     let state_logs = write_state(&disk, &replicas, &options, set, generation)?;
     remove_old_state(&disk, &state)?;
     clean_up(&disk, present, &replicas)?;
-    Ok(assemble(disk, &options, state_logs, replicas, set))
+
+    let mut shards = assemble(disk, &options, state_logs, replicas, set);
+    if has_receipts {
+        shards.iter_mut().for_each(|shard| shard.store.allow_receipts());
+    }
+    Ok(shards)
 }
 
 /// Recovery steps 3 to 7 for the replicas of `state`, which it takes from there.
@@ -301,16 +320,10 @@ fn write_state<D: Disk>(
 fn remove_old_state<D: Disk>(disk: &D, state: &FoundState) -> Result<(), OpenError> {
     for path in &state.files {
         if state.bad_files.contains(path) {
-            let kept = paths::quarantined_state_file(path);
-            make_directory(disk, Path::new(paths::QUARANTINE))?;
-            disk.rename(path, &kept).map_err(io_failed("move to the quarantine", path))?;
+            quarantine_file(disk, path)?;
         } else {
             disk.unlink(path).map_err(io_failed("remove", path))?;
         }
-    }
-    if !state.bad_files.is_empty() {
-        sync(disk, Path::new(""))?;
-        sync(disk, Path::new(paths::QUARANTINE))?;
     }
     // The removals must be durable. An old set that reappeared after a crash could stand in for a newer one that has
     // become corrupt.
@@ -332,12 +345,7 @@ fn clean_up<D: Disk>(
         let dir = paths::replica_dir(quorum, replica);
         match replicas.get(&(quorum, replica)) {
             Some(reopened) if reopened.state.health != ReplicaHealth::Deleted => {
-                remove_unlisted(
-                    disk,
-                    &dir,
-                    &reopened.unlisted_files,
-                    &paths::quarantine_dir(quorum, replica),
-                )?;
+                remove_unlisted(disk, &dir, reopened)?;
             }
             Some(reopened) if reopened.state.is_quarantined => {
                 crate::quarantine::keep_replica(disk, quorum, replica)
@@ -347,6 +355,9 @@ fn clean_up<D: Disk>(
                 let new_path = paths::deleting_dir(quorum, replica);
                 disk.rename(&dir, &new_path).map_err(io_failed("move to deleting/", &dir))?;
                 has_changed = true;
+            }
+            None if !leftovers::is_unused_replica(disk, &dir).map_err(io_failed("read", &dir))? => {
+                quarantine_file(disk, &dir)?;
             }
             // Deleted at once. A move would fail if `deleting/` still had a directory of this name with files in it.
             None => {
@@ -364,22 +375,26 @@ fn clean_up<D: Disk>(
 
 /// Removes the files that no record lists. If a repair has cut the replica, its quarantine exists, and the files are
 /// moved there instead.
-fn remove_unlisted<D: Disk>(
-    disk: &D,
-    dir: &Path,
-    unlisted: &[DirEntry],
-    quarantine: &Path,
-) -> Result<(), OpenError> {
+fn remove_unlisted<D: Disk>(disk: &D, dir: &Path, reopened: &ReopenedReplica<D>) -> Result<(), OpenError> {
+    let ReopenedReplica { state, unlisted_files: unlisted, .. } = reopened;
     if unlisted.is_empty() {
         return Ok(());
     }
+    let quarantine = &paths::quarantine_dir(state.quorum, state.replica);
     let is_kept = match disk.list(quarantine) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => false,
         other => other.map_err(io_failed("list", quarantine)).map(|_| true)?,
     };
     for entry in unlisted {
         let path = dir.join(&entry.name);
+        let is_evidence = match ReplicaFile::parse(&entry.name) {
+            // A log that has lost the first frame of its newest segment goes on without that file.
+            Some(ReplicaFile::Segment { .. }) => state.lost_tail_term.is_some(),
+            Some(ReplicaFile::Index { .. } | ReplicaFile::Snapshot { .. }) => false,
+            None => true,
+        };
         match is_kept {
+            _ if is_evidence => quarantine_file(disk, &path)?,
             true => disk
                 .rename(&path, &quarantine.join(&entry.name))
                 .map_err(io_failed("move to the quarantine", &path))?,
@@ -391,6 +406,10 @@ fn remove_unlisted<D: Disk>(
         sync(disk, dir)?;
     }
     Ok(())
+}
+
+fn quarantine_file<D: Disk>(disk: &D, path: &Path) -> Result<(), OpenError> {
+    crate::quarantine::keep(disk, path).map_err(io_failed("move to the quarantine", path))
 }
 
 /// Recovery step 10: builds one store for each shard.
@@ -419,12 +438,14 @@ fn assemble<D: Disk>(
                 unindexed: BTreeSet::new(),
                 cached_tail: CachedTail::new(options.cached_tail_bytes_max),
                 journal: JournalUse::NotAllowed,
+                receipts: None,
                 tails: TailBudget::default(),
                 directories_to_move: BTreeMap::new(),
                 allocates_ahead: true,
                 failed: false,
             },
             recovered: Vec::new(),
+            damaged_journals: Vec::new(),
         })
         .collect();
     for reopened in replicas.into_values() {

@@ -4,12 +4,13 @@
 
 use crate::format::paths;
 use crate::format::salts::Salts;
-use crate::format::state_record::{JournalMark, ReplicaState, StateBlock, StateFileSet, SyncedIndex};
-use crate::journal::JournalUse;
+use crate::format::state_record::{ReplicaState, StateBlock, StateFileSet, SyncedIndex};
+use crate::journal::{Journal, JournalUse};
 use crate::log::closed_log::{LogSlot, OpenLogs};
 use crate::read::durable_log::DurableLog;
 use crate::read::memory_tail::TailBudget;
 use crate::read::reader::Reader;
+use crate::receipts::{Receipts, ShardReceipt};
 use crate::state_log::{StateIoError, StateLog};
 use crate::write::allocate::{failed, is_allowed_when_lost, is_full};
 use crate::write::cached_tail::CachedTail;
@@ -44,6 +45,8 @@ pub struct ShardStore<D: Disk> {
     /// The newest bytes of all logs, which stay in the page cache.
     pub(crate) cached_tail: CachedTail<D::File>,
     pub(crate) journal: JournalUse<D::File>,
+    /// `None`: see [`ShardStore::allow_receipts`].
+    pub(crate) receipts: Option<Receipts<D::File>>,
     /// The newest batches of all logs, which stay in memory.
     pub(crate) tails: TailBudget,
     /// Whether segments get more space than they need now.
@@ -167,9 +170,35 @@ impl<D: Disk> ShardStore<D> {
             store.prepare_journal(&writes)?;
             let mut allocated = store.allocate(writes)?;
             store.choose_journaled(&mut allocated);
-            store.execute_round(allocated, &mut report)
+
+            let in_segments = allocated.iter().filter(|it| !it.is_journaled && !it.write.entries.is_empty());
+            let in_segments = Vec::from_iter(in_segments.map(|it| it.write.quorum));
+            store.execute_round(allocated, &mut report)?;
+            store.write_receipts(&in_segments)
         })?;
         Ok(report)
+    }
+
+    /// From now on, and after later starts, the store keeps what recovery needs to notice and confine the loss of a file's
+    /// end: receipts, and the list of the journal's users. Versions without receipts must not use the directory afterwards.
+    pub fn allow_receipts(&mut self) {
+        if self.receipts.is_none() {
+            self.receipts = Some(Receipts::new(self.shard()));
+        }
+    }
+
+    /// To be called after the syncs of a round, with the logs whose entries it has written to their segments.
+    fn write_receipts(&mut self, in_segments: &[QuorumId]) -> Result<(), PersistError> {
+        let Some(receipts) = &mut self.receipts else { return Ok(()) };
+        let shard = ShardReceipt {
+            set: self.state_set,
+            generation: self.state_log.generation(),
+            state_bytes: self.state_log.durable_bytes(),
+            journal_salt: self.journal.open().map_or(0, Journal::salt),
+            journal_end_page: self.journal.open().map_or(0, Journal::end_page),
+        };
+        let logs = in_segments.iter().filter_map(|quorum| self.replicas.get(quorum)?.synced_index());
+        receipts.write(&self.disk, shard, &Vec::from_iter(logs)).map_err(failed("write to", &receipts.path))
     }
 
     /// Gives those of these quorums that are here other members and a new term, without an entry in their logs. This
@@ -198,7 +227,7 @@ impl<D: Disk> ShardStore<D> {
                 let replica = store.replicas.get_mut(&record.quorum).expect("its record was just made");
                 replica.state = record;
             }
-            Ok(())
+            store.write_receipts(&[])
         })
     }
 
@@ -340,7 +369,7 @@ impl<D: Disk> ShardStore<D> {
             return Ok(());
         }
         let file_set = StateFileSet { shards: self.options.shards, number: self.state_set };
-        let journal = self.journal.open().map(|journal| JournalMark::Open { salt: journal.salt() });
+        let journal = self.journal.open().map(Journal::mark);
         let mut block = StateBlock { file_set: Some(file_set), journal, ..StateBlock::default() };
         for replica in self.replicas.values() {
             block.records.push(replica.state.clone());

@@ -4,7 +4,7 @@
 //!
 //! ```text
 //!  0 magic     "mqst"
-//!  4 version   u16  2 if the block has a journal's mark, so that older versions refuse it; otherwise 1
+//!  4 version   u16  3 with a lost tail, 2 with a journal's mark, otherwise 1: older versions must not ignore those
 //!  6 zero      u16
 //!  8 length    u32  payload bytes
 //! 12 checksum  u32  crc32 of shard u16, generation u64, header bytes 0..12 and 16..24, and the payload
@@ -29,7 +29,8 @@ use std::io::{self, IoSlice};
 use std::path::PathBuf;
 
 /// The newest state format that this code writes and reads.
-pub(crate) const VERSION: u16 = 2;
+pub(crate) const VERSION: u16 = 3;
+const VERSION_WITH_JOURNAL: u16 = 2;
 const VERSION_WITHOUT_JOURNAL: u16 = 1;
 /// The size of a block's header in bytes.
 pub(crate) const HEADER_BYTES: usize = 24;
@@ -120,6 +121,11 @@ impl<F: DiskFile> StateLog<F> {
         self.end
     }
 
+    /// How much of each copy is synced, in bytes.
+    pub(crate) fn durable_bytes(&self) -> u64 {
+        self.durable
+    }
+
     /// Whether a new file would be much smaller: this one is larger than `size_bytes_max`, and more than four times
     /// as large as its first block.
     pub(crate) fn is_overgrown(&self, size_bytes_max: u64) -> bool {
@@ -146,7 +152,13 @@ impl<F: DiskFile> StateLog<F> {
     /// Appends a block to both copies without a sync. Returns the number of bytes written.
     pub(crate) fn append(&mut self, block: &StateBlock) -> Result<u64, StateIoError> {
         let payload = block.encode();
-        let version = if block.journal.is_some() { VERSION } else { VERSION_WITHOUT_JOURNAL };
+        let version = if block.records.iter().any(|record| record.lost_tail_term.is_some()) {
+            VERSION
+        } else if block.journal.is_some() {
+            VERSION_WITH_JOURNAL
+        } else {
+            VERSION_WITHOUT_JOURNAL
+        };
         let header = encode_header(version, self.shard, self.generation, self.durable, &payload);
         for (copy, path) in self.copies.iter().zip(&self.paths) {
             copy.write_at(self.end, &mut [IoSlice::new(&header), IoSlice::new(&payload)])
@@ -205,7 +217,7 @@ pub(crate) struct StateContent {
     pub(crate) blocks: Vec<StateBlock>,
     /// The end of the last valid block.
     pub(crate) end: u64,
-    /// Where a copy lacks a block that could be read: the number of the copy, and the position.
+    /// Where a copy lacks a block that could be read, and no crash explains that: the number of the copy, and the position.
     pub(crate) bad_copies: Vec<(usize, u64)>,
     /// The bytes after `end`, where neither copy has a valid block; 0 if they are all zeros.
     pub(crate) torn_bytes: u64,
@@ -234,21 +246,34 @@ pub(crate) fn read(
 ) -> Result<StateContent, StateReadError> {
     let mut content = StateContent::default();
     let mut at = 0;
+    let mut durable_bytes = 0;
+    let mut unwritten = Vec::new();
     loop {
         let mut good = None;
         let mut bad = Vec::new();
         for (number, copy) in copies.iter().enumerate() {
             match block_at(shard, generation, copy, at) {
-                BlockAt::Good { block, len, .. } => good = Some((block, len)),
+                BlockAt::Good { block, len, durable } => {
+                    durable_bytes = durable.max(durable_bytes);
+                    good = Some((block, len));
+                }
                 BlockAt::Newer(version) => return Err(StateReadError::Newer { version }),
                 BlockAt::Bad => bad.push((number, at as u64)),
             }
         }
         let Some((block, len)) = good.or_else(|| splice(shard, generation, copies, at)) else { break };
         content.blocks.push(block);
+        let is_unwritten = |(number, position): &mut (usize, u64)| {
+            copies[*number]
+                .get(at..at + len)
+                .is_none_or(|bytes| torn_write::has_sector_of_zeros(bytes, *position))
+        };
+        unwritten.extend(bad.extract_if(.., is_unwritten));
         content.bad_copies.append(&mut bad);
         at += len;
     }
+    // Before its sync, a block may reach only one of the copies.
+    content.bad_copies.extend(unwritten.into_iter().filter(|(_, position)| *position < durable_bytes));
     content.end = at as u64;
     let rests =
         copies.iter().filter_map(|copy| copy.get(at..)).filter(|rest| rest.iter().any(|byte| *byte != 0));

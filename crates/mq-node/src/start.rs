@@ -23,7 +23,7 @@ use crate::reads::unsent_records::UnsentRecords;
 use crate::replicas::Replicas;
 use crate::replicas::views::Views;
 use crate::routing::Images;
-use crate::security::Security;
+use crate::security::{Security, key_cache};
 use crate::shards::inbox::Inboxes;
 use crate::shards::read_pacer::ReadPacer;
 use crate::shards::shard::{PendingRequests, Shard};
@@ -181,6 +181,7 @@ fn open_storage(options: &Options) -> Result<OpenedStorage, StartError> {
         journal_bytes: options.journal_bytes.div_ceil(u64::from(options.shards)),
         tail_bytes_max: options.tail_bytes_max / u64::from(options.shards),
         direct_write_bytes_min: Some(options.direct_write_bytes_min).filter(|bytes| *bytes > 0),
+        fetches_lost_tails: true,
         ..mq_log::Options::new(options.shards, rand::random())
     };
     // Opened before the logs: opening them takes a little space, and the ballast may be all that is left.
@@ -211,6 +212,7 @@ async fn assemble(
     let stores = Arc::new(stores.map_err(StartError::Store)?);
     let inboxes = Inboxes::new(shards.len(), limits.shard_requests_max);
     let ended = CancellationToken::new().drop_guard();
+    key_cache::start(&security.authority, &data_dir, ended.token()).await;
     // From now on, since a broker may wait for its peers just because a certificate has to be replaced.
     tokio::spawn(ended.token().clone().run_until_cancelled_owned(Arc::clone(&security).run()));
     let peers = Peers::new(

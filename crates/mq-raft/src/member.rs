@@ -16,6 +16,7 @@ mod ready;
 mod state_checks;
 mod takeover;
 mod transfer;
+mod uncertain_tail;
 
 pub use self::packed::PackedMember;
 pub use self::priority::Priority;
@@ -94,6 +95,8 @@ pub struct Member {
     early_campaign: Option<EarlyCampaign>,
     transfer: Transfer,
     divergence: Divergence,
+    /// See [`RecoveredReplica::lost_tail_term`].
+    lost_tail_term: Option<Term>,
 }
 
 /// The broker builds a shard on one thread and runs it on another, so a member must be `Send`.
@@ -113,6 +116,7 @@ impl Member {
         assert_eq!(recovered.quorum, options.quorum, "a replica of another quorum was recovered");
         assert_eq!(recovered.replica, options.replica, "another replica was recovered");
         let vote = recovered_vote(recovered);
+        assert!(recovered.lost_tail_term < Some(vote.term), "a replica with a lost tail has left that term");
         let prev_index = recovered.start.prev_index;
         let snapshot_index = recovered.snapshot.as_ref().map(|snapshot| snapshot.index);
         let commit = recovered.commit.max(prev_index).max(snapshot_index.unwrap_or_default());
@@ -149,6 +153,7 @@ impl Member {
             early_campaign: None,
             transfer: Transfer::default(),
             divergence: Divergence::default(),
+            lost_tail_term: recovered.lost_tail_term,
         };
         member.update_peer_limits();
         member.pin_election_timeout();
@@ -173,7 +178,8 @@ impl Member {
     /// Campaigns now instead of waiting for the election timeout, which a sole voter would wait for in vain. Nothing
     /// happens if this member leads already, has no vote, or has a committed membership change yet to apply.
     pub fn campaign(&mut self) {
-        if self.ignores_input() || !self.node.raft.promotable() || self.must_not_campaign() {
+        let can_win = self.node.raft.promotable() && !self.has_uncertain_tail();
+        if self.ignores_input() || !can_win || self.must_not_campaign() {
             return;
         }
         self.node.campaign().expect("the `raft` crate accepts every campaign");
@@ -198,13 +204,19 @@ impl Member {
             MessageKind::Snapshot => self.must_not_install(&message),
             _ => false,
         };
-        if self.ignores_input() || ignored || is_refuted || self.break_tie(&message) {
+        if self.ignores_input()
+            || ignored
+            || is_refuted
+            || self.abstains_from(&message)
+            || self.break_tie(&message)
+        {
             return Ok(());
         }
         self.defer_second_membership_change(&mut message);
         self.note_transfer(&message);
         self.overrule_priority(&mut message);
         let is_challenged = self.is_leader() && message.kind == MessageKind::Vote;
+        let needs_new_term = self.is_asked_for_new_term(&message);
         let offered = message.snapshot.clone();
         self.node.step(convert::message_to_raft(message)).expect("the `raft` crate refuses only proposals");
         if let Some(offered) = offered {
@@ -213,6 +225,9 @@ impl Member {
         if is_challenged && self.node.raft.vote == raft::INVALID_ID {
             // The successor of a transfer that was given up has deposed this leader, but lacks its newest entries.
             self.campaign_early(1);
+        }
+        if needs_new_term {
+            self.campaign_for_new_term();
         }
         self.pin_election_timeout();
         Ok(())
@@ -406,11 +421,11 @@ impl Member {
     }
 
     /// Whether a campaign must wait for writes in flight. A sole voter wins the moment it campaigns, and the `raft`
-    /// crate panics if the new leader's log is not durable.
+    /// crate panics if the new leader's log is not durable. With an uncertain tail it must not win at all.
     fn must_not_campaign(&self) -> bool {
         let log = &self.node.raft.raft_log;
         let settled = self.writes_in_flight.is_empty() && log.persisted == log.last_index();
-        !settled && !self.is_leader() && self.is_sole_voter()
+        (!settled || self.has_uncertain_tail()) && !self.is_leader() && self.is_sole_voter()
     }
 
     /// The end of the log, including entries that the owner was not given yet.

@@ -345,6 +345,9 @@ pub struct RecoveredReplica {
     pub accepted: bool,
     /// How far the data can be trusted.
     pub health: ReplicaHealth,
+    /// The log has an *uncertain tail*: it may have lost acknowledged entries at its end, of terms up to this one. The
+    /// term in `vote` is then a later one.
+    pub lost_tail_term: Option<Term>,
     /// The members of the quorum.
     pub membership: Membership,
     /// Where the log begins.

@@ -16,12 +16,15 @@ use mq_types::{Level, QuorumId};
 use std::collections::BTreeMap;
 
 const JOURNAL: Feature = Feature { name: "the journal", level: Level::TENTH };
+const RECEIPTS: Feature = Feature { name: "receipts of synced files", level: Level::FOURTEENTH };
 
 /// How long to wait before a full disk is tried again, and before an idle shard notes its synced indexes, in ms.
 const QUIET_MS: u64 = 1_000;
 /// A journal that has got no append for so long is removed, in ms. A new one would have to write its zeros again, so each
 /// MiB that it has used adds as much.
 const JOURNAL_UNUSED_MS: u64 = 10_000;
+/// How often idle logs are taken off the list of the journal's users, in ms. A log that returns costs its round a sync.
+const JOURNAL_USERS_INTERVAL_MS: u64 = 30_000;
 /// Free space is measured again after this many written bytes, or after this time in ms.
 const CHECK_BYTES: u64 = 1 << 20;
 const CHECK_INTERVAL_MS: u64 = 50;
@@ -56,6 +59,8 @@ pub struct ShardWriter<D: Disk> {
     written_at_ms: Option<u64>,
     /// When the last round began that used the journal, unless that was removed since.
     journaled_at_ms: Option<u64>,
+    /// When idle logs were last taken off the list of the journal's users.
+    users_dropped_at_ms: u64,
 }
 
 /// What a round has made durable.
@@ -89,6 +94,7 @@ impl<D: Disk> ShardWriter<D> {
             retried_at_ms: 0,
             written_at_ms: None,
             journaled_at_ms: None,
+            users_dropped_at_ms: 0,
         }
     }
 
@@ -101,6 +107,9 @@ impl<D: Disk> ShardWriter<D> {
     pub fn follow(&mut self, image: &Image) {
         if image.has(JOURNAL) {
             self.store.allow_journal();
+        }
+        if image.has(RECEIPTS) {
+            self.store.allow_receipts();
         }
     }
 
@@ -153,8 +162,16 @@ impl<D: Disk> ShardWriter<D> {
             self.journaled_at_ms = Some(now_ms);
         }
         self.unchecked_bytes += done.written_bytes;
-        self.store.close_unused_logs(now_ms)?;
+        self.release_unused_logs(now_ms)?;
         Ok(done)
+    }
+
+    fn release_unused_logs(&mut self, now_ms: u64) -> Result<(), PersistError> {
+        let is_due = now_ms >= self.users_dropped_at_ms + JOURNAL_USERS_INTERVAL_MS;
+        if is_due && self.store.drop_idle_journal_users()? {
+            self.users_dropped_at_ms = now_ms;
+        }
+        self.store.close_unused_logs(now_ms)
     }
 
     /// Makes all of these durable or none of them. Returns the writes if the disk is full even without the ballast.
@@ -187,7 +204,7 @@ impl<D: Disk> ShardWriter<D> {
     /// # Errors
     /// A write has failed, and the process must end.
     pub fn idle(&mut self, now_ms: u64, space: &mut impl DiskSpace) -> Result<bool, PersistError> {
-        self.store.close_unused_logs(now_ms)?;
+        self.release_unused_logs(now_ms)?;
         let kept_ms = JOURNAL_UNUSED_MS * (1 + (self.store.journal_len_bytes() >> 20));
         let is_unused = self.journaled_at_ms.is_some_and(|at_ms| now_ms >= at_ms + kept_ms);
         if is_unused && self.store.retire_journal()? {

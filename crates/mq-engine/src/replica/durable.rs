@@ -127,6 +127,7 @@ impl Replica {
         {
             self.core.lifecycle = Lifecycle::Lost;
             self.core.health = ReplicaHealth::Lost(reason);
+            self.core.note_remains();
             self.drop_member();
             self.core.machine.give_up_pending(None, turn);
             turn.event(Event::Lost { quorum, replica, reason });
@@ -183,6 +184,7 @@ fn as_recovered(
         vote: Vote { term: prev_term, voted_for: None },
         accepted: create.accepted,
         health: ReplicaHealth::Sound,
+        lost_tail_term: None,
         membership: create.membership,
         start: create.start,
         term_history: TermHistory::starting_at(prev_index, prev_term, base_offset),

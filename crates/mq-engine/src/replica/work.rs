@@ -1,14 +1,14 @@
 //! What a replica does in each turn: propose entries, carry out Raft's work, publish the view and reply to requests.
 
 use super::core::Lifecycle;
-use super::{EntryBuilder, Replica, ReplicaStatus, is_sole_voter};
+use super::{EntryBuilder, Replica, ReplicaStatus, is_sole_voter, uncertain_tail};
 use crate::log_reads::{APPEND_BYTES_MIN, WantedRead};
 use crate::partition::Partition;
 use crate::state_machine::Context;
 use crate::turn::Turn;
 use crate::{Event, PartitionView};
 use mq_raft::{Committed, Leadership, Member, MembershipChange, Priority, Role, Work};
-use mq_types::{Body, EntryKind, EntryMeta, QuorumId, ReplicaId};
+use mq_types::{Body, EntryKind, EntryMeta, QuorumId, ReplicaId, Term};
 
 /// A replica that takes work from Raft more often than this in one turn is in an endless loop.
 const WORKS_PER_TURN_MAX: usize = 1_000_000;
@@ -104,6 +104,7 @@ impl Replica {
                 self.propose(turn); // batches have waited for this leader to serve, and queues for a commit
             }
         }
+        self.core.prepare_repair_if_ordered();
         if turn.admission.stopping {
             self.store_commit(turn);
         }
@@ -161,9 +162,10 @@ impl Replica {
         PartitionView {
             replica: self.core.replica,
             leader: status.shown_leader(),
-            term: status.leadership.term,
+            // A replica that has become lost no longer has a Raft member to ask.
+            term: status.leadership.term.max(self.published.as_ref().map_or(Term(0), |old| old.term)),
             serving,
-            health: status.health,
+            health: uncertain_tail::health_in_view(&self.core, status.health),
             log_start: self.core.machine.log_start(),
             high_watermark,
             last_stable: partition.map_or(high_watermark, Partition::last_stable),

@@ -25,6 +25,7 @@ pub(crate) struct Stored {
     pub(crate) vote: Vote,
     pub(crate) accepted: bool,
     pub(crate) health: ReplicaHealth,
+    pub(crate) lost_tail_term: Option<mq_types::Term>,
     pub(crate) membership: Membership,
     pub(crate) start: TrimPoint,
     pub(crate) entries: Vec<Entry>,
@@ -46,6 +47,7 @@ impl Disk {
                 vote: Vote { term: create.start.prev_term, voted_for: None },
                 accepted: create.accepted,
                 health: ReplicaHealth::Sound,
+                lost_tail_term: None,
                 membership: create.membership.clone(),
                 start: create.start,
                 entries: Vec::new(),
@@ -221,6 +223,7 @@ impl Stored {
             RecoveredEntry { meta: entry.meta(), body }
         });
         RecoveredReplica {
+            lost_tail_term: self.lost_tail_term,
             quorum,
             replica: self.replica,
             compaction: Default::default(),

@@ -9,7 +9,7 @@ use mq_model::api::{Acks, Error, Reply, Request};
 use mq_model::image::{Image, ReportedHealth};
 use mq_types::message::{Message, MessageKind};
 use mq_types::persist::{LostReason, ReplicaHealth};
-use mq_types::{Body, BrokerId, DirectoryId, Index, Offset, QuorumId, ReplicaId, Term};
+use mq_types::{Batch, Body, BrokerId, DirectoryId, Index, Offset, QuorumId, ReplicaId, Term};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -124,6 +124,41 @@ fn a_lost_sole_voter_serves_reads_and_refuses_records() {
     let error = broker.replies[&id].as_ref().unwrap_err();
     assert!(matches!(error, Error::CorruptLog { offset, .. } if *offset == high_watermark), "{error}");
     assert!(broker.shards[1].engine.is_quiet());
+}
+
+#[test]
+fn a_replica_with_an_uncertain_tail_is_lost_only_if_its_leader_has_emptied_that_tail() {
+    let lost = ReplicaHealth::Lost(LostReason::CorruptEnd);
+    for (is_emptied, health) in [(false, ReplicaHealth::Sound), (true, lost)] {
+        let (mut broker, quorum) = with_records();
+        let heartbeat = heartbeat_beyond(quorum, broker.views[&quorum].replica);
+        let stored = broker.shards[1].disk.replicas.get_mut(&quorum).unwrap();
+        let mut tail = stored.entries.pop().unwrap();
+        stored.membership.voters.push(heartbeat.from);
+        stored.lost_tail_term = Some(stored.vote.term);
+        stored.vote.term.0 += 1;
+
+        let mut broker = broker.crash();
+        broker.settle();
+        broker.pass(2_000);
+        assert_eq!(broker.views[&quorum].health, lost, "while it has no leader");
+        assert_eq!(broker.stored(quorum).health, ReplicaHealth::Sound);
+
+        if is_emptied {
+            tail.body = Body::Data(Batch::emptied(tail.base_offset, tail.body.span(), tail.term));
+        }
+        let append = Message {
+            kind: MessageKind::Append,
+            index: tail.index.previous(),
+            log_term: tail.term,
+            commit: tail.index,
+            entries: vec![tail],
+            ..heartbeat
+        };
+        broker.receive(PeerMessage::Raft(append));
+        broker.settle();
+        assert_eq!((broker.views[&quorum].health, broker.stored(quorum).health), (health, health));
+    }
 }
 
 /// If there are other voters, or the stored members may be out of date, an entry on this disk need not be committed.

@@ -3,6 +3,7 @@
 //! ```text
 //! state/<shard>/<generation>.a  .b                 the state records of a shard's replicas, in two copies
 //! state/<shard>/<set>-<salt>-<pages>.journal       its journal, while it is used and after a crash
+//! state/<shard>/receipts                           how much of its files is known to have been synced
 //! quorums/<quorum>-<replica>/<first_index>-<number>.seg  .idx
 //! quorums/<quorum>-<replica>/<first_index>-<number>.<generation>.seg  .idx      written by compaction
 //! quorums/<quorum>-<replica>/<index>.snap
@@ -12,6 +13,7 @@
 //! quarantine/<quorum>-<replica>.kept<number>/      a whole replica that had diverged, or was given up
 //! quarantine/state-<shard>-<generation>.a  .b      state files that were corrupt in both copies
 //! quarantine/state-<shard>-<name of a journal>     a journal that could not be replayed whole
+//! quarantine/quorums-<quorum>-<replica>…           a file or directory that no state record explains
 //! converting                                       exists while a directory of format 1 is converted
 //! ```
 
@@ -23,6 +25,7 @@ pub(crate) const STATE: &str = "state";
 pub(crate) const QUORUMS: &str = "quorums";
 pub(crate) const DELETING: &str = "deleting";
 pub(crate) const QUARANTINE: &str = "quarantine";
+pub(crate) const RECEIPTS: &str = "receipts";
 
 /// The extensions of the two copies of a state file.
 pub(crate) const STATE_COPIES: [&str; 2] = ["a", "b"];
@@ -67,12 +70,6 @@ pub(crate) fn parse_deleting_name(name: &str) -> Option<DeletingItem> {
 
 pub(crate) fn quarantine_dir(quorum: QuorumId, replica: ReplicaId) -> PathBuf {
     Path::new(QUARANTINE).join(replica_name(quorum, replica))
-}
-
-/// The path in the quarantine for a state file that is corrupt in both copies.
-pub(crate) fn quarantined_state_file(path: &Path) -> PathBuf {
-    let parts: Vec<_> = path.iter().map(|part| part.to_string_lossy()).collect();
-    Path::new(QUARANTINE).join(parts.join("-"))
 }
 
 /// A file in a replica's directory.

@@ -8,7 +8,7 @@ mod compaction;
 mod journal_mark;
 mod stored;
 
-pub(crate) use journal_mark::JournalMark;
+pub(crate) use journal_mark::{JournalMark, OpenJournal};
 
 use crate::log::segment::SegmentEnd;
 use crate::state_log;
@@ -27,6 +27,8 @@ pub(crate) struct ReplicaState {
     pub(crate) vote: Vote,
     pub(crate) accepted: bool,
     pub(crate) health: ReplicaHealth,
+    /// See [`mq_types::persist::RecoveredReplica::lost_tail_term`].
+    pub(crate) lost_tail_term: Option<Term>,
     pub(crate) start: TrimPoint,
     pub(crate) membership: Membership,
     /// Whether the members came with an install snapshot and were newer than its last entry. Stays true when the log
@@ -158,7 +160,7 @@ impl StateBlock {
                 .map(|file_set| stored::FileSet { shards: file_set.shards.into(), set: file_set.number }),
             records: self.records.iter().map(stored::Record::from).collect(),
             synced_indexes: self.synced_indexes.iter().map(stored::SyncedIndex::from).collect(),
-            journal: self.journal.map(Into::into),
+            journal: self.journal.as_ref().map(Into::into),
         }
     }
 
@@ -255,6 +257,7 @@ impl From<&ReplicaState> for stored::Record {
             members_are_ahead: state.members_are_ahead,
             is_diverged: state.health == ReplicaHealth::Lost(LostReason::Diverged),
             is_quarantined: state.is_quarantined,
+            lost_tail_term: state.lost_tail_term.map(|term| term.0),
             compaction: (state.compaction != CompactionState::default()).then(|| state.compaction.into()),
         }
     }
@@ -294,6 +297,7 @@ impl stored::Record {
             snapshot_index: self.snapshot_index.map(Index),
             members_are_ahead: self.members_are_ahead,
             is_quarantined: self.is_quarantined,
+            lost_tail_term: self.lost_tail_term.map(Term),
             compaction: self.compaction.map(Into::into).unwrap_or_default(),
         };
         state.is_consistent().then_some(state)

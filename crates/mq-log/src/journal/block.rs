@@ -4,7 +4,8 @@
 //! synced. Each sector of 512 bytes begins and ends with a *stamp*: a u32 with twice the number of the lap (from 1), plus 1
 //! in the last sector of a block. A ring that is used again has no zeros, so only stamps tell a torn block from a corrupt one.
 //!
-//! The bytes between the stamps hold a table, the frames of its appends, zeros, and the same table again. A table:
+//! The bytes between the stamps hold a table, the frames of its appends, zeros, and the same table again. Both copies may
+//! lie in one page, so the zeros can end with the table of the block before, if that fits. A table:
 //!
 //! ```text
 //!  0 count        u32  of appends
@@ -139,13 +140,20 @@ impl Ring {
     }
 
     /// The pages of a block.
-    pub(super) fn encode(self, table: &Table, frames: &[Bytes]) -> Vec<u8> {
+    pub(super) fn encode(self, table: &Table, frames: &[Bytes], previous: Option<&Table>) -> Vec<u8> {
         let encoded = self.encode_table(table);
         let content_bytes = table.pages_count as usize * PAGE_CONTENT_BYTES;
         let mut content = Vec::with_capacity(content_bytes);
         content.extend_from_slice(&encoded);
         frames.iter().for_each(|frames| content.extend_from_slice(frames));
-        content.resize(content_bytes - encoded.len(), 0);
+
+        let padding_end = content_bytes - encoded.len();
+        assert!(content.len() <= padding_end, "the frames do not fit into {} pages", table.pages_count);
+        assert!(previous.is_none_or(|it| it.end_page() == table.page), "blocks follow without a gap");
+        let repeated = previous.filter(|it| content.len() + table_bytes(it.appends.len()) <= padding_end);
+        let repeated = repeated.map(|previous| self.encode_table(previous)).unwrap_or_default();
+        content.resize(padding_end - repeated.len(), 0);
+        content.extend_from_slice(&repeated);
         content.extend_from_slice(&encoded);
 
         let sectors_count = table.pages_count as usize * SECTORS_PER_PAGE;

@@ -7,7 +7,7 @@ use super::{Journal, SegmentId, Unwritten};
 use crate::shard_store::{PersistError, ShardStore};
 use crate::write::allocate::failed;
 use crate::{Disk, DiskFile};
-use mq_types::planted;
+use mq_types::{QuorumId, planted};
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
@@ -58,6 +58,15 @@ impl<F: DiskFile> Checkpoints<F> {
         if !Arc::ptr_eq(known, unwritten) {
             *known = Arc::clone(unwritten); // a round has synced the segment in between
         }
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        self.running.is_some()
+    }
+
+    /// The logs that have got frames since the last checkpoint began.
+    pub(super) fn waiting_logs(&self) -> impl Iterator<Item = QuorumId> {
+        self.for_next.keys().map(|segment| segment.quorum)
     }
 
     /// All segments that may lack frames of the journal.
@@ -159,7 +168,12 @@ impl<D: Disk> ShardStore<D> {
     ) -> Result<(), PersistError> {
         self.guarded(|store| {
             outcome?;
-            store.journal.open_mut().expect("a step belongs to a journal").finish_step()
+            store.journal.open_mut().expect("a step belongs to a journal").finish_step()?;
+            if store.journal.open().is_some_and(|journal| !journal.checkpoints.is_running()) {
+                // Until now, the freed blocks have told recovery how long their logs must be.
+                store.record_synced_indexes(Vec::from_iter(store.unrecorded_synced.clone()))?;
+            }
+            Ok(())
         })
     }
 }

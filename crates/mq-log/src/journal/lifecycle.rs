@@ -5,8 +5,9 @@
 
 use super::Journal;
 use super::block::{PAGE_BYTES, Ring};
+use super::users::Users;
 use crate::format::paths::{self, JournalName};
-use crate::format::state_record::{JournalMark, StateBlock};
+use crate::format::state_record::{JournalMark, OpenJournal, StateBlock};
 use crate::shard_store::{PersistError, ShardStore};
 use crate::write::allocate::{AllocatedWrite, failed, full_or_failed};
 use crate::write::state_change::has_only_entries;
@@ -15,6 +16,7 @@ use crate::write::write_plan::frame_bytes;
 use crate::{Disk, DiskFile};
 use mq_types::QuorumId;
 use mq_types::persist::ReplicaWrite;
+use std::collections::BTreeSet;
 
 /// The smallest ring, in pages.
 const PAGES_MIN_COUNT: u64 = 4;
@@ -89,7 +91,9 @@ impl<D: Disk> ShardStore<D> {
         let mut chosen = Vec::new();
         let mut frames_bytes = 0;
         for allocated in round.iter_mut().filter(|allocated| allocated.segment_writes.len() == 1) {
-            if let Some(size_bytes) = self.small_append_bytes(&allocated.write) {
+            if let Some(size_bytes) = self.small_append_bytes(&allocated.write)
+                && journal.admits(allocated.write.quorum)
+            {
                 frames_bytes += size_bytes;
                 chosen.push(allocated);
             }
@@ -107,13 +111,18 @@ impl<D: Disk> ShardStore<D> {
         }
     }
 
-    /// Creates a journal if there is none, and this round can use one.
+    /// If this round can use a journal, creates one if there is none, and lists the round's logs as its users.
     pub(crate) fn prepare_journal(&mut self, writes: &[ReplicaWrite]) -> Result<(), PersistError> {
+        let small = writes.iter().filter(|write| self.small_append_bytes(write).is_some());
+        let quorums = BTreeSet::from_iter(small.map(|write| write.quorum));
+        if self.journal.open().is_some() {
+            return self.admit_to_journal(quorums);
+        }
         let is_possible = matches!(self.journal, JournalUse::NotCreated) && self.allocates_ahead;
-        if !is_possible || writes.iter().filter_map(|write| self.small_append_bytes(write)).count() < 2 {
+        if !is_possible || quorums.len() < 2 {
             return Ok(());
         }
-        self.journal = match self.create_journal() {
+        self.journal = match self.create_journal(self.receipts.is_some().then_some(quorums)) {
             Ok(journal) => JournalUse::Open(Box::new(journal)),
             Err(PersistError::DiskFull { .. }) => JournalUse::NoRoom,
             Err(error) => return Err(error),
@@ -121,14 +130,18 @@ impl<D: Disk> ShardStore<D> {
         Ok(())
     }
 
-    fn create_journal(&mut self) -> Result<Journal<D::File>, PersistError> {
+    fn create_journal(
+        &mut self,
+        users: Option<BTreeSet<QuorumId>>,
+    ) -> Result<Journal<D::File>, PersistError> {
         let salt = u64::from_le_bytes(*self.salts.draw().first_chunk().expect("a salt is longer"));
         let pages_count = (self.options.journal_bytes / PAGE_BYTES as u64).max(PAGES_MIN_COUNT);
         let ring = Ring { salt, pages_count };
         let path = paths::state_dir(self.shard())
             .join(JournalName { set: self.state_set, salt, pages_count }.name());
 
-        let mark = StateBlock { journal: Some(JournalMark::Open { salt }), ..StateBlock::default() };
+        let mark = JournalMark::Open(OpenJournal { salt, users: users.clone() });
+        let mark = StateBlock { journal: Some(mark), ..StateBlock::default() };
         self.allocate_state_bytes(mark.encoded_bytes())?;
         let file = self.disk.create(&path).map_err(full_or_failed(ring.size_bytes(), &path))?;
         if let Err(error) = file.allocate(ring.size_bytes()) {
@@ -139,6 +152,10 @@ impl<D: Disk> ShardStore<D> {
         // The empty first block tells this journal from a file that has taken its place.
         let direct = self.options.direct_write_bytes_min.and_then(|_| file.open_direct());
         let mut journal = Journal::new(path.clone(), file.clone(), direct, ring);
+        if let Some(users) = users {
+            journal.extend_to_ring()?;
+            journal.users = Some(Users::new(users));
+        }
         journal.write_block().map_err(failed("write to", &path))?;
         let mut to_sync = SyncPlan::new();
         to_sync.add_file(path, file);
@@ -173,6 +190,17 @@ impl<D: Disk> ShardStore<D> {
         Ok(true)
     }
 
+    /// Appends a mark to the state file, without a sync. False: the disk is full.
+    pub(super) fn append_journal_mark(&mut self, mark: JournalMark) -> Result<bool, PersistError> {
+        let block = StateBlock { journal: Some(mark), ..StateBlock::default() };
+        match self.allocate_state_bytes(block.encoded_bytes()) {
+            Err(PersistError::DiskFull { .. }) => return Ok(false),
+            other => other?,
+        }
+        self.state_log.append(&block)?;
+        Ok(true)
+    }
+
     /// Gives the segments all their frames, and removes the journal.
     pub(crate) fn close_journal(&mut self) -> Result<(), PersistError> {
         let Some(journal) = self.journal.open() else { return Ok(()) };
@@ -185,12 +213,9 @@ impl<D: Disk> ShardStore<D> {
         to_sync.run(&self.disk)?;
 
         let path = journal.path.clone();
-        let mark = StateBlock { journal: Some(JournalMark::Closed), ..StateBlock::default() };
-        match self.allocate_state_bytes(mark.encoded_bytes()) {
-            Err(PersistError::DiskFull { .. }) => return Ok(()), // the next start replays it, which does no harm
-            other => other?,
+        if !self.append_journal_mark(JournalMark::Closed)? {
+            return Ok(()); // the next start replays it, which does no harm
         }
-        self.state_log.append(&mark)?;
         self.state_log.sync()?;
         self.journal = JournalUse::NotCreated;
         self.disk.unlink(&path).map_err(failed("remove", &path))

@@ -8,17 +8,21 @@
 //!
 //! The first round that needs a journal creates it (`lifecycle`). It is removed when it is no longer used, and at a clean
 //! stop. After a crash, recovery finds its blocks (`scan`) and writes them to the segments (`replay`).
+//! If blocks are gone (`damage`), only the logs that the state file lists as its `users` are affected.
 
 mod block;
 mod checkpoint;
+mod damage;
 mod lifecycle;
 mod replay;
 mod replayed_disk;
 mod scan;
 mod unwritten;
+mod users;
 
 pub(crate) use block::SegmentId;
 pub use checkpoint::{CheckpointStep, FinishedStep};
+pub use damage::JournalDamage;
 pub(crate) use lifecycle::JournalUse;
 pub(crate) use replay::Redo;
 pub(crate) use replayed_disk::ReplayedDisk;
@@ -28,10 +32,11 @@ use crate::DiskFile;
 use block::{Append, PAGE_BYTES, Ring, Table};
 use bytes::{Bytes, BytesMut};
 use checkpoint::Checkpoints;
-use mq_types::Index;
+use mq_types::{Index, QuorumId};
 use std::io::{self, IoSlice};
 use std::path::PathBuf;
 use std::sync::Arc;
+use users::Users;
 
 /// In the first lap, so many zeros are written ahead at once. Syncs within them have no metadata to store.
 const ZEROS_BYTES: u64 = 1 << 20;
@@ -51,7 +56,7 @@ pub(crate) struct Journal<F> {
     start_page: u64,
     /// The first page of the next block.
     end_page: u64,
-    /// The length of the file.
+    /// How much of the file has been written.
     len_bytes: u64,
     /// The appends of the next block, and their frames.
     appends: Vec<Append>,
@@ -59,6 +64,10 @@ pub(crate) struct Journal<F> {
     /// What is left of the newest buffer.
     buffer: BytesMut,
     checkpoints: Checkpoints<F>,
+    /// `None`: the state file does not list them, so any log may use the journal.
+    users: Option<Users>,
+    /// The table of the last block, for the next one to repeat.
+    last_table: Option<Table>,
 }
 
 impl<F: DiskFile> Journal<F> {
@@ -75,11 +84,17 @@ impl<F: DiskFile> Journal<F> {
             frames: Vec::new(),
             buffer: BytesMut::new(),
             checkpoints: Checkpoints::new(),
+            users: None,
+            last_table: None,
         }
     }
 
     pub(crate) fn salt(&self) -> u64 {
         self.ring.salt
+    }
+
+    pub(crate) fn end_page(&self) -> u64 {
+        self.end_page
     }
 
     pub(crate) fn len_bytes(&self) -> u64 {
@@ -105,6 +120,12 @@ impl<F: DiskFile> Journal<F> {
         last_index: Index,
     ) {
         let size_bytes: usize = parts.iter().map(|part| part.len()).sum();
+        assert!(size_bytes > 0, "an append has at least one frame");
+        assert_ne!(segment.quorum, QuorumId::CONTROLLER, "recovery assumes that no journal has metadata");
+        if let Some(users) = &mut self.users {
+            users.note_append(segment.quorum);
+        }
+
         if self.buffer.capacity() < size_bytes {
             self.buffer = BytesMut::with_capacity(size_bytes.max(BUFFER_BYTES));
         }
@@ -125,6 +146,13 @@ impl<F: DiskFile> Journal<F> {
     /// Frees the pages below this one. An empty block says so first: if one that overwrites them is torn, recovery goes by the
     /// block before it.
     fn free_below(&mut self, start_page: u64) -> io::Result<()> {
+        assert!(self.appends.is_empty(), "a checkpoint ends between rounds");
+        assert!(
+            self.start_page < start_page && start_page <= self.end_page,
+            "a checkpoint frees the pages below {start_page}, but {}..{} are in use",
+            self.start_page,
+            self.end_page
+        );
         self.write_block_with_start(start_page)?;
         self.file.sync_data()?;
         self.start_page = start_page;
@@ -139,7 +167,8 @@ impl<F: DiskFile> Journal<F> {
             "a needed block would be overwritten"
         );
         let table = Table { page: self.end_page, pages_count, start_page, appends };
-        let bytes = self.ring.encode(&table, &frames);
+        let bytes = self.ring.encode(&table, &frames, self.last_table.as_ref());
+        self.last_table = self.users.is_some().then_some(table);
 
         let position = self.ring.position(self.end_page);
         let before_end = bytes.len().min((self.ring.size_bytes() - position) as usize);
@@ -154,6 +183,8 @@ impl<F: DiskFile> Journal<F> {
 
     fn write_at(&mut self, position: u64, pages: &[u8]) -> io::Result<()> {
         let end = position + pages.len() as u64;
+        assert!(position <= self.len_bytes, "the first lap leaves a gap before byte {position}");
+        assert!(end <= self.ring.size_bytes(), "a write ends at byte {end}, beyond the ring");
         let mut zeros = Vec::new();
         if end > self.len_bytes {
             let ahead_bytes = (end / 2).min(ZEROS_BYTES).next_multiple_of(PAGE_BYTES as u64);

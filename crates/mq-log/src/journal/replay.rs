@@ -3,84 +3,171 @@
 //! * Only the active segment that a state record names gets frames. All others were synced before that record.
 //! * A corrupt append is replayed as it is, so that the rules for segments find it, and only its replica suffers. If the
 //!   segment has the good bytes, those stay.
-//! * If a block that may have been acknowledged has lost both its tables, or the journal is missing, nobody knows whose
-//!   entries are gone. All replicas that can have used the journal are lost, and the file goes to the quarantine.
+//! * If blocks that may have been acknowledged have left no table, any user of the journal may have had entries there. The
+//!   end of its log is uncertain, unless a later append shows it.
+//! * A journal that has lost anything goes to the quarantine.
 
+use super::JournalDamage;
 use super::block::{Append, Ring, SegmentId};
 use super::replayed_disk::{Patch, ReplayedDisk};
-use super::scan::{Scanned, scan};
-use crate::format::paths::{self, JournalName};
+use super::scan::{Expected, Part, scan};
+use crate::damage::bad_blocks;
+use crate::format::paths::{self, JournalName, ReplicaFile};
 use crate::log::segment;
 use crate::recovery::header_recovery;
-use crate::recovery::state_recovery::{FoundState, Purpose};
+use crate::recovery::state_recovery::{FoundState, JournalLoss, Purpose};
 use crate::recovery::{OpenError, io_failed};
 use crate::write::sync_plan::SyncPlan;
 use crate::{Disk, DiskFile};
-use mq_types::persist::{LostReason, ReplicaHealth};
+use mq_types::persist::ReplicaHealth;
 use mq_types::{QuorumId, ShardId, planted};
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
+
+type Losses = BTreeMap<QuorumId, JournalLoss>;
 
 /// The frames that the journals of a data directory hold.
 #[derive(Debug, Default)]
 pub(crate) struct Redo {
     /// By the paths of their segments, in the order of their positions.
     patches: BTreeMap<PathBuf, Vec<Patch>>,
-    /// The files and positions at which blocks are missing.
-    pub(crate) unknown: Vec<(PathBuf, u64)>,
+    pub(crate) damage: Vec<JournalDamage>,
 }
 
 impl Redo {
-    /// Reads the journals. Notes in `state` which entries were synced, and which replicas are lost.
+    /// Reads the journals. Notes in `state` which entries were synced, and which logs may lack some.
     pub(crate) fn read<D: Disk>(
         disk: &D,
         state: &mut FoundState,
         purpose: Purpose,
     ) -> Result<Redo, OpenError> {
         let mut redo = Redo::default();
-        let mut expected = state.open_journals.clone();
+        let mut missing = state.open_journals.clone();
         for (shard, name) in state.journals.clone() {
-            if name.set != state.set {
-                continue;
-            }
             let path = paths::state_dir(shard).join(name.name());
-            let scanned = read_journal(disk, &path, name, purpose).map_err(io_failed("read", &path))?;
-            if scanned.has_blocks && expected.get(&shard) == Some(&name.salt) {
-                expected.remove(&shard);
+            let open = state
+                .open_journals
+                .get(&shard)
+                .filter(|open| open.salt == name.salt && name.set == state.set);
+            let receipt = state.receipts.get(&shard).map(|receipts| receipts.shard);
+            let expected = Expected {
+                end_page: receipt
+                    .filter(|it| it.journal_salt == name.salt)
+                    .map_or(0, |it| it.journal_end_page),
+                has_full_length: open.is_some_and(|open| open.users.is_some()),
+            };
+            let mut parts =
+                read_journal(disk, &path, name, expected, purpose).map_err(io_failed("read", &path))?;
+
+            if open.is_some() {
+                missing.remove(&shard);
+            } else {
+                // A crash has interrupted its creation, its removal or its move to the quarantine, unless the state files are
+                // outdated.
+                if name.set > state.set || has_appends_and_damage(&parts) {
+                    state.bad_files.push(path.clone());
+                }
+                parts.retain(|(_, part)| name.set >= state.set && matches!(part, Part::Append(..)));
             }
-            if shard.0 > 0 && planted!("only_first_journal_replayed") {
-                continue;
-            }
-            for (append, frames) in scanned.appends {
-                redo.add(disk, state, &append, frames)?;
-            }
-            let is_unrecognised = expected.get(&shard) == Some(&name.salt);
-            if is_unrecognised || scanned.unknown_at.is_some() {
-                state.bad_files.push(path.clone());
-            }
-            if let Some(position) = scanned.unknown_at {
-                redo.give_up(state, shard, path, position);
+            if shard.0 == 0 || !planted!("only_first_journal_replayed") {
+                redo.add_journal(disk, state, (shard, path), parts)?;
             }
         }
-        for shard in expected.into_keys() {
-            redo.give_up(state, shard, paths::state_dir(shard), 0);
+
+        for shard in missing.into_keys() {
+            let dir = paths::state_dir(shard);
+            // Another journal in its place may be the missing one.
+            let others = state.journals.iter().filter(|(other, _)| *other == shard);
+            state.bad_files.extend(others.map(|(_, name)| dir.join(name.name())));
+            let losses = uncertain_users(state, shard);
+            redo.note_damage(state, dir, None, losses);
         }
         Ok(redo)
     }
 
+    /// The intact appends of all journals that can be read, for a rescue that cannot rely on the state files. Frames are never
+    /// overwritten, so an append that its segment has already changes nothing.
+    pub(crate) fn without_state<D: Disk>(disk: &D) -> Redo {
+        let names = |dir: &Path| disk.list(dir).unwrap_or_default().into_iter().map(|entry| entry.name);
+        let mut appends = BTreeMap::<_, Vec<Patch>>::new();
+        for dir in names(Path::new(paths::STATE)).map(|shard| Path::new(paths::STATE).join(shard)) {
+            for name in names(&dir).filter_map(|name| JournalName::parse(&name)) {
+                let parts = read_journal(
+                    disk,
+                    &dir.join(name.name()),
+                    name,
+                    Expected::default(),
+                    Purpose::Inspection,
+                );
+                for (_, part) in parts.unwrap_or_default() {
+                    if let Part::Append(append, bytes) = part
+                        && append.matches(&bytes)
+                    {
+                        let SegmentId { quorum, replica, number } = append.segment;
+                        let patch = Patch { position: append.position, bytes };
+                        appends.entry((quorum, replica, number)).or_default().push(patch);
+                    }
+                }
+            }
+        }
+
+        let mut redo = Redo::default();
+        for ((quorum, replica, wanted), mut patches) in appends {
+            patches.sort_by_key(|patch| patch.position);
+            let dir = paths::replica_dir(quorum, replica);
+            let segment = names(&dir).find(|name| {
+                matches!(ReplicaFile::parse(name), Some(ReplicaFile::Segment { number, .. }) if number == wanted)
+            });
+            redo.patches.extend(segment.map(|name| (dir.join(name), patches)));
+        }
+        redo
+    }
+
+    fn add_journal<D: Disk>(
+        &mut self,
+        disk: &D,
+        state: &mut FoundState,
+        (shard, path): (ShardId, PathBuf),
+        parts: Vec<(u64, Part)>,
+    ) -> Result<(), OpenError> {
+        let mut losses = Losses::new();
+        let mut damaged_at = None;
+        for (position, part) in parts {
+            let Part::Append(append, frames) = part else {
+                losses.extend(uncertain_users(state, shard));
+                damaged_at.get_or_insert(position);
+                continue;
+            };
+            let is_whole = self.add(disk, state, &append, frames)?;
+            if !is_whole || losses.contains_key(&append.segment.quorum) {
+                losses.insert(append.segment.quorum, JournalLoss::BeforeEnd);
+                damaged_at.get_or_insert(position);
+            }
+        }
+
+        if damaged_at.is_some() {
+            state.bad_files.push(path.clone());
+            self.note_damage(state, path, damaged_at, losses);
+        }
+        Ok(())
+    }
+
+    /// Returns false if the frames are needed, and corrupt.
     fn add<D: Disk>(
         &mut self,
         disk: &D,
         state: &mut FoundState,
         append: &Append,
         mut frames: Vec<u8>,
-    ) -> Result<(), OpenError> {
-        let Some(path) = active_path(state, append.segment) else { return Ok(()) };
-        if !append.matches(&frames) && !planted!("corrupt_append_replayed_over_good") {
+    ) -> Result<bool, OpenError> {
+        let Some(path) = active_path(state, append.segment) else { return Ok(true) };
+        let mut is_whole = append.matches(&frames);
+        if !is_whole && !planted!("corrupt_append_replayed_over_good") {
             let stored = read_stored(disk, &path, append)?;
             if append.matches(&stored) {
                 frames = stored;
+                is_whole = true;
             }
         }
 
@@ -94,20 +181,14 @@ impl Redo {
             Some(last) => last.bytes.append(&mut frames),
             None => patches.push(Patch { position: append.position, bytes: frames }),
         }
-        Ok(())
+        Ok(is_whole)
     }
 
-    fn give_up(&mut self, state: &mut FoundState, shard: ShardId, path: PathBuf, position: u64) {
-        self.unknown.push((path, position));
-        for record in state.replicas.values_mut() {
-            let is_in_use = matches!(record.health, ReplicaHealth::Sound | ReplicaHealth::Damaged);
-            if is_in_use
-                && record.quorum != QuorumId::CONTROLLER
-                && record.quorum.shard(state.shards) == shard
-            {
-                record.health = ReplicaHealth::Lost(LostReason::CorruptEnd);
-                record.version += 1;
-            }
+    fn note_damage(&mut self, state: &mut FoundState, file: PathBuf, position: Option<u64>, losses: Losses) {
+        self.damage.push(JournalDamage { file, position, quorums: losses.keys().copied().collect() });
+        for (quorum, loss) in losses {
+            let known = state.journal_losses.entry(quorum).or_default();
+            *known = loss.max(*known);
         }
     }
 
@@ -137,7 +218,31 @@ impl Redo {
     }
 }
 
-fn read_journal<D: Disk>(disk: &D, path: &Path, name: JournalName, purpose: Purpose) -> io::Result<Scanned> {
+/// All logs that can have had entries in unknown blocks of this shard's journal.
+fn uncertain_users(state: &FoundState, shard: ShardId) -> Losses {
+    let listed = state.open_journals.get(&shard).and_then(|open| open.users.as_ref());
+    let users = state.replicas.values().filter(|record| {
+        matches!(record.health, ReplicaHealth::Sound | ReplicaHealth::Damaged)
+            && record.quorum != QuorumId::CONTROLLER
+            && record.quorum.shard(state.shards) == shard
+            && listed.is_none_or(|listed| listed.contains(&record.quorum))
+    });
+    users.map(|record| (record.quorum, JournalLoss::UncertainEnd)).collect()
+}
+
+fn has_appends_and_damage(parts: &[(u64, Part)]) -> bool {
+    let is_whole = |part: &Part| matches!(part, Part::Append(append, frames) if append.matches(frames));
+    parts.iter().any(|(_, part)| matches!(part, Part::Append(..)))
+        && !parts.iter().all(|(_, part)| is_whole(part))
+}
+
+fn read_journal<D: Disk>(
+    disk: &D,
+    path: &Path,
+    name: JournalName,
+    expected: Expected,
+    purpose: Purpose,
+) -> io::Result<Vec<(u64, Part)>> {
     let file = disk.open(path)?;
     if purpose == Purpose::Recovery {
         // A recovery that is interrupted and the next one must find the same blocks.
@@ -145,7 +250,7 @@ fn read_journal<D: Disk>(disk: &D, path: &Path, name: JournalName, purpose: Purp
         file.drop_cached(0..u64::MAX)?;
     }
     let ring = Ring { salt: name.salt, pages_count: name.pages_count };
-    Ok(scan(ring, file.read_at(0, ring.size_bytes() as usize)?))
+    Ok(scan(ring, bad_blocks::read_past(&file, 0, ring.size_bytes() as usize)?, expected))
 }
 
 /// The file of a segment, if that is the active one of a replica which is not deleted.

@@ -6,42 +6,55 @@ use super::block::{
     self, Append, COUNT_BYTES, PAGE_CONTENT_BYTES, Ring, SECTOR_BYTES, SECTORS_PER_PAGE, Stamp,
     TABLE_HEADER_BYTES, Table,
 };
+use crate::damage::bad_blocks::FILLER;
 use crate::format::frame::read_u32;
 use mq_types::planted;
 use std::collections::BTreeMap;
 
-/// The parts of a journal that a replay needs.
-#[derive(Debug, Default)]
-pub(super) struct Scanned {
-    /// In the order in which they were written. The frames may be corrupt.
-    pub(super) appends: Vec<(Append, Vec<u8>)>,
-    /// Whether the file has a table of this journal at all.
-    pub(super) has_blocks: bool,
-    /// The position of a block that may have been acknowledged, and of which no table is left.
-    pub(super) unknown_at: Option<u64>,
+/// What other files say about a journal.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Expected {
+    /// All blocks below this page were synced.
+    pub(super) end_page: u64,
+    /// Whether the file was as long as the ring.
+    pub(super) has_full_length: bool,
 }
 
-pub(super) fn scan(ring: Ring, bytes: Vec<u8>) -> Scanned {
-    let pages = Pages::new(ring, bytes);
-    let tables = pages.tables();
-    let Some(newest) = tables.values().next_back() else { return Scanned::default() };
+/// A part of a journal that a replay needs.
+#[derive(Debug)]
+pub(super) enum Part {
+    /// The frames may be corrupt.
+    Append(Append, Vec<u8>),
+    /// Any number of blocks that may have been acknowledged, and of which no table is left.
+    Unknown,
+}
 
-    let mut scanned = Scanned { has_blocks: true, ..Scanned::default() };
+/// Returns the parts in the order in which they were written, each with the position of its block.
+pub(super) fn scan(ring: Ring, bytes: Vec<u8>, expected: Expected) -> Vec<(u64, Part)> {
+    let is_length_known = expected.has_full_length && !planted!("damage_by_truncation_is_padded");
+    let pages = Pages::new(ring, bytes, if is_length_known { FILLER } else { 0 });
+    let tables = pages.tables();
+    let Some(newest) = tables.values().next_back() else { return vec![(0, Part::Unknown)] };
+    let synced_end_page = if planted!("damage_despite_receipt_is_torn") { 0 } else { expected.end_page };
+    let seems_torn = pages.is_torn(newest);
+
+    let mut parts = Vec::new();
     let mut next_page = newest.start_page;
     for (_, table) in tables.range(newest.start_page..) {
         if table.page != next_page {
-            scanned.unknown_at.get_or_insert(ring.position(next_page));
+            parts.push((ring.position(next_page), Part::Unknown));
         }
-        if table.page == newest.page && pages.is_torn(table) {
-            return scanned;
+        if table.page == newest.page && seems_torn && table.page >= synced_end_page {
+            return parts;
         }
-        scanned.appends.extend(pages.appends(table));
+        parts.extend(pages.appends(table).into_iter().map(|append| (ring.position(table.page), append)));
         next_page = table.end_page();
     }
-    if pages.has_whole_block_at(next_page) {
-        scanned.unknown_at.get_or_insert(ring.position(next_page));
+    // Whatever has made a synced block look torn may have erased later ones too.
+    if seems_torn || next_page < synced_end_page || pages.has_whole_block_at(next_page) {
+        parts.push((ring.position(next_page), Part::Unknown));
     }
-    scanned
+    parts
 }
 
 /// The whole ring in memory.
@@ -53,11 +66,12 @@ struct Pages {
 }
 
 impl Pages {
-    fn new(ring: Ring, mut bytes: Vec<u8>) -> Pages {
-        // The file is short during its first lap. An unoptimised `resize` would take a second to fill the rest.
+    /// `padding` stands for the bytes that a short file lacks.
+    fn new(ring: Ring, mut bytes: Vec<u8>, padding: u8) -> Pages {
+        // An unoptimised `resize` would take a second to fill the rest.
         let ring_bytes = ring.size_bytes() as usize;
         bytes.truncate(ring_bytes);
-        bytes.append(&mut vec![0; ring_bytes - bytes.len()]);
+        bytes.append(&mut vec![padding; ring_bytes - bytes.len()]);
 
         let content = Vec::from_iter(bytes.chunks(SECTOR_BYTES).map(block::content_of)).concat();
         Pages { ring, bytes, content }
@@ -71,7 +85,17 @@ impl Pages {
             let second = self.table_until(from + PAGE_CONTENT_BYTES).filter(|_| !planted!("one_table_read"));
             tables.extend(first.into_iter().chain(second).map(|table| (table.page, table)));
         }
+
+        let repeated = Vec::from_iter(tables.values().filter_map(|table| self.table_repeated_by(table)));
+        tables.extend(repeated.into_iter().map(|table| (table.page, table)));
         tables
+    }
+
+    /// The table of the block before this one.
+    fn table_repeated_by(&self, table: &Table) -> Option<Table> {
+        let end_page = table.page % self.ring.pages_count + table.pages_count;
+        let until = end_page as usize * PAGE_CONTENT_BYTES - block::table_bytes(table.appends.len());
+        self.table_until(until).filter(|previous| previous.end_page() == table.page)
     }
 
     fn table_from(&self, from: usize) -> Option<Table> {
@@ -84,7 +108,7 @@ impl Pages {
     }
 
     fn table_bytes_by_count_at(&self, at: usize) -> Option<usize> {
-        let count = read_u32(&self.content, at) as usize;
+        let count = read_u32(&self.read(at, COUNT_BYTES), 0) as usize;
         Some(block::table_bytes(count)).filter(|len| *len <= self.content.len())
     }
 
@@ -95,12 +119,12 @@ impl Pages {
         self.ring.decode_table(&self.read(from, len))
     }
 
-    fn appends(&self, table: &Table) -> Vec<(Append, Vec<u8>)> {
+    fn appends(&self, table: &Table) -> Vec<Part> {
         let first_page = (table.page % self.ring.pages_count) as usize;
         let mut from = first_page * PAGE_CONTENT_BYTES + block::table_bytes(table.appends.len());
         let mut appends = Vec::new();
         for append in &table.appends {
-            appends.push((*append, self.read(from, append.len as usize)));
+            appends.push(Part::Append(*append, self.read(from, append.len as usize)));
             from += append.len as usize;
         }
         appends

@@ -117,6 +117,7 @@ impl<F: DiskFile> Unwritten<F> {
                 &mut Vec::from_iter(appends.iter().map(|(_, bytes)| IoSlice::new(bytes))),
             )?;
             let mut frames = lock(&self.frames);
+            assert_eq!(frames.position, position, "frames are written by one thread at a time");
             frames.appends = frames.appends.split_off(appends.len());
             frames.position = end;
         }

@@ -15,7 +15,7 @@ use crate::log::active_segment::ActiveSegment;
 use crate::log::segment::{self, Segment, SegmentEnd};
 use crate::read::walk::{Depth, Step, Walker};
 use crate::recovery::header_recovery::{self, HeaderSource, ListedSegment, open_listed};
-use crate::recovery::state_recovery::Purpose;
+use crate::recovery::state_recovery::{JournalLoss, Purpose, Recorded};
 use crate::recovery::torn_end::scan_tail;
 use crate::recovery::walk_start::{READ_AHEAD_BYTES, WalkStart, term_history_before, walk_start};
 use crate::recovery::{OpenError, io_failed};
@@ -57,12 +57,12 @@ impl<F: DiskFile> FoundLog<F> {
 pub(crate) fn find<D: Disk>(
     disk: &D,
     state: &ReplicaState,
-    synced_index: Option<Index>,
+    recorded: Recorded,
     options: &Options,
     purpose: Purpose,
 ) -> Result<FoundLog<D::File>, OpenError> {
-    let found = read_log(disk, state, synced_index, options, purpose)?;
-    if purpose != Purpose::RecoveryOfSynced || found.ends_at(synced_index) {
+    let found = read_log(disk, state, recorded, options, purpose)?;
+    if purpose != Purpose::RecoveryOfSynced || found.ends_at(recorded.synced) {
         return Ok(found);
     }
 
@@ -74,13 +74,13 @@ pub(crate) fn find<D: Disk>(
     if let Some(file) = header_recovery::open(disk, &path)? {
         file.drop_cached(0..u64::MAX).map_err(io_failed("drop the cache of", &path))?;
     }
-    read_log(disk, state, synced_index, options, purpose)
+    read_log(disk, state, recorded, options, purpose)
 }
 
 fn read_log<D: Disk>(
     disk: &D,
     state: &ReplicaState,
-    synced_index: Option<Index>,
+    recorded: Recorded,
     options: &Options,
     purpose: Purpose,
 ) -> Result<FoundLog<D::File>, OpenError> {
@@ -123,10 +123,10 @@ fn read_log<D: Disk>(
         found.needs_new_segment = true;
     }
     // What has destroyed the header may have zeroed the first frame too, which then must not pass for a torn write.
-    let synced_index =
-        synced_index.max((opened.source == HeaderSource::Rebuilt).then_some(newest.first_index));
+    let synced = recorded.synced.max((opened.source == HeaderSource::Rebuilt).then_some(newest.first_index));
+    let recorded = Recorded { synced, ..recorded };
     let (header, active) = open_newest(disk, &dir, opened, purpose)?;
-    find_end(&mut found, header, active, state, synced_index, options, purpose)
+    find_end(&mut found, header, active, state, recorded, options, purpose)
         .map_err(io_failed("read", &segment::segment_path(&dir, newest.first_index, newest.number)))?;
     Ok(found)
 }
@@ -198,16 +198,17 @@ fn find_end<F: DiskFile>(
     header: SegmentHeader,
     mut active: ActiveSegment<F>,
     state: &ReplicaState,
-    synced_index: Option<Index>,
+    recorded: Recorded,
     options: &Options,
     purpose: Purpose,
 ) -> io::Result<()> {
     let len = active.file.len_bytes()?;
-    let mut start = walk_start(&active, synced_index.unwrap_or(Index(0)).max(header.prev_index), len)?;
-    let term_history = term_history_before(&active, &header, &start)?;
+    let mut start = walk_start(&active, recorded.synced.unwrap_or(Index(0)).max(header.prev_index), len)?;
+    let term_history = term_history_before(&active, &header, &start)?
+        .filter(|_| recorded.journal_loss == JournalLoss::Nothing);
     if term_history.is_none() {
-        // A frame before the index point is corrupt, and a term may begin there. Walk from the segment's first frame
-        // instead.
+        // A frame before the index point is corrupt and a term may begin there, or the journal has lost frames. Walk from
+        // the segment's first frame instead.
         start = WalkStart { points: 0, point: None, synced_index: start.synced_index };
     }
     let truncates = mq_types::planted!("truncate_on_corruption");
@@ -232,6 +233,9 @@ fn find_end<F: DiskFile>(
     found.is_damaged |= walk.has_holes;
     found.needs_new_segment |= walk.has_holes || ending != Ending::Clean;
     if (ending == Ending::Corrupt || walk.durable > active.last.index) && !truncates {
+        found.lost.get_or_insert(LostReason::CorruptEnd);
+    }
+    if recorded.journal_loss == JournalLoss::UncertainEnd {
         found.lost.get_or_insert(LostReason::CorruptEnd);
     }
     found.term_history = Some(walk.term_history);

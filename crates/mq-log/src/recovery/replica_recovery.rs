@@ -16,7 +16,7 @@ use crate::read::walk::Step;
 use crate::recovery::log_recovery::{self, FoundLog};
 use crate::recovery::replica_tail::{Tail, header_at};
 use crate::recovery::state_recovery::{Purpose, Recorded};
-use crate::recovery::{OpenError, io_failed};
+use crate::recovery::{OpenError, io_failed, leftovers, lost_tail};
 use crate::repair::cut::CutPoint;
 use crate::shard_store::severity;
 use crate::write::sync_plan::SyncPlan;
@@ -93,7 +93,7 @@ struct ReadableEnd {
 pub(crate) struct FoundReplica<F: crate::DiskFile> {
     /// The replica's record, with the health and the term that follow from the log.
     pub(crate) state: ReplicaState,
-    found_log: FoundLog<F>,
+    pub(super) found_log: FoundLog<F>,
     pub(crate) snapshot: Option<Snapshot>,
     /// The readable segments, which join without a gap from the log's start.
     pub(crate) segments: Vec<Arc<Segment<F>>>,
@@ -103,6 +103,23 @@ pub(crate) struct FoundReplica<F: crate::DiskFile> {
 }
 
 impl<F: crate::DiskFile> FoundReplica<F> {
+    /// The replica as the engine would get it, but without the batches that rebuild a partition's producers.
+    pub(crate) fn describe(self) -> RecoveredReplica {
+        let FoundReplica { state, snapshot, segments, readable_end, tail, high_watermark, .. } = self;
+        let replay =
+            ProducerReplay { has_corrupt_frame: tail.lacks_committed_entry, ..ProducerReplay::default() };
+        let durable_log = RwLock::new(DurableLog::new(state.start, segments));
+        describe_for_engine(
+            &state,
+            readable_end,
+            high_watermark,
+            snapshot,
+            replay,
+            tail.entries,
+            &durable_log,
+        )
+    }
+
     /// The commit index, its term, and the high watermark; `None`: the replica is lost.
     pub(crate) fn committed(&self) -> Option<(Index, Term, Offset)> {
         let end = self.readable_end.as_ref().filter(|_| self.found_log.lost.is_none())?;
@@ -119,7 +136,7 @@ pub(crate) fn examine<D: Disk>(
     purpose: Purpose,
 ) -> Result<FoundReplica<D::File>, OpenError> {
     let dir = paths::replica_dir(state.quorum, state.replica);
-    let mut found_log = log_recovery::find(disk, &state, recorded.synced, options, purpose)?;
+    let mut found_log = log_recovery::find(disk, &state, recorded, options, purpose)?;
     let snapshot = match state.snapshot_index {
         Some(index) => read_snapshot(disk, &dir, &state, index)?,
         None => None,
@@ -152,7 +169,9 @@ pub(crate) fn examine<D: Disk>(
     if entered > state.vote.term {
         state.vote = Vote { term: entered, voted_for: None };
     }
+    state.lost_tail_term.take_if(|lost| entered > *lost);
     if tail.is_cut_short
+        || state.lost_tail_term.is_some()
         || readable_end.as_ref().is_none_or(|readable_end| readable_end.commit > readable_end.last.index)
     {
         found_log.lost.get_or_insert(LostReason::CorruptEnd);
@@ -211,7 +230,8 @@ pub(crate) fn recover<D: Disk>(
 ) -> Result<ReopenedReplica<D>, OpenError> {
     let before = state.clone();
     let dir = paths::replica_dir(state.quorum, state.replica);
-    let examined = examine(disk, state, recorded, options, purpose)?;
+    let mut examined = examine(disk, state, recorded, options, purpose)?;
+    examined.state.lost_tail_term = None; // such a replica is lost, unless it is kept again below
     if let (ReplicaHealth::Lost(_), Some(last_index)) = (examined.state.health, approved_cut) {
         let cut = CutPoint::find(disk, &dir, &examined)?;
         if cut.last_index() == last_index {
@@ -219,6 +239,15 @@ pub(crate) fn recover<D: Disk>(
             return recover(disk, state, Recorded::default(), salts, options, None, Purpose::Recovery);
         }
     }
+    let files = leftovers::list(disk, &dir)?;
+    if leftovers::has_newer_segment(disk, &dir, &files, &examined.state)? {
+        if !matches!(examined.state.health, ReplicaHealth::Lost(_)) {
+            examined.state.health = ReplicaHealth::Lost(LostReason::CorruptEnd);
+        }
+    } else if options.fetches_lost_tails {
+        lost_tail::keep_log(&mut examined, before.health);
+    }
+
     let mut producer_replay = ProducerReplay {
         has_corrupt_frame: examined.tail.lacks_committed_entry,
         ..ProducerReplay::default()
@@ -236,7 +265,6 @@ pub(crate) fn recover<D: Disk>(
                 producer_replay = producer_replay::read(disk, &dir, &segments, snapshot_index, end.commit)?;
                 producer_replay.has_lost_snapshot = has_lost_snapshot;
             }
-            let files = disk.list(&dir).map_err(io_failed("list", &dir))?;
             let log = reopen_log(disk, &files, found_log, &mut state, readable_end.as_ref(), salts, options)?;
             (LogSlot::Open(Box::new(log)), unlisted(&files, &state))
         }
@@ -433,6 +461,7 @@ fn describe_for_engine<F: crate::DiskFile>(
         vote: state.vote,
         accepted: state.accepted,
         health: state.health,
+        lost_tail_term: state.lost_tail_term,
         membership: state.membership.clone(),
         start,
         term_history,

@@ -1,8 +1,10 @@
 //! Recovery step 2: reading the state files of all shards.
 
+use crate::damage::bad_blocks;
 use crate::disk::{Disk, DiskFile};
 use crate::format::paths::{self, JournalName};
-use crate::format::state_record::{JournalMark, ReplicaState, StateBlock, StateFileSet};
+use crate::format::state_record::{JournalMark, OpenJournal, ReplicaState, StateBlock, StateFileSet};
+use crate::receipts::{self, FoundReceipts};
 use crate::recovery::{OpenError, io_failed};
 use crate::state_log::{self, StateContent, StateReadError};
 use mq_types::persist::ReplicaHealth;
@@ -20,8 +22,12 @@ pub(crate) struct FoundState {
     pub(crate) synced_indexes: BTreeMap<(QuorumId, ReplicaId, SegmentNumber), Recorded>,
     /// All journals that there are.
     pub(crate) journals: Vec<(ShardId, JournalName)>,
-    /// The salts of the journals that there must be.
-    pub(crate) open_journals: BTreeMap<ShardId, u64>,
+    /// The journals that there must be.
+    pub(crate) open_journals: BTreeMap<ShardId, OpenJournal>,
+    /// The logs that damaged journals may have cost entries.
+    pub(crate) journal_losses: BTreeMap<QuorumId, JournalLoss>,
+    /// The receipts of the shards that have such a file.
+    pub(crate) receipts: BTreeMap<ShardId, FoundReceipts>,
     /// The paths of all state files and journals.
     pub(crate) files: Vec<PathBuf>,
     /// The state files that are corrupt in both copies, and of which a repair has read the rest; and unreadable journals.
@@ -49,12 +55,26 @@ pub(crate) struct Recorded {
     pub(crate) synced: Option<Index>,
     /// The last index that is known to be committed.
     pub(crate) commit: Index,
+    pub(crate) journal_loss: JournalLoss,
+}
+
+/// What a damaged journal may have cost a log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum JournalLoss {
+    #[default]
+    Nothing,
+    /// Frames up to the synced index, so the segment shows whether any are gone.
+    BeforeEnd,
+    /// Any number of frames, also after the last one that is left.
+    UncertainEnd,
 }
 
 impl FoundState {
     pub(crate) fn recorded_of(&self, record: &ReplicaState) -> Recorded {
         let newest = record.segments.last().expect("a record lists at least one segment").number;
-        self.synced_indexes.get(&(record.quorum, record.replica, newest)).copied().unwrap_or_default()
+        let recorded = self.synced_indexes.get(&(record.quorum, record.replica, newest));
+        let journal_loss = self.journal_losses.get(&record.quorum).copied().unwrap_or_default();
+        Recorded { journal_loss, ..recorded.copied().unwrap_or_default() }
     }
 }
 
@@ -116,7 +136,9 @@ pub(crate) fn read<D: Disk>(
         found.highest_generation = found.highest_generation.max(generation);
         candidates.push(Candidate { shard, generation, content });
     }
-    match newest_complete_set(&candidates, &mut found) {
+    let set = newest_complete_set(&candidates, &mut found);
+    apply_receipts(&mut candidates, set.as_deref().unwrap_or_default(), &mut found);
+    match set {
         Some(set) => collect(&candidates, &set, &mut found)?,
         // Without replicas nothing can have been promised: the first open of the directory was interrupted.
         None if replicas_present == 0 => {}
@@ -128,6 +150,9 @@ pub(crate) fn read<D: Disk>(
                 replicas: replicas_present,
             }));
         }
+    }
+    for corrupt in candidates.iter().filter(|candidate| candidate.content.is_err()) {
+        found.bad_files.extend(paths::state_files(corrupt.shard, corrupt.generation));
     }
     Ok(found)
 }
@@ -159,6 +184,7 @@ pub(crate) fn salvage<D: Disk>(disk: &D, purpose: Purpose) -> Result<Option<Salv
         candidates.push(Candidate { shard, generation, content });
     }
     let Some(set) = newest_complete_set(&candidates, &mut found) else { return Ok(None) };
+    let outdated = apply_receipts(&mut candidates, &set, &mut found);
     let mut salvaged =
         Salvaged { found, bad_files: Vec::new(), uncertain: BTreeSet::new(), touched: BTreeSet::new() };
     let mut latest = BTreeMap::new();
@@ -181,7 +207,7 @@ pub(crate) fn salvage<D: Disk>(disk: &D, purpose: Purpose) -> Result<Option<Salv
                 if is_bad {
                     salvaged.touched.insert(ids);
                 }
-                match is_bad && number < salvage.before_last_hole {
+                match outdated.contains(shard) || (is_bad && number < salvage.before_last_hole) {
                     true => salvaged.uncertain.insert(ids),
                     false => salvaged.uncertain.remove(&ids),
                 };
@@ -198,8 +224,16 @@ fn read_copies<D: Disk>(
     generation: u64,
     purpose: Purpose,
 ) -> Result<[Vec<u8>; 2], OpenError> {
-    let [a, b] = paths::state_files(shard, generation);
-    Ok([read_file(disk, &a, purpose)?, read_file(disk, &b, purpose)?])
+    let files = paths::state_files(shard, generation);
+    let copies = [read_file(disk, &files[0], purpose)?, read_file(disk, &files[1], purpose)?];
+    // Without a readable copy beside it, filler could pass for a torn end.
+    let has_readable = copies.iter().any(|(bytes, has_filler)| !bytes.is_empty() && !has_filler);
+    match copies.iter().position(|(_, has_filler)| *has_filler) {
+        Some(at) if !has_readable => {
+            Err(io_failed("read", &files[at])(io::Error::from_raw_os_error(bad_blocks::EIO)))
+        }
+        _ => Ok(copies.map(|(bytes, _)| bytes)),
+    }
 }
 
 /// All state files, by shard and generation.
@@ -230,6 +264,10 @@ fn list<D: Disk>(
             } else if let Some(name) = JournalName::parse(&entry.name) {
                 found.files.push(dir.join(&entry.name));
                 found.journals.push((shard, name));
+            } else if entry.name == paths::RECEIPTS {
+                // Read before the files that they describe, which a running broker may extend meanwhile.
+                let path = dir.join(&entry.name);
+                found.receipts.insert(shard, receipts::read(disk, &path).map_err(io_failed("read", &path))?);
             }
         }
         found.directories.push(dir);
@@ -240,17 +278,17 @@ fn list<D: Disk>(
 }
 
 /// The contents of a file; empty if the file does not exist. For recovery, the file is synced and read from the disk
-/// itself.
-fn read_file<D: Disk>(disk: &D, path: &Path, purpose: Purpose) -> Result<Vec<u8>, OpenError> {
+/// itself. Also returns whether unreadable blocks were replaced by filler.
+fn read_file<D: Disk>(disk: &D, path: &Path, purpose: Purpose) -> Result<(Vec<u8>, bool), OpenError> {
     let file = match disk.open(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok((Vec::new(), false)),
         other => other.map_err(io_failed("open", path))?,
     };
     if purpose == Purpose::Recovery {
         file.sync_data().map_err(io_failed("sync", path))?;
         file.drop_cached(0..u64::MAX).map_err(io_failed("drop the cache of", path))?;
     }
-    file.read_at(0, usize::MAX).map_err(io_failed("read", path))
+    bad_blocks::read_noting_filler(&file, 0, usize::MAX).map_err(io_failed("read", path))
 }
 
 /// The newest complete set, as the numbers of its files in `candidates`.
@@ -273,6 +311,35 @@ fn complete_set(candidates: &[Candidate], file_set: &StateFileSet) -> Option<Vec
         of_shard.max_by_key(|(_, candidate)| candidate.generation).map(|(at, _)| at)
     };
     (0..file_set.shards).map(newest).collect()
+}
+
+/// Adds the synced indexes of the receipts to `found`. A file of the set that ends before its receipt, or is older, counts as
+/// corrupt at its end. Returns the shards of those files.
+fn apply_receipts(candidates: &mut [Candidate], set: &[usize], found: &mut FoundState) -> Vec<ShardId> {
+    let logs = found.receipts.values().flat_map(|receipts| &receipts.logs);
+    for (_, synced) in logs.filter(|(set, _)| *set >= found.set) {
+        let known = found.synced_indexes.entry((synced.quorum, synced.replica, synced.segment)).or_default();
+        known.synced = known.synced.max(Some(synced.index));
+    }
+
+    // Receipts and journals name a set only once it is complete.
+    let of_journals = found.journals.iter().map(|(_, name)| name.set);
+    let used_set = found.receipts.values().map(|it| it.shard.set).chain(of_journals).max().unwrap_or(0);
+    found.highest_set_number = found.highest_set_number.max(used_set);
+
+    let mut outdated = Vec::new();
+    for &at in set {
+        let candidate = &mut candidates[at];
+        let Ok(content) = &candidate.content else { continue };
+        let receipt = found.receipts.get(&candidate.shard).map(|it| it.shard).unwrap_or_default();
+        let synced = (receipt.set, receipt.generation, receipt.state_bytes);
+        if found.set < used_set || (found.set, candidate.generation, content.end) < synced {
+            candidate.content =
+                Err(StateReadError::Unknown { position: content.end, file_set: candidate.file_set() });
+            outdated.push(candidate.shard);
+        }
+    }
+    outdated
 }
 
 /// Collects the newest records and the synced indexes of a set.
@@ -310,8 +377,13 @@ fn check_one_each(state: &FoundState) -> Result<(), OpenError> {
 }
 
 fn add_block(shard: ShardId, block: &StateBlock, found: &mut FoundState) {
-    match block.journal {
-        Some(JournalMark::Open { salt }) => _ = found.open_journals.insert(shard, salt),
+    match &block.journal {
+        Some(JournalMark::Open(open)) => _ = found.open_journals.insert(shard, open.clone()),
+        Some(JournalMark::Joined { users, .. }) => {
+            if let Some(listed) = found.open_journals.get_mut(&shard).and_then(|open| open.users.as_mut()) {
+                listed.extend(users);
+            }
+        }
         Some(JournalMark::Closed) => _ = found.open_journals.remove(&shard),
         None => {}
     }

@@ -158,7 +158,9 @@ impl<D: Disk> ShardStore<D> {
             report.written_bytes += log.append(entries, hints).map_err(failed("write to", &path))?;
             pending.to_sync.add_file(path, log.active.file.clone());
         }
-        if write.delete || write.health.is_some() {
+        // A log can do without a tail that the journal loses, but not if its state record depends on that tail.
+        let records_effects = write.snapshot.is_some() || write.membership.is_some() || write.trim.is_some();
+        if write.delete || write.health.is_some() || (records_effects && self.receipts.is_some()) {
             self.leave_journal(&write, pending)?;
         }
         if let (Some(swap), Some(log)) = (&write.swap, self.replica_mut(&write).log.open_mut()) {
@@ -198,7 +200,7 @@ impl<D: Disk> ShardStore<D> {
         Ok(())
     }
 
-    /// Leaves no work for checkpoints with a log that may be lost or deleted after this round.
+    /// Leaves no work for checkpoints with this log, which may be lost or deleted after the round.
     fn leave_journal(
         &mut self,
         write: &ReplicaWrite,
@@ -262,6 +264,7 @@ impl<D: Disk> ShardStore<D> {
             membership: create.membership,
             members_are_ahead: false,
             is_quarantined: false,
+            lost_tail_term: None,
             segments: Vec::new(),
             snapshot_index: None,
             compaction: Default::default(),
@@ -413,6 +416,9 @@ impl<D: Disk> ShardStore<D> {
         for quorum in pending.deleted {
             let replica = self.replicas.remove(&quorum).expect("its record was just written");
             self.unrecorded_synced.remove(&quorum);
+            if let Some(receipts) = &mut self.receipts {
+                receipts.forget(quorum);
+            }
             let dir = paths::replica_dir(replica.state.quorum, replica.state.replica);
             self.cached_tail.forget(|path| path.starts_with(&dir));
             self.directories_to_move.insert((quorum, replica.state.replica), replica.state.is_quarantined);

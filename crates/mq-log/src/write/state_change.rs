@@ -59,6 +59,8 @@ pub(crate) fn change_membership(next: &mut ReplicaState, write: &ReplicaWrite) {
             next.membership.conf_index
         );
         next.membership = membership.clone();
+        // The operator has given up whatever this log lacks.
+        next.lost_tail_term.take_if(|_| write.forces_members);
         let new_start = write.install.as_ref().map(|(start, _)| start.prev_index);
         next.members_are_ahead =
             write.forces_members || new_start.is_some_and(|index| membership.conf_index > index);

@@ -319,7 +319,8 @@ fn use_journal(run: &mut Run, all: &[QuorumId; 3]) -> Result<(), Stopped> {
     ])?;
     run.shards[0].store.finish_checkpoint_step(step.run())?;
 
-    // This block goes round the end of the ring.
+    // This block goes round the end of the ring, in a journal that is older than the receipts.
+    run.shards[0].store.allow_receipts();
     run.append_to_all(two, 3, &[1; 14])?;
 
     // The journal is removed, and the next round makes another.

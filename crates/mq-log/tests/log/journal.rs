@@ -7,22 +7,23 @@ use mq_log::inspect::{Item, Problem, inspect, inspect_replica};
 use mq_log::{Disk, FileChecks, MemDisk, Options, OsDisk, PersistError, RoundReport, ShardStore, repair};
 use mq_types::persist::{LostReason, NewReplica, ReplicaHealth, ReplicaWrite, TrimPoint};
 use mq_types::{Offset, QuorumId};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-const PAGE_BYTES: usize = 4 << 10;
+pub(crate) const PAGE_BYTES: usize = 4 << 10;
 
-fn options(shards: u16) -> Options {
+pub(crate) fn options(shards: u16) -> Options {
     Options { journal_bytes: 64 << 10, tail_bytes_max: 0, ..Options::new(shards, [9; 32]) }
 }
 
 /// A store with a journal, and what its logs must hold.
-struct Logs<D: Disk> {
-    store: ShardStore<D>,
-    models: Vec<Model>,
+pub(crate) struct Logs<D: Disk> {
+    pub(crate) store: ShardStore<D>,
+    pub(crate) models: Vec<Model>,
 }
 
 impl<D: Disk> Logs<D> {
-    fn new(disk: &D, count: u64, voters: &[u32]) -> Logs<D> {
+    pub(crate) fn new(disk: &D, count: u64, voters: &[u32]) -> Logs<D> {
         Logs::of(disk, (0..count).map(|at| QuorumId(PARTITION.0 + at)), voters)
     }
 
@@ -47,11 +48,20 @@ impl<D: Disk> Logs<D> {
     }
 
     /// One round that appends to all logs.
-    fn append(&mut self, sizes: &[u32]) -> RoundReport {
+    pub(crate) fn append(&mut self, sizes: &[u32]) -> RoundReport {
         self.try_append(sizes).expect("nothing fails")
     }
 
-    fn checkpoint(&mut self) -> Result<(), PersistError> {
+    /// One round that appends to the logs with these numbers.
+    pub(crate) fn append_to(&mut self, logs: Range<usize>, sizes: &[u32]) {
+        let mut all = std::mem::take(&mut self.models);
+        self.models = all[logs.clone()].to_vec();
+        self.append(sizes);
+        all[logs].swap_with_slice(&mut self.models);
+        self.models = all;
+    }
+
+    pub(crate) fn checkpoint(&mut self) -> Result<(), PersistError> {
         self.store.idle()?;
         while let Some(step) = self.store.next_checkpoint_step() {
             self.store.finish_checkpoint_step(step.run())?;
@@ -60,7 +70,7 @@ impl<D: Disk> Logs<D> {
     }
 }
 
-fn assert_recovers<D: Disk>(disk: &D, shards: u16, models: &[Model]) {
+pub(crate) fn assert_recovers<D: Disk>(disk: &D, shards: u16, models: &[Model]) {
     let found = found_on(&open(disk, options(shards)));
     for model in models {
         let (replica, entries) = &found[&model.quorum];
@@ -68,16 +78,16 @@ fn assert_recovers<D: Disk>(disk: &D, shards: u16, models: &[Model]) {
     }
 }
 
-fn healths(disk: &MemDisk) -> Vec<ReplicaHealth> {
+pub(crate) fn healths(disk: &MemDisk) -> Vec<ReplicaHealth> {
     open(disk, options(1)).remove(0).recovered.iter().map(|replica| replica.health).collect()
 }
 
-fn journal_file<D: Disk>(disk: &D) -> Option<PathBuf> {
+pub(crate) fn journal_file<D: Disk>(disk: &D) -> Option<PathBuf> {
     let names = disk.list(Path::new("state/0")).expect("it exists").into_iter().map(|entry| entry.name);
     names.into_iter().find(|name| name.ends_with(".journal")).map(|name| Path::new("state/0").join(name))
 }
 
-fn power_cut(disk: &MemDisk) -> MemDisk {
+pub(crate) fn power_cut(disk: &MemDisk) -> MemDisk {
     disk.fork().crash_keeping([])
 }
 

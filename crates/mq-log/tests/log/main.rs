@@ -22,6 +22,7 @@ mod healing;
 mod inspect;
 mod journal;
 mod log_end;
+mod lost_ends;
 mod many_logs;
 mod memory_tail;
 mod properties;

@@ -196,9 +196,9 @@ fn two_replicas_of_a_quorum_are_refused_by_their_names() {
 #[test]
 fn a_state_file_of_a_newer_format_is_refused_with_its_version() {
     let disk = SizedLog::empty().disk;
-    forge_state(&disk, 3, &[]);
+    forge_state(&disk, 4, &[]);
     let refused = mq_log::open(disk, defaults());
-    assert!(matches!(refused, Err(OpenError::NewerFormat { version: 3, known: 2, .. })), "{refused:?}");
+    assert!(matches!(refused, Err(OpenError::NewerFormat { version: 4, known: 3, .. })), "{refused:?}");
 }
 
 #[test]

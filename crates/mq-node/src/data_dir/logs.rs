@@ -33,6 +33,7 @@ impl DataDir {
             self.write_first_clock_note(&shards)?;
             tracing::info!("the data directory is converted to format 2");
         }
+        shards.iter().for_each(report_damage);
         Ok(shards)
     }
 
@@ -60,6 +61,23 @@ impl DataDir {
                 _ => StartError::Log { path, error },
             },
         }
+    }
+}
+
+fn report_damage(shard: &OpenedShard<OsDisk>) {
+    for damage in &shard.damaged_journals {
+        tracing::warn!(
+            replicas = damage.quorums.len(),
+            "{damage}, so replicas on this broker may lack acknowledged records; whatever remains of the file is now in \
+             quarantine/. Check the disk, and run `mqctl cluster health`"
+        );
+    }
+    for replica in shard.recovered.iter().filter(|replica| replica.lost_tail_term.is_some()) {
+        tracing::warn!(
+            quorum = %replica.quorum,
+            next_offset = %replica.next_offset,
+            "the end of a log may be missing; the replica does not vote until it has fetched that from a leader"
+        );
     }
 }
 

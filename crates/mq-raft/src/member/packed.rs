@@ -82,6 +82,7 @@ impl Member {
             self.has_work() || !self.writes_in_flight.is_empty() || self.node.store().awaits_log_read();
         self.options.kind == Kind::Records
             && self.is_accepted
+            && !self.has_uncertain_tail()
             && has_only_voters
             && has_role
             && !is_changing
@@ -153,6 +154,7 @@ impl PackedMember {
             vote: self.vote,
             accepted: true,
             health: ReplicaHealth::Sound,
+            lost_tail_term: None,
             membership: Membership { conf_index: self.conf_index, voters, ..Membership::default() },
             start: self.start,
             term_history: self.term_history.clone(),

@@ -175,6 +175,7 @@ impl Member {
             message.index = self.commit();
             self.mark_follower_ahead(&mut message);
         }
+        self.mark_uncertain_tail(&mut message);
         message
     }
 

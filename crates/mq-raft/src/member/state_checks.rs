@@ -17,7 +17,8 @@ impl Member {
     /// Checks that a well-formed message can follow on what this replica has and has sent.
     pub(super) fn check_fits(&self, message: &Message) -> Result<(), StepError> {
         let (from, last_index) = (message.from, self.last_index());
-        if message.kind == MessageKind::Heartbeat && message.commit > last_index {
+        let is_known_loss = Some(message.term) <= self.lost_tail_term && message.term < self.term();
+        if message.kind == MessageKind::Heartbeat && message.commit > last_index && !is_known_loss {
             // A leader sends no higher commit index than this replica has acknowledged.
             return Err(StepError::ShorterThanAcknowledged { acknowledged: message.commit, last_index });
         }

@@ -26,6 +26,7 @@ impl Member {
         if self.ignores_input() || is_busy || self.membership().voters.is_empty() {
             return None;
         }
+        self.lost_tail_term = None;
         self.node.raft.become_follower(term.0, raft::INVALID_ID);
         if !self.membership().voters_outgoing.is_empty() {
             self.force_change(&ConfChangeV2::default());

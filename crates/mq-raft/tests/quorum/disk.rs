@@ -5,7 +5,7 @@ use mq_raft::{Kind, Persist};
 use mq_types::persist::{
     Membership, RecoveredEntry, RecoveredReplica, ReplicaHealth, Snapshot, TrimPoint, Vote,
 };
-use mq_types::{Entry, EntryKind, Index, Offset, ReplicaId, TermHistory};
+use mq_types::{Entry, EntryKind, Index, Offset, ReplicaId, Term, TermHistory};
 
 /// The durable state of a replica.
 #[derive(Clone)]
@@ -17,6 +17,7 @@ pub(crate) struct Disk {
     pub(crate) membership: Membership,
     pub(crate) accepted: bool,
     pub(crate) health: ReplicaHealth,
+    pub(crate) lost_tail_term: Option<Term>,
     /// The snapshot of the image.
     pub(crate) snapshot: Option<Snapshot>,
 }
@@ -32,6 +33,7 @@ impl Disk {
             membership,
             accepted: true,
             health: ReplicaHealth::Sound,
+            lost_tail_term: None,
             snapshot: Some(image(TrimPoint::INITIAL.prev_index)),
         }
     }
@@ -133,6 +135,7 @@ impl Disk {
             vote: self.vote,
             accepted: self.accepted,
             health: self.health,
+            lost_tail_term: self.lost_tail_term,
             membership: self.membership.clone(),
             start: self.start,
             term_history,

@@ -17,4 +17,5 @@ mod restarts;
 mod slow_peers;
 mod sole_voter;
 mod two_changes;
+mod uncertain_tail;
 mod world;

@@ -1,11 +1,13 @@
-//! What the writer does when the disk is full.
+//! What the writer does when the disk is full, and at each cluster level.
 
 use super::ShardWriter;
 use crate::DiskReserve;
 use mq_engine::{Input, WriteNumber};
 use mq_log::MemDisk;
+use mq_model::image::Image;
 use mq_types::persist::{Membership, NewReplica, ReplicaWrite, TrimPoint, Vote};
-use mq_types::{Body, Entry, QuorumId, ReplicaId, Term};
+use mq_types::{Body, Entry, Level, QuorumId, ReplicaId, Term};
+use std::path::Path;
 
 /// Replica 1 of broker 1.
 const REPLICA: ReplicaId = ReplicaId(1 << 32 | 1);
@@ -93,4 +95,16 @@ fn the_ballast_is_released_before_a_write_waits() {
     assert_eq!(persist(&mut writer, 200, &mut reserve), [(1, 2)]);
     assert_eq!(reserve.ballast_bytes(), 100_000);
     assert_eq!(room(writer.check_room(200, &mut reserve)), Some(false));
+}
+
+#[test]
+fn receipts_wait_for_their_level() {
+    for (level, has_receipts) in [(Level::THIRTEENTH, false), (Level::FOURTEENTH, true)] {
+        let disk = MemDisk::new();
+        let mut writer = writer(&disk);
+        writer.follow(&Image { level, ..Image::default() });
+        writer.push(WriteNumber(2), large_write(1));
+        persist(&mut writer, 100, &mut reserve(&disk, 0));
+        assert_eq!(disk.bytes(Path::new("state/0/receipts")).is_ok(), has_receipts);
+    }
 }

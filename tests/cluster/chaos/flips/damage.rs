@@ -233,7 +233,9 @@ impl Round<'_> {
             Kind::Ballast => path.join("ballast"),
             Kind::State | Kind::Journal => {
                 let mut files = list(list(&path.join("state")).choose(random)?);
-                files.retain(|file| is_journal(file) == (kind == Kind::Journal));
+                files.retain(|file| {
+                    is_journal(file) == (kind == Kind::Journal) && !file.ends_with("receipts")
+                });
                 files.choose(random)?.clone()
             }
             Kind::LastFrameAgain => return self.draw_again(random),

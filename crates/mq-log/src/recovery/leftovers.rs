@@ -1,0 +1,71 @@
+//! Tells the files that an interrupted round has left from those that the state records should have listed.
+
+use crate::disk::{DIRECT_BLOCK_BYTES, DirEntry, Disk, DiskFile};
+use crate::format::frame::{ChecksumSeed, FrameHeader};
+use crate::format::paths::ReplicaFile;
+use crate::format::segment_header::SegmentHeader;
+use crate::format::state_record::ReplicaState;
+use crate::recovery::{OpenError, io_failed, torn_end};
+use std::io;
+use std::path::Path;
+
+/// The contents of a replica's directory, which may be missing.
+pub(super) fn list<D: Disk>(disk: &D, dir: &Path) -> Result<Vec<DirEntry>, OpenError> {
+    match disk.list(dir) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        other => other.map_err(io_failed("list", dir)),
+    }
+}
+
+/// Whether the record is outdated, because a later segment than its newest was written in several rounds. The first of
+/// those rounds ended with a durable record that listed the segment.
+pub(super) fn has_newer_segment<D: Disk>(
+    disk: &D,
+    dir: &Path,
+    files: &[DirEntry],
+    state: &ReplicaState,
+) -> Result<bool, OpenError> {
+    let newest = state.segments.last().expect("a record lists at least one segment").number;
+    for file in files.iter().filter(|file| !file.is_dir) {
+        if let Some(ReplicaFile::Segment { first_index, number }) = ReplicaFile::parse(&file.name)
+            && number.sequence() > newest.sequence()
+        {
+            let path = dir.join(&file.name);
+            let found =
+                disk.open(&path).and_then(|file| has_frame(&file, &|frame| frame.synced >= first_index));
+            if found.map_err(io_failed("read", &path))? == Some(true) {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
+}
+
+/// Whether a directory holds no more than the creation of a replica writes.
+pub(super) fn is_unused_replica<D: Disk>(disk: &D, dir: &Path) -> io::Result<bool> {
+    for entry in disk.list(dir)? {
+        let is_unused = match ReplicaFile::parse(&entry.name).filter(|_| !entry.is_dir) {
+            Some(ReplicaFile::Segment { first_index, .. }) => {
+                let file = disk.open(&dir.join(&entry.name))?;
+                match has_frame(&file, &|frame| frame.index >= first_index)? {
+                    Some(has_entry) => !has_entry,
+                    None => file.len_bytes()? <= DIRECT_BLOCK_BYTES,
+                }
+            }
+            Some(ReplicaFile::Index { .. } | ReplicaFile::Snapshot { .. }) => true,
+            None => false,
+        };
+        if !is_unused {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// Whether a segment has such a valid frame; `None`: its header is torn or corrupt.
+fn has_frame<F: DiskFile>(file: &F, is_wanted: &dyn Fn(&FrameHeader) -> bool) -> io::Result<Option<bool>> {
+    let Ok(header) = SegmentHeader::read(file)? else { return Ok(None) };
+    let mut is_found = false;
+    torn_end::scan(file, &ChecksumSeed::of_salt(&header.salt), 0, is_wanted, |_| is_found = true)?;
+    Ok(Some(is_found))
+}
