@@ -408,6 +408,8 @@ pub struct StartedReplica {
     pub vote: Vote,
     /// How far the replica's data may be trusted.
     pub health: ReplicaHealth,
+    /// Whether the log may have lost acknowledged entries at its end.
+    pub has_uncertain_tail: bool,
     /// The stored members.
     pub membership: Membership,
     /// Where the log begins.

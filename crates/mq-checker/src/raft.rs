@@ -53,6 +53,8 @@ pub(crate) struct Published {
 pub(crate) struct Quorum {
     terms: TermLogs,
     replicas: BTreeMap<ReplicaId, Replica>,
+    /// The logs of replicas before they lost their tails. A leader may still commit by their acknowledgements.
+    logs_before_loss: Vec<(ReplicaId, ReplicaLog)>,
     /// The leader of each term, and the event that showed it.
     leaders: BTreeMap<Term, (ReplicaId, u32)>,
     /// The candidate for which each replica has voted in each term, as its messages show.
@@ -123,7 +125,11 @@ impl Quorum {
             conf_index: started.membership.conf_index,
             published: None,
         };
-        self.replicas.insert(started.replica, replica);
+        if let Some(before) = self.replicas.insert(started.replica, replica)
+            && started.has_uncertain_tail
+        {
+            self.logs_before_loss.push((started.replica, before.log));
+        }
         if !is_lost {
             self.note_membership(started.replica, &started.membership, findings);
         }

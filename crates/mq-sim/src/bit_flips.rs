@@ -10,7 +10,9 @@ use crate::random::Random;
 use crate::stored_files::{self, Frame, SegmentFile};
 use mq_log::{CorruptRange, MemDisk};
 use mq_types::healing::Place;
-use mq_types::{QuorumId, ReplicaId};
+use mq_types::persist::RecoveredReplica;
+use mq_types::{QuorumId, ReplicaId, Term};
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
 use std::path::{Path, PathBuf};
 
@@ -21,6 +23,14 @@ const BITS_MAX: u64 = 6;
 #[derive(Debug, Default)]
 pub(crate) struct BitFlips {
     flips: Vec<Flip>,
+    /// The frames that a damaged journal has made corrupt, as they were written, with their files and positions.
+    overwritten: Vec<(PathBuf, usize, Vec<u8>)>,
+    /// The replicas to which a damaged journal has left an uncertain end.
+    pub(crate) cut_by_journal: BTreeSet<(QuorumId, ReplicaId)>,
+    /// The replicas that have started with an uncertain tail, and the last term that it may have had.
+    pub(crate) lost_tails: BTreeMap<(QuorumId, ReplicaId), Term>,
+    /// The replicas to which an install snapshot has brought an incomplete state.
+    pub(crate) heirs_of_damage: BTreeSet<(QuorumId, ReplicaId)>,
 }
 
 /// One flipped bit.
@@ -77,16 +87,22 @@ impl Corruption {
 impl BitFlips {
     /// Whether any bit of this replica has ever flipped.
     pub(crate) fn has(&self, quorum: QuorumId, replica: ReplicaId) -> bool {
-        self.of((quorum, replica)).next().is_some()
+        self.of((quorum, replica)).next().is_some() || self.cut_by_journal.contains(&(quorum, replica))
+    }
+
+    /// Whether any bit of a replica of this quorum has ever flipped.
+    pub(crate) fn has_in(&self, quorum: QuorumId) -> bool {
+        self.flips.iter().any(|flip| flip.of.is_some_and(|of| of.0 == quorum))
     }
 
     /// Whether a bit has ever flipped for which recovery may call this replica lost.
     pub(crate) fn explains_loss(&self, quorum: QuorumId, replica: ReplicaId) -> bool {
-        self.of((quorum, replica)).any(|flip| match flip.target {
-            Target::Frame { risks_replica, .. } => risks_replica,
-            Target::Snapshot { .. } => !quorum.is_partition(),
-            Target::StateBlock { .. } => false,
-        })
+        self.cut_by_journal.contains(&(quorum, replica))
+            || self.of((quorum, replica)).any(|flip| match flip.target {
+                Target::Frame { risks_replica, .. } => risks_replica,
+                Target::Snapshot { .. } => !quorum.is_partition(),
+                Target::StateBlock { .. } => false,
+            })
     }
 
     /// Whether flipped bits account for everything that a read reports as corrupt. Every unreadable offset needs a
@@ -148,6 +164,38 @@ impl BitFlips {
         let newest = stored_files::segments(disk, of).pop();
         let last = newest.and_then(|newest| self.frames(disk, &newest).pop());
         last.map_or(0, |frame| frame.commit)
+    }
+
+    /// Whether a replica has lost its tail, and its segments do not show yet that it has got that back for good.
+    pub(crate) fn may_lack_tail(&self, disk: &MemDisk, of: (QuorumId, ReplicaId)) -> bool {
+        let Some(lost) = self.lost_tails.get(&of) else { return false };
+        let newest = stored_files::segments(disk, of).pop();
+        newest.and_then(|newest| self.frames(disk, &newest).pop()).is_none_or(|last| last.term <= lost.0)
+    }
+
+    /// Counts each frame of a recovered replica as flipped that is not the same as on the `undamaged` disk.
+    pub(crate) fn note_differences(&mut self, disk: &MemDisk, undamaged: &MemDisk, found: &RecoveredReplica) {
+        let of = (found.quorum, found.replica);
+        for SegmentFile { path, .. } in stored_files::segments(undamaged, of) {
+            let Ok(stored) = disk.bytes(&path) else { continue };
+            let written = self.as_written(undamaged, &path);
+            // Each recovery gives its new segments headers of its own.
+            for frame in stored_files::frames(&written).into_iter().skip(1) {
+                let range = frame.bytes.start as usize..frame.bytes.end as usize;
+                let may_be_rewritten =
+                    *frame.indexes.end() > found.last_index.0 && found.lost_tail_term.is_none();
+                if range.end > stored.len() || may_be_rewritten {
+                    break;
+                }
+                let Some(at) = range.clone().find(|at| stored[*at] != written[*at]) else { continue };
+
+                let bit = 8 * at as u64 + u64::from((stored[at] ^ written[at]).trailing_zeros());
+                let was_set = is_set(&written, bit);
+                let target = Target::Frame { frame, risks_replica: true };
+                self.flips.push(Flip { of: Some(of), file: path.clone(), bit, was_set, target });
+                self.overwritten.push((path.clone(), range.start, written[range].to_vec()));
+            }
+        }
     }
 
     /// Flips a few bits in one segment of a replica whose process runs, so that the segment's frames are synced.
@@ -278,6 +326,9 @@ impl BitFlips {
             if flip.lasts_in(&bytes) {
                 bytes[(flip.bit / 8) as usize] ^= 1 << (flip.bit % 8);
             }
+        }
+        for (_, position, frame) in self.overwritten.iter().filter(|(path, ..)| path == file) {
+            bytes[*position..][..frame.len()].copy_from_slice(frame);
         }
         bytes
     }

@@ -21,7 +21,6 @@ use mq_engine::{ClockNote, Engine, Input, PartitionView};
 use mq_log::{MemDisk, OpenError, PersistError, Reader, Scrubber};
 use mq_model::api::RequestId;
 use mq_model::image::{BrokerInfo, Image};
-use mq_types::persist::ReplicaHealth;
 use mq_types::{BrokerId, DirectoryId, QuorumId, ShardId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -134,8 +133,13 @@ impl Broker {
         let opened = opened.map_err(|error| match &error {
             // `mq-node` does not start on a full disk either; whatever supervises it tries again.
             OpenError::Io { source, .. } if self.disk.is_full(source) => ExitReason::DiskFailed,
+            OpenError::Io { action: "read", source, .. } if self.disk.is_planned_read_error(source) => {
+                sometimes!("a process ended because a read failed");
+                ExitReason::DiskFailed
+            }
             _ => self.exit_reason("the log could not be opened", &error),
         })?;
+        self.check_recovery(&opened).map_err(ExitReason::Violation)?;
         if self.clock_note.is_none() {
             // A broker that has never run cannot notice that its clock is wrong.
             self.clock.set_right(context.now_us());
@@ -161,14 +165,6 @@ impl Broker {
         };
         for (shard, found) in opened.into_iter().enumerate() {
             for replica in &found.recovered {
-                if let ReplicaHealth::Lost(reason) = replica.health
-                    && !self.may_be_lost(replica, reason)
-                {
-                    let (quorum, replica) = (replica.quorum, replica.replica);
-                    let what =
-                        format!("recovery marks replica {replica} of quorum {quorum} as lost: {reason:?}");
-                    return Err(ExitReason::Violation(what));
-                }
                 context.history.started(context.queue.now_us(), replica);
                 let reader = found.store.reader(replica.quorum).expect("recovery found this replica");
                 process.readers.insert(replica.quorum, reader);

@@ -1,6 +1,7 @@
 //! A broker's disk: the in-memory disk, its latencies, and the operations that fail.
 
 use crate::bit_flips::BitFlips;
+use crate::journal_damage::JournalDamage;
 use crate::journal_flips;
 use crate::random::Random;
 use crate::run_config::DiskOptions;
@@ -41,6 +42,7 @@ pub(crate) struct BrokerDisk {
     read_errors_at_start: Option<Range<u64>>,
     /// All flipped bits.
     pub(crate) bit_flips: BitFlips,
+    pub(crate) journal_damage: JournalDamage,
     capacity_bytes: Option<u64>,
     /// The reserve of the running process.
     reserve: Option<DiskReserve<MemDisk>>,
@@ -61,6 +63,7 @@ impl BrokerDisk {
             read_errors: Vec::new(),
             read_errors_at_start: None,
             bit_flips: BitFlips::default(),
+            journal_damage: JournalDamage::default(),
             capacity_bytes: None,
             reserve: None,
         }
@@ -97,6 +100,7 @@ impl BrokerDisk {
             tail_bytes_max: u64::from(salt_seed[4].saturating_sub(128)) << 8,
             // In half of the processes, all logs that are not being written are closed.
             open_logs_kept_count: usize::from(salt_seed[5] % 2) << 10,
+            fetches_lost_tails: true,
             ..mq_log::Options::new(shards, salt_seed)
         }
     }
@@ -161,13 +165,19 @@ impl BrokerDisk {
         newest.is_some_and(|newest| self.read_errors.iter().any(|reads| reads.contains(&newest)))
     }
 
+    /// Whether this is the error of a planned fault in any read so far. Recovery reads on to see whether an error repeats.
+    pub(crate) fn is_planned_read_error(&self, error: &io::Error) -> bool {
+        error.raw_os_error().is_some() && self.read_errors.iter().any(|reads| reads.start < self.mem.reads())
+    }
+
     /// Ends the process, or cuts the machine's power, which loses unsynced data. Clears the planned faults.
     pub(crate) fn crash(&mut self, is_power_loss: bool) {
         let crash = if is_power_loss { Crash::Machine { seed: self.random.draw() } } else { Crash::Process };
         self.mem = self.mem.crash(crash);
-        if is_power_loss {
+        if is_power_loss && !self.journal_damage.is_pending() {
             journal_flips::flip(&self.mem, &mut self.random);
         }
+        self.journal_damage.strike(&self.mem, is_power_loss, &mut self.random);
         self.reserve = None;
         (self.stop_at, self.error_at) = (None, None);
         self.read_errors.clear();
@@ -179,6 +189,7 @@ impl BrokerDisk {
     /// Replaces the disk by an empty one.
     pub(crate) fn wipe(&mut self) {
         self.mem = MemDisk::new();
+        self.journal_damage = JournalDamage::default();
         (self.read_errors, self.bit_flips) = (Vec::new(), BitFlips::default());
         if let Some(capacity_bytes) = self.capacity_bytes {
             self.mem.set_capacity_bytes(capacity_bytes);

@@ -12,6 +12,7 @@ use crate::flip_policy::flip_bits;
 use crate::network::Network;
 use crate::random::Random;
 use crate::run_config::RunConfig;
+use crate::shard::CheckpointFault;
 use crate::sometimes;
 use crate::turn::EffectFault;
 use std::collections::BTreeMap;
@@ -109,8 +110,8 @@ impl FaultInjector {
         if kind == FaultKind::BitFlip {
             broker = broker.filter(|broker| flip_bits(*broker, brokers, &mut random, context));
         }
-        if kind == FaultKind::DeposeCoordinator {
-            broker = brokers.iter().position(leads_coordinator);
+        if kind.deposes() {
+            broker = brokers.iter().position(|broker| is_to_depose(broker, kind, context));
             broker.inspect(|broker| report_down(*broker, brokers.len(), &mut random, context));
         }
         context.schedule_after(next_us, Event::FaultBegins { kind });
@@ -139,6 +140,10 @@ impl FaultInjector {
             | FaultKind::PowerCutOfAll
             | FaultKind::CrashLoop
             | FaultKind::DiskLost => self.kill(kind, broker, brokers.len(), random, context),
+            FaultKind::BitFlip if brokers[broker].disk.journal_damage.is_planned => {
+                let kinds = [FaultKind::Crash, FaultKind::CrashLoop, FaultKind::PowerCutOfAll];
+                self.kill(*random.pick(&kinds), broker, brokers.len(), random, context)
+            }
             // A restart makes recovery find the flipped bits, unless a read has found them before.
             FaultKind::BitFlip if random.one_in(2) => {
                 let kind = match random.below(4) {
@@ -262,6 +267,18 @@ impl FaultInjector {
     fn disk(&mut self, kind: FaultKind, broker: &mut Broker, random: &mut Random, context: &mut SimContext) {
         let index = broker.index;
         match kind {
+            FaultKind::DiskError if random.one_in(3) => {
+                set_checkpoint_fault(
+                    broker,
+                    Some(CheckpointFault::Error { operations_ahead: random.below(8) }),
+                );
+            }
+            FaultKind::DiskHung if random.one_in(3) => {
+                set_checkpoint_fault(
+                    broker,
+                    Some(CheckpointFault::Stall { ticks_left: random.between(50..=200) }),
+                );
+            }
             FaultKind::DiskError => broker.disk.plan_error(random.scaled(1..=100)),
             FaultKind::ReadError => broker.disk.plan_read_errors(random.below(300), random.scaled(1..=20)),
             FaultKind::DiskFull => {
@@ -298,18 +315,14 @@ impl FaultInjector {
             FaultKind::CutPair | FaultKind::Flap => both(broker, other).to_vec(),
             FaultKind::CutOneWay if random.one_in(2) => vec![(broker, other)],
             FaultKind::CutOneWay => vec![(other, broker)],
-            FaultKind::Isolate | FaultKind::DeposeCoordinator => {
-                let nodes = if kind == FaultKind::DeposeCoordinator || random.one_in(2) {
-                    brokers
-                } else {
-                    brokers + 1
-                };
+            FaultKind::Isolate | FaultKind::DeposeCoordinator | FaultKind::DeposeQueueLeader => {
+                let nodes = if kind.deposes() || random.one_in(2) { brokers } else { brokers + 1 };
                 (0..nodes).filter(|node| *node != broker).flat_map(|node| both(broker, node)).collect()
             }
             FaultKind::Bridge => both((broker + 1) % brokers, (broker + 2) % brokers).to_vec(),
             _ => (0..=brokers).filter(|node| *node != broker).flat_map(|node| both(broker, node)).collect(),
         };
-        let shortest_us = if kind == FaultKind::DeposeCoordinator { 2_000_000 } else { 50_000 };
+        let shortest_us = if kind.deposes() { 2_000_000 } else { 50_000 };
         let lasts_us = random.scaled(shortest_us..=6_000_000);
         match kind {
             FaultKind::Lossy => {
@@ -397,6 +410,7 @@ impl FaultInjector {
         network.heal();
         for broker in brokers {
             broker.disk.clear_faults();
+            set_checkpoint_fault(broker, None);
             broker.pause_faults = 0;
             broker.clock.set_right(context.now_us());
             broker.resume(context);
@@ -406,9 +420,19 @@ impl FaultInjector {
     }
 }
 
-fn leads_coordinator(broker: &Broker) -> bool {
-    let mut views = broker.process.iter().flat_map(|process| &process.views);
-    views.any(|(quorum, view)| quorum.is_coordinator() && view.serving)
+fn set_checkpoint_fault(broker: &mut Broker, fault: Option<CheckpointFault>) {
+    for shard in broker.process.iter_mut().flat_map(|process| &mut process.shards) {
+        shard.checkpoint_fault = fault;
+    }
+}
+
+fn is_to_depose(broker: &Broker, kind: FaultKind, context: &SimContext) -> bool {
+    let of_queues = context.queue_judge.as_ref().and_then(|judge| judge.quorum);
+    let views = broker.process.iter().flat_map(|process| &process.views);
+    views.filter(|(_, view)| view.serving).any(|(quorum, _)| match kind {
+        FaultKind::DeposeQueueLeader => Some(*quorum) == of_queues,
+        _ => quorum.is_coordinator(),
+    })
 }
 
 fn clock(kind: FaultKind, broker: &mut Broker, random: &mut Random, now_us: u64) {
@@ -420,8 +444,7 @@ fn clock(kind: FaultKind, broker: &mut Broker, random: &mut Random, now_us: u64)
     if is_back {
         sometimes!("a clock jumped back");
     }
-    // Up to some weeks: more than any topic keeps its records.
-    let by_ms = random.scaled(1..=2_000_000_000);
+    let by_ms = random.scaled(broker.config.clock_jumps.range_ms());
     if by_ms > 24 * 60 * 60 * 1_000 {
         sometimes!("a clock jumped by more than a day");
     }

@@ -77,6 +77,10 @@ impl OtherCopies {
 /// What is corrupt in a replica. Without healing, no flip is ever made good.
 pub(crate) fn corruption(brokers: &[Broker], quorum: QuorumId, replica: ReplicaId) -> Corruption {
     let broker = &brokers[broker_index(replica.broker())];
+    let disk = &broker.disk;
+    if disk.journal_damage.is_pending() || disk.bit_flips.may_lack_tail(disk.mem(), (quorum, replica)) {
+        return Corruption { risks_replica: true, entries: Vec::new() };
+    }
     // An install snapshot can bring an incomplete state to a replica without flips.
     let lacks_state = broker.config.heals() && !broker.has_complete_state(quorum);
     if !broker.disk.bit_flips.has(quorum, replica) && !lacks_state {
@@ -93,7 +97,7 @@ pub(crate) fn corruption(brokers: &[Broker], quorum: QuorumId, replica: ReplicaI
 }
 
 /// Flips bits in a state file of the broker, or in one of its replicas and perhaps in the other replicas of that
-/// quorum. False: no bit may flip now.
+/// quorum, or plans damage to its journal. False: no bit may flip now.
 pub(crate) fn flip_bits(
     broker: BrokerIndex,
     brokers: &mut [Broker],
@@ -101,10 +105,16 @@ pub(crate) fn flip_bits(
     context: &mut SimContext,
 ) -> bool {
     let Ok(image) = redundancy::settled_image(brokers, &context.history) else { return false };
+    let mem = brokers[broker].disk.mem().clone();
+    let has_journal = brokers[broker].disk.journal_damage.copy_journals(&mem);
+    if has_journal && random.one_in(3) && redundancy::can_lose_disk(broker, brokers, &context.history) {
+        brokers[broker].disk.journal_damage.is_planned = true;
+        context.disk_loss.disk_lost();
+        context.step(&[104, broker as u64], || format!("b{}: a journal is damaged", broker + 1));
+        return true;
+    }
     if random.one_in(8) {
-        let disk = &mut brokers[broker].disk;
-        let mem = disk.mem().clone();
-        let has_flipped = disk.bit_flips.flip_state(&mem, random);
+        let has_flipped = brokers[broker].disk.bit_flips.flip_state(&mem, random);
         if has_flipped {
             sometimes!("a bit of a state file flipped");
             context.step(&[103, broker as u64], || format!("b{}: a bit of a state file flips", broker + 1));

@@ -1,5 +1,5 @@
 //! Flips bits in the journals that a power cut has left, where that must do no harm: in the first table of a block, and in
-//! frames that their segment has too.
+//! frames that their segment has too. Any cluster must bear that; `journal_damage` needs one that can spare the replicas.
 //!
 //! This module has its own parser, for the reason that `stored_files` gives.
 

@@ -9,6 +9,7 @@
 //! users of the cluster), `queue_judge` and `healing_checks` (what queues and healing promise), `liveness` (what must
 //! hold in the end), `runner` (many seeds), `mutants` (the hunt for planted bugs). `archive` has all
 //! that concerns backups and tiered topics. `lasting_fault`, `condition` and `service` are about faults that stay.
+//! `upgrade` has the levels of a run.
 
 mod archive;
 mod bit_flips;
@@ -35,6 +36,7 @@ mod healing;
 mod healing_checks;
 mod history;
 mod job;
+mod journal_damage;
 mod journal_flips;
 mod keyed_calls;
 mod lasting_fault;
@@ -64,6 +66,7 @@ mod time;
 mod trace;
 mod transcript;
 mod turn;
+mod upgrade;
 mod world;
 
 pub use fault_kind::FaultKind;

@@ -6,8 +6,8 @@ use crate::context::SimContext;
 use crate::event_queue::LogRead;
 use crate::sometimes;
 use mq_engine::Input;
-use mq_log::{CorruptRange, ReadError, ScrubReport, ScrubStep};
-use mq_types::persist::{LostReason, RecoveredReplica};
+use mq_log::{CorruptRange, MemDisk, OpenedShard, ReadError, ScrubReport, ScrubStep};
+use mq_types::persist::{LostReason, RecoveredReplica, ReplicaHealth};
 use mq_types::{QuorumId, ReplicaId};
 use std::ops::Bound;
 
@@ -57,8 +57,39 @@ impl Broker {
         Ok(())
     }
 
+    /// Checks that injected faults explain every loss that a recovery reports.
+    pub(crate) fn check_recovery(&mut self, opened: &[OpenedShard<MemDisk>]) -> Result<(), String> {
+        let recovered = || opened.iter().flat_map(|shard| &shard.recovered);
+        if let Some(damage) = opened[0].damaged_journals.first()
+            && !self.disk.journal_damage.is_pending()
+        {
+            return Err(format!("recovery reports without a cause that {damage}"));
+        }
+        let mem = self.disk.mem().clone();
+        self.disk.journal_damage.assess(&mem, recovered(), &mut self.disk.bit_flips);
+
+        for found in recovered() {
+            let RecoveredReplica { quorum, replica, .. } = *found;
+            let reason = match (found.health, found.lost_tail_term) {
+                (ReplicaHealth::Lost(reason), _) => reason,
+                (_, Some(term)) => {
+                    sometimes!("a replica started with an uncertain tail");
+                    self.disk.bit_flips.lost_tails.insert((quorum, replica), term);
+                    LostReason::CorruptEnd
+                }
+                (_, None) => continue,
+            };
+            if !self.may_be_lost(found, reason) {
+                return Err(format!(
+                    "recovery marks replica {replica} of quorum {quorum} as lost: {reason:?}"
+                ));
+            }
+        }
+        Ok(())
+    }
+
     /// Whether an injected fault explains that recovery found a replica lost.
-    pub(crate) fn may_be_lost(&self, replica: &RecoveredReplica, reason: LostReason) -> bool {
+    fn may_be_lost(&self, replica: &RecoveredReplica, reason: LostReason) -> bool {
         match reason {
             // A broker whose disk was lost refuses replicas that old metadata assign to the old disk.
             LostReason::AcceptedElsewhere => self.has_lost_disk,

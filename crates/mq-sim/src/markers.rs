@@ -6,7 +6,7 @@ use crate::run_config::Scenario;
 use std::cell::RefCell;
 
 /// All markers. A long run should hit each of them, as far as its scenario has the features.
-pub const ALL: [&str; 130] = [
+pub const ALL: [&str; 133] = [
     "a bit of a journal flipped",
     "a bit of a state file flipped",
     "a broker crashed while a round was on its disk",
@@ -53,6 +53,7 @@ pub const ALL: [&str; 130] = [
     "a job was given back before the pull that got it",
     "a job was rejected after a later one",
     "a job with a time to live came again from its copy",
+    "a journal was damaged",
     "a leader counted the jobs that it had discarded",
     "a leader stepped down",
     "a lock outlived its leader",
@@ -84,6 +85,7 @@ pub const ALL: [&str; 130] = [
     "a replica could not rebuild its producer table",
     "a replica installed an install snapshot",
     "a replica rebuilt its state from its healed log",
+    "a replica started with an uncertain tail",
     "a replica was marked as lost",
     "a replica was removed",
     "a retry was acknowledged",
@@ -131,6 +133,7 @@ pub const ALL: [&str; 130] = [
     "the ballast was released on a full disk",
     "the cluster was rebalanced",
     "the controller's image was stored",
+    "the level was raised while faults were on",
     "the log start moved",
     "the members of a coordinator changed",
     "the members of a partition changed",

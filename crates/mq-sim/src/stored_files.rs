@@ -88,7 +88,7 @@ pub(crate) fn snapshot(disk: &MemDisk, of: (QuorumId, ReplicaId)) -> Option<(u64
 
 /// Both copies of the state files of all shards.
 pub(crate) fn state_files(disk: &MemDisk) -> Vec<PathBuf> {
-    files_of_shards(disk).filter(|file| !is_journal(file)).collect()
+    files_of_shards(disk).filter(|file| !is_journal(file) && !file.ends_with("receipts")).collect()
 }
 
 pub(crate) fn journals(disk: &MemDisk) -> Vec<PathBuf> {

@@ -71,10 +71,18 @@ impl Broker {
         if has_tick && let Some(quorum) = running.engine.overslept(now) {
             return Err(ExitReason::Violation(format!("quorum {quorum} has work, and gets no ticks")));
         }
+        for effect in &effects {
+            if let Effect::Event(mq_engine::Event::SnapshotInstalled { quorum, replica, .. }) = *effect
+                && running.engine.lacks_state(quorum)
+            {
+                self.disk.bit_flips.heirs_of_damage.insert((quorum, replica));
+            }
+        }
         running.turns_count += 1;
         if running.turns_count.is_multiple_of(TURNS_PER_RECOUNT_COUNT) {
             running.engine.recount();
         }
+        self.check_levels(&effects, context).map_err(ExitReason::Violation)?;
         if self.config.heals() {
             self.check_healing_effects(shard, &effects).map_err(ExitReason::Violation)?;
         }

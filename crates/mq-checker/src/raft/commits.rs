@@ -187,6 +187,7 @@ impl Quorum {
 
     fn disk_has(&self, replica: ReplicaId, index: Index, term: Term) -> bool {
         self.replicas.get(&replica).is_some_and(|state| state.log.has_durable(index, term))
+            || self.logs_before_loss.iter().any(|(of, log)| *of == replica && log.has_durable(index, term))
     }
 
     fn describe_disks(&self, index: Index, term: Term) -> String {

@@ -64,6 +64,7 @@ impl HistoryBuilder {
             quorum: PARTITION,
             replica: ReplicaId(replica),
             vote: Vote { term: Term(term), voted_for: voted_for.map(ReplicaId) },
+            has_uncertain_tail: false,
             health,
             membership,
             start: TrimPoint { prev_index, prev_term, ..TrimPoint::INITIAL },
