@@ -47,7 +47,7 @@ async fn authority() -> Result<Authority> {
             },
             operation: Operation::Write.into(),
             deny: index % 10 == 0,
-            host: String::new(),
+            ..Rule::default()
         }));
         let user = CreateUser {
             name,

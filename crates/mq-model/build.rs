@@ -39,13 +39,14 @@ const SHARED_BYTES: [&str; 20] = [
 ];
 
 /// The fields that are large and rare, and would make every value of their type large.
-const BOXED: [&str; 18] = [
+const BOXED: [&str; 19] = [
     "access.AccessChange.change.alter_user",
     "access.AccessChange.change.create_key",
     "access.AccessChange.change.create_user",
     "access.AccessChange.change.put_user",
     "access.AccessChange.change.rehash_password",
     "access.AccessChange.change.set_permission",
+    "access.AccessChange.change.set_topic_permission",
     "archive.Reply.reply.saved",
     "controller.ArchiveChange.action.add_queue",
     "controller.Configure.acting_user",
@@ -61,12 +62,13 @@ const BOXED: [&str; 18] = [
 ];
 
 /// The types that are sorted, by their fields in the order of the file.
-const ORDERED: [&str; 18] = [
+const ORDERED: [&str; 19] = [
     "access.Resource",
     "access.Rule",
     "archive.ObjectName",
     "controller.Gap",
     "groups.KeyId",
+    "groups.PermittedTopics",
     "groups.Subscription",
     "groups.TopicPartition",
     "queues.ConsumerId",

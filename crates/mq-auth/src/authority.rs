@@ -2,6 +2,7 @@
 //!
 //! Nothing is decided once for a whole stream. Each read and each write is checked, so a change takes effect at once.
 
+use crate::amqp_checks::AmqpChecks;
 use crate::audit::{Audit, Outcome};
 use crate::certificate_rules::CertificateRules;
 use crate::key_set::OidcOptions;
@@ -15,7 +16,7 @@ use crate::token::Tokens;
 use crate::verified::VerifiedPasswords;
 use arc_swap::ArcSwap;
 use mq_model::access::{
-    ADMIN_ROLE, Access, DEFAULT_HOST, Mode, Operation, PasswordKeys, RehashPassword, Resource, Rule,
+    ADMIN_ROLE, Access, DEFAULT_HOST, Mode, Operation, Origin, PasswordKeys, RehashPassword, Resource, Rule,
 };
 use mq_model::api::Error;
 use parking_lot::Mutex;
@@ -188,6 +189,16 @@ impl Authority {
         self.check(session, action, |rights| rights.makes_policies_in(host))
     }
 
+    /// The checks of a client of AMQP or of RabbitMQ's management API.
+    pub fn amqp<'a>(&'a self, session: &'a Session) -> AmqpChecks<'a> {
+        AmqpChecks { authority: self, session }
+    }
+
+    /// Whether any user has a RabbitMQ permission in this virtual host.
+    pub fn host_has_permissions(&self, host: &str) -> bool {
+        self.policy.load().permitted_hosts.contains(host)
+    }
+
     /// Waits for a user who has logged in with an imported hash. Returns the change that replaces the hash.
     pub async fn next_rehash(&self) -> RehashPassword {
         loop {
@@ -206,6 +217,16 @@ impl Authority {
     /// What [`Authority::allows`] would say if rules were enforced.
     pub fn grants(&self, session: &Session, permission: Permission<'_>) -> bool {
         session.is_local() || rights(&self.policy.load(), session).is_ok_and(|it| it.allows(permission))
+    }
+
+    /// Whether a rule of one of these origins gives the client a permission, in every mode. Nothing is audited.
+    pub fn grants_by_origin(
+        &self,
+        session: &Session,
+        permission: Permission<'_>,
+        origins: &[Origin],
+    ) -> bool {
+        rights(&self.policy.load(), session).is_ok_and(|rights| rights.allows_by_origin(permission, origins))
     }
 
     /// The client's user, if it gets only a share of the limits that all users have together. Administrators get the
@@ -291,7 +312,7 @@ impl Authority {
         if self.options.always_enforces { Mode::Enforce } else { policy.access.mode() }
     }
 
-    fn check(
+    pub(crate) fn check(
         &self,
         session: &Session,
         action: impl Display + Hash + Copy,
@@ -327,7 +348,10 @@ fn judge<'policy>(
     Err(Error::Forbidden { user: session.user().to_owned(), permission: action.to_string() })
 }
 
-fn rights<'policy>(policy: &'policy Policy, session: &'policy Session) -> Result<Rights<'policy>, Error> {
+pub(crate) fn rights<'policy>(
+    policy: &'policy Policy,
+    session: &'policy Session,
+) -> Result<Rights<'policy>, Error> {
     let why = match &session.principal {
         Principal::User(login) => {
             return policy.rights_of(login, session).map_err(|why| Error::SessionExpired { why });

@@ -1,5 +1,6 @@
 //! Which user a client certificate stands for, by rules like those of Kafka's `ssl.principal.mapping.rules`.
 
+use mq_model::access::Access;
 use mq_tls::Certificate;
 use regex::Regex;
 use std::str::FromStr;
@@ -60,6 +61,17 @@ impl FromStr for CertificateRules {
 }
 
 impl CertificateRules {
+    /// The same as [`CertificateRules::user_of`], with a fallback for ACLs from Kafka, whose default principal is the
+    /// whole subject. The common name takes precedence, so that such an ACL changes no working client's identity.
+    pub(crate) fn user_among(&self, access: &Access, certificate: &Certificate) -> Option<String> {
+        let user = self.user_of(certificate);
+        let is_known = user.as_ref().is_some_and(|user| access.accepts_certificates_of(user));
+        if self.0.is_empty() && !is_known && access.has_kafka_grant(&certificate.subject) {
+            return Some(certificate.subject.clone());
+        }
+        user
+    }
+
     /// The name of the user; `None`: no rule matches.
     pub fn user_of(&self, certificate: &Certificate) -> Option<String> {
         if self.0.is_empty() {

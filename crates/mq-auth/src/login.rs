@@ -299,14 +299,14 @@ impl Authority {
     /// The user must exist, so that deleting it revokes its certificates.
     fn check_certificate(&self, policy: &Policy, certificate: &Certificate) -> Result<Login, Rejected> {
         let subject = &certificate.subject;
-        match self.options.certificate_rules.user_of(certificate) {
+        match self.options.certificate_rules.user_among(&policy.access, certificate) {
             _ if certificate.expires_at_ms <= crate::now_ms() => {
                 Err(Rejected::because(format!("the certificate of {subject:?} has expired")))
             }
             _ if certificate.broker().is_some() => {
                 Err(Rejected::because("the certificate belongs to a broker, not to a user"))
             }
-            Some(user) if policy.access.users.contains_key(&user) => {
+            Some(user) if policy.access.accepts_certificates_of(&user) => {
                 Ok(Login { user, proof: Proof::Certificate { expires_at_ms: certificate.expires_at_ms } })
             }
             Some(user) => {

@@ -1,14 +1,16 @@
 //! The rules, compiled into hash tables. A check looks up the resource's name, and one prefix for each length that
 //! occurs in the rules of the user, of its roles and of everybody. It does not depend on the number of rules.
 
+use crate::amqp_action::Audience;
+use crate::amqp_name::may_match_host;
 use crate::host_rights::HostRights;
 use crate::permission::{Need, Permission};
 use crate::session::{Login, Proof, Session, Token};
-use foldhash::HashMap;
+use foldhash::{HashMap, HashSet};
 use ipnet::IpNet;
 use mq_model::access::{
-    ADMIN_ROLE, Access, AccessKey, DEFAULT_HOST, Operation, Quota, ResourceType, Rule, RuleList, Subject,
-    built_in_rules,
+    ADMIN_ROLE, Access, AccessKey, DEFAULT_HOST, Operation, Origin, Quota, ResourceType, Rule, RuleList,
+    Subject, built_in_rules,
 };
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -20,6 +22,8 @@ pub(crate) struct Policy {
     pub(crate) version: u64,
     /// The access keys by their ids, each with its user.
     pub(crate) keys: HashMap<String, (String, AccessKey)>,
+    /// The virtual hosts in which some user has a RabbitMQ permission.
+    pub(crate) permitted_hosts: HashSet<String>,
     users: HashMap<String, CompiledUser>,
     roles: HashMap<String, Arc<RuleSet>>,
     everybody: Arc<RuleSet>,
@@ -59,12 +63,15 @@ struct CompiledRule {
 }
 
 /// The rules that apply to one client.
+#[derive(Clone)]
 pub(crate) struct Rights<'policy> {
     policy: &'policy Policy,
     /// `None`: a holder of a token who is not listed as a user.
     user: Option<&'policy CompiledUser>,
     token: Option<Arc<Token>>,
     ip: IpAddr,
+    /// A role whose rules allow nothing here.
+    ignored: Option<&'policy Arc<RuleSet>>,
 }
 
 impl Policy {
@@ -93,13 +100,24 @@ impl Policy {
                 is_administrator: user.has_role(ADMIN_ROLE),
                 salt: user.password.as_ref().map(|keys| keys.sha256.salt.clone()),
                 quota: user.quota,
-                host_rights: HostRights::of(user),
+                host_rights: HostRights::of(name, user),
             };
             (name.clone(), compiled)
         });
         let version = before.map_or(0, |before| before.version + 1);
         let keys = access.keys().map(|(user, key)| (key.id.clone(), (user.clone(), key.clone()))).collect();
-        Policy { keys, users: users.collect(), roles, everybody, by_subject, access, version }
+        let permitted_hosts =
+            access.users.values().flat_map(|user| user.permissions.keys()).cloned().collect();
+        Policy {
+            keys,
+            permitted_hosts,
+            users: users.collect(),
+            roles,
+            everybody,
+            by_subject,
+            access,
+            version,
+        }
     }
 
     /// The compiled rules of a subject, if it has the same in `next`. Shared lists are equal at a glance.
@@ -145,7 +163,7 @@ impl Policy {
     }
 
     pub(crate) fn rights_of_user(&self, name: &str, ip: IpAddr) -> Rights<'_> {
-        Rights { policy: self, user: self.users.get(name), token: None, ip }
+        Rights { policy: self, user: self.users.get(name), token: None, ip, ignored: None }
     }
 
     pub(crate) fn quota_of(&self, name: &str) -> Option<Quota> {
@@ -160,12 +178,45 @@ impl<'policy> Rights<'policy> {
     }
 
     pub(crate) fn makes_policies_in(&self, host: &str) -> bool {
-        self.is_administrator() || self.user.is_some_and(|user| user.host_rights.makes_policies_in(host))
+        self.is_administrator()
+            || self.host_rights().is_some_and(|it| it.is_in(Audience::PolicyMakers(Some(host))))
+    }
+
+    pub(crate) fn host_rights(&self) -> Option<&'policy HostRights> {
+        self.user.map(|user| &user.host_rights)
+    }
+
+    /// These rights without what the role `admin` allows. What it denies still counts.
+    pub(crate) fn without_admin_role(&self) -> Rights<'policy> {
+        Rights { ignored: self.policy.roles.get(ADMIN_ROLE), ..self.clone() }
+    }
+
+    /// Whether a rule of the user or of one of its roles allows anything.
+    pub(crate) fn has_own_rule(&self) -> bool {
+        let own = self.rule_sets().filter(|set| !std::ptr::eq(*set, Arc::as_ptr(&self.policy.everybody)));
+        let tables = own.flat_map(|set| set.by_type.iter().chain(set.by_host.values()));
+        tables.flat_map(RulesByName::all).any(|compiled| !compiled.rule.deny)
+    }
+
+    /// Whether a rule may allow something in this virtual host.
+    pub(crate) fn has_rule_in(&self, host: &str) -> bool {
+        self.rule_sets().filter(|set| !self.ignores(set)).any(|set| {
+            let of_topics = set.by_type[ResourceType::Topic as usize].all();
+            let of_host = set.by_host.get(host).into_iter().flat_map(RulesByName::all);
+            of_topics
+                .filter(|it| may_match_host(&it.rule.resource, host))
+                .chain(of_host)
+                .any(|it| !it.rule.deny)
+        })
+    }
+
+    fn ignores(&self, set: &RuleSet) -> bool {
+        self.ignored.is_some_and(|ignored| std::ptr::eq(set, Arc::as_ptr(ignored)))
     }
 
     pub(crate) fn allows(&self, permission: Permission<'_>) -> bool {
         match (self.deciding_rule(permission), permission.need) {
-            (None, Need::NoDenial) => true,
+            (None, Need::NoDenial) => self.allows_with_login(permission),
             (None, Need::Rule) => self.user.is_some_and(|user| user.host_rights.allows(permission)),
             (None, Need::Administrator) => false,
             (Some(rule), need) => !rule.deny && (need != Need::Administrator || self.is_administrator()),
@@ -175,8 +226,16 @@ impl<'policy> Rights<'policy> {
     /// A rule that denies the permission, or else one that allows it.
     pub(crate) fn deciding_rule(&self, permission: Permission<'_>) -> Option<&'policy Rule> {
         let mut deciding: Option<&Rule> = None;
+        let is_namesake = |rule: &Rule| {
+            permission
+                .amqp
+                .is_some_and(|it| it.is_namesake_in(rule, self.policy.permitted_hosts.contains(it.host)))
+        };
         for rule_set in self.rule_sets() {
             rule_set.visit(permission, |compiled| {
+                if is_namesake(&compiled.rule) || (self.ignores(rule_set) && !compiled.rule.deny) {
+                    return;
+                }
                 if compiled.applies(permission.operation, self.ip) && deciding.is_none_or(|rule| !rule.deny) {
                     deciding = Some(&compiled.rule);
                 }
@@ -191,13 +250,42 @@ impl<'policy> Rights<'policy> {
         deciding
     }
 
-    /// Whether a rule allows the operation on some topic, even if another one denies it.
+    /// Whether the client has the permission, and a rule of one of these origins allows it.
+    pub(crate) fn allows_by_origin(&self, permission: Permission<'_>, origins: &[Origin]) -> bool {
+        let mut is_found = false;
+        for rule_set in self.rule_sets() {
+            rule_set.visit(permission, |compiled| {
+                is_found |= origins.contains(&compiled.rule.origin())
+                    && compiled.applies(permission.operation, self.ip);
+            });
+        }
+        is_found && self.allows(permission)
+    }
+
+    /// Whether a rule allows the operation on some topic.
     pub(crate) fn allows_some_topic(&self, operation: Operation) -> bool {
         let tables = self.rule_sets().flat_map(|rule_set| {
             rule_set.by_host.values().chain([&rule_set.by_type[ResourceType::Topic as usize]])
         });
         let mut rules = tables.flat_map(RulesByName::all);
-        rules.any(|compiled| !compiled.rule.deny && compiled.applies(operation, self.ip))
+        rules.any(|compiled| {
+            !compiled.rule.deny
+                && compiled.applies(operation, self.ip)
+                && !self.is_overruled(&compiled.rule, operation)
+        })
+    }
+
+    /// Whether one Kafka ACL denies the operation on all topics of a rule.
+    fn is_overruled(&self, rule: &Rule, operation: Operation) -> bool {
+        let tables = self.rule_sets().map(|rule_set| &rule_set.by_type[ResourceType::Topic as usize]);
+        let mut others = tables.flat_map(|table| table.matching(&rule.resource.name, false));
+        others.any(|other| {
+            let includes_all = other.rule.resource.is_prefix || !rule.resource.is_prefix;
+            includes_all
+                && other.rule.deny
+                && other.rule.origin() == Origin::Kafka
+                && other.applies(operation, self.ip)
+        })
     }
 
     fn token_roles(&self) -> impl Iterator<Item = &String> {

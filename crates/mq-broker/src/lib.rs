@@ -59,7 +59,9 @@ pub use mq_node::{
     ResolvedPartition, ScrubOptions, StartError, StopError, StoreAccess, StoreLocation, StoreOptions,
     SurvivingBroker, TopicPartition, WhenFull, wall_ms,
 };
-pub use mq_peer::wire::response::{AmqpChannel, AmqpConsumer, AmqpState, Flow, QueueTotals, TopicTotals};
+pub use mq_peer::wire::response::{
+    AmqpChannel, AmqpConsumer, AmqpState, Flow, QueueTotals, Resources, TopicTotals,
+};
 pub use mq_peer::{BROKERS_MAX, Condition, Fault, Objection, RecoveryPlan};
 pub use mq_platform::platform;
 pub use mq_queues::client::credit::PULL_BYTES_MAX;
@@ -72,17 +74,17 @@ pub use queueing::{
 pub use session::{
     AccessCalls, BackupCalls, BackupsOverview, BegunRestore, BrokerSession, CheckBack, ClientConnection,
     ConfigCalls, ConnectionFilter, DiagnosisCalls, DiskUse, Enlisted, FoundRecord, GroupCalls, GroupLags,
-    GroupProducer, HalfCalls, HalfHandle, Held, KeyedCalls, LostStore, OperationCalls, PartitionDiskUse,
-    Permissions, ProducerGroups, PublishCalls, QueueCalls, QueueFigures, RecoveredPartition, RecoveryOptions,
-    RemotingBroker, RestoreRequest, RouteCalls, Samples, SelectedConnections, SeriesName, ShortHandle,
-    StatsCalls, TopicDiskUse, TransactionCalls, Watcher,
+    GroupProducer, HalfCalls, HalfHandle, Held, KafkaAcls, KeyedCalls, LostStore, OperationCalls,
+    PartitionDiskUse, Permissions, ProducerGroups, PublishCalls, QueueCalls, QueueFigures,
+    RecoveredPartition, RecoveryOptions, RemotingBroker, RestoreRequest, RouteCalls, Samples,
+    SelectedConnections, SeriesName, ShortHandle, StatsCalls, TopicDiskUse, TransactionCalls, Watcher,
 };
 pub use weak_list::WeakList;
 
 /// Logins and quotas. `Permission` is left out on purpose: a front end cannot name one, and so checks none.
 pub mod auth {
     pub use mq_auth::{
-        AUDIT_TARGET, AuditedChange, Authority, ConnectionLogins, Credentials, Hash, ImportedHash,
+        AUDIT_TARGET, Audience, AuditedChange, Authority, ConnectionLogins, Credentials, Hash, ImportedHash,
         InvalidHash, Meter, OidcOptions, Options, Password, Signature, Ticket, choose_eviction, sasl,
         yield_to_clients,
     };

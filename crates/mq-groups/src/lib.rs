@@ -25,4 +25,5 @@ pub use leader::Leader;
 pub use leader::draft::{Answer, Decisions};
 pub use options::{KEY_BYTES_MAX, KEY_WINDOW_MS_MAX, Options, STATE_BYTES_MAX};
 pub use orphans::{orphan_outcome_in_group, orphan_outcome_in_partition};
+pub use patterns::PatternMatcher;
 pub use state::State;

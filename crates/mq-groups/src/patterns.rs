@@ -3,6 +3,7 @@
 //! The partitions of the coordinator's shard wait meanwhile. So the work is counted in *steps*, and what does not fit into
 //! a [`Budget`] is left for a later one. A step is a byte of a name that is matched against a small pattern.
 
+use crate::validate::PATTERN_BYTES_MAX;
 use mq_model::image::Image;
 use mq_model::pattern::{compile_whole, may_fold_unicode};
 use mq_types::Index;
@@ -147,8 +148,14 @@ impl Patterns {
         matches.names_count == self.names.len()
     }
 
+    /// The live topics that a pattern matches. No member could read an exclusive queue, which belongs to an AMQP connection.
+    pub(crate) fn topics_matching(&self, pattern: &str, image: &Image) -> impl Iterator<Item = &str> {
+        self.names_matching(pattern)
+            .filter(|name| image.topic(name).is_some_and(|topic| !image.is_unlisted(topic)))
+    }
+
     /// The names that a pattern matches, which must have caught up. Some may be those of topics that are gone.
-    pub(crate) fn names_matching(&self, pattern: &str) -> impl Iterator<Item = &str> {
+    fn names_matching(&self, pattern: &str) -> impl Iterator<Item = &str> {
         let matches = &self.matches[pattern];
         assert_eq!(
             matches.names_count,
@@ -165,6 +172,32 @@ impl Patterns {
             self.matches.retain(|pattern, _| used.contains(pattern.as_str()));
             self.used_count = used.len();
         }
+    }
+}
+
+/// Matches patterns outside a coordinator, with the same results and in the same portions.
+#[derive(Default)]
+pub struct PatternMatcher(Patterns);
+
+impl PatternMatcher {
+    /// Does one portion of the work. Returns the sorted names of the matching topics, or `None` if work remains. A
+    /// pattern that coordinators refuse matches nothing.
+    pub fn advance(&mut self, pattern: &str, image: &Image) -> Option<Vec<String>> {
+        let patterns = &mut self.0;
+        let budget = &mut Budget::default();
+        patterns.forget_unused(std::iter::once(pattern));
+        if pattern.len() > PATTERN_BYTES_MAX
+            || !patterns.contains(pattern) && patterns.add(pattern, budget).is_err()
+        {
+            return Some(Vec::new());
+        }
+        if !patterns.catch_up(&BTreeSet::from([pattern]), image, budget) {
+            return None;
+        }
+
+        let mut names = Vec::from_iter(patterns.topics_matching(pattern, image).map(str::to_owned));
+        names.sort_unstable();
+        Some(names)
     }
 }
 

@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 /// The size of an encoded request, and so about that of the largest entry.
 const REQUEST_BYTES_MAX: usize = 2 << 20;
 const TEXT_BYTES_MAX: usize = 255;
-const PATTERN_BYTES_MAX: usize = 1_024;
+pub(crate) const PATTERN_BYTES_MAX: usize = 1_024;
 /// A join compares each of its protocols with those of all members.
 const PROTOCOLS_MAX: usize = 16;
 
@@ -158,7 +158,10 @@ fn check_timeout(field: &'static str, ms: u32, shortest_ms: u32, options: &Optio
 }
 
 fn check_subscription(subscription: &Subscription) -> Result<(), Error> {
-    let Subscription { topics, pattern, assignor } = subscription;
+    let Subscription { topics, pattern, assignor, permitted } = subscription;
+    if permitted.as_ref().is_some_and(|permitted| !permitted.names.is_sorted()) {
+        return Err(Error::Internal { what: "the permitted topics of a pattern are not sorted" });
+    }
     if topics.len() > SUBSCRIBED_TOPICS_MAX {
         let problem =
             format!("there are {}; name {SUBSCRIBED_TOPICS_MAX} at most, or use a pattern", topics.len());

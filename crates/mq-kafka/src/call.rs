@@ -164,6 +164,13 @@ impl Call {
         Ok(self.broker.topic_or_forbidden(name)?)
     }
 
+    /// The same as [`Call::topic`], for a request that needs Alter on the cluster. That refusal comes first.
+    pub(crate) fn topic_to_operate(&self, name: &str) -> FoundTopic {
+        self.broker.refuse_early(Operation::Alter, ResourceType::Cluster, "")?;
+        check_name(name)?;
+        Ok(self.broker.permissions().kafka().topic_to_operate(name)?)
+    }
+
     /// The topic that newer versions of a request name by its id, and older ones by its name.
     pub(crate) fn topic_by(&self, name: &str, id: Uuid) -> Result<Arc<Topic>> {
         if id == Uuid::ZERO {
@@ -185,7 +192,7 @@ impl Call {
     /// Calls a group's coordinator.
     pub(crate) async fn group<C: GroupCall>(&self, request: C) -> Result<C::Reply> {
         self.reserve_gathered(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)?;
-        let reply = self.broker.groups().call(request.into()).await.map_err(for_groups)?;
+        let reply = self.broker.kafka_groups().call(request.into()).await.map_err(for_groups)?;
         self.add_gathered(reply.encoded_len());
         Ok(C::open(reply)?)
     }

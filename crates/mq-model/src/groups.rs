@@ -16,8 +16,8 @@ pub use crate::store::groups::{
     Describe, End, Ending, Endings, Enlist, FetchOffsets, GroupDescription, GroupKind, GroupPage, Heartbeat,
     HeartbeatReply, HeldCommits, HeldPartition, History, HoldCommits, Init, Join, Joined, JoinedMember,
     Leave, List, Marker, MemberAssignment, MemberDescription, OffsetChange, Offsets, Owned, Participants,
-    PartitionLocks, PartitionOffset, Positions, Producer, Profile, Protocol, RemoveMember, Roster,
-    SavedGroup, SavedGroups, Seek, SelfAssigned, StageOffsets, Subscription, SyncAssignment, Synced,
+    PartitionLocks, PartitionOffset, PermittedTopics, Positions, Producer, Profile, Protocol, RemoveMember,
+    Roster, SavedGroup, SavedGroups, Seek, SelfAssigned, StageOffsets, Subscription, SyncAssignment, Synced,
     TopicPartition, TransactionDescription, TransactionInfo, TransactionPage, TransactionPhase,
     TransactionRequest, Undo,
 };

@@ -1,7 +1,7 @@
 //! Turns the manual's tables of permissions into trials, which the tests of the ports carry out.
 
 use mq_broker::BrokerSession;
-use mq_broker::access::{Change, Operation, Resource, ResourceType, Rule, Rules};
+use mq_broker::access::{Change, Operation, Origin, Resource, ResourceType, Rule, Rules};
 use std::collections::BTreeSet;
 
 /// The manual's page, from the root of the repository.
@@ -143,8 +143,8 @@ struct Row {
     caller: Caller,
     /// One permission of each list is needed.
     needs: Vec<Vec<Rule>>,
-    /// Without one of these, the response leaves its resource out.
-    shows: Vec<Rule>,
+    /// Without any permission of one of these lists, the response leaves out the resource of its first.
+    shows: Vec<Vec<Rule>>,
 }
 
 impl Row {
@@ -164,7 +164,10 @@ impl Row {
             when: when.to_owned(),
             caller,
             needs: needs.split_terminator(", ").map(|need| need.split(" or ").map(rule).collect()).collect(),
-            shows: shows.split_terminator(", ").map(rule).collect(),
+            shows: shows
+                .split_terminator(", ")
+                .map(|shown| shown.split(" or ").map(rule).collect())
+                .collect(),
         }
     }
 
@@ -185,14 +188,13 @@ impl Row {
                 attempts.push((Caller::User, Expected::Allowed, rules.cloned().collect()));
             }
         }
-        for shown in &self.shows {
-            let (name, rules) = (&shown.resource.name, enough.iter().chain([shown]).cloned().collect());
-            attempts.push((Caller::User, Expected::Shown(name.clone()), rules));
-            attempts.push((
-                Caller::User,
-                Expected::Hidden(name.clone()),
-                all_but(std::slice::from_ref(shown)),
-            ));
+        for choices in &self.shows {
+            let name = &choices[0].resource.name;
+            for shown in choices {
+                let rules = enough.iter().chain([shown]).cloned().collect();
+                attempts.push((Caller::User, Expected::Shown(name.clone()), rules));
+            }
+            attempts.push((Caller::User, Expected::Hidden(name.clone()), all_but(choices)));
         }
         attempts
     }
@@ -214,7 +216,13 @@ fn rule(text: &str) -> Rule {
 }
 
 fn allow(operation: Operation, resource: Resource) -> Rule {
-    Rule { subject: USER.to_owned(), resource, operation: operation.into(), ..Rule::default() }
+    Rule {
+        subject: USER.to_owned(),
+        resource,
+        operation: operation.into(),
+        origin: Origin::Native.into(),
+        ..Rule::default()
+    }
 }
 
 /// Each operation on the cluster, and on the names in these rules. For a prefix, only the rule itself.

@@ -41,7 +41,7 @@ pub(crate) async fn set_rules(running: &Running, rules: &str) {
             resource: Resource { kind: kind.into(), name, is_prefix },
             operation: Operation::into(*operation.unwrap()),
             deny: effect == "deny",
-            host: String::new(),
+            ..Rule::default()
         }
     };
     let (local, rules) = (running.local(), Vec::from_iter(rules.split_terminator(", ").map(parse)));

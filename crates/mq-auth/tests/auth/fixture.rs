@@ -119,5 +119,6 @@ pub(crate) fn rule(text: &str) -> Rule {
         operation: Operation::into(*operation.unwrap()),
         deny: effect == "deny",
         host: host.concat(),
+        ..Rule::default()
     }
 }

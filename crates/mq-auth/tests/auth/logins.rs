@@ -1,8 +1,8 @@
 //! Passwords and certificates: who gets in, who must wait, and when a session ends.
 
-use crate::fixture::{Fixture, PASSWORD, basic, client, is_a_second_ago};
+use crate::fixture::{Fixture, PASSWORD, basic, client, is_a_second_ago, rule};
 use mq_auth::{CertificateRules, ConnectionLogins, Credentials, Options};
-use mq_model::access::{Change, Mode};
+use mq_model::access::{Change, Mode, Origin, Rule, Rules};
 use mq_tls::Certificate;
 use mq_types::ErrorReason::{SessionExpired, Unauthenticated};
 use std::sync::Arc;
@@ -184,6 +184,29 @@ async fn a_certificate_counts_while_it_is_valid_and_its_user_exists() {
     }
     fixture.change(&Change::DeleteUser("alice".to_owned()));
     assert_eq!(fixture.refusal(&alice), Some(SessionExpired));
+}
+
+#[tokio::test]
+async fn a_kafka_acl_that_allows_something_admits_the_certificate_of_its_principal() {
+    for (user_rules, acl, holder, expected) in [
+        ("", "allow CN=etl,OU=apps", "etl", Some("CN=etl,OU=apps")),
+        ("", "allow etl", "etl", Some("etl")),
+        ("", "allow CN=alice,OU=apps", "alice", Some("alice")),
+        ("", "allow *", "etl", None),
+        ("DEFAULT", "allow CN=alice,OU=apps", "alice", Some("CN=alice,OU=apps")),
+        ("DEFAULT", "deny CN=etl,OU=apps", "etl", None),
+        ("RULE:CN=(.*),OU=ops/$1/", "allow CN=etl,OU=apps", "etl", None),
+    ] {
+        let options = Options { certificate_rules: user_rules.parse().unwrap(), ..Options::default() };
+        let mut fixture = Fixture::with(options).await;
+        let added = Rule { origin: Origin::Kafka.into(), ..rule(&format!("{acl} read topic:orders")) };
+        fixture.change(&Change::AddRules(Rules { rules: vec![added.clone()] }));
+
+        let credentials = Credentials::from_certificate(certificate(holder));
+        let session = fixture.authority.log_in(&client("10.0.0.1"), credentials).await;
+        assert_eq!(session.logged_in_user(), expected, "{user_rules} {acl}");
+        assert_eq!(fixture.allows(&session, "read topic:orders"), expected == Some(added.subject.as_str()));
+    }
 }
 
 #[test]

@@ -9,6 +9,7 @@ use crate::clients::shared_limits::charged_user;
 use crate::coordination::classic_members::decode_members;
 use crate::metadata::change_metadata;
 use futures::future::try_join_all;
+use mq_groups::PatternMatcher;
 use mq_model::controller;
 use mq_model::groups::{self, GroupPage};
 use mq_node::forward::{Caller, calls};
@@ -26,6 +27,8 @@ const IN_FLIGHT_BYTES_MAX: usize = 32 << 20;
 /// How many bytes of large joins and syncs the clients of one broker may have in flight. The others wait for their turn.
 /// This is half of the window in which they are forwarded, so heartbeats get past them.
 const LARGE_JOINS_BYTES_MAX: u32 = 8 << 20;
+/// How many portions of work one request may spend on a pattern. The client's retry continues where it has stopped.
+const PATTERN_PORTIONS_MAX_COUNT: usize = 64;
 
 /// Calls the coordinators of groups and transactions.
 pub(crate) struct Coordinators {
@@ -35,6 +38,7 @@ pub(crate) struct Coordinators {
     description_bytes: Budget,
     /// Held while the coordinators are created, so that a wave of first joins makes one request to the controller.
     creating: Mutex<()>,
+    patterns: Mutex<PatternMatcher>,
 }
 
 impl Coordinators {
@@ -44,6 +48,7 @@ impl Coordinators {
             description_bytes: node.memory.budget(Purpose::PendingCalls, IN_FLIGHT_BYTES_MAX),
             node,
             creating: Mutex::default(),
+            patterns: Mutex::default(),
         }
     }
 
@@ -51,6 +56,17 @@ impl Coordinators {
     pub(crate) fn admit_description(&self, bytes: usize) -> Result<Permit, Error> {
         let problem = || format!("no more than {IN_FLIGHT_BYTES_MAX} bytes of groups may wait for their lag");
         self.description_bytes.admit(bytes, problem)
+    }
+
+    /// The sorted names of the topics that a coordinator would find for a pattern.
+    pub(crate) async fn topics_matching(&self, pattern: &str) -> Result<Vec<String>, Error> {
+        for _ in 0..PATTERN_PORTIONS_MAX_COUNT {
+            if let Some(names) = self.patterns.lock().await.advance(pattern, &self.node.images.current()) {
+                return Ok(names);
+            }
+            tokio::task::yield_now().await;
+        }
+        Err(NO_LEADER)
     }
 
     pub(crate) async fn call_group(

@@ -4,7 +4,8 @@ use super::BrokerSession;
 use crate::api::Error;
 use mq_auth::{Password, Permission};
 use mq_model::access::{
-    Access, AccessKey, Change, CreateKey, Mode, Operation, PasswordKeys, Resource, Rule, check_user_name,
+    Access, AccessKey, Change, CreateKey, KAFKA_ACLS, Mode, Operation, Origin, PasswordKeys, Resource, Rule,
+    check_user_name,
 };
 use mq_model::controller::Request;
 use std::net::IpAddr;
@@ -45,6 +46,13 @@ impl AccessCalls<'_> {
         }
     }
 
+    /// The same as [`AccessCalls::all`], for Kafka's requests that list ACLs, users or quotas, and need this operation
+    /// on the cluster. `None`: the client has no such rule, but may still be an administrator.
+    pub fn all_to_monitor(self, operation: Operation) -> Option<Arc<Access>> {
+        let is_allowed = self.client.permissions().kafka().spans_cluster(operation);
+        is_allowed.then(|| Arc::clone(&self.client.node().images.current().access))
+    }
+
     /// The rule that decides whether a user may do something from an address. `None`: no rule applies, so it may not.
     ///
     /// # Errors
@@ -71,11 +79,11 @@ impl AccessCalls<'_> {
             _ => Ok(match resource.host_and_name() {
                 Some((host, name)) => {
                     let image = self.client.node().images.current();
-                    let is_queue = image.topology.queue(&host, &name).is_some();
-                    let on_name = if is_queue { Permission::queue } else { Permission::amqp };
-                    let name =
-                        crate::amqp::Names::new(self.client.authority(), &image).for_rules(&host, &name);
-                    explain(on_name(operation, &name))
+                    let names = crate::amqp::Names::new(self.client.authority(), &image);
+                    match image.topology.queue(&host, &name) {
+                        Some(_) => explain(Permission::queue(operation, &names.queue(&host, &name))),
+                        None => explain(Permission::exchange(operation, &names.exchange(&host, &name))),
+                    }
                 }
                 None => self.client.permissions().judge(Permission::on(operation, resource), explain),
             }),
@@ -120,7 +128,14 @@ impl AccessCalls<'_> {
         let new_seed = || rand::random::<[u8; 32]>().to_vec();
         match &mut change {
             Change::CreateUser(create) => create.decoy_seed = new_seed(),
-            Change::PutUser(put) => put.decoy_seed = new_seed(),
+            Change::PutUser(put) => {
+                put.decoy_seed = new_seed();
+                put.is_from_rabbitmq = self.client.node().images.current().has(crate::amqp::RABBITMQ_ACCESS);
+            }
+            Change::AddRules(added) if self.client.node().images.current().has(KAFKA_ACLS) => {
+                let unmarked = added.rules.iter_mut().filter(|rule| rule.origin() == Origin::Unrecorded);
+                unmarked.for_each(|rule| rule.set_origin(Origin::Native));
+            }
             _ => {}
         }
         self.client.change_metadata(Request::ChangeAccess { change, validate_only }).await.map(drop)

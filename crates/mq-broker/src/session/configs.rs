@@ -22,7 +22,10 @@ pub struct ConfigCalls<'a> {
 impl<'a> ConfigCalls<'a> {
     /// A topic with its configs. A forbidden one is reported as by [`BrokerSession::topic_or_forbidden`].
     pub fn of_topic(self, name: &str) -> Result<Arc<Topic>, Error> {
-        self.client.permissions().authorize(Permission::topic(Describe, name))?;
+        // In Kafka, a permission for configs neither implies nor requires Describe.
+        if !self.client.permissions().kafka().grants(Permission::topic(self.operation, name)) {
+            self.client.permissions().authorize(Permission::topic(Describe, name))?;
+        }
         self.client.permissions().authorize(Permission::topic(self.operation, name))?;
         self.client.look_up_topic(name)
     }
@@ -36,7 +39,9 @@ impl<'a> ConfigCalls<'a> {
     /// The configs that are set on a group.
     pub fn of_group(self, group: &str) -> Result<BTreeMap<String, String>, Error> {
         self.client.permissions().authorize(Permission::group(self.operation, group))?;
-        self.client.require(Permission::group(Describe, group))?;
+        if !self.client.permissions().kafka().grants(Permission::group(self.operation, group)) {
+            self.client.require(Permission::group(Describe, group))?;
+        }
         Ok(self.client.node().images.current().configs_of_group(group))
     }
 
@@ -77,12 +82,14 @@ impl<'a> ConfigCalls<'a> {
         Ok(TopicConfig::describe_defaults(&after, segment_bytes))
     }
 
-    /// The groups with configs that the client may open, if it may open those of brokers.
+    /// The groups with configs that the client may see, if it may open those of brokers.
     pub fn list_groups(self) -> Result<Vec<String>, Error> {
         self.of_brokers()?;
-        let may_open =
-            |group: &&String| self.client.permissions().allows(Permission::group(self.operation, group));
-        Ok(self.client.node().images.current().group_configs.keys().filter(may_open).cloned().collect())
+        let sees_all = self.client.permissions().kafka().spans_cluster(self.operation);
+        let may_see = |group: &&String| {
+            sees_all || self.client.permissions().allows(Permission::group(self.operation, group))
+        };
+        Ok(self.client.node().images.current().group_configs.keys().filter(may_see).cloned().collect())
     }
 }
 

@@ -7,8 +7,8 @@ use crate::coordination::group_lag::GroupStatus;
 use mq_auth::{AuditedChange, Permission};
 use mq_model::access::{Operation, ResourceType};
 use mq_model::groups::{
-    ClassicHeartbeat, ClassicLeave, Describe, Heartbeat, HeartbeatReply, Join, List, Profile, RemoveMember,
-    Reply, Request, SELF_ASSIGNED_GROUPS, SelfAssigned, Subscription, SyncAssignment,
+    ClassicHeartbeat, ClassicLeave, Describe, Heartbeat, HeartbeatReply, Join, List, PermittedTopics,
+    Profile, RemoveMember, Reply, Request, SELF_ASSIGNED_GROUPS, SelfAssigned, Subscription, SyncAssignment,
 };
 use mq_node::forward::Caller;
 use mq_types::{BrokerId, ErrorReason};
@@ -18,6 +18,8 @@ use std::collections::BTreeSet;
 #[derive(Clone, Copy)]
 pub struct GroupCalls<'a> {
     pub(super) client: &'a BrokerSession,
+    /// See [`BrokerSession::kafka_groups`].
+    pub(super) is_kafka: bool,
 }
 
 impl GroupCalls<'_> {
@@ -29,7 +31,12 @@ impl GroupCalls<'_> {
     /// The coordinator refused the request or has no leader; or, except for reads, heartbeats, joins and syncs, the
     /// outcome is unknown.
     pub async fn call(self, mut request: Request) -> Result<Reply, Error> {
-        self.client.count_if_error(self.client.permissions().authorize_group_request(&request))?;
+        self.client.count_if_error(match &request {
+            Request::Heartbeat(beat) if self.is_kafka => {
+                self.authorize_member(&beat.group, beat.subscription.as_ref())
+            }
+            other => self.client.permissions().authorize_group_request(other),
+        })?;
         if let Request::Heartbeat(Heartbeat { profile: Profile { user, .. }, .. })
         | Request::Join(Join { profile: Profile { user, .. }, .. })
         | Request::SelfAssigned(SelfAssigned { profile: Profile { user, .. }, .. })
@@ -50,8 +57,11 @@ impl GroupCalls<'_> {
                 // In a task of its own, or a client that cancels each call would escape the check of the reply.
                 return self.client.count_if_error(match is_judged_by_reply {
                     true => {
-                        let this = self.client.clone();
-                        let beating = tokio::spawn(async move { this.groups().heartbeat(heartbeat).await });
+                        let client = self.client.clone();
+                        let is_kafka = self.is_kafka;
+                        let beating = tokio::spawn(async move {
+                            GroupCalls { client: &client, is_kafka }.heartbeat(heartbeat).await
+                        });
                         beating.await.unwrap_or(Err(Error::NoLeader { retry_after_ms: 0 }))
                     }
                     false => self.heartbeat(heartbeat).await,
@@ -78,9 +88,13 @@ impl GroupCalls<'_> {
         let mut seen = BTreeSet::new();
         heartbeat.subscription.iter_mut().for_each(|to| to.topics.retain(|topic| seen.insert(topic.clone())));
         let (group, member) = (heartbeat.group.clone(), heartbeat.member.clone());
-        let mut reply = self.ask_coordinator(Request::Heartbeat(heartbeat)).await?;
+        let mut reply = if self.is_kafka {
+            Box::pin(self.restricted_heartbeat(heartbeat)).await?
+        } else {
+            self.ask_coordinator(Request::Heartbeat(heartbeat)).await?
+        };
         if let Reply::Heartbeat(HeartbeatReply { subscription: Some(subscription), .. }) = &reply
-            && let Err(refusal) = self.client.permissions().authorize_member(&group, Some(subscription))
+            && let Err(refusal) = self.authorize_member(&group, Some(subscription))
         {
             // A member that may no longer read would keep its partitions from the others for as long as it calls. One
             // whose login has expired goes on with a new one.
@@ -92,6 +106,63 @@ impl GroupCalls<'_> {
         }
         self.client.permissions().hide_in(&mut reply)?;
         Ok(reply)
+    }
+
+    fn authorize_member(self, group: &str, subscription: Option<&Subscription>) -> Result<(), Error> {
+        let permissions = self.client.permissions();
+        if self.is_kafka {
+            permissions.kafka().authorize_member(group, subscription)
+        } else {
+            permissions.authorize_member(group, subscription)
+        }
+    }
+
+    /// Passes on a heartbeat, and restricts the member's pattern to the topics that are permitted now. Coordinators know
+    /// no rules, and most heartbeats have no subscription, so an outdated restriction shows only in the reply.
+    async fn restricted_heartbeat(self, mut heartbeat: Heartbeat) -> Result<Reply, Error> {
+        if heartbeat.subscription.is_none() {
+            let reply = self.ask_coordinator(Request::Heartbeat(heartbeat.clone())).await?;
+            let Reply::Heartbeat(HeartbeatReply { subscription: Some(stored), .. }) = &reply else {
+                return Ok(reply);
+            };
+            if stored.permitted == self.permitted_topics(&stored.pattern).await? {
+                return Ok(reply);
+            }
+            heartbeat.subscription = Some(stored.clone());
+        }
+
+        if let Some(subscription) = &mut heartbeat.subscription {
+            subscription.permitted = self.permitted_topics(&subscription.pattern).await?;
+        }
+        self.ask_coordinator(Request::Heartbeat(heartbeat)).await
+    }
+
+    async fn permitted_topics(self, pattern: &str) -> Result<Option<PermittedTopics>, Error> {
+        let acls = self.client.permissions().kafka();
+        if pattern.is_empty() || !acls.restricts_patterns() {
+            return Ok(None);
+        }
+        acls.permitted_topics(pattern, self.client.parts.coordinators.topics_matching(pattern).await?)
+    }
+
+    /// Refuses a client with a Kafka ACL for this group if the group is assigned a topic that the client may not
+    /// describe. Under other rules, descriptions only leave such topics out.
+    ///
+    /// # Errors
+    /// That refusal, or the group's coordinator has no leader.
+    pub async fn authorize_assignments(self, group: &str) -> Result<(), Error> {
+        let permissions = self.client.permissions();
+        if !permissions.kafka().grants(Permission::group(Operation::Describe, group))
+            || permissions.allows(Permission::all_topics(Operation::Describe))
+        {
+            return Ok(());
+        }
+        match self.ask_coordinator(Request::Describe(Describe { group: group.to_owned() })).await {
+            Ok(Reply::Group(group)) => permissions.kafka().authorize_assignments(&group),
+            Ok(_) => Err(Error::WRONG_REPLY),
+            Err(error) if error.reason() == ErrorReason::UnknownGroup => Ok(()),
+            Err(error) => Err(error),
+        }
     }
 
     /// Repeats a join or a sync until it is answered. The repetitions are the member's heartbeats meanwhile.
@@ -126,8 +197,13 @@ impl GroupCalls<'_> {
         loop {
             let listed = self.ask_coordinator(Request::List(list.clone())).await;
             let mut reply = self.client.count_if_error(listed)?;
-            let Reply::Groups(page) = &reply else { return Err(Error::WRONG_REPLY) };
+            let Reply::Groups(page) = &mut reply else { return Err(Error::WRONG_REPLY) };
             let next = page.groups.last().filter(|_| page.has_more).map(|group| group.name.clone());
+            let permissions = self.client.permissions();
+            if !(self.is_kafka && permissions.kafka().spans_cluster(Operation::Describe)) {
+                page.groups
+                    .retain(|group| permissions.allows(Permission::group(Operation::Describe, &group.name)));
+            }
             self.client.count_if_error(self.client.permissions().hide_in(&mut reply))?;
             match (&reply, next) {
                 (Reply::Groups(page), Some(next)) if page.groups.is_empty() => list.after = next,

@@ -143,7 +143,8 @@ impl<'a> Permissions<'a> {
             Asked::Seek(seek) => {
                 on_group(Alter).and_then(|()| self.authorize_offsets(Describe, &seek.offsets))
             }
-            Asked::Undo(_) | Asked::RemoveMember(_) => on_group(Alter),
+            Asked::Undo(_) => on_group(Alter),
+            Asked::RemoveMember(_) => on_group(self.kafka().operation_to_manage(group)),
             Asked::Delete(_) => on_group(Delete),
             Asked::DeleteOffsets(delete) => on_group(Delete).and_then(|()| {
                 delete.partitions.iter().try_for_each(|of| self.authorize_topic_id(Read, of.topic()))
@@ -225,16 +226,13 @@ impl<'a> Permissions<'a> {
         Arc::new(image)
     }
 
-    /// Takes the groups and topics that the client may not describe out of a coordinator's reply.
+    /// Takes the topics that the client may not describe out of a coordinator's reply.
     ///
     /// # Errors
     /// The client's login has ended while it waited. It may then describe nothing, and would take a reply without
     /// offsets or partitions for the truth.
     pub(super) fn hide_in(self, reply: &mut groups::Reply) -> Result<(), Error> {
         use groups::Reply::*;
-        if let Groups(page) = reply {
-            page.groups.retain(|group| self.allows(Permission::group(Describe, &group.name)));
-        }
         if matches!(reply, Done(())) || self.allows(Permission::all_topics(Describe)) {
             return Ok(());
         }

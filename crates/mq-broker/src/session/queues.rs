@@ -176,7 +176,16 @@ impl QueueCalls<'_> {
     /// As for [`QueueCalls::describe`], or the outcome is unknown.
     pub async fn change(self, of: &QueuePartition, change: Operation) -> Result<u64, Error> {
         match change {
-            Operation::Restart(_) => self.authorize_on(of, Read, Alter)?, // it would revive half messages
+            // On a companion, a restart would revive half messages.
+            Operation::Restart(_) => {
+                let on_group = self.client.permissions().kafka().operation_to_manage(&of.queue.group);
+                self.authorize_on(of, Read, on_group)?;
+            }
+            Operation::Purge(false) if of.queue.group == DeclaredQueue::GROUP => {
+                let (topic, group) = (&of.queue.topic.name, &of.queue.group);
+                self.client.require_topic(Read, topic)?;
+                self.client.count_if_error(self.client.permissions().authorize_purge(topic, group))?;
+            }
             _ => self.authorize_operator((Read, &of.queue.topic.name), (Alter, &of.queue.group))?,
         }
         let action = records_change(of, &change)

@@ -12,7 +12,12 @@ use std::sync::Arc;
 impl BrokerSession {
     /// Consumer groups.
     pub fn groups(&self) -> GroupCalls<'_> {
-        GroupCalls { client: self }
+        GroupCalls { client: self, is_kafka: false }
+    }
+
+    /// Consumer groups, with Kafka's authorization of subscriptions and lists.
+    pub fn kafka_groups(&self) -> GroupCalls<'_> {
+        GroupCalls { client: self, is_kafka: true }
     }
 
     /// Backups.

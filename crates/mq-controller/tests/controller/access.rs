@@ -1,13 +1,15 @@
 //! Changes of users, roles and rules: what is refused, and their bytes in commands, requests and snapshots.
 
+use crate::acting_users::at_level;
 use mq_controller::{ClusterCommand, Command};
 use mq_model::access::{
-    Access, AlterUser, Change, CreateUser, Mode, Operation, PasswordKeys, Quota, Resource, ResourceType,
-    Rule, Rules, ScramKeys, SetQuota,
+    Access, AlterUser, Change, CreateUser, Mode, Operation, Origin, PasswordKeys, PutUser, Quota, Resource,
+    ResourceType, Rule, Rules, ScramKeys, SetQuota, SetTopicPermission, TopicPermission,
 };
-use mq_model::controller::Request;
-use mq_model::image::Image;
+use mq_model::controller::{QueueAction, QueueChange, Request};
+use mq_model::image::{Exchange, Image};
 use mq_types::ErrorReason::{self, InvalidRequest, RoleExists, UnknownRole, UnknownUser, UserExists};
+use mq_types::Level;
 
 fn names(names: &[&str]) -> Vec<String> {
     names.iter().map(|&name| name.to_owned()).collect()
@@ -43,6 +45,7 @@ fn rule(subject: &str) -> Rule {
         operation: Operation::Read.into(),
         deny: true,
         host: "::1".to_owned(),
+        ..Rule::default()
     }
 }
 
@@ -190,4 +193,80 @@ fn deleting_a_user_never_lifts_a_rule_that_denies() {
         let access = after(&[&changes()[..2], &[holder, add(rule(subject))]].concat());
         assert_eq!(refusal(&access, &Change::DeleteUser("oidc:b".to_owned())), Some(InvalidRequest));
     }
+}
+
+fn kafka_acl(subject: &str) -> Change {
+    add(Rule { origin: Origin::Kafka.into(), ..rule(subject) })
+}
+
+fn principal_quota(user: &str, quota: Option<Quota>) -> Change {
+    Change::SetPrincipalQuota(SetQuota { user: user.to_owned(), quota })
+}
+
+#[test]
+fn origins_and_placeholders_wait_for_level_14_and_survive_a_snapshot() {
+    let mut old = at_level(Level::THIRTEENTH);
+    let mut new = at_level(Level::FOURTEENTH);
+    let native = add(Rule { origin: Origin::Native.into(), ..rule("ada") });
+    for change in
+        [native, kafka_acl("ada"), kafka_acl("CN=etl"), principal_quota("late", Some(Quota::default()))]
+    {
+        let request = Request::ChangeAccess { change, validate_only: false };
+        assert!(old.ask(request.clone()).unwrap_err().contains("needs level 14"));
+        new.ask(request).unwrap();
+    }
+
+    let restored = Image::decode(&new.image().encode()).unwrap().access;
+    assert_eq!(restored, new.image().access);
+    assert!(restored.users["CN=etl"].is_placeholder() && restored.users["late"].is_placeholder());
+}
+
+#[test]
+fn a_placeholder_lasts_until_it_is_unused_or_its_user_is_created() {
+    let quota = Some(Quota { bytes_in_per_second: 1, ..Quota::default() });
+    let named = [create("a", &["admin"]), kafka_acl("late"), principal_quota("late", quota)];
+    let then = |more: &[Change]| after(&[&named[..], more].concat());
+    let removals = [Change::RemoveRules(Rules { rules: vec![rule("late")] }), principal_quota("late", None)];
+    assert!(removals.chunks(1).all(|one| then(one).users.contains_key("late")));
+    assert_eq!(then(&removals), after(&named[..1]));
+
+    let created = then(&[create("late", &[])]);
+    assert_eq!((created.users["late"].quota, &created.rules), (quota, &then(&[]).rules));
+    assert_eq!(refusal(&created, &create("late", &[])), Some(UserExists));
+    assert_eq!(then(&[]).with_saved(&created), created, "a restore brings the password back");
+
+    for invalid in [kafka_acl("local"), kafka_acl(""), principal_quota("*", quota)] {
+        assert_eq!(refusal(&created, &invalid), Some(InvalidRequest), "{invalid}");
+    }
+}
+
+#[test]
+fn topic_permissions_and_isolation_wait_for_level_14_and_survive_a_snapshot() {
+    let request = |change| Request::ChangeAccess { change, validate_only: false };
+    let in_shop = |action| {
+        let (host, name) = ("shop".to_owned(), "events".to_owned());
+        Request::ChangeQueues(QueueChange { host, name, action: Some(action), ..QueueChange::default() })
+    };
+    let permission =
+        TopicPermission { host: "shop".to_owned(), write: "^{username}".to_owned(), ..Default::default() };
+    let set = SetTopicPermission { user: "app".to_owned(), permission: permission.clone(), remove: false };
+    let set = request(Change::SetTopicPermission(set.into()));
+    let declare =
+        in_shop(QueueAction::DeclareExchange(Exchange { is_isolated: true, ..Exchange::default() }));
+    for request in [set.clone(), declare.clone()] {
+        assert!(at_level(mq_types::Level::THIRTEENTH).ask(request).unwrap_err().contains("needs level 14"));
+    }
+
+    let mut operator = at_level(mq_types::Level::FOURTEENTH);
+    let user = PutUser { name: "app".to_owned(), is_from_rabbitmq: true, ..PutUser::default() };
+    for request in [request(Change::PutUser(user.into())), set, declare] {
+        operator.ask(request).unwrap();
+    }
+    let restored = Image::decode(&operator.image().encode()).unwrap();
+    assert!(restored.access.users["app"].is_rabbitmq_user());
+    assert_eq!(restored.access.users["app"].topic_permissions, [permission]);
+    assert!(restored.topology.hosts.get("shop").unwrap().exchanges.get("events").unwrap().is_isolated);
+
+    operator.ask(in_shop(QueueAction::DeleteHost(()))).unwrap();
+    assert_eq!(operator.image().access.users["app"].topic_permissions, []);
 }

@@ -219,7 +219,7 @@ fn partition(number: u8) -> TopicPartition {
 
 fn subscription(topics: &[&str], pattern: &str, assignor: &str) -> Option<Subscription> {
     let topics = topics.iter().map(|&topic| topic.to_owned()).collect();
-    Some(Subscription { topics, pattern: pattern.to_owned(), assignor: assignor.to_owned() })
+    Some(Subscription { topics, pattern: pattern.to_owned(), assignor: assignor.to_owned(), permitted: None })
 }
 
 fn join(member: &str) -> Heartbeat {

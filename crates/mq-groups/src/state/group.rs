@@ -301,8 +301,9 @@ impl Group {
 }
 
 pub(crate) fn member_bytes(member: &Member) -> usize {
-    let subscription_bytes =
-        member.subscription.encoded_len() + member.subscription.topics.len() * NAME_BYTES;
+    let permitted_count = member.subscription.permitted.as_ref().map_or(0, |permitted| permitted.names.len());
+    let names_count = member.subscription.topics.len() + permitted_count;
+    let subscription_bytes = member.subscription.encoded_len() + names_count * NAME_BYTES;
     let protocols_bytes: usize = member.protocols.iter().map(|one| NAME_BYTES + one.encoded_len()).sum();
     let classic_bytes = member.protocol_type.len() + protocols_bytes + member.assignment.len();
     MEMBER_BYTES + member.profile.encoded_len() + subscription_bytes + classic_bytes

@@ -74,21 +74,22 @@ impl Group {
             subscribed.first_new_quorum = subscribed.first_new_quorum.min(first_new_quorum);
             subscribed.subscriptions.extend(subscriptions);
         };
-        let mut by_pattern = BTreeMap::<&str, Vec<usize>>::new();
+        let mut by_pattern = BTreeMap::<&str, Vec<(usize, &Subscription)>>::new();
         for (at, subscription) in self.subscriptions.keys().enumerate().filter(|(_, it)| !it.is_sharing()) {
             subscription.topics.iter().for_each(|name| add(name, &[at], u64::MAX));
             if !subscription.pattern.is_empty() {
-                by_pattern.entry(&subscription.pattern).or_default().push(at);
+                by_pattern.entry(&subscription.pattern).or_default().push((at, subscription));
             }
         }
         for (pattern, subscriptions) in by_pattern {
             let first_new_quorum = first_subscribed(&pattern_key(pattern));
-            // No member could read an exclusive queue, which belongs to an AMQP connection.
-            let is_shared = |name: &&str| image.topic(name).is_some_and(|topic| !image.is_unlisted(topic));
-            patterns
-                .names_matching(pattern)
-                .filter(is_shared)
-                .for_each(|name| add(name, &subscriptions, first_new_quorum));
+            for name in patterns.topics_matching(pattern, image) {
+                let permitted = subscriptions.iter().filter(|(_, subscription)| subscription.permits(name));
+                let permitted = Vec::from_iter(permitted.map(|(at, _)| *at));
+                if !permitted.is_empty() {
+                    add(name, &permitted, first_new_quorum);
+                }
+            }
         }
         for subscribed in topics.values_mut() {
             subscribed.subscriptions.sort_unstable();

@@ -5,7 +5,8 @@
 use crate::call::Call;
 use crate::refusal::{Refusal, Result, status_of};
 use mq_broker::access::{
-    Access, Change, KAFKA_OPERATIONS, Mode, Operation, Resource, ResourceType, Rule, Rules, Subject,
+    Access, Change, KAFKA_ACLS, KAFKA_OPERATIONS, Mode, Operation, Origin, Resource, ResourceType, Rule,
+    Rules, Subject,
 };
 use mq_kafka_wire::ErrorCode;
 use mq_kafka_wire::create_acls::{self, AclCreation as Acl, AclCreationResult};
@@ -61,7 +62,9 @@ fn to_kafka<T: PartialEq>(table: &[(i8, T)], value: &T) -> i8 {
 /// What the client may do with a resource, as one bit for each of Kafka's operations.
 pub(super) fn allowed_operations(call: &Call, kind: ResourceType, name: &str) -> i32 {
     let is_allowed = |operation: Operation| {
+        // Kafka has no Alter on groups.
         operation != Operation::All
+            && (kind, operation) != (ResourceType::Group, Operation::Alter)
             && kind.operations().contains(&operation)
             && call.broker.may(operation, kind, name)
     };
@@ -95,6 +98,12 @@ fn access(call: &Call) -> Result<Arc<Access>> {
     })
 }
 
+/// The cluster's users and quotas, for a request that lists them and needs this operation on the cluster.
+pub(super) fn access_to_list(call: &Call, operation: Operation) -> Result<Arc<Access>> {
+    let calls = call.broker.access();
+    Ok(calls.all_to_monitor(operation).map_or_else(|| calls.all_to_describe(), Ok)?)
+}
+
 fn to_rule(call: &Call, acl: Acl) -> Result<Rule> {
     let invalid = |message: &str| Refusal::new(ErrorCode::INVALID_REQUEST, message);
     let subject = match acl.principal.split_once(':') {
@@ -111,7 +120,14 @@ fn to_rule(call: &Call, acl: Acl) -> Result<Rule> {
         invalid("mq does not support this operation: delegation tokens and two-phase commit are unavailable")
     })?;
     let (name, is_prefix) = match (kind, acl.resource_pattern_type) {
-        (ResourceType::Cluster, LITERAL) => (String::new(), false),
+        (ResourceType::Cluster, LITERAL)
+            if [CLUSTER_NAME, WILDCARD].contains(&acl.resource_name.as_str()) =>
+        {
+            (String::new(), false)
+        }
+        (ResourceType::Cluster, _) => {
+            return Err(invalid("expected the literal name kafka-cluster for the cluster"));
+        }
         (_, LITERAL) if acl.resource_name == WILDCARD => (String::new(), true),
         (_, pattern @ (LITERAL | PREFIXED)) if !acl.resource_name.is_empty() => {
             (acl.resource_name, pattern == PREFIXED)
@@ -121,12 +137,14 @@ fn to_rule(call: &Call, acl: Acl) -> Result<Rule> {
     if ![ALLOW, DENY].contains(&acl.permission_type) || acl.host.is_empty() {
         return Err(invalid("expected the permission allow or deny, for a host or for *"));
     }
+    let origin = if call.broker.image().has(KAFKA_ACLS) { Origin::Kafka } else { Origin::Unrecorded };
     Ok(Rule {
         subject,
         resource: Resource { kind: kind.into(), name, is_prefix },
         operation: operation.into(),
         deny: acl.permission_type == DENY,
         host: if acl.host == WILDCARD { String::new() } else { acl.host },
+        origin: origin.into(),
     })
 }
 
@@ -172,9 +190,9 @@ fn passes(filter: &Filter, operation: Option<Operation>, rule: &Rule) -> bool {
 }
 
 /// The rules that pass a filter, without those of the built-in roles.
-fn find(call: &Call, filter: &Filter) -> Result<Vec<Rule>> {
+fn find(call: &Call, access: &Access, filter: &Filter) -> Vec<Rule> {
     let operation = operation_of(call, filter.operation, false);
-    Ok(access(call)?.rules.iter().filter(|rule| passes(filter, operation, rule)).cloned().collect())
+    access.rules.distinct().filter(|rule| passes(filter, operation, rule)).cloned().collect()
 }
 
 pub(super) async fn describe_acls(call: &Call, request: describe::Request) -> Result<describe::Response> {
@@ -187,8 +205,9 @@ pub(super) async fn describe_acls(call: &Call, request: describe::Request) -> Re
         operation: request.operation,
         permission_type: request.permission_type,
     };
+    let access = call.broker.access().all_to_monitor(Operation::Describe).map_or_else(|| access(call), Ok)?;
     let mut resources = BTreeMap::<_, Vec<_>>::new();
-    for acl in find(call, &filter)?.iter().map(to_acl) {
+    for acl in find(call, &access, &filter).iter().map(to_acl) {
         let Acl { principal, host, operation, permission_type, .. } = acl;
         let resource = (acl.resource_type, acl.resource_name, acl.resource_pattern_type);
         resources.entry(resource).or_default().push(AclDescription {
@@ -240,7 +259,8 @@ pub(super) async fn delete_acls(call: &Call, request: delete_acls::Request) -> d
 }
 
 async fn delete(call: &Call, filter: &Filter) -> Result<Vec<Rule>> {
-    let rules = find(call, filter)?;
+    let access = access(call)?;
+    let rules = find(call, &access, filter);
     if !rules.is_empty() {
         call.broker.access().change(Change::RemoveRules(Rules { rules: rules.clone() }), false).await?;
     }

@@ -147,10 +147,11 @@ pub(super) async fn leave_group(call: &Call, request: leave_group::Request) -> l
 }
 
 /// Operators remove members with this request too, also from groups of KIP-848. For those, and for the member of another
-/// user, they must be allowed to alter the group.
+/// user, they must be allowed to manage the group.
 async fn leave(call: &Call, group: &str, member: &str, instance: &str) -> ErrorCode {
     let (group, member, instance) = (group.to_owned(), member.to_owned(), instance.to_owned());
-    let may_remove = call.broker.may(Operation::Alter, ResourceType::Group, &group);
+    let operation = call.broker.permissions().kafka().operation_to_manage(&group);
+    let may_remove = call.broker.may(operation, ResourceType::Group, &group);
     let named = if member.is_empty() { &instance } else { &member };
     let remove = RemoveMember { group: group.clone(), member: named.clone(), validate_only: false };
     let leave = ClassicLeave { group, member, instance, ..Default::default() };

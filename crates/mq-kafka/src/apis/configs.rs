@@ -4,8 +4,9 @@ use super::config_values::{SET, synonym};
 use super::metadata::listed_topics;
 use super::{broker_configs, group_configs, topic_configs};
 use crate::brokers::Brokers;
-use crate::call::Call;
+use crate::call::{Call, check_name};
 use crate::refusal::{Refusal, Result, status_of};
+use mq_broker::access::Operation;
 use mq_broker::image::Image;
 use mq_kafka_wire::ErrorCode;
 use mq_kafka_wire::alter_configs::{self, AlterConfigsResourceResponse as Altered};
@@ -70,7 +71,8 @@ pub(super) async fn describe_configs(
 fn describe(call: &Call, image: &Image, resource_type: i8, name: &str) -> Result<Vec<Config>> {
     match resource_type {
         TOPIC => {
-            let topic = call.broker.configs().of_found(call.topic(name)?)?;
+            check_name(name)?;
+            let topic = call.broker.configs().of_topic(name)?;
             Ok(topic_configs::describe(call, image, &topic))
         }
         BROKER => broker_configs::describe(call, image, name),
@@ -147,7 +149,8 @@ fn does_not_apply(resource_type: i8) -> Refusal {
 
 pub(super) async fn list_config_resources(call: &Call, request: list::Request) -> Result<list::Response> {
     let groups = call.broker.configs().list_groups()?.into_iter().map(|group| (GROUP, group));
-    let (image, types) = (call.broker.image(), BTreeSet::from_iter(request.resource_types));
+    let image = call.broker.permissions().kafka().cluster_image(Operation::DescribeConfigs);
+    let types = BTreeSet::from_iter(request.resource_types);
     let topics = listed_topics(&image).map(|name| (TOPIC, name));
     let brokers = Brokers::of(call, &image).nodes.into_iter().map(|node| (BROKER, node.node_id.to_string()));
     // Version 0 asks only for subscriptions to the metrics of clients.

@@ -94,6 +94,7 @@ pub(super) async fn describe(call: &Call, request: describe::Request) -> describ
                 Err(Refusal::new(ErrorCode::GROUP_ID_NOT_FOUND, "the group is a classic one"))
             }
         });
+        let found = groups::only_if_whole(call, &group_id, found).await;
         let (error_code, error_message) = status_of(&found);
         let group_state = found.as_ref().map_or("", groups::state).to_owned();
         let found = found.unwrap_or_default();

@@ -4,7 +4,7 @@ use super::acls::operations_if_asked;
 use super::share_group::Queues;
 use super::share_offsets::check_unused;
 use crate::brokers::Brokers;
-use crate::call::Call;
+use crate::call::{Call, for_groups};
 use crate::refusal::{Refusal, Result, code_of, status_of};
 use mq_broker::ResolvedQueue;
 use mq_broker::access::ResourceType;
@@ -195,6 +195,17 @@ pub(super) async fn describe_consumer_group(call: &Call, group: &str) -> Result<
         true => Err(Refusal::new(ErrorCode::GROUP_ID_NOT_FOUND, "the group is a share group")),
         false => Ok(found),
     }
+}
+
+/// Kafka's newer requests refuse a description that would lack an assigned topic.
+pub(super) async fn only_if_whole(
+    call: &Call,
+    group: &str,
+    found: Result<GroupDescription>,
+) -> Result<GroupDescription> {
+    let found = found?;
+    Box::pin(call.broker.kafka_groups().authorize_assignments(group)).await.map_err(for_groups)?;
+    Ok(found)
 }
 
 /// See [`operations_if_asked`].

@@ -33,6 +33,7 @@ impl Membership {
             topics: topics.unwrap_or(before.topics),
             pattern: pattern.unwrap_or(before.pattern),
             assignor: request.server_assignor.take().unwrap_or(before.assignor),
+            permitted: None,
         };
         // To Kafka, an impossible name is a topic that does not exist yet. A refusal would end the consumer for good.
         self.subscription.topics.retain(|topic| mq_types::name::check_topic_name(topic).is_ok());
@@ -54,7 +55,7 @@ impl Membership {
     }
 
     pub(super) fn is_small(&self) -> bool {
-        let Subscription { topics, pattern, assignor } = &self.subscription;
+        let Subscription { topics, pattern, assignor, .. } = &self.subscription;
         let bytes: usize =
             topics.iter().chain([pattern, assignor]).map(|text| size_of::<String>() + text.len()).sum();
         bytes <= REMEMBERED_SUBSCRIPTION_BYTES_MAX

@@ -6,7 +6,7 @@ use super::topics::INTERNAL_TOPICS;
 use crate::brokers::{Brokers, node_id};
 use crate::call::Call;
 use crate::refusal::{Refusal, Result, code_of};
-use mq_broker::access::ResourceType;
+use mq_broker::access::{Operation, ResourceType};
 use mq_broker::image::{Image, PartitionInfo, Topic};
 use mq_broker::{ReplicaState, Survey, controller};
 use mq_kafka_wire::describe_cluster::{self as cluster, DescribeClusterBroker};
@@ -90,6 +90,9 @@ pub(super) async fn metadata(call: &Call, request: metadata::Request) -> metadat
 }
 
 fn cluster_operations(call: &Call, is_asked: bool) -> i32 {
+    if is_asked && !call.broker.may(Operation::Describe, ResourceType::Cluster, "") {
+        return 0;
+    }
     operations_if_asked(call, ResourceType::Cluster, "", is_asked)
 }
 

@@ -187,7 +187,7 @@ pub(super) async fn write_markers(
     for marker in request.markers {
         let (of, mut topics) = (producer(marker.producer_id, marker.producer_epoch), Vec::new());
         for asked in marker.topics {
-            let (topic, mut partitions) = (call.topic(&asked.name), Vec::new());
+            let (topic, mut partitions) = (call.topic_to_operate(&asked.name), Vec::new());
             for partition_index in asked.partition_indexes {
                 let written = async {
                     if marker.transaction_result {

@@ -1,9 +1,10 @@
 //! Kafka's quotas of bytes as those of the cluster's users: DescribeClientQuotas and AlterClientQuotas. There are none
 //! for client ids, which a client can choose as it likes.
 
+use super::acls::access_to_list;
 use crate::call::Call;
 use crate::refusal::{Refusal, Result, status_of};
-use mq_broker::access::{Change, Quota, SetQuota};
+use mq_broker::access::{Change, KAFKA_ACLS, Operation, Quota, SetQuota};
 use mq_kafka_wire::ErrorCode;
 use mq_kafka_wire::alter_client_quotas::{self as alter, ResponseEntryData};
 use mq_kafka_wire::describe_client_quotas::{self as describe, ComponentData, ValueData};
@@ -17,7 +18,7 @@ const EXACT_NAME: i8 = 0;
 const DEFAULT_ENTITY: i8 = 1;
 
 pub(super) async fn describe_quotas(call: &Call, request: describe::Request) -> Result<describe::Response> {
-    let access = call.broker.access().all_to_describe()?;
+    let access = access_to_list(call, Operation::DescribeConfigs)?;
     let passes = |filter: &ComponentData, name: Option<&String>| match filter.match_type {
         _ if filter.entity_type != USER => false,
         EXACT_NAME => name.is_some() && filter.r#match.as_ref() == name,
@@ -90,7 +91,9 @@ async fn alter_quota(call: &Call, entry: &alter::EntryData, validate_only: bool)
             value => value,
         };
     }
-    let change =
+    let may_be_unknown = name.is_some() && call.broker.image().has(KAFKA_ACLS);
+    let set =
         SetQuota { user: name.unwrap_or_default(), quota: Some(quota).filter(|quota| *quota != fallback) };
-    Ok(call.broker.access().change(Change::SetQuota(change), validate_only).await?)
+    let change = if may_be_unknown { Change::SetPrincipalQuota(set) } else { Change::SetQuota(set) };
+    Ok(call.broker.access().change(change, validate_only).await?)
 }

@@ -55,14 +55,10 @@ fn live_topics(image: &Image) -> impl Iterator<Item = &Arc<Topic>> {
     image.names.values().map(|id| &image.topics[id])
 }
 
-/// Refuses a client that may not move replicas or leaders, before anything else about its request.
-fn check_operator(call: &Call) -> Result<()> {
-    Ok(call.broker.refuse_early(Operation::Alter, ResourceType::Cluster, "")?)
-}
-
 pub(super) async fn describe_log_dirs(call: &Call, request: describe::Request) -> Result<describe::Response> {
     let sizes = call.broker.diagnosis().replica_sizes()?;
-    let image = call.broker.image();
+    let disks = call.broker.diagnosis().disk_use(Some(call.broker.broker_id()), 0).await?;
+    let image = call.broker.permissions().kafka().cluster_image(Operation::Describe);
     let asked = request.topics.map(|all| all.into_iter().map(|it| (it.topic, it.partitions)));
     let describe = |partition: &PartitionInfo| {
         let (partition_index, partition_size) =
@@ -71,16 +67,21 @@ pub(super) async fn describe_log_dirs(call: &Call, request: describe::Request) -
     };
     let topics = describe_each(&image, asked, describe);
     let topics = topics.map(|(name, partitions)| DescribeLogDirsTopic { name, partitions }).collect();
-    let directory = DescribeLogDirsResult { log_dir: LOG_DIR.to_owned(), topics, ..Default::default() };
+    let mut directory = DescribeLogDirsResult { log_dir: LOG_DIR.to_owned(), topics, ..Default::default() };
+    // A disk that cannot be measured keeps the default of -1, which means unknown.
+    if let Some(disk) = disks.items.first() {
+        directory.total_bytes = i64::try_from(disk.total_bytes).unwrap_or(i64::MAX);
+        directory.usable_bytes = i64::try_from(disk.free_bytes).unwrap_or(i64::MAX);
+    }
     Ok(describe::Response { results: vec![directory], ..Default::default() })
 }
 
 /// Moves nothing. Kafka's tool prints a plan to take a reassignment back, which names the directory that replicas are in.
 pub(super) async fn alter_log_dirs(call: &Call, request: log_dirs::Request) -> log_dirs::Response {
-    let (allowed, mut results) = (check_operator(call), Vec::new());
+    let mut results = Vec::new();
     for directory in request.dirs {
         for asked in directory.topics {
-            let topic = allowed.clone().and_then(|()| call.topic(&asked.name));
+            let topic = call.topic_to_operate(&asked.name);
             let result = |partition_index| {
                 let partition = partition_of(&topic, partition_index);
                 let error_code = match &partition {
@@ -98,16 +99,16 @@ pub(super) async fn alter_log_dirs(call: &Call, request: log_dirs::Request) -> l
 }
 
 pub(super) async fn elect_leaders(call: &Call, request: elect::Request) -> Result<elect::Response> {
-    check_operator(call)?;
+    call.broker.refuse_early(Operation::Alter, ResourceType::Cluster, "")?;
     let is_of_all = request.topic_partitions.is_none();
     let asked = request.topic_partitions.unwrap_or_else(|| {
         let all =
             |topic: &Arc<Topic>| TopicPartitions { topic: topic.name.clone(), partitions: numbers(topic) };
-        live_topics(&call.broker.image()).map(all).collect()
+        live_topics(&call.broker.permissions().kafka().cluster_image(Operation::Alter)).map(all).collect()
     });
     let mut replica_election_results = Vec::new();
     for asked in asked {
-        let (topic, mut partition_result) = (call.topic(&asked.topic), Vec::new());
+        let (topic, mut partition_result) = (call.topic_to_operate(&asked.topic), Vec::new());
         for partition_id in asked.partitions {
             let elected = elect(call, partition_of(&topic, partition_id), request.election_type).await;
             let (error_code, error_message) = status_of(&elected);
@@ -142,7 +143,7 @@ pub(super) async fn alter_reassignments(call: &Call, request: alter::Request) ->
     let (allow_replication_factor_change, mut responses) =
         (request.allow_replication_factor_change, Vec::new());
     for asked in request.topics {
-        let (topic, mut partitions) = (call.topic(&asked.name), Vec::new());
+        let (topic, mut partitions) = (call.topic_to_operate(&asked.name), Vec::new());
         for alter::ReassignablePartition { partition_index, replicas } in asked.partitions {
             let partition = partition_of(&topic, partition_index);
             let moved = reassign(call, partition, replicas, allow_replication_factor_change).await;
@@ -161,7 +162,6 @@ async fn reassign(
     replicas: Option<Vec<i32>>,
     may_change_count: bool,
 ) -> Result<()> {
-    check_operator(call)?;
     let ResolvedPartition { topic, partition, quorum } = partition?;
     let info = &topic.partitions[partition as usize];
     let brokers: Vec<BrokerId> = match replicas {
@@ -191,7 +191,7 @@ fn brokers_before_move(state: &QuorumState<'_>) -> Result<Vec<BrokerId>> {
 }
 
 pub(super) async fn list_reassignments(call: &Call, request: list::Request) -> Result<list::Response> {
-    let image = call.broker.image();
+    let image = call.broker.permissions().kafka().cluster_image(Operation::Describe);
     let survey = call.broker.diagnosis().survey_topics(&image).await?;
     let asked = request.topics.map(|all| all.into_iter().map(|it| (it.name, it.partition_indexes)));
     let describe = |partition: &PartitionInfo| {

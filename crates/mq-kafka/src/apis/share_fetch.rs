@@ -57,7 +57,7 @@ async fn try_fetch(call: &Call, mut request: Request) -> Result<Response> {
     let mut session = ShareSession::resume(call, request.group_id.take(), request.member_id.take(), epoch)?;
     session.update(call, &request)?;
     let mut fetch = Fetch { call, session, answers: BTreeMap::new(), records: BTreeMap::new() };
-    for (key, result) in fetch.session.acknowledge(request.topics).await {
+    for (key, result) in fetch.session.acknowledge(call, request.topics).await {
         let data = fetch.answer(key);
         (data.acknowledge_error_code, data.acknowledge_error_message) =
             status_of(&result.map_err(for_members));
@@ -245,7 +245,7 @@ pub(super) async fn acknowledge(call: &Call, request: acknowledge::Request) -> R
     let mut session = ShareSession::resume(call, request.group_id, request.member_id, epoch)?;
     // Clients wait for an answer about each partition that they have named, also without acks.
     let mut results = BTreeMap::from_iter(named_in(&request.topics).map(|key| (key, Ok(()))));
-    results.extend(session.acknowledge(request.topics).await);
+    results.extend(session.acknowledge(call, request.topics).await);
     let answers = results.into_iter().map(|(key, result)| {
         let (error_code, error_message) = status_of(&result.map_err(for_members));
         let data = acknowledge::PartitionData { partition_index: key.1, ..Default::default() };

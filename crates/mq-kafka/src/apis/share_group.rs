@@ -64,7 +64,7 @@ pub(super) async fn register(call: &Call, group: &str, topics: Vec<String>) -> R
 fn subscription_to(mut topics: Vec<String>) -> Subscription {
     // To Kafka, an impossible name is a topic that does not exist yet.
     topics.retain(|topic| mq_types::name::check_topic_name(topic).is_ok());
-    Subscription { topics, pattern: String::new(), assignor: Subscription::SHARING.to_owned() }
+    Subscription { topics, assignor: Subscription::SHARING.to_owned(), ..Subscription::default() }
 }
 
 pub(super) async fn heartbeat(call: &Call, request: heartbeat::Request) -> Result<heartbeat::Response> {
@@ -143,6 +143,7 @@ pub(super) async fn describe(call: &Call, request: describe::Request) -> describ
             }
             Err(refusal) => Err(refusal),
         };
+        let found = groups::only_if_whole(call, &group_id, found).await;
         let (error_code, error_message) = status_of(&found);
         let (group_state, assignor) =
             found.as_ref().map_or(("", ""), |it| (groups::state(it), Subscription::SHARING));

@@ -72,7 +72,8 @@ async fn describe_topic(
 }
 
 pub(super) async fn alter(call: &Call, request: alter::Request) -> alter::Response {
-    let mut allowed = check_empty(call, Operation::Alter, &request.group_id).await;
+    let operation = call.broker.permissions().kafka().operation_to_manage(&request.group_id);
+    let mut allowed = check_empty(call, operation, &request.group_id).await;
     let (mut responses, mut opened_topics) = (Vec::new(), Vec::new());
     for alter::RequestTopic { topic_name, partitions: asked } in
         request.topics.into_iter().filter(|_| allowed.is_ok())
@@ -149,7 +150,7 @@ async fn check_empty(call: &Call, operation: Operation, group: &str) -> Result<(
         Ok(found) if found.member_count > 0 => {
             Err(Refusal::new(ErrorCode::NON_EMPTY_GROUP, "the group has members; stop them first"))
         }
-        Ok(found) if operation == Operation::Alter && !found.offsets.is_empty() => Err(Refusal::new(
+        Ok(found) if operation != Operation::Delete && !found.offsets.is_empty() => Err(Refusal::new(
             ErrorCode::GROUP_ID_NOT_FOUND,
             "the group is a consumer group, and has committed offsets",
         )),

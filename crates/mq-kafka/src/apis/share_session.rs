@@ -150,6 +150,7 @@ impl ShareSession {
     /// Carries out the acks of a request. Returns a result for each partition that has some.
     pub(super) async fn acknowledge(
         &mut self,
+        call: &Call,
         topics: Vec<AcknowledgeTopic>,
     ) -> BTreeMap<PartitionKey, Result<()>> {
         let mut asked = BTreeMap::<PartitionKey, Vec<AcknowledgementBatch>>::new();
@@ -160,13 +161,14 @@ impl ShareSession {
                 asked.entry(key).or_default().extend(partition.acknowledgement_batches);
             }
         }
-        let mut results = BTreeMap::from_iter(asked.keys().map(|key| (*key, Err(not_held()))));
         let broker = &self.broker;
         let acknowledging = self.held.iter_mut().filter_map(|(key, held)| {
             let batches = asked.remove(key)?;
             Some(async move { (*key, held.acknowledge(broker, &batches).await) })
         });
-        results.extend(join_all(Vec::from_iter(acknowledging)).await);
+        let mut results = BTreeMap::from_iter(join_all(Vec::from_iter(acknowledging)).await);
+        results
+            .extend(asked.into_keys().map(|key| (key, call.readable_topic("", key.0).and(Err(not_held())))));
         self.held.retain(|_, held| !held.locks.is_empty());
         results
     }

@@ -4,10 +4,10 @@
 //! A user has one password, where Kafka has one for each mechanism. So a request that sets credentials replaces all that
 //! the user had, or a password that was changed for one mechanism would still work with the other.
 
-use super::acls::from_kafka;
+use super::acls::{access_to_list, from_kafka};
 use crate::call::Call;
 use crate::refusal::{Refusal, Result, status_of};
-use mq_broker::access::{AlterUser, Change, CreateUser, PasswordKeys};
+use mq_broker::access::{AlterUser, Change, CreateUser, Operation, PasswordKeys};
 use mq_broker::auth::Hash;
 use mq_kafka_wire::ErrorCode;
 use mq_kafka_wire::alter_user_scram_credentials::{self as alter, AlterUserScramCredentialsResult};
@@ -39,7 +39,7 @@ pub(super) async fn describe_credentials(
     call: &Call,
     request: describe::Request,
 ) -> Result<describe::Response> {
-    let access = call.broker.access().all_to_describe()?;
+    let access = access_to_list(call, Operation::Describe)?;
     let with_password = access.users.iter().filter(|(_, user)| user.password.is_some());
     let names: BTreeSet<String> = match request.users.filter(|users| !users.is_empty()) {
         Some(users) => users.into_iter().map(|user| user.name).collect(),
@@ -72,7 +72,7 @@ pub(super) async fn alter_credentials(call: &Call, request: alter::Request) -> a
 
 /// Creates the user if need be.
 async fn alter_user(call: &Call, name: String, changes: alter::Request) -> Result<()> {
-    let user = call.broker.access().all()?.users.get(&name).cloned();
+    let user = call.broker.access().all()?.users.get(&name).filter(|user| !user.is_placeholder()).cloned();
     let mut keys = match changes.upsertions.is_empty() {
         true => user.as_ref().and_then(|user| user.password.clone()).ok_or_else(no_credentials)?,
         false => PasswordKeys {

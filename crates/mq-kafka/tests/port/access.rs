@@ -39,7 +39,7 @@ async fn add(client: &mut Client, permission_type: i8, operation: i8, resource: 
     client.call(&create_acls::Request { creations: vec![acl] }).await.results[0].error_code
 }
 
-fn all_acls() -> describe_acls::Request {
+pub(crate) fn all_acls() -> describe_acls::Request {
     describe_acls::Request {
         resource_type_filter: 1,
         pattern_type_filter: 1,
@@ -60,7 +60,7 @@ async fn create_topic(client: &mut Client, name: &str) -> ErrorCode {
         .error_code
 }
 
-async fn describe_configs(client: &mut Client, resource_type: i8, name: &str) -> ErrorCode {
+pub(crate) async fn describe_configs(client: &mut Client, resource_type: i8, name: &str) -> ErrorCode {
     let resource =
         DescribeConfigsResource { resource_type, resource_name: name.to_owned(), ..Default::default() };
     let request = describe_configs::Request { resources: vec![resource], ..Default::default() };
@@ -99,14 +99,15 @@ async fn acls_on_the_cluster_are_taken_honoured_and_listed() {
 }
 
 #[tokio::test]
-async fn whoever_may_alter_the_cluster_may_configure_brokers_unless_that_is_denied() {
+async fn configuring_brokers_takes_alter_configs_on_the_cluster() {
     let (_running, mut admin, mut ada) = start_secured().await;
     let broker =
         AlterConfigsResource { resource_type: 4, resource_name: "1".to_owned(), configs: Vec::new() };
     let request = incremental::Request { resources: vec![broker], validate_only: false };
     for (permission, operation, code) in [
         (ALLOW, DESCRIBE_CONFIGS, ErrorCode::CLUSTER_AUTHORIZATION_FAILED),
-        (ALLOW, ALTER, ErrorCode::NONE),
+        (ALLOW, ALTER, ErrorCode::CLUSTER_AUTHORIZATION_FAILED),
+        (ALLOW, ALTER_CONFIGS, ErrorCode::NONE),
         (DENY, ALTER_CONFIGS, ErrorCode::CLUSTER_AUTHORIZATION_FAILED),
     ] {
         assert_eq!(add(&mut admin, permission, operation, CLUSTER).await, ErrorCode::NONE);
@@ -117,7 +118,7 @@ async fn whoever_may_alter_the_cluster_may_configure_brokers_unless_that_is_deni
 #[tokio::test]
 async fn denying_describe_configs_hides_the_configs_and_nothing_else() {
     let (_running, mut admin, mut ada) = start_secured().await;
-    for (operation, resource) in [(WRITE, TOPIC), (READ, THE_GROUP)] {
+    for (operation, resource) in [(WRITE, TOPIC), (ALTER_CONFIGS, TOPIC), (ALTER_CONFIGS, THE_GROUP)] {
         add(&mut admin, ALLOW, operation, resource).await;
     }
     assert_eq!(describe_configs(&mut ada, 32, GROUP).await, ErrorCode::NONE);

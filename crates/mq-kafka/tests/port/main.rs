@@ -1,6 +1,7 @@
 //! The Kafka port of brokers in this process, request by request. `tests/clients/kafka` has Kafka's real clients.
 
 mod access;
+mod acls;
 mod administration;
 mod client;
 mod cluster;

@@ -46,7 +46,7 @@ async fn every_request_works_with_what_its_row_says_and_not_with_all_the_rest() 
 async fn no_other_response_tells_the_configs_of_a_topic() {
     const TOPIC: i8 = 2;
     const CREATE: i8 = 5;
-    const DESCRIBE: i8 = 8;
+    const DESCRIBE_CONFIGS: i8 = 10;
     let (_running, mut admin, mut ada) = start_secured().await;
     let create = |name: &str| {
         let name = name.to_owned();
@@ -59,7 +59,7 @@ async fn no_other_response_tells_the_configs_of_a_topic() {
         (created.error_code, created.topic_config_error_code, created.configs),
         (ErrorCode::NONE, ErrorCode::TOPIC_AUTHORIZATION_FAILED, None)
     );
-    allow_on(&mut admin, DESCRIBE, TOPIC, "new").await;
+    allow_on(&mut admin, DESCRIBE_CONFIGS, TOPIC, "new").await;
     let created = ada.call(&create("new-2")).await.topics.remove(0);
     assert_eq!((created.topic_config_error_code, created.configs.is_some()), (ErrorCode::NONE, true));
 

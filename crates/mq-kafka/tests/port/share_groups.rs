@@ -459,10 +459,11 @@ async fn a_member_must_be_allowed_to_read_the_group_and_the_topic_and_that_lets_
     assert_eq!(ada.take(1).await, [(0, 1)]);
     let refused = [
         configure(&mut ada.client, "share.delivery.count.limit", Some("2")).await,
-        ada.client.call(&alter::Request { group_id: GROUP.to_owned(), topics: Vec::new() }).await.error_code,
         ada.client.call(&delete::Request { group_id: GROUP.to_owned(), topics: Vec::new() }).await.error_code,
         ada.client.call(&delete_groups::Request { groups_names: vec![GROUP.to_owned()] }).await.results[0]
             .error_code,
     ];
-    assert_eq!(refused, [ErrorCode::GROUP_AUTHORIZATION_FAILED; 4]);
+    assert_eq!(refused, [ErrorCode::GROUP_AUTHORIZATION_FAILED; 3]);
+    let reset = alter::Request { group_id: GROUP.to_owned(), topics: Vec::new() };
+    assert_eq!(ada.client.call(&reset).await.error_code, ErrorCode::NONE, "as in Kafka, Read is enough");
 }

@@ -125,6 +125,18 @@ async fn a_replica_may_be_sent_to_the_directory_that_it_is_in_and_to_no_other() 
 }
 
 #[tokio::test]
+async fn the_log_directory_has_the_size_of_its_disk() {
+    let running = start().await;
+    let mut client = running.connect().await;
+    // The sizes are unknown if the measurement times out.
+    eventually(async || {
+        let directory = client.call(&describe_log_dirs::Request::default()).await.results.remove(0);
+        require((1..directory.total_bytes).contains(&directory.usable_bytes), format!("{directory:?}"))
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn an_open_cluster_says_that_an_address_has_no_quota() {
     let running = start().await;
     let entity = vec![EntityData { entity_type: "ip".to_owned(), entity_name: Some("127.0.0.1".to_owned()) }];

@@ -17,6 +17,7 @@ impl Access {
     /// Why the change is refused.
     pub fn changed(&self, change: &Change) -> Result<Access, Error> {
         let mut next = self.clone();
+        next.add_placeholders(change);
         match change {
             Change::SetMode(mode) => next.mode = *mode,
             Change::CreateUser(create) => next.create_user(create)?,
@@ -28,18 +29,23 @@ impl Access {
             Change::CreateRole(name) => add_sorted(&mut next.roles, std::slice::from_ref(name)),
             Change::DeleteRole(name) => next.delete_role(name)?,
             Change::AddRules(Rules { rules }) => {
-                rules.iter().try_for_each(|rule| self.check_subject(rule.subject()))?;
+                rules.iter().try_for_each(|rule| next.check_subject(rule.subject()))?;
                 rules.iter().for_each(|rule| next.rules.insert(rule.clone()));
             }
             Change::RemoveRules(Rules { rules }) => next.remove_rules(rules)?,
             Change::SetQuota(SetQuota { user, quota }) if user.is_empty() => next.default_quota = *quota,
-            Change::SetQuota(SetQuota { user, quota }) => next.user_mut(user)?.quota = *quota,
+            Change::SetQuota(set) | Change::SetPrincipalQuota(set) => {
+                next.user_mut(&set.user)?.quota = set.quota;
+            }
             Change::CreateKey(create) => next.create_key(create)?,
             Change::DeleteKey(id) => next.delete_key(id)?,
             Change::PutUser(put) => next.put_user(put)?,
             Change::SetPermission(set) => next.set_permission(set)?,
+            Change::SetTopicPermission(set) => next.set_topic_permission(set)?,
             Change::RehashPassword(rehash) => next.rehash_password(rehash),
         }
+        next.remove_unused_placeholders();
+
         if next.users.values().any(|user| user.has_role(ADMIN_ROLE)) {
             return Ok(next);
         }
@@ -48,6 +54,19 @@ impl Access {
             false => "this is the last administrator; first give the role \"admin\" to another user",
         };
         Err(Error::InvalidRequest { field: "user", problem: problem.to_owned() })
+    }
+
+    fn add_placeholders(&mut self, change: &Change) {
+        for name in change.unknown_principals(self) {
+            self.users.insert(name.to_owned(), User { is_implicit: true, ..User::default() });
+        }
+    }
+
+    fn remove_unused_placeholders(&mut self) {
+        let rules = self.rules.by_subject();
+        self.users.retain(|name, user| {
+            !user.is_placeholder() || user.quota.is_some() || rules.contains_key(name.as_str())
+        });
     }
 
     fn delete_user(&mut self, name: &str) -> Result<(), Error> {
@@ -75,10 +94,13 @@ impl Access {
         create.roles.iter().try_for_each(|role| self.check_subject(Subject::Role(role)))?;
         let mut user = User { password: create.password.clone(), ..User::default() };
         add_sorted(&mut user.roles, &create.roles);
-        match self.users.insert(create.name.clone(), user) {
-            None => Ok(()),
-            Some(_) => Err(Error::UserExists { user: create.name.clone() }),
+        match self.users.get(&create.name) {
+            Some(placeholder) if placeholder.is_placeholder() => user.quota = placeholder.quota,
+            Some(_) => return Err(Error::UserExists { user: create.name.clone() }),
+            None => {}
         }
+        self.users.insert(create.name.clone(), user);
+        Ok(())
     }
 
     fn alter_user(&mut self, alter: &AlterUser) -> Result<(), Error> {
@@ -182,6 +204,7 @@ impl fmt::Display for Change {
                     None => write!(f, "remove the permission of user {user} in vhost {host:?}"),
                 }
             }
+            Change::SetTopicPermission(set) => write!(f, "{set}"),
             Change::RehashPassword(rehash) => {
                 write!(f, "replace the imported hash of user {} with SCRAM keys", rehash.user)
             }
@@ -194,7 +217,8 @@ impl fmt::Display for Change {
             Change::DeleteRole(name) => write!(f, "delete role {name}"),
             Change::AddRules(Rules { rules }) => write!(f, "add rules: {}", list(rules)),
             Change::RemoveRules(Rules { rules }) => write!(f, "remove rules: {}", list(rules)),
-            Change::SetQuota(SetQuota { user, quota }) => {
+            Change::SetQuota(SetQuota { user, quota })
+            | Change::SetPrincipalQuota(SetQuota { user, quota }) => {
                 let whose = if user.is_empty() { "the default quota" } else { "the quota of user " };
                 match quota {
                     Some(quota) => write!(f, "set {whose}{user} to {quota}"),

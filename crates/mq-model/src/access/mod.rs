@@ -4,10 +4,12 @@
 
 pub use crate::store::access::access_change::Change;
 pub use crate::store::access::{
-    AccessKey, AlterUser, CreateKey, CreateUser, HostPermission, Mode, Operation, PasswordKeys, PutUser,
-    Quota, RehashPassword, Resource, ResourceType, Rule, Rules, ScramKeys, SetPermission, SetQuota, User,
+    AccessKey, AlterUser, CreateKey, CreateUser, HostPermission, Mode, Operation, Origin, PasswordKeys,
+    PutUser, Quota, RehashPassword, Resource, ResourceType, Rule, Rules, ScramKeys, SetPermission, SetQuota,
+    SetTopicPermission, TopicPermission, User,
 };
 pub use imported::ADMINISTRATOR_TAG;
+pub use kafka::KAFKA_ACLS;
 pub use key::ACCESS_KEYS;
 pub use rule::{Subject, built_in_rules};
 pub use rule_list::RuleList;
@@ -20,9 +22,11 @@ use std::fmt;
 
 mod change;
 mod imported;
+mod kafka;
 mod key;
 mod rule;
 mod rule_list;
+mod topic_permission;
 mod validate;
 mod virtual_host;
 
@@ -92,13 +96,18 @@ impl fmt::Display for Quota {
 }
 
 impl Access {
-    /// The access of a backup, together with this one. Of two users with one name, this one's counts.
+    /// The access of a backup, together with this one. Of two users with one name, this one's counts, unless it is a
+    /// placeholder.
     pub fn with_saved(&self, saved: &Access) -> Access {
         let mut both = saved.clone();
         if !self.users.is_empty() && self.mode() == Mode::Enforce {
             both.mode = self.mode;
         }
-        both.users.extend(self.users.clone());
+        for (name, user) in &self.users {
+            if !user.is_placeholder() || !saved.users.contains_key(name) {
+                both.users.insert(name.clone(), user.clone());
+            }
+        }
         both.roles.extend(self.roles.iter().cloned());
         both.roles.sort_unstable();
         both.roles.dedup();
@@ -110,6 +119,19 @@ impl Access {
     /// Whether rules are enforced.
     pub fn mode(&self) -> Mode {
         Mode::try_from(self.mode).unwrap_or_default()
+    }
+
+    /// Whether a Kafka ACL names this user, and allows something.
+    pub fn has_kafka_grant(&self, user: &str) -> bool {
+        let mut rules = self.rules.by_subject().get(user).into_iter().flat_map(|rules| rules.iter());
+        rules
+            .any(|rule| !rule.deny && rule.origin() == Origin::Kafka && rule.subject() == Subject::User(user))
+    }
+
+    /// Whether a certificate can log in as this user. A denial or a quota alone must not reinstate the certificates of
+    /// a user that was deleted.
+    pub fn accepts_certificates_of(&self, name: &str) -> bool {
+        self.users.get(name).is_some_and(|user| !user.is_placeholder() || self.has_kafka_grant(name))
     }
 
     /// Whether there is a role of this name.

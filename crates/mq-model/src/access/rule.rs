@@ -1,6 +1,6 @@
 //! Rules, as in Kafka's ACLs: a subject may or may not apply an operation to a resource.
 
-use super::{Operation, Resource, ResourceType, Rule};
+use super::{Operation, Origin, Resource, ResourceType, Rule};
 use ipnet::IpNet;
 use std::fmt;
 use std::net::IpAddr;
@@ -41,6 +41,9 @@ impl Rule {
         use Operation::{
             All, Alter, AlterConfigs, ClusterAction, Create, Describe, DescribeConfigs, IdempotentWrite,
         };
+        if self.origin() == Origin::Kafka {
+            return self.covers_as_in_kafka(asked);
+        }
         match (self.operation(), asked) {
             (All, _) | (Describe, DescribeConfigs) => true,
             (own, _) if own == asked => true,
@@ -48,6 +51,15 @@ impl Rule {
             (Create | IdempotentWrite | ClusterAction, _) => false,
             (_, Describe | DescribeConfigs) => !self.deny,
             _ => false,
+        }
+    }
+
+    /// In Kafka, the operations on configs are independent of the others, and a denial implies nothing.
+    fn covers_as_in_kafka(&self, asked: Operation) -> bool {
+        use Operation::{All, Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
+        match (self.operation(), asked) {
+            (Read | Write | Delete | Alter, Describe) | (AlterConfigs, DescribeConfigs) => !self.deny,
+            (own, _) => own == All || own == asked,
         }
     }
 

@@ -1,10 +1,14 @@
 //! The rules of a cluster, kept by subject, so that a change copies and compiles only those of its subjects.
 
-use super::{Rule, Subject};
+use super::{Resource, Rule, Subject};
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// Rules in their order. Copies share the rules of each subject until these change.
+///
+/// Rules that differ only in their origin are one rule to clients, who cannot see origins. All are kept, because
+/// replacing one with another could take away a permission or a denial that it implies.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RuleList {
     /// By [`Rule::subject`]. Each list is sorted, and none is empty.
@@ -22,12 +26,16 @@ impl RuleList {
         &self.by_subject
     }
 
-    pub(super) fn count(&self) -> usize {
-        self.by_subject.values().map(|rules| rules.len()).sum()
+    /// The rules as clients see them: one of those that differ only in their origin.
+    pub fn distinct(&self) -> impl Iterator<Item = &Rule> {
+        let lists = self.by_subject.values();
+        lists
+            .flat_map(|rules| rules.chunk_by(|one, next| identity(one) == identity(next)))
+            .map(|same| &same[0])
     }
 
     pub(super) fn contains(&self, rule: &Rule) -> bool {
-        self.by_subject.get(rule.subject.as_str()).is_some_and(|rules| rules.binary_search(rule).is_ok())
+        self.by_subject.get(rule.subject.as_str()).is_some_and(|rules| !positions(rules, rule).is_empty())
     }
 
     pub(super) fn insert(&mut self, rule: Rule) {
@@ -39,8 +47,9 @@ impl RuleList {
 
     pub(super) fn remove(&mut self, rule: &Rule) {
         let Some(rules) = self.by_subject.get_mut(rule.subject.as_str()) else { return };
-        if let Ok(at) = rules.binary_search(rule) {
-            Arc::make_mut(rules).remove(at);
+        let found = positions(rules, rule);
+        if !found.is_empty() {
+            Arc::make_mut(rules).drain(found);
         }
         if rules.is_empty() {
             self.by_subject.remove(rule.subject.as_str());
@@ -50,6 +59,18 @@ impl RuleList {
     pub(super) fn remove_subject(&mut self, subject: Subject<'_>) {
         self.by_subject.retain(|_, rules| rules[0].subject() != subject);
     }
+}
+
+/// What tells the rules of one subject apart for clients, in the order by which rules are sorted.
+fn identity(rule: &Rule) -> (&Resource, i32, bool, &str) {
+    (&rule.resource, rule.operation, rule.deny, &rule.host)
+}
+
+/// Where the sorted rules of a subject have this rule, with any origin.
+fn positions(rules: &[Rule], rule: &Rule) -> Range<usize> {
+    let start = rules.partition_point(|other| identity(other) < identity(rule));
+    let end = rules.partition_point(|other| identity(other) <= identity(rule));
+    start..end
 }
 
 impl FromIterator<Rule> for RuleList {

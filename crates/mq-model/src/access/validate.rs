@@ -2,7 +2,10 @@
 
 use super::rule::{EVERYBODY, ROLE_PREFIX};
 use super::virtual_host::HOST_RULES;
-use super::{Access, Change, Mode, Operation, PutUser, Resource, ResourceType, Rule, Rules, SetPermission};
+use super::{
+    Access, Change, Mode, Operation, PutUser, Resource, ResourceType, Rule, Rules, SetPermission,
+    SetTopicPermission,
+};
 use crate::Feature;
 use crate::api::Error;
 use crate::image::Image;
@@ -88,17 +91,26 @@ impl Access {
             }
             Change::AddRules(Rules { rules }) => {
                 check_rules(rules)?;
-                check_count("rules", self.rules.count() + rules.len(), RULES_MAX)
+                self.validate_principals(change)?;
+                check_count("rules", self.rules.distinct().count() + rules.len(), RULES_MAX)
             }
             Change::RemoveRules(Rules { rules }) => check_rules(rules),
             Change::CreateKey(create) => create.key.validate(),
             Change::PutUser(put) => self.validate_put(put),
             Change::SetPermission(set) => self.validate_permission(set),
+            Change::SetTopicPermission(set) => self.validate_topic_permission(set),
+            Change::SetPrincipalQuota(_) => self.validate_principals(change),
             Change::RehashPassword(_) => Ok(()),
             Change::DeleteKey(_) | Change::DeleteUser(_) | Change::DeleteRole(_) | Change::SetQuota(_) => {
                 Ok(())
             }
         }
+    }
+
+    fn validate_principals(&self, change: &Change) -> Result<(), Error> {
+        let unknown = change.unknown_principals(self);
+        unknown.iter().try_for_each(|name| check_user_name(name))?;
+        check_count("users", self.users.len() + unknown.len(), USERS_MAX.max(self.users.len()))
     }
 
     fn validate_put(&self, put: &PutUser) -> Result<(), Error> {
@@ -118,13 +130,24 @@ impl Access {
         self.check_room(0, usize::from(!exists))
     }
 
+    fn validate_topic_permission(&self, set: &SetTopicPermission) -> Result<(), Error> {
+        if set.remove {
+            return Ok(());
+        }
+        set.permission.validate(&set.user)?;
+        let (host, exchange) = set.permission.key();
+        let stored = self.users.get(&set.user).and_then(|user| user.topic_permission(host, exchange));
+        self.check_room(0, usize::from(stored.is_none()))
+    }
+
     /// Checks that there may be so many more users and permissions.
     ///
     /// # Errors
     /// The limit that they would exceed.
     pub fn check_room(&self, users_count: usize, permissions_count: usize) -> Result<(), Error> {
         check_count("users", self.users.len() + users_count, USERS_MAX)?;
-        let held_count: usize = self.users.values().map(|user| user.permissions.len()).sum();
+        let held_count: usize =
+            self.users.values().map(|user| user.permissions.len() + user.topic_permissions.len()).sum();
         check_count("permissions", held_count + permissions_count, PERMISSIONS_MAX)
     }
 }

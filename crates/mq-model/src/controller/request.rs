@@ -222,6 +222,7 @@ impl Request {
                 change: access::Change::CreateKey(_) | access::Change::DeleteKey(_),
                 ..
             } => Some(access::ACCESS_KEYS),
+            Request::ChangeAccess { change, .. } if change.needs_kafka_acls() => Some(access::KAFKA_ACLS),
             Request::ChangeAccess {
                 change:
                     access::Change::PutUser(_)
@@ -229,6 +230,9 @@ impl Request {
                     | access::Change::RehashPassword(_),
                 ..
             } => Some(MANAGEMENT),
+            Request::ChangeAccess { change: access::Change::SetTopicPermission(_), .. } => {
+                Some(crate::amqp::RABBITMQ_ACCESS)
+            }
             Request::ChangeQueues(change) if change.is_management() => Some(MANAGEMENT),
             _ => None,
         }

@@ -130,6 +130,12 @@ impl Subscription {
     pub fn is_sharing(&self) -> bool {
         self.assignor == Subscription::SHARING
     }
+
+    /// Whether the member may be assigned a topic that its pattern matches.
+    pub fn permits(&self, topic: &str) -> bool {
+        let Some(permitted) = &self.permitted else { return true };
+        permitted.names.binary_search_by(|name| name.as_str().cmp(topic)).is_ok()
+    }
 }
 
 /// [`Request::SelfAssigned`].

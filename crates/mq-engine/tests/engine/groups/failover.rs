@@ -3,6 +3,7 @@
 use super::offsets::{history, undo};
 use super::*;
 use mq_engine::Event;
+use mq_model::groups::PermittedTopics;
 use mq_types::BrokerId;
 use mq_types::message::MessageKind;
 
@@ -48,6 +49,25 @@ fn a_restart_finds_the_same_group_in_the_log_and_in_a_snapshot() {
         assert_eq!(groups.send(join_static("z")), "INSTANCE_IN_USE");
         groups.pass(10_000);
         assert_eq!(groups.changes(undo(false)).0, ["29>7", "2>"]);
+    }
+}
+
+#[test]
+fn a_pattern_stays_restricted_after_a_restart_from_the_log_or_a_snapshot() {
+    for snapshot_interval_bytes in [1 << 20, 1] {
+        let mut groups = Groups::start(1, Options { snapshot_interval_bytes, ..Options::default() });
+        groups.create_topic("b", 2, 1);
+        let permitted = Some(PermittedTopics { names: vec!["a".to_owned()] });
+        let restricted = Subscription { pattern: ".*".to_owned(), permitted, ..Subscription::default() };
+        groups.send(Heartbeat { subscription: Some(restricted.clone()), ..join("x") });
+        groups.pass(300);
+        assert_eq!(groups.send(beat("x", 1, &[])), "2: a0 a1");
+        for offset in 0..30 {
+            groups.ok(commit("x", 2, &[(0, offset)]));
+        }
+
+        groups.restart(0);
+        assert_eq!(groups.describe().members[0].subscription, restricted);
     }
 }
 

@@ -62,7 +62,14 @@ pub(super) fn resource(given: Option<v1::Resource>) -> Result<Resource, Error> {
 
 pub(super) fn rule(given: v1::Rule) -> Result<Rule, Error> {
     let (operation, resource) = (operation(given.operation)?.into(), resource(given.resource)?);
-    Ok(Rule { subject: given.subject, resource, operation, deny: given.deny, host: given.host })
+    Ok(Rule {
+        subject: given.subject,
+        resource,
+        operation,
+        deny: given.deny,
+        host: given.host,
+        ..Rule::default()
+    })
 }
 
 pub(super) fn rule_message(rule: &Rule, built_in: bool) -> v1::Rule {
@@ -106,7 +113,7 @@ pub(super) fn describe(access: &Access) -> v1::DescribeAccessResponse {
     });
     let built_in = BUILT_IN_ROLES.map(|name| v1::Role { name: name.to_owned(), built_in: true });
     let roles = access.roles.iter().map(|name| v1::Role { name: name.clone(), built_in: false });
-    let rules = access.rules.iter().map(|rule| rule_message(rule, false));
+    let rules = access.rules.distinct().map(|rule| rule_message(rule, false));
     v1::DescribeAccessResponse {
         users: users.collect(),
         roles: built_in.into_iter().chain(roles).collect(),

@@ -198,5 +198,5 @@ impl Drop for Membership {
 }
 
 pub(super) fn subscription(topics: Vec<String>, pattern: String) -> Subscription {
-    Subscription { topics, pattern, assignor: String::new() }
+    Subscription { topics, pattern, ..Subscription::default() }
 }

@@ -77,6 +77,7 @@ pub(super) fn heartbeat(
             topics: given.topics,
             pattern: given.topic_pattern,
             assignor: given.assignor,
+            permitted: None,
         }),
         owned: owned.map(|partitions| groups::Owned { partitions }),
         leave: request.leave.map(|leave| groups::Leave { coming_back: leave.coming_back }),
@@ -162,7 +163,7 @@ pub(crate) fn summary(group: &groups::GroupDescription) -> v1::GroupSummary {
 }
 
 pub(super) fn member(member: groups::MemberDescription) -> v1::GroupMember {
-    let groups::Subscription { topics, pattern, assignor } = member.subscription;
+    let groups::Subscription { topics, pattern, assignor, .. } = member.subscription;
     v1::GroupMember {
         member_id: member.id,
         instance_id: member.profile.instance,

@@ -58,10 +58,10 @@ async fn of_members(scene: &mut Scene<'_>, api: &str, when: &str) -> bool {
             scene.change(&leave(MEMBER.to_owned())).await;
         }
         ("ConsumerGroupHeartbeat", "") => scene.change(&subscribe(scene).await).await,
-        ("ConsumerGroupHeartbeat", "with the pattern PREFIX.*") => {
+        ("ConsumerGroupHeartbeat", "with a pattern") => {
             let mut request = subscribe(scene).await;
             request.subscribed_topic_names = None;
-            request.subscribed_topic_regex = Some(format!("{}.*", scene.trial.name("PREFIX")));
+            request.subscribed_topic_regex = Some(format!("{}.*", scene.trial.name("TOPIC")));
             scene.change(&request).await;
         }
         _ => return false,

@@ -413,5 +413,6 @@ fn draw_subscription(random: &mut Random) -> Subscription {
         2 => (vec![MAIN.to_owned()], format!("{SIDE}.*")),
         _ => (Vec::new(), format!("{SIDE}.*")),
     };
-    Subscription { topics, pattern, assignor: (*random.pick(&["", "uniform", "range"])).to_owned() }
+    let assignor = (*random.pick(&["", "uniform", "range"])).to_owned();
+    Subscription { topics, pattern, assignor, permitted: None }
 }
