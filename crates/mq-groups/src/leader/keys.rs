@@ -211,6 +211,19 @@ impl KeyRules {
     }
 }
 
+/// Asserts what makes all attempts of a call get the same answer.
 fn record_call(draft: &mut Draft, call: &KeyedCall) {
+    assert!(!call.is_complete || call.producer.is_none(), "a complete call appends nothing more");
+    if let Some(known) = draft.state.keys.get(call.key) {
+        assert!(!known.is_complete, "the answer of a call never changes");
+        assert!(known.digest == call.digest, "a key stands for one content");
+        assert!(known.plan.routes == call.plan.routes, "all attempts follow the first plan");
+        assert!(known.claimed_at_ms == call.claimed_at_ms, "a repeat does not move the window");
+        let is_replaced = known.producer.zip(call.producer).is_some_and(|(old, new)| old != new);
+        assert!(!is_replaced, "partitions recognise a repeat only under the same producer");
+    } else {
+        assert!(call.producer.is_some(), "a call begins with a producer");
+        assert!(call.claimed_at_ms >= draft.state.keys.clock_ms, "the clock of keys never goes back");
+    }
     draft.record("", Fact::KeyedCall(Box::new(call.clone())));
 }

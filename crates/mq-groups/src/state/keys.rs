@@ -49,6 +49,8 @@ impl Keys {
             Fact::KeyClock(clock) => self.advance(*clock),
             _ => return false,
         }
+        assert_eq!(self.calls.len(), self.by_age.len(), "each key expires once");
+        assert_eq!(self.calls.is_empty(), self.size_bytes == 0, "a key frees what it was charged");
         true
     }
 
