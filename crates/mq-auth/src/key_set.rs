@@ -67,6 +67,8 @@ pub(crate) struct Key {
 /// What a key set holds.
 pub(crate) struct Loaded {
     pub(crate) keys: Vec<Key>,
+    /// The same keys, as the provider has written them.
+    pub(crate) published: Vec<serde_json::Value>,
     /// Names the first key that cannot be used.
     pub(crate) left_out: Option<String>,
 }
@@ -84,7 +86,6 @@ struct Discovery {
 
 /// Reads the keys. Blocks for up to ten seconds.
 pub(crate) fn load(options: &OidcOptions) -> Result<Loaded, String> {
-    let _ = RING.install_default();
     let ca_file = options.ca_file.as_deref();
     let place = match options.keys.as_str() {
         "" => {
@@ -94,12 +95,20 @@ pub(crate) fn load(options: &OidcOptions) -> Result<Loaded, String> {
         place => place.to_owned(),
     };
     let document = if options.has_keys_file() { read(&place) } else { download(&place, ca_file) };
-    let all = parse::<KeySet>(&place, "a JWK set", document)?.keys;
+    Ok(select_usable(&place, parse::<KeySet>(&place, "a JWK set", document)?.keys))
+}
+
+/// Picks the keys that can verify signatures. `place` is their origin, for messages.
+pub(crate) fn select_usable(place: &str, all: Vec<serde_json::Value>) -> Loaded {
+    let _ = RING.install_default();
     let for_signatures = all.into_iter().zip(1..).filter(|(key, _)| key["use"] != "enc");
-    let (mut keys, mut left_out) = (Vec::new(), None);
-    for (key, number) in for_signatures {
-        match usable(key) {
-            Some(key) if keys.len() < KEYS_MAX => keys.push(key),
+    let (mut keys, mut published, mut left_out) = (Vec::new(), Vec::new(), None);
+    for (json, number) in for_signatures {
+        match usable(json.clone()) {
+            Some(key) if keys.len() < KEYS_MAX => {
+                keys.push(key);
+                published.push(json);
+            }
             Some(_) => break,
             None => {
                 left_out.get_or_insert_with(|| {
@@ -111,7 +120,7 @@ pub(crate) fn load(options: &OidcOptions) -> Result<Loaded, String> {
             }
         }
     }
-    Ok(Loaded { keys, left_out })
+    Loaded { keys, published, left_out }
 }
 
 fn usable(key: serde_json::Value) -> Option<Key> {

@@ -7,6 +7,8 @@
 
 mod acting_user;
 mod address;
+mod amqp_action;
+mod amqp_checks;
 mod amqp_name;
 mod audit;
 mod authority;
@@ -15,6 +17,7 @@ mod connection;
 mod download;
 mod host_rights;
 mod imported_hash;
+mod key_cache;
 mod key_set;
 mod lockout;
 mod login;
@@ -30,7 +33,9 @@ mod token;
 mod verified;
 
 pub use address::choose_eviction;
-pub use amqp_name::{AmqpName, after_host};
+pub use amqp_action::{AmqpAction, Audience};
+pub use amqp_checks::AmqpChecks;
+pub use amqp_name::{AmqpName, Sharing, after_host};
 pub use audit::{AUDIT_TARGET, AuditedChange, audit_cluster_change};
 pub use authority::{Authority, Options};
 pub use certificate_rules::{CertificateRules, InvalidRule};

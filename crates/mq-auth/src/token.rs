@@ -1,9 +1,11 @@
 //! Tokens of an OpenID Connect provider: JWTs that are signed with one of its present keys.
 
 use crate::authority::Authority;
+use crate::key_cache;
 use crate::key_set::{self, Key, OidcOptions};
 use crate::session::{Login, Proof, Token};
 use arc_swap::ArcSwap;
+use bytes::Bytes;
 use jsonwebtoken::errors::{Error as TokenError, ErrorKind};
 use jsonwebtoken::{Header, Validation};
 use mq_model::access::{check_role_name, check_user_name};
@@ -36,6 +38,8 @@ pub(crate) struct Tokens {
     loaded_at: watch::Sender<Instant>,
     /// When the keys are dropped, unless they were read again.
     kept_until: Mutex<Instant>,
+    /// The result of the last successful fetch, for the broker to store.
+    cache: watch::Sender<Option<Bytes>>,
     wanted: Notify,
     problem: Mutex<Option<String>>,
     /// What the log has last said about a key that cannot be used.
@@ -51,6 +55,7 @@ impl Tokens {
             left_out: Mutex::default(),
             loaded_at,
             kept_until: Mutex::new(Instant::now()),
+            cache: watch::Sender::new(None),
             wanted: Notify::new(),
             problem: Mutex::default(),
         }
@@ -183,12 +188,13 @@ impl Authority {
         let options = tokens.options.clone();
         let loaded = tokio::task::spawn_blocking(move || key_set::load(&options)).await;
         let (keys, loaded) = match loaded.unwrap_or_else(|error| Err(error.to_string())) {
-            Ok(key_set::Loaded { keys, left_out }) => {
+            Ok(key_set::Loaded { keys, published, left_out }) => {
                 let earlier = std::mem::replace(&mut *tokens.left_out.lock(), left_out.clone());
                 if let Some(warning) = left_out.filter(|it| Some(it) != earlier.as_ref()) {
                     tracing::warn!("the keys of tokens: {warning}");
                 }
                 *tokens.kept_until.lock() = Instant::now() + KEYS_AGE_MAX;
+                tokens.cache.send_replace(Some(key_cache::encode(&tokens.options, published).into()));
                 (Some(keys), Ok(()))
             }
             Err(problem) => ((*tokens.kept_until.lock() <= Instant::now()).then(Vec::new), Err(problem)),
@@ -212,12 +218,40 @@ impl Authority {
         loop {
             let interval = match self.token_keys_problem() {
                 _ if tokens.options.has_keys_file() => FILE_INTERVAL,
-                Some(_) => FETCH_PAUSE_MIN,
-                None => URL_INTERVAL,
+                None if self.has_token_keys() => URL_INTERVAL,
+                _ => FETCH_PAUSE_MIN,
             };
             let _ = timeout(interval, tokens.wanted.notified()).await;
             let _ = self.load_token_keys().await;
         }
+    }
+
+    /// A channel with the bytes to store for [`Authority::restore_token_keys`], which change with every successful fetch.
+    /// Returns `None` unless the keys come from a URL.
+    pub fn watch_token_key_cache(&self) -> Option<watch::Receiver<Option<Bytes>>> {
+        let tokens = self.tokens.as_ref().filter(|tokens| !tokens.options.has_keys_file())?;
+        Some(tokens.cache.subscribe())
+    }
+
+    /// Uses the keys that an earlier process has stored, until a day after their fetch. Call this before
+    /// [`Authority::follow_token_keys`], and only if no fetch has succeeded.
+    ///
+    /// # Errors
+    /// Why the stored keys cannot be used.
+    pub fn restore_token_keys(&self, cache: &[u8], now_ms: i64) -> Result<(), &'static str> {
+        let tokens = self.tokens.as_ref().ok_or("oidc.issuer is not set")?;
+        assert!(tokens.cache.borrow().is_none(), "stored keys never replace fetched ones");
+
+        let (keys, age) = key_cache::decode(&tokens.options, cache, now_ms)?;
+        let life = KEYS_AGE_MAX.checked_sub(age).ok_or("the keys were not fetched within the last day")?;
+        *tokens.kept_until.lock() = Instant::now() + life;
+        tokens.replace_keys(keys);
+        Ok(())
+    }
+
+    /// Whether a provider is configured, but none of its tokens can be verified.
+    pub fn lacks_token_keys(&self) -> bool {
+        self.tokens.is_some() && !self.has_token_keys()
     }
 
     /// Whether there is a key that tokens can be verified with.

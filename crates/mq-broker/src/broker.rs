@@ -92,12 +92,18 @@ impl Broker {
     }
 
     /// Whether this broker is ready: from when its replicas have caught up after the start until it stops, unless it
-    /// [has withdrawn](Broker::withdrawal). It answers calls from the end of [`Broker::start`] on.
+    /// [has withdrawn](Broker::withdrawal) or [cannot authenticate clients](Broker::authentication_fault). It answers
+    /// calls from the end of [`Broker::start`] on.
     ///
     /// Everything that reports readiness follows this rule. Other problems do not count, or one broken partition would
     /// keep clients from all others; [`Broker::health`] lists them.
     pub fn is_ready(&self) -> bool {
         self.parts.node.is_ready()
+    }
+
+    /// Why clients with valid credentials cannot authenticate. The answer depends on the clock, so callers must poll.
+    pub fn authentication_fault(&self) -> Option<&'static str> {
+        self.parts.node.security.authentication_fault()
     }
 
     /// The fault for which this broker sends its clients to the others.
@@ -183,10 +189,15 @@ impl Services for Parts {
 
     fn totals(&self, call: call::Totals) -> response::Totals {
         let rate = |metric, topic| self.history.latest_rate(metric, topic);
-        match call.of_queues {
-            true => response::Totals { queues: self.history.queue_totals(&call), topics: Vec::new() },
-            false => response::Totals { topics: totals::of_topics(&self.node, rate), queues: Vec::new() },
+        let mut reply = response::Totals::default();
+        if call.of_resources {
+            reply.resources = Some(self.node.local.resources());
+        } else if call.of_queues {
+            reply.queues = self.history.queue_totals(&call);
+        } else {
+            reply.topics = totals::of_topics(&self.node, rate);
         }
+        reply
     }
 
     fn history(&self, call: &call::History) -> response::History {

@@ -18,6 +18,7 @@ use crate::status::rejection_status;
 use crate::transport::calls::Calls;
 use crate::transport::guard::is_call;
 use crate::transport::logins::{self, HEALTH_CHECK};
+use crate::transport::{stream_decoding, stream_encoding};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use http::{HeaderName, Method};
@@ -55,6 +56,8 @@ const PROTOCOL: HttpProtocol = HttpProtocol {
     // Node.js answers pings on its event loop. Closing the connection while a handler blocks that would repeat its work.
     ping_timeout: Duration::from_secs(100),
 };
+/// How often the health service checks whether clients can authenticate, which no channel announces.
+const READINESS_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The gRPC front end. When it stops, health becomes NOT_SERVING, long polls are answered, and streams end with
 /// UNAVAILABLE.
@@ -115,8 +118,10 @@ async fn run(Grpc { public_health_checks, http, web, socket, held }: Grpc, mut p
         .prepare();
     let request_budget = pool.request_budget.clone();
     let gateway = Gateway { routes: routes.clone(), request_budget: request_budget.clone() };
-    let routes =
-        ServiceBuilder::new().map_request(move |request| meter(&request_budget, request)).service(routes);
+    let routes = ServiceBuilder::new()
+        .map_request(move |request| meter(&request_budget, request))
+        .map_response(stream_encoding::attach)
+        .service(routes);
     let guard = Arc::new(HttpGuard::new("grpc", http));
     let cors =
         guard.cors([Method::GET, Method::POST]).expose_headers(EXPOSED_HEADERS.map(HeaderName::from_static));
@@ -150,12 +155,17 @@ fn meter(
     }
     let connection = Arc::clone(&HttpClient::of(&request).connection);
     let broker = Call::of(request.extensions()).broker;
-    let holds_permits = request.uri().path().ends_with("/ProduceStream");
-    request.map(|body| {
-        mq_port::grpc::meter(body, budget.clone(), connection, holds_permits, move |error| {
+    let is_produce_stream = request.uri().path().ends_with("/ProduceStream");
+    let request = request.map(|body| {
+        mq_port::grpc::meter(body, budget.clone(), connection, is_produce_stream, move |error| {
             rejection_status(&broker, error)
         })
-    })
+    });
+    if is_produce_stream {
+        stream_decoding::share_request(request, budget.message_bytes_max())
+    } else {
+        request
+    }
 }
 
 /// A health check may come from a stranger, so it must need none of the memory that requests share.
@@ -187,7 +197,9 @@ async fn follow_readiness(broker: &Broker, reporter: &HealthReporter, mut report
     broker.caught_up().await;
     let mut condition = broker.watch_condition();
     condition.mark_changed();
-    while condition.changed().await.is_ok() {
+    loop {
+        // The channel cannot close while `broker` exists.
+        let _ = tokio::time::timeout(READINESS_POLL_INTERVAL, condition.changed()).await;
         let status = status_of(broker);
         if std::mem::replace(&mut reported, status) != status {
             report(reporter, status).await;

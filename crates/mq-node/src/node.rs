@@ -59,9 +59,13 @@ impl Deref for Node {
 }
 
 impl Node {
-    /// Whether the replicas have caught up after the start, and the node is neither withdrawn nor stopping.
+    /// Whether the replicas have caught up after the start, clients can authenticate, and the node is neither withdrawn
+    /// nor stopping.
     pub fn is_ready(&self) -> bool {
-        self.caught_up.is_cancelled() && !self.stopping.is_cancelled() && !self.condition().is_withdrawn
+        self.caught_up.is_cancelled()
+            && !self.stopping.is_cancelled()
+            && !self.condition().is_withdrawn
+            && self.security.authentication_fault().is_none()
     }
 
     /// Whether this broker is fit to lead and to serve.

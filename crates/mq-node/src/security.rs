@@ -1,12 +1,14 @@
 //! What keeps strangers out of a broker: its authority and its certificates, with their upkeep and their problems.
 
+pub(crate) mod key_cache;
+
 use crate::clock::wall_ms;
 use crate::health::finding::{Finding, Severity, broker_subject};
 use crate::options::{Options, StartError};
 use mq_auth::Authority;
 use mq_model::access::Mode;
 use mq_model::image::Image;
-use mq_tls::{Expiry, LoadError, Tls};
+use mq_tls::{AdvertisedHost, Expiry, LoadError, Tls};
 use mq_types::{BrokerId, FindingCode};
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -18,8 +20,8 @@ const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 const DAY_MS: i64 = 24 * 60 * 60 * 1_000;
 /// How long before a certificate expires the broker begins to say so.
 const EXPIRY_NOTICE_MS: i64 = 30 * DAY_MS;
-/// How often the log repeats that a certificate will expire.
-const EXPIRY_LOG_INTERVAL: Duration = Duration::from_secs(6 * 60 * 60);
+/// How often the log repeats that a certificate will expire, or lacks a host.
+const NOTICE_LOG_INTERVAL: Duration = Duration::from_secs(6 * 60 * 60);
 
 /// A broker's authority and certificates.
 pub struct Security {
@@ -49,6 +51,17 @@ impl Security {
         }
     }
 
+    /// Why clients with valid credentials cannot authenticate. Such a broker is not ready, so load balancers avoid it and
+    /// a rolling restart stops before the other brokers have the same fault.
+    pub fn authentication_fault(&self) -> Option<&'static str> {
+        if self.tls.as_ref().is_some_and(|tls| !tls.allows_plaintext() && tls.has_expired(wall_ms())) {
+            return Some("its TLS certificate has expired");
+        }
+        // In the other modes, a client whose token is rejected is still served.
+        let rejects_tokens = self.authority.lacks_token_keys() && self.authority.mode() == Mode::Enforce;
+        rejects_tokens.then_some("it has no signing key of the OIDC provider")
+    }
+
     /// Follows the files of certificates and the keys of tokens.
     pub(crate) async fn run(self: Arc<Security>) {
         tokio::join!(self.follow_certificates(), self.authority.follow_token_keys());
@@ -72,10 +85,10 @@ impl Security {
         let Some(tls) = &self.tls else { return };
         let mut next_notice_at = Instant::now();
         loop {
-            let notices = Vec::from_iter(tls.expiries().iter().filter_map(expiry_notice));
+            let notices = certificate_notices(tls);
             if !notices.is_empty() && next_notice_at <= Instant::now() {
-                notices.iter().for_each(|(_, message)| tracing::warn!("{message}"));
-                next_notice_at = Instant::now() + EXPIRY_LOG_INTERVAL;
+                notices.iter().for_each(|(_, _, message)| tracing::warn!("{message}"));
+                next_notice_at = Instant::now() + NOTICE_LOG_INTERVAL;
             }
             sleep(RELOAD_INTERVAL).await;
             let reloading = Arc::clone(tls);
@@ -96,13 +109,14 @@ impl Security {
     pub(crate) fn findings(&self, broker: BrokerId) -> Vec<Finding> {
         let finding = |severity, code, message| Finding::new(severity, code, broker_subject(broker), message);
         let warning = |code, message| finding(Severity::Warning, code, message);
-        let expiries = self.tls.iter().flat_map(|tls| tls.expiries()).filter_map(|at| expiry_notice(&at));
-        let expiries =
-            expiries.map(|(severity, message)| finding(severity, FindingCode::CertificateExpires, message));
+        let notices = self.tls.as_deref().map(certificate_notices).unwrap_or_default();
+        let certificates =
+            notices.into_iter().map(|(severity, code, message)| finding(severity, code, message));
         let reload_error = self.reload_error.lock().clone();
         let reload =
             reload_error.map(|error| warning(FindingCode::CertificatesNotReloaded, not_reloaded(&error)));
-        let keys = self.authority.token_keys_problem().map(|problem| {
+        let no_key = self.authority.lacks_token_keys().then(|| "the JWK set has no usable key".to_owned());
+        let keys = self.authority.token_keys_problem().or(no_key).map(|problem| {
             let (severity, effect) = match self.authority.has_token_keys() {
                 true => (Severity::Warning, "the previous keys are accepted for a day at most"),
                 false => (Severity::Error, "token authentication is unavailable"),
@@ -116,12 +130,29 @@ impl Security {
                            tls.allow_plaintext unset";
             warning(FindingCode::TlsNotRequired, message.to_owned())
         });
-        expiries.chain(reload).chain(keys).chain(plaintext).collect()
+        certificates.chain(reload).chain(keys).chain(plaintext).collect()
     }
 }
 
 fn not_reloaded(error: &LoadError) -> String {
     format!("the previous certificates stay in use, and a restart would fail: {error}")
+}
+
+/// The problems of the certificates in use.
+fn certificate_notices(tls: &Tls) -> Vec<(Severity, FindingCode, String)> {
+    let mut notices = Vec::new();
+    for (severity, message) in tls.expiries().iter().filter_map(expiry_notice) {
+        notices.push((severity, FindingCode::CertificateExpires, message));
+    }
+    // Brokers do not check each other's host names, so nothing else would reveal this problem.
+    for AdvertisedHost { host, key } in tls.uncovered_hosts() {
+        let message = format!(
+            "the certificate in tls.dir lacks the advertised host {host}, so clients that connect to this host reject \
+             it; add the host (`mqctl generate certs` with --hosts {host}), or change {key}"
+        );
+        notices.push((Severity::Warning, FindingCode::CertificateLacksHost, message));
+    }
+    notices
 }
 
 fn expiry_notice(Expiry { path, at_ms }: &Expiry) -> Option<(Severity, String)> {

@@ -12,6 +12,7 @@ mod call_budget;
 mod connection;
 mod fence;
 mod front_end;
+pub mod fuzzing;
 pub mod grpc;
 mod handshake_stream;
 mod http_client;

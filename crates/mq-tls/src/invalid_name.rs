@@ -3,6 +3,8 @@
 //! RocketMQ's client for Go sends its whole list of addresses, and rustls 0.23 refuses that with no way round. mq has no use
 //! for the name, so it gives that extension a type which rustls ignores. Both sides must hash the same hello, so the hash of
 //! such a handshake changes the type back. Nothing else differs from any handshake of TLS 1.3.
+//!
+//! Invariant: the hash covers exactly the bytes that arrived, or TLS would not detect a hello that was modified in transit.
 
 use crate::directory::provider;
 use rustls::crypto::hash::{Context, Hash, HashAlgorithm, Output};
@@ -14,8 +16,7 @@ use rustls::{HandshakeKind, ServerConfig, ServerConnection, SupportedCipherSuite
 use std::borrow::Cow;
 use std::io;
 use std::sync::{Arc, LazyLock};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
@@ -42,10 +43,10 @@ fn usual_suite() -> &'static Tls13CipherSuite {
 }
 
 /// Makes a handshake, whichever name the client has for the server.
-pub(crate) async fn accept(
+pub(crate) async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
     usual: &Arc<ServerConfig>,
-    mut socket: TcpStream,
-) -> io::Result<TlsStream<TcpStream>> {
+    mut socket: S,
+) -> io::Result<TlsStream<S>> {
     let mut record = read_record(&mut socket).await?;
     let is_hidden = hide_invalid_name(&mut record[RECORD_HEAD_BYTES..]);
     let config =
@@ -59,13 +60,19 @@ pub(crate) async fn accept(
         if record[0] == CHANGE_CIPHER_SPEC {
             record = read_record(&mut socket).await?;
         }
-        hide_invalid_name(&mut record[RECORD_HEAD_BYTES..]);
+        // The hash would change the private type in a hello that arrived with it, too.
+        if !hide_invalid_name(&mut record[RECORD_HEAD_BYTES..]) {
+            return Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                "the server name has changed in the second ClientHello",
+            ));
+        }
         feed(&mut begun, &record, &mut socket).await?;
     }
     TlsAcceptor::from(config).accept_with(socket, |connection| *connection = begun).await
 }
 
-async fn read_record(socket: &mut TcpStream) -> io::Result<Vec<u8>> {
+async fn read_record(socket: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
     let mut record = vec![0; RECORD_HEAD_BYTES];
     socket.read_exact(&mut record).await?;
     let size_bytes = u16::from_be_bytes([record[3], record[4]]);
@@ -77,7 +84,7 @@ async fn read_record(socket: &mut TcpStream) -> io::Result<Vec<u8>> {
 async fn feed(
     connection: &mut ServerConnection,
     mut record: &[u8],
-    socket: &mut TcpStream,
+    socket: &mut (impl AsyncWrite + Unpin),
 ) -> io::Result<()> {
     let mut processed = Ok(());
     while processed.is_ok() && !record.is_empty() && connection.read_tls(&mut record)? > 0 {
@@ -105,8 +112,12 @@ fn restoring(usual: &ServerConfig) -> Result<ServerConfig, rustls::Error> {
     Ok(config)
 }
 
-/// Returns whether the hello has such a name.
-fn hide_invalid_name(hello: &mut [u8]) -> bool {
+/// Returns whether the hello was changed.
+pub(crate) fn hide_invalid_name(hello: &mut [u8]) -> bool {
+    // With two extensions of the private type, the hash could restore the wrong one.
+    if find_extension(hello, HIDDEN_NAME).is_some() {
+        return false;
+    }
     let Some((at, names)) = find_extension(hello, SERVER_NAME) else { return false };
     let is_invalid = ServerName::try_from(names.get(NAME_HEAD_BYTES..).unwrap_or_default()).is_err();
     if is_invalid {
@@ -116,7 +127,7 @@ fn hide_invalid_name(hello: &mut [u8]) -> bool {
 }
 
 /// A message of the handshake as the client has sent it.
-fn restored(message: &[u8]) -> Cow<'_, [u8]> {
+pub(crate) fn restored(message: &[u8]) -> Cow<'_, [u8]> {
     match find_extension(message, HIDDEN_NAME) {
         Some((at, _)) => [&message[..at], &SERVER_NAME, &message[at + 2..]].concat().into(),
         None => message.into(),
@@ -191,6 +202,7 @@ impl Context for Transcript {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tokio::net::TcpStream;
 
     fn client(roots: rustls::RootCertStore) -> Arc<rustls::ClientConfig> {
         let builder = rustls::ClientConfig::builder_with_provider(provider());

@@ -2,6 +2,7 @@
 
 use crate::certificate::BrokerName;
 use crate::directory::{CA_FILE, CERTIFICATE_FILE, KEY_FILE};
+use crate::pem;
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 use rcgen::{BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, KeyUsagePurpose, SanType};
 use std::fs::{self, File, Permissions};
@@ -10,6 +11,7 @@ use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 use time::OffsetDateTime;
+use x509_parser::prelude::{FromDer, X509Certificate};
 
 /// How long an authority is valid.
 const CA_LIFE: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
@@ -18,8 +20,14 @@ const BACKDATING: Duration = Duration::from_secs(24 * 3600);
 
 /// A certificate cannot be made.
 #[derive(Debug, thiserror::Error)]
-#[error(transparent)]
-pub struct IssueError(#[from] rcgen::Error);
+pub enum IssueError {
+    /// A certificate, a key or a name is malformed.
+    #[error(transparent)]
+    Malformed(#[from] rcgen::Error),
+    /// Nobody would accept the certificates that this key signs.
+    #[error("the private key belongs to none of the CA certificates")]
+    KeyMismatch,
+}
 
 /// A certificate with its private key, both in PEM.
 pub struct KeyPair {
@@ -46,6 +54,7 @@ pub enum Holder<'name> {
 /// A certificate authority.
 pub struct Issuer {
     own: KeyPair,
+    signing_certificate: String,
     signer: rcgen::Issuer<'static, rcgen::KeyPair>,
 }
 
@@ -64,16 +73,27 @@ impl Issuer {
         Issuer::load(KeyPair { certificate: params.self_signed(&key)?.pem(), key: key.serialize_pem() })
     }
 
-    /// An authority that was made earlier.
+    /// An authority that was made earlier. `own.certificate` may list further authorities, as it does during a rotation;
+    /// holders trust them all.
     ///
     /// # Errors
-    /// The certificate or the key is malformed.
+    /// The key is malformed, or belongs to none of the certificates.
     pub fn load(own: KeyPair) -> Result<Issuer, IssueError> {
-        let signer = rcgen::Issuer::from_ca_cert_pem(&own.certificate, rcgen::KeyPair::from_pem(&own.key)?)?;
-        Ok(Issuer { own, signer })
+        let key = rcgen::KeyPair::from_pem(&own.key)?;
+        let mut certificates = own.certificate.split_inclusive("-----END CERTIFICATE-----\n");
+        let signing_certificate =
+            certificates.find(|text| has_key(text, &key)).ok_or(IssueError::KeyMismatch)?.to_owned();
+
+        let signer = rcgen::Issuer::from_ca_cert_pem(&signing_certificate, key)?;
+        Ok(Issuer { own, signing_certificate, signer })
     }
 
-    /// The authority's own certificate and key.
+    /// The certificate that belongs to the authority's key, in PEM.
+    pub fn signing_certificate(&self) -> &str {
+        &self.signing_certificate
+    }
+
+    /// The certificates of all trusted authorities, and this one's key.
     pub fn key_pair(&self) -> &KeyPair {
         &self.own
     }
@@ -107,21 +127,29 @@ impl Issuer {
     /// A file cannot be written.
     pub fn write_directory(&self, dir: &Path, holder: &KeyPair, key_mode: u32) -> io::Result<()> {
         fs::create_dir_all(dir)?;
-        let files = [
-            (CA_FILE, &self.own.certificate, 0o644),
-            (KEY_FILE, &holder.key, key_mode),
-            (CERTIFICATE_FILE, &holder.certificate, 0o644),
-        ];
-        for (name, text, mode) in files {
-            let new = dir.join(format!("{name}.new"));
-            let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
-            file.set_permissions(Permissions::from_mode(mode))?;
-            file.write_all(text.as_bytes())?;
-            file.sync_all()?;
-            fs::rename(new, dir.join(name))?;
-        }
-        Ok(())
+        replace_file(&dir.join(CA_FILE), &self.own.certificate, 0o644)?;
+        replace_file(&dir.join(KEY_FILE), &holder.key, key_mode)?;
+        replace_file(&dir.join(CERTIFICATE_FILE), &holder.certificate, 0o644)
     }
+}
+
+/// Creates or replaces a file atomically, with the file mode `mode`.
+///
+/// # Errors
+/// The file cannot be written.
+pub fn replace_file(path: &Path, text: &str, mode: u32) -> io::Result<()> {
+    let new = path.with_added_extension("new");
+    let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
+    file.set_permissions(Permissions::from_mode(mode))?;
+    file.write_all(text.as_bytes())?;
+    file.sync_all()?;
+    fs::rename(new, path)
+}
+
+fn has_key(certificate: &str, key: &rcgen::KeyPair) -> bool {
+    let Ok(certificates) = pem::certificates(certificate) else { return false };
+    let Ok((_, parsed)) = X509Certificate::from_der(&certificates[0]) else { return false };
+    *parsed.public_key().subject_public_key.data == *key.public_key_raw()
 }
 
 fn params(name: &str, hosts: &[String], expires_at: SystemTime) -> Result<CertificateParams, rcgen::Error> {

@@ -9,7 +9,7 @@ use std::io;
 use std::sync::{Arc, LazyLock};
 use tokio::net::TcpStream;
 
-static CONFIG: LazyLock<Result<Arc<ServerConfig>, String>> =
+pub(crate) static CONFIG: LazyLock<Result<Arc<ServerConfig>, String>> =
     LazyLock::new(|| config().map_err(|error| error.to_string()));
 
 fn config() -> Result<Arc<ServerConfig>, Box<dyn std::error::Error>> {

@@ -43,7 +43,7 @@ pub enum Port {
     Kafka,
     /// AMQP 0-9-1.
     Amqp,
-    /// RocketMQ's protocol, on gRPC.
+    /// RocketMQ's gRPC and classic protocols.
     RocketMq,
     /// HTTP/1.1.
     Admin,
@@ -68,9 +68,19 @@ pub struct Expiry {
     pub at_ms: i64,
 }
 
+/// A host that a broker tells its clients to connect to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AdvertisedHost {
+    /// The host name or IP address.
+    pub host: String,
+    /// The config key that sets the host.
+    pub key: &'static str,
+}
+
 /// The TLS of one broker.
 pub struct Tls {
     options: Options,
+    advertised_hosts: Vec<AdvertisedHost>,
     loaded: ArcSwap<Loaded>,
     /// How many reloads have changed which peers are accepted.
     trust_changes: Arc<AtomicU64>,
@@ -87,6 +97,8 @@ struct Loaded {
     peer_port: Arc<ServerConfig>,
     to_peers: Arc<ClientConfig>,
     expiries: Vec<Expiry>,
+    /// When the certificate for clients expires. Intermediates do not count, since a client may not need them.
+    expires_at_ms: Option<i64>,
 }
 
 impl Loaded {
@@ -100,7 +112,8 @@ impl Loaded {
         let mut expiries = Vec::from_iter(expiries.map(|(path, at_ms)| Expiry { path, at_ms }));
         expiries.sort();
         expiries.dedup();
-        Ok(Loaded { directories, name, grpc, unnamed, admin, peer_port, to_peers, expiries })
+        let expires_at_ms = Certificate::parse(&clients.chain()?[0]).map(|own| own.expires_at_ms);
+        Ok(Loaded { directories, name, grpc, unnamed, admin, peer_port, to_peers, expiries, expires_at_ms })
     }
 }
 
@@ -117,7 +130,17 @@ impl Tls {
     /// A file is missing or malformed, a key does not fit, or peers would refuse this broker's certificate.
     pub fn open(options: Options) -> Result<Tls, LoadError> {
         let loaded = Loaded::new(options.read()?, options.broker_id)?;
-        Ok(Tls { options, loaded: ArcSwap::from_pointee(loaded), trust_changes: Arc::default() })
+        Ok(Tls {
+            options,
+            advertised_hosts: Vec::new(),
+            loaded: ArcSwap::from_pointee(loaded),
+            trust_changes: Arc::default(),
+        })
+    }
+
+    /// Sets the hosts that [`Tls::uncovered_hosts`] checks.
+    pub fn with_advertised_hosts(self, advertised_hosts: Vec<AdvertisedHost>) -> Tls {
+        Tls { advertised_hosts, ..self }
     }
 
     /// Reads the files again, and returns whether they have changed. Blocks. Open connections are not affected,
@@ -144,9 +167,16 @@ impl Tls {
         Trust::new(&self.trust_changes)
     }
 
-    /// Whether the certificate for clients has this host name or IP address.
-    pub fn is_for_host(&self, host: &str) -> bool {
-        self.loaded.load().directories[0].is_for_host(host)
+    /// The advertised hosts that the current certificate for clients does not cover.
+    pub fn uncovered_hosts(&self) -> Vec<&AdvertisedHost> {
+        let loaded = self.loaded.load();
+        let [clients, _] = &loaded.directories;
+        self.advertised_hosts.iter().filter(|advertised| !clients.is_for_host(&advertised.host)).collect()
+    }
+
+    /// Whether the certificate for clients has expired at this time, in ms since the Unix epoch.
+    pub fn has_expired(&self, now_ms: i64) -> bool {
+        self.loaded.load().expires_at_ms.is_some_and(|at_ms| at_ms <= now_ms)
     }
 
     /// When the files in use stop working.

@@ -72,6 +72,9 @@ codes! {
     BrokerStarting = "BROKER_STARTING";
     /// One of the broker's TLS certificates has expired or expires soon. Replace the file; no restart is needed.
     CertificateExpires = "CERTIFICATE_EXPIRES";
+    /// The broker advertises a host that its TLS certificate does not cover, so clients that connect to that host reject
+    /// the certificate. Add the host with the `--hosts` flag of `mqctl generate certs`, or advertise another one.
+    CertificateLacksHost = "CERTIFICATE_LACKS_HOST";
     /// The certificate files have changed but cannot be loaded. The previous certificates remain in use, and a restart
     /// would fail. Correct the files.
     CertificatesNotReloaded = "CERTIFICATES_NOT_RELOADED";
@@ -214,6 +217,7 @@ codes! {
     /// `tls.allow_plaintext` unset.
     TlsNotRequired = "TLS_NOT_REQUIRED";
     /// The keys that verify tokens (the JWK set) cannot be read. The previous keys are accepted for at most one day.
+    /// Without a usable key, a broker that enforces ACLs is not ready.
     TokenKeysUnreadable = "TOKEN_KEYS_UNREADABLE";
     /// The cluster has fewer brokers than the partition's replication factor. Add a broker.
     TooFewBrokers = "TOO_FEW_BROKERS";

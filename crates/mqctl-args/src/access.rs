@@ -283,13 +283,30 @@ pub struct GenerateCerts {
     /// Also generate client certificates (mutual TLS) for these users
     #[arg(long, value_name = "USER", value_delimiter = ',')]
     pub clients: Vec<String>,
-    /// Additional host names and IP addresses that clients use to reach any broker
+    /// Additional host names and IP addresses that clients use to reach any broker; a renewal keeps the existing ones
     #[arg(long, value_name = "HOST", value_delimiter = ',')]
     pub hosts: Vec<String>,
+    /// Host names and IP addresses to remove from the renewed certificates
+    #[arg(long, value_name = "HOST", value_delimiter = ',')]
+    pub remove_hosts: Vec<String>,
+    /// Perform one step of replacing the CA, for all brokers and clients in DIR; deploy the files after each step
+    #[arg(long, value_name = "STEP", conflicts_with_all = ["clients", "hosts", "remove_hosts", "days", "for_containers"])]
+    pub rotate_ca: Option<RotationStep>,
     /// How long the certificates are valid
     #[arg(long, value_name = "COUNT", default_value_t = 365, value_parser = clap::value_parser!(u64).range(1..=3650))]
     pub days: u64,
     /// Make the brokers' keys and the password world-readable for mounting in containers; DIR itself stays private
     #[arg(long)]
     pub for_containers: bool,
+}
+
+/// The steps of a CA rotation, in order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum RotationStep {
+    /// Create a new CA, and trust it in addition to the old one
+    Start,
+    /// Reissue all certificates with the new CA
+    Switch,
+    /// Stop trusting the old CA
+    Finish,
 }

@@ -296,6 +296,9 @@ async fn ready(State(admin): State<Arc<Admin>>, session: Option<Extension<Sessio
     if let Some(fault) = broker.withdrawal() {
         return unready(&format!("the broker is disconnecting its clients: {fault}\n"));
     }
+    if let Some(fault) = broker.authentication_fault() {
+        return unready(&format!("the broker cannot authenticate clients: {fault}\n"));
+    }
     if !broker.is_ready() {
         return unready("the broker's replicas are catching up\n");
     }

@@ -80,7 +80,6 @@ impl RunningBroker {
 
         let begun = Instant::now();
         let options = broker_options(config, grpc_address, &bound, peer_address, files, security);
-        crate::security::warn_of_missing_host(&options);
         let start = Broker::start_reporting(options, peer_listener, admin.progress.clone());
         let (broker, Opened { socket, held }) =
             slow_start::answer_during(start, &grpc_listener, &admin, &config.broker.data_dir).await;

@@ -3,12 +3,13 @@
 use crate::config::Config;
 use anyhow::{Context, anyhow, ensure};
 use mq_broker::auth::{self, OidcOptions};
-use mq_broker::tls::{self, Tls};
+use mq_broker::tls::{self, AdvertisedHost, Tls};
 use mq_types::SOCKET_FILE;
 use std::fs::{self, File, Permissions};
 use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+use std::slice;
 use std::sync::Arc;
 use tokio::net::UnixListener;
 
@@ -28,7 +29,7 @@ impl Security {
             let (broker_id, allow_plaintext) = (config.broker.id, config.tls.allow_plaintext);
             let plaintext_listeners = config.tls.plaintext_listeners.clone();
             Tls::open(tls::Options { dir, peer_dir, broker_id, allow_plaintext, plaintext_listeners })
-                .map(Arc::new)
+                .map(|tls| Arc::new(tls.with_advertised_hosts(advertised_hosts(config))))
         });
         let is_exposed =
             config.listeners().iter().any(|(key, at)| *key != "peer.listen" && !at.ip().is_loopback());
@@ -42,21 +43,27 @@ impl Security {
     }
 }
 
-/// Warns if clients would refuse the broker at the endpoint that it advertises. Brokers check no host names, so the
-/// cluster looks healthy all the same.
-pub(crate) fn warn_of_missing_host(options: &mq_broker::Options) {
-    let Some(tls) = &options.tls else { return };
-    let kafka = options.kafka_endpoints.iter().map(|endpoint| ("kafka", endpoint));
-    for (section, endpoint) in kafka.chain([("grpc", &options.grpc_endpoint)]) {
-        let host = endpoint.rsplit_once(':').map(|(host, _)| host.trim_matches(['[', ']']));
-        if let Some(host) = host.filter(|host| !tls.is_for_host(host)) {
-            tracing::warn!(
-                "the certificate in tls.dir lacks the advertised host {host}, so clients that call this host refuse it; \
-                 make one that has it (`mqctl generate certs` with --hosts {host}), or set {section}.advertise to a \
-                 host that it has"
-            );
+/// The hosts that clients are told to connect to. Clients of a plaintext listener need no certificate.
+fn advertised_hosts(config: &Config) -> Vec<AdvertisedHost> {
+    let remoting = &config.rocketmq_remoting;
+    let mut hosts = Vec::new();
+    for (key, listeners, endpoints) in [
+        ("grpc.advertise", slice::from_ref(&config.grpc.listen), slice::from_ref(&config.grpc.advertise)),
+        ("kafka.advertise", config.kafka.listen.as_slice(), config.kafka.advertise.as_slice()),
+        ("rocketmq_remoting.advertise", remoting.listen.as_slice(), remoting.advertise.as_slice()),
+    ] {
+        for (index, listener) in listeners.iter().enumerate() {
+            let host = match endpoints.get(index).and_then(|endpoint| endpoint.rsplit_once(':')) {
+                Some((host, _port)) => host.trim_matches(['[', ']']).to_owned(),
+                None => listener.ip().to_string(),
+            };
+            let advertised = AdvertisedHost { host, key };
+            if !config.tls.plaintext_listeners.contains(listener) && !hosts.contains(&advertised) {
+                hosts.push(advertised);
+            }
         }
     }
+    hosts
 }
 
 fn oidc(config: &Config) -> anyhow::Result<Option<OidcOptions>> {

@@ -8,12 +8,16 @@ use crate::security::{Security, path};
 use crate::signals::Signals;
 use crate::telemetry;
 use anyhow::Context;
-use mq_broker::{ConfiguredFiles, DataDirError, tls};
+use mq_broker::{Broker, ConfiguredFiles, DataDirError, tls};
 use mq_types::BrokerId;
 use sd_notify::NotifyState;
 use std::fs::File;
 use std::io::{ErrorKind, Write};
 use std::os::unix::fs::OpenOptionsExt;
+use std::time::Duration;
+
+/// How often a starting broker checks whether clients can authenticate.
+const AUTHENTICATION_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Does what the flags ask for. Serving ends with a signal.
 ///
@@ -103,7 +107,7 @@ async fn serve(loaded: &LoadedConfig, configured: &ConfiguredFiles) -> anyhow::R
                 tracing::info!(signal, timeout = ?config.broker.stop_timeout, "stopping: answering what is in flight");
                 break None;
             }
-            () = running.broker.caught_up(), if !is_announced => is_announced = true,
+            () = until_ready(running.broker.clone()), if !is_announced => is_announced = true,
             error = running.failed() => break Some(error),
         }
         announce(config, &running);
@@ -118,6 +122,17 @@ async fn serve(loaded: &LoadedConfig, configured: &ConfiguredFiles) -> anyhow::R
     }
     tracing::info!("stopped");
     Ok(())
+}
+
+/// Waits until a rolling restart may continue with the next broker.
+async fn until_ready(broker: Broker) {
+    broker.caught_up().await;
+    if let Some(fault) = broker.authentication_fault() {
+        tracing::warn!("the broker is not ready, because it cannot authenticate clients: {fault}");
+    }
+    while broker.authentication_fault().is_some() {
+        tokio::time::sleep(AUTHENTICATION_POLL_INTERVAL).await;
+    }
 }
 
 /// Does nothing unless a unit with `Type=notify` has started this process.

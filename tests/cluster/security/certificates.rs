@@ -4,8 +4,8 @@ use super::socket::{exchange, http, tls};
 use super::{assert_has, client, password, wait_for};
 use mq_client::{Credentials, ProducerOptions, ProducerRecord};
 use mq_tests::cluster::{BROKERS, Cluster};
-use mq_tests::process::scratch;
-use mq_tests::secured::{Secured, generate_certs, stderr, stdout};
+use mq_tests::process::{free_address, scratch};
+use mq_tests::secured::{Secured, generate_certs, mqctl, stderr, stdout};
 use mq_tls::{Holder, Issuer, KeyPair};
 use std::fs;
 use std::time::{Duration, SystemTime};
@@ -69,16 +69,48 @@ async fn an_expiry_is_told_a_month_before_and_a_renewal_closes_no_connection() {
 }
 
 #[test]
-fn an_advertised_host_that_the_certificate_lacks_is_told_at_the_start() {
-    let log = |environment| {
-        let dir = scratch();
-        Secured::start(dir.path(), environment).mqd.log()
-    };
-    assert_has(
-        &log(&[("MQ__GRPC__ADVERTISE", "other.example:1")]),
-        "lacks the advertised host other.example",
-    );
-    assert!(!log(&[]).contains("lacks the advertised host"));
+fn health_names_each_advertised_host_that_the_current_certificate_lacks() {
+    let dir = scratch();
+    let [kafka, plaintext, remoting] = std::array::from_fn(|_| free_address().to_string());
+    let kafka = format!("{kafka},{plaintext}");
+    let environment = [
+        ("MQ__GRPC__ADVERTISE", "grpc.mq.example:1"),
+        ("MQ__KAFKA__LISTEN", &kafka),
+        ("MQ__KAFKA__ADVERTISE", "kafka.mq.example:1,proxy.example:1"),
+        ("MQ__TLS__PLAINTEXT_LISTENERS", &plaintext),
+        ("MQ__ROCKETMQ_REMOTING__LISTEN", &remoting),
+        ("MQ__ROCKETMQ_REMOTING__ADVERTISE", "classic.mq.example:1"),
+    ];
+    let broker = Secured::start(dir.path(), &environment);
+    let login = format!("admin:{}", password(&broker.certs.join("admin.password")));
+    let health = || exchange(tls(broker.mqd.admin, &broker.certs, None), &http("GET /readyz", Some(&login)));
+    for port in ["grpc", "kafka", "classic"] {
+        let notice = format!("lacks the advertised host {port}.mq.example");
+        assert_has(&health(), &notice);
+        broker.mqd.wait_for_log(&notice);
+    }
+
+    generate_certs(dir.path(), "certs", "--brokers mq1 --hosts *.mq.example");
+    broker.mqd.wait_for_log("reloaded the certificates");
+    assert!(!health().contains("CERTIFICATE_LACKS_HOST"));
+    generate_certs(dir.path(), "certs", "--brokers mq1 --remove-hosts *.mq.example");
+    wait_for("CERTIFICATE_LACKS_HOST", health);
+}
+
+#[test]
+fn a_broker_is_not_ready_while_its_certificate_for_clients_has_expired() {
+    let dir = scratch();
+    let peer_dir = generate_certs(dir.path(), "peers", "--brokers mq1").join("mq1");
+    let broker = Secured::start(dir.path(), &[("MQ__TLS__PEER_DIR", peer_dir.to_str().unwrap())]);
+    let healthcheck = || mqctl(&format!("{} healthcheck", broker.mqd.local_option()));
+    let issuer = Issuer::generate().unwrap();
+    let expired = issuer.issue(Holder::User("mq1"), SystemTime::now() - Duration::from_secs(60)).unwrap();
+    issuer.write_directory(&broker.certs.join("mq1"), &expired, 0o600).unwrap();
+    broker.mqd.wait_for_log("tls.crt has expired");
+    assert_has(&stderr(&healthcheck()), "unable to authenticate");
+
+    generate_certs(dir.path(), "certs", "--brokers 1=mq1");
+    mq_wait::wait_for(|| mq_wait::require(healthcheck().status.success(), "the broker is not ready"));
 }
 
 #[test]

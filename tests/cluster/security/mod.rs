@@ -3,13 +3,19 @@
 
 #![allow(clippy::unwrap_used, reason = "a test ends where it cannot go on")]
 
+mod address_lists;
 mod certificates;
 mod commands;
+mod maintenance;
 mod migration;
 mod mirror;
 mod ports;
+mod program;
 #[path = "../../../crates/mq-auth/tests/auth/provider.rs"]
 mod provider;
+mod provider_outage;
+mod provider_server;
+mod renewal;
 mod socket;
 mod tokens;
 

@@ -3,10 +3,12 @@
 //!
 //! A target checks what holds for **any** input. The result of a particular input is checked by the crates' own tests.
 
+pub mod address_list;
 pub mod amqp_frames;
 pub mod archive_manifest;
 pub mod archive_object;
 pub mod batch_decoder;
+pub mod client_hello;
 pub mod condition;
 /// A program's modules cannot be imported, so the source is included.
 #[path = "../../../crates/mqd/src/config/mod.rs"]
@@ -42,7 +44,7 @@ pub struct Target {
 }
 
 /// All fuzz targets.
-pub const TARGETS: [Target; 16] = [
+pub const TARGETS: [Target; 18] = [
     Target { name: "batch_decoder", check: batch_decoder::check, seeds: batch_decoder::seeds },
     Target { name: "segment_recovery", check: segment_recovery::check, seeds: segment_recovery::seeds },
     Target { name: "state_log", check: state_log::check, seeds: state_log::seeds },
@@ -63,6 +65,8 @@ pub const TARGETS: [Target; 16] = [
     Target { name: "http_request", check: http_request::check, seeds: http_request::seeds },
     Target { name: "archive_object", check: archive_object::check, seeds: archive_object::seeds },
     Target { name: "archive_manifest", check: archive_manifest::check, seeds: archive_manifest::seeds },
+    Target { name: "client_hello", check: client_hello::check, seeds: client_hello::seeds },
+    Target { name: "address_list", check: address_list::check, seeds: address_list::seeds },
 ];
 
 impl Target {

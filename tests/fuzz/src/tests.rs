@@ -99,3 +99,8 @@ fn the_corpora_of_filters_handles_zmtp_and_http_pass() {
 fn the_corpora_of_remoting_headers_pass() {
     ["remoting_json", "remoting_binary"].into_iter().for_each(run);
 }
+
+#[test]
+fn the_corpora_of_client_hellos_and_address_lists_pass() {
+    ["client_hello", "address_list"].into_iter().for_each(run);
+}

@@ -3,7 +3,7 @@
 use crate::fixture::{Fixture, client};
 use crate::provider::{AUDIENCE, ISSUER, SigningKey, claims, unsigned};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine};
-use mq_auth::{Credentials, OidcOptions, Options, Session};
+use mq_auth::{Authority, Credentials, OidcOptions, Options, Session};
 use mq_model::image::ActingUser;
 use mq_types::ErrorReason::{SessionExpired, Unauthenticated};
 use ring::hmac;
@@ -266,4 +266,47 @@ async fn the_audience_may_be_in_another_claim() {
     }
     let only_aud = log_in(&fixture, &key.sign(&claims(600))).await;
     assert!(only_aud.login_error().unwrap().contains("names no audience"));
+}
+
+/// A key cache in format 1, with the RSA key of the sample, and a token that is signed with this key.
+fn key_cache(source: &str, fetched_at_ms: i64) -> (Vec<u8>, String) {
+    let sample: Value = serde_json::from_str(include_str!("rs256.json")).unwrap();
+    let keys = &sample["keys"];
+    let content =
+        format!(r#""issuer":"{ISSUER}","source":"{source}","fetched_at_ms":{fetched_at_ms},"keys":{keys}"#);
+    let with_checksum = |crc32: u32| format!(r#"{{"version":1,"crc32":{crc32},{content}}}"#).into_bytes();
+    (with_checksum(crc32fast::hash(&with_checksum(0))), sample["token"].as_str().unwrap().to_owned())
+}
+
+#[tokio::test]
+async fn cached_keys_are_used_only_if_they_are_intact_recent_and_from_the_same_provider() {
+    const DAY_MS: i64 = 24 * 3600 * 1000;
+    /// Fetching from this URL fails without a connection.
+    const SOURCE: &str = "unsupported://keys";
+    let fetched_at_ms = 10 * DAY_MS;
+    let (cache, token) = key_cache(SOURCE, fetched_at_ms);
+    for other in [options("https://other.example", SOURCE), options(ISSUER, "")] {
+        let refusal = Authority::new(other).unwrap().restore_token_keys(&cache, fetched_at_ms).unwrap_err();
+        assert!(refusal.contains("has changed"), "{refusal}");
+    }
+
+    let fixture = Fixture::with(options(ISSUER, SOURCE)).await;
+    let authority = &fixture.authority;
+    for at in 0..cache.len() {
+        let mut flipped = cache.clone();
+        flipped[at] ^= 1;
+        authority.restore_token_keys(&flipped, fetched_at_ms).unwrap_err();
+        authority.restore_token_keys(&cache[..at], fetched_at_ms).unwrap_err();
+    }
+    authority.restore_token_keys(&cache, fetched_at_ms + DAY_MS + 1).unwrap_err();
+    authority.restore_token_keys(&cache, fetched_at_ms - DAY_MS - 1).unwrap_err();
+    assert!(authority.lacks_token_keys());
+
+    authority.restore_token_keys(&cache, fetched_at_ms + DAY_MS / 2).unwrap();
+    authority.load_token_keys().await.unwrap_err();
+    assert_eq!(log_in(&fixture, &token).await.user(), "oidc:ada");
+
+    authority.restore_token_keys(&cache, fetched_at_ms + DAY_MS).unwrap();
+    authority.load_token_keys().await.unwrap_err();
+    assert!(authority.lacks_token_keys(), "a restart does not begin a new day");
 }

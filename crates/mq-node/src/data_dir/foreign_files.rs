@@ -9,7 +9,7 @@ use std::fs;
 use std::path::{Component, Path, PathBuf};
 
 /// What a broker creates in its data directory, besides [`DATA_DIRECTORIES`].
-const OTHER_OWN_FILES: [&str; 11] = [
+const OTHER_OWN_FILES: [&str; 13] = [
     LOCK,
     META,
     ROSTER,
@@ -20,7 +20,9 @@ const OTHER_OWN_FILES: [&str; 11] = [
     "quarantine",
     mq_log::repair::CUTS_DIRECTORY,
     mq_log::format_1::MARKER,
+    mq_log::ScrubProgress::FILE_NAME,
     clock::NAME,
+    crate::security::key_cache::NAME,
 ];
 /// A directory that new file systems have at their root.
 const LOST_AND_FOUND: &str = "lost+found";

@@ -18,7 +18,9 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
-use mq_tls::{BrokerName, CA_FILE, Holder, Issuer, KeyPair, read_certificates_pem, read_key_pem};
+use mq_tls::{
+    BrokerName, CA_FILE, Holder, Issued, Issuer, KEY_FILE, KeyPair, read_certificates_pem, read_key_pem,
+};
 
 use super::user::random_password;
 use crate::{
@@ -27,58 +29,50 @@ use crate::{
     text_input::read_text,
 };
 
-const CA_KEY_FILE: &str = "ca.key";
+pub(super) const CA_KEY_FILE: &str = "ca.key";
 const CLUSTER_FILE: &str = "cluster.name";
 const PASSWORD_FILE: &str = "admin.password";
 /// Every broker's certificate has these names too, for clients on its own machine and ports that Docker publishes.
 const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
-const PRIVATE: u32 = 0o600;
-const READABLE: u32 = 0o644;
+pub(super) const PRIVATE: u32 = 0o600;
+pub(super) const READABLE: u32 = 0o644;
 
 pub(super) fn run(globals: &Globals, args: &GenerateCerts) -> anyhow::Result<()> {
     let brokers = brokers(&globals.connection.brokers, &args.dir)?;
     check_names(&brokers, args)?;
+    let hosts = brokers.iter().map(|(_, host)| hosts_of(host, args)).collect::<anyhow::Result<Vec<_>>>()?;
     let dir = &args.dir;
     DirBuilder::new()
         .recursive(true)
         .mode(0o700)
         .create(dir)
         .with_context(|| format!("could not create {}", dir.display()))?;
-    let is_closed = fs::metadata(dir)?.permissions().mode() & 0o077 == 0;
     ensure!(
-        is_closed || !args.for_containers,
+        is_closed(dir) || !args.for_containers,
         "others can enter {0}, and could read the keys: chmod 700 {0}",
         dir.display()
     );
     let mut lines = Vec::new();
     let issuer = issuer(dir, &mut lines)?;
     let expires_at = SystemTime::now() + Duration::from_secs(args.days * 24 * 3600);
-    let mut write = |name: &str, holder: Holder<'_>, key_mode, whose: String| {
-        let own = dir.join(name);
-        let issued = issuer
-            .issue(holder, expires_at)
-            .with_context(|| format!("could not make the certificate of {name}"))?;
-        issuer
-            .write_directory(&own, &issued, key_mode)
-            .with_context(|| format!("could not write {}", own.display()))?;
-        if key_mode == READABLE {
-            fs::set_permissions(&own, Permissions::from_mode(0o755))?; // whatever the umask is
-        }
-        lines.push(format!("{}: {whose} {}", own.display(), own.display()));
-        anyhow::Ok(())
-    };
     let mode = if args.for_containers { READABLE } else { PRIVATE };
-    let shared = args.hosts.iter().map(String::as_str).chain(LOOPBACK);
-    let hosts_of = |host| {
-        Vec::from_iter(BTreeSet::from_iter(shared.clone().chain([host])).into_iter().map(str::to_owned))
-    };
-    let hosts = Vec::from_iter(brokers.iter().map(|(_, host)| hosts_of(*host)));
     for (&(id, host), hosts) in brokers.iter().zip(&hosts) {
         let name = &BrokerName { cluster: cluster_name(dir)?, id };
-        write(host, Holder::Broker { name, hosts }, mode, format!("for mqd --broker-id {id} --tls-dir"))?;
+        let own = dir.join(host);
+        write_holder(
+            &issuer,
+            &own,
+            Holder::Broker { name, hosts },
+            expires_at,
+            mode | kept_key_mode(dir, &own),
+        )?;
+        lines.push(format!("{0}: for mqd --broker-id {id} --tls-dir {0}", own.display()));
+        lines.push(format!("  valid for {}", hosts.join(", ")));
     }
     for user in &args.clients {
-        write(user, Holder::User(user), PRIVATE, format!("user {user} logs in with mqctl --cert-dir"))?;
+        let own = dir.join(user);
+        write_holder(&issuer, &own, Holder::User(user), expires_at, kept_key_mode(dir, &own))?;
+        lines.push(format!("{0}: user {user} logs in with mqctl --cert-dir {0}", own.display()));
     }
     let password = dir.join(PASSWORD_FILE);
     if !brokers.is_empty() && !password.exists() {
@@ -92,6 +86,58 @@ pub(super) fn run(globals: &Globals, args: &GenerateCerts) -> anyhow::Result<()>
     }
     lines.iter().for_each(|line| globals.say(line));
     globals.say(&format!("the certificates are valid for {} days", args.days));
+    Ok(())
+}
+
+/// The hosts for a broker's next certificate. Those of its current one stay, because clients may be using them.
+fn hosts_of(broker: &str, args: &GenerateCerts) -> anyhow::Result<Vec<String>> {
+    let current = Issued::read(&args.dir.join(broker))
+        .context("the current host names are unknown; delete this file, and list them in --hosts")?;
+    let mut hosts =
+        BTreeSet::from_iter(current.iter().flat_map(|issued| &issued.hosts).map(|host| canonical(host)));
+    for host in &args.remove_hosts {
+        hosts.remove(&canonical(host));
+    }
+
+    hosts.extend(args.hosts.iter().map(String::as_str).chain(LOOPBACK).chain([broker]).map(canonical));
+    Ok(hosts.into_iter().collect())
+}
+
+/// One spelling for each host: names are case-insensitive, and an IPv6 address has many forms.
+fn canonical(host: &str) -> String {
+    host.parse::<IpAddr>().map_or_else(|_| host.to_ascii_lowercase(), |address| address.to_string())
+}
+
+/// Whether only its owner can enter a directory.
+fn is_closed(dir: &Path) -> bool {
+    fs::metadata(dir).is_ok_and(|found| found.permissions().mode() & 0o077 == 0)
+}
+
+/// The file mode for the next key in the holder's directory `own`. A container that can read the current key must be able
+/// to read its replacement.
+pub(super) fn kept_key_mode(dir: &Path, own: &Path) -> u32 {
+    let is_readable =
+        fs::metadata(own.join(KEY_FILE)).is_ok_and(|key| key.permissions().mode() & 0o777 == READABLE);
+    if is_readable && is_closed(dir) { READABLE } else { PRIVATE }
+}
+
+/// Issues a certificate into the holder's directory `own`.
+pub(super) fn write_holder(
+    issuer: &Issuer,
+    own: &Path,
+    holder: Holder<'_>,
+    expires_at: SystemTime,
+    key_mode: u32,
+) -> anyhow::Result<()> {
+    let issued = issuer
+        .issue(holder, expires_at)
+        .with_context(|| format!("could not make the certificate for {}", own.display()))?;
+    issuer
+        .write_directory(own, &issued, key_mode)
+        .with_context(|| format!("could not write {}", own.display()))?;
+    if key_mode == READABLE {
+        fs::set_permissions(own, Permissions::from_mode(0o755))?; // whatever the umask is
+    }
     Ok(())
 }
 
@@ -150,8 +196,7 @@ fn check_names(brokers: &[(u32, &str)], args: &GenerateCerts) -> anyhow::Result<
 fn issuer(dir: &Path, lines: &mut Vec<String>) -> anyhow::Result<Issuer> {
     let (certificate, key) = (dir.join(CA_FILE), dir.join(CA_KEY_FILE));
     if certificate.exists() || key.exists() {
-        let own = KeyPair { certificate: read_certificates_pem(&certificate)?, key: read_key_pem(&key)? };
-        return Issuer::load(own).with_context(|| format!("the CA in {} cannot be used", dir.display()));
+        return load_issuer(dir, CA_KEY_FILE);
     }
     let issuer = Issuer::generate()?;
     write_new(&key, &issuer.key_pair().key, PRIVATE)?;
@@ -162,6 +207,14 @@ fn issuer(dir: &Path, lines: &mut Vec<String>) -> anyhow::Result<Issuer> {
         key.display()
     ));
     Ok(issuer)
+}
+
+/// The CA in the directory whose key is in the file `key_file`.
+pub(super) fn load_issuer(dir: &Path, key_file: &str) -> anyhow::Result<Issuer> {
+    let certificate = read_certificates_pem(&dir.join(CA_FILE))?;
+    let key = read_key_pem(&dir.join(key_file))?;
+    Issuer::load(KeyPair { certificate, key })
+        .with_context(|| format!("the CA in {} cannot be used", dir.display()))
 }
 
 /// Brokers accept only certificates with the name that their own has, so a CA can be copied to serve another cluster.

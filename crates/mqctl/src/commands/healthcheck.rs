@@ -24,7 +24,9 @@ pub(super) async fn run(globals: &Globals, output: Output, timeout: Duration) ->
                 globals.say(&format!("{endpoint} is ready"));
                 continue;
             }
-            Ok(Ok(_)) => format!("{endpoint} answers, but is catching up or stopping, or is cut off or hung"),
+            Ok(Ok(_)) => format!(
+                "{endpoint} answers, but is catching up, stopping, cut off, hung or unable to authenticate clients"
+            ),
             Ok(Err(error)) => error.to_string(),
             Err(_) => format!("no answer from {endpoint} within {} s", timeout.as_secs_f32()),
         };

@@ -7,6 +7,7 @@ mod backup_read;
 mod backup_restore;
 pub mod bench;
 mod bundle;
+mod ca_rotation;
 mod can_stop;
 mod certs;
 mod change;
@@ -27,6 +28,8 @@ mod half;
 mod healthcheck;
 mod key;
 mod log;
+mod log_names;
+mod log_records;
 mod log_repair;
 mod mirror;
 mod partition;
@@ -114,8 +117,12 @@ pub async fn run(cli: Cli, output: Output) -> anyhow::Result<Exit> {
         Command::Profile(Profile::Use(args)) => profile::use_from_now_on(&globals, args.name)?,
         Command::Profile(Profile::List(_)) => profile::list(output)?,
         Command::Profile(Profile::Delete(args)) => profile::delete(&globals, &args.name)?,
-        Command::Generate(Generate::Certs(args)) => certs::run(&globals, &args)?,
-        Command::Log(Log::Dump(args)) => return log::dump(&globals, output, &args),
+        Command::Generate(Generate::Certs(args)) => match args.rotate_ca {
+            Some(step) => ca_rotation::run(&globals, &args.dir, step)?,
+            None => certs::run(&globals, &args)?,
+        },
+        Command::Log(Log::Dump(args)) if args.records => return log_records::run(&globals, &args),
+        Command::Log(Log::Dump(args)) => return log::dump(&globals, output, &args.logs),
         Command::Log(Log::Verify(args)) => return log::verify(&globals, output, &args),
         Command::Log(Log::Repair(args)) => return log_repair::run(&globals, output, &args),
         Command::Mirror(args) => return mirror::run(&open().await?, &args).await,

@@ -280,8 +280,10 @@ async fn a_broker_that_hangs_is_given_up_after_the_time_asked_for() {
 #[tokio::test]
 async fn a_healthcheck_fails_while_the_broker_catches_up() {
     let mqctl = Cluster { catches_up: true, ..Cluster::default() }.start().await;
-    let expected =
-        format!("mqctl: {} answers, but is catching up or stopping, or is cut off or hung", mqctl.endpoint);
+    let expected = format!(
+        "mqctl: {} answers, but is catching up, stopping, cut off, hung or unable to authenticate clients",
+        mqctl.endpoint
+    );
     assert_eq!(mqctl.fails(10, "healthcheck --timeout 1m").await, expected);
 }
 
