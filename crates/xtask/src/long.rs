@@ -60,12 +60,16 @@ enum Step {
     Chaos,
     /// The real client of each port, under each fault that stays.
     Pauses,
+    /// Each kind of damage to each kind of file, followed by the advice that mq prints.
+    Damage,
     /// Transactions of librdkafka and Kafka's Java client, through 100 broker kills.
     Transactions,
     /// Old and new clients with their defaults, also through proxies.
     Versions,
     /// Backups and a tiered topic with Azure's emulator.
     Azurite,
+    /// A certificate renewal, a CA rotation and a rolling restart under load, with the OIDC provider down.
+    Maintenance,
     /// Ordinary and hostile workloads in memory cgroups.
     Container,
     /// An hour in which topics, groups and connections come and go. It runs only if it is named.
@@ -174,9 +178,11 @@ impl Long {
         match step {
             Step::Chaos => chaos::faults(metadata, 100 * self.minutes() / FULL_MINUTES),
             Step::Pauses => chaos::ignored(metadata, "half_alive::pauses::"),
+            Step::Damage => chaos::ignored(metadata, "damaged_files::"),
             Step::Transactions => steps::run_clients(metadata, "kafka", &["kills"]),
             Step::Versions => chaos::ignored(metadata, "everyday::versions::"),
             Step::Azurite => chaos::ignored(metadata, "everyday::azurite::"),
+            Step::Maintenance => chaos::ignored(metadata, "security::maintenance::"),
             Step::Container => chaos::ignored(metadata, "_a_container"),
             Step::Churn => chaos::ignored(metadata, "everyday::churn::"),
             Step::Upgrade => chaos::upgrade(metadata),

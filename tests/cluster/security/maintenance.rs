@@ -129,6 +129,7 @@ fn local(cluster: &Cluster, broker: usize, line: &str) -> Output {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "keeps three brokers under load: cargo xtask long --only maintenance"]
 async fn no_client_fails_in_a_renewal_a_ca_rotation_and_a_rolling_restart_without_the_provider() {
     let (dir, key) = (scratch(), SigningKey::new("today"));
     let provider = ProviderServer::start(&key);

@@ -68,7 +68,6 @@ const LONG_TESTS: &[&str] = &[
     "mq-tests/cluster/namesakes::",
     "mq-tests/cluster/read_conformance::",
     "mq-tests/cluster/replay::",
-    "mq-tests/cluster/security::maintenance::",
     "mq-tests/cluster/security::migration::",
     "mq-tests/cluster/security::mirror::",
     "mq-tests/release/archive::",
