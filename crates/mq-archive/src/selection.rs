@@ -4,6 +4,7 @@ use crate::cluster::{OPERATIONS_COUNT_MAX, each};
 use crate::{Archive, ArchiveError, Summary};
 use mq_model::image::{Backup, BackupId};
 use mq_types::store::Store;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -147,6 +148,30 @@ impl Selection {
                 of_archives.iter().filter_map(|of_one| of_one.last()),
             )),
         }
+    }
+
+    /// Chooses the backup that is restored into the cluster whose archive is `own_id`.
+    ///
+    /// A time, a name or a number must not decide between clusters: where the intended cluster has no such backup, that of
+    /// another would be restored unnoticed.
+    ///
+    /// # Errors
+    /// As for [`Selection::choose`]; or the backup is another cluster's, which is neither named nor alone in the store.
+    pub fn choose_to_restore(
+        &self,
+        all: Vec<Found>,
+        purpose: Purpose<'_>,
+        own_id: &str,
+    ) -> Result<Found, ArchiveError> {
+        let ids = all.iter().map(|it| &it.archive.id).filter(|id| id.starts_with(&self.archive_id));
+        let archives_count = BTreeSet::from_iter(ids).len();
+
+        let found = self.choose(all, purpose)?;
+        if archives_count > 1 && found.archive.id != own_id {
+            let why = "only a backup of another cluster matches; to restore it, name its archive";
+            return Err(ambiguous(why, [&found]));
+        }
+        Ok(found)
     }
 
     fn matches(&self, backup: &Backup) -> bool {

@@ -53,3 +53,27 @@ fn the_newest_backup_is_taken_unless_another_is_sensible_too() {
         assert_eq!(chosen(all, backup, at_ms, purpose), expected, "{backup:?} at {at_ms:?} for {purpose:?}");
     }
 }
+
+#[test]
+fn no_time_or_number_leads_a_restore_to_a_cluster_that_is_not_named() {
+    let shared = [found("ours", 1, 30), found("theirs", 7, 20)];
+    for preferred_id in [None, Some("ours")] {
+        for (all, own_id, backup, at_ms, archive_id, expected) in [
+            (&shared[..], "ours", "", Some(25), "", None),
+            (&shared, "ours", "7", None, "", None),
+            (&shared, "", "7", None, "", None),
+            (&shared, "ours", "1", None, "", Some("ours")),
+            (&shared, "ours", "", Some(25), "th", Some("theirs")),
+            (&shared[1..], "", "", None, "", Some("theirs")),
+        ] {
+            let selection = Selection { backup: backup.to_owned(), at_ms, archive_id: archive_id.to_owned() };
+            let chosen =
+                selection.choose_to_restore(all.to_vec(), Purpose { preferred_id, needs_all: true }, own_id);
+            assert_eq!(
+                chosen.ok().map(|it| it.archive.id).as_deref(),
+                expected,
+                "{selection:?} into {own_id:?}"
+            );
+        }
+    }
+}

@@ -86,8 +86,8 @@ impl BackupCalls<'_> {
         let all = self.list().await?;
         let catalog = self.catalog();
         let preferred_id = (!topic.is_empty()).then_some(catalog.archive_id.as_str());
-        let found =
-            selection.choose(all, Purpose { preferred_id, needs_all: !skips_damage }).map_err(refused)?;
+        let purpose = Purpose { preferred_id, needs_all: !skips_damage };
+        let found = selection.choose_to_restore(all, purpose, &catalog.archive_id).map_err(refused)?;
 
         let new_name = if new_name.is_empty() { topic.clone() } else { new_name };
         if !new_name.is_empty() {
