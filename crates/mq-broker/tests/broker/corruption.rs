@@ -298,3 +298,26 @@ async fn after_a_clean_stop_a_shortened_log_is_not_taken_for_a_torn_write() {
     assert_eq!(findings(&broker), ["Error LOST_REPLICA orders/0"]);
     broker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_scrub_that_restarts_interrupt_after_each_segment_reaches_a_later_one() {
+    // Each step reads a whole segment, and is followed by a pause of a second.
+    const SLOW: ScrubOptions = ScrubOptions { bytes_per_second: 100_000, interval_ms: 1 };
+    const RESTARTS_MAX_COUNT: usize = 8;
+    let broker = start_scrubbing(new_broker(), OFF).await;
+    filled(&broker).await;
+    let mut stopped = broker.stop().await;
+    flip_bit(stopped.files(), b"record 10").await;
+
+    let file = stopped.files().join("scrub.progress");
+    for _ in 0..RESTARTS_MAX_COUNT {
+        let before = fs::read(&file).unwrap_or_default();
+        let broker = start_scrubbing(stopped, SLOW).await;
+        wait_until("the progress is saved", || fs::read(&file).unwrap_or_default() != before).await;
+        if metric(&broker, "mq_log_corrupt_frames_total") > 0.0 {
+            return;
+        }
+        stopped = broker.kill().await;
+    }
+    panic!("the scrub does not reach the corrupt segment");
+}

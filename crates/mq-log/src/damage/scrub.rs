@@ -85,11 +85,41 @@ struct ScrubPass {
     log_ended: bool,
 }
 
+/// How far a pass has come, in terms that stay valid over a restart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ScrubProgress {
+    /// The log that is being read. Those with lower ids are verified.
+    pub quorum: QuorumId,
+    /// The replica that holds the log.
+    pub replica: ReplicaId,
+    /// The first segment that is not verified to its end.
+    pub segment: SegmentNumber,
+}
+
+impl ScrubProgress {
+    /// The file in the data directory in which a broker keeps its progress.
+    pub const FILE_NAME: &str = "scrub.progress";
+}
+
 impl Scrubber {
     /// Schedules the first pass. `None`: the options turn the scrub off.
     pub fn new(options: ScrubOptions, now_ms: u64) -> Option<Scrubber> {
         let ready_ms = now_ms.saturating_add(options.interval_ms.min(FIRST_PASS_DELAY_MS_MAX));
         (options.bytes_per_second > 0).then_some(Scrubber { options, pass: None, ready_ms })
+    }
+
+    /// Makes the first pass continue one that a restart has interrupted.
+    pub fn resume(&mut self, ScrubProgress { quorum, replica, segment }: ScrubProgress) {
+        assert!(self.pass.is_none(), "a pass is under way");
+        let from = ScrubCursor { replica, segment_cursor: SegmentCursor::at_start(segment) };
+        self.pass =
+            Some(ScrubPass { began_ms: self.ready_ms, log: Some((quorum, Some(from))), log_ended: false });
+    }
+
+    /// Where the pass would resume after a restart. `None`: no log is being read.
+    pub fn progress(&self) -> Option<ScrubProgress> {
+        let (quorum, from) = self.pass.as_ref()?.log?;
+        from.map(|from| ScrubProgress { quorum, replica: from.replica, segment: from.segment_cursor.segment })
     }
 
     /// The next step. `log_after` returns the first quorum after the given one that has a log, or the first of all

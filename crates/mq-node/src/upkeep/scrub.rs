@@ -2,10 +2,13 @@
 //!
 //! `mq-log` decides what is read next and when. `corrupt_ranges` and the engine deal with what is found.
 
+mod progress_file;
+
 use crate::local::Local;
 use crate::replicas::Replicas;
 use mq_log::{ReadError, ScrubCursor, ScrubOptions, ScrubStep, Scrubber};
 use mq_types::QuorumId;
+use progress_file::ProgressFile;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -15,6 +18,11 @@ pub(crate) async fn run(local: Arc<Local>, options: ScrubOptions) {
     let started_at = Instant::now();
     let now_ms = || u64::try_from(started_at.elapsed().as_millis()).expect("a process lives no 2^64 ms");
     let Some(mut scrubber) = Scrubber::new(options, now_ms()) else { return };
+    let mut progress_file = ProgressFile::new(&local.corrupt_ranges.data_dir);
+    if let Some(progress) = progress_file.load().await {
+        scrubber.resume(progress);
+    }
+
     while !stopping.is_cancelled() {
         let now = now_ms();
         match scrubber.next(now, |before| views.log_after(before)) {
@@ -28,8 +36,12 @@ pub(crate) async fn run(local: Arc<Local>, options: ScrubOptions) {
                 // Without a result, the runtime is shutting down.
                 let Ok((read_bytes, next)) = tokio::task::spawn_blocking(read).await else { return };
                 scrubber.finish_read(now_ms(), read_bytes, next);
+                if let Some(progress) = scrubber.progress() {
+                    stopping.run_until_cancelled(progress_file.save(now_ms(), progress)).await;
+                }
             }
             ScrubStep::PassEnded { took_ms } => {
+                progress_file.clear().await;
                 // The time is for people only, so a wrong wall clock does no harm.
                 let ended = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
                 metrics.scrub_passes.inc();
