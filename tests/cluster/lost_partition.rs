@@ -66,7 +66,8 @@ fn bring_back(cluster: &mut Cluster, dir: &Path) -> String {
     cluster.start(1);
     let dump = advice(cluster, "log dump");
     let dumped = stdout(&mqctl(&dump));
-    fs::rename(&dump["log dump ".len()..], dir.join("looked-at")).expect("it is writable");
+    fs::rename(dump.split(' ').nth(2).expect("it names a path"), dir.join("looked-at"))
+        .expect("it is writable");
     wait_until_healthy(cluster);
     dumped
 }
@@ -92,7 +93,7 @@ fn a_partition_goes_on_from_its_surviving_replica() {
     until_done(&mut cluster, &format!("{command} --yes"));
     stdout(&run(&cluster, "produce t new"));
 
-    assert!(!bring_back(&mut cluster, dir.path()).is_empty());
+    assert!(bring_back(&mut cluster, dir.path()).contains(r#""value":"kept""#));
     assert_eq!(stdout(&run(&cluster, "consume t -o start:end")), "kept\nnew\n");
 }
 

@@ -14,8 +14,8 @@ use mq_model::controller::{Reply, Request};
 use mq_model::image::Image;
 use mq_model::wire::DecodeError;
 use mq_types::append_times::CLOCK_SKEW_MS_MAX;
-use mq_types::persist::{Snapshot, TrimPoint};
-use mq_types::{BrokerId, EntryKind, EntryMeta, Index, Term, TopicId};
+use mq_types::persist::{RecoveredReplica, Snapshot, TrimPoint};
+use mq_types::{Body, BrokerId, EntryKind, EntryMeta, Index, Term, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -102,6 +102,18 @@ impl Controller {
             pending: BTreeMap::new(),
             trash_proposed_at_ms: BTreeMap::new(),
         })
+    }
+
+    /// The image at the end of a stopped broker's log, for offline tools. Commands beyond the stored commit index count too,
+    /// because they may have been acknowledged. `None`: the snapshot is missing or cannot be decoded.
+    pub fn newest_image(found: &RecoveredReplica) -> Option<Arc<Image>> {
+        let mut controller = Controller::recover(found.snapshot.as_ref()?, Options::default()).ok()?;
+        for entry in &found.tail {
+            if let Some(Body::Command(command)) = &entry.body {
+                controller.apply(&entry.meta, command);
+            }
+        }
+        Some(controller.image)
     }
 
     /// The image as of the last applied entry.

@@ -320,8 +320,8 @@ Upgrade all brokers first, one at a time. Until the level is raised, each can be
 pub(crate) const LOG_DUMP: &str = "\
 Examples:
   mqctl log dump ./mq-data
-  mqctl log dump ./mq-data --quorum 1024
-  mqctl log dump ./mq-data -o json";
+  mqctl log dump ./mq-data --quorum 1024 -o json
+  mqctl log dump ./mq-data --records --topic orders | mqctl produce orders -f json";
 
 pub(crate) const LOG_VERIFY: &str = "\
 Examples:

@@ -10,9 +10,9 @@ use crate::output::OutputArgs;
 /// The logs of a stopped broker.
 #[derive(Debug, Subcommand)]
 pub enum Log {
-    /// Print every entry of the logs
+    /// Print every entry of the logs, or their records
     #[command(after_help = examples::LOG_DUMP)]
-    Dump(LogDirectory),
+    Dump(LogDump),
     /// Check every byte; exit with 10 if anything is wrong
     #[command(after_help = examples::LOG_VERIFY)]
     Verify(LogDirectory),
@@ -32,6 +32,25 @@ pub struct LogDirectory {
     pub quorum: Option<u64>,
     #[command(flatten)]
     pub output: OutputArgs,
+}
+
+/// `log dump`.
+#[derive(Debug, Args)]
+pub struct LogDump {
+    #[command(flatten)]
+    pub logs: LogDirectory,
+    /// Print all intact records, also those after damage, in the format that produce -f json reads
+    #[arg(long)]
+    pub records: bool,
+    /// Only the records of this topic
+    #[arg(long, requires = "records")]
+    pub topic: Option<String>,
+    /// Only the records from this offset on
+    #[arg(long, value_name = "OFFSET", requires = "records")]
+    pub from_offset: Option<u64>,
+    /// Include the records of transactions whose outcome is not in the log
+    #[arg(long, requires = "records")]
+    pub undecided: bool,
 }
 
 /// `log repair`.

@@ -64,6 +64,7 @@ const TABLE: &[(u8, &str, Imports)] = &[
             "mq-archive",
             "mq-store",
             "mq-client",
+            "mq-controller",
             "mq-kafka-wire",
             "mq-log",
             "mq-notation",

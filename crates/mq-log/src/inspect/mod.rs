@@ -3,19 +3,24 @@
 //! A torn end, which a crash may leave after the last acknowledged entry, is reported as [`Item::Torn`]. Everything
 //! that no crash explains is a [`Finding`].
 
+mod salvage;
 mod segment_check;
+
+pub use salvage::{Salvage, Salvaged};
 
 use crate::disk::Disk;
 use crate::format::paths::{self, ReplicaFile};
 use crate::format::snapshot;
 use crate::format::state_record::ReplicaState;
 use crate::journal::Redo;
+use crate::log::segment::segment_path;
 use crate::recovery::state_recovery::{self, FoundState, Purpose};
 use crate::recovery::{OpenError, replica_directories};
 use mq_types::batch::BatchError;
 use mq_types::persist::{Membership, ReplicaHealth, TrimPoint, Vote};
 use mq_types::{EntryMeta, Index, Offset, Position, QuorumId, ReplicaId, SegmentNumber, Term};
 use segment_check::{Expected, SegmentCheck};
+use std::collections::BTreeSet;
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -179,12 +184,17 @@ pub enum Problem {
          may be the only copy of its log"
     )]
     StateUnknown,
-    /// A journal is missing, or both tables of one of its blocks are damaged.
+    /// A journal is missing, or lacks a block that was durable.
     #[error(
-        "the journal is missing or unreadable here: the next start abandons the replicas of its shard, since any of them \
-         may lack its newest entries"
+        "the journal is missing or unreadable here, so the logs that used it may lack their newest entries; `mqctl log \
+         repair --dry-run` lists them"
     )]
     JournalUnknown,
+    /// The replica's files verify, but a broker has found earlier that they are incomplete.
+    #[error(
+        "this replica is marked as lost, and may lack acknowledged entries; see `mqctl log repair --dry-run`"
+    )]
+    MarkedLost,
     /// There are replicas, but no complete set of state files.
     #[error("there is no complete set of state files: the broker will not start")]
     StateMissing,
@@ -242,10 +252,7 @@ pub fn inspect_replica<D: Disk>(
     path: &Path,
     sink: &mut dyn FnMut(Item),
 ) -> io::Result<Summary> {
-    // This is how an operator reads a log whose state files are lost, so it must work without them.
-    let state = state_recovery::salvage(disk, Purpose::Inspection).ok().flatten();
-    let redo = state.and_then(|mut state| Redo::read(disk, &mut state.found, Purpose::Inspection).ok());
-    inspect(&redo.unwrap_or_default().preview(disk).within(replica_dir), path, sink)
+    inspect(&Salvage::new(disk).disk.within(replica_dir), path, sink)
 }
 
 /// An inspection in progress.
@@ -284,8 +291,10 @@ impl<D: Disk> Inspection<'_, D> {
             Ok(redo) => redo,
             Err(error) => return self.report_open_error(error),
         };
-        for (file, position) in &redo.unknown {
-            self.report_file(file, *position, Problem::JournalUnknown);
+        let mut explained = BTreeSet::new();
+        for damage in &redo.damage {
+            self.report_file(&damage.file, damage.position.unwrap_or(0), Problem::JournalUnknown);
+            explained.extend(damage.quorums.iter().copied());
         }
         for (file, position) in &found.bad_copies {
             self.report_file(file, *position, Problem::BadStateCopy);
@@ -296,12 +305,13 @@ impl<D: Disk> Inspection<'_, D> {
 
         let disk = redo.preview(self.disk);
         let mut replayed = Inspection { disk: &disk, sink: self.sink, summary: self.summary };
-        replayed.check_replicas(&found);
+        replayed.check_replicas(&found, &explained);
         self.summary = replayed.summary;
         Ok(())
     }
 
-    fn check_replicas(&mut self, found: &FoundState) {
+    /// `explained` has the logs for whose loss a finding about a journal accounts.
+    fn check_replicas(&mut self, found: &FoundState, explained: &BTreeSet<QuorumId>) {
         for state in found.replicas.values() {
             self.emit(Item::Replica {
                 quorum: state.quorum,
@@ -313,8 +323,23 @@ impl<D: Disk> Inspection<'_, D> {
                 start: state.start,
                 membership: state.membership.clone(),
             });
-            if state.health != ReplicaHealth::Deleted {
-                self.check_replica(state, found);
+            if state.health == ReplicaHealth::Deleted {
+                continue;
+            }
+            let findings_before = self.summary.findings;
+            let last_term = self.check_replica(state, found);
+
+            // The mark of a lost tail stays in the record after an entry of a later term has ended the doubt.
+            let lacks_tail = state.lost_tail_term.is_some_and(|lost| last_term <= Some(lost));
+            let is_lost = matches!(state.health, ReplicaHealth::Lost(_)) || lacks_tail;
+            if is_lost && self.summary.findings == findings_before && !explained.contains(&state.quorum) {
+                let newest = state.segments.last().expect("a record lists at least one segment");
+                let dir = paths::replica_dir(state.quorum, state.replica);
+                self.report_file(
+                    &segment_path(&dir, newest.first_index, newest.number),
+                    0,
+                    Problem::MarkedLost,
+                );
             }
         }
     }
@@ -338,8 +363,8 @@ impl<D: Disk> Inspection<'_, D> {
         Ok(())
     }
 
-    /// Inspects the files that a replica's state record lists.
-    fn check_replica(&mut self, state: &ReplicaState, found: &FoundState) {
+    /// Inspects the files that a replica's state record lists. Returns the term of the last entry, if that is readable.
+    fn check_replica(&mut self, state: &ReplicaState, found: &FoundState) -> Option<Term> {
         let dir = paths::replica_dir(state.quorum, state.replica);
         let mut previous = None;
         for (number, listed) in state.segments.iter().enumerate() {
@@ -365,6 +390,7 @@ impl<D: Disk> Inspection<'_, D> {
         if let Some(index) = state.snapshot_index {
             self.check_snapshot(&dir, state.quorum, state.replica, index);
         }
+        previous.map(|last| last.term)
     }
 
     fn check_snapshot(&mut self, dir: &Path, quorum: QuorumId, replica: ReplicaId, index: Index) {
@@ -377,26 +403,11 @@ impl<D: Disk> Inspection<'_, D> {
         }
     }
 
-    /// Inspects a replica's directory without its state record. The file names tell which segments belong to the log:
-    /// a segment cuts off everything from its first index on in segments with lower numbers.
+    /// Inspects a replica's directory without its state record.
     fn check_replica_directory(&mut self, dir: &Path) -> io::Result<()> {
         let files: Vec<_> =
             self.disk.list(dir)?.iter().filter_map(|entry| ReplicaFile::parse(&entry.name)).collect();
-        let mut segments: Vec<_> = files
-            .iter()
-            .filter_map(|file| match file {
-                ReplicaFile::Segment { first_index, number } => Some((*number, *first_index)),
-                _ => None,
-            })
-            .collect();
-        // Of two generations of a segment, the newer one may not be complete.
-        segments.sort_unstable_by_key(|(number, _)| (number.sequence(), number.generation()));
-        segments.dedup_by_key(|(number, _)| number.sequence());
-        let mut chain: Vec<(SegmentNumber, Index)> = Vec::new();
-        for segment in segments {
-            chain.retain(|(_, first_index)| *first_index < segment.1);
-            chain.push(segment);
-        }
+        let chain = segment_chain(&files);
         let mut previous = None;
         for (at, (number, first_index)) in chain.iter().enumerate() {
             let next_first_index = chain.get(at + 1).map(|(_, first_index)| *first_index);
@@ -412,6 +423,27 @@ impl<D: Disk> Inspection<'_, D> {
         }
         Ok(())
     }
+}
+
+/// The segments of a log with their first indexes, as the file names alone tell them: a segment cuts off everything from its
+/// first index on in segments with lower numbers.
+fn segment_chain(files: &[ReplicaFile]) -> Vec<(SegmentNumber, Index)> {
+    let mut segments: Vec<_> = files
+        .iter()
+        .filter_map(|file| match file {
+            ReplicaFile::Segment { first_index, number } => Some((*number, *first_index)),
+            _ => None,
+        })
+        .collect();
+    // Of two generations of a segment, the newer one may not be complete.
+    segments.sort_unstable_by_key(|(number, _)| (number.sequence(), number.generation()));
+    segments.dedup_by_key(|(number, _)| number.sequence());
+    let mut chain: Vec<(SegmentNumber, Index)> = Vec::new();
+    for segment in segments {
+        chain.retain(|(_, first_index)| *first_index < segment.1);
+        chain.push(segment);
+    }
+    chain
 }
 
 fn problem_of(error: &io::Error) -> Problem {

@@ -8,6 +8,7 @@ use crate::format::segment_header::{self, BadSegmentHeader, SegmentHeader};
 use crate::format::sparse_index::{self, POINT_BYTES, Point};
 use crate::read::walk::{Depth, Frame, Step, Walker};
 use crate::recovery::torn_end::scan_tail;
+use crate::recovery::torn_write::has_sector_of_zeros;
 use mq_types::{Body, Index, Position, QuorumId, ReplicaId};
 use std::collections::BTreeMap;
 use std::io;
@@ -218,9 +219,8 @@ impl<'a, 'b, D: Disk> SegmentCheck<'a, 'b, D> {
         problem: Problem,
     ) -> io::Result<()> {
         let tail = scan_tail(file, seed, position, last.index)?;
-        let is_newest = self.expected.end_position.is_none() && self.expected.next_first_index.is_none();
         let known = self.expected.known_durable.map(|known| known.max(tail.synced));
-        let is_torn = is_newest
+        let is_torn = self.is_newest()
             && !tail.is_corrupt
             && (tail.all_zeros || known.is_some())
             && known.is_none_or(|known| known <= last.index);
@@ -237,6 +237,19 @@ impl<'a, 'b, D: Disk> SegmentCheck<'a, 'b, D> {
             self.report(position, Some(last), problem);
         }
         Ok(())
+    }
+
+    fn is_newest(&self) -> bool {
+        self.expected.end_position.is_none() && self.expected.next_first_index.is_none()
+    }
+
+    /// Reports an invalid part of the index, unless a crash explains it: the newest segment's index is written without syncs.
+    fn report_unless_torn(&mut self, index: &[u8], position: u64, len_bytes: usize) {
+        let part = index.get(position as usize..position as usize + len_bytes);
+        let is_torn = self.is_newest() && part.is_none_or(|part| has_sector_of_zeros(part, position));
+        if !is_torn {
+            self.inspection.report_file(&self.index_path(), position, Problem::BadIndexPoint);
+        }
     }
 
     fn index_path(&self) -> PathBuf {
@@ -264,18 +277,18 @@ impl<'a, 'b, D: Disk> SegmentCheck<'a, 'b, D> {
             }
         };
         if bytes.get(..sparse_index::HEADER_BYTES) != Some(&sparse_index::encode_header(&header.salt)[..]) {
-            self.inspection.report_file(&path, 0, Problem::BadIndexPoint);
+            self.report_unless_torn(&bytes, 0, sparse_index::HEADER_BYTES);
             return BTreeMap::new();
         }
         let mut points = BTreeMap::new();
-        for (number, bytes) in bytes[sparse_index::HEADER_BYTES..].chunks(POINT_BYTES).enumerate() {
-            match Point::decode(bytes, seed) {
+        for (number, point) in bytes[sparse_index::HEADER_BYTES..].chunks(POINT_BYTES).enumerate() {
+            match Point::decode(point, seed) {
                 Some(point) => {
                     points.insert(point.position, (number as u64, point));
                 }
                 None => {
                     let position = sparse_index::point_position(number as u64);
-                    self.inspection.report_file(&path, position, Problem::BadIndexPoint);
+                    self.report_unless_torn(&bytes, position, POINT_BYTES);
                 }
             }
         }

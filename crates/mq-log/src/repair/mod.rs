@@ -20,16 +20,16 @@ pub(crate) mod state;
 
 pub use notes::{CUTS_DIRECTORY, forget_cuts, note_cuts, noted_cuts};
 
-use crate::Options;
 use crate::disk::Disk;
-use crate::format::paths;
+use crate::format::paths::{self, ReplicaFile};
 use crate::format::state_record::ReplicaState;
 use crate::journal::{Redo, ReplayedDisk};
 use crate::recovery::replica_recovery::examine;
 use crate::recovery::state_recovery::{self, FoundState, Purpose};
-use crate::recovery::{OpenError, open_state, prepare, replica_directories};
+use crate::recovery::{OpenError, header_recovery, open_state, prepare, replica_directories};
+use crate::{JournalDamage, Options};
 use cut::CutPoint;
-use mq_types::persist::{LostReason, ReplicaHealth};
+use mq_types::persist::{LostReason, RecoveredReplica, ReplicaHealth};
 use mq_types::{Index, Offset, Position, QuorumId, ReplicaId, Term};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -40,6 +40,8 @@ use std::path::{Path, PathBuf};
 pub struct Plan {
     /// The repair of the state files. `None`: they are good.
     pub state: Option<StatePlan>,
+    /// The journals whose damage may have cost entries.
+    pub journals: Vec<JournalDamage>,
     /// Every replica that is not sound once the state files are repaired.
     pub replicas: Vec<ReplicaPlan>,
 }
@@ -81,6 +83,8 @@ pub struct ReplicaPlan {
     pub replica: ReplicaId,
     /// Why the replica is not sound.
     pub health: ReplicaHealth,
+    /// The segments and the snapshot that the replica's state lists, and that do not exist.
+    pub missing_files: Vec<PathBuf>,
     /// What a repair does.
     pub action: RepairAction,
 }
@@ -158,28 +162,35 @@ pub enum Refusal {
     )]
     DamagedBelowEnd,
     /// The quorum has other members.
-    #[error("other replicas hold this log: it is served from there, and nothing is truncated here")]
+    #[error(
+        "other replicas hold this log, and nothing is truncated here: start the broker. If most replicas are lost, `mqctl \
+         cluster health` then shows how to continue from the longest copy"
+    )]
     OtherMembers,
     /// The replica holds the cluster's metadata.
     #[error(
         "it holds the cluster's metadata: after truncation, ids could be reused, and new topics would find old records. \
-         Keep the data directory, and restore its files from a copy. If other brokers serve all its partitions, move the \
-         directory away instead; `mqctl log dump` still prints what can be read"
+         Keep the data directory, and restore its files from a copy. Without a copy, move the directory away and \
+         start again; `mqctl log dump DIR --records` prints the records that no other broker has"
     )]
     Metadata,
     /// The replica is a coordinator, and a cut would leave it without the snapshot that its log builds on.
     #[error(
         "it holds consumer groups, and their snapshot is corrupt or lies beyond the damage. Restore its files from a copy, \
-         or run `mqd recover`, which recreates these groups without offsets"
+         or start the broker and run `mqctl partition recover TOPIC/N --give-up`, which recreates these groups without offsets. \
+         Below cluster level 3, use `mqd recover`"
     )]
     GroupsWithoutSnapshot,
     /// The replica's directory does not exist.
-    #[error("its directory is missing: put it back")]
+    #[error(
+        "its directory is missing: put it back. If it is permanently lost, start the broker and run `mqctl partition recover \
+         TOPIC/N --give-up`"
+    )]
     DirectoryMissing,
     /// The replica may have forgotten a vote or an acknowledgement, which no cut can bring back.
     #[error(
         "this replica may have forgotten a vote or an acknowledgement, which truncation cannot restore. What is known to \
-         be committed stays readable"
+         be committed stays readable. To continue from this copy, start the broker and run `mqctl partition recover TOPIC/N`"
     )]
     UncertainPromises,
 }
@@ -196,9 +207,8 @@ pub enum RepairError {
     /// No complete set of state files has a readable first block, so the replicas' state is unknown.
     #[error(
         "the state of this broker's replicas is unknown: {} has no complete set of state files whose first block, \
-         which lists every replica, is good in either copy. Keep the data directory: `mqctl log dump` on a \
-         directory below quorums/ still prints its records. If other brokers serve all its partitions, move it away \
-         and start again",
+         which lists every replica, is good in either copy. Keep the data directory: move it away and start \
+         again. `mqctl log dump DIR --records` prints the records that no other broker has",
         .state.display()
     )]
     StateUnrecoverable {
@@ -226,6 +236,12 @@ struct StateForRepair {
     unlisted: BTreeSet<(QuorumId, ReplicaId)>,
 }
 
+/// A disk with what its journals hold, and what is wrong with those.
+struct Replayed<D> {
+    disk: ReplayedDisk<D>,
+    damage: Vec<JournalDamage>,
+}
+
 /// Plans a repair of the data directory at the disk's root. Changes nothing.
 pub fn plan<D: Disk>(disk: &D) -> Result<Plan, RepairError> {
     let present = match replica_directories(disk) {
@@ -239,10 +255,32 @@ pub fn plan<D: Disk>(disk: &D) -> Result<Plan, RepairError> {
     let mut replicas = Vec::new();
     for state in found.state.replicas.values() {
         if state.health != ReplicaHealth::Deleted {
-            replicas.extend(plan_replica(&replayed, state, found.state.recorded_of(state), &options)?);
+            replicas.extend(plan_replica(&replayed.disk, state, found.state.recorded_of(state), &options)?);
         }
     }
-    Ok(Plan { state: found.plan, replicas })
+    let journals = replayed.damage.into_iter().filter(|damage| !damage.quorums.is_empty()).collect();
+    Ok(Plan { state: found.plan, journals, replicas })
+}
+
+/// The replicas of the wanted quorums as [`crate::open`] would find them, but without the batches that rebuild a partition's
+/// producers. Changes nothing.
+pub fn preview<D: Disk>(
+    disk: &D,
+    is_wanted: fn(QuorumId) -> bool,
+) -> Result<Vec<RecoveredReplica>, RepairError> {
+    let (StateForRepair { state, .. }, replayed) =
+        read_state(disk, &replica_directories(disk)?, Purpose::Inspection)?;
+    let options = Options::new(state.shards.max(1), [0; 32]);
+
+    let mut replicas = Vec::new();
+    for record in state.replicas.values() {
+        if record.health != ReplicaHealth::Deleted && is_wanted(record.quorum) {
+            let recorded = state.recorded_of(record);
+            let found = examine(&replayed.disk, record.clone(), recorded, &options, Purpose::Inspection)?;
+            replicas.push(found.describe());
+        }
+    }
+    Ok(replicas)
 }
 
 /// Carries out a plan, and returns the health of every replica. A replica that has changed since the plan was made is
@@ -286,7 +324,7 @@ fn read_state<D: Disk>(
     disk: &D,
     present: &BTreeSet<(QuorumId, ReplicaId)>,
     purpose: Purpose,
-) -> Result<(StateForRepair, ReplayedDisk<D>), RepairError> {
+) -> Result<(StateForRepair, Replayed<D>), RepairError> {
     match state_recovery::read(disk, present.len(), purpose) {
         Ok(mut state) => {
             let replayed = replay(disk, &mut state, purpose)?;
@@ -301,20 +339,21 @@ fn read_state<D: Disk>(
     };
     let replayed = replay(disk, &mut salvaged.found, purpose)?;
     let judged = match purpose {
-        Purpose::Inspection => state::judge_replicas(&replayed, salvaged, present, purpose)?,
+        Purpose::Inspection => state::judge_replicas(&replayed.disk, salvaged, present, purpose)?,
         _ => state::judge_replicas(disk, salvaged, present, purpose)?,
     };
     Ok((judged, replayed))
 }
 
 /// Replays the journals; for an inspection only in memory.
-fn replay<D: Disk>(disk: &D, state: &mut FoundState, purpose: Purpose) -> Result<ReplayedDisk<D>, OpenError> {
+fn replay<D: Disk>(disk: &D, state: &mut FoundState, purpose: Purpose) -> Result<Replayed<D>, OpenError> {
     let redo = Redo::read(disk, state, purpose)?;
+    let damage = redo.damage.clone();
     if purpose == Purpose::Inspection {
-        return Ok(redo.preview(disk));
+        return Ok(Replayed { disk: redo.preview(disk), damage });
     }
     redo.apply(disk)?;
-    Ok(Redo::default().preview(disk))
+    Ok(Replayed { disk: Redo::default().preview(disk), damage })
 }
 
 /// Plans the repair of one replica. `None`: nothing is wrong with it.
@@ -352,7 +391,24 @@ fn plan_replica<D: Disk>(
             }
         }
     };
-    Ok(Some(ReplicaPlan { quorum: state.quorum, replica: state.replica, health, action }))
+    let missing_files = missing_files(disk, &dir, state)?;
+    Ok(Some(ReplicaPlan { quorum: state.quorum, replica: state.replica, health, missing_files, action }))
+}
+
+fn missing_files<D: Disk>(disk: &D, dir: &Path, state: &ReplicaState) -> Result<Vec<PathBuf>, OpenError> {
+    let segments = state
+        .segments
+        .iter()
+        .map(|it| ReplicaFile::Segment { first_index: it.first_index, number: it.number });
+    let snapshot = state.snapshot_index.map(|index| ReplicaFile::Snapshot { index });
+
+    let mut missing = Vec::new();
+    for path in segments.chain(snapshot).map(|file| dir.join(file.name())) {
+        if header_recovery::open(disk, &path)?.is_none() {
+            missing.push(path);
+        }
+    }
+    Ok(missing)
 }
 
 /// Why a lost replica cannot be cut. `None`: it can.
@@ -375,10 +431,10 @@ fn refusal<D: Disk>(
     };
     Ok(if !state.is_sole_member() {
         Some(Refusal::OtherMembers)
-    } else if !is_of_bytes {
-        Some(Refusal::UncertainPromises)
     } else if state.quorum == QuorumId::CONTROLLER {
         Some(Refusal::Metadata)
+    } else if !is_of_bytes {
+        Some(Refusal::UncertainPromises)
     } else if !is_there {
         Some(Refusal::DirectoryMissing)
     } else {

@@ -7,6 +7,7 @@ mod fixture;
 mod format_1;
 #[path = "../fixture/old_format.rs"]
 mod old_format;
+mod offline_tools;
 mod operations;
 mod scenario;
 mod states;

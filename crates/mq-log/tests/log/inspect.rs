@@ -3,9 +3,9 @@
 use crate::fixture::*;
 use crate::sized_log::*;
 use mq_log::disk::Disk;
-use mq_log::inspect::{Finding, Item, Problem, Summary, inspect};
+use mq_log::inspect::{Finding, Item, Problem, Salvage, Salvaged, Summary, inspect};
 use mq_log::{MemDisk, OsDisk};
-use mq_types::persist::{ReplicaWrite, Snapshot, Trim, TrimPoint};
+use mq_types::persist::{LostReason, ReplicaHealth, ReplicaWrite, Snapshot, Trim, TrimPoint};
 use mq_types::{Index, Offset, Position};
 use std::path::Path;
 
@@ -252,4 +252,36 @@ fn a_torn_state_file_is_listed_and_a_missing_state_directory_is_a_finding() {
     assert_eq!(log.items("")[0], Item::Torn { file: file.to_owned(), position, len_bytes: 10 });
     log.disk.rename(Path::new("state"), Path::new("elsewhere")).expect("it exists");
     assert_eq!(log.problems(""), [(0, Problem::StateMissing)]);
+}
+
+#[test]
+fn a_replica_that_is_marked_as_lost_is_a_finding_although_its_files_verify() {
+    let mut log = SizedLog::of(&[1_000]);
+    log.change(|write| write.health = Some(ReplicaHealth::Lost(LostReason::CorruptEnd)));
+    assert_eq!(log.problems(""), [(0, Problem::MarkedLost)]);
+}
+
+#[test]
+fn an_empty_index_is_a_finding_only_if_its_segment_is_sealed() {
+    let log = SizedLog::four_segments();
+    log.damage(&segment(11, 4).with_extension("idx"), Vec::clear);
+    assert_eq!(log.problems(""), []);
+    log.damage(&first_index_file(), Vec::clear);
+    assert_eq!(log.problems(""), [(0, Problem::BadIndexPoint)]);
+}
+
+#[test]
+fn a_salvage_reads_past_a_corrupt_frame_a_missing_segment_and_a_zeroed_header() {
+    let log = SizedLog::four_segments();
+    log.damage_frame(3);
+    log.remove(&segment(5, 2));
+    log.damage(&segment(8, 3), |bytes| bytes[..100].fill(0));
+    state_copies().into_iter().for_each(|copy| log.remove(copy));
+
+    let mut found = Vec::new();
+    Salvage::new(&log.disk).read(&partition_dir(), &mut |salvaged| match salvaged {
+        Salvaged::Batch(meta, _) => found.push(meta.index.to_string()),
+        other => found.push(format!("{other:?}")),
+    });
+    assert_eq!(found.join(" "), "2 Hole 4 Hole 8 9 10 11 12 13");
 }

@@ -14,9 +14,11 @@ pub(super) fn findings(node: &Node, image: &Image) -> Vec<Finding> {
     let (broker, data_dir) = (node.meta.broker_id, node.local.corrupt_ranges.data_dir.as_path());
     let finding = |kept: KeptReplica| {
         let subject = partition_name(image, kept.quorum).unwrap_or_else(|| broker_subject(broker));
+        let records = if kept.quorum.is_partition() { " --records" } else { "" };
         let message = format!(
             "an earlier replica on broker {broker} had diverged from its leader or was abandoned, and may hold data that \
-             exists nowhere else. `mqctl log dump {}` prints it; afterwards, move that directory out of the data directory",
+             exists nowhere else. `mqctl log dump {}{records}` prints it; afterwards, move \
+             that directory out of the data directory",
             data_dir.join(kept.path).display()
         );
         Finding::new(Severity::Warning, FindingCode::QuarantinedReplica, subject, message)

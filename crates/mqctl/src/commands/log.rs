@@ -82,7 +82,11 @@ pub(super) fn entry_count(number: u64) -> String {
 ///
 /// # Errors
 /// The logs cannot be read, or there are none: a mistyped path must not look like a clean log.
-fn inspect_log(args: &LogDirectory, quiet: bool, mut sink: impl FnMut(Item)) -> anyhow::Result<Summary> {
+pub(super) fn inspect_log(
+    args: &LogDirectory,
+    quiet: bool,
+    mut sink: impl FnMut(Item),
+) -> anyhow::Result<Summary> {
     let dir = &args.dir;
     let metadata = metadata(dir)?;
     let (root, path) = match (metadata.is_dir(), dir.file_name()) {
@@ -144,11 +148,13 @@ fn quorum_of(item: &Item) -> Option<u64> {
         Item::Entry { file, .. }
         | Item::Gap { file, .. }
         | Item::Torn { file, .. }
-        | Item::Finding(Finding { file, .. }) => {
-            let directory = file.parent()?.file_name()?.to_str()?;
-            directory.split_once('-')?.0.parse().ok()
-        }
+        | Item::Finding(Finding { file, .. }) => quorum_of_directory(file.parent()?),
     }
+}
+
+/// The quorum whose replica a directory holds, judged by its name.
+pub(super) fn quorum_of_directory(directory: &Path) -> Option<u64> {
+    directory.file_name()?.to_str()?.split_once('-')?.0.parse().ok()
 }
 
 fn write_item(out: &mut impl Write, output: Output, dir: &Path, item: Item) -> io::Result<()> {
@@ -214,7 +220,7 @@ fn write_item(out: &mut impl Write, output: Output, dir: &Path, item: Item) -> i
     }
 }
 
-fn finding_line(dir: &Path, finding: &Finding) -> String {
+pub(super) fn finding_line(dir: &Path, finding: &Finding) -> String {
     let index = finding.index.map(|index| format!(", index {index}")).unwrap_or_default();
     let offset = finding.offset.map(|offset| format!(", offset {offset}")).unwrap_or_default();
     let file = dir_file(dir, &finding.file);

@@ -16,7 +16,10 @@ use mq_log::{
 use mq_types::persist::{LostReason, ReplicaHealth};
 use serde_json::{Value, json};
 
-use super::log::{entry_count, metadata, standing};
+use super::{
+    log::{entry_count, metadata, standing},
+    log_names::{self, Names},
+};
 use crate::{
     cli::{Globals, log::LogRepair},
     exit::Exit,
@@ -59,7 +62,7 @@ pub(super) fn run(globals: &Globals, output: Output, args: &LogRepair) -> anyhow
     let refused = plan.replicas.len() - cuts.len();
     let is_of_use = plan.state.is_some() || !cuts.is_empty();
     if !output.is_json() {
-        output.print(&(), |_| describe_plan(dir, &plan))?;
+        output.print(&(), |_| describe_plan(dir, &plan, &log_names::read(dir)))?;
     }
     if args.dry_run || !is_of_use {
         output.print_json(&plan_json(dir, &plan, false))?;
@@ -153,7 +156,7 @@ fn question(dir: &Path, plan: &Plan) -> String {
     format!("In {}: {}?", dir.display(), parts.join(", and "))
 }
 
-fn describe_plan(dir: &Path, plan: &Plan) -> String {
+fn describe_plan(dir: &Path, plan: &Plan, names: &Names) -> String {
     let mut lines = Vec::new();
     if let Some(state) = &plan.state {
         for [a, b] in &state.files {
@@ -171,9 +174,21 @@ fn describe_plan(dir: &Path, plan: &Plan) -> String {
             lines.push(format!("quorum {quorum}, replica {replica}: {}", describe_verdict(*verdict)));
         }
     }
+    lines.extend(plan.journals.iter().map(|damage| format!("in {}, {damage}", dir.display())));
     for replica in &plan.replicas {
         let (quorum, id) = (replica.quorum, replica.replica);
-        lines.push(format!("quorum {quorum}, replica {id}: {}", describe_health(replica.health)));
+        let name =
+            names.get(&quorum).map_or_else(String::new, |it| format!(" ({}/{})", it.topic, it.partition));
+        lines.push(format!("quorum {quorum}, replica {id}{name}: {}", describe_health(replica.health)));
+        for file in &replica.missing_files {
+            lines.push(format!(
+                "  missing: {}; if you have this file, put it back first",
+                dir.join(file).display()
+            ));
+        }
+        if plan.journals.iter().any(|damage| damage.quorums.contains(&quorum)) {
+            lines.push("  missing: any entries that were only in the journal".to_owned());
+        }
         match &replica.action {
             RepairAction::Cut(cut) => lines.extend(describe_cut(dir, replica, cut)),
             RepairAction::Refused(refusal) => lines.push(format!("  not repaired: {refusal}")),
@@ -192,7 +207,7 @@ fn describe_cut(dir: &Path, replica: &ReplicaPlan, cut: &Cut) -> Vec<String> {
     )];
     let (last, end) = (cut.loss.last_index, cut.loss.end_offset);
     lines.push(match cut.lost_entries() {
-        0 => "  lost: nothing, as far as is known".to_owned(),
+        0 => "  lost: unknown; any entries that were acknowledged after that have left no trace".to_owned(),
         entries => {
             let offsets = match cut.lost_records() {
                 0 if replica.quorum.is_coordinator() => {
@@ -218,6 +233,14 @@ fn describe_cut(dir: &Path, replica: &ReplicaPlan, cut: &Cut) -> Vec<String> {
         lines.push(
             "  the groups of this coordinator revert to their offsets at the truncation point".to_owned(),
         );
+    } else {
+        lines.push(format!(
+            "  before the repair, save any intact records after the cut: `mqctl log dump {} --quorum {} --records \
+             --from-offset {}`",
+            dir.display(),
+            replica.quorum,
+            cut.next_offset,
+        ));
     }
     if cut.drops_snapshot {
         lines.push("  lost: the snapshot, which is corrupt or belongs to a lost entry".to_owned());
@@ -297,11 +320,16 @@ fn plan_json(dir: &Path, plan: &Plan, repaired: bool) -> Value {
             "replica": replica.replica.0,
             "health": format!("{:?}", replica.health),
             "standing": standing(replica.health),
+            "missing_files": replica.missing_files.iter().map(|file| dir.join(file)).collect::<Vec<_>>(),
             "cut": cut,
             "refused": refused,
         })
     });
-    json!({ "repaired": repaired, "state": state, "replicas": replicas.collect::<Vec<_>>() })
+    let journals = Vec::from_iter(plan.journals.iter().map(|damage| {
+        let quorums = Vec::from_iter(damage.quorums.iter().map(|quorum| quorum.0));
+        json!({ "file": dir.join(&damage.file), "position": damage.position, "quorums": quorums })
+    }));
+    json!({ "repaired": repaired, "state": state, "journals": journals, "replicas": replicas.collect::<Vec<_>>() })
 }
 
 fn cut_json(dir: &Path, cut: &Cut) -> Value {

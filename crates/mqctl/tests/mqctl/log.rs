@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use serde_json::{Value, json};
 
 use crate::{
-    broker::scratch,
+    broker::{broker_after, scratch},
     data_directory::{SEGMENT, directory, directory_of, flip_a_byte, mqctl_in},
     program::{assert_fields, json_of, outcome, rows, text},
 };
@@ -90,4 +90,27 @@ fn a_directory_in_use_is_read_with_a_warning() {
     let warning = "a broker is using .: what it writes meanwhile may look damaged\n";
     assert_eq!(text(&mqctl_in(&dir, "log dump .").stderr), warning);
     assert_eq!(text(&mqctl_in(&dir, "log dump . -q").stderr), "");
+}
+
+#[tokio::test]
+async fn dumped_records_are_those_that_a_consumer_gets_and_can_be_produced_again() {
+    let (mqctl, broker) =
+        broker_after(&["topic create t -p 2", "topic create other", "produce other x"]).await;
+    let records = r#"{"partition":1,"value":"trimmed"}
+        {"partition":1,"key_hex":"ff00","value":null,"timestamp_ms":7,"headers":[{"key":"h","value_hex":"80"}]}
+        {"partition":1,"key":"","value":"two\nlines"}"#;
+    assert!(mqctl.run_with_input("produce t -f json -z zstd", records).await.status.success());
+    mqctl.ok("topic trim t --partition 1 --to 1 --yes").await;
+    let consumed = mqctl.ok("consume t -o start:end -f json").await;
+    let stopped = broker.stop().await;
+
+    let dump = format!("log dump {} --records --topic t", stopped.files().display());
+    let dumped = mqctl.ok(&dump).await;
+    assert_eq!(dumped, consumed);
+    assert_eq!(mqctl.ok(&format!("{dump} --from-offset 2")).await.lines().count(), 1);
+    assert!(mqctl.fails(1, &format!("{dump}ypo")).await.contains("typo"));
+
+    let (mqctl, _broker) = broker_after(&["topic create t -p 2", "produce t -p 1 first"]).await;
+    assert!(mqctl.run_with_input("produce t -f json", dumped).await.status.success());
+    assert!(mqctl.ok("consume t -o start:end -f json").await.ends_with(&consumed));
 }

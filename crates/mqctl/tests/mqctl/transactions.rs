@@ -198,3 +198,25 @@ async fn an_abort_in_one_partition_as_kafkas_tools_send_it_does_not_split_the_tr
     session.transactions().end("job", producer, true, false).await.expect_err("it is fenced");
     assert_eq!(scene.values().await, ["", ""]);
 }
+
+#[tokio::test]
+async fn a_dump_never_has_aborted_records_and_undecided_ones_only_on_request() {
+    let scene = Scene::start().await;
+    for (id, commits) in [("aborted", false), ("committed", true)] {
+        let producer = scene.begin(id).await;
+        scene.session.transactions().end(id, producer, commits, false).await.expect("it is open");
+    }
+    assert_eq!(scene.values().await, ["committed\n", "committed\n"]);
+    scene.begin("open").await;
+    let Scene { broker, session, mqctl } = scene;
+    drop(session);
+    let stopped = broker.stop().await;
+
+    let dump = format!("log dump {} --quorum 1024 --records", stopped.files().display());
+    let values = |lines: String| {
+        Vec::from_iter(lines.lines().map(|line| line.parse::<Value>().expect("it is JSON")["value"].clone()))
+    };
+    assert_eq!(values(mqctl.ok(&dump).await), ["committed"]);
+    assert!(mqctl.says(&dump).await.contains("left out 1 record"));
+    assert_eq!(values(mqctl.ok(&format!("{dump} --undecided")).await), ["committed", "open"]);
+}

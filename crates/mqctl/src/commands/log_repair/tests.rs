@@ -8,7 +8,7 @@ use mq_types::{
     persist::{LostReason, ReplicaHealth},
 };
 
-use super::{describe_plan, question};
+use super::{Names, describe_plan, question};
 
 /// A cut after index 5 and before offset 40, of a log that went on to this index and this offset.
 fn cut(last_index: u64, end_offset: u64, synced: u64) -> Cut {
@@ -29,9 +29,10 @@ fn cutting(cuts: impl IntoIterator<Item = Cut>) -> Plan {
         quorum: QuorumId(1024),
         replica: ReplicaId(7),
         health: ReplicaHealth::Lost(LostReason::CorruptEnd),
+        missing_files: Vec::new(),
         action: RepairAction::Cut(cut),
     };
-    Plan { state: None, replicas: cuts.into_iter().map(replica).collect() }
+    Plan { state: None, journals: Vec::new(), replicas: cuts.into_iter().map(replica).collect() }
 }
 
 fn recovering_the_state(plan: Plan) -> Plan {
@@ -68,18 +69,23 @@ fn a_cut_is_described_with_what_is_lost_and_what_is_kept() {
         ),
         (
             Cut { drops_snapshot: true, quarantined_files: vec!["b.seg".into()], ..cut(5, 40, 5) },
-            "nothing, as far as is known\n  lost: the snapshot, which is corrupt or belongs to a lost entry\n  kept: 1 \
+            "unknown; any entries that were acknowledged after that have left no trace\
+             \n  lost: the snapshot, which is corrupt or belongs to a lost entry\n  kept: 1 \
              file that the log no longer lists, in d/quarantine/1024-7",
         ),
     ] {
-        assert_eq!(describe_plan(Path::new("d"), &cutting([cut])), format!("{head}\n  lost: {lost}"));
+        let advice = "\n  before the repair, save any intact records after the cut: `mqctl log dump d --quorum 1024 \
+                      --records --from-offset 40`";
+        let described = describe_plan(Path::new("d"), &cutting([cut]), &Names::new());
+        let (before, after) = described.split_once(advice).expect("it says how to save records");
+        assert_eq!(format!("{before}{after}"), format!("{head}\n  lost: {lost}"));
     }
 }
 
 #[test]
 fn a_recovered_state_is_described_with_what_becomes_of_each_replica() {
     assert_eq!(
-        describe_plan(Path::new("d"), &recovering_the_state(cutting([]))),
+        describe_plan(Path::new("d"), &recovering_the_state(cutting([])), &Names::new()),
         "state: d/1.a and d/1.b are corrupt at the same place; what can be read is written to new files, and the old \
          ones are moved to d/quarantine\nquorum 1024, replica 7: stays in use: its newest state is known"
     );
