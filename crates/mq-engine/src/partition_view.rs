@@ -39,8 +39,8 @@ pub struct PartitionView {
     /// The members in order of their ids, at most a tick old. Empty if this replica does not know them: it is new, or
     /// lost.
     pub members: Arc<[MemberView]>,
-    /// Where the log ends, for the choice of a survivor. `None`: the replica is lost, or it votes and knows a leader, so
-    /// that appends need not change the view.
+    /// Where the log ends, for the choice of a survivor. `None`: the replica has no usable log, or it votes and knows a
+    /// leader, so that appends need not change the view.
     pub log_end: Option<LogEnd>,
     /// Whether the replica knows all producers, outcomes of transactions and queues. Not sent to other brokers.
     pub completeness: Completeness,

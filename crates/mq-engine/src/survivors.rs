@@ -1,10 +1,11 @@
 //! Decides from the replicas' own views whether a partition has lost its majority, and what is left of it.
 
 use crate::{LogEnd, PartitionView};
+use mq_model::Feature;
 use mq_model::controller::RecoverPartition;
 use mq_model::image::{Image, PartitionInfo, ReplicaInfo, ReportedHealth};
 use mq_types::persist::ReplicaHealth;
-use mq_types::{BrokerId, Offset, ReplicaId};
+use mq_types::{BrokerId, Level, Offset, ReplicaId};
 use std::collections::BTreeMap;
 
 /// Why a partition needs no recovery.
@@ -46,6 +47,10 @@ pub struct Survivors {
     pub request: RecoverPartition,
     /// The end of the log that stays; 0 if none does.
     pub next_offset: Offset,
+    /// Whether the survivor is itself lost.
+    pub is_lost: bool,
+    /// Whether the survivor takes records only after `mqctl log repair` has cut its log.
+    pub needs_repair: bool,
     /// All other replicas.
     pub given_up: Vec<(ReplicaId, GivenUp)>,
 }
@@ -54,7 +59,11 @@ pub struct Survivors {
 pub type Answers<'view> = BTreeMap<BrokerId, Option<&'view PartitionView>>;
 
 impl Survivors {
-    /// Chooses the replica with the longest log among those that work.
+    /// The choice of a lost replica, which an older broker would never make the only member.
+    pub const FROM_LOST: Feature =
+        Feature { name: "a recovery from a lost replica", level: Level::FOURTEENTH };
+
+    /// Chooses the replica with the longest log. The readable part of a lost replica counts too.
     ///
     /// # Errors
     /// The partition has a leader, or can elect one.
@@ -88,6 +97,12 @@ impl Survivors {
         if answering * 2 > voters.len() {
             return Err(HasMajority::Voters { answering, voters: voters.len() });
         }
+
+        let is_candidate = |view: &&PartitionView| {
+            is_lost(view) && view.log_end.is_some() && image.has(Survivors::FROM_LOST)
+        };
+        let lost = listed().filter_map(|info| view_of(info.replica)).filter(is_candidate);
+        let best = least_loss(partition, &Vec::from_iter(views.iter().copied().chain(lost)));
         let survivor = best.map(|(view, _)| view.replica);
         let silent = assignment.ids().map(ReplicaId::broker).filter(|broker| !answers.contains_key(broker));
         let request = RecoverPartition {
@@ -103,8 +118,30 @@ impl Survivors {
         Ok(Survivors {
             request,
             next_offset: best.map_or(Offset(0), |(_, end)| end.next_offset),
+            is_lost: best.is_some_and(|(view, _)| is_lost(view)),
+            needs_repair: best.is_some_and(|(view, _)| needs_repair(view)),
             given_up: given_up.map(|info| (info.replica, fate(info))).collect(),
         })
+    }
+
+    /// Gives up the survivor too, if no replica works: an operator may prefer an empty partition to a repair.
+    pub fn give_up_if_all_lost(&mut self) {
+        if !self.is_lost || self.given_up.iter().any(|(_, why)| *why == GivenUp::Shorter) {
+            return;
+        }
+        let survivor = self.request.survivor.take().expect("a survivor is lost");
+        self.given_up.push((ReplicaId(survivor), GivenUp::Lost { high_watermark: self.next_offset }));
+        self.request.cut_offset = 0;
+        self.next_offset = Offset(0);
+        self.is_lost = false;
+        self.needs_repair = false;
+    }
+
+    /// Whether a lost replica is given up that has more committed records than are kept.
+    pub fn abandons_records(&self) -> bool {
+        let has_more =
+            |why| matches!(why, GivenUp::Lost { high_watermark } if high_watermark > self.next_offset);
+        self.given_up.iter().any(|(_, why)| has_more(*why))
     }
 }
 
@@ -112,7 +149,7 @@ impl Survivors {
 fn fate(image: &Image, info: &ReplicaInfo, has_answered: bool, view: Option<&PartitionView>) -> GivenUp {
     let directory = image.brokers.get(&info.replica.broker()).map(|broker| broker.directory);
     let is_lost = match view {
-        Some(view) => matches!(view.health, ReplicaHealth::Lost(_)),
+        Some(view) => is_lost(view),
         None => info.health == ReportedHealth::Lost,
     };
     if !has_answered {
@@ -124,10 +161,34 @@ fn fate(image: &Image, info: &ReplicaInfo, has_answered: bool, view: Option<&Par
     }
 }
 
+fn is_lost(view: &PartitionView) -> bool {
+    matches!(view.health, ReplicaHealth::Lost(_))
+}
+
+/// A replica that has lost only its tail is still a Raft member, and takes over like a sound one.
+fn needs_repair(view: &PartitionView) -> bool {
+    is_lost(view) && view.members.is_empty()
+}
+
+/// The longest log. A repair costs a restart, so a replica that needs one must have more records than all others.
+fn least_loss<'view>(
+    partition: &PartitionInfo,
+    views: &[&'view PartitionView],
+) -> Option<(&'view PartitionView, LogEnd)> {
+    let ready = longest(&Vec::from_iter(views.iter().copied().filter(|view| !needs_repair(view))));
+    let (view, end) = longest(views)?;
+    let has_more = if partition.quorum.is_coordinator() {
+        ready.is_none_or(|(_, ready_end)| end > ready_end)
+    } else {
+        end.next_offset > ready.map_or(view.log_start, |(_, ready_end)| ready_end.next_offset)
+    };
+    if has_more { Some((view, end)) } else { ready }
+}
+
 /// Without a majority, the log with the newest term may lack records that another replica knows to be committed.
 fn longest<'view>(views: &[&'view PartitionView]) -> Option<(&'view PartitionView, LogEnd)> {
     let committed = views.iter().map(|view| view.high_watermark).max()?;
-    let with_log = views.iter().filter(|view| !view.members.is_empty());
+    let with_log = views.iter().filter(|view| is_lost(view) || !view.members.is_empty());
     with_log
         .filter_map(|view| Some((*view, view.log_end?)))
         .max_by_key(|(view, end)| (end.next_offset >= committed, *end, view.health == ReplicaHealth::Sound))

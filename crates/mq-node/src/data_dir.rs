@@ -18,6 +18,7 @@ pub(crate) mod flipped_byte;
 mod foreign_files;
 mod logs;
 pub(crate) mod lost_majority;
+mod read_only;
 mod small_files;
 
 pub use foreign_files::ConfiguredFiles;
@@ -48,7 +49,8 @@ const CLUSTER_ID_BYTES_MAX: usize = u8::MAX as usize;
 
 /// A broker that does not start cannot know whether its directory has the last copy of a partition.
 const MOVE_AWAY: &str = "Only if other brokers serve all its partitions, you can instead move the data directory \
-                         away, keep it, and start again";
+                         away, keep it, and start again. As a last resort, `mqctl log dump DIR --records` prints its \
+                         records for a new cluster";
 
 /// Why a data directory cannot be used. Nothing in it was changed.
 #[derive(Debug, thiserror::Error)]
@@ -262,16 +264,6 @@ impl DataDir {
         Ok(DataDir { path: path.to_owned(), meta, meta_file: Mutex::default(), _lock: lock })
     }
 
-    /// Locks the directory of whichever broker has used it.
-    pub(crate) fn open_existing(path: &Path) -> Result<DataDir, DataDirError> {
-        let file = path.join(META);
-        // Checked first, so that no `lock` is created in a directory that is not a broker's.
-        fs::metadata(&file).map_err(failed("read", &file))?;
-        let lock = lock(path)?;
-        let meta = read_meta(path)?;
-        Ok(DataDir { path: path.to_owned(), meta, meta_file: Mutex::default(), _lock: lock })
-    }
-
     /// Creates or replaces a small file, durably.
     pub(crate) fn write_file(&self, name: &str, bytes: &[u8]) -> Result<(), DataDirError> {
         replace_file(&self.path, name, bytes)
@@ -313,16 +305,9 @@ impl DataDir {
 
     /// Reads the file `roster`, and checks that this version supports the cluster's level.
     pub(crate) fn read_roster(&self) -> Result<Roster, DataDirError> {
-        let path = self.path.join(ROSTER);
-        let roster = match fs::read(&path) {
-            Ok(bytes) => decode_or_correct(&self.path, ROSTER, &bytes, decode_roster, Roster::encode)?,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Roster::default(),
-            Err(error) => return Err(failed("read", &path)(error)),
-        };
-        match roster.cluster_level.filter(|level| !Levels::SUPPORTED.contains(*level)) {
-            Some(level) => Err(DataDirError::OtherLevel { path: self.path.clone(), level }),
-            None => Ok(roster),
-        }
+        read_roster(&self.path, |bytes| {
+            decode_or_correct(&self.path, ROSTER, bytes, decode_roster, Roster::encode)
+        })
     }
 
     /// Replaces the file `roster`, durably.
@@ -362,11 +347,14 @@ fn lock(path: &Path) -> Result<File, DataDirError> {
     let file = path.join(LOCK);
     let mut options = OpenOptions::new();
     let lock = options.read(true).write(true).create(true).truncate(false).open(&file);
-    let lock = lock.map_err(failed("open", &file))?;
+    take_lock(path, lock.map_err(failed("open", &file))?)
+}
+
+fn take_lock(path: &Path, lock: File) -> Result<File, DataDirError> {
     match lock.try_lock() {
         Ok(()) => Ok(lock),
         Err(TryLockError::WouldBlock) => Err(DataDirError::Locked { path: path.to_owned() }),
-        Err(TryLockError::Error(error)) => Err(failed("lock", &file)(error)),
+        Err(TryLockError::Error(error)) => Err(failed("lock", &path.join(LOCK))(error)),
     }
 }
 
@@ -393,6 +381,22 @@ fn sync_directory(path: &Path) -> Result<(), DataDirError> {
 fn read_meta(path: &Path) -> Result<Meta, DataDirError> {
     let file = path.join(META);
     decode_or_correct(path, META, &fs::read(&file).map_err(failed("read", &file))?, decode, encode)
+}
+
+fn read_roster(
+    path: &Path,
+    decode: impl Fn(&[u8]) -> Result<Roster, DataDirError>,
+) -> Result<Roster, DataDirError> {
+    let file = path.join(ROSTER);
+    let roster = match fs::read(&file) {
+        Ok(bytes) => decode(&bytes)?,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Roster::default(),
+        Err(error) => return Err(failed("read", &file)(error)),
+    };
+    match roster.cluster_level.filter(|level| !Levels::SUPPORTED.contains(*level)) {
+        Some(level) => Err(DataDirError::OtherLevel { path: path.to_owned(), level }),
+        None => Ok(roster),
+    }
 }
 
 fn decode_roster(path: &Path, bytes: &[u8]) -> Result<Roster, DataDirError> {

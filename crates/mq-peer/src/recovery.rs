@@ -3,12 +3,14 @@
 //! The plan follows from the survivors' descriptions alone, so each of them computes the same one, without a network.
 //! In each partition the best surviving replica becomes the only voter, and the others its learners. From there the
 //! ordinary rules give the votes back, and add replicas when brokers join. The plan itself deletes no records.
+//!
+//! The best replica may be a lost one. Such a replica becomes the only member, so that `mqctl log repair` may cut it.
 
 use crate::wire::{SurvivingReplica, Survivor};
 use mq_controller::Controller;
 use mq_model::image::{Assignment, Cut, Image, ReplicaInfo, ReportedHealth, Topic};
 use mq_types::persist::{Membership, RecoveredReplica, ReplicaHealth};
-use mq_types::{Body, BrokerId, DirectoryId, Index, Offset, QuorumId, ReplicaId, Term};
+use mq_types::{BrokerId, DirectoryId, Index, Offset, QuorumId, ReplicaId, Term};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -26,7 +28,10 @@ pub enum PlanError {
     Twice(u32),
     #[error("brokers {0} and {1} belong to different clusters")]
     TwoClusters(u32, u32),
-    #[error("no survivor has the cluster's metadata; `mqctl log verify` says what is wrong with quorum 0")]
+    #[error(
+        "no survivor has the cluster's metadata; `mqctl log verify` says what is wrong with quorum 0, and `mqctl log dump DIR \
+         --records` prints the records for a new cluster"
+    )]
     NoMetadata,
 }
 
@@ -52,8 +57,10 @@ pub struct RecoveryPlan {
     pub given_up: Vec<BrokerId>,
     /// The partitions that may lack records.
     pub losses: Vec<Loss>,
-    /// The partitions of which a survivor has a corrupt copy, and that survivor.
-    pub corrupt: Vec<(String, BrokerId)>,
+    /// The partitions that continue from a lost replica once it is repaired, each with the broker of that replica.
+    pub to_repair: Vec<(String, BrokerId)>,
+    /// The replicas that the new cluster does not use, and whose files may hold data that it lacks.
+    pub to_quarantine: BTreeSet<ReplicaId>,
 }
 
 /// A replica, and the broker that holds it.
@@ -74,7 +81,8 @@ impl Survivor {
             }
         };
         if found.quorum == QuorumId::CONTROLLER && !is_lost && !lacks_snapshot {
-            self.image = newest_image(found).unwrap_or_default();
+            self.image =
+                Controller::newest_image(found).map(|image| image.encode().into()).unwrap_or_default();
         }
         let voters = found.membership.voters.iter().filter(|_| found.membership.voters_outgoing.is_empty());
         let replica = SurvivingReplica {
@@ -91,18 +99,6 @@ impl Survivor {
         };
         self.replicas.insert(found.quorum.0, replica);
     }
-}
-
-/// Commands beyond the stored commit index count too: they may have been acknowledged.
-fn newest_image(found: &RecoveredReplica) -> Option<Vec<u8>> {
-    let mut controller =
-        Controller::recover(found.snapshot.as_ref()?, mq_controller::Options::default()).ok()?;
-    for entry in &found.tail {
-        if let Some(Body::Command(command)) = &entry.body {
-            controller.apply(&entry.meta, command);
-        }
-    }
-    Some(controller.image().encode().into())
 }
 
 impl RecoveryPlan {
@@ -131,7 +127,8 @@ impl RecoveryPlan {
             members: BTreeMap::new(),
             given_up: Vec::new(),
             losses: Vec::new(),
-            corrupt: Vec::new(),
+            to_repair: Vec::new(),
+            to_quarantine: BTreeSet::new(),
         };
         plan.keep_brokers(&survivors);
         plan.assign_controller(&copies);
@@ -194,21 +191,28 @@ impl RecoveryPlan {
     ) -> Assignment {
         let mut copies = copies_of(survivors, quorum);
         self.image.replicas_to_delete.remove(&quorum);
-        let corrupt = copies.iter().filter(|(_, held)| held.is_lost || held.is_damaged);
-        self.corrupt.extend(corrupt.map(|(survivor, _)| (partition.clone(), BrokerId(survivor.broker))));
-        let Some((_, best)) = best(&copies) else {
+        let Some((holder, best)) = longest(&copies) else {
             self.losses.push(Loss { partition, quorum, next_offset: None });
-            self.image.replicas_to_delete.extend((!copies.is_empty()).then(|| (quorum, ids(&copies))));
+            self.to_quarantine.extend(ids(&copies));
             return self.begin_anew(BrokerId(survivors[quorum.0 as usize % survivors.len()].broker));
         };
-        let votes = copies.iter().filter(|(_, held)| !held.is_lost && best.voters.contains(&held.replica));
-        if votes.count() * 2 <= best.voters.len() {
-            self.losses.push(Loss { partition, quorum, next_offset: Some(Offset(best.next_offset)) });
+        let term = next_term(&copies);
+
+        if best.is_lost {
+            self.to_repair.push((partition.clone(), BrokerId(holder.broker)));
         }
+        if best.is_lost || !has_majority(best, &copies) {
+            self.losses.push(Loss { partition, quorum, next_offset: Some(Offset(best.next_offset)) });
+            // As a learner, a lost replica would be replaced, and the records beyond its damage deleted.
+            let unused = copies
+                .extract_if(.., |(_, held)| held.replica != best.replica && (held.is_lost || best.is_lost));
+            self.to_quarantine.extend(unused.map(|(_, held)| ReplicaId(held.replica)));
+        }
+
         copies.sort_by_key(|(_, held)| held.replica != best.replica);
         let (conf_index, voters, learners) = (Index(best.last_index), ids(&copies[..1]), ids(&copies[1..]));
         let membership = Membership { conf_index, voters, learners, ..Membership::default() };
-        self.members.insert(quorum, (next_term(&copies), membership));
+        self.members.insert(quorum, (term, membership));
         Assignment { replicas: copies.iter().map(accepted).collect(), ..Assignment::default() }
     }
 
@@ -220,7 +224,7 @@ impl RecoveryPlan {
             if !copies.is_empty() && self.image.assignment(quorum).is_none() {
                 let partition = format!("{}/{number}", Topic::COORDINATORS_NAME);
                 self.losses.push(Loss { partition, quorum, next_offset: None });
-                self.image.replicas_to_delete.insert(quorum, ids(&copies));
+                self.to_quarantine.extend(ids(&copies));
             }
         }
     }
@@ -229,7 +233,8 @@ impl RecoveryPlan {
     /// survivors may be copies, of which that of a coordinator was taken last.
     fn record_cuts(&mut self, survivors: &[&Survivor]) {
         if self.moves_groups_back() {
-            let end_of = |quorum| best(&copies_of(survivors, quorum)).map_or(0, |(_, held)| held.next_offset);
+            let end_of =
+                |quorum| longest(&copies_of(survivors, quorum)).map_or(0, |(_, held)| held.next_offset);
             let quorums = self.image.partitions().map(|(_, partition)| partition.quorum);
             let cuts = Vec::from_iter(quorums.map(|quorum| Cut::new(quorum, Offset(end_of(quorum)))));
             self.image.record_cuts(&cuts, self.image.revision);
@@ -256,6 +261,26 @@ fn ids(copies: &[Held<'_>]) -> Vec<ReplicaId> {
 
 fn copies_of<'a>(survivors: &[&'a Survivor], quorum: QuorumId) -> Vec<Held<'a>> {
     survivors.iter().filter_map(|survivor| Some((*survivor, survivor.replicas.get(&quorum.0)?))).collect()
+}
+
+/// Whether a majority of the voters that this replica knows survives, and has forgotten nothing.
+fn has_majority(replica: &SurvivingReplica, copies: &[Held<'_>]) -> bool {
+    let votes = copies.iter().filter(|(_, held)| !held.is_lost && replica.voters.contains(&held.replica));
+    votes.count() * 2 > replica.voters.len()
+}
+
+/// The [`best`] replica, unless a lost one continues its log with records that may have been acknowledged.
+fn longest<'a>(copies: &[Held<'a>]) -> Option<Held<'a>> {
+    let (holder, elected) = best(copies)?;
+    let end = |held: &SurvivingReplica| (term_at(held, held.last_index), held.last_index);
+    let has_more = |(_, held): &Held<'_>| {
+        let agrees =
+            term_at(held, elected.commit).is_none_or(|term| Some(term) == term_at(elected, elected.commit));
+        let is_longer = end(held) > end(elected) && held.next_offset > elected.next_offset;
+        let may_be_acknowledged = held.commit > elected.last_index || !has_majority(elected, copies);
+        held.is_lost && agrees && is_longer && may_be_acknowledged
+    };
+    best(&Vec::from_iter(copies.iter().copied().filter(has_more))).or(Some((holder, elected)))
 }
 
 /// The replica that would win an election among the survivors. A lost one counts only if there is no other, and stays

@@ -52,7 +52,8 @@ pub(crate) async fn run(flags: &Recover) -> anyhow::Result<()> {
              this cluster lacks. Restart the clients."
         }
     };
-    print(&format!("This broker now belongs to the new cluster {}. {next}\n", plan.image.cluster_id))
+    let repair = if plan.to_repair.is_empty() { "" } else { "Repair the logs that are listed above. " };
+    print(&format!("This broker now belongs to the new cluster {}. {repair}{next}\n", plan.image.cluster_id))
 }
 
 fn refusal(objections: &[Objection]) -> String {
@@ -82,10 +83,14 @@ fn account(plan: &RecoveryPlan) -> String {
             None => format!("  {}: no copy is left; it is recreated empty, at offset 0\n", loss.partition),
         };
     }
-    for (partition, broker) in &plan.corrupt {
+    for (partition, broker) in &plan.to_repair {
         text += &format!(
-            "  {partition}: the copy of broker {broker} is corrupt; try `mqctl log repair` there first\n"
+            "  {partition}: the longest copy, on broker {broker}, is corrupt or incomplete; after the recovery, run `mqctl \
+             log repair DATA_DIR` there\n"
         );
+    }
+    if !plan.to_quarantine.is_empty() {
+        text += "Replicas that the new cluster cannot use are kept in quarantine/.\n";
     }
     let losses = plan.losses.iter().filter(|loss| !loss.quorum.is_coordinator()).count();
     if losses > 0 && plan.image.coordinators_topic.is_some() {

@@ -5,6 +5,7 @@
 
 use super::ANY_PARTITION;
 use crate::diagnosis::survey::{QuorumState, ReplicaState, Survey};
+use mq_engine::Survivors;
 use mq_model::image::{Assignment, PartitionInfo, Recovery, ReportedHealth, Topic};
 use mq_node::health::{
     CONTROLLER, Finding, RECOVER, Severity, WITHOUT_CONTROLLER, WITHOUT_COORDINATOR, partition_subject,
@@ -144,10 +145,21 @@ impl Survey {
         if !self.image.has(Recovery::FEATURE) || !controller_works {
             return RECOVER.to_owned();
         }
-        let is_all_gone = self.survivors(partition).is_ok_and(|left| left.request.survivor.is_none());
-        let flag = if is_all_gone { " --give-up" } else { "" };
+
+        let (flag, then) = match self.survivors(partition) {
+            // Below level 14, only the offline recovery can continue from a lost replica.
+            Ok(left) if left.abandons_records() && !self.image.has(Survivors::FROM_LOST) => {
+                return RECOVER.to_owned();
+            }
+            Ok(left) if left.request.survivor.is_none() => (" --give-up", ""),
+            Ok(left) if left.needs_repair => {
+                ("", "; the longest copy then needs a repair, for which its broker must stop")
+            }
+            Ok(_) | Err(_) => ("", ""),
+        };
         format!(
-            "run `mqctl partition recover {ANY_PARTITION}{flag}`, which reports what may be lost before it changes anything"
+            "run `mqctl partition recover {ANY_PARTITION}{flag}`, which reports what may be lost before it changes \
+             anything{then}"
         )
     }
 
@@ -155,9 +167,15 @@ impl Survey {
     fn why_leaderless(&self, assignment: &Assignment, state: &QuorumState<'_>, recover: &str) -> String {
         let voters = || state.replicas.iter().filter(|replica| replica.is_voter);
         let needed = voters().count() / 2 + 1;
+        let all_answer = state.replicas.iter().all(|replica| self.reports.contains_key(&replica.id.broker()));
+        let first = if all_answer {
+            ""
+        } else {
+            ". First start the brokers that are down, which may have the longest copy"
+        };
         // The worst obstacle that must be overcome for a majority decides what to do.
         for (worst, advice) in [
-            (Obstacle::Lost, format!("the majority is lost permanently: {recover}")),
+            (Obstacle::Lost, format!("the majority is lost permanently: {recover}{first}")),
             (
                 Obstacle::OtherDirectory,
                 format!(
@@ -275,8 +293,10 @@ impl Survey {
 /// The cause and its cure, if a partition's only replica has lost the end of its log. Its broker alone has to stop.
 fn why_repair_is_enough(state: &QuorumState<'_>) -> Option<String> {
     let [only] = state.replicas.as_slice() else { return None };
+    // A survivor serves reads once it has stored that it is the only member. Before that, a repair would be refused.
+    let view = only.view.filter(|view| view.serving)?;
     let is_cut =
-        matches!(only.view?.health, ReplicaHealth::Lost(LostReason::CorruptEnd | LostReason::MissingSegment));
+        matches!(view.health, ReplicaHealth::Lost(LostReason::CorruptEnd | LostReason::MissingSegment));
     is_cut.then(|| {
         format!(
             "the only replica, on broker {}, has lost a part of its log; stop that broker, run `mqctl log repair DATA_DIR`, \

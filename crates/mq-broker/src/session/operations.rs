@@ -17,7 +17,7 @@ use std::sync::Arc;
 /// What the operator has agreed to.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RecoveryOptions {
-    /// That all records are given up. Required if no replica survives, and refused if one does.
+    /// That all records are given up. Required if no replica survives, and refused if one works.
     pub give_up: bool,
     /// That the survivor is on this broker; `None`: on any.
     pub expected_broker: Option<BrokerId>,
@@ -74,7 +74,7 @@ impl OperationCalls<'_> {
     ) -> Result<RecoveredPartition, Error> {
         self.client.require(Permission::cluster(Alter))?;
         let found = self.survivors(partition).await.and_then(|found| check(found, options));
-        let Survivors { request: recovery, next_offset, given_up } = self.client.count_if_error(found)?;
+        let Survivors { request: recovery, next_offset, given_up, .. } = self.client.count_if_error(found)?;
         let high_watermark = Offset(recovery.cut_offset);
         let request = Request::RecoverPartition { recovery, validate_only: options.validate_only };
         let audit = audit_metadata_change(self.client.node(), self.client.session(), &request);
@@ -99,8 +99,16 @@ impl OperationCalls<'_> {
 }
 
 /// Refuses what the operator has not agreed to.
-fn check(found: Survivors, options: RecoveryOptions) -> Result<Survivors, Error> {
+fn check(mut found: Survivors, options: RecoveryOptions) -> Result<Survivors, Error> {
+    if options.give_up {
+        found.give_up_if_all_lost();
+    }
     match found.request.survivor.map(|id| ReplicaId(id).broker()) {
+        None if !options.give_up && found.abandons_records() => Err(invalid(
+            "give_up",
+            "no replica survives intact, but lost ones still have records; `mqd recover` keeps the longest copy. To recreate \
+             the partition empty instead, set give_up (--give-up)",
+        )),
         None if !options.give_up => Err(invalid(
             "give_up",
             "no replica survives, so the partition can only be recreated empty; to confirm, set give_up (--give-up)"

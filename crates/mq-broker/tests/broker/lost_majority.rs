@@ -6,7 +6,10 @@ use crate::peers::{append, values, with_a_record};
 use crate::running::{client, wait_for_some};
 use mq_broker::SurvivingBroker;
 use mq_broker::groups::{FetchOffsets, Reply, Request};
-use mq_types::{Offset, QuorumId};
+use mq_log::quarantine::kept_replicas;
+use mq_log::{OsDisk, repair};
+use mq_types::persist::{LostReason, ReplicaHealth, ReplicaWrite};
+use mq_types::{BrokerId, Offset, QuorumId};
 use std::fs;
 
 fn losses(survivor: &SurvivingBroker) -> Vec<(String, Option<Offset>)> {
@@ -126,4 +129,42 @@ async fn a_survivor_moves_groups_back_to_its_end_and_begins_a_coordinator_withou
         let Ok(Reply::Offsets(found)) = fetched else { panic!("{fetched:?}") };
         assert_eq!(found.offsets.first().map(|found| found.position.offset), expected);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_copy_with_more_records_is_repaired_and_the_sound_one_is_kept_in_the_quarantine() {
+    let (mut cluster, quorum) = with_a_record().await;
+    cluster.stop(2).await;
+    append(&cluster, quorum, "b").await;
+    cluster.kill(3).await;
+    cluster.kill(1).await;
+
+    let disk = OsDisk::new(cluster.files(1));
+    let mut shard = mq_log::open(disk.clone(), mq_log::Options::new(1, [1; 32])).expect("it opens").remove(0);
+    let replica = shard.store.reader(quorum).expect("it is here").replica();
+    let health = Some(ReplicaHealth::Lost(LostReason::UnknownState));
+    shard
+        .store
+        .persist_round(vec![ReplicaWrite { health, ..ReplicaWrite::new(quorum, replica) }])
+        .expect("it works");
+    shard.store.close().expect("it works");
+
+    let open = |id, files| SurvivingBroker::open(&cluster.files(id), files).expect("it is stopped");
+    let files = [1, 2].map(|id| cluster.files(id).with_extension("survivor"));
+    for (id, file) in (1..).zip(&files) {
+        fs::write(file, open(id, &[]).describe()).expect("it is writable");
+    }
+    for id in [1, 2] {
+        let survivor = open(id, &files);
+        assert_eq!(survivor.plan().expect("there is one").to_repair, [("orders/0".to_owned(), BrokerId(1))]);
+        survivor.recover().expect("the disk works");
+    }
+    assert_eq!(kept_replicas(&OsDisk::new(cluster.files(2))).expect("it can be listed").len(), 1);
+    let plan = repair::plan(&disk).expect("it can be read");
+    repair::apply(disk, mq_log::Options::new(1, [2; 32]), &plan).expect("the disk works");
+
+    cluster.start(&[1, 2]).await;
+    cluster.wait_for_voters(quorum, 2).await;
+    append(&cluster, quorum, "c").await;
+    assert_eq!(values(&cluster, quorum).await, "abc");
 }

@@ -2,6 +2,7 @@
 
 use super::DesiredMembers;
 use super::status::ReplicaStatus;
+use crate::LogEnd;
 use crate::event::Event;
 use crate::machine::Machine;
 use crate::segments::Segments;
@@ -30,6 +31,13 @@ pub(super) enum Lifecycle {
     Deleted,
 }
 
+/// The readable log of a lost replica, from which its partition may be recovered.
+pub(super) struct Remains {
+    pub(super) end: LogEnd,
+    /// Whether this process has issued the write that makes the replica the only member.
+    pub(super) is_prepared: bool,
+}
+
 /// A replica without the parts that look after it.
 pub(super) struct Core {
     pub(super) quorum: QuorumId,
@@ -40,6 +48,7 @@ pub(super) struct Core {
     pub(super) is_sole_voter: bool,
     /// The Raft member; `None` while the replica is being created, and once it is lost or is being deleted.
     pub(super) member: Option<Member>,
+    pub(super) remains: Option<Box<Remains>>,
     pub(super) writes: Writes,
     pub(super) segments: Segments,
     pub(super) applied: Index,

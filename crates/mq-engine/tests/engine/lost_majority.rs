@@ -2,10 +2,14 @@
 
 use crate::brokers::Cluster;
 use mq_engine::{Event, GivenUp, HasMajority, PartitionView, PeerMessage, Survivors};
+use mq_log::inspect::{Item, inspect};
 use mq_log::quarantine::kept_replicas;
+use mq_log::{MemDisk, repair};
 use mq_model::api::{Acks, Outcome};
 use mq_model::controller::{RecoverPartition, Request};
-use mq_types::{Index, Offset, QuorumId, Term};
+use mq_types::persist::{LostReason, ReplicaHealth, ReplicaWrite};
+use mq_types::{Index, Level, Offset, QuorumId, Term};
+use std::path::Path;
 
 /// The positions of brokers 4 and 5.
 const GONE: [usize; 2] = [3, 4];
@@ -221,4 +225,96 @@ fn a_partition_without_a_replica_begins_again_in_a_later_term() {
     cluster.cut.clear();
     assert_whole(&mut cluster, quorum, 2, 1);
     GONE.into_iter().for_each(|at| assert_quarantined(&cluster, quorum, at));
+}
+
+/// Marks the replica on a stopped broker's disk as lost, and leaves it this many records.
+fn lose_replica(disk: &MemDisk, quorum: QuorumId, records: u64) {
+    let mut shard = mq_log::open(disk.clone(), mq_log::Options::new(1, [7; 32])).expect("it opens").remove(0);
+    let replica = shard.recovered.iter().find(|found| found.quorum == quorum).expect("it is here").replica;
+    let health = Some(ReplicaHealth::Lost(LostReason::UnknownState));
+    shard
+        .store
+        .persist_round(vec![ReplicaWrite { health, ..ReplicaWrite::new(quorum, replica) }])
+        .expect("it works");
+
+    let mut truncate = |item| match item {
+        Item::Entry { file, position, meta, .. } if meta.span > 0 && meta.base_offset == Offset(records) => {
+            disk.damage(&file, |bytes| bytes.truncate(position.0 as usize)).expect("it exists");
+        }
+        _ => {}
+    };
+    inspect(&disk.fork(), Path::new(""), &mut truncate).expect("it can be listed");
+}
+
+/// Three brokers that had five records. All replicas are lost, and have 2, 4 and 3 of them.
+fn with_all_lost(level: Level) -> (Cluster, QuorumId) {
+    let mut cluster = Cluster::at_level(3, level);
+    let quorum = cluster.create_topic(3);
+    cluster.pass(3_000);
+    for _ in 0..5 {
+        cluster.produce(quorum, 1);
+    }
+    cluster.pass(1_000);
+    for (at, records) in [2, 4, 3].into_iter().enumerate() {
+        cluster.restart(at, |disk| lose_replica(disk, quorum, records));
+    }
+    cluster.pass(10_000);
+    (cluster, quorum)
+}
+
+fn repair_log(disk: &MemDisk) {
+    let plan = repair::plan(disk).expect("it can be read");
+    let outcomes = repair::apply(disk.clone(), mq_log::Options::new(1, [8; 32]), &plan).expect("it works");
+    assert!(outcomes.iter().all(|outcome| outcome.health == ReplicaHealth::Sound), "{plan:?}");
+}
+
+#[test]
+fn a_partition_whose_replicas_are_all_lost_goes_on_from_the_longest_after_a_repair() {
+    let (mut cluster, quorum) = with_all_lost(Level::FOURTEENTH);
+    let left = survivors(&cluster, quorum).unwrap();
+    assert_eq!((left.next_offset, left.needs_repair), (Offset(4), true));
+    request(&mut cluster, left.request).unwrap();
+    cluster.pass(2_000);
+    [0, 2].into_iter().for_each(|at| assert_quarantined(&cluster, quorum, at));
+
+    cluster.restart(1, repair_log);
+    assert_whole(&mut cluster, quorum, 3, 4);
+    assert_eq!(cluster.produce(quorum, 1), Offset(5));
+
+    // The metadata still names the survivor, which must not make itself the only member again.
+    cluster.restart(1, |disk| lose_replica(disk, quorum, 1));
+    for _ in 0..50 {
+        cluster.pass(100);
+        let view = cluster.brokers[1].views.get(&quorum);
+        assert!(!view.is_some_and(|view| view.serving && view.health != ReplicaHealth::Sound));
+    }
+    assert_whole(&mut cluster, quorum, 3, 5);
+}
+
+#[test]
+fn lost_replicas_are_given_up_on_request_and_none_is_chosen_below_level_14() {
+    for level in [Level::THIRTEENTH, Level::FOURTEENTH] {
+        let (mut cluster, quorum) = with_all_lost(level);
+        let mut left = survivors(&cluster, quorum).unwrap();
+        assert_eq!(left.request.survivor.is_some(), level == Level::FOURTEENTH);
+
+        left.give_up_if_all_lost();
+        assert!(left.abandons_records());
+        request(&mut cluster, left.request).unwrap();
+        assert_whole(&mut cluster, quorum, 3, 0);
+    }
+}
+
+#[test]
+fn a_lost_replica_is_preferred_to_a_working_one_only_if_it_has_more_records() {
+    for (records, needs_repair) in [(3, false), (4, true)] {
+        let (mut cluster, quorum) = without_majority();
+        cluster.restart(3, |disk| lose_replica(disk, quorum, records));
+        cluster.cut.remove(&3);
+        cluster.pass(5_000);
+
+        let mut left = survivors(&cluster, quorum).unwrap();
+        left.give_up_if_all_lost();
+        assert_eq!((left.next_offset, left.needs_repair), (Offset(records), needs_repair));
+    }
 }

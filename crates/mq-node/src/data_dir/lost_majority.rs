@@ -1,16 +1,18 @@
 //! Makes a stopped broker part of a new cluster, when a majority of its old one is gone for good. `mq-peer` has the plan.
 //!
 //! The descriptions of all survivors go into the file `recovering` first, which is deleted last. A broker does not start
-//! while it is there, and a second attempt continues with the same plan.
+//! while it is there, and a second attempt continues with the same plan. Before that, nothing is written.
 
-use crate::data_dir::{DataDir, DataDirError, Meta, RECOVERING};
+use crate::data_dir::read_only::ReadOnlyDataDir;
+use crate::data_dir::{DataDirError, Meta, RECOVERING};
 use crate::peers::inquire;
+use mq_log::repair::{self, RepairError};
 use mq_log::{OpenError, OpenedShard, OsDisk, PersistError};
 use mq_peer::wire::{Survivor, Survivors};
 use mq_peer::{Frame, Inquiry, Objection, PlanError, RecoveryPlan, Roster};
 use mq_tls::{LoadError, Tls};
 use mq_types::QuorumId;
-use mq_types::persist::{ReplicaHealth, ReplicaWrite, Snapshot, TrimPoint};
+use mq_types::persist::{LostReason, RecoveredReplica, ReplicaHealth, ReplicaWrite, Snapshot, TrimPoint};
 use std::path::{Path, PathBuf};
 use uuid::Uuid;
 
@@ -25,6 +27,8 @@ pub enum RecoverError {
     DataDir(#[from] DataDirError),
     #[error("could not open the log: {0}")]
     Log(OpenError),
+    #[error("could not read the log: {0}")]
+    Preview(RepairError),
     #[error("{0}; then run the same command again")]
     Write(PersistError),
     #[error(transparent)]
@@ -43,47 +47,33 @@ pub enum RecoverError {
 
 /// The locked data directory of a broker that has survived.
 pub struct SurvivingBroker {
-    data_dir: DataDir,
-    shard: OpenedShard<OsDisk>,
+    data_dir: ReadOnlyDataDir,
     /// The descriptions of all survivors.
     survivors: Vec<Survivor>,
 }
 
 impl SurvivingBroker {
-    /// Opens a data directory as a start does. `descriptions` are files with what [`SurvivingBroker::describe`] has
+    /// Reads a data directory without changing it. `descriptions` are files with what [`SurvivingBroker::describe`] has
     /// returned on each survivor, this one included. Without any, this broker is the only one.
     ///
     /// # Errors
     /// The directory or a description cannot be read, or this broker has changed since it was described.
     pub fn open(path: &Path, descriptions: &[PathBuf]) -> Result<SurvivingBroker, RecoverError> {
-        let data_dir = DataDir::open_existing(path)?;
-        data_dir.read_roster()?; // refuses a level that this version does not support
-        let disk = OsDisk::with_open_files_max(path, OPEN_FILES_MAX);
-        let shard =
-            mq_log::open(disk, mq_log::Options::new(1, rand::random())).map_err(RecoverError::Log)?.remove(0);
+        let data_dir = ReadOnlyDataDir::open(path)?;
         if path.join(RECOVERING).exists() {
-            return Ok(SurvivingBroker { data_dir, shard, survivors: read(&path.join(RECOVERING))? });
+            return Ok(SurvivingBroker { data_dir, survivors: read(&path.join(RECOVERING))? });
         }
-        let meta = data_dir.meta();
-        let mut own = Survivor {
-            cluster_id: meta.cluster_id.clone(),
-            broker: meta.broker_id.0,
-            directory: meta.directory_id.0.to_vec(),
-            nonce: Uuid::new_v4().into_bytes().to_vec(),
-            ..Survivor::default()
-        };
-        shard.recovered.iter().for_each(|found| own.add(found));
+
+        let replicas = repair::preview(&OsDisk::read_only(path), |_| true).map_err(RecoverError::Preview)?;
+        let own = describe(&data_dir.meta, &replicas);
         let mut survivors =
             descriptions.iter().map(|file| read(file)).collect::<Result<Vec<_>, _>>()?.concat();
         if survivors.is_empty() {
             survivors.push(own);
-        } else if !survivors
-            .iter()
-            .any(|given| (&given.directory, &given.replicas) == (&own.directory, &own.replicas))
-        {
-            return Err(RecoverError::NotDescribed(own.broker));
+        } else {
+            check_is_described(&own, &survivors)?;
         }
-        Ok(SurvivingBroker { data_dir, shard, survivors })
+        Ok(SurvivingBroker { data_dir, survivors })
     }
 
     /// What the other survivors need to know of this one: the metadata, and how far its logs reach.
@@ -106,12 +96,12 @@ impl SurvivingBroker {
     /// that was interrupted asks nobody: the directory is of no use until it is completed.
     ///
     /// # Errors
-    /// The roster or the certificates cannot be read.
+    /// The certificates cannot be read.
     pub async fn objections(&self, tls_dir: Option<&Path>) -> Result<Vec<Objection>, RecoverError> {
-        if self.data_dir.path().join(RECOVERING).exists() {
+        if self.data_dir.path.join(RECOVERING).exists() {
             return Ok(Vec::new());
         }
-        let own = self.data_dir.meta().broker_id;
+        let own = self.data_dir.meta.broker_id;
         let options = tls_dir.map(|dir| mq_tls::Options {
             dir: dir.to_owned(),
             peer_dir: dir.to_owned(),
@@ -120,7 +110,7 @@ impl SurvivingBroker {
             plaintext_listeners: Vec::new(),
         });
         let tls = options.map(Tls::open).transpose()?;
-        let inquiry = Inquiry::new(own, &self.survivors, &self.data_dir.read_roster()?);
+        let inquiry = Inquiry::new(own, &self.survivors, &self.data_dir.roster);
         Ok(inquire(&inquiry, own, tls.as_ref()).await)
     }
 
@@ -144,23 +134,61 @@ impl SurvivingBroker {
     /// `leave` gets the roster and the id of the old cluster.
     fn carry_out(self, leave: fn(&mut Roster, &str)) -> Result<(), RecoverError> {
         let plan = self.plan()?;
-        self.data_dir.write_file(RECOVERING, &self.describe())?;
-        rewrite(self.shard, &plan).map_err(RecoverError::Write)?;
-        let mut roster = self.data_dir.read_roster()?;
+        let descriptions = self.describe();
+        let data_dir = self.data_dir.into_writable()?;
+        let disk = OsDisk::with_open_files_max(data_dir.path(), OPEN_FILES_MAX);
+        let shard =
+            mq_log::open(disk, mq_log::Options::new(1, rand::random())).map_err(RecoverError::Log)?.remove(0);
+        if !data_dir.path().join(RECOVERING).exists() {
+            // The plan was made from the page cache, which after a failed write may hold more than the disk.
+            check_is_described(&describe(data_dir.meta(), &shard.recovered), &self.survivors)?;
+            data_dir.write_file(RECOVERING, &descriptions)?;
+        }
+
+        rewrite(shard, &plan).map_err(RecoverError::Write)?;
+        let mut roster = data_dir.read_roster()?;
         leave(&mut roster, &self.survivors[0].cluster_id);
-        self.data_dir.write_roster(&roster)?;
+        data_dir.write_roster(&roster)?;
         let cluster_id = plan.image.cluster_id;
-        self.data_dir.write_meta(&Meta {
-            cluster_id,
-            cluster_created: true,
-            ..self.data_dir.meta().clone()
-        })?;
-        Ok(self.data_dir.remove_file(RECOVERING)?)
+        data_dir.write_meta(&Meta { cluster_id, cluster_created: true, ..data_dir.meta().clone() })?;
+        Ok(data_dir.remove_file(RECOVERING)?)
     }
+}
+
+fn describe(meta: &Meta, replicas: &[RecoveredReplica]) -> Survivor {
+    let mut own = Survivor {
+        cluster_id: meta.cluster_id.clone(),
+        broker: meta.broker_id.0,
+        directory: meta.directory_id.0.to_vec(),
+        nonce: Uuid::new_v4().into_bytes().to_vec(),
+        ..Survivor::default()
+    };
+    replicas.iter().for_each(|found| own.add(found));
+    own
+}
+
+fn check_is_described(own: &Survivor, survivors: &[Survivor]) -> Result<(), RecoverError> {
+    let is_own = |given: &Survivor| given.directory == own.directory && given.replicas == own.replicas;
+    if survivors.iter().any(is_own) { Ok(()) } else { Err(RecoverError::NotDescribed(own.broker)) }
+}
+
+/// What the plan changes in a replica besides its members.
+fn settle(found: &RecoveredReplica, plan: &RecoveryPlan) -> Option<ReplicaWrite> {
+    let write = ReplicaWrite::new(found.quorum, found.replica);
+    if plan.to_quarantine.contains(&found.replica) {
+        return Some(ReplicaWrite { delete: true, quarantine: true, ..write });
+    }
+
+    // A sole member's forgotten votes no longer matter. Only the end of its log is in doubt, which a repair can cut.
+    let is_alone = plan.members.get(&found.quorum)?.1.voters == [found.replica];
+    let health = Some(ReplicaHealth::Lost(LostReason::CorruptEnd));
+    (is_alone && matches!(found.health, ReplicaHealth::Lost(_))).then_some(ReplicaWrite { health, ..write })
 }
 
 fn rewrite(mut shard: OpenedShard<OsDisk>, plan: &RecoveryPlan) -> Result<(), PersistError> {
     shard.store.force_members(&plan.members)?;
+    shard.store.persist_round(shard.recovered.iter().filter_map(|found| settle(found, plan)).collect())?;
+
     let (index, (term, membership)) = (plan.image.revision, plan.members[&QuorumId::CONTROLLER].clone());
     let controller = shard.recovered.iter().find(|found| found.quorum == QuorumId::CONTROLLER);
     let due = controller

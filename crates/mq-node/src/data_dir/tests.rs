@@ -132,7 +132,9 @@ fn a_flipped_byte_of_broker_meta_is_corrected_by_a_start_by_recover_and_while_th
     assert_one_byte_is_corrected(&file, || running.read_meta());
     drop(running);
     assert_one_byte_is_corrected(&file, || Ok(DataDir::open(path, &fresh(1, 2))?.meta));
-    assert_one_byte_is_corrected(&file, || Ok(DataDir::open_existing(path)?.meta));
+    assert_one_byte_is_corrected(&file, || {
+        Ok(super::read_only::ReadOnlyDataDir::open(path)?.into_writable()?.meta)
+    });
 }
 
 #[test]

@@ -27,7 +27,8 @@ pub(super) async fn run(session: &Session, args: PartitionRecover) -> anyhow::Re
             RecoverPartitionRequest { validate_only: false, expected_broker_id: left.broker_id, ..request };
         left = session.call(session.client.recover_partition(request)).await?;
         session.say(&format!(
-            "{name} continues from broker {}; its other replicas are added automatically",
+            "{name} continues from broker {}; its other replicas are added automatically. If that copy is marked as lost, \
+             `mqctl explain partition {name}` shows how to repair it",
             left.broker_id
         ));
     }
