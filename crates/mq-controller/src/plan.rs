@@ -19,7 +19,7 @@ use crate::apply::topics::{COORDINATOR_REPLICAS_COUNT, check_name_free};
 use crate::rejection::all_replicas_lost;
 use archive::plan_archive_change;
 use cluster::plan_recovery;
-use configs::{check_broker_configs, check_configs, check_min_insync_replicas};
+use configs::{check_broker_configs, check_configs, check_late_tiering, check_min_insync_replicas};
 use mq_model::api::{self, invalid};
 use mq_model::config::TopicConfig;
 use mq_model::controller::{Reply, Request};
@@ -256,6 +256,7 @@ fn plan_alter_configs(
 ) -> Result<Plan, api::Error> {
     let topic = live_topic(image, "name", name, None)?;
     check_configs(image, options, "set", &set, topic.partitions.len())?;
+    check_late_tiering(image, topic, &set)?;
     let factors = topic.partitions.iter().map(|partition| partition.replication_factor);
     factors
         .chain([topic.replication_factor])

@@ -3,15 +3,20 @@
 //! Of a broker's configs only the defaults for topics have an effect: a broker takes its own settings from its file.
 
 use crate::Options;
+use mq_model::Feature;
 use mq_model::api::{Error, invalid};
+use mq_model::archive::PINS;
 use mq_model::config::topic_defaults::{CHANGED_DEFAULTS, defaults_in, has_effect};
 use mq_model::config::{MIN_INSYNC_REPLICAS, TopicConfig};
-use mq_model::image::{BrokerConfigs, Image};
+use mq_model::image::{BrokerConfigs, Image, Topic};
 use mq_types::BrokerId;
 use std::collections::BTreeMap;
 
 /// A value may have this many bytes for each partition of its topic. Only lists of replicas come near it.
 const VALUE_BYTES_PER_PARTITION_MAX: usize = 256;
+
+const LATE_TIERING: Feature =
+    Feature { name: "enabling tiered storage for an existing topic", level: PINS.level };
 
 /// Checks the configs that are to be set on a topic with so many partitions. `field` is the request's field that holds
 /// them, for errors.
@@ -43,6 +48,20 @@ pub(super) fn check_configs(
         let problem =
             format_args!("{key}={asked} is more than a request may have; limits.request_bytes_max is {max}");
         return Err(invalid(field, problem));
+    }
+    Ok(())
+}
+
+/// Brokers learn of a config at different times. Without pins, a leader that has not heard of tiering may empty the list of
+/// objects for which other replicas have evicted, whether a backup or an earlier leader has uploaded them. A topic that is
+/// created as a tiered one has no such leader.
+pub(super) fn check_late_tiering(
+    image: &Image,
+    topic: &Topic,
+    set: &BTreeMap<String, String>,
+) -> Result<(), Error> {
+    if TopicConfig::is_tiered(set) && !TopicConfig::is_tiered(&topic.configs) {
+        image.require(LATE_TIERING)?;
     }
     Ok(())
 }

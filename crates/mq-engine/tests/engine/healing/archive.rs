@@ -8,12 +8,16 @@ use mq_model::api::{self, Request};
 use mq_model::archive::{self, ArchiveView, Load, Objects, TimedBatch};
 use mq_model::controller::{self, ArchiveAction};
 use mq_model::image::Restore;
-use mq_types::{Batch, BrokerId, Levels, Offset};
+use mq_types::{Batch, BrokerId, Level, Levels, Offset};
 
 impl Scene {
     /// A partition with ten records, in a cluster that has an archive.
     fn with_archive() -> Scene {
-        let mut scene = Scene::with(Levels::SUPPORTED.newest, &[]);
+        Scene::with_archive_at(Levels::SUPPORTED.newest, &[])
+    }
+
+    fn with_archive_at(level: Level, configs: &[(&str, &str)]) -> Scene {
+        let mut scene = Scene::with(level, configs);
         scene.change_archive(ArchiveAction::Open(()));
         (0..3).for_each(|at| scene.report(at, Input::ArchiveSeen { is_seen: true }));
         scene
@@ -43,6 +47,11 @@ impl Scene {
     }
 
     fn enable_tiering(&mut self, local_bytes: u64) {
+        self.ask_for_tiering(local_bytes).expect("the cluster has an archive");
+        self.cluster.pass(1_000);
+    }
+
+    fn ask_for_tiering(&mut self, local_bytes: u64) -> api::Outcome {
         let set = [
             ("remote.storage.enable".to_owned(), "true".to_owned()),
             ("local.retention.bytes".to_owned(), local_bytes.to_string()),
@@ -53,8 +62,7 @@ impl Scene {
             unset: Vec::new(),
             validate_only: false,
         };
-        self.cluster.control(&request).expect("the cluster has an archive");
-        self.cluster.pass(1_000);
+        self.cluster.control(&request)
     }
 
     /// The offsets of the final objects that a replica lists.
@@ -250,6 +258,41 @@ fn a_follower_does_not_evict_while_its_leader_may_still_empty_the_list() {
     scene.evict(follower);
     assert_eq!(scene.listed(follower), [(0, 74)]);
     assert_eq!(scene.archive(follower).evicted_below, Offset(74));
+}
+
+#[test]
+fn an_existing_topic_is_tiered_only_at_a_level_where_a_stale_leader_keeps_its_list() {
+    for level in [Level::SEVENTH, Level::EIGHTH] {
+        let mut scene = Scene::with_archive_at(level, &[]);
+        let refusal = scene.ask_for_tiering(1 << 30).expect_err("lists cannot be pinned").to_string();
+        assert!(refusal.contains("existing topic needs level 9"), "{refusal}");
+
+        let raise = controller::Request::RaiseLevel { level: Some(Level::NINTH), validate_only: false };
+        scene.cluster.control(&raise).expect("all brokers support the level");
+        let [leader, follower, stale] = scene.roles();
+        scene.seal_segments(&[leader], 1);
+        scene.cluster.uninformed.insert(stale);
+        scene.cluster.pass(10_000);
+        scene.enable_tiering(1 << 30);
+        scene.evict(follower);
+        assert_eq!(scene.archive(follower).evicted_below, Offset(10));
+
+        let to = Some(BrokerId(stale as u32 + 1));
+        scene.ask_leader(Request::TransferLeader { quorum: scene.quorum, to, validate_only: false });
+        assert_eq!(scene.roles()[0], stale);
+        scene.distrust_first_object();
+        assert_eq!(scene.listed(follower), [(0, 10)]);
+    }
+}
+
+#[test]
+fn a_topic_that_was_created_as_a_tiered_one_is_altered_and_evicts_without_pins() {
+    let mut scene = Scene::with_archive_at(Level::SEVENTH, &[("remote.storage.enable", "true")]);
+    scene.enable_tiering(1 << 30);
+    let [leader, follower, _] = scene.roles();
+    scene.seal_segments(&[leader], 1);
+    scene.evict(follower);
+    assert_eq!(scene.archive(follower).evicted_below, Offset(10));
 }
 
 #[test]
