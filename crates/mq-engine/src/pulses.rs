@@ -58,7 +58,8 @@ impl Pulses {
             shards.retain(|_, (_, ticks)| *ticks < silent_ticks_min);
             !shards.is_empty()
         });
-        if !turn.image.has(SLEEP) || turn.now.monotonic_ms < self.next_ms {
+        let is_allowed = turn.image.has(SLEEP) || mq_types::planted!("pulses_sent_before_their_level");
+        if !is_allowed || turn.now.monotonic_ms < self.next_ms {
             return;
         }
         self.next_ms = turn.now.monotonic_ms + INTERVAL_MS;

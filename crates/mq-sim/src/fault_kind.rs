@@ -49,6 +49,8 @@ pub enum FaultKind {
     Isolate,
     /// The leader of a coordinator is cut off from the other brokers, which replace it before it notices.
     DeposeCoordinator,
+    /// The same happens to the leader of the queues.
+    DeposeQueueLeader,
     /// Two brokers can reach each other only through a third one.
     Bridge,
     /// A link fails and recovers repeatedly.
@@ -65,7 +67,7 @@ pub enum FaultKind {
 
 impl FaultKind {
     /// All kinds.
-    pub const ALL: [FaultKind; 28] = [
+    pub const ALL: [FaultKind; 29] = [
         FaultKind::Crash,
         FaultKind::PowerCut,
         FaultKind::PowerCutOfAll,
@@ -88,6 +90,7 @@ impl FaultKind {
         FaultKind::CutOneWay,
         FaultKind::Isolate,
         FaultKind::DeposeCoordinator,
+        FaultKind::DeposeQueueLeader,
         FaultKind::Bridge,
         FaultKind::Flap,
         FaultKind::FalseAlarm,
@@ -102,6 +105,11 @@ impl FaultKind {
         format!("{self:?}")
     }
 
+    /// Whether this kind is aimed at a leader, and lasts until that one is replaced.
+    pub(crate) fn deposes(self) -> bool {
+        matches!(self, FaultKind::DeposeCoordinator | FaultKind::DeposeQueueLeader)
+    }
+
     /// Whether a scenario uses this kind.
     pub(crate) fn is_of(self, scenario: Scenario) -> bool {
         match scenario {
@@ -109,7 +117,8 @@ impl FaultKind {
             | Scenario::Queues
             | Scenario::Corruption
             | Scenario::Decisions
-            | Scenario::Archive => true,
+            | Scenario::Archive
+            | Scenario::Upgrades => true,
             // The brokers of the majority must be sound afterwards.
             Scenario::Liveness => {
                 !matches!(self, FaultKind::BitFlip | FaultKind::DiskLost | FaultKind::ClockJump)
@@ -131,7 +140,8 @@ impl FaultKind {
             | FaultKind::Isolate
             | FaultKind::Flap
             | FaultKind::GracefulStop
-            | FaultKind::DeposeCoordinator => 8,
+            | FaultKind::DeposeCoordinator
+            | FaultKind::DeposeQueueLeader => 8,
             FaultKind::Crash
             | FaultKind::PowerCut
             | FaultKind::StopAtOperation

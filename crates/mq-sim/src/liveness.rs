@@ -7,7 +7,7 @@ use crate::event_queue::BrokerIndex;
 use crate::history::running_hash;
 use crate::time::TICK_US;
 use crate::world::World;
-use crate::{keyed_calls, payload, redundancy};
+use crate::{keyed_calls, payload, redundancy, upgrade};
 use mq_checker::history::{Fact, FinalContent, FinalLog, GroupFact, PlacedRecord, RunningHash};
 use mq_engine::PartitionView;
 use mq_log::ReadError;
@@ -50,6 +50,7 @@ pub(crate) fn check(world: &mut World) -> Result<(), String> {
 
     let until_us = healed_at_us + ACKNOWLEDGED_US_MAX;
     wait(world, until_us, "some partitions do not acknowledge", all_acknowledge)?;
+    upgrade::wait_for_last_level(world)?;
     world.clients.is_draining = true;
     // A fetch from the store returns one of the tiny blocks.
     let read_us_max = if world.config.archive.is_some() { 10 * READ_US_MAX } else { READ_US_MAX };
@@ -59,7 +60,7 @@ pub(crate) fn check(world: &mut World) -> Result<(), String> {
         // No member comes or goes any more, so only the new topic itself can make patterns match it.
         settle_groups(world, "side-last")?;
     }
-    if world.config.heals() {
+    if world.config.heals_in_the_end() {
         // A replica heals only from one that has compacted as far as itself.
         wait_behind_compaction(world, HEALED_US_MAX, "replicas do not heal (H6)", World::unsound_quorums)?;
     }
@@ -324,7 +325,7 @@ pub(crate) fn wait(
 }
 
 fn step(world: &mut World) -> Result<(), String> {
-    if world.config.heals() {
+    if world.config.heals_in_the_end() {
         world.scrub_corrupt_logs();
     }
     world.run_until(world.context.now_us() + STEP_US)

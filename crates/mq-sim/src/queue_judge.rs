@@ -4,8 +4,8 @@
 //! |---|---|
 //! | Q1 | A job leaves its queue only by an ack, a death or an operator. |
 //! | Q2 | A job that has ended does not come back. So a leader answers no pull that arrives after it was replaced. |
-//! | Q3 | A job has one valid lock, and only that lock's acks count. None counts for a job that was never delivered. |
-//! | Q4 | With key order, a job is delivered only after all earlier ones of its key have ended. |
+//! | Q3 | A job has one valid lock, and only that lock's acks count. None counts for a job that was never delivered, or without its secret. |
+//! | Q4 | With key order, a job is delivered only after all earlier ones of its key have ended. An accept that waits for its commit has ended nothing. |
 //! | Q5 | Attempts never fall, and count only deliveries that a worker has failed: never a broker that is down. A job that was released as often as its limit allows does not come back. |
 //! | Q6 | A delivery that is not called redelivered is the first. |
 //! | Q7 | Nothing is delivered before its time. |
@@ -45,8 +45,8 @@ use mq_log::{MemDisk, Reader};
 use mq_model::Now;
 use mq_model::api::{self, Outcome, RequestId};
 use mq_model::image::Image;
-use mq_model::queues::{ConsumerId, OWN_FAILURES, Operation, Reply, Role};
-use mq_types::QuorumId;
+use mq_model::queues::{ConsumerId, OWN_FAILURES, Operation, Reply, Role, Verdict};
+use mq_types::{Level, QuorumId};
 pub(crate) use reports::Report;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -86,9 +86,15 @@ pub(crate) struct QueueJudge {
     ttl_from: Option<u64>,
     /// Whether the cluster has [`OWN_FAILURES`].
     excuses_failures: bool,
+    /// Whether the cluster has had that feature from its start. Otherwise any failure may have counted.
+    has_always_excused: bool,
+    /// Whether all leaders sign their tokens, so that one without a secret is made up.
+    signs_tokens: bool,
     has_wrong_clocks: bool,
     are_clocks_believed: bool,
     pending: BTreeMap<((BrokerIndex, Incarnation), RequestId), Pending>,
+    /// The queues and offsets of the accepts that the engine of this turn has still not answered at its end.
+    waiting_accepts: BTreeSet<(usize, u64)>,
     /// The jobs that were acknowledged or delivered, by offset, and since when that is known.
     jobs: BTreeMap<u64, (Job, u64)>,
     /// When the batch of each job that was acknowledged has reached the leader.
@@ -125,10 +131,13 @@ impl QueueJudge {
             ids: [None; 2],
             is_compacted: config.compaction.is_some(),
             ttl_from: options.ttl_from,
-            excuses_failures: config.level >= OWN_FAILURES.level,
+            excuses_failures: false,
+            has_always_excused: config.level >= OWN_FAILURES.level,
+            signs_tokens: config.level >= Level::NINTH,
             has_wrong_clocks: config.has_wrong_clocks(),
             are_clocks_believed: config.are_clocks_believed(),
             pending: BTreeMap::new(),
+            waiting_accepts: BTreeSet::new(),
             jobs: BTreeMap::new(),
             produced_at_us: BTreeMap::new(),
             expires_at_ms: BTreeMap::new(),
@@ -151,6 +160,7 @@ impl QueueJudge {
 
     /// Returns the partition of the jobs if this is the first image that has it.
     pub(crate) fn observe_image(&mut self, image: &Image) -> Option<QuorumId> {
+        self.excuses_failures |= image.has(OWN_FAILURES);
         let topic = image.topic(JOBS)?;
         for (id, name) in self.ids.iter_mut().zip(QUEUES) {
             *id = id.or(topic.queues.get(name).map(|queue| queue.id));
@@ -235,13 +245,7 @@ impl QueueJudge {
                 engine.queue_state(quorum).is_some_and(|state| !state.is_complete());
         }
         let end = views.map(|view| view.high_watermark.0).max().unwrap_or(0);
-        for (_, pending) in
-            self.pending.range((scene.process, RequestId(0))..=(scene.process, RequestId(u64::MAX)))
-        {
-            if let Asked::Queue(queue, operation) = &pending.asked {
-                self.accounts[*queue].may_reach(operation, end);
-            }
-        }
+        self.note_waiting(scene, effects, end);
         let steady =
             scene.view.zip(view).filter(|(old, new)| old.serving && new.serving && old.term == new.term);
         let moment = Moment { at_us: scene.now_us, now: scene.now, term: steady.map(|(old, _)| old.term.0) };
@@ -262,6 +266,23 @@ impl QueueJudge {
             };
             if let Err(what) = judged {
                 self.violation.get_or_insert(format!("{what} (broker {})", broker_id(scene.process.0)));
+            }
+        }
+    }
+
+    /// Notes what the requests may have done that wait at this engine, whose committed records end at `end`.
+    fn note_waiting(&mut self, scene: &Scene<'_>, effects: &[Effect], end: u64) {
+        self.waiting_accepts.clear();
+        let of_process = (scene.process, RequestId(0))..=(scene.process, RequestId(u64::MAX));
+        for ((_, request), pending) in self.pending.range(of_process) {
+            let Asked::Queue(queue, operation) = &pending.asked else { continue };
+            self.accounts[*queue].may_reach(operation, end);
+            if let Operation::Acknowledge(acks) = operation
+                && !effects.iter().any(|effect| matches!(effect, Effect::Reply { id, .. } if id == request))
+            {
+                let accepts = acks.acks.iter().filter(|ack| ack.verdict() == Verdict::Accept);
+                let tokens = accepts.flat_map(|ack| &ack.tokens);
+                self.waiting_accepts.extend(tokens.map(|token| (*queue, token.offset)));
             }
         }
     }

@@ -10,6 +10,8 @@ use crate::fault_kind::FaultKind;
 use crate::job::JobOptions;
 use crate::lasting_fault::LastingFault;
 use crate::random::Random;
+use crate::time::ClockJumps;
+use crate::upgrade::{self, DECISIONS_LEVEL, Raise};
 use mq_log::ScrubOptions;
 use std::collections::BTreeMap;
 
@@ -42,6 +44,8 @@ pub enum Scenario {
     Archive,
     /// After other faults, a minority of the brokers gets one that stays, and clients must go on.
     Liveness,
+    /// As `swarm`, and every cluster starts at an older level and is raised.
+    Upgrades,
 }
 
 /// The options of the network. Rates are in millionths of all messages.
@@ -106,8 +110,10 @@ pub struct RunConfig {
     /// The seed from which everything is drawn.
     pub seed: u64,
     pub(crate) brokers: usize,
-    /// The cluster's level. A quarter of the runs have the oldest one.
-    pub(crate) level: mq_types::Level,
+    /// The level at which the cluster starts.
+    pub level: mq_types::Level,
+    /// When the operator raises the level, in ascending order.
+    pub(crate) raises: Vec<Raise>,
     /// Whether replicas move between brokers.
     pub(crate) moves: bool,
     /// Whether bits may flip in all replicas of a quorum, in different entries. Otherwise one is corrupt at a time.
@@ -126,6 +132,7 @@ pub struct RunConfig {
     pub(crate) turn_us: u64,
     /// Whether engines are told of a wrong wall clock. If they always were, no leader would have one for long.
     pub(crate) reports_clock_skew: bool,
+    pub(crate) clock_jumps: ClockJumps,
     /// Whether the administrator transfers leadership.
     pub(crate) transfers: bool,
     /// Whether records are deleted, by requests and by retention.
@@ -145,15 +152,15 @@ pub struct RunConfig {
     pub(crate) compaction: Option<CompactionOptions>,
     pub(crate) load: LoadOptions,
     pub(crate) groups: GroupOptions,
-    /// `None`: the run has no groups, has the oldest level, or leaves its coordinators to the usual clients.
+    /// `None`: the run has no groups, starts at the oldest level, or leaves its coordinators to the usual clients.
     pub(crate) contest: Option<Contest>,
-    /// Whether clients make calls with idempotency keys. They do in most runs with transactions at the newest level.
+    /// Whether clients make calls with idempotency keys. They do in most runs with transactions, from level 11 on.
     pub(crate) has_keyed_calls: bool,
     /// `None`: the run has no queues. A sixth of the runs have some, and take a quarter longer.
     pub(crate) jobs: Option<JobOptions>,
     /// `None`: brokers publish nothing themselves. They do in about a sixth of the runs.
     pub(crate) publishers: Option<Route>,
-    /// Whether the run has filters, recalls, half messages and access keys. An eighth of the runs of `swarm` do.
+    /// Whether the run has filters, recalls, half messages and access keys. A tenth of the runs of `swarm` do.
     pub(crate) has_decisions: bool,
     /// `None`: the run has no store. An eighth of the runs of `swarm` have one.
     pub(crate) archive: Option<ArchiveOptions>,
@@ -178,13 +185,9 @@ impl RunConfig {
         let has_more = has_more || moves && copies_min > 1;
         let brokers = if has_more { members.between(4..=5) as usize } else { 3 };
         let trims = !random.one_in(4);
-        let rot = draw_rot(&mut Random::new(seed, "rot"), scenario);
         let groups = GroupOptions::draw(&mut Random::new(seed, "groups"));
-        let of_groups = draw_faults(&mut Random::new(seed, "group faults"), scenario, |kind| {
-            groups.members > 0 && is_of_groups(kind)
-        });
-        let is_common = |kind| !is_of_reads(kind) && !is_of_groups(kind);
-        let level = draw_level(&mut Random::new(seed, "level"), scenario);
+        let rot = draw_rot(&mut Random::new(seed, "rot"), scenario);
+        let level = upgrade::draw_first_level(&mut Random::new(seed, "level"), scenario);
         let jobs = draw_jobs(&mut Random::new(seed, "queues"), scenario);
         let compaction = CompactionOptions::draw(&mut Random::new(seed, "compaction"), scenario);
         let publishers = draw_route(&mut Random::new(seed, "route"), jobs.is_some() || compaction.is_some());
@@ -193,6 +196,7 @@ impl RunConfig {
             seed,
             brokers,
             level,
+            raises: Vec::new(),
             moves,
             damages_all_replicas: level >= mq_types::Level::THIRD
                 && !Random::new(seed, "all replicas").one_in(3),
@@ -205,6 +209,7 @@ impl RunConfig {
             turns_during_rounds: random.one_in(2),
             turn_us: random.scaled(5..=200),
             reports_clock_skew: Random::new(seed, "skew").one_in(4),
+            clock_jumps: ClockJumps::draw(&mut Random::new(seed, "clock jumps")),
             transfers: Random::new(seed, "transfers").one_in(2),
             trims,
             snapshot_interval_entries: random.scaled(5..=200),
@@ -227,25 +232,23 @@ impl RunConfig {
             publishers,
             has_decisions: extras.has_decisions,
             archive: None,
-            faults: draw_faults(random, scenario, is_common)
-                .into_iter()
-                .chain(rot)
-                .chain(of_groups)
-                .collect(),
+            faults: draw_other_faults(random, seed, scenario, &groups, jobs.is_some()).chain(rot).collect(),
             lasting_faults: None,
             election_timeout_ms: mq_engine::ELECTION_TIMEOUT_MS,
         }
-        .without_long_waits()
         .with_archive(extras.has_archive)
         .with_lasting_faults(scenario == Scenario::Liveness)
+        .with_raises(scenario)
+        .without_long_waits()
         .with_keyed_calls()
     }
 
     /// In a quarter of these runs, the table of keys is so small that calls are slowed down.
     fn with_keyed_calls(mut self) -> RunConfig {
         let random = &mut Random::new(self.seed, "keyed calls");
-        self.has_keyed_calls =
-            self.groups.has_transactions && self.level >= mq_types::Level::ELEVENTH && !random.one_in(3);
+        self.has_keyed_calls = self.groups.has_transactions
+            && self.last_level() >= mq_types::Level::ELEVENTH
+            && !random.one_in(3);
         self.groups.of_engine.key_window_ms = KEY_WINDOW_MS;
         if random.one_in(4) {
             self.groups.of_engine.key_bytes_max = 10_000;
@@ -289,7 +292,7 @@ impl RunConfig {
     /// With `min.compaction.lag.ms`, records from a clock that was ahead are not compacted for up to a day. Healing may
     /// have to wait for that, and no run is so long.
     fn without_long_waits(mut self) -> RunConfig {
-        if self.heals()
+        if self.heals_in_the_end()
             && !self.are_clocks_believed()
             && let Some(compaction) = &mut self.compaction
         {
@@ -298,9 +301,14 @@ impl RunConfig {
         self
     }
 
-    /// Whether bits flip in this run, and its cluster has the level at which replicas heal.
+    /// Whether bits flip in this run, and its cluster starts at a level at which replicas heal.
     pub(crate) fn heals(&self) -> bool {
         self.level >= mq_types::Level::THIRD && self.faults.contains_key(&FaultKind::BitFlip)
+    }
+
+    /// As [`RunConfig::heals`], at the last level. Damage from before an upgrade must heal too.
+    pub(crate) fn heals_in_the_end(&self) -> bool {
+        self.last_level() >= mq_types::Level::THIRD && self.faults.contains_key(&FaultKind::BitFlip)
     }
 
     /// Whether wall clocks may jump or drift.
@@ -314,7 +322,7 @@ impl RunConfig {
     }
 }
 
-/// The features that need the newest level, and have a scenario of their own.
+/// The features that need a recent level, and have a scenario of their own.
 struct Extras {
     has_archive: bool,
     has_decisions: bool,
@@ -323,7 +331,7 @@ struct Extras {
 impl Extras {
     /// In `swarm`, half of the runs with one of the two features have both. Independent draws would seldom combine them.
     fn draw(random: &mut Random, scenario: Scenario, level: mq_types::Level) -> Extras {
-        if scenario != Scenario::Swarm || level < mq_types::Levels::SUPPORTED.newest {
+        if !matches!(scenario, Scenario::Swarm | Scenario::Upgrades) {
             return Extras {
                 has_archive: scenario == Scenario::Archive,
                 has_decisions: scenario == Scenario::Decisions,
@@ -331,7 +339,10 @@ impl Extras {
         }
 
         let choice = random.below(12);
-        Extras { has_archive: matches!(choice, 0 | 1), has_decisions: matches!(choice, 1 | 2) }
+        Extras {
+            has_archive: matches!(choice, 0 | 1) && level >= mq_model::archive::ARCHIVE.level,
+            has_decisions: matches!(choice, 1 | 2) && level >= DECISIONS_LEVEL,
+        }
     }
 }
 
@@ -347,14 +358,25 @@ fn draw_rot(random: &mut Random, scenario: Scenario) -> BTreeMap<FaultKind, u64>
     rot
 }
 
-fn draw_level(random: &mut Random, scenario: Scenario) -> mq_types::Level {
-    let levels = mq_types::Levels::SUPPORTED;
-    if random.one_in(4) && !matches!(scenario, Scenario::Corruption | Scenario::Decisions | Scenario::Archive)
-    {
-        levels.oldest
-    } else {
-        levels.newest
-    }
+/// The faults besides those of [`draw_rot`].
+fn draw_other_faults(
+    random: &mut Random,
+    seed: u64,
+    scenario: Scenario,
+    groups: &GroupOptions,
+    has_queues: bool,
+) -> impl Iterator<Item = (FaultKind, u64)> + use<> {
+    let is_of_queues = |kind| kind == FaultKind::DeposeQueueLeader;
+    let common = draw_faults(random, scenario, |kind| {
+        !is_of_reads(kind) && !is_of_groups(kind) && !is_of_queues(kind)
+    });
+    let of_groups = draw_faults(&mut Random::new(seed, "group faults"), scenario, |kind| {
+        groups.members > 0 && is_of_groups(kind)
+    });
+    let of_queues = draw_faults(&mut Random::new(seed, "queue faults"), scenario, |kind| {
+        has_queues && is_of_queues(kind)
+    });
+    common.into_iter().chain(of_groups).chain(of_queues)
 }
 
 fn draw_contest(random: &mut Random, groups: &GroupOptions) -> Option<Contest> {
@@ -386,6 +408,7 @@ fn draw_network(random: &mut Random, members: &mut Random, scenario: Scenario) -
             | Scenario::Network
             | Scenario::Archive
             | Scenario::Liveness
+            | Scenario::Upgrades
     );
     let mut rate = |most: u64| {
         let rate = random.scaled(1..=most) as u32;

@@ -25,8 +25,18 @@ pub(crate) struct Shard {
     /// The round that the disk is working on.
     pub(crate) round: Option<Vec<QueuedWrite>>,
     checkpoint: Option<StepStage>,
+    pub(crate) checkpoint_fault: Option<CheckpointFault>,
     pub(crate) turn_is_due: bool,
     pub(crate) turns_count: u64,
+}
+
+/// A fault of the thread that runs checkpoints. The faults of a whole disk seldom hit that thread alone.
+#[derive(Clone, Copy)]
+pub(crate) enum CheckpointFault {
+    /// The next step meets an error after so many operations.
+    Error { operations_ahead: u64 },
+    /// No step runs for so many ticks.
+    Stall { ticks_left: u64 },
 }
 
 /// How far a step of a checkpoint has come. Rounds may come between its stages.
@@ -46,6 +56,7 @@ impl Shard {
             suspended_effects: None,
             round: None,
             checkpoint: None,
+            checkpoint_fault: None,
             turn_is_due: false,
             turns_count: 0,
         }
@@ -53,6 +64,9 @@ impl Shard {
 
     /// Adds a tick to the inputs, unless there is one.
     pub(crate) fn tick(&mut self) {
+        if let Some(CheckpointFault::Stall { ticks_left }) = &mut self.checkpoint_fault {
+            *ticks_left = ticks_left.saturating_sub(1);
+        }
         self.waiting_ticks += 1;
         if self.waiting_ticks == 1 {
             self.inputs.push(Input::Tick);
@@ -115,14 +129,22 @@ impl Shard {
         }
         self.writer_inputs.append(&mut done.inputs);
         self.writer_inputs.extend(self.writer.check_room(now_ms, disk));
-        self.advance_checkpoint()?;
+        self.advance_checkpoint(disk)?;
         Ok(done)
     }
 
-    fn advance_checkpoint(&mut self) -> Result<(), PersistError> {
+    fn advance_checkpoint(&mut self, disk: &mut BrokerDisk) -> Result<(), PersistError> {
+        if let Some(CheckpointFault::Stall { ticks_left: 1.. }) = self.checkpoint_fault {
+            return Ok(());
+        }
         self.checkpoint = match self.checkpoint.take() {
             None => self.writer.next_checkpoint_step().map(StepStage::Taken),
-            Some(StepStage::Taken(step)) => Some(StepStage::Run(step.run())),
+            Some(StepStage::Taken(step)) => {
+                if let Some(CheckpointFault::Error { operations_ahead }) = self.checkpoint_fault.take() {
+                    disk.plan_error(operations_ahead);
+                }
+                Some(StepStage::Run(step.run()))
+            }
             Some(StepStage::Run(finished)) => {
                 self.writer.finish_checkpoint_step(finished)?;
                 sometimes!("a checkpoint synced frames of the journal");
@@ -143,7 +165,7 @@ impl Shard {
     pub(crate) fn idle(&mut self, now_ms: u64, disk: &mut BrokerDisk) -> Result<bool, PersistError> {
         let has_noted = self.round.is_none() && self.writer.idle(now_ms, disk)?;
         self.writer_inputs.extend(self.writer.check_room(now_ms, disk));
-        self.advance_checkpoint()?;
+        self.advance_checkpoint(disk)?;
         Ok(has_noted)
     }
 }

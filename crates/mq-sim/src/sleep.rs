@@ -27,7 +27,7 @@ impl Lulls {
     /// A quarter of the runs whose partitions can sleep have lulls. The last one outlasts the faults.
     pub(crate) fn draw(config: &RunConfig) -> Lulls {
         let mut random = Random::new(config.seed, "lulls");
-        if config.level < Level::FOURTH || config.faults.is_empty() || !random.one_in(4) {
+        if config.last_level() < Level::FOURTH || config.faults.is_empty() || !random.one_in(4) {
             return Lulls(Vec::new());
         }
         let (mut lulls, mut begin_us) = (Vec::new(), 10_000_000);
@@ -38,6 +38,10 @@ impl Lulls {
         }
         lulls.push(config.safety_us - random.below(8_000_000)..u64::MAX);
         Lulls(lulls)
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 
     /// Begins a lull that does not end.
@@ -71,7 +75,7 @@ pub(crate) fn draw_limits(seed: u64) -> SleepLimits {
 
 /// If the faults have ended in a lull, waits until all partitions work again, and then ends the lull.
 pub(crate) fn check_healed(world: &mut World) -> Result<(), String> {
-    if world.lulls.0.is_empty() {
+    if world.lulls.is_empty() {
         return Ok(());
     }
     let until_us = world.context.now_us() + SETTLED_US_MAX;
@@ -88,12 +92,16 @@ pub(crate) fn check_healed(world: &mut World) -> Result<(), String> {
     Ok(())
 }
 
+/// Whether the run ends with [`check_failover`].
+pub(crate) fn has_failover(config: &RunConfig) -> bool {
+    config.last_level() >= Level::FOURTH && Random::new(config.seed, "failover").one_in(4)
+}
+
 /// At the end of a run: a partition falls asleep, loses its leader's broker without any report of that, sleeps without
 /// that broker, and gets it back.
 pub(crate) fn check_failover(world: &mut World) -> Result<(), String> {
     let replicated = world.clients.partitions().into_iter().find(|quorum| views(world, *quorum).len() >= 3);
-    let Some(quorum) = replicated.filter(|_| world.config.level >= Level::FOURTH && world.random.one_in(4))
-    else {
+    let Some(quorum) = replicated.filter(|_| has_failover(&world.config)) else {
         return Ok(());
     };
     world.lulls.begin_last();

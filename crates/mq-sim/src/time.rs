@@ -1,7 +1,9 @@
 //! The clocks of a broker: a monotonic clock and a wall clock. Both may run too fast or too slow, and the wall clock
 //! may be set.
 
+use crate::random::Random;
 use mq_model::Now;
+use std::ops::RangeInclusive;
 
 /// The wall time at which every run begins, in ms since the Unix epoch.
 pub(crate) const EPOCH_WALL_MS: i64 = 1_700_000_000_000;
@@ -11,6 +13,34 @@ pub(crate) const TICK_US: u64 = 100_000;
 
 /// How many microseconds a broker's millisecond lasts at least: its clock may run fast.
 pub(crate) const US_PER_MS_MIN: u64 = 800;
+
+/// How far the wall clocks of a run jump. Two sizes have rules of their own, which a mix of all sizes seldom reaches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ClockJumps {
+    Any,
+    /// About as far as the tolerated skew.
+    NearSkew,
+    /// Further than any topic keeps its records.
+    BeyondRetention,
+}
+
+impl ClockJumps {
+    pub(crate) fn draw(random: &mut Random) -> ClockJumps {
+        match random.below(6) {
+            0 => ClockJumps::NearSkew,
+            1 => ClockJumps::BeyondRetention,
+            _ => ClockJumps::Any,
+        }
+    }
+
+    pub(crate) fn range_ms(self) -> RangeInclusive<u64> {
+        match self {
+            ClockJumps::Any => 1..=2_000_000_000,
+            ClockJumps::NearSkew => 15_000..=50_000,
+            ClockJumps::BeyondRetention => 700_000_000..=2_000_000_000,
+        }
+    }
+}
 
 /// A broker's clocks.
 #[derive(Clone, Debug, Default)]

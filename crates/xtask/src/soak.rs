@@ -16,8 +16,8 @@ use crate::{
 };
 
 /// Each scenario of the simulator with its share of the time, in percent.
-pub const SCENARIOS: [(&str, u32); 11] = [
-    ("swarm", 32),
+pub const SCENARIOS: [(&str, u32); 12] = [
+    ("swarm", 26),
     ("calm", 1),
     ("network", 3),
     ("disk", 3),
@@ -28,6 +28,7 @@ pub const SCENARIOS: [(&str, u32); 11] = [
     ("decisions", 8),
     ("archive", 8),
     ("liveness", 8),
+    ("upgrades", 6),
 ];
 /// The share of the seeds that are run twice and compared, in percent of the time.
 const TWICE_PERCENT: u32 = 4;

@@ -109,12 +109,8 @@ impl World {
             .filter(|it| it.deleted_at_ms.is_none() && !TopicConfig::is_tiered(&it.configs));
         let names = Vec::from_iter(plain.map(|topic| &topic.name).filter(|name| may_tier(name)));
         if !names.is_empty() {
-            let local_bytes = self.context.archive().options.local_bytes.to_string();
-            let set = [("remote.storage.enable", "true"), ("local.retention.bytes", &local_bytes)];
-            let (name, set) = (
-                (*self.random.pick(&names)).clone(),
-                set.map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
-            );
+            let set = self.context.archive().options.tiering_configs();
+            let name = (*self.random.pick(&names)).clone();
             self.tell_controller(Request::AlterTopicConfigs {
                 name,
                 set,

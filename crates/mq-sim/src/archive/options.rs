@@ -1,17 +1,18 @@
 //! The options of a run with an archive. Objects are tiny and intervals short, so that a run sees many of each.
 
 use crate::random::Random;
+use std::collections::BTreeMap;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ArchiveOptions {
     pub(crate) object_bytes: u64,
-    pub(super) local_bytes: u64,
+    local_bytes: u64,
     pub(super) collect_interval_ms: u64,
     /// One in so many operations of the store goes wrong.
-    pub(super) store_fails_one_in: u64,
+    pub(crate) store_fails_one_in: u64,
     pub(super) store_us_max: u64,
     /// The longest delay of a call from the keeper to a leader.
-    pub(super) call_us_max: u64,
+    pub(crate) call_us_max: u64,
     pub(super) has_outages: bool,
     /// Whether a clone of the cluster puts its claim into the store.
     pub(crate) has_clone: bool,
@@ -29,5 +30,13 @@ impl ArchiveOptions {
             has_outages: random.one_in(3),
             has_clone: random.one_in(6),
         }
+    }
+
+    /// The configs that make a topic a tiered one.
+    pub(crate) fn tiering_configs(&self) -> BTreeMap<String, String> {
+        BTreeMap::from([
+            ("remote.storage.enable".to_owned(), "true".to_owned()),
+            ("local.retention.bytes".to_owned(), self.local_bytes.to_string()),
+        ])
     }
 }

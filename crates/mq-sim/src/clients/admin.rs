@@ -1,12 +1,14 @@
-//! The administrator: creates, alters and deletes topics, moves replicas, drains and removes brokers, and
-//! deletes records.
+//! The administrator: creates, alters and deletes topics, moves replicas, drains and removes brokers, deletes
+//! records, and raises the level.
 
 use super::{ClientIo, Clients, Purpose, history_id};
 use crate::broker::broker_id;
 use crate::client_api::{ClientRequest, ClientResponse};
 use crate::event_queue::Event;
+use crate::feature::Feature;
 use crate::sometimes;
 use mq_checker::history::Fact;
+use mq_model::archive::PINS;
 use mq_model::controller::Request;
 use mq_model::image::Drain;
 use mq_types::{BrokerId, Offset, QuorumId, TopicId};
@@ -79,6 +81,11 @@ impl Clients {
                 self.create(MAIN, self.config.partitions, io);
             }
             return;
+        }
+        let level = self.config.wanted_level(now_us);
+        if self.groups.image.level < level {
+            let request = Request::RaiseLevel { level: Some(level), validate_only: false };
+            self.send_admin(AdminAction::Other, request, io);
         }
         if now_us < self.admin.next_us || self.healed_at_us.is_some() {
             return;
@@ -174,6 +181,14 @@ impl Clients {
         let mut configs = self.config.compaction.map(|options| options.topic_configs()).unwrap_or_default();
         if let Some(bytes) = self.config.retention_bytes {
             configs.insert("retention.bytes".to_owned(), bytes.to_string());
+        }
+        // Without pins, only a new topic can become a tiered one.
+        if let Some(archive) = self.config.archive
+            && self.config.has(Feature::Tiers)
+            && !self.groups.image.has(PINS)
+            && self.random.one_in(2)
+        {
+            configs.extend(archive.tiering_configs());
         }
         let request = Request::CreateTopic {
             name: name.to_owned(),

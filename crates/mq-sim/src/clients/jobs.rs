@@ -15,7 +15,7 @@ use bytes::Bytes;
 use mq_model::api::{self, Acks, Produce};
 use mq_model::controller::{self, Configure, QueueAction, QueueChange};
 use mq_model::image::Topic;
-use mq_model::queues::{Ack, KEPT_LOCKS, Operation, Selection, TTL_HISTORY};
+use mq_model::queues::{Ack, Operation, Selection, TTL_HISTORY};
 use mq_types::{Level, QuorumId, TopicId};
 use operator::Operator;
 use std::sync::Arc;
@@ -30,8 +30,9 @@ const TOPIC_ID: TopicId = TopicId([8; 16]);
 
 pub(crate) struct Jobs {
     options: JobOptions,
+    /// The cluster's level as the clients know it. A leader may not have heard of it yet.
     level: Level,
-    /// Whether most workers ask for kept locks.
+    /// Whether most workers ask for kept locks, once the level has them.
     keeps_locks: bool,
     random: Random,
     /// The partition and the ids of its queues, once they exist.
@@ -87,7 +88,7 @@ impl Jobs {
         Jobs {
             options,
             level,
-            keeps_locks: level >= KEPT_LOCKS.level && Random::new(seed, "kept locks").one_in(3),
+            keeps_locks: Random::new(seed, "kept locks").one_in(3),
             random: Random::new(seed, "jobs"),
             place: None,
             is_open: [false; 2],
@@ -213,6 +214,7 @@ impl Clients {
                 self.create_queues(io);
             };
         }
+        all.level = self.groups.image.level;
         let (now_us, is_healed) = (io.context.now_us(), self.healed_at_us.is_some());
         let is_paused = self.is_draining || all.operator.emptying_turns_left > 0;
         if all.is_open == [true; 2] && !is_paused && all.random.one_in(5) {

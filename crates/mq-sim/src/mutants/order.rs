@@ -3,12 +3,16 @@
 //! Most runs lack the feature or the fault that a given bug needs. A seed's configuration shows that without running
 //! it, so the promising seeds go first. No seed is left out: a wrong or missing hint only makes the hunt slower.
 
+use crate::archive::ArchiveOptions;
 use crate::clients::Route;
 use crate::fault_kind::FaultKind;
 use crate::feature::Feature;
 use crate::job::{Habit, JobOptions};
+use crate::lasting_fault::LastingFault;
 use crate::run_config::{Contest, RunConfig, Scenario};
-use mq_types::Levels;
+use crate::sleep::{self, Lulls};
+use crate::time::ClockJumps;
+use mq_types::{Level, Levels};
 use std::ops::Range;
 
 /// How many seeds are sorted at a time. A range of seeds may have no end.
@@ -20,8 +24,13 @@ enum Hint {
     Feature(Feature),
     Fault(FaultKind),
     Jobs(fn(&JobOptions) -> bool),
+    Archive(fn(&ArchiveOptions) -> bool),
+    Lasting(fn(&LastingFault) -> bool),
     Run(fn(&RunConfig) -> bool),
 }
+
+/// The bugs that let a wrong clock delete records. Retention by size would excuse that.
+const TRIMS_TOO_EARLY: &[&str] = &["clock_set_back", "every_time_is", "wrong_clock", "believes_the_clock"];
 
 /// Each hint is for the bugs whose name or file contains one of its texts.
 const HINTS: &[(Hint, &[&str])] = &[
@@ -37,7 +46,10 @@ const HINTS: &[(Hint, &[&str])] = &[
     (Hint::Feature(Feature::Queues), &["/client/holder", "queues_noted", "trim_above"]),
     (Hint::Feature(Feature::Publishers), &["/publisher", "/dead_letters"]),
     (Hint::Feature(Feature::Compaction), &["compact", "tombstone", "records_removed"]),
-    (Hint::Feature(Feature::Tiers), &["eviction", "without_objects", "incomplete_list"]),
+    (
+        Hint::Feature(Feature::Tiers),
+        &["eviction", "without_objects", "incomplete_list", "objects_hide", "block_not"],
+    ),
     (
         Hint::Feature(Feature::Moves),
         &["voter", "_members", "members_change", "membership_applied", "broker_removed"],
@@ -47,6 +59,14 @@ const HINTS: &[(Hint, &[&str])] = &[
     (Hint::Fault(FaultKind::DiskFull), &["full_disk", "without_space"]),
     (Hint::Fault(FaultKind::DiskError), &["after_an_error", "trusts_page_cache"]),
     (Hint::Fault(FaultKind::PowerCut), &["sync", "/journal/", "before_checkpoint"]),
+    (
+        Hint::Fault(FaultKind::PowerCutOfAll),
+        &["trusts_page_cache", "sync_on_open", "torn_block", "mark_committed"],
+    ),
+    (Hint::Fault(FaultKind::DiskSlow), &["mark_committed", "before_serving", "torn_block"]),
+    (Hint::Fault(FaultKind::StopAtOperation), &["torn_block", "sync_on_open"]),
+    (Hint::Fault(FaultKind::DiskHung), &["before_checkpoint"]),
+    (Hint::Fault(FaultKind::DeposeQueueLeader), &["deposed_leader_delivers", "mark_committed"]),
     (Hint::Fault(FaultKind::StopAtRecord), &["state_record", "stored_too_early"]),
     (Hint::Fault(FaultKind::PauseAtEffect), &["reply_before_publish"]),
     (Hint::Fault(FaultKind::FreezeOfAll), &["pause_counts"]),
@@ -55,13 +75,14 @@ const HINTS: &[(Hint, &[&str])] = &[
     (Hint::Fault(FaultKind::DeposeCoordinator), &["/coordinator_driver"]),
     (
         Hint::Jobs(|jobs| jobs.habit == Some(Habit::GiveBack)),
-        &["own_return", "returned_record", "secret_not", "without_a_delivery"],
+        &["own_return", "returned_record", "without_a_delivery"],
     ),
     (Hint::Jobs(|jobs| jobs.habit == Some(Habit::PutOff)), &["mq-queues/src/scan.rs", "before_its_copy"]),
     (Hint::Jobs(|jobs| jobs.habit == Some(Habit::RejectBackwards)), &["/death_times"]),
     (Hint::Jobs(|jobs| jobs.habit == Some(Habit::Finish)), &["/leader/consumers", "reported_discards"]),
     (Hint::Jobs(|jobs| jobs.habit == Some(Habit::Crash)), &["shared_failure"]),
     (Hint::Jobs(|jobs| jobs.ttl_from.is_some()), &["new_ttl"]),
+    (Hint::Jobs(|jobs| jobs.bound_ahead_count < 3), &["mark_committed"]),
     (Hint::Jobs(|jobs| jobs.has_purges), &["purge_takes_later"]),
     (Hint::Jobs(|jobs| jobs.has_ranked_workers), &["priority_only"]),
     (Hint::Jobs(|jobs| jobs.has_greedy_workers), &["credit_makes", "credit_forgotten", "priority_only"]),
@@ -76,17 +97,37 @@ const HINTS: &[(Hint, &[&str])] = &[
     (Hint::Run(|run| run.contest == Some(Contest::Streams)), &["abandoned_stream"]),
     (Hint::Run(|run| run.publishers == Some(Route::AtLeastOnce)), &["partly_passed"]),
     (Hint::Run(|run| run.publishers == Some(Route::Fanout)), &["in_doubt_discarded"]),
-    (Hint::Run(|run| run.archive.is_some_and(|archive| archive.has_clone)), &["foreign_claim"]),
-    (Hint::Run(|run| run.network.large_loss_ppm > 0), &["lost_install_snapshot"]),
+    (Hint::Archive(|archive| archive.has_clone), &["foreign_claim"]),
+    (Hint::Archive(|archive| archive.store_fails_one_in < 60), &["block_not", "not_read_back"]),
+    (Hint::Archive(|archive| archive.call_us_max > 500_000), &["lapsed_hold", "commits_are_held"]),
+    (Hint::Lasting(|fault| matches!(fault, LastingFault::Flapping(_))), &["flapping"]),
+    (Hint::Lasting(|fault| matches!(fault, LastingFault::BrokenLink(..))), &["broken_link"]),
+    (Hint::Lasting(|fault| matches!(fault, LastingFault::SlowDisk(_))), &["slow_disk", "unfit"]),
+    (Hint::Lasting(|fault| matches!(fault, LastingFault::HungDisk(_))), &["hung_disk"]),
+    (Hint::Lasting(|fault| matches!(fault, LastingFault::CutOffTogether(..))), &["cut_off_together"]),
+    (Hint::Lasting(|fault| matches!(fault, LastingFault::AllDisksHang)), &["all_hang"]),
+    (Hint::Run(sleep::has_failover), &["/replica/sleep"]),
+    (Hint::Run(|run| !Lulls::draw(run).is_empty()), &["before_checkpoint"]),
+    (Hint::Run(|run| run.clock_jumps == ClockJumps::NearSkew), &["implausible_time"]),
+    (Hint::Run(|run| run.clock_jumps == ClockJumps::BeyondRetention), TRIMS_TOO_EARLY),
+    (Hint::Run(|run| run.retention_bytes.is_none() && run.compaction.is_none()), TRIMS_TOO_EARLY),
+    (Hint::Run(|run| !run.reports_clock_skew), &["clock", "plausible"]),
+    (Hint::Run(|run| !run.heals()), &["incomplete_list"]),
+    (Hint::Run(|run| run.compaction.is_none()), &["key_freed"]),
+    (
+        Hint::Run(|run| run.faults.len() < 10),
+        &["lapsed_hold", "filter_judges", "is_wished", "draft_outlives"],
+    ),
+    (Hint::Run(|run| run.load.timeout_us > 2_000_000), &["filter_judges"]),
+    (Hint::Run(|run| !run.trims), &["wrong_clock", "believes_the_clock", "implausible_time"]),
     (Hint::Run(|run| run.trims), &["install_snapshot", "replicas_trim"]),
     (Hint::Run(|run| run.damages_all_replicas), &["incomplete_state"]),
-    (
-        Hint::Run(|run| run.level == Levels::SUPPORTED.newest),
-        &["sleep", "resume", "discards", "new_ttl", "shared_failure"],
-    ),
+    (Hint::Run(|run| run.network.large_loss_ppm > 0), &["lost_install_snapshot"]),
+    (Hint::Run(|run| run.raises.len() > 1), &["raise_skips"]),
+    (Hint::Run(|run| run.level < Level::FOURTH), &["before_their_level"]),
     (
         Hint::Run(|run| !run.has_wrong_clocks()),
-        &["recall", "scheduled", "delay_ignored", "mq-queues/src/scan.rs"],
+        &["recall", "scheduled", "delay_ignored", "filter_judges", "is_wished", "mq-queues/src/scan.rs"],
     ),
     (Hint::Run(RunConfig::are_clocks_believed), &["/collector", "floor_ignores", "tombstone"]),
 ];
@@ -97,6 +138,8 @@ impl Hint {
             Hint::Feature(feature) => config.has(feature),
             Hint::Fault(kind) => config.faults.contains_key(&kind),
             Hint::Jobs(fits) => config.jobs.as_ref().is_some_and(fits),
+            Hint::Archive(fits) => config.archive.as_ref().is_some_and(fits),
+            Hint::Lasting(fits) => config.lasting_faults.iter().flatten().any(fits),
             Hint::Run(fits) => fits(config),
         }
     }
@@ -142,7 +185,9 @@ pub(super) fn seeds_for(
         let missed_count = hints.iter().filter(|hint| !hint.fits(&config)).count();
         // The bugs of these two features have their own scenarios. For other bugs, they only make a run longer.
         let is_long = config.has(Feature::Backups) || config.has(Feature::Decisions);
-        (missed_count, is_long)
+        // Most bugs are in code that an older level does not run.
+        let is_old = config.level < Levels::SUPPORTED.newest;
+        (missed_count, is_old, is_long)
     };
 
     let end = seeds.end;

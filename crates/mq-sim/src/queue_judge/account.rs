@@ -224,6 +224,13 @@ impl QueueJudge {
         self.any(queue, offset, |fate| fate.accepts_count > 0) || self.may_be_removed(queue, offset)
     }
 
+    /// Whether only one accept can have settled a job, and the leader cannot confirm that one yet.
+    pub(super) fn awaits_only_accept(&self, queue: usize, offset: u64) -> bool {
+        self.waiting_accepts.contains(&(queue, offset))
+            && self.any(queue, offset, |fate| fate.accepts_count == 1)
+            && !self.may_be_removed(queue, offset)
+    }
+
     /// The lock that a job certainly has at this moment, if no more than so many acks for it have arrived.
     pub(super) fn valid_lock(
         &self,

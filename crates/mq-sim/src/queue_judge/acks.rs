@@ -22,6 +22,9 @@ impl QueueJudge {
         if let Some(other) = lock(0).filter(|lock| lock.token != token && !is_lost) {
             return Err(format!("Q3: {verdict:?} of {token:?} counts during {other:?}"));
         }
+        if self.signs_tokens && token.secret == 0 && !is_lost {
+            return Err(format!("Q3: {verdict:?} of {token:?} counts, but the token has no secret"));
+        }
         let is_known_alive = moment.term.is_some_and(|term| self.is_produced_to(term, token.offset))
             && !self.may_be_removed(queue, token.offset);
         let fate = self.accounts[queue].fate(token.offset);

@@ -64,7 +64,7 @@ impl QueueJudge {
         };
         let grants = account.fates.get(&offset).into_iter().flat_map(|fate| fate.grants.values());
         let counted = grants.filter(|grant| {
-            !self.excuses_failures || grant.has_failed || grant.delivered_with.iter().all(may_have_ended)
+            !self.has_always_excused || grant.has_failed || grant.delivered_with.iter().all(may_have_ended)
         });
         counted.count() >= account.options.attempts_max as usize
     }

@@ -123,8 +123,11 @@ impl QueueJudge {
         let Some(key) = key.filter(|_| self.accounts[queue].options.has_key_order) else { return Ok(()) };
         let earlier =
             self.keys_and_offsets.range((key, 0)..(key, token.offset)).rev().take(EARLIER_JOBS_COUNT);
-        let is_open =
-            |offset: &u64| !self.may_be_settled(queue, *offset) && !self.may_have_died(queue, *offset);
+        let is_open = |offset: &u64| {
+            let is_unsettled =
+                !self.may_be_settled(queue, *offset) || self.awaits_only_accept(queue, *offset);
+            is_unsettled && !self.may_have_died(queue, *offset)
+        };
         if let Some(open) = earlier.map(|it| it.1).find(is_open) {
             return Err(format!("Q4: {token:?} overtakes offset {open} of key {key}"));
         }

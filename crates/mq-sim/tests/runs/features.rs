@@ -1,6 +1,8 @@
 //! `swarm` draws every feature, also together with the others, and its runs reach them.
 
 use mq_sim::{Feature, RunConfig, Scenario, TranscriptDetail, markers, run};
+use mq_types::{Level, Levels};
+use std::collections::BTreeSet;
 
 fn swarm(seeds_count: u64) -> impl Iterator<Item = RunConfig> {
     (0..seeds_count).map(|seed| RunConfig::draw(seed, Scenario::Swarm))
@@ -12,6 +14,14 @@ fn swarm_draws_each_feature_often_and_leaves_it_out_often() {
         let count = swarm(2_000).filter(|config| config.has(feature)).count();
         assert!((100..1_500).contains(&count), "{count} of 2,000 runs have {feature:?}");
     }
+}
+
+#[test]
+fn swarm_stays_at_every_level_and_upgrades_from_every_level() {
+    let Levels { oldest, newest } = Levels::SUPPORTED;
+    let drawn = BTreeSet::from_iter(swarm(2_000).map(|config| (config.level, config.last_level())));
+    let levels = (oldest.0..=newest.0).map(Level);
+    assert_eq!(drawn, BTreeSet::from_iter(levels.flat_map(|level| [(level, level), (level, newest)])));
 }
 
 #[test]

@@ -78,6 +78,13 @@ fn backups_are_taken_and_restored_while_the_store_fails() {
 }
 
 #[test]
+fn the_level_is_raised_during_faults() {
+    let report = run_plan(&plan(0..2, Scenario::Upgrades));
+    check(&report, 2);
+    assert!(report.markers[markers::index_of("the level was raised while faults were on")] > 0);
+}
+
+#[test]
 fn each_scenario_has_only_its_own_kinds_of_faults() {
     for (scenario, kinds) in [
         (Scenario::Network, FaultKind::CutPair..=FaultKind::Lossy),
@@ -112,7 +119,8 @@ fn scenarios_keep_their_names_on_the_command_line() {
             "corruption",
             "decisions",
             "archive",
-            "liveness"
+            "liveness",
+            "upgrades"
         ]
     );
 }

@@ -69,6 +69,13 @@ fn extend(known_ms: &mut Range<i64>, now_ms: i64, sent_at_ms: i64) {
 }
 
 impl Member {
+    fn unlock(&mut self) -> MemberAction {
+        let locks = self.next_locks();
+        self.unlocked_at = locks.sequence;
+        self.trusted_ms = 0..0;
+        MemberAction::Unlock(locks)
+    }
+
     fn next_locks(&mut self) -> PartitionLocks {
         self.sequence += 1;
         PartitionLocks {
@@ -86,7 +93,11 @@ impl Lockers {
         self.has_begun = true;
         let member =
             if turn.is_draining { NEWCOMER } else { turn.random.below(MEMBERS_COUNT as u64) as usize };
-        let action = self.choose_action(member, turn);
+        let action = if !turn.is_draining && turn.random.one_in(12) {
+            self.abandon_connection(member, turn.now_ms)
+        } else {
+            self.choose_action(member, turn)
+        };
         let stuck_ms = if turn.random.one_in(3) { turn.random.below(STUCK_MS_MAX) as i64 } else { 0 };
         self.stuck.push((turn.now_ms + stuck_ms, Call { member, action, sent_at_ms: turn.now_ms }));
 
@@ -107,6 +118,16 @@ impl Lockers {
         }
     }
 
+    /// Leaves a lock and its unlock stuck in one connection, and returns a lock on the next one.
+    fn abandon_connection(&mut self, number: usize, now_ms: i64) -> MemberAction {
+        let member = &mut self.members[number];
+        for (stuck_ms, action) in [(200, MemberAction::Lock(member.next_locks())), (400, member.unlock())] {
+            self.stuck.push((now_ms + stuck_ms, Call { member: number, action, sent_at_ms: now_ms }));
+        }
+        member.reconnections_count += 1;
+        MemberAction::Lock(member.next_locks())
+    }
+
     fn choose_action(&mut self, number: usize, turn: &mut Turn) -> MemberAction {
         let member = &mut self.members[number];
         if turn.random.one_in(12) {
@@ -115,12 +136,7 @@ impl Lockers {
         match turn.random.below(16) {
             0..7 => MemberAction::Lock(member.next_locks()),
             _ if turn.is_draining => MemberAction::List(()),
-            7..10 => {
-                let locks = member.next_locks();
-                member.unlocked_at = locks.sequence;
-                member.trusted_ms = 0..0;
-                MemberAction::Unlock(locks)
-            }
+            7..10 => member.unlock(),
             10 if number != STEADY => MemberAction::Leave(()),
             10..14 => MemberAction::Stay(Subscription::default()),
             14 => {

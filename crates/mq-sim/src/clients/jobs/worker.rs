@@ -7,8 +7,8 @@ use crate::queue_judge::Report;
 use crate::sometimes;
 use mq_model::api::Error;
 use mq_model::queues::{
-    Ack, Acknowledge, ConsumerId, LOCK_SECRETS, Operation, PREFETCH_CHANGES, PrefetchChange, Pull, Reply,
-    Role, Token, Verdict,
+    Ack, Acknowledge, ConsumerId, KEPT_LOCKS, LOCK_SECRETS, Operation, PREFETCH_CHANGES, PrefetchChange,
+    Pull, Reply, Role, Token, Verdict,
 };
 use mq_queues::client::consumer::{Consumer, FeedId, STALL_MS};
 use mq_queues::client::credit::Credit;
@@ -133,7 +133,7 @@ impl Jobs {
         let is_stalled = slot == WORKERS_COUNT;
         let records = if is_greedy || is_stalled { GREEDY_CREDIT } else { self.draw_credit(queue) };
         let mut consumer = Consumer::new(Role::Subscriber, credit(records));
-        consumer.keeps_locks = self.keeps_locks && !self.random.one_in(4);
+        consumer.keeps_locks = self.keeps_locks && self.level >= KEPT_LOCKS.level && !self.random.one_in(4);
         consumer.priority = match self.options.has_ranked_workers {
             _ if is_stalled => 2,
             true => self.random.below(3) as i32 - 1,

@@ -48,7 +48,7 @@ impl Clients {
             Some((at, _)) => producer.retries.remove(at).expect("it was just found").1,
             None => {
                 let new = producer.new_batch(number, quorum, &self.config.load, &mut self.random);
-                if self.config.level >= RESUMING_PRODUCERS.level { producer.cast(new) } else { new }
+                if self.groups.image.has(RESUMING_PRODUCERS) { producer.cast(new) } else { new }
             }
         };
         let extra = match self.random.below(EXTRA_EVERY) {
