@@ -1,6 +1,7 @@
 //! The calls about AMQP's model: virtual hosts, policies, exchanges, queues and bindings.
 
 use mq_proto::v1;
+use tonic::metadata::MetadataValue;
 
 use crate::{admin::PAGE_SIZE, client::Client, error::ClientError};
 
@@ -150,6 +151,19 @@ impl Client {
         request: v1::ImportDefinitionsRequest,
     ) -> Result<v1::ImportDefinitionsResponse, ClientError> {
         self.query(request, rpc!(exchange.import_definitions)).await
+    }
+
+    /// Like [`Client::import_definitions`], but merges users with existing users of the same name, and attaches queues to
+    /// existing topics.
+    pub async fn import_definitions_allowing_collisions(
+        &self,
+        request: v1::ImportDefinitionsRequest,
+    ) -> Result<v1::ImportDefinitionsResponse, ClientError> {
+        self.query(request, |broker, mut request| async move {
+            request.metadata_mut().insert("mq-allow-collisions", MetadataValue::from_static("true"));
+            broker.exchange().import_definitions(request).await
+        })
+        .await
     }
 
     /// Returns definitions in RabbitMQ's format.

@@ -58,6 +58,8 @@ pub(crate) struct Flags {
     pub(crate) keeps_locks: bool,
     /// The member of a Consume stream leaves its group when the stream breaks.
     pub(crate) leaves_on_disconnect: bool,
+    /// An import may merge users with their namesakes, and attach queues to existing topics.
+    pub(crate) allows_collisions: bool,
     /// A Consume or Receive stream fails if the member that it names is no longer in its group.
     pub(crate) resumes_member: bool,
 }
@@ -72,6 +74,7 @@ impl Flags {
         Ok(Flags {
             keeps_locks: flag("mq-keep-locks")?,
             leaves_on_disconnect: flag("mq-leave-on-disconnect")?,
+            allows_collisions: flag("mq-allow-collisions")?,
             resumes_member: flag("mq-resume-member")?,
         })
     }

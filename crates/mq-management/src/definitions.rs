@@ -4,10 +4,11 @@
 //! import that was cut short can be repeated.
 //!
 //! Reading order: `file` (its items and their places), `report`, `plan` with `plan_topology` and `plan_users` (the check),
-//! `steps`, `export`.
+//! `namesakes`, `steps`, `export`.
 
 mod export;
 mod file;
+mod namesakes;
 mod plan;
 mod plan_topology;
 mod plan_users;
@@ -34,6 +35,14 @@ const SLICE_MIN: Duration = Duration::from_secs(2);
 /// Each such call checks the file again. It works so many times as long, so that this costs a fixed share.
 const SLICE_PER_CHECK: u32 = 8;
 
+/// The client's choices for an import.
+pub struct ImportOptions {
+    /// The virtual host for a file of a single one.
+    pub into_host: Option<String>,
+    /// Whether users are merged with existing users of the same name, and queues are attached to existing topics.
+    pub allows_collisions: bool,
+}
+
 /// A file of definitions that was checked against the cluster.
 pub struct Import {
     /// What the check has found. Nothing may be applied while it has problems.
@@ -43,20 +52,20 @@ pub struct Import {
 }
 
 impl Import {
-    /// Checks a file in UTF-8 or UTF-16. `into_host`: the virtual host for a file of a single one.
+    /// Checks a file in UTF-8 or UTF-16.
     ///
     /// # Errors
     /// The client is no administrator, or the cluster's level is too low. What is wrong with the file is in the report.
     pub fn check(
         session: &BrokerSession,
         file: Bytes,
-        into_host: Option<String>,
+        options: ImportOptions,
     ) -> BoxFuture<'_, Result<Import, Error>> {
         Box::pin(async move {
             catch_up_as_administrator(session).await?;
             on_own_thread(session, move |session| {
                 let begun = Instant::now();
-                let (steps, report) = plan::plan(session, &file, into_host)?;
+                let (steps, report) = plan::plan(session, &file, options)?;
                 Ok(Import { report, steps, check_took: begun.elapsed() })
             })
             .await

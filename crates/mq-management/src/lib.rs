@@ -7,9 +7,11 @@
 pub mod api;
 pub mod definitions;
 mod fields;
+mod lossy_bindings;
 mod objects;
 mod properties;
 mod tables;
+mod topic_permissions;
 mod users;
 
 pub use properties::parse_properties;

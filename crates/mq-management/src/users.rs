@@ -1,11 +1,17 @@
 //! Users and their permissions as RabbitMQ's JSON has them, in a file and in a request alike.
 
 use crate::fields::Fields;
+use base64::prelude::{BASE64_STANDARD, Engine};
 use mq_broker::BrokerSession;
-use mq_broker::access::{Change, HostPermission, PutUser, SetPermission, User};
+use mq_broker::access::{Change, HostPermission, PasswordKeys, PutUser, SetPermission, User};
 use mq_broker::api::{Error, invalid};
-use mq_broker::auth::{ImportedHash, InvalidHash, Password};
+use mq_broker::auth::{Hash, ImportedHash, InvalidHash, Password};
 use serde_json::{Value as Json, json};
+
+/// The beginning of a [`placeholder`]. RabbitMQ imports a `password_hash` only if it is valid base64.
+const PLACEHOLDER_PREFIX: &str = "mq/unchanged";
+/// The size of the fingerprint in a placeholder, which stays shorter than any hash that a password could match.
+const FINGERPRINT_BYTES: usize = 9;
 
 /// What is to become of a user's password.
 #[derive(Clone)]
@@ -14,12 +20,25 @@ pub(crate) enum NewPassword {
     Removed,
     Plain(Password),
     Hashed(ImportedHash),
+    /// The client has sent back a [`placeholder`], and expects the user to have a password already.
+    Placeholder(String),
+}
+
+/// What responses have instead of a hash, so that writing a user back keeps its password.
+///
+/// RabbitMQ could not use SCRAM's keys, and an imported hash is quick to guess. The fingerprint distinguishes namesakes
+/// in different clusters. It covers only the salts, which SCRAM discloses anyway.
+pub(crate) fn placeholder(keys: &PasswordKeys) -> String {
+    let fingerprint = Hash::Sha256.of(&[&keys.sha256.salt[..], &keys.sha512.salt[..]].concat());
+    format!("{PLACEHOLDER_PREFIX}{}", BASE64_STANDARD.encode(&fingerprint[..FINGERPRINT_BYTES]))
 }
 
 /// The hash in the fields of a user; `None`: it has none.
 pub(crate) fn read_hash(fields: &Fields) -> Result<Option<Result<ImportedHash, InvalidHash>>, Error> {
     let algorithm = fields.text("hashing_algorithm")?.unwrap_or_default();
-    let text = fields.text("password_hash")?.filter(|text| !text.is_empty());
+    let text = fields
+        .text("password_hash")?
+        .filter(|text| !text.is_empty() && !text.starts_with(PLACEHOLDER_PREFIX));
     Ok(text.map(|text| ImportedHash::parse(text, algorithm)))
 }
 
@@ -32,7 +51,10 @@ pub(crate) fn read_password(fields: &Fields) -> Result<Option<NewPassword>, Erro
         (None, Some(hash)) => {
             Ok(Some(NewPassword::Hashed(hash.map_err(|error| invalid("password_hash", error))?)))
         }
-        (None, None) => Ok(None),
+        (None, None) => {
+            let text = fields.text("password_hash")?.filter(|text| text.starts_with(PLACEHOLDER_PREFIX));
+            Ok(text.map(|text| NewPassword::Placeholder(text.to_owned())))
+        }
     }
 }
 
@@ -47,7 +69,12 @@ pub(crate) async fn put_user(
     let user = access.users.get(name);
     let stored = user.and_then(|user| user.password.as_ref());
     let keys = match password {
-        NewPassword::Kept | NewPassword::Removed => None,
+        NewPassword::Placeholder(_) if stored.is_none() => {
+            let problem =
+                "it is a placeholder for the current password, but the user has none; give a password";
+            return Err(invalid("password_hash", problem));
+        }
+        NewPassword::Kept | NewPassword::Removed | NewPassword::Placeholder(_) => None,
         NewPassword::Plain(plain) => {
             session.authority().derive_keys_if_changed(plain.clone(), stored.cloned()).await
         }
@@ -69,11 +96,10 @@ pub(crate) async fn put_user(
     session.access().change(Change::PutUser(put.into()), false).await
 }
 
-/// No hash is given out: RabbitMQ could not use SCRAM's keys, and an imported hash is quick to guess.
 pub(crate) fn user_json(name: &str, user: &User) -> Json {
     json!({
         "name": name,
-        "password_hash": "",
+        "password_hash": user.password.as_ref().map(placeholder).unwrap_or_default(),
         "hashing_algorithm": "rabbit_password_hashing_sha256",
         "tags": user.shown_tags(),
         "limits": {},

@@ -68,6 +68,10 @@ pub const OWN_FAILURES: Feature =
 /// [`Pull::keeps_locks`] and [`Change::KeepLocks`].
 pub const KEPT_LOCKS: Feature = Feature { name: "a lock that outlasts a restart", level: Level::FOURTEENTH };
 
+/// A queue's sizes in bytes and its redeliveries, in the statistics that brokers exchange.
+pub const DETAILED_STATISTICS: Feature =
+    Feature { name: "a queue's size in bytes", level: Level::FOURTEENTH };
+
 /// What a cluster must have before a queue gets this filter.
 pub fn feature_of_filter(filter: &Condition) -> Feature {
     if filter.is_extended() { EXTENDED_FILTERS } else { FILTERS }

@@ -16,6 +16,7 @@ use mq_log::{Disk, OsDisk};
 use mq_model::api::Error;
 use mq_peer::wire::{call, response};
 use mq_types::{ErrorReason, QuorumId};
+use rustix::process::{Resource, getrlimit};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, OnceLock, Weak};
@@ -108,6 +109,26 @@ impl Local {
             request.quorums.iter().filter_map(|&quorum| Some((quorum, self.replicas.views.view(quorum)?)));
         let findings = self.services().filter(|_| request.findings).map(|services| services.findings());
         BrokerReport { views: views.collect(), findings: findings.unwrap_or_default() }
+    }
+
+    /// What this broker's process uses, and its limits.
+    pub fn resources(&self) -> response::Resources {
+        let Replicas { metrics, memory, .. } = &*self.replicas;
+        let platform = mq_platform::platform();
+        let usage = platform.process_usage();
+        let now_ms = crate::wall_ms().unsigned_abs();
+        let limit_bytes = memory.limit().size_bytes().map(|bytes| bytes as u64);
+        response::Resources {
+            process_id: std::process::id(),
+            uptime_ms: usage.started_at_seconds.map(|seconds| now_ms.saturating_sub(seconds * 1_000)),
+            processors_count: std::thread::available_parallelism().ok().map(|count| count.get() as u64),
+            resident_bytes: usage.resident_bytes,
+            memory_bytes_max: limit_bytes.or_else(|| platform.memory().machine_bytes),
+            open_files_count: platform.open_files_count(),
+            open_files_max: getrlimit(Resource::Nofile).current,
+            disk_free_bytes: metrics.disk_free_bytes(),
+            disk_reserve_bytes: metrics.disk_reserve_bytes.get().unsigned_abs(),
+        }
     }
 
     /// Measures this broker's disk. The writers' last measurement would not do: they make none while a write waits for

@@ -30,6 +30,9 @@ pub struct Import {
     /// Skip definitions that mq does not support
     #[arg(long)]
     pub skip_unsupported: bool,
+    /// Merge users with existing users of the same name, and attach queues to existing topics
+    #[arg(long)]
+    pub allow_collisions: bool,
     /// Only check the definitions, and list what would be lost
     #[arg(long)]
     pub dry_run: bool,

@@ -35,6 +35,12 @@ pub struct QueueFigures {
     pub delivered: Flow,
     /// Records that were accepted, since its leaders began.
     pub accepted: Flow,
+    /// Deliveries of records that may have been delivered before. `None` before level 14.
+    pub redelivered_count: Option<u64>,
+    /// The size of the values of the ready records, which is an estimate for a long queue. `None`: unknown.
+    pub ready_bytes: Option<u64>,
+    /// The size of the values of the locked records, which is an estimate if there are many. `None`: unknown.
+    pub locked_bytes: Option<u64>,
 }
 
 impl StatsCalls<'_> {
@@ -46,7 +52,8 @@ impl StatsCalls<'_> {
     pub async fn queue_figures(self, queues: &[ResolvedQueue]) -> Result<Vec<Option<QueueFigures>>, Error> {
         self.client.node().images.current().require(MANAGEMENT)?;
         let only_topic = if let [only] = queues { only.topic.id.0.to_vec() } else { Vec::new() };
-        let call = call::Totals { of_queues: true, with_exclusive: true, topic_id: only_topic };
+        let call =
+            call::Totals { of_queues: true, with_exclusive: true, topic_id: only_topic, of_resources: false };
         let answers = self.ask_all(call.clone(), || self.client.parts.totals(call)).await?;
         // A broker that is cut off has old summaries of the queues that it takes itself to lead.
         if self.client.node().condition().withdrawal().is_some() {
@@ -81,7 +88,14 @@ impl StatsCalls<'_> {
         queue: &ResolvedQueue,
         figures: QueueFigures,
     ) -> Result<Option<QueueFigures>, Error> {
-        let mut figures = QueueFigures { ready_count: 0, locked_count: 0, subscribers_count: 0, ..figures };
+        let mut figures = QueueFigures {
+            ready_count: 0,
+            locked_count: 0,
+            ready_bytes: Some(0),
+            locked_bytes: Some(0),
+            subscribers_count: 0,
+            ..figures
+        };
         for of in queue.partitions() {
             let described = timeout(LEADER_WAIT, self.client.queues().describe(&of)).await;
             let summary = match described.map_err(|_| NO_LEADER)? {
@@ -90,6 +104,8 @@ impl StatsCalls<'_> {
             };
             figures.ready_count += summary.ready_count;
             figures.locked_count += summary.locked_count;
+            figures.ready_bytes = sum_if_known(figures.ready_bytes, summary.ready_bytes);
+            figures.locked_bytes = sum_if_known(figures.locked_bytes, summary.locked_bytes);
             figures.subscribers_count = figures.subscribers_count.max(summary.subscribers_count);
         }
         Ok(Some(figures))
@@ -113,6 +129,38 @@ impl QueueFigures {
             appended: flow(|part| part.appended),
             delivered: flow(|part| part.delivered),
             accepted: flow(|part| part.accepted),
+            redelivered_count: parts.iter().map(|part| part.redelivered_count).reduce(sum_if_known).flatten(),
+            ready_bytes: parts.iter().map(|part| part.ready_bytes).sum(),
+            locked_bytes: parts.iter().map(|part| part.locked_bytes).sum(),
         }
     }
+
+    /// The size of the values of the ready and the locked records.
+    pub fn size_bytes(&self) -> Option<u64> {
+        sum_if_known(self.ready_bytes, self.locked_bytes)
+    }
+
+    /// The figures of two queues together.
+    #[must_use]
+    pub fn plus(self, other: QueueFigures) -> QueueFigures {
+        let both = |one: Flow, other: Flow| Flow {
+            count: one.count + other.count,
+            per_second: one.per_second + other.per_second,
+        };
+        QueueFigures {
+            ready_count: self.ready_count + other.ready_count,
+            locked_count: self.locked_count + other.locked_count,
+            subscribers_count: self.subscribers_count.saturating_add(other.subscribers_count),
+            appended: both(self.appended, other.appended),
+            delivered: both(self.delivered, other.delivered),
+            accepted: both(self.accepted, other.accepted),
+            redelivered_count: sum_if_known(self.redelivered_count, other.redelivered_count),
+            ready_bytes: sum_if_known(self.ready_bytes, other.ready_bytes),
+            locked_bytes: sum_if_known(self.locked_bytes, other.locked_bytes),
+        }
+    }
+}
+
+fn sum_if_known(one: Option<u64>, other: Option<u64>) -> Option<u64> {
+    Some(one? + other?)
 }

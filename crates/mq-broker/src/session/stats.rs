@@ -15,13 +15,15 @@ use mq_model::image::Topic;
 use mq_node::forward::Call;
 use mq_node::{Position, Services, Tail, wall_ms};
 use mq_peer::wire::call;
-use mq_peer::wire::response::{QueueTotals, TopicTotals};
+use mq_peer::wire::response::{QueueTotals, Resources, TopicTotals};
 use mq_types::{BrokerId, Level};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
 const STATS: Feature = Feature { name: "asking other brokers for their statistics", level: Level::FIFTH };
+const RESOURCES: Feature =
+    Feature { name: "asking other brokers for their resource usage", level: Level::FOURTEENTH };
 /// One list measures the lag in so many partitions, over all groups. The lag of further groups is unknown.
 const LAG_PARTITIONS_MAX_COUNT: usize = 500_000;
 /// The brokers are asked when so many of them have come together.
@@ -107,6 +109,26 @@ impl StatsCalls<'_> {
             (queue, parts)
         });
         Ok(Answers { items: items.collect(), unanswered })
+    }
+
+    /// The resource usage of the brokers that answer. Before level 14, only this broker does.
+    ///
+    /// # Errors
+    /// The client may not describe the cluster.
+    pub async fn resources(self) -> Result<BTreeMap<BrokerId, Resources>, Error> {
+        self.client.count_if_error(self.client.permissions().authorize(Permission::cluster(Describe)))?;
+        let node = self.client.node();
+        if !node.images.current().has(RESOURCES) {
+            return Ok(BTreeMap::from([(node.meta.broker_id, node.local.resources())]));
+        }
+
+        let call = call::Totals { of_resources: true, ..Default::default() };
+        let answers = self.ask_all(call.clone(), || self.client.parts.totals(call)).await?;
+        Ok(answers
+            .items
+            .into_iter()
+            .filter_map(|(broker, totals)| Some((broker, totals.resources?)))
+            .collect())
     }
 
     /// The groups that the client may describe and wants, in no order. `is_wanted` gets a group's name and topics.

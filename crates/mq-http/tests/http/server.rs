@@ -26,11 +26,15 @@ pub(crate) async fn start() -> Running {
 
 pub(crate) async fn start_with(limits: Limits) -> Running {
     let mut server = mq_testkit::start(&|_| {}).await;
+    serve(&mut server, limits).await;
+    server.call("AdminService/CreateTopic", json!({"topic": "t", "partition_count": 2})).await;
+    server
+}
+
+pub(crate) async fn serve(server: &mut Running, limits: Limits) {
     let grpc =
         Box::new(mq_grpc::Grpc { web: Some(Arc::new(mq_http::Http::default())), ..Default::default() });
     server.serve(grpc, limits).await;
-    server.call("AdminService/CreateTopic", json!({"topic": "t", "partition_count": 2})).await;
-    server
 }
 
 /// Requests to a broker's HTTP port.

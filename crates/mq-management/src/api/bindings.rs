@@ -6,6 +6,7 @@ use super::exchanges::{self, name_in_path};
 use super::failure::{Failure, Outcome};
 use super::listing::{Selection, one};
 use super::messages::Answer;
+use crate::lossy_bindings::LossyBindings;
 use crate::objects::binding_json;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use mq_broker::amqp::stored;
@@ -112,8 +113,13 @@ pub(super) async fn post(call: &Call<'_>, ends: Ends<'_>) -> Outcome {
     let host = call.host(ends.host).await?;
     let fields = call.fields().await?;
     let key = fields.text("routing_key")?.unwrap_or_default();
+    let given = fields.table("arguments")?;
+
+    let existing = ends.bindings(call.known());
+    let lossy = LossyBindings::among(existing.iter().map(|(_, binding)| binding).filter(|it| it.key == key));
+    let exact = lossy.stored_arguments(ends.source, key, ends.destination, ends.is_to_exchange, &given);
     let arguments =
-        host.set_binding(ends.source, ends.destination(), key, &fields.table("arguments")?, true).await?;
+        host.set_binding(ends.source, ends.destination(), key, &exact.unwrap_or(given), true).await?;
 
     let location = [ends.destination, &properties_key(key, &arguments)].map(escape).join("/");
     Ok(Answer { location: Some(location), ..Answer::put(true) })

@@ -5,8 +5,9 @@ use super::messages::{Listener, Request};
 use crate::fields::Fields;
 use mq_broker::amqp::MANAGEMENT;
 use mq_broker::api::invalid;
+use mq_broker::auth::Audience;
 use mq_broker::{BrokerSession, offload};
-use mq_exchanges::{Exchanges, Inspector, VirtualHost};
+use mq_exchanges::{Exchanges, Inspector, Via, VirtualHost};
 use percent_encoding::percent_decode_str;
 use serde_json::Value as Json;
 use std::sync::Arc;
@@ -61,7 +62,7 @@ impl<'a> Call<'a> {
 
     /// A virtual host that need not exist.
     pub(super) fn host_unchecked(&self, name: &str) -> VirtualHost {
-        VirtualHost::open(&self.exchanges, self.session, name)
+        VirtualHost::open(&self.exchanges, self.session, name).via(Via::Management)
     }
 
     /// A virtual host that exists.
@@ -85,12 +86,22 @@ impl<'a> Call<'a> {
         if is_there(&known) { Ok(Arc::new(known)) } else { Err(Failure::no_object()) }
     }
 
+    /// The virtual hosts whose names and totals the client sees. With the tag `monitoring`, that needs no permission in them.
+    pub(super) fn monitored(&self) -> Scope {
+        Scope {
+            known: Arc::clone(&self.known),
+            hosts: self.known.visible_hosts().map(str::to_owned).collect(),
+        }
+    }
+
     /// The one virtual host that the path names, or all that the client sees. An empty list for a host that it may not see
     /// would look like a host without work.
     pub(super) async fn scope(&self, only: Option<&str>) -> Outcome<Scope> {
         let Some(name) = only else {
-            let hosts = self.known.visible_hosts().map(str::to_owned).collect();
-            return Ok(Scope { known: Arc::clone(&self.known), hosts });
+            let (authority, session) = (self.session.authority(), self.session.session());
+            let mut scope = self.monitored();
+            scope.hosts.retain(|host| authority.amqp(session).is_in_audience(Audience::Managers(Some(host))));
+            return Ok(scope);
         };
         let known = self.found(name, &|known| known.has_host(name)).await?;
         if !known.shows_host(name) {
@@ -117,6 +128,14 @@ fn parse_fields(body: &[u8]) -> Outcome<Fields> {
 pub(super) fn joined(mut object: Json, more: Json) -> Json {
     if let (Json::Object(object), Json::Object(mut more)) = (&mut object, more) {
         object.append(&mut more);
+    }
+    object
+}
+
+/// Removes the members that are null. Monitoring tools skip a missing value, but may read null as 0.
+pub(super) fn without_unknown(mut object: Json) -> Json {
+    if let Json::Object(members) = &mut object {
+        members.retain(|_, value| !value.is_null());
     }
     object
 }

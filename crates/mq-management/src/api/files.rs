@@ -3,7 +3,7 @@
 use super::call::Call;
 use super::failure::{Failure, Outcome};
 use super::messages::Answer;
-use crate::definitions::{self, Import};
+use crate::definitions::{self, Import, ImportOptions};
 use serde_json::json;
 
 /// A refusal names so many items.
@@ -17,7 +17,11 @@ pub(super) async fn export(call: &Call<'_>, host: Option<&str>) -> Outcome {
 /// RabbitMQ's tools do not show the answer to an import that succeeds. So one that would lose anything is refused.
 pub(super) async fn import(call: &Call<'_>, host: Option<&str>) -> Outcome {
     check_host(call, host).await?;
-    let import = Import::check(call.session, call.request.body.clone(), host.map(str::to_owned)).await?;
+    let options = ImportOptions {
+        into_host: host.map(str::to_owned),
+        allows_collisions: call.has_flag("allow-collisions"),
+    };
+    let import = Import::check(call.session, call.request.body.clone(), options).await?;
     let report = &import.report;
     if !report.problems.is_empty() {
         return Err(refusal(&report.problems, "nothing was imported"));

@@ -1,7 +1,7 @@
 //! RabbitMQ's health checks. All of them fail while this broker cannot serve its clients.
 
 use super::call::{Call, joined};
-use super::cluster::node_name;
+use super::cluster::{node_name, running_brokers};
 use super::failure::{Failure, Outcome};
 use super::messages::Answer;
 use mq_broker::api::invalid;
@@ -33,6 +33,19 @@ pub(super) async fn check(call: &Call<'_>, name: &[&str]) -> Outcome {
 pub(super) async fn aliveness(call: &Call<'_>, host: &str) -> Outcome {
     call.scope(Some(host)).await?;
     Ok(out_of_service(call).unwrap_or_else(|| passed(json!({}))))
+}
+
+/// RabbitMQ's original check, of this broker or of the named one.
+pub(super) async fn node(call: &Call<'_>, name: Option<&str>) -> Outcome {
+    let mut answer = passed(json!({}));
+    if let Some(name) = name {
+        let mut brokers = call.known().image().brokers.keys();
+        let broker = brokers.find(|broker| node_name(**broker) == name).ok_or_else(Failure::no_object)?;
+        if !running_brokers(call).contains(broker) {
+            answer = failed("nodedown", json!({}));
+        }
+    }
+    Ok(out_of_service(call).unwrap_or(answer))
 }
 
 fn out_of_service(call: &Call<'_>) -> Option<Answer> {

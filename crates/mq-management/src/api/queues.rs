@@ -1,7 +1,7 @@
 //! The routes of queues.
 
-use super::call::{Call, Scope, joined};
-use super::cluster::node_name;
+use super::call::{Call, Scope, joined, without_unknown};
+use super::cluster::{node_name, running_brokers};
 use super::failure::{Failure, Outcome};
 use super::listing::{Selection, one};
 use super::messages::Answer;
@@ -14,7 +14,9 @@ use mq_broker::image::DeclaredQueue;
 use mq_broker::queues::Verdict;
 use mq_broker::{Flow, QueueFigures, ResolvedQueue, offload};
 use mq_exchanges::{Declared, HeldMessages, Inspector, TakenMessage};
+use mq_types::BrokerId;
 use serde_json::{Value as Json, json};
+use std::collections::BTreeSet;
 
 /// One `get` ends with the message that passes this size, in bytes.
 const TAKEN_BYTES_MAX: usize = 4 << 20;
@@ -53,7 +55,8 @@ pub(super) async fn list(call: &Call<'_>, host: Option<&str>) -> Outcome {
     for (at, found) in selection.positions.iter().zip(call.session.stats().queue_figures(&wanted).await?) {
         figures[*at] = found;
     }
-    Ok(selection.answer(&|at| Some(row(&scope.known, &queues[at], &figures[at]?))).await)
+    let running = running_brokers(call);
+    Ok(selection.answer(&|at| Some(row(&scope.known, &running, &queues[at], &figures[at]?))).await)
 }
 
 pub(super) async fn get(call: &Call<'_>, host: &str, name: &str) -> Outcome {
@@ -61,7 +64,7 @@ pub(super) async fn get(call: &Call<'_>, host: &str, name: &str) -> Outcome {
     let known = call.found(host, &|known| find(known, host, name).is_some()).await?;
     let queue = find(&known, host, name).ok_or_else(Failure::no_object)?;
     let figures = call.session.stats().queue_figures(std::slice::from_ref(&queue.resolved)).await?;
-    one(call, row(&known, &queue, &figures[0].ok_or_else(Failure::no_object)?))
+    one(call, row(&known, &running_brokers(call), &queue, &figures[0].ok_or_else(Failure::no_object)?))
 }
 
 pub(super) async fn put(call: &Call<'_>, host: &str, name: &str) -> Outcome {
@@ -158,22 +161,37 @@ fn find<'a>(known: &'a Inspector, host: &'a str, name: &'a str) -> Option<Listed
 
 fn row(
     known: &Inspector,
+    running: &BTreeSet<BrokerId>,
     Listed { host, name, declared, resolved }: &Listed<'_>,
     figures: &QueueFigures,
 ) -> Json {
     let policy = known.host(host).and_then(|host| host.policy_of(declared));
-    let first_replica = resolved.topic.partitions[0].assignment.replicas.first();
+    let members =
+        || resolved.topic.partitions[0].assignment.replicas.iter().map(|info| info.replica.broker());
     let standing = json!({
         "type": queue_type(declared),
         "exclusive": declared.owner.is_some(),
         "state": "running",
-        "node": first_replica.map(|info| node_name(info.replica.broker())),
+        "node": members().next().map(node_name),
+        "members": Vec::from_iter(members().map(node_name)),
+        "online": Vec::from_iter(members().filter(|broker| running.contains(broker)).map(node_name)),
         "policy": policy.map(|_| &declared.policy),
         "effective_policy_definition": policy.map_or_else(|| json!({}), |policy| stored_json(&policy.definition)),
         "consumers": figures.subscribers_count,
         "message_stats": message_stats(figures),
     });
-    joined(joined(queue_json(host, name, declared), standing), lengths(figures))
+    [standing, lengths(figures), sizes(figures)].into_iter().fold(queue_json(host, name, declared), joined)
+}
+
+/// Every message counts as persistent, because mq stores it whatever its delivery mode is.
+fn sizes(figures: &QueueFigures) -> Json {
+    without_unknown(json!({
+        "messages_persistent": figures.ready_count + figures.locked_count,
+        "message_bytes": figures.size_bytes(),
+        "message_bytes_persistent": figures.size_bytes(),
+        "message_bytes_ready": figures.ready_bytes,
+        "message_bytes_unacknowledged": figures.locked_bytes,
+    }))
 }
 
 /// The lengths of one queue, or of several together.
@@ -185,14 +203,18 @@ pub(super) fn lengths(figures: &QueueFigures) -> Json {
     })
 }
 
+/// A leader does not distinguish the kinds of delivery. Tools add them up, so all are reported as `deliver`.
 pub(super) fn message_stats(figures: &QueueFigures) -> Json {
     let details = |flow: Flow| json!({"rate": flow.per_second});
-    json!({
+    without_unknown(json!({
         "publish": figures.appended.count,
         "publish_details": details(figures.appended),
+        "deliver": figures.delivered.count,
+        "deliver_details": details(figures.delivered),
+        "redeliver": figures.redelivered_count,
         "deliver_get": figures.delivered.count,
         "deliver_get_details": details(figures.delivered),
         "ack": figures.accepted.count,
         "ack_details": details(figures.accepted),
-    })
+    }))
 }

@@ -5,19 +5,18 @@ use super::call::Call;
 use super::connections::{self, Of};
 use super::failure::{Failure, Outcome};
 use super::messages::Answer;
-use super::{cluster, exchanges, files, health, hosts, queues, users};
+use super::{audience, cluster, exchanges, files, health, hosts, queues, topic_permissions, users};
 use futures::future::BoxFuture;
 use serde_json::json;
 
 type Route<'a> = Option<BoxFuture<'a, Outcome>>;
 
 /// What mq lacks: the first segment of its paths, how many more its lists have at most, and what to say to a change.
-const MISSING: [(&str, usize, &str); 11] = [
+const MISSING: [(&str, usize, &str); 10] = [
     ("parameters", 2, "mq does not support shovels, federation or other parameters"),
     ("shovels", 1, "mq has no shovels"),
     ("federation-links", 1, "mq has no federation"),
     ("operator-policies", 1, "mq has no operator policies; use policies"),
-    ("topic-permissions", 0, "mq has no permissions for routing keys"),
     ("vhost-limits", 1, "mq has no limits for a virtual host; see `mqctl quota`"),
     ("user-limits", 1, "mq has no such limits; see `mqctl quota`"),
     ("global-parameters", 0, "mq has no global parameters"),
@@ -40,11 +39,12 @@ pub(super) async fn dispatch(call: &Call<'_>) -> Outcome {
     let path = Vec::from_iter(call.request.path.iter().map(String::as_str));
     // A broker that is cut off would list old bindings and miss the others' consumers. Health checks have their own answer.
     if let Some(fault) = call.session.diagnosis().withdrawal()
-        && !matches!(path.first(), Some(&"health" | &"aliveness-test"))
+        && !matches!(path.first(), Some(&"health" | &"healthchecks" | &"aliveness-test"))
     {
         return Err(Failure::new(503, format!("this broker cannot serve, because {fault}; ask another one")));
     }
 
+    audience::authorize(call, method, &path)?;
     let tables = [of_queues, of_exchanges, of_hosts, of_cluster];
     if let Some(answer) = tables.into_iter().find_map(|table| table(call, method, &path)) {
         return answer.await;
@@ -112,7 +112,13 @@ fn of_hosts<'a>(call: &'a Call<'_>, method: &str, path: &'a [&'a str]) -> Route<
         "GET" &["permissions", host, user] => users::get_permission(call, host, user),
         "PUT" &["permissions", host, user] => users::put_permission(call, host, user),
         "DELETE" &["permissions", host, user] => users::delete_permission(call, host, user),
-        "GET" &["users" | "vhosts", _, "topic-permissions"] => async { Ok(Answer::json(&json!([]))) },
+        "GET" &["topic-permissions"] => topic_permissions::list(call, None, None),
+        "GET" &["users", name, "topic-permissions"] => topic_permissions::list(call, None, Some(name)),
+        "GET" &["vhosts", host, "topic-permissions"] => topic_permissions::list(call, Some(host), None),
+        "GET" &["topic-permissions", host, user] => topic_permissions::get(call, host, user),
+        "PUT" &["topic-permissions", host, user] => topic_permissions::put(call, host, user),
+        "DELETE" &["topic-permissions", host, user] => topic_permissions::delete(call, host, user, None),
+        "DELETE" &["topic-permissions", host, user, name] => topic_permissions::delete(call, host, user, Some(name)),
         "GET" &["definitions"] => files::export(call, None),
         "GET" &["definitions", host] => files::export(call, Some(host)),
         "POST" &["definitions"] => files::import(call, None),
@@ -125,9 +131,12 @@ fn of_cluster<'a>(call: &'a Call<'_>, method: &str, path: &'a [&'a str]) -> Rout
         "GET" &["overview"] => cluster::overview(call),
         "GET" &["whoami"] => users::whoami(call),
         "GET" &["cluster-name"] => cluster::name(call),
-        "PUT" &["cluster-name"] => async { Err(Failure::new(400, "a cluster is named by its id, which cannot change")) },
+        "PUT" &["cluster-name"] => cluster::put_name(call),
         "GET" &["nodes"] => cluster::nodes(call),
         "GET" &["nodes", name] => cluster::node(call, name),
+        "GET" &["nodes", name, "memory"] => cluster::node_memory(call, name),
+        "GET" &["healthchecks", "node"] => health::node(call, None),
+        "GET" &["healthchecks", "node", name] => health::node(call, Some(name)),
         "GET" &["health", "checks", ref check @ ..] => health::check(call, check),
         "GET" &["aliveness-test", host] => health::aliveness(call, host),
         "GET" &["connections"] => connections::list(call, Of::All),

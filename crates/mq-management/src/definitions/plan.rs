@@ -1,5 +1,6 @@
 //! Checks a whole file against the cluster, and turns it into steps. Nothing is changed.
 
+use super::ImportOptions;
 use super::file::{File, Place};
 use super::plan_topology::TopologyPlan;
 use super::plan_users::UsersPlan;
@@ -39,6 +40,7 @@ impl From<Refusal> for Problem {
 pub(super) struct Plan {
     pub(super) report: Report,
     pub(super) steps: Vec<Step>,
+    allows_collisions: bool,
     /// The section, the virtual host and the name of each item that has a name.
     named: BTreeSet<(&'static str, String, String)>,
 }
@@ -49,6 +51,17 @@ impl Plan {
     pub(super) fn add(&mut self, place: &Place, host: &str, action: Action) {
         *self.report.counts.entry(place.section).or_default() += 1;
         self.steps.push(Step { place: place.clone(), host: host.to_owned(), action });
+    }
+
+    /// Reports an item that has the name of an unrelated user or topic. Unless that is allowed, nothing is imported.
+    pub(super) fn collision(&mut self, place: &Place, what: &str) {
+        if self.allows_collisions {
+            self.report.note(place, &what);
+        } else {
+            let advice =
+                "rename it in the file, or accept that with `mqctl definitions import --allow-collisions`";
+            self.report.problem(place, &format_args!("{what}; {advice}"));
+        }
     }
 
     /// Refuses a second item with this name. The steps of a section run side by side, so neither would be the last.
@@ -85,9 +98,9 @@ impl Plan {
 pub(super) fn plan(
     session: &BrokerSession,
     bytes: &[u8],
-    into_host: Option<String>,
+    ImportOptions { into_host, allows_collisions }: ImportOptions,
 ) -> Result<(Vec<Step>, Report), Error> {
-    let mut plan = Plan::default();
+    let mut plan = Plan { allows_collisions, ..Plan::default() };
     let text = mq_types::text::decode(bytes).map_err(|error| error.to_string());
     match text.as_deref().map_err(String::clone).and_then(File::parse) {
         Ok(file) => check_file(&mut plan, session, &file, into_host)?,
@@ -114,8 +127,10 @@ fn check_file(
     let mut users = UsersPlan::new(session);
     plan.check_section(file, "users", &mut |plan, place, fields| users.user(plan, place, fields));
     users.put_administrators_first(plan);
+    // Restrictions come before permissions, so that an interrupted import allows no more than a complete one.
     plan.check_section(file, "topic_permissions", &mut |plan, place, fields| {
-        users.topic_permission(plan, place, fields)
+        let host = topology.host_of(plan, fields)?;
+        users.topic_permission(plan, place, &host, fields)
     });
     plan.check_section(file, "permissions", &mut |plan, place, fields| {
         let host = topology.host_of(plan, fields)?;

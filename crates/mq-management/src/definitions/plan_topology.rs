@@ -4,13 +4,14 @@ use super::file::{File, Place};
 use super::plan::{Plan, Problem};
 use super::steps::{Action, NewBinding};
 use crate::fields::Fields;
+use crate::lossy_bindings::LossyBindings;
 use crate::objects::{read_exchange, read_host, read_policy, read_queue};
 use mq_broker::BrokerSession;
 use mq_broker::amqp::{PolicyKey, hosts, stored};
 use mq_broker::api::{Error, invalid};
 use mq_broker::image::{Exchange, HostSettings};
 use mq_exchanges::{
-    Declared, Exchanges, Inspector, VirtualHost, check_binding, check_policy, find_exchange,
+    Declared, Exchanges, Inspector, Via, VirtualHost, check_binding, check_policy, find_exchange,
     has_exchange_type,
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,6 +38,8 @@ pub(super) struct TopologyPlan<'a> {
     settings: BTreeMap<String, HostSettings>,
     new_exchanges: BTreeMap<Named, Exchange>,
     left_out_exchanges: BTreeSet<Named>,
+    /// By virtual host.
+    lossy_bindings: BTreeMap<String, LossyBindings>,
     added: Added,
 }
 
@@ -59,6 +62,7 @@ impl<'a> TopologyPlan<'a> {
             settings: BTreeMap::new(),
             new_exchanges: BTreeMap::new(),
             left_out_exchanges: BTreeSet::new(),
+            lossy_bindings: BTreeMap::new(),
             added: Added::default(),
         })
     }
@@ -168,7 +172,8 @@ impl<'a> TopologyPlan<'a> {
     ) -> Result<(), Problem> {
         let (host, name) = (self.host_of(plan, fields)?, fields.required_text("name")?);
         plan.check_once(place, &host, name)?;
-        let exchange = read_exchange(fields)?;
+        let mut exchange = read_exchange(fields)?;
+        exchange.is_durable = read_durable(fields, self.find_exchange(&host, name).map(|it| it.is_durable))?;
         if find_exchange(None, name).is_some() {
             plan.report.note(place, &"left out: every virtual host has it");
             return Ok(());
@@ -204,12 +209,16 @@ impl<'a> TopologyPlan<'a> {
             return Err(invalid("name", "it is empty").into());
         }
 
-        let queue = read_queue(fields)?;
+        let existing = self.known.host(&host).and_then(|host| host.queues.get(name));
+        let mut queue = read_queue(fields)?;
+        queue.is_durable = read_durable(fields, existing.map(|it| it.is_durable))?;
         let default_type = self.settings.get(&host).map(|settings| settings.default_queue_type.as_str());
         let declared = self.open(&host).check_queue(name, &queue, default_type)?;
         if declared == Declared::Adopting {
-            plan.report
-                .note(place, &"a topic has this name, and the queue will deliver that topic's records");
+            plan.collision(
+                place,
+                "a topic with this name exists; a queue on it delivers the topic's records, and requires ACLs",
+            );
         }
         if declared != Declared::Exists {
             self.added.partitions_count += usize::from(declared == Declared::New);
@@ -221,7 +230,7 @@ impl<'a> TopologyPlan<'a> {
 
     pub(super) fn binding(&mut self, plan: &mut Plan, place: &Place, fields: &Fields) -> Result<(), Problem> {
         let host = self.host_of(plan, fields)?;
-        let binding = read_binding(fields)?;
+        let mut binding = read_binding(fields)?;
         let NewBinding { source, destination, is_to_exchange, key, arguments } = &binding;
         if !is_to_exchange && source.is_empty() && key == destination {
             plan.report.note(place, &"left out: every queue has this binding");
@@ -265,6 +274,12 @@ impl<'a> TopologyPlan<'a> {
                 + key.len()
                 + arguments.to_bytes().len();
         }
+        let lossy = self.lossy_bindings.entry(host.clone()).or_insert_with(|| {
+            LossyBindings::among(existing.into_iter().flat_map(|host| host.bindings.iter()))
+        });
+        if let Some(exact) = lossy.stored_arguments(source, key, destination, *is_to_exchange, arguments) {
+            binding.arguments = exact;
+        }
         plan.add(place, &host, Action::Binding(binding));
         Ok(())
     }
@@ -294,7 +309,7 @@ impl<'a> TopologyPlan<'a> {
     }
 
     fn open(&self, host: &str) -> VirtualHost {
-        VirtualHost::open(&self.exchanges, self.session, host)
+        VirtualHost::open(&self.exchanges, self.session, host).via(Via::Import)
     }
 
     fn find_exchange(&self, host: &str, name: &str) -> Option<&Exchange> {
@@ -310,6 +325,14 @@ impl<'a> TopologyPlan<'a> {
 
 fn is_server_named(queue: &str) -> bool {
     queue.starts_with("amq.")
+}
+
+/// As in RabbitMQ, an item without `durable` creates a durable object, and leaves an existing one as it is.
+fn read_durable(fields: &Fields, existing: Option<bool>) -> Result<bool, Error> {
+    match fields.get("durable") {
+        Some(_) => fields.flag("durable"),
+        None => Ok(existing.unwrap_or(true)),
+    }
 }
 
 fn read_binding(fields: &Fields) -> Result<NewBinding, Error> {

@@ -1,12 +1,15 @@
 //! Checks the users and the permissions of a file. What would give a user more than it had is left out.
 
 use super::file::Place;
+use super::namesakes::{Identity, identify};
 use super::plan::{Plan, Problem};
 use super::steps::Action;
 use crate::fields::Fields;
+use crate::topic_permissions::read_topic_permission;
 use crate::users::{NewPassword, read_hash, read_password, read_permission};
 use mq_broker::BrokerSession;
 use mq_broker::access::{ADMIN_ROLE, ADMINISTRATOR_TAG, Access, Change, Mode, PasswordKeys, PutUser};
+use mq_broker::amqp::RABBITMQ_ACCESS;
 use mq_broker::api::Error;
 use mq_broker::auth::InvalidHash;
 use std::collections::BTreeSet;
@@ -14,7 +17,7 @@ use std::sync::Arc;
 
 /// The user that every RabbitMQ begins with, and its password. RabbitMQ lets it in only from its own machine.
 const GUEST: &str = "guest";
-const KNOWN_TAGS: [&str; 4] = [ADMINISTRATOR_TAG, "management", "monitoring", "policymaker"];
+const KNOWN_TAGS: [&str; 5] = [ADMINISTRATOR_TAG, "impersonator", "management", "monitoring", "policymaker"];
 const NEEDS_ADMINISTRATOR: &str = "only an administrator can create users; log in as one, or import with `mqctl --local DATA_DIR` on a broker's machine";
 
 /// The users of a file, beside those of the cluster.
@@ -23,8 +26,12 @@ pub(super) struct UsersPlan<'a> {
     /// `None`: the client may not manage users. That happens only while rules are not enforced.
     access: Option<Arc<Access>>,
     left_out: BTreeSet<String>,
-    /// The users and virtual hosts that have a topic permission.
+    /// The users with [`Identity::Unconfirmed`].
+    unconfirmed: BTreeSet<String>,
+    /// The users and virtual hosts with a topic permission that cannot be imported.
     restricted: BTreeSet<(String, String)>,
+    /// Whether the cluster's level has topic permissions.
+    topic_permissions_support: Result<(), Error>,
     new_users_count: usize,
     new_permissions_count: usize,
 }
@@ -37,7 +44,9 @@ impl<'a> UsersPlan<'a> {
             session,
             access: is_administrator.then(|| session.access().all().ok()).flatten(),
             left_out: BTreeSet::new(),
+            unconfirmed: BTreeSet::new(),
             restricted: BTreeSet::new(),
+            topic_permissions_support: session.image().require(RABBITMQ_ACCESS),
             new_users_count: 0,
             new_permissions_count: 0,
         }
@@ -65,6 +74,17 @@ impl<'a> UsersPlan<'a> {
             return Ok(());
         }
 
+        match identify(self.session, access, name, &tags, password.as_ref()) {
+            Identity::Same => {}
+            Identity::Unconfirmed => _ = self.unconfirmed.insert(name.to_owned()),
+            Identity::Different => plan.collision(
+                place,
+                "a user with this name exists; merging the two applies the file's password and tags, and keeps the \
+                 existing ACLs and permissions",
+            ),
+        }
+
+        let password = password.filter(|password| !matches!(password, NewPassword::Placeholder(_)));
         let keys = password.as_ref().map(|_| PasswordKeys::default());
         let put = PutUser { name: name.to_owned(), password: keys, tags: tags.clone(), ..PutUser::default() };
         Access::default().validate(&Change::PutUser(put.into()))?;
@@ -116,18 +136,50 @@ impl<'a> UsersPlan<'a> {
         &mut self,
         plan: &mut Plan,
         place: &Place,
+        host: &str,
         fields: &Fields,
     ) -> Result<(), Problem> {
-        let (user, host) = (fields.required_text("user")?, fields.required_text("vhost")?);
-        let allows_all =
-            |field| Ok::<_, Error>(matches!(fields.required_text(field)?, ".*" | "^.*" | "^.*$"));
-        if allows_all("write")? && allows_all("read")? {
-            plan.report.note(place, &"left out: it restricts nothing");
-        } else {
-            plan.report.loss(place, &"mq has no permissions for routing keys");
-            self.restricted.insert((user.to_owned(), host.to_owned()));
+        let user = fields.required_text("user")?;
+        let permission = read_topic_permission(host, fields)?;
+        plan.check_once(place, host, &format!("{user}\0{}", permission.exchange))?;
+        let Some(access) = self.access_for(plan, place, user)? else { return Ok(()) };
+
+        let allows_all = |pattern: &str| matches!(pattern, ".*" | "^.*" | "^.*$");
+        match self.topic_permissions_support.clone().and_then(|()| permission.validate(user)) {
+            Ok(()) => {
+                let stored =
+                    access.users.get(user).and_then(|it| it.topic_permission(host, &permission.exchange));
+                self.new_permissions_count += usize::from(stored.is_none());
+                if self.unconfirmed.contains(user) && stored != Some(&permission) {
+                    plan.collision(
+                        place,
+                        "a user with this name exists; merging the two gives it this topic permission",
+                    );
+                }
+                plan.add(place, host, Action::TopicPermission(user.to_owned(), permission));
+            }
+            Err(_) if allows_all(&permission.write) && allows_all(&permission.read) => {
+                plan.report.note(place, &"left out: it restricts nothing");
+            }
+            Err(error) => {
+                plan.report.loss(place, &error);
+                self.restricted.insert((user.to_owned(), host.to_owned()));
+            }
         }
         Ok(())
+    }
+
+    /// The cluster's users. `None`: the permissions of this user are left out.
+    fn access_for(&self, plan: &mut Plan, place: &Place, user: &str) -> Result<Option<Arc<Access>>, Problem> {
+        if self.left_out.contains(user) {
+            return Ok(None);
+        }
+        match &self.access {
+            None => plan.report.loss(place, &NEEDS_ADMINISTRATOR),
+            Some(access) if access.users.contains_key(user) || plan.has("users", "", user) => {}
+            Some(_) => return Err(Problem("neither the file nor the cluster has this user".to_owned())),
+        }
+        Ok(self.access.clone())
     }
 
     pub(super) fn permission(
@@ -140,16 +192,7 @@ impl<'a> UsersPlan<'a> {
         let user = fields.required_text("user")?;
         plan.check_once(place, host, user)?;
         let permission = read_permission(fields)?;
-        if self.left_out.contains(user) {
-            return Ok(());
-        }
-        let Some(access) = &self.access else {
-            plan.report.loss(place, &NEEDS_ADMINISTRATOR);
-            return Ok(());
-        };
-        if !access.users.contains_key(user) && !plan.has("users", "", user) {
-            return Err(Problem("neither the file nor the cluster has this user".to_owned()));
-        }
+        let Some(access) = self.access_for(plan, place, user)? else { return Ok(()) };
 
         if self.restricted.contains(&(user.to_owned(), host.to_owned())) {
             plan.report
@@ -159,6 +202,14 @@ impl<'a> UsersPlan<'a> {
         } else {
             let exists = access.users.get(user).is_some_and(|user| user.permissions.contains_key(host));
             self.new_permissions_count += usize::from(!exists);
+            if self.unconfirmed.contains(user)
+                && access.users[user].permissions.get(host) != Some(&permission)
+            {
+                plan.collision(
+                    place,
+                    "a user with this name exists; merging the two gives it this permission",
+                );
+            }
             plan.add(place, host, Action::Permission(user.to_owned(), permission));
         }
         Ok(())
@@ -182,10 +233,7 @@ fn remark_on_tags(plan: &mut Plan, place: &Place, tags: &[String]) {
     for tag in tags {
         match tag.as_str() {
             ADMINISTRATOR_TAG => {
-                plan.report.note(place, &"gets the role admin, which may do everything on all ports");
-            }
-            "impersonator" => {
-                plan.report.loss(place, &"in mq no user may publish with the user_id of another");
+                plan.report.note(place, &"gets the role admin, which may manage access and use all topics");
             }
             known if KNOWN_TAGS.contains(&known) => {}
             other => {

@@ -4,7 +4,10 @@ use super::LOCKS_MAX_COUNT;
 use super::context::TurnContext;
 use super::queue::{Queue, ScanPause};
 use super::taken::{Lock, Owner};
-use mq_model::queues::{ConsumerSummary, Item, PEEK_ITEMS_MAX, Peek, Peeked, Selection, Status, Summary};
+use super::tally::Length;
+use mq_model::queues::{
+    ConsumerSummary, DETAILED_STATISTICS, Item, PEEK_ITEMS_MAX, Peek, Peeked, Selection, Status, Summary,
+};
 use mq_types::Offset;
 use std::ops::Range;
 
@@ -12,6 +15,8 @@ use std::ops::Range;
 const CONSUMERS_LISTED_MAX_COUNT: usize = 1_000;
 /// The most ranges of offsets that a description has in each list of discards.
 const DISCARDS_LISTED_MAX_COUNT: usize = 20;
+/// The most taken records that a summary examines for the size of the locked ones.
+const SAMPLED_MAX_COUNT: usize = 256;
 
 const BACKLOG_FULL: &str = "too many records are parked or dead, so no new ones are tried; redrive or purge the dead ones, or \
     raise limits.queue_state_bytes_max";
@@ -22,9 +27,13 @@ pub(super) fn summary_of(queue: &Queue, context: &TurnContext<'_>) -> Summary {
     let oldest = queue.lookahead.oldest().map(|head| head.known).chain(oldest_taken);
     // The surplus of a queue that is too long is about to die.
     let ready_records_max = queue.config.ready_records_max.filter(|_| !queue.config.refuses_overflow);
+    let ready_count = queue.ready_count(backlog, end).min(ready_records_max.unwrap_or(u64::MAX));
+    let has_sizes = context.image.has(DETAILED_STATISTICS);
     Summary {
         queue: queue.id,
-        ready_count: queue.ready_count(backlog, end).min(ready_records_max.unwrap_or(u64::MAX)),
+        ready_count,
+        ready_bytes: if has_sizes { extrapolated_bytes(queue.lookahead.length(), ready_count) } else { None },
+        locked_bytes: if has_sizes { locked_bytes(queue) } else { None },
         locked_count: queue.taken.locked_count,
         parked_count: backlog.parked_count(),
         dead_count: backlog.dead_count(),
@@ -45,6 +54,26 @@ pub(super) fn summary_of(queue: &Queue, context: &TurnContext<'_>) -> Summary {
         is_pinning: queue.pinning_below.is_some(),
         subscribers_count: queue.consumers.subscribers_count,
     }
+}
+
+fn locked_bytes(queue: &Queue) -> Option<u64> {
+    let mut sample = Length::default();
+    for (_, taken) in queue.taken.iter().take(SAMPLED_MAX_COUNT) {
+        if let Some(known) = taken.lock().and(taken.known) {
+            sample.count += 1;
+            sample.value_bytes += u64::from(known.value_bytes);
+        }
+    }
+    extrapolated_bytes(sample, queue.taken.locked_count)
+}
+
+/// The size of `count` records like those of the sample. An exact size would require reading the whole backlog.
+fn extrapolated_bytes(sample: Length, count: u64) -> Option<u64> {
+    if count == 0 {
+        return Some(0);
+    }
+    let size_bytes = (u128::from(sample.value_bytes) * u128::from(count)).checked_div(sample.count.into())?;
+    size_bytes.try_into().ok()
 }
 
 pub(super) fn describe(queue: &mut Queue, is_use: bool, context: &TurnContext<'_>) -> Summary {

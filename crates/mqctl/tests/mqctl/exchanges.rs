@@ -98,3 +98,20 @@ async fn an_import_lists_what_would_be_lost_and_goes_on_only_when_told_to() {
     assert_eq!(queues().await[0]["name"], "q");
     broker.stop_and_drain().await;
 }
+
+#[tokio::test]
+async fn an_import_attaches_a_queue_to_a_topic_only_when_told_to() {
+    let mut broker = start().await.with_exchanges();
+    let mqctl = serve(&mut broker).await;
+    mqctl.ok("topic create ledger").await;
+    let file = json!({"queues": [{"vhost": "/", "name": "ledger"}]});
+    for (flags, expected_code, expected) in
+        [("--dry-run", 1, "problem: "), ("--allow-collisions", 0, "note: ")]
+    {
+        let ran = mqctl.run_with_input(&format!("definitions import - {flags}"), file.to_string()).await;
+        let (code, _, said) = outcome(&ran);
+        assert!(code == expected_code && said.contains(expected) && said.contains("ledger"), "{said}");
+    }
+    assert!(mqctl.ok("definitions export").await.contains("ledger"));
+    broker.stop_and_drain().await;
+}

@@ -122,6 +122,11 @@ impl LedQueue<'_> {
         self.summaries.iter().map(value).sum()
     }
 
+    /// `None` unless all partitions have the value.
+    pub(crate) fn sum_if_known(&self, value: fn(&Summary) -> Option<u64>) -> Option<u64> {
+        self.summaries.iter().map(value).sum()
+    }
+
     pub(crate) fn subscribers_count(&self) -> u32 {
         self.summaries.iter().map(|summary| summary.subscribers_count).max().unwrap_or(0)
     }

@@ -1,4 +1,4 @@
-//! Records above the built-in default of `max.message.bytes`.
+//! The size of a queue in bytes, and records above the built-in default of `max.message.bytes`.
 
 use super::{PLAIN, Queue};
 use mq_types::batch::{BatchBuilder, NewRecord, Provenance, ValidateOptions, validate};
@@ -21,4 +21,24 @@ fn the_default_size_limit_can_be_waived_from_level_14() {
         let outcome = Queue::at_level(level, &[]).append(batch);
         assert_eq!(outcome.err().map(|error| error.reason()), refusal);
     }
+}
+
+#[test]
+fn a_summary_has_the_bytes_of_a_long_queue_from_level_14() {
+    for (level, expected) in [(Level::THIRTEENTH, [None, None]), (Level::FOURTEENTH, [Some(10_000), Some(0)])]
+    {
+        let mut queue = Queue::at_level(level, &[]);
+        queue.send(&vec![PLAIN; 1_000]);
+        let summary = queue.summary();
+        assert_eq!([summary.ready_bytes, summary.locked_bytes], expected);
+    }
+
+    let mut queue = Queue::with(&[]);
+    queue.send(&vec![PLAIN; 1_000]);
+    let locked_bytes = 10 * queue.pull(300).len() as u64;
+    let summary = queue.summary();
+    assert_eq!(
+        [summary.ready_bytes, summary.locked_bytes],
+        [Some(10_000 - locked_bytes), Some(locked_bytes)]
+    );
 }

@@ -5,7 +5,7 @@ use crate::services::group::budget::within_budget;
 use crate::services::group::messages::not_negative;
 use crate::status::Answer;
 use mq_broker::api::invalid;
-use mq_management::definitions::{self, Import};
+use mq_management::definitions::{self, Import, ImportOptions};
 use mq_proto::v1;
 
 /// The memory that an export reserves before its size is known, in bytes.
@@ -17,7 +17,8 @@ pub(super) async fn import_definitions(
 ) -> Answer<v1::ImportDefinitionsResponse> {
     let _admitted = call.shared.waiting.admit(&request, 0)?;
     let into_host = Some(request.virtual_host).filter(|name| !name.is_empty());
-    let import = Import::check(&call.broker, request.file, into_host).await?;
+    let options = ImportOptions { into_host, allows_collisions: call.flags.allows_collisions };
+    let import = Import::check(&call.broker, request.file, options).await?;
     let mut next_step = not_negative("first_step", request.first_step)?;
     let step_count = import.steps_count();
 
