@@ -4,7 +4,7 @@
 
 #[path = "../../../crates/mq-rocketmq/tests/port/classic/client.rs"]
 #[allow(dead_code, reason = "the tests of mq-rocketmq use all of it")]
-mod classic_client;
+pub(crate) mod classic_client;
 mod grpc;
 mod reader;
 mod resume_tokens;
