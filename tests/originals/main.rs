@@ -3,6 +3,7 @@
 //! Since packages are installed, only what is named runs: `cargo test --workspace --test originals replay`. What lacks
 //! its toolchain is skipped.
 
+mod acls;
 mod rocketmq;
 mod tools;
 
@@ -32,7 +33,7 @@ struct Check {
     run: fn(&Cluster) -> bool,
 }
 
-const CHECKS: [Check; 14] = [
+const CHECKS: [Check; 18] = [
     Check {
         kind: "replay",
         name: "amqp",
@@ -80,6 +81,20 @@ const CHECKS: [Check; 14] = [
         name: "kafka",
         probes: &[PYTHON, JAVA],
         run: |mq| compare("kafka", &mq.endpoints(Port::Kafka), &start_kafka()),
+    },
+    Check { kind: "replay", name: "acls", probes: &[PYTHON], run: |_| acls::replay() },
+    Check {
+        kind: "compare",
+        name: "acls",
+        probes: &[PYTHON, JAVA],
+        run: |_| acls::compare(&seeds(), SHARE_SETTINGS),
+    },
+    Check { kind: "compare", name: "access", probes: &[PYTHON, MICROMAMBA], run: compare_access },
+    Check {
+        kind: "differences",
+        name: "access",
+        probes: &[PYTHON],
+        run: |mq| write_differences("access", &secured_endpoints(mq)),
     },
     Check { kind: "compare", name: "rocketmq", probes: &[JAVA], run: |_| rocketmq::compare() },
     Check {
@@ -158,6 +173,7 @@ fn on_new_cluster(check: fn(&Cluster) -> bool) -> bool {
     let dir = scratch();
     let mut cluster = Cluster::new(dir.path());
     cluster.listen(&[Port::Amqp, Port::Http, Port::Kafka]);
+    cluster.set("MQ__SECURITY__PUBLIC_HEALTH_CHECKS", "true");
     cluster.start_all();
     let has_passed = check(&cluster);
     cluster.wait_until_ready();
@@ -177,13 +193,25 @@ fn write_differences(protocol: &str, mq: &[String]) -> bool {
 }
 
 /// Gives `check` the addresses of mq and of RabbitMQ. Each names an AMQP port and a port of the management API.
-fn beside_managed_rabbitmq(mq: &Cluster, check: fn(&str, &str) -> bool) -> bool {
+fn beside_managed_rabbitmq(mq: &Cluster, check: impl FnOnce(&str, &str) -> bool) -> bool {
     let management = free_address();
     let server = rabbitmq::start_managed(&tools::installed("rabbitmq"), scratch(), Some(management));
-    let original = format!("{}+{management}", server.address);
+    check(&managed_endpoints(mq).join(","), &format!("{}+{management}", server.address))
+}
+
+fn managed_endpoints(mq: &Cluster) -> Vec<String> {
     let pairs = mq.endpoints(Port::Amqp).into_iter().zip(mq.endpoints(Port::Http));
-    let mq = Vec::from_iter(pairs.map(|(amqp, http)| format!("{amqp}+{http}"))).join(",");
-    check(&mq, &original)
+    pairs.map(|(amqp, http)| format!("{amqp}+{http}")).collect()
+}
+
+/// Enforces authorization, and returns addresses with the administrator's login.
+fn secured_endpoints(mq: &Cluster) -> Vec<String> {
+    rabbitmq::enforce_in(mq);
+    managed_endpoints(mq).iter().map(|ports| format!("{ports}+root:{}", rabbitmq::PASSWORD)).collect()
+}
+
+fn compare_access(mq: &Cluster) -> bool {
+    beside_managed_rabbitmq(mq, |_, original| compare_at("access", &secured_endpoints(mq), original))
 }
 
 /// These programs are not recorded.
@@ -199,11 +227,14 @@ fn seeds() -> String {
     std::env::var("MQ_SEEDS").unwrap_or_else(|_| COMPARED_SEEDS.to_owned())
 }
 
-/// With `MQ_RECORD=A..B`, first records the original's answers to these seeds, and where mq differs from them.
 fn compare(protocol: &str, mq: &[String], original: &Server) -> bool {
-    let original = original.address.to_string();
+    compare_at(protocol, mq, &original.address.to_string())
+}
+
+/// With `MQ_RECORD=A..B`, first records the original's answers to these seeds, and where mq differs from them.
+fn compare_at(protocol: &str, mq: &[String], original: &str) -> bool {
     let record = |seeds: String| {
-        tools::differential(&[protocol, "record", "--original", &original, "--seeds", &seeds])
+        tools::differential(&[protocol, "record", "--original", original, "--seeds", &seeds])
             && write_differences(protocol, mq)
     };
     std::env::var("MQ_RECORD").map_or(true, record)
@@ -213,7 +244,7 @@ fn compare(protocol: &str, mq: &[String], original: &Server) -> bool {
             "--mq",
             &mq.join(","),
             "--original",
-            &original,
+            original,
             "--seeds",
             &seeds(),
         ])

@@ -74,6 +74,19 @@ def decode(layout, source):
     return struct.unpack(">" + layout, source.read(struct.calcsize(layout)))[0]
 
 
+def exchange(connection, responses, kind, fields):
+    key, version, request_layout, response_layout = kind
+    # The header has the correlation id 0, an empty client id, and no tagged fields.
+    request = struct.pack(">hhihb", key, version, 0, 0, 0) + encode(request_layout, fields)
+    connection.sendall(encode("i", len(request)) + request)
+    source = io.BytesIO(responses.read(decode("i", responses)))
+    decode({"correlation_id": "i"}, source)
+    response = {name: decode(field, source) for name, field in response_layout.items()}
+    if response.get("has_assignment") == 1:
+        response["assignment"] = decode(ASSIGNMENT, source)
+    return response
+
+
 class Connection:
     def __init__(self, address):
         host, port = address.rsplit(":", 1)
@@ -85,13 +98,4 @@ class Connection:
         self.socket.close()
 
     def call(self, kind, **fields):
-        key, version, request_layout, response_layout = kind
-        # The header has the correlation id 0, an empty client id, and no tagged fields.
-        request = struct.pack(">hhihb", key, version, 0, 0, 0) + encode(request_layout, fields)
-        self.socket.sendall(encode("i", len(request)) + request)
-        source = io.BytesIO(self.input.read(decode("i", self.input)))
-        decode({"correlation_id": "i"}, source)
-        response = {name: decode(field, source) for name, field in response_layout.items()}
-        if response.get("has_assignment") == 1:
-            response["assignment"] = decode(ASSIGNMENT, source)
-        return response
+        return exchange(self.socket, self.input, kind, fields)
