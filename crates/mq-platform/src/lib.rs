@@ -142,6 +142,9 @@ pub trait Platform: Sync {
     /// Turns transparent huge pages off for this process.
     fn disable_huge_pages(&self) {}
 
+    /// Sets how long mimalloc keeps free pages before it returns them to the system. To be called before threads start.
+    fn set_purge_delay(&self, delay_ms: u16) {}
+
     /// The memory that this process may use.
     fn memory(&self) -> Memory {
         Memory::default()

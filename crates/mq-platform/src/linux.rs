@@ -111,6 +111,10 @@ impl Platform for Linux {
         let _ = raw::disable_huge_pages();
     }
 
+    fn set_purge_delay(&self, delay_ms: u16) {
+        raw::purge_delay::set(delay_ms);
+    }
+
     fn memory(&self) -> Memory {
         memory::detect(Path::new("/"))
     }

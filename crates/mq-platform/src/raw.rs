@@ -1,4 +1,5 @@
-//! The only file of the project with `unsafe`: a memory map, and system calls that our build of rustix lacks.
+//! The only file of the project with `unsafe`: a memory map, system calls that our build of rustix lacks, and an
+//! option of the allocator.
 
 use std::fs::File;
 use std::io;
@@ -53,4 +54,34 @@ pub(crate) fn disable_huge_pages() -> io::Result<()> {
     #[allow(unsafe_code)]
     let result = unsafe { libc::prctl(libc::PR_SET_THP_DISABLE, SET, UNUSED, UNUSED, UNUSED) };
     if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+}
+
+/// The option `purge_delay` of mimalloc, for which its crate has no binding.
+#[cfg(target_os = "linux")]
+pub(crate) mod purge_delay {
+    use libc::{c_int, c_long};
+    use mimalloc as _;
+
+    /// The position in `mi_option_t`. Retired options keep theirs.
+    const OPTION: c_int = 15;
+
+    // SAFETY: these are the signatures in `mimalloc.h`. Both functions check the option's range, and take no pointers.
+    #[allow(unsafe_code)]
+    unsafe extern "C" {
+        safe fn mi_option_set_default(option: c_int, value: c_long);
+        #[cfg(test)]
+        safe fn mi_option_get(option: c_int) -> c_long;
+    }
+
+    /// `MIMALLOC_PURGE_DELAY` takes precedence.
+    pub(crate) fn set(delay_ms: u16) {
+        mi_option_set_default(OPTION, delay_ms.into());
+    }
+
+    #[test]
+    fn the_option_is_the_one_with_a_default_of_a_second() {
+        assert_eq!(mi_option_get(OPTION), 1_000);
+        set(10);
+        assert_eq!(mi_option_get(OPTION), 10);
+    }
 }

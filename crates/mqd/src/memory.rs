@@ -39,6 +39,19 @@ pub(crate) fn fit_allocator(limit: MemoryLimit) {
     if limit.is_tight() {
         platform().disable_huge_pages();
     }
+    if let Some(delay_ms) = purge_delay_ms(limit) {
+        platform().set_purge_delay(delay_ms);
+    }
+}
+
+/// How long the allocator may keep free pages; `None`: for its usual second. A busy broker frees about 100 MiB in that time,
+/// which the pool lends again while the pages are still resident. Returning them sooner costs page faults.
+fn purge_delay_ms(limit: MemoryLimit) -> Option<u16> {
+    match limit.size_bytes()? as u64 / MIB {
+        0..512 => Some(0),
+        512..=1_024 => Some(10),
+        _ => None,
+    }
 }
 
 /// The number of threads for a runtime, if the limit allows fewer than one per processor.
