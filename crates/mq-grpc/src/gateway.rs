@@ -3,7 +3,7 @@
 
 use crate::call::Call;
 use crate::status::add_reason;
-use crate::transport::logins;
+use crate::transport::{logins, stream_decoding, stream_encoding};
 use futures::future::BoxFuture;
 use http::{Request, Response};
 use mq_broker::BrokerSession;
@@ -121,6 +121,9 @@ impl Service<Request<Body>> for Services {
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
         request.extensions_mut().insert(self.call.clone());
         let (broker, answered) = (self.call.broker.clone(), self.gateway.routes.clone().oneshot(request));
-        Box::pin(async move { Ok(add_reason(&broker, answered.await?)) })
+        Box::pin(async move {
+            let response = add_reason(&broker, stream_encoding::attach(answered.await?));
+            Ok(stream_decoding::share_response(response))
+        })
     }
 }

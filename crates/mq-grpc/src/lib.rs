@@ -19,6 +19,7 @@ pub use services::keyed::{IDEMPOTENCY_KEY, header_key};
 pub use services::search::RESUME_TOKEN;
 pub use starting::serve_while_starting;
 pub use status::status;
+pub use transport::stream_decoding::decode_responses;
 
 #[cfg(test)]
 mod tests;

@@ -12,6 +12,7 @@ use crate::refusal::Refusal;
 use crate::respond::{self, JSON, JSON_LINES};
 use crate::{Request, Response, body};
 use bytes::Bytes;
+use futures::stream::{BoxStream, StreamExt, TryStreamExt};
 use http::StatusCode;
 use http::header::CONTENT_TYPE;
 use http::uri::PathAndQuery;
@@ -23,7 +24,7 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 const PROTO: &str = "application/proto";
 const JSON_ENVELOPES: &str = "application/connect+json";
@@ -93,13 +94,15 @@ pub(crate) async fn call(
         return Ok(respond::translated(services, content_type, body));
     }
     let deadline = timeout.map(|timeout| Instant::now() + timeout);
-    let (metadata, messages, _) = grpc.server_streaming(call, path, Encoded).await?.into_parts();
+    let started = grpc.server_streaming(call, path, Encoded).await?;
+    let resume_token = started.metadata().as_ref().get(RESUME_TOKEN).cloned();
+    let messages = mq_grpc::decode_responses(started, Encoded).boxed();
     let responses = Responses { messages, descriptor: method.output(), encoding, has_envelopes, deadline };
     let chunks =
         futures::stream::unfold(Some(responses), |responses| async { responses?.next_chunk().await });
     let mut response =
         respond::stream(services, if has_envelopes { content_type } else { JSON_LINES }, chunks);
-    if let Some(token) = metadata.into_headers().remove(RESUME_TOKEN) {
+    if let Some(token) = resume_token {
         response.headers_mut().insert(RESUME_TOKEN, token);
     }
     Ok(response)
@@ -107,7 +110,7 @@ pub(crate) async fn call(
 
 /// A stream from the broker.
 struct Responses {
-    messages: Streaming<Bytes>,
+    messages: BoxStream<'static, Result<Bytes, Status>>,
     descriptor: MessageDescriptor,
     encoding: Encoding,
     has_envelopes: bool,
@@ -129,8 +132,8 @@ impl Responses {
         let late = || Status::deadline_exceeded("the connect-timeout-ms deadline was exceeded");
         let message = match self.deadline {
             Some(deadline) if deadline <= Instant::now() => Err(late()),
-            Some(deadline) => timeout_at(deadline, self.messages.message()).await.map_err(|_| late())?,
-            None => self.messages.message().await,
+            Some(deadline) => timeout_at(deadline, self.messages.try_next()).await.map_err(|_| late())?,
+            None => self.messages.try_next().await,
         };
         let Some(message) = message? else { return Ok(None) };
         self.encoding.encode(self.descriptor.clone(), message).await.map(Some)

@@ -1,4 +1,4 @@
-//! Workloads of `mqctl bench`, which write 312 MiB to one topic and verify it.
+//! Workloads of `mqctl bench`, which write more than 300 MiB to one topic and verify it.
 
 use super::WORKLOAD_TIME_MAX;
 use mq_tests::cluster::Cluster;
@@ -42,6 +42,15 @@ pub(super) fn many_producers(cluster: &mut Cluster) {
     mqctl(cluster, &format!("topic create t -p {PARTITIONS_COUNT}"));
     produce(cluster, 200);
     verify(cluster);
+}
+
+/// Each of 250 streams in either direction carries records of a megabyte, and stays open afterwards.
+pub(super) fn large_records_on_many_streams(cluster: &mut Cluster) {
+    mqctl(cluster, "topic create t -p 250");
+    mqctl(cluster, "bench produce t -n 500 --record-size 1000KiB --connections 250 --outstanding 1");
+    let summary = mqctl(cluster, "bench consume t -n 500 --connections 250 -o json");
+    let summary: Value = serde_json::from_slice(&summary).expect("the summary is JSON");
+    assert_eq!(summary["records"], 500, "{summary}");
 }
 
 /// A broker misses all records, and becomes the leader of every partition once it has them.

@@ -27,6 +27,7 @@ fn workload(name: &str) -> Workload {
         "workers" => |cluster| block_on(queues::returning_workers(cluster, 300)),
         "readers" => |cluster| block_on(readers::slow_readers(cluster)),
         "producers" => logs::many_producers,
+        "streams" => logs::large_records_on_many_streams,
         "publishers" => |cluster| block_on(queues::publishers(cluster, 1_800, 120 << 10)),
         "fan-out" => |cluster| block_on(queues::fan_out(cluster)),
         "follower" => logs::follower_catching_up,
@@ -107,8 +108,10 @@ fn all_workloads_fit_into_a_container() {
         let limit_mib: u64 = limit_mib.parse().expect("a whole number");
         for brokers_count in selected("MQ_CLUSTER_SIZES", "1,3") {
             let brokers_count: usize = brokers_count.parse().expect("a whole number");
-            let names =
-                selected("MQ_WORKLOADS", "workers,readers,producers,publishers,fan-out,follower,archive");
+            let names = selected(
+                "MQ_WORKLOADS",
+                "workers,readers,producers,streams,publishers,fan-out,follower,archive",
+            );
             for name in names.iter().filter(|name| brokers_count > 1 || *name != "follower") {
                 let create = |_| Some(Cgroup::create(limit_mib << 20).expect("root can create a cgroup"));
                 let cgroups = Vec::from_iter((0..brokers_count).map(create));

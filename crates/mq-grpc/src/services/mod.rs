@@ -5,12 +5,13 @@
 
 /// Implements a service from the list of its calls, each as `name(Request) -> Response;`. The function `name` answers
 /// the call: it takes the [`Call`](crate::call::Call) and the request, and returns an [`Answer`](crate::status::Answer).
-/// Each function that is listed after the request makes a further argument from the call's headers. To send
-/// headers, `name` returns a `tonic::Response`.
+/// Each function that is listed after the request makes a further argument from the call's headers, and a name after a
+/// semicolon adds an optional extension of the request. To send headers, `name` returns a `tonic::Response`.
 macro_rules! service {
     (
         impl $service:ident for $server:ident $(, $stream:ident of $item:ty)*;
-        $($name:ident($request:ty $(, $header:ident)*) -> $response:ty;)+
+        $($name:ident($request:ty $(, $header:ident)* $(; $extension:ident)?)
+            -> $($response:ident)::+ $(<$message:ty>)?;)+
     ) => {
         #[tonic::async_trait]
         impl $service for $server {
@@ -19,19 +20,21 @@ macro_rules! service {
             $(async fn $name(
                 &self,
                 request: tonic::Request<$request>,
-            ) -> Result<tonic::Response<$response>, tonic::Status> {
+            ) -> Result<tonic::Response<$($response)::+ $(<$message>)?>, tonic::Status> {
                 // The compiler must prove that the future is `Send`. Under the lifetime bounds that `async_trait` adds, it
                 // would prove that for the whole broker anew in each call, which takes minutes in all.
                 fn answer(
                     request: tonic::Request<$request>,
-                ) -> tonic::codegen::BoxFuture<tonic::Response<$response>, tonic::Status> {
+                ) -> tonic::codegen::BoxFuture<tonic::Response<$($response)::+ $(<$message>)?>, tonic::Status> {
                     let call = $crate::call::Call::of(request.extensions());
                     $(let $header = $header(request.metadata().as_ref());)*
+                    $(let $extension = request.extensions().get().cloned();)?
                     let request = request.into_inner();
                     Box::pin(async move {
                         $crate::services::withdrawal::check(&call, stringify!($service))?;
-                        let answer = $name(&call, request $(, $header)*).await;
-                        answer.map(Into::into).map_err(|failure| failure.into_status(&call.broker))
+                        let answer = $name(&call, request $(, $header)* $(, $extension)?).await.map(Into::into);
+                        $(let answer = answer.map($crate::transport::stream_encoding::encode::<$message>);)?
+                        answer.map_err(|failure| failure.into_status(&call.broker))
                     })
                 }
                 answer(request).await

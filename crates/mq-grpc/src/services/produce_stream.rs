@@ -9,6 +9,7 @@ use super::producer::{self, Submitted, payload_bytes};
 use super::response_stream::{self, Responses, client_gone};
 use crate::call::Call;
 use crate::status::{Answer, Failure, counted, item_error, stopping};
+use crate::transport::stream_decoding::{SharedBody, decode_requests};
 use futures::future::BoxFuture;
 use futures::stream::{FuturesOrdered, StreamExt};
 use mq_broker::api::{Error, invalid};
@@ -40,8 +41,9 @@ type InFlight = BoxFuture<'static, (v1::ProduceStreamResponse, usize)>;
 pub(super) async fn produce_stream(
     call: &Call,
     requests: Streaming<v1::ProduceStreamRequest>,
+    body: Option<SharedBody>,
 ) -> Answer<Responses<v1::ProduceStreamResponse>> {
-    let run = |responses| run(call.clone(), PacedRequests::new(requests), responses);
+    let run = |responses| run(call.clone(), PacedRequests::new(decode_requests(requests, body)), responses);
     Ok(response_stream::stream(call, RESPONSES_WAITING_MAX_COUNT, run))
 }
 

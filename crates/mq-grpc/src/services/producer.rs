@@ -35,7 +35,7 @@ service! {
     produce(v1::ProduceRequest, time_left, header_key) -> v1::ProduceResponse;
     produce_once(v1::ProduceOnceRequest, time_left, header_key) -> v1::ProduceOnceResponse;
     produce_atomic(v1::ProduceAtomicRequest, time_left, header_key) -> v1::ProduceAtomicResponse;
-    produce_stream(Streaming<v1::ProduceStreamRequest>) -> Responses<v1::ProduceStreamResponse>;
+    produce_stream(Streaming<v1::ProduceStreamRequest>; body) -> Responses<v1::ProduceStreamResponse>;
     init_producer(v1::InitProducerRequest) -> v1::InitProducerResponse;
     recall(v1::RecallRequest) -> v1::RecallResponse;
     prepare(v1::PrepareRequest) -> v1::PrepareResponse;

@@ -3,6 +3,8 @@
 pub(crate) mod calls;
 pub(crate) mod guard;
 pub(crate) mod logins;
+pub(crate) mod stream_decoding;
+pub(crate) mod stream_encoding;
 
 #[cfg(test)]
 mod tests;

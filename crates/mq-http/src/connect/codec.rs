@@ -60,6 +60,7 @@ fn to_json(descriptor: MessageDescriptor, message: Bytes) -> Result<Vec<u8>, Ref
 }
 
 /// The codec for messages that are encoded already.
+#[derive(Clone)]
 pub(super) struct Encoded;
 
 impl Codec for Encoded {
