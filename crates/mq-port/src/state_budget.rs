@@ -12,6 +12,11 @@ use std::sync::Arc;
 
 /// A budget gets at most this part of the pool, since the broker cannot make clients give the memory back.
 const POOL_PARTS_COUNT: usize = 4;
+/// The reserves are outside the pool, and thousands of connections have one each. So a reserve is at most the memory limit
+/// divided by this.
+const RESERVE_DIVISOR: usize = 32 << 10;
+/// No reserve is lowered below this, which is enough for a client with one consumer.
+const LOWERED_RESERVE_BYTES_MIN: usize = 16 << 10;
 
 /// The sizes of a [`StateBudget`] where memory is ample.
 #[derive(Clone, Copy, Debug)]
@@ -85,6 +90,10 @@ impl StateBudget {
     pub fn new(memory: &MemoryPool, mut limits: StateLimits) -> StateBudget {
         let StateLimits { share_bytes, reserved_bytes, .. } = limits;
         assert!(reserved_bytes <= share_bytes, "a reserve of {reserved_bytes} in a share of {share_bytes}");
+
+        let reserved_bytes_max =
+            memory.limit().fit(usize::MAX, RESERVE_DIVISOR).max(LOWERED_RESERVE_BYTES_MIN);
+        limits.reserved_bytes = reserved_bytes.min(reserved_bytes_max);
 
         let allowed_bytes = memory.limit().pool_bytes() / POOL_PARTS_COUNT;
         let is_lowered = allowed_bytes < limits.bytes_max;
@@ -236,6 +245,7 @@ impl Drop for StatePermit {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use mq_broker::memory::MemoryLimit;
 
     fn budget() -> StateBudget {
         StateBudget::new(
@@ -276,6 +286,15 @@ mod tests {
         permits.push(of_bob.take(19).unwrap());
         drop(permits);
         assert!(budget.usage.lock().by_user.is_empty());
+    }
+
+    #[test]
+    fn the_reserves_of_all_connections_fit_into_a_small_limit() {
+        let limits = StateLimits { bytes_max: 256 << 20, share_bytes: 64 << 20, reserved_bytes: 128 << 10 };
+        let budget = StateBudget::new(&MemoryPool::new(MemoryLimit::new(256 << 20)), limits);
+        let permits =
+            Vec::from_iter((0..2_048).map(|_| budget.open_account(None).take_up_to(128, 1 << 10).unwrap()));
+        assert!(permits.iter().map(StatePermit::size_bytes).sum::<usize>() <= 64 << 20);
     }
 
     #[test]

@@ -61,8 +61,8 @@ pub struct Leader {
     pub term: Term,
     /// The queues that the image listed when the leader last looked.
     listed: Option<Arc<[QueueOfTopic]>>,
-    /// The listed queues that are open.
-    queues: BTreeMap<u64, Queue>,
+    /// The listed queues that are open. Boxed, since most partitions have one, and a node of the map has room for eleven.
+    queues: BTreeMap<u64, Box<Queue>>,
     /// The other listed queues, each with the offset at which it is about to begin.
     unopened: Vec<(QueueOfTopic, Offset)>,
     /// The entry that opens, closes or restarts queues. Until it is applied, requests for such queues wait.
@@ -114,7 +114,7 @@ impl Leader {
             return Alarm::NOW;
         }
         let summaries = Alarm { monotonic_ms: self.summaries_due_ms.unwrap_or(u64::MAX), ..Alarm::NEVER };
-        self.queues.values().map(Queue::alarm).fold(summaries, Alarm::earlier)
+        self.queues.values().map(|queue| queue.alarm()).fold(summaries, Alarm::earlier)
     }
 
     /// Takes the outcome of a scan, for the next run.
@@ -244,7 +244,7 @@ impl Leader {
                 (Some(queue), Some(backlog)) => queue.configure(listed, backlog, context.now_ms()),
                 (None, Some(_)) => {
                     let queue = Queue::new(listed, !opened_here.contains(&listed.id), context);
-                    let queue = self.queues.entry(listed.id).or_insert(queue);
+                    let queue = self.queues.entry(listed.id).or_insert(Box::new(queue));
                     queue.restore_locks(context);
                     queue.paused_until = self.recalling.values().max().copied().unwrap_or_default();
                 }

@@ -180,3 +180,20 @@ async fn frames_of_all_sizes_arrive_without_memory_for_reading_ahead() {
         assert!(client.get("q", true).await.body == body, "the message of {} bytes differs", body.len());
     }
 }
+
+#[tokio::test]
+async fn with_little_memory_a_blocked_consumer_locks_few_records_beyond_its_deliveries() {
+    const MESSAGES_COUNT: u64 = 400;
+    let running = start_with_memory(256 << 10).await;
+    let (mut worker, mut observer) = (running.connect().await, running.connect().await);
+    fill(&mut worker, "q", &[], MESSAGES_COUNT).await;
+    worker.ok(&consume("q", false, &[])).await;
+
+    for number in 1..=MESSAGES_COUNT {
+        assert_eq!(worker.delivery().await.body, number.to_string());
+        if number == 1 {
+            assert!(u64::from(observer.count("q").await) > MESSAGES_COUNT / 2);
+        }
+        worker.send(&ack(number, false));
+    }
+}

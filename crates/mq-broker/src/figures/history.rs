@@ -42,7 +42,9 @@ pub(crate) struct History {
 
 impl History {
     pub(crate) fn open(node: Arc<Node>, measured: Measured, directory: &Path) -> History {
-        let (store, directory) = (Mutex::new(file::read(directory)), Mutex::new(Some(directory.to_owned())));
+        let mut store = file::read(directory);
+        store.fit(node.limits.memory);
+        let (store, directory) = (Mutex::new(store), Mutex::new(Some(directory.to_owned())));
         History { node, measured, store, latest: Mutex::default(), queue_rates: Mutex::default(), directory }
     }
 

@@ -48,6 +48,7 @@ pub(crate) struct Queues {
     pub(crate) exchanges: AttachedExchanges,
     pub(crate) publisher: Publisher,
     pub(crate) discards: discards::UnreportedDiscards,
+    held_locks: Option<Arc<subscription::HeldLocks>>,
     last_number: AtomicU64,
     /// How many partitions the cluster may have.
     partitions_max: u32,
@@ -60,6 +61,7 @@ impl Queues {
     pub(crate) fn new(node: Arc<Node>, producer_ids: Arc<ProducerIds>, partitions_max: u32) -> Queues {
         Queues {
             publisher: Publisher::new(node.limits.memory),
+            held_locks: subscription::HeldLocks::new(node.limits.memory),
             node,
             producer_ids,
             exchanges: Default::default(),

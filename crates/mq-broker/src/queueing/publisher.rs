@@ -27,7 +27,7 @@ use tokio::time::{Instant, sleep};
 
 /// How many bytes may be queued for all partitions together, where memory is ample.
 const WAITING_BYTES_MAX: usize = 256 << 20;
-/// How many more may be queued by those who cannot wait for room.
+/// How many more may be queued by those who cannot wait for room, where memory is ample.
 const RESERVE_BYTES: usize = 64 << 20;
 /// How long one attempt may take.
 const ATTEMPT_TIME_MAX: Duration = Duration::from_secs(3);
@@ -37,9 +37,10 @@ pub struct Publisher {
     senders: Mutex<HashMap<QuorumId, Arc<Sender>>>,
     /// How many senders wait for room on a disk.
     blocked_count: AtomicUsize,
-    /// The size of all batches that are not answered yet.
+    /// The memory of all batches that are not answered yet.
     waiting_bytes: AtomicUsize,
     waiting_bytes_max: usize,
+    reserve_bytes: usize,
     batch_ended: tokio::sync::Notify,
 }
 
@@ -147,6 +148,7 @@ impl Publisher {
             blocked_count: AtomicUsize::new(0),
             waiting_bytes: AtomicUsize::new(0),
             waiting_bytes_max: memory.fit(WAITING_BYTES_MAX, 16),
+            reserve_bytes: memory.fit(RESERVE_BYTES, 8),
             batch_ended: tokio::sync::Notify::new(),
         }
     }
@@ -164,7 +166,7 @@ impl Publisher {
 
     /// Whether a sender may queue a dead letter. A sender cannot wait for room, since its own batches may take all of that.
     pub fn has_reserve(&self) -> bool {
-        self.waiting_bytes.load(Ordering::Relaxed) < self.waiting_bytes_max + RESERVE_BYTES
+        self.waiting_bytes.load(Ordering::Relaxed) < self.waiting_bytes_max + self.reserve_bytes
     }
 
     /// Whether records wait for room on a full disk.
@@ -288,9 +290,9 @@ impl Sender {
         let publisher = &queues.publisher;
         let mut next = self.state.lock().batches.pop(None);
         while let Some(queued) = next {
-            let (size_bytes, began) = (queued.size_bytes(), Instant::now());
+            let (memory_bytes, began) = (queued.memory_bytes(), Instant::now());
             let (mut append, result) = queued.into_append(self.topic, 0);
-            let (whole, mut step, mut base_offset) = (append.batch().clone(), append.attempt(), None);
+            let (mut step, mut base_offset) = (append.attempt(), None);
             let outcome = loop {
                 let next_step = match step {
                     Step::GetProducerId => queues
@@ -329,12 +331,13 @@ impl Sender {
             };
             match first_refused {
                 Some(from) => {
-                    dead_letter_refused(&queues, &caller, self.topic, self.partition, &whole, from, answer)
+                    let whole = append.whole_batch();
+                    dead_letter_refused(&queues, &caller, self.topic, self.partition, whole, from, answer)
                         .await;
                 }
                 None => answer(false),
             }
-            publisher.waiting_bytes.fetch_sub(size_bytes, Ordering::Relaxed);
+            publisher.waiting_bytes.fetch_sub(memory_bytes, Ordering::Relaxed);
             publisher.batch_ended.notify_waiters();
             next = self.state.lock().batches.pop(Some(&append));
         }

@@ -3,8 +3,10 @@
 //! [`Consumer`] has the rules. Here are its tasks, and the records that wait for the client.
 
 mod feed;
+mod held_locks;
 mod shared_credit;
 
+pub(super) use held_locks::HeldLocks;
 pub use shared_credit::SharedCredit;
 
 use super::{Credit, Locked, QueuePartition, ResolvedQueue};
@@ -12,6 +14,7 @@ use crate::BrokerSession;
 use crate::api::Error;
 use feed::Feed;
 use futures::future::join_all;
+use held_locks::LockShare;
 use mq_model::queues::{Ack, ConsumerId, Delivery, Role, Token, Verdict};
 use mq_node::NO_LEADER;
 use mq_queues::client::consumer::{AckResult, Consumer};
@@ -95,12 +98,20 @@ struct State {
     /// By the queue's id and the partition.
     feeds: BTreeMap<(u64, u32), Arc<Feed>>,
     pulled: VecDeque<Locked>,
+    /// `None` if memory is ample.
+    lock_share: Option<LockShare>,
 }
 
 impl State {
     /// Whether the client has taken all that was pulled, and the shared limit has room.
     fn can_take(&self) -> bool {
         self.pulled.is_empty() && !self.shared_credit.as_ref().is_some_and(SharedCredit::is_used_up)
+    }
+
+    fn count_locks(&mut self) {
+        if let Some(share) = &mut self.lock_share {
+            share.set(self.consumer.used_count());
+        }
     }
 
     fn read_shared_limit(&mut self) {
@@ -142,6 +153,7 @@ impl Subscription {
             shared_credit: shared_credit.clone(),
             feeds: BTreeMap::new(),
             pulled: VecDeque::new(),
+            lock_share: session.parts.queues.held_locks.as_ref().map(HeldLocks::join),
         };
         let label = String::from_iter(label.chars().filter(|it| !it.is_control()).take(100));
         let shared = Arc::new(Shared {
@@ -363,6 +375,7 @@ impl Shared {
         if let Some(shared) = state.shared_credit.as_ref().filter(|_| before != after) {
             shared.change_use(before, after);
         }
+        state.count_locks();
         drop(state);
         self.changed.notify_waiters();
         result

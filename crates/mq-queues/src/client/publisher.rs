@@ -32,6 +32,8 @@ pub struct Batches<R> {
 #[derive(Debug)]
 pub struct QueuedBatch<R> {
     builder: BatchBuilder,
+    /// The memory with which `builder` began, in bytes.
+    capacity_bytes: usize,
     compression: Compression,
     producer: Option<ProducerIdentity>,
     reply_to: R,
@@ -53,7 +55,7 @@ pub struct Queued<R> {
     pub reply_to: R,
     /// The record's position in the batch.
     pub position: u32,
-    /// How much the batch has grown, in bytes.
+    /// How much the memory of the batch has grown, in bytes.
     pub added_bytes: usize,
     /// Whether the caller must start the loop that calls [`Batches::pop`].
     pub starts_sending: bool,
@@ -105,6 +107,8 @@ pub struct Append {
     doubt: Option<Error>,
     /// The records that were cut off the batch, because a full queue has no room for them.
     cut_off: Option<PartialFailure>,
+    /// The batch before any records were cut off.
+    uncut: Option<Batch>,
 }
 
 impl<R: Clone + Default> Batches<R> {
@@ -122,33 +126,37 @@ impl<R: Clone + Default> Batches<R> {
             builder.push(record).map_err(|error| Error::CorruptBatch { problem: error.to_string() })
         };
         let (mut bytes_before, joins) = (0, self.would_join(record, max_bytes));
-        match self.waiting.back_mut().map(|newest| &mut newest.builder) {
-            Some(builder) if joins => {
-                bytes_before = builder.size_bytes();
-                encode(builder)?;
+        match self.waiting.back_mut() {
+            Some(newest) if joins => {
+                bytes_before = newest.memory_bytes();
+                encode(&mut newest.builder)?;
             }
             _ => {
                 // After a full batch this one is likely to fill up too, and growing would copy it again and again.
                 let full_bytes = self
                     .waiting
                     .back()
-                    .map_or(0, |full| max_bytes.min(BATCH_BYTES).min(full.size_bytes() * 5 / 4));
-                let mut builder = BatchBuilder::with_capacity(
-                    std::mem::take(&mut self.next_capacity_bytes).max(full_bytes),
-                );
+                    .map_or(0, |full| max_bytes.min(BATCH_BYTES).min(full.builder.size_bytes() * 5 / 4));
+                let capacity_bytes = std::mem::take(&mut self.next_capacity_bytes).max(full_bytes);
+                let mut builder = BatchBuilder::with_capacity(capacity_bytes);
                 let compression =
                     compression_for(record, builder.size_bytes_with(record), max_bytes, oversize)?;
                 encode(&mut builder)?;
                 let reply_to = R::default();
-                self.waiting.push_back(QueuedBatch { builder, compression, producer: None, reply_to });
+                self.waiting.push_back(QueuedBatch {
+                    builder,
+                    capacity_bytes,
+                    compression,
+                    producer: None,
+                    reply_to,
+                });
             }
         }
-        let QueuedBatch { builder, reply_to, .. } =
-            self.waiting.back().expect("a batch has taken the record");
+        let newest = self.waiting.back().expect("a batch has taken the record");
         Ok(Queued {
-            reply_to: reply_to.clone(),
-            position: builder.record_count() - 1,
-            added_bytes: builder.size_bytes() - bytes_before,
+            reply_to: newest.reply_to.clone(),
+            position: newest.builder.record_count() - 1,
+            added_bytes: newest.memory_bytes() - bytes_before,
             starts_sending: !std::mem::replace(&mut self.is_sending, true),
         })
     }
@@ -168,22 +176,25 @@ impl<R: Clone + Default> Batches<R> {
         }
         self.is_sending = !self.waiting.is_empty();
         let next = self.waiting.pop_front()?;
-        self.next_capacity_bytes = (next.size_bytes() * 5 / 4).min(BATCH_BYTES);
+        self.next_capacity_bytes = (next.builder.size_bytes() * 5 / 4).min(BATCH_BYTES);
         Some(QueuedBatch { producer: self.producer.take(), ..next })
     }
 }
 
 impl<R> QueuedBatch<R> {
     /// The sum of its records' [`Queued::added_bytes`].
-    pub fn size_bytes(&self) -> usize {
-        self.builder.size_bytes()
+    pub fn memory_bytes(&self) -> usize {
+        self.builder.size_bytes().max(self.capacity_bytes)
     }
 
     /// Encodes the batch. This is apart from [`Batches::pop`], so that the shell holds no lock meanwhile.
     pub fn into_append(mut self, topic: TopicId, now_ms: u64) -> (Append, R) {
         let (producer, deadline_ms) = (self.producer, now_ms + APPEND_MS_MAX);
         let batch = self.builder.finish_as(producer, self.compression);
-        (Append { topic, batch, producer, deadline_ms, doubt: None, cut_off: None }, self.reply_to)
+        (
+            Append { topic, batch, producer, deadline_ms, doubt: None, cut_off: None, uncut: None },
+            self.reply_to,
+        )
     }
 }
 
@@ -191,6 +202,11 @@ impl Append {
     /// The records that are being appended.
     pub fn batch(&self) -> &Batch {
         &self.batch
+    }
+
+    /// All records, including those that were cut off.
+    pub fn whole_batch(&self) -> &Batch {
+        self.uncut.as_ref().unwrap_or(&self.batch)
     }
 
     /// The first step, and the one after a pause.
@@ -258,7 +274,8 @@ impl Append {
         let Some(shorter) = first_records(&self.batch, room) else {
             return Step::Answer(Err(PartialFailure { stored_count: 0, error }));
         };
-        self.batch = shorter;
+        let longer = std::mem::replace(&mut self.batch, shorter);
+        self.uncut.get_or_insert(longer);
         self.cut_off = Some(PartialFailure { stored_count: room, error });
         self.deadline_ms = now_ms + APPEND_MS_MAX;
         self.attempt()

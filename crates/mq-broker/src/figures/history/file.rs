@@ -32,6 +32,7 @@ pub(super) fn encode(store: &Store) -> Vec<u8> {
     let (keys, series) = store.series.iter().map(|(key, series)| (key.to_wire(), series.clone())).unzip();
     let saved = Saved { last_step: store.last_step, quiet: store.quiet.clone(), keys, series };
     let mut bytes = HEAD.to_vec();
+    bytes.reserve_exact(saved.encoded_len() + size_of::<u32>());
     saved.encode(&mut bytes).expect("a Vec takes all bytes");
     bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
     bytes
@@ -56,5 +57,10 @@ fn decode(bytes: &[u8]) -> Option<Store> {
     let is_whole =
         series.iter().chain([&quiet]).all(|it| [it.fine.len(), it.coarse.len()] == [STEP_COUNT as usize; 2]);
     let series = keys.iter().zip(series).filter_map(|(key, series)| Some((Key::from_wire(key)?, series)));
-    is_whole.then(|| Store { last_step, quiet, series: series.take(SERIES_MAX).collect() })
+    is_whole.then(|| Store {
+        last_step,
+        quiet,
+        series: series.take(SERIES_MAX).collect(),
+        series_max: SERIES_MAX,
+    })
 }

@@ -1,6 +1,7 @@
 //! The samples of one broker: an hour in fine steps and a day in coarse ones, in bounded memory. NaN is a gap.
 
 use super::Metric;
+use mq_node::memory::MemoryLimit;
 use mq_peer::wire::SeriesKey;
 use mq_types::TopicId;
 use std::cmp::Reverse;
@@ -12,6 +13,8 @@ pub(crate) const STEP_COUNT: u64 = 720;
 const FINE_PER_COARSE: u64 = 24;
 /// So many series take less than 32 MiB.
 pub(super) const SERIES_MAX: usize = 5_000;
+/// A series takes 6 KiB, and three times as much while the file is written. One is kept for this much of the memory limit.
+const LIMIT_PER_SERIES_BYTES: usize = 200 << 10;
 /// A series that has been idle for so many fine steps gives way to a new one that is not.
 const IDLE_STEPS: u64 = 12;
 
@@ -50,6 +53,7 @@ pub(super) struct Store {
     pub(super) series: HashMap<Key, Series>,
     /// The values of every rate that has no series: 0, but a gap wherever the traffic of some topic was not kept.
     pub(super) quiet: Series,
+    pub(super) series_max: usize,
 }
 
 impl Resolution {
@@ -109,14 +113,23 @@ impl Series {
 
 impl Default for Store {
     fn default() -> Store {
-        Store { last_step: 0, series: HashMap::new(), quiet: Series::unknown() }
+        Store { last_step: 0, series: HashMap::new(), quiet: Series::unknown(), series_max: SERIES_MAX }
     }
 }
 
 impl Store {
+    /// Lowers the number of series to what the limit allows. Those that have been idle for longest go first.
+    pub(super) fn fit(&mut self, memory: MemoryLimit) {
+        self.series_max = memory.fit(SERIES_MAX, LIMIT_PER_SERIES_BYTES);
+        let mut keys = Vec::from_iter(self.series.keys().cloned());
+        keys.sort_by_cached_key(|key| (key.has_subject(), Reverse(self.series[key].active_step)));
+        keys.iter().skip(self.series_max).for_each(|key| self.evict(key));
+    }
+
     pub(super) fn add(&mut self, step: u64, sample: &Sample) {
         if step + FINE_PER_COARSE < self.last_step {
-            *self = Store::default(); // the clock was set back, and the samples lie in the future
+            // The clock was set back, and the samples lie in the future.
+            *self = Store { series_max: self.series_max, ..Store::default() };
         }
         if step <= self.last_step {
             return;
@@ -165,7 +178,7 @@ impl Store {
         let mut new = Vec::from_iter(new.filter(|key| is_active(key) || !key.metric.is_rate()));
         new.sort_by_cached_key(|key| (key.has_subject(), Reverse(is_active(key))));
         let needed_count =
-            (self.series.len() + new.partition_point(|key| is_active(key))).saturating_sub(SERIES_MAX);
+            (self.series.len() + new.partition_point(|key| is_active(key))).saturating_sub(self.series_max);
         if needed_count > 0 {
             let idle =
                 self.series.iter().filter(|(key, it)| !is_active(key) && it.active_step + IDLE_STEPS < step);
@@ -173,7 +186,7 @@ impl Store {
             idle.sort_by_key(|(active_step, _)| *active_step);
             idle.iter().take(needed_count).for_each(|(_, key)| self.evict(key));
         }
-        let left_out = new.split_off(new.len().min(SERIES_MAX - self.series.len()));
+        let left_out = new.split_off(new.len().min(self.series_max - self.series.len()));
         for key in new {
             self.series.insert(
                 key.clone(),

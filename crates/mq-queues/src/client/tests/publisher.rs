@@ -63,6 +63,22 @@ fn a_full_queue_gets_the_records_that_it_has_room_for() {
     let mut append = sent();
     assert!(matches!(append.failed(full(2), at(1)), Step::Produce(batch) if batch.record_count() == 2));
     assert_eq!(partial_failure(append.stored()), PartialFailure { stored_count: 2, error: full(2) });
+    assert_eq!(append.whole_batch().record_count(), 3);
+}
+
+#[test]
+fn memory_that_is_allocated_ahead_of_the_records_is_counted() {
+    let mut batches = Batches::<()>::default();
+    let push = |batches: &mut Batches<()>, value: &[u8]| {
+        let record = NewRecord { timestamp_ms: 0, key: None, value: Some(value), headers: &[] };
+        batches.push(&record, 100_000, Oversize::Refuse).expect("it is small").added_bytes
+    };
+    let large_bytes = push(&mut batches, &[0; 8_000]);
+    assert_eq!(batches.pop(None).expect("a batch waits").memory_bytes(), large_bytes);
+
+    let added_bytes = [b"x"; 2].map(|value| push(&mut batches, value));
+    assert_eq!(added_bytes, [large_bytes * 5 / 4, 0]);
+    assert_eq!(batches.pop(None).expect("a batch waits").memory_bytes(), added_bytes[0]);
 }
 
 #[test]

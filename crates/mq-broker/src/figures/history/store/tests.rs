@@ -83,6 +83,18 @@ fn a_full_store_gives_up_idle_series_and_never_shows_their_traffic_as_0() {
 }
 
 #[test]
+fn a_small_memory_limit_keeps_only_the_most_recently_active_series() {
+    let busy = |topics: Range<u128>| topics.map(|topic| (key(Metric::BytesIn, topic), 1.0)).collect();
+    let mut store = Store::default();
+    store.add(START, &busy(0..3));
+    store.add(START + 1, &busy(1..3));
+    store.fit(MemoryLimit::new(2 * LIMIT_PER_SERIES_BYTES));
+    store.add(START + 2, &busy(0..9));
+    assert_eq!(store.series.len(), 2);
+    assert_eq!([0, 1].map(|topic| fine(&store, &key(Metric::BytesIn, topic), 0..1)), ["[NaN]", "[1.0]"]);
+}
+
+#[test]
 fn sampling_goes_on_after_the_clock_was_set_back() {
     let (mut store, rate) = (Store::default(), key(Metric::BytesIn, 1));
     store.add(2 * START, &[(rate.clone(), 1.0)].into());
