@@ -110,6 +110,8 @@ fn builder(pool: &Pool, protocol: HttpProtocol) -> (Builder<TokioExecutor>, Opti
     let taken = pool.windows.try_acquire(window as usize);
     let taken = taken.filter(|_| window > WINDOW_BYTES_MIN);
     let window = if taken.is_some() { window } else { WINDOW_BYTES_MIN };
+    // Each connection keeps a read buffer of this size, which only a permit accounts for.
+    let frame_bytes = if taken.is_some() { window.min(FRAME_BYTES_MAX) } else { FRAME_BYTES_MIN };
     let mut builder = Builder::new(TokioExecutor::new());
     builder
         .http1() // grpc-web
@@ -119,7 +121,7 @@ fn builder(pool: &Pool, protocol: HttpProtocol) -> (Builder<TokioExecutor>, Opti
     builder
         .http2()
         .timer(TokioTimer::new())
-        .max_frame_size(window.clamp(FRAME_BYTES_MIN, FRAME_BYTES_MAX))
+        .max_frame_size(frame_bytes)
         .initial_stream_window_size(window.min(STREAM_WINDOW_BYTES_MAX))
         .initial_connection_window_size(window)
         .max_concurrent_streams(pool.limits.connection_streams_max_count)
