@@ -15,15 +15,16 @@ use crate::{
     variant::Variant,
 };
 
-/// The releases from which clusters are upgraded one broker at a time. They have the levels 1, 3 and 7.
-const RELEASED_COMMITS: [&str; 3] = [
+/// The releases from which clusters are upgraded one broker at a time. They have the levels 1, 3, 7 and 13.
+const RELEASED_COMMITS: [&str; 4] = [
     "26c40ea7c74fa8f93af5321b3faaf189426e4df1",
     "d76e1a206729a7881e4815a8b862a1c3cb043011",
     "bbc55048da54dcb8874442b1bcd97ed6c4e51ee7",
+    "b83321c4b75fa7a78762c94800cfcede1f4fa7ea",
 ];
 /// Part of the name of each test that starts a released build.
 const RELEASED_TESTS: &str = "the_released_build";
-/// Names a directory with the `mqd` of any release. If it is set, that one is tried instead of the three.
+/// Names a directory with the `mqd` of any release. If it is set, that one is tried instead of those above.
 const RELEASED_DIR_VARIABLE: &str = "MQ_OLD_BIN_DIR";
 
 /// The start of a scenario's last line.

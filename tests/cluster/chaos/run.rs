@@ -19,7 +19,7 @@ use tonic::transport::Channel;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(15);
 /// A fault comes at a random moment of a burst of requests. The load is light otherwise, to save processor time.
-const BURST: Duration = Duration::from_millis(100);
+pub(crate) const BURST: Duration = Duration::from_millis(100);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(60);
 
 /// How many faults a scenario has: `usual`, or `MQ_CHAOS_PERCENT` percent of `long` if that is more.

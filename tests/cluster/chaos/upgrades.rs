@@ -1,21 +1,23 @@
 //! Upgrades and levels, with a released build of `mqd` and with one that supports one more level than the present one.
 
+use super::history::PARTITIONS;
 use super::processes::{restart_all, stop};
-use super::run::Run;
+use super::run::{BURST, Run};
 use mq_client::{Client, ClientError};
 use mq_proto::v1;
 use mq_proto::v1::cluster_service_client::ClusterServiceClient;
 use mq_tests::cluster::{BROKERS, Cluster};
 use mq_tests::process::{Mqd, command_of, free_address, other_mqd, program, scratch};
-use mq_types::Levels;
+use mq_types::{Level, Levels};
 use mq_wait::require;
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The newest levels that the present build and the next one support.
 const PRESENT: i32 = Levels::SUPPORTED.newest.0 as i32;
 const NEXT: i32 = PRESENT + 1;
+const JOURNAL_LEVEL: i32 = Level::TENTH.0 as i32;
 /// What the build with the next level logs when it has used its new message, command and format.
 const NEXT_LEVEL_USED: &str = "the next level is in use";
 const RAISE_COMMAND: &str = "`mqctl cluster raise-level`";
@@ -23,20 +25,58 @@ const RAISE_COMMAND: &str = "`mqctl cluster raise-level`";
 #[test]
 #[ignore = "needs the released build of mqd: cargo xtask upgrade"]
 fn the_released_build_is_upgraded_rolled_back_and_upgraded_for_good() {
+    upgrade_released_build("restarts between the released and the present build", restart_all);
+}
+
+#[test]
+#[ignore = "needs the released build of mqd: cargo xtask upgrade"]
+fn the_released_build_and_the_present_one_recover_from_each_others_kills() {
+    upgrade_released_build("kills between the released and the present build", kill_and_restart_all);
+}
+
+/// Upgrades, rolls back, upgrades again and raises the level. `restart` restarts all brokers for each of these steps.
+fn upgrade_released_build(name: &'static str, restart: fn(&mut Run)) {
     let Some(released) = other_mqd("MQ_OLD_BIN_DIR") else { return };
     let (dir, present) = (scratch(), program("mqd"));
-    let mut run =
-        Run::start("restarts between the released and the present build", cluster_of(dir.path(), &released));
+    let mut run = Run::start(name, cluster_of(dir.path(), &released));
     let released_level = run.runtime.block_on(level_of(&run.client));
     for (mqd, newest) in [(&present, PRESENT), (&released, released_level), (&present, PRESENT)] {
-        change_to(&mut run, mqd);
+        run.cluster.set_program(mqd);
+        restart(&mut run);
         wait_for_levels(&mut run, released_level, newest);
         wait_for_version_of(&mut run, mqd);
     }
     assert_eq!(raise(&run, 0).expect("all brokers answer"), PRESENT);
     wait_for_levels(&mut run, PRESENT, PRESENT);
-    restart_all(&mut run);
+    restart(&mut run);
     run.finish();
+}
+
+/// Kills one broker after the other. At a level with journals, each leaves one for the next process to replay.
+fn kill_and_restart_all(run: &mut Run) {
+    let uses_journals = run.runtime.block_on(level_of(&run.client)) >= JOURNAL_LEVEL;
+    let workload = run.workload.clone();
+    for broker in 0..BROKERS {
+        run.wait_for(|cluster| {
+            workload.burst(BURST);
+            let data_dirs = cluster.live_files("a journal exists only while it is used");
+            require(!uses_journals || has_journal(&data_dirs[broker]), "the load does not use the journal")
+        });
+        run.before_fault();
+        run.cluster.kill(broker);
+        assert_eq!(has_journal(run.cluster.data_dir(broker)), uses_journals);
+
+        run.wait_for_acks(0..PARTITIONS);
+        run.cluster.start(broker);
+        run.recover();
+    }
+}
+
+fn has_journal(data_dir: &Path) -> bool {
+    let list =
+        |dir: PathBuf| std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
+    let mut files = list(data_dir.join("state")).flat_map(list);
+    files.any(|file| file.extension().is_some_and(|extension| extension == "journal"))
 }
 
 #[test]
