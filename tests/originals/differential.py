@@ -1,9 +1,9 @@
 """Runs seeded random programs against an original (RabbitMQ, Kafka) and against mq, and compares every answer.
 
-    differential.py amqp|policies|kafka compare --mq HOST:PORT[,...] --original HOST:PORT --seeds A..B
-    differential.py amqp|kafka record --original HOST:PORT --seeds A..B
-    differential.py amqp|kafka replay --mq HOST:PORT[,...] [--seeds A..B]
-    differential.py amqp|kafka differences --mq HOST:PORT[,...]
+    differential.py amqp|access|policies|kafka compare --mq HOST:PORT[,...] --original HOST:PORT --seeds A..B
+    differential.py amqp|access|kafka record --original HOST:PORT --seeds A..B
+    differential.py amqp|access|kafka replay --mq HOST:PORT[,...] [--seeds A..B]
+    differential.py amqp|access|kafka differences --mq HOST:PORT[,...]
 
 `A..B` leaves out B. A program first runs on the original, which gives a transcript of steps and answers. mq then gets
 the same steps. `record` writes the transcripts to recorded/PROTOCOL.jsonl, so that `replay` needs no original.
@@ -51,7 +51,7 @@ sys.dont_write_bytecode = True
 
 HERE = pathlib.Path(__file__).resolve().parent
 DIFFERENCES = HERE.parents[1] / "docs/use/differences.md"
-HEADINGS = {"amqp": "RabbitMQ", "policies": "RabbitMQ",  "kafka": "Kafka"}
+HEADINGS = {"amqp": "RabbitMQ", "policies": "RabbitMQ", "access": "RabbitMQ", "kafka": "Kafka"}
 # How often a program may run on the original until two runs in a row agree.
 ORIGINAL_RUNS_MAX = 5
 

@@ -51,7 +51,7 @@ async fn about_exchange(host: &VirtualHost, request: Method) -> Answer {
                 is_auto_delete: auto_delete,
                 is_internal: internal,
                 arguments: arguments.to_bytes(),
-                charged_to: String::new(),
+                ..Exchange::default()
             });
             host.declare_exchange(&exchange, declared).await?;
             Ok((Method::ExchangeDeclareOk, no_wait))

@@ -80,6 +80,7 @@ pub(crate) async fn shake_hands(
         }
         _ => Ending::Refused(error.into(), id),
     })?;
+    host.authorize_connection().map_err(|refusal| Ending::Refused(refusal, id))?;
     outbox.send(0, &Method::ConnectionOpenOk);
     outbox.set_heartbeat(heartbeat.map(|interval| interval / 2));
     input.frame_bytes_max = frame_bytes_max;

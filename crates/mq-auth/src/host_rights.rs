@@ -3,9 +3,11 @@
 //! The patterns are matched as RabbitMQ matches them, so an imported permission is never wider than it was. They reach only
 //! AMQP's queues and exchanges: otherwise `.*` in the host `/` would cover the topics of all other clients.
 
-use crate::permission::{AmqpObject, Permission};
+use crate::amqp_action::{AmqpAction, Audience, Required};
+use crate::amqp_name::Sharing;
+use crate::permission::Permission;
 use foldhash::HashMap;
-use mq_model::access::{HostPermission, Operation, ResourceType, User};
+use mq_model::access::{ADMINISTRATOR_TAG, HostPermission, Operation, ResourceType, User};
 use mq_model::pattern::PartialPattern;
 use std::sync::OnceLock;
 
@@ -15,11 +17,11 @@ const DEFAULT_EXCHANGE: &str = "amq.default";
 /// The permissions and the tags of one user.
 pub(crate) struct HostRights {
     by_host: HashMap<String, Patterns>,
-    /// Whether the user sees all that is in its hosts, whatever its patterns are.
-    is_manager: bool,
-    /// Whether it sees the cluster, and all hosts.
-    is_monitor: bool,
-    is_policy_maker: bool,
+    /// The patterns for writing and for reading routing keys, by virtual host and exchange.
+    routing_keys: HashMap<String, HashMap<String, [LazyPattern; 2]>>,
+    tags: Vec<String>,
+    pub(crate) is_rabbitmq_user: bool,
+    is_from_rabbitmq: bool,
 }
 
 struct Patterns {
@@ -35,58 +37,102 @@ struct LazyPattern {
 }
 
 impl HostRights {
-    pub(crate) fn of(user: &User) -> HostRights {
-        let has_tag = |wanted: &str| user.tags.iter().any(|tag| tag == wanted);
+    pub(crate) fn of(name: &str, user: &User) -> HostRights {
         let by_host =
             user.permissions.iter().map(|(host, permission)| (host.clone(), Patterns::of(permission)));
+        let mut routing_keys = HashMap::<String, HashMap<_, _>>::default();
+        for permission in &user.topic_permissions {
+            let of_host = routing_keys.entry(permission.host.clone()).or_default();
+            of_host.insert(permission.exchange.clone(), permission.patterns_for(name).map(LazyPattern::new));
+        }
         HostRights {
             by_host: by_host.collect(),
-            is_manager: has_tag("management") || has_tag("policymaker"),
-            is_monitor: has_tag("monitoring"),
-            is_policy_maker: has_tag("policymaker"),
+            routing_keys,
+            tags: user.tags.clone(),
+            is_rabbitmq_user: user.is_rabbitmq_user(),
+            is_from_rabbitmq: user.is_from_rabbitmq,
         }
     }
 
-    pub(crate) fn makes_policies_in(&self, host: &str) -> bool {
-        self.is_policy_maker && self.by_host.contains_key(host)
+    pub(crate) fn has_host(&self, host: &str) -> bool {
+        self.by_host.contains_key(host)
+    }
+
+    pub(crate) fn is_impersonator(&self) -> bool {
+        self.has_tag("impersonator")
+    }
+
+    /// Administrators from before level 14 do not count, because they got no permission for the hosts that they created.
+    pub(crate) fn is_administrator_by_tag(&self) -> bool {
+        self.is_from_rabbitmq && self.has_tag(ADMINISTRATOR_TAG)
+    }
+
+    pub(crate) fn is_in(&self, audience: Audience<'_>) -> bool {
+        let (tags, host): (&[&str], _) = match audience {
+            Audience::Managers(host) => (&["management", "policymaker", "monitoring"], host),
+            Audience::PolicyMakers(host) => (&["policymaker"], host),
+            Audience::Monitors => (&["monitoring"], None),
+            // The tag `administrator` counts only through the role `admin`.
+            Audience::Administrators => return false,
+        };
+        tags.iter().any(|tag| self.has_tag(tag)) && host.is_none_or(|host| self.has_host(host))
     }
 
     pub(crate) fn allows(&self, permission: Permission<'_>) -> bool {
-        let Some((object, amqp)) = permission.object.zip(permission.amqp) else {
+        let Some((action, amqp)) = permission.action else {
             let describes_cluster =
                 (permission.kind, permission.operation) == (ResourceType::Cluster, Operation::Describe);
-            return self.is_monitor && describes_cluster;
+            return describes_cluster && self.is_in(Audience::Monitors);
         };
-        let describes = matches!(permission.operation, Operation::Describe | Operation::DescribeConfigs);
-        if describes && self.is_monitor {
-            return true;
+        if amqp.sharing == Sharing::OnTopic {
+            return false;
         }
+        let Some(Patterns { configure, write, read }) = self.by_host.get(amqp.host) else {
+            return action == AmqpAction::List && self.is_in(Audience::Monitors);
+        };
 
-        let Some(Patterns { configure, write, read }) = self.by_host.get(amqp.host) else { return false };
         let name = if amqp.name.is_empty() { DEFAULT_EXCHANGE } else { amqp.name };
-        match permission.operation {
-            Operation::Create | Operation::Delete => configure.matches(name),
-            Operation::Write if object == AmqpObject::Queue => write.matches(DEFAULT_EXCHANGE),
-            Operation::Write => write.matches(name),
-            Operation::Read => read.matches(name),
-            _ if describes => self.is_manager || [configure, write, read].iter().any(|it| it.matches(name)),
-            _ => false,
+        match action.row().0 {
+            Required::NoPattern => true,
+            Required::AnyPatternOrTag => {
+                self.is_in(Audience::Managers(None))
+                    || [configure, write, read].iter().any(|it| it.matches(name))
+            }
+            Required::Configure => configure.matches(name),
+            Required::Write => write.matches(name),
+            Required::WriteDefaultExchange => write.matches(DEFAULT_EXCHANGE),
+            Required::Read => read.matches(name),
         }
+    }
+
+    /// Without a topic permission for the exchange, every key is allowed.
+    pub(crate) fn allows_key(&self, action: AmqpAction, host: &str, exchange: &str, key: &str) -> bool {
+        let Some([write, read]) = self.routing_keys.get(host).and_then(|it| it.get(exchange)) else {
+            return true;
+        };
+        if action == AmqpAction::Publish { write.matches(key) } else { read.matches(key) }
+    }
+
+    fn has_tag(&self, wanted: &str) -> bool {
+        self.tags.iter().any(|tag| tag == wanted)
     }
 }
 
 impl Patterns {
     fn of(permission: &HostPermission) -> Patterns {
-        let lazy = |text: &String| LazyPattern { text: text.clone(), compiled: OnceLock::new() };
         Patterns {
-            configure: lazy(&permission.configure),
-            write: lazy(&permission.write),
-            read: lazy(&permission.read),
+            configure: LazyPattern::new(permission.configure.clone()),
+            write: LazyPattern::new(permission.write.clone()),
+            read: LazyPattern::new(permission.read.clone()),
         }
     }
 }
 
 impl LazyPattern {
+    fn new(text: String) -> LazyPattern {
+        LazyPattern { text, compiled: OnceLock::new() }
+    }
+
     fn matches(&self, name: &str) -> bool {
         match self.text.as_str() {
             "" => false,

@@ -1,6 +1,6 @@
 //! What a call needs to be allowed.
 
-use crate::AmqpName;
+use crate::{AmqpAction, AmqpName};
 use mq_model::access::{Operation, Resource, ResourceType};
 use mq_model::pattern::may_fold_unicode;
 use regex_syntax::hir::literal::Extractor;
@@ -16,17 +16,8 @@ pub struct Permission<'name> {
     /// The queue or exchange whose topic `name` is.
     pub(crate) amqp: Option<&'name AmqpName<'name>>,
     pub(crate) need: Need,
-    /// How RabbitMQ's permissions apply to `amqp`. `None`: only rules do.
-    pub(crate) object: Option<AmqpObject>,
-}
-
-/// What a permission is for, as far as RabbitMQ tells these apart.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum AmqpObject {
-    /// An exchange, or the destination of a binding.
-    Named,
-    /// A queue, to which clients write through the default exchange.
-    Queue,
+    /// What RabbitMQ's permissions are asked for. `None`: only rules apply.
+    pub(crate) action: Option<(AmqpAction, &'name AmqpName<'name>)>,
 }
 
 /// What it takes to have a permission. A rule that denies it always wins.
@@ -34,7 +25,7 @@ pub(crate) enum AmqpObject {
 pub enum Need {
     /// A rule that allows it, or one of RabbitMQ's permissions.
     Rule,
-    /// Only a login.
+    /// Only a login, unless RabbitMQ's permissions decide for the user in that virtual host.
     NoDenial,
     /// The role `admin`, because the resource is an exclusive queue of somebody else.
     Administrator,
@@ -43,7 +34,7 @@ pub enum Need {
 impl<'name> Permission<'name> {
     /// For the resource of this type and name. The cluster's name is empty.
     pub fn new(operation: Operation, kind: ResourceType, name: &'name str) -> Permission<'name> {
-        Permission { operation, kind, name, is_prefix: false, amqp: None, need: Need::Rule, object: None }
+        Permission { operation, kind, name, is_prefix: false, amqp: None, need: Need::Rule, action: None }
     }
 
     /// For the topic of this name.
@@ -51,14 +42,26 @@ impl<'name> Permission<'name> {
         Permission::new(operation, ResourceType::Topic, name)
     }
 
-    /// For an exchange of AMQP, or for the destination of a binding.
-    pub fn amqp(operation: Operation, name: &'name AmqpName<'name>) -> Permission<'name> {
-        Permission { object: Some(AmqpObject::Named), ..Permission::topic_in_host(operation, name) }
+    /// For an action on a queue or an exchange of AMQP.
+    pub fn amqp(action: AmqpAction, name: &'name AmqpName<'name>) -> Permission<'name> {
+        Permission { action: Some((action, name)), ..Permission::topic_in_host(action.row().1, name) }
     }
 
-    /// For a queue of AMQP. To write to it is to publish through the default exchange.
+    /// For sending to any queue through this default exchange.
+    pub fn any_queue(exchange: &'name AmqpName<'name>) -> Permission<'name> {
+        Permission { action: Some((AmqpAction::Send, exchange)), ..Permission::all_topics(Operation::Write) }
+    }
+
+    /// For an operation on a queue of AMQP. To write to it is to publish through the default exchange.
     pub fn queue(operation: Operation, name: &'name AmqpName<'name>) -> Permission<'name> {
-        Permission { object: Some(AmqpObject::Queue), ..Permission::topic_in_host(operation, name) }
+        let action = AmqpAction::of(operation, true).zip(Some(name));
+        Permission { action, ..Permission::topic_in_host(operation, name) }
+    }
+
+    /// For an operation on an exchange.
+    pub fn exchange(operation: Operation, name: &'name AmqpName<'name>) -> Permission<'name> {
+        let action = AmqpAction::of(operation, false).zip(Some(name));
+        Permission { action, ..Permission::topic_in_host(operation, name) }
     }
 
     /// For a topic that is named for a queue, and has none.
@@ -98,6 +101,18 @@ impl<'name> Permission<'name> {
     #[must_use]
     pub fn needing(self, need: Need) -> Permission<'name> {
         Permission { need, ..self }
+    }
+
+    /// The same permission, which RabbitMQ's permissions do not give.
+    #[must_use]
+    pub fn by_rule(self) -> Permission<'name> {
+        Permission { action: None, ..self }
+    }
+
+    /// The permission for another action on the same resource.
+    #[must_use]
+    pub fn for_action(self, action: AmqpAction) -> Permission<'name> {
+        Permission { operation: action.row().1, action: self.action.map(|(_, name)| (action, name)), ..self }
     }
 
     /// The operation and the name, if the permission is a [`Permission::topic`].

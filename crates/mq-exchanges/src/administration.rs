@@ -2,7 +2,9 @@
 
 use crate::arguments::check_policy_definition;
 use crate::host::VirtualHost;
-use mq_broker::amqp::{MANAGEMENT, Names, hosts, stored};
+use mq_auth::Permission;
+use mq_broker::access::Operation::{AlterConfigs, Read};
+use mq_broker::amqp::{MANAGEMENT, Names, PartialPattern, PolicyTarget, QueueType, hosts, stored};
 use mq_broker::api::{Error, invalid};
 use mq_broker::controller::QueueAction;
 use mq_broker::image::{Host, HostSettings, Policy};
@@ -56,6 +58,7 @@ impl Administration<'_> {
         self.authorize_policy_maker()?;
         check_policy(name, &policy)?;
         self.host.check_exists().await?;
+        self.authorize_adopted_topics(&policy)?;
         let is_this = |stored: &Policy| Policy { revision: policy.revision, ..stored.clone() } == policy;
         let is_same = self.is_so(|host| host.policies.get(name).is_some_and(is_this)).await?;
         self.change(name, QueueAction::SetPolicy(policy), validate_only || is_same).await
@@ -84,6 +87,23 @@ impl Administration<'_> {
     /// The client is neither an administrator nor a policy maker of this host, and rules are enforced.
     pub fn authorize_policy_maker(self) -> Result<(), Error> {
         self.host.session.authority().authorize_policy_maker(self.host.session.session(), &self.host.name)
+    }
+
+    /// A policy can divert the records of a topic that a queue has adopted, and refuse its producers. No tag allows that.
+    fn authorize_adopted_topics(self, policy: &Policy) -> Result<(), Error> {
+        let (image, host) = (self.host.image(), self.host.name());
+        let pattern = PartialPattern::new(&policy.pattern).map_err(|error| invalid("pattern", error))?;
+        for (name, queue) in image.topology.hosts.get(host).into_iter().flat_map(|it| it.queues.iter()) {
+            if self.host.names(&image).is_on_topic(host, name)
+                && pattern.matches(name)
+                && policy.is_for(PolicyTarget::Queue(QueueType::of(&stored(&queue.arguments))))
+            {
+                for right in [Read, AlterConfigs] {
+                    self.host.session.permissions().authorize(Permission::topic(right, name))?;
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Whether something holds of the host, also in a majority's image. Tools set the same things again and again.

@@ -8,8 +8,8 @@ use crate::routing::{
 };
 use bytes::Bytes;
 use mq_amqp_wire::{Table, Value};
+use mq_auth::AmqpAction;
 use mq_broker::Feature;
-use mq_broker::access::Operation::{Create, Delete, Describe, Read, Write};
 use mq_broker::amqp::{ALTERNATE_EXCHANGE, stored};
 use mq_broker::auth::Hash;
 use mq_broker::controller::QueueAction;
@@ -43,12 +43,15 @@ impl VirtualHost {
     pub async fn declare_exchange(&self, name: &str, declared: Option<Exchange>) -> Result<(), Refusal> {
         let Some(declared) = declared else {
             refuse_default(name)?;
-            self.authorize(Describe, "exchange", name)?;
+            self.authorize(AmqpAction::DeclarePassively, "exchange", name)?;
             return self.existing_exchange(name).await.map(drop);
         };
         if self.check_exchange(name, &declared)? == Declared::Exists {
             return Ok(());
         }
+        let image = self.image();
+        let is_isolated = self.isolates(&image, &self.names(&image).exchange(&self.name, name));
+        let declared = Exchange { is_isolated, ..declared };
         self.change(name, QueueAction::DeclareExchange(declared.clone())).await?;
         // Another client may have declared it first. An exchange that was deleted at once was as declared.
         self.exchange(name).map_or(Ok(()), |current| self.check_same_exchange(name, &declared, &current))
@@ -61,7 +64,7 @@ impl VirtualHost {
     pub fn check_exchange(&self, name: &str, declared: &Exchange) -> Result<Declared, Refusal> {
         refuse_default(name)?;
         check_length("exchange", name)?;
-        self.authorize(Describe, "exchange", name)?;
+        self.authorize(AmqpAction::Declare, "exchange", name)?;
         let arguments = stored(&declared.arguments);
         check_kind(&declared.kind, &arguments)?;
         if let Some(current) = self.exchange(name) {
@@ -71,7 +74,7 @@ impl VirtualHost {
         if name.starts_with("amq.") {
             return Err(reserved_name("exchange", name));
         }
-        self.authorize(Create, "exchange", name)?;
+        self.authorize(AmqpAction::Create, "exchange", name)?;
         if routes_as(declared) == CONSISTENT_HASH {
             self.image().require(HASH_EXCHANGES)?;
             consistent_hash::check_arguments(&arguments)?;
@@ -81,7 +84,7 @@ impl VirtualHost {
             let invalid = || {
                 PRECONDITION_FAILED.because(format_args!("invalid arg '{ALTERNATE_EXCHANGE}' for {named}"))
             };
-            self.authorize(Read, "exchange", name)?;
+            self.authorize(AmqpAction::RouteFrom, "exchange", name)?;
             self.authorize_publishing(alternate.as_str().ok_or_else(invalid)?, None)?;
         }
         Ok(Declared::New)
@@ -116,9 +119,13 @@ impl VirtualHost {
         if name.starts_with("amq.") {
             return Err(ACCESS_REFUSED.because(format_args!("deletion of system {named} not allowed")));
         }
-        self.authorize(Delete, "exchange", name)?;
-        if if_unused {
+        self.authorize(AmqpAction::Delete, "exchange", name)?;
+        if if_unused || self.exchange(name).is_none() {
             self.catch_up().await?;
+            // The exchange may have turned out to be isolated.
+            self.authorize(AmqpAction::Delete, "exchange", name)?;
+        }
+        if if_unused {
             let image = self.image();
             if image.topology.hosts.get(&self.name).is_some_and(|host| host.bindings.by_key(name).is_some()) {
                 return Err(PRECONDITION_FAILED.because(format_args!("{named} in use")));
@@ -145,12 +152,18 @@ impl VirtualHost {
             Destination::Exchange(name) => refuse_default(name).map(|()| ("exchange", name))?,
         };
         refuse_default(source)?;
-        self.authorize_as(Write, kind, destination, true)?;
-        self.authorize(Read, "exchange", source)?;
+        let authorize = || {
+            self.authorize(AmqpAction::RouteTo, kind, destination)?;
+            self.authorize(AmqpAction::RouteFrom, "exchange", source)?;
+            self.authorize_key(AmqpAction::RouteFrom, source, key)
+        };
+        authorize()?;
         let exchange = match self.source_of_binding(source, to).await {
             Err(refusal) if refusal.is(NOT_FOUND) && !is_bound => return Ok(Bytes::new()),
             found => found?,
         };
+        // The checks depend on both ends, which this broker may only just have learnt of.
+        authorize()?;
         if is_bound {
             check_binding(&exchange, key, arguments)?;
         }

@@ -3,6 +3,7 @@
 //! A broker's image may be a moment behind. So before it says that something does not exist, it catches up with the
 //! controller.
 
+use crate::access::Via;
 use crate::administration::Administration;
 use crate::arguments::{self, QueueDeclaration, check_same_property};
 use crate::refusal::{
@@ -11,17 +12,17 @@ use crate::refusal::{
 use crate::server_named::{self, CountedQueue};
 use crate::start::Exchanges;
 use mq_amqp_wire::{Table, Value};
-use mq_auth::Permission;
-use mq_broker::access::Mode;
-use mq_broker::access::Operation::{self as Right, AlterConfigs, Create, Delete, Describe, Read, Write};
+use mq_auth::{AmqpAction, Permission};
+use mq_broker::access::ADMIN_ROLE;
+use mq_broker::access::Operation::{AlterConfigs, Delete, Read};
 use mq_broker::amqp::{
-    CONSUMER_TIMEOUT, CONSUMER_TIMEOUT_MS, DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY, NAME_BYTES_MAX, Names,
-    QueueType, bound_queue_permission, needs_no_rule, new_stamp, queue_permission, stored, topic_name,
+    CONSUMER_TIMEOUT, CONSUMER_TIMEOUT_MS, DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY, ISOLATED_NAMES,
+    NAME_BYTES_MAX, Names, QueueType, isolated_topic_name, needs_no_rule, new_stamp, stored, topic_name,
 };
 use mq_broker::api::{Error, invalid};
 use mq_broker::config::QueueConfig;
 use mq_broker::controller::{Declare, QueueAction};
-use mq_broker::image::{DeclaredQueue, Image};
+use mq_broker::image::{DeclaredQueue, Image, Topic};
 use mq_broker::queues::{ConsumerId, Operation};
 use mq_broker::{BrokerSession, ResolvedQueue};
 use mq_types::ErrorReason;
@@ -38,6 +39,7 @@ pub struct VirtualHost {
     pub(crate) exchanges: Arc<Exchanges>,
     pub(crate) session: BrokerSession,
     pub(crate) name: String,
+    pub(crate) via: Via,
     owner: ConsumerId,
     has_exclusive_queues: AtomicBool,
     /// This broker has all that the controller had committed at this time.
@@ -96,10 +98,18 @@ impl VirtualHost {
             exchanges: Arc::clone(exchanges),
             session,
             name: name.to_owned(),
+            via: Via::Connection,
             owner,
             has_exclusive_queues: AtomicBool::new(false),
             caught_up_at: Mutex::new(None),
         }
+    }
+
+    /// The same host for a client that has come another way than by a connection.
+    #[must_use]
+    pub fn via(mut self, via: Via) -> VirtualHost {
+        self.via = via;
+        self
     }
 
     /// The handle for the connection's other calls. No other may read its exclusive queues.
@@ -147,7 +157,7 @@ impl VirtualHost {
         default_type: Option<&str>,
     ) -> Result<Declared, Refusal> {
         check_length("queue", name)?;
-        self.authorize(Describe, "queue", name)?;
+        self.authorize(AmqpAction::Declare, "queue", name)?;
         let image = self.image();
         let found = self.find(&image, name);
         let declared = self.with_default_type(&image, declared, found.as_ref(), default_type);
@@ -188,18 +198,18 @@ impl VirtualHost {
         declared: Option<QueueDeclaration>,
     ) -> Result<(String, Counts), Refusal> {
         let Some(declared) = declared else {
-            self.authorize(Describe, "queue", name)?;
-            return Ok((name.to_owned(), self.counts(&self.existing_queue(name).await?.queue).await?));
+            let found = self.authorized_queue(AmqpAction::DeclarePassively, name).await?;
+            return Ok((name.to_owned(), self.counts(&found.queue).await?));
         };
         check_length("queue", name)?;
         let is_reserved = name.starts_with("amq.");
         let name =
             if name.is_empty() { server_named::new_name(declared.is_exclusive) } else { name.to_owned() };
-        self.authorize(Describe, "queue", &name)?;
         let mut refusal = PRECONDITION_FAILED
             .because(format_args!("{} is being created and deleted", self.named("queue", &name)));
         for _ in 0..DECLARE_ATTEMPTS_MAX_COUNT {
             let image = self.image();
+            self.authorize(AmqpAction::Declare, "queue", &name)?;
             let found = self.find(&image, &name);
             let declared = self.with_default_type(&image, &declared, found.as_ref(), None);
             match found {
@@ -230,35 +240,31 @@ impl VirtualHost {
         Err(refusal)
     }
 
-    /// What to ask the controller for. A topic that has the queue's name already becomes the queue's topic.
+    /// What to ask the controller for.
     fn plan(&self, name: &str, declared: &QueueDeclaration) -> Result<Declare, Refusal> {
-        self.authorize(Create, "queue", name)?;
+        self.authorize(AmqpAction::Create, "queue", name)?;
         let planned = arguments::plan(declared, &self.named("queue", name))?;
         let text = |argument| declared.arguments.get(argument).and_then(Value::as_str);
         // The broker will read the queue and publish its dead letters on this client's behalf.
         if let Some(exchange) = text(DEAD_LETTER_EXCHANGE) {
-            self.authorize(Read, "queue", name)?;
+            self.authorize(AmqpAction::RouteFrom, "queue", name)?;
             self.authorize_publishing(exchange, text(DEAD_LETTER_KEY))?;
         }
-        let (image, mut topic) = (self.image(), topic_name(&self.name, name).into_owned());
-        let (namesake, new_id) = (image.topic(&topic), self.session.new_topic_id());
-        let adopted =
-            namesake.filter(|it| !declared.is_exclusive && !it.queues.contains_key(DeclaredQueue::GROUP));
-        let named_for = self.names(&image).named_by_checksum(&topic);
-        let adopted = adopted.filter(|_| named_for.is_none_or(|(host, _)| host == self.name));
-        if let Some(adopted) = adopted {
-            let count = adopted.partitions.len();
-            if count > 1 && QueueType::of(&declared.arguments) == QueueType::Stream {
-                return Err(PRECONDITION_FAILED.because(format_args!(
-                    "{} is a topic with {count} partitions, and a stream has one; use another name or type",
-                    self.named("queue", name)
-                )));
+        let (image, new_id) = (self.image(), self.session.new_topic_id());
+        let may_isolate = self.isolates(&image, &self.names(&image).queue(&self.name, name));
+        let leftover = self.leftover_topic(&image, name);
+        let adopted = match leftover.or_else(|| image.topic(&topic_name(&self.name, name))) {
+            Some(topic)
+                if self.adopts(topic, name, declared, &planned, may_isolate && leftover.is_none())? =>
+            {
+                Some(topic)
             }
-            let right = if QueueConfig::of(&planned.configs).refuses_overflow { AlterConfigs } else { Read };
-            self.authorize(right, "queue", name)?;
-            // RabbitMQ's permissions reach only queues, and must not turn another client's topic into one.
-            self.session.permissions().authorize(Permission::topic(right, &adopted.name))?;
-        } else if namesake.is_some() {
+            _ => None,
+        };
+        let is_isolated = adopted.map_or(may_isolate, |_| leftover.is_some());
+        let name_topic = if is_isolated { isolated_topic_name } else { topic_name };
+        let mut topic = name_topic(&self.name, name).into_owned();
+        if adopted.is_none() && image.topic(&topic).is_some() {
             topic = format!("{topic:.210}-{new_id}");
         }
         let queue = DeclaredQueue {
@@ -270,18 +276,66 @@ impl VirtualHost {
             arguments: declared.arguments.to_bytes(),
             has_adopted_topic: adopted.is_some(),
             has_foreign_records: false,
+            is_isolated,
             policy: String::new(),
             stamp: adopted.and_then(|_| new_stamp(&image, self.session.session())),
         };
-        let acting_user =
-            text(DEAD_LETTER_EXCHANGE).map(|_| self.session.authority().acting_user(self.session.session()));
+        // An imported queue must not depend on the administrator who has imported it.
+        let is_imported = self.via == Via::Import
+            && self.session.authority().roles(self.session.session()).iter().any(|role| role == ADMIN_ROLE);
+        let acting_user = (!is_imported && text(DEAD_LETTER_EXCHANGE).is_some())
+            .then(|| self.session.authority().acting_user(self.session.session()));
         Ok(Declare { queue, topic, acting_user, ..planned })
+    }
+
+    /// The topic of an earlier isolated queue in `/`, for example one restored from the trash, if the client may read it.
+    fn leftover_topic<'a>(&self, image: &'a Image, name: &str) -> Option<&'a Arc<Topic>> {
+        let topic = image.topic(&isolated_topic_name(&self.name, name))?;
+        let is_leftover = image.has(ISOLATED_NAMES) && topic.name != topic_name(&self.name, name);
+        (is_leftover && self.grants(Permission::topic(Read, &topic.name))).then_some(topic)
+    }
+
+    /// Whether a new queue takes this topic as its own. That needs a rule, since RabbitMQ's permissions must not turn
+    /// another client's topic into a queue. Without one, the queue is isolated or refused.
+    fn adopts(
+        &self,
+        topic: &Topic,
+        name: &str,
+        declared: &QueueDeclaration,
+        planned: &Declare,
+        may_isolate: bool,
+    ) -> Result<bool, Refusal> {
+        let image = self.image();
+        let names = self.names(&image);
+        let is_of_other_host =
+            names.named_by_checksum(&topic.name).is_some_and(|(host, _)| host != self.name);
+        if declared.is_exclusive || is_of_other_host || topic.queues.contains_key(DeclaredQueue::GROUP) {
+            return Ok(false);
+        }
+        let right = if QueueConfig::of(&planned.configs).refuses_overflow { AlterConfigs } else { Read };
+        let (known_as, named) = (names.queue(&self.name, name), self.named("queue", name));
+        if may_isolate && !self.grants(Permission::topic_in_host(right, &known_as)) {
+            return Ok(false);
+        }
+
+        let count = topic.partitions.len();
+        if count > 1 && QueueType::of(&declared.arguments) == QueueType::Stream {
+            return Err(PRECONDITION_FAILED.because(format_args!(
+                "{named} is a topic with {count} partitions, and a stream has one; use another name or type"
+            )));
+        }
+        for permission in [Permission::queue(right, &known_as), Permission::topic(right, &topic.name)] {
+            self.session.permissions().authorize(permission).map_err(|error| self.refused(&named, error))?;
+        }
+        Ok(true)
     }
 
     /// Counts and bounds a new queue, unless a rule allows it.
     fn apply_quota(&self, name: &str, declare: &mut Declare) -> Result<Option<Arc<CountedQueue>>, Refusal> {
-        let known_as = self.names(&self.image()).for_rules(&self.name, name);
-        if !needs_no_rule(name) || self.session.permissions().allows(Permission::amqp(Create, &known_as)) {
+        let known_as = self.names(&self.image()).queue(&self.name, name);
+        if !needs_no_rule(name)
+            || self.session.permissions().allows(Permission::amqp(AmqpAction::Create, &known_as))
+        {
             return Ok(None);
         }
         let user = self.session.session().user().to_owned();
@@ -338,8 +392,7 @@ impl VirtualHost {
     /// # Errors
     /// There is none, or it belongs to another connection.
     pub async fn queue(&self, name: &str) -> Result<AmqpQueue, Refusal> {
-        self.authorize(Read, "queue", name)?;
-        let Found { declared, queue } = self.existing_queue(name).await?;
+        let Found { declared, queue } = self.authorized_queue(AmqpAction::Consume, name).await?;
         let image = self.image();
         let arguments = declared
             .arguments_with(image.topology.hosts.get(&self.name).and_then(|it| it.policy_of(&declared)));
@@ -360,8 +413,7 @@ impl VirtualHost {
     /// # Errors
     /// A condition does not hold, or the queue belongs to another connection.
     pub async fn delete_queue(&self, name: &str, if_unused: bool, if_empty: bool) -> Result<u32, Refusal> {
-        self.authorize(Delete, "queue", name)?;
-        let queue = match self.existing_queue(name).await {
+        let queue = match self.authorized_queue(AmqpAction::Delete, name).await {
             Err(refusal) if refusal.is(NOT_FOUND) => return Ok(0),
             found => found?.queue,
         };
@@ -382,7 +434,7 @@ impl VirtualHost {
     /// Settles all messages that no consumer holds, and returns how many these were.
     ///
     /// # Errors
-    /// As for [`VirtualHost::queue`], or the client may only read the queue.
+    /// As for [`VirtualHost::queue`], or the client has only a rule to read the queue.
     pub async fn purge_queue(&self, name: &str) -> Result<u32, Refusal> {
         let (queue, mut count) = (self.queue(name).await?, 0);
         if queue.kind == QueueType::Stream {
@@ -442,6 +494,17 @@ impl VirtualHost {
         found.declared.owner.is_some_and(|owner| self.exchanges.owners.is_given_up(owner))
     }
 
+    /// Checks before the lookup, which tells whether the queue exists, and after it, which may reveal an isolated queue.
+    async fn authorized_queue(&self, action: AmqpAction, name: &str) -> Result<Found, Refusal> {
+        let was_known = self.image().topology.queue(&self.name, name).is_some();
+        self.authorize(action, "queue", name)?;
+        let found = self.existing_queue(name).await?;
+        if !was_known {
+            self.authorize(action, "queue", name)?;
+        }
+        Ok(found)
+    }
+
     /// The queue with this name, unless it belongs to another connection.
     pub(crate) async fn existing_queue(&self, name: &str) -> Result<Found, Refusal> {
         let find = || self.find(&self.image(), name).filter(|found| !self.is_orphan(found));
@@ -461,7 +524,7 @@ impl VirtualHost {
         self.exchanges.broker.image()
     }
 
-    fn names<'a>(&'a self, image: &'a Image) -> Names<'a> {
+    pub(crate) fn names<'a>(&'a self, image: &'a Image) -> Names<'a> {
         Names::new(self.session.authority(), image)
     }
 
@@ -482,45 +545,6 @@ impl VirtualHost {
     /// A queue or an exchange as RabbitMQ's errors name it.
     pub fn named(&self, kind: &str, name: &str) -> String {
         format!("{kind} '{name}' in vhost '{}'", self.name)
-    }
-
-    pub(crate) fn authorize(&self, right: Right, kind: &str, name: &str) -> Result<(), Refusal> {
-        self.authorize_as(right, kind, name, false)
-    }
-
-    /// `is_bound`: the queue or exchange is the destination of a binding.
-    pub(crate) fn authorize_as(
-        &self,
-        right: Right,
-        kind: &str,
-        name: &str,
-        is_bound: bool,
-    ) -> Result<(), Refusal> {
-        // Each message comes here, and an open cluster need not work out the names by which rules know it.
-        if self.session.authority().mode() == Mode::Open {
-            return Ok(());
-        }
-        let known_as = self.names(&self.image()).for_rules(&self.name, name);
-        let permission = match kind {
-            "queue" if is_bound => bound_queue_permission(right, &known_as),
-            "queue" => queue_permission(right, &known_as),
-            _ => Permission::amqp(right, &known_as),
-        };
-        self.session.permissions().authorize(permission).map_err(|error| {
-            self.session.count_rejection(&error);
-            ACCESS_REFUSED
-                .because(format_args!("access to {} refused: {error}", self.named(kind, name)))
-                .caused_by(error)
-        })
-    }
-
-    /// The default exchange leads to every queue, so there the queue decides. Without a key that may be any.
-    pub(crate) fn authorize_publishing(&self, exchange: &str, key: Option<&str>) -> Result<(), Refusal> {
-        match (exchange, key) {
-            ("", Some(queue)) => self.authorize(Write, "queue", queue),
-            ("", None) => Ok(self.session.permissions().authorize(Permission::all_topics(Write))?),
-            _ => self.authorize(Write, "exchange", exchange),
-        }
     }
 }
 

@@ -6,9 +6,8 @@ use crate::host::check_length;
 use crate::message::Message;
 use crate::routing::{self, Hop, KEY_STEPS_MAX_COUNT, KEYS_MAX_COUNT, OverBudget};
 use mq_amqp_wire::{Table, Value};
-use mq_auth::Permission;
+use mq_auth::{AmqpAction, Permission};
 use mq_broker::access::DEFAULT_HOST;
-use mq_broker::access::Operation::Describe;
 use mq_broker::amqp::{self, Names};
 use mq_broker::api::Error;
 use mq_broker::image::{Binding, DeclaredQueue, Exchange, Host, Image, Policy};
@@ -72,8 +71,8 @@ impl Inspector {
     pub fn find(&self, host: &str, name: &str) -> Result<&Exchange, Error> {
         self.check_length("virtual_host", host)?;
         self.check_length("exchange", name)?;
-        let known_as = self.names().for_rules(host, name);
-        let authorized = self.session.permissions().authorize(Permission::amqp(Describe, &known_as));
+        let known_as = self.names().exchange(host, name);
+        let authorized = self.session.permissions().authorize(Permission::amqp(AmqpAction::List, &known_as));
         authorized.inspect_err(|error| self.session.count_rejection(error))?;
         let found = routing::exchange(self.host(host), name).filter(|_| self.lists_host(host));
         found.ok_or_else(|| self.invalid("exchange", format!("there is no {name:?} in vhost {host:?}")))
@@ -216,7 +215,9 @@ impl Inspector {
 
     /// Whether the client may describe the exchange with this name.
     pub fn shows_exchange(&self, host: &str, name: &str) -> bool {
-        self.session.permissions().allows(Permission::amqp(Describe, &self.names().for_rules(host, name)))
+        self.session
+            .permissions()
+            .allows(Permission::amqp(AmqpAction::List, &self.names().exchange(host, name)))
     }
 
     fn shows_destination(&self, host: &str, hop: &Hop<'_>) -> bool {

@@ -3,10 +3,12 @@
 //! Every broker runs [`Exchanges`], whether or not it listens for AMQP, because any broker routes dead letters. The
 //! exchanges and bindings themselves are in the image.
 //!
-//! Reading order: `start`, `host` and `exchanges` (what a client can declare), `arguments`, `publishing`, `routing` and
-//! `storing`, `message` (a message as a record), `dead_letters` and `deaths`, `owners` (exclusive queues), `server_named`,
-//! `replies` and `mailboxes`, `administration` (hosts and policies), `inspection` (what operators see), `taking`, `refusal`.
+//! Reading order: `start`, `host` and `exchanges` (what a client can declare), `access`, `arguments`, `publishing`,
+//! `routing` and `storing`, `message` (a message as a record), `dead_letters` and `deaths`, `owners` (exclusive queues),
+//! `server_named`, `replies` and `mailboxes`, `administration` (hosts and policies), `inspection` (what operators see),
+//! `taking`, `refusal`.
 
+mod access;
 mod administration;
 mod arguments;
 mod dead_letters;
@@ -26,6 +28,7 @@ mod start;
 mod storing;
 mod taking;
 
+pub use access::Via;
 pub use administration::{Administration, check_policy};
 pub use arguments::QueueDeclaration;
 pub use exchanges::{Destination, check_binding, has_exchange_type};

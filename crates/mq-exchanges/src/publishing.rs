@@ -3,7 +3,7 @@
 use crate::host::{VirtualHost, check_length};
 use crate::message::{DELAY, Message};
 use crate::refusal::{ACCESS_REFUSED, PRECONDITION_FAILED, Refusal};
-use crate::replies::{self, REPLY_ADDRESS_PREFIX};
+use crate::replies;
 use crate::routing::{self, KEY_STEPS_MAX_COUNT, KEYS_MAX_COUNT, OverBudget, Route};
 use bytes::Bytes;
 use mq_amqp_wire::packed::PROPERTIES_BYTES_MAX;
@@ -107,9 +107,6 @@ impl VirtualHost {
     /// # Errors
     /// The exchange does not exist, or the message is not valid. If it is too large for a topic, others may get it.
     pub async fn publish(&self, message: &Message, received_at: Instant) -> Result<Published, Refusal> {
-        if let Err(refusal) = self.check(message) {
-            return Err(Box::pin(self.first_refusal(message, refusal)).await);
-        }
         loop {
             let image = self.image();
             match self.find_route(&image, message, received_at).await? {
@@ -149,9 +146,6 @@ impl VirtualHost {
     /// # Errors
     /// The exchange does not exist, or the message is not valid, or too large for one of its queues.
     pub async fn route(&self, message: &Message, received_at: Instant) -> Result<Routed, Refusal> {
-        if let Err(refusal) = self.check(message) {
-            return Err(Box::pin(self.first_refusal(message, refusal)).await);
-        }
         loop {
             let image = self.image();
             let Some(route) = self.find_route(&image, message, received_at).await? else {
@@ -173,13 +167,16 @@ impl VirtualHost {
         self.publish_to(&self.image(), &Route { queues, is_delayed: routed.is_delayed }, message).await
     }
 
-    /// `None`: this broker must catch up with the controller first.
+    /// Checks and routes a message. `None`: this broker must catch up with the controller first.
     async fn find_route<'a>(
         &self,
         image: &'a Image,
         message: &Message,
         received_at: Instant,
     ) -> Result<Option<Route<'a>>, Refusal> {
+        if let Err(refusal) = self.check(message) {
+            return Err(Box::pin(self.first_refusal(message, refusal)).await);
+        }
         let host = image.topology.hosts.get(&self.name);
         let exchange = routing::exchange(host, &message.exchange);
         exchange.map_or(Ok(()), |exchange| self.check_not_internal(&message.exchange, exchange))?;
@@ -205,6 +202,7 @@ impl VirtualHost {
                 PRECONDITION_FAILED.because("invalid message: x-delay must be a number of milliseconds")
             );
         }
+        self.authorize_route(image, &message.exchange, &route)?;
         Ok(Some(route))
     }
 
@@ -281,12 +279,7 @@ impl VirtualHost {
                 PRECONDITION_FAILED.because(format_args!("a message may have {KEYS_MAX_COUNT} routing keys"))
             );
         }
-        match message.exchange.as_str() {
-            "" => routing::keys(message)
-                .filter(|key| !key.starts_with(REPLY_ADDRESS_PREFIX))
-                .try_for_each(|queue| self.authorize_publishing("", Some(queue)))?,
-            exchange => self.authorize_publishing(exchange, None)?,
-        }
+        self.authorize_message(message)?;
         if let Some(expiration) = properties.expiration.as_ref().filter(|_| message.ttl_ms().is_none()) {
             let why =
                 format_args!("invalid expiration '{}': no_integer", String::from_utf8_lossy(expiration));
@@ -294,6 +287,7 @@ impl VirtualHost {
         }
         if let (Some(claimed), Some(user)) = (&properties.user_id, self.session.session().logged_in_user())
             && claimed != user.as_bytes()
+            && !self.session.authority().amqp(self.session.session()).is_impersonator()
         {
             let claimed = String::from_utf8_lossy(claimed);
             return Err(PRECONDITION_FAILED.because(format_args!(

@@ -15,7 +15,7 @@ use crate::message::Message;
 use budget::Budget;
 use bytes::Bytes;
 use mq_amqp_wire::{Table, Value};
-use mq_broker::amqp::{ALTERNATE_EXCHANGE, PolicyTarget, stored};
+use mq_broker::amqp::{alternate_exchange, stored};
 use mq_broker::image::{Binding, Exchange, Host};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
@@ -181,7 +181,7 @@ impl<'a, 'm> Search<'a, 'm> {
             _ => self.follow(host.bindings.of(name)),
         }
         if self.found_count() == found_before
-            && let Some(alternate) = alternate_exchange(host, name, exchange)
+            && let Some(alternate) = alternate_exchange(host, name)
         {
             self.note(|| Hop::Alternate { source: name.to_owned(), destination: alternate.clone() });
             self.pending.push(alternate);
@@ -224,14 +224,6 @@ impl<'a, 'm> Search<'a, 'm> {
 /// The type by which an exchange that delays routes; `None`: it does not delay.
 pub(crate) fn delayed_type(exchange: &Exchange) -> Option<String> {
     if exchange.kind == DELAYED { text_in(&exchange.arguments, DELAYED_TYPE) } else { None }
-}
-
-/// The exchange's own argument counts before its policy.
-fn alternate_exchange(host: &Host, name: &str, exchange: &Exchange) -> Option<String> {
-    text_in(&exchange.arguments, ALTERNATE_EXCHANGE).or_else(|| {
-        let (_, policy) = host.policies.applying_to(name, PolicyTarget::Exchange)?;
-        text_in(&policy.definition, ALTERNATE_EXCHANGE)
-    })
 }
 
 fn text_in(table: &Bytes, name: &str) -> Option<String> {

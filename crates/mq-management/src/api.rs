@@ -2,6 +2,7 @@
 //!
 //! Reading order: `routes`, `call` (what all routes share), `listing`, `failure`, and then a file for each subject.
 
+mod audience;
 mod bindings;
 mod call;
 mod cluster;
@@ -15,6 +16,7 @@ mod listing;
 mod messages;
 mod queues;
 mod routes;
+mod topic_permissions;
 mod users;
 
 pub use failure::Failure;

@@ -62,7 +62,7 @@ pub(crate) fn read_exchange(fields: &Fields) -> Result<Exchange, Error> {
         is_auto_delete: fields.flag("auto_delete")?,
         is_internal: fields.flag("internal")?,
         arguments: fields.table("arguments")?.to_bytes(),
-        charged_to: String::new(),
+        ..Exchange::default()
     })
 }
 

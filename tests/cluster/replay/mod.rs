@@ -8,6 +8,7 @@ mod recording;
 mod report;
 
 use mq_tests::cluster::{BROKERS, Cluster, Port};
+use mq_tests::originals::rabbitmq;
 use mq_tests::process::scratch;
 use recording::{Program, Protocol, Step};
 use serde_json::{Value, json};
@@ -20,6 +21,18 @@ const THREADS: usize = 8;
 #[test]
 fn amqp_programs_get_the_answers_of_rabbitmq() {
     replay_all(Protocol::Amqp);
+}
+
+#[test]
+fn users_may_do_what_rabbitmq_allows() {
+    let dir = scratch();
+    let mut broker = Cluster::of(dir.path(), 1);
+    broker.listen(&[Port::Amqp, Port::Http]);
+    broker.start_all();
+    rabbitmq::enforce_in(&broker);
+    for program in recording::read(Protocol::Access) {
+        replay(&broker, Protocol::Access, &program).unwrap_or_else(|report| panic!("{report}"));
+    }
 }
 
 #[test]
@@ -68,6 +81,11 @@ fn replay_all(protocol: Protocol) {
 fn replay(cluster: &Cluster, protocol: Protocol, program: &Program) -> Result<(), String> {
     let prefix = format!("replay-{}-", program.seed);
     match protocol {
+        Protocol::Access => {
+            let [amqp, http] = [Port::Amqp, Port::Http].map(|port| cluster.addresses(port)[0]);
+            let mut session = amqp::access::Session::new(amqp, http, program.seed);
+            compare(program, &mut |step| session.perform(step))
+        }
         Protocol::Amqp => {
             let mut session =
                 amqp::Session::new(cluster.addresses(Port::Amqp)[program.seed % BROKERS], prefix);

@@ -10,6 +10,8 @@ pub(super) const RENEW: &str = "cargo test --workspace --test originals differen
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Protocol {
+    /// AMQP and the management API, with authorization enforced.
+    Access,
     Amqp,
     Kafka,
 }
@@ -43,6 +45,7 @@ impl Step {
 
 pub(super) fn read(protocol: Protocol) -> Vec<Program> {
     let (stem, heading) = match protocol {
+        Protocol::Access => ("access", "RabbitMQ\n"),
         Protocol::Amqp => ("amqp", "RabbitMQ\n"),
         Protocol::Kafka => ("kafka", "Kafka\n"),
     };

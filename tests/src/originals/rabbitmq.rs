@@ -1,7 +1,9 @@
 //! Starts RabbitMQ from conda-forge, on loopback.
 
 use super::Server;
+use crate::cluster::Cluster;
 use crate::process::free_address;
+use crate::secured::{mqctl, stdout};
 use crate::toolchain::run_to_success;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::os::unix::process::CommandExt;
@@ -10,6 +12,20 @@ use std::process::Command;
 use tempfile::TempDir;
 
 const PACKAGE: &str = "rabbitmq-server=4.2";
+/// The password of every user in tests/originals/access_programs.py.
+pub const PASSWORD: &str = "a long password";
+
+/// Makes mq enforce authorization as RabbitMQ always does, with the administrator "root".
+pub fn enforce_in(mq: &Cluster) {
+    let file = mq.scratch_path("root.password");
+    std::fs::write(&file, PASSWORD).expect("the scratch directory is writable");
+    let create = format!("user create root --role admin --new-password-file {}", file.display());
+    stdout(&mqctl(&format!("{} {create}", mq.local_option(0))));
+    // Only the broker that is asked is certain to have applied a change when it answers.
+    for broker in 0..mq.count() {
+        stdout(&mqctl(&format!("{} auth enforce", mq.local_option(broker))));
+    }
+}
 
 /// Installs RabbitMQ under `prefix` first, unless it is there.
 pub fn start(prefix: &Path, dir: TempDir) -> Server {

@@ -25,7 +25,7 @@ fn rule(deny: bool, operation: Operation, kind: ResourceType, prefix: &str) -> R
     Rules { rules: vec![Rule { subject, resource, operation: operation.into(), deny, ..Default::default() }] }
 }
 
-async fn change(running: &Running, change: Change) {
+pub(crate) async fn change(running: &Running, change: Change) {
     running.local().access().change(change, false).await.unwrap();
 }
 
@@ -70,7 +70,7 @@ async fn produce_job(running: &Running, value: &[u8]) {
 }
 
 /// Waits until health says that dead letters are paused, and returns why.
-async fn paused(running: &Running) -> String {
+pub(crate) async fn paused(running: &Running) -> String {
     eventually(async || {
         let found = running.broker.health().into_iter().find(|it| it.code == "DEAD_LETTERS_PAUSED");
         Ok(found.ok_or("dead letters are not paused")?.message)

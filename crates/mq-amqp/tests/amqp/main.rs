@@ -11,6 +11,7 @@ mod consuming;
 mod dead_letters;
 mod exclusive;
 mod hosts;
+mod isolation;
 mod logins;
 mod memory;
 mod namesakes;

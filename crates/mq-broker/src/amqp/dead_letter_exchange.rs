@@ -3,8 +3,7 @@
 use super::names::{Names, queue_permission};
 use super::{DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY, DEAD_LETTER_STRATEGY, OVERFLOW, QueueType};
 use mq_amqp_wire::Value;
-use mq_auth::Permission;
-use mq_model::access::Operation::{Read, Write};
+use mq_auth::{AmqpAction, Permission};
 use mq_model::image::{DeclaredQueue, Image, Topic};
 
 /// What an AMQP queue does with its dead letters.
@@ -55,11 +54,21 @@ impl DeadLetterExchange {
         names: Names<'_>,
         check: impl Fn(Permission<'_>) -> Result<(), E>,
     ) -> Result<(), E> {
-        check(queue_permission(Read, &names.for_rules(&self.host, &self.queue)))?;
+        check(queue_permission(AmqpAction::RouteFrom, &names.queue(&self.host, &self.queue)))?;
+        self.with_publish_permission(names, check)
+    }
+
+    pub(super) fn with_publish_permission<T>(
+        &self,
+        names: Names<'_>,
+        check: impl Fn(Permission<'_>) -> T,
+    ) -> T {
         match (self.exchange.as_str(), self.key.as_deref()) {
-            ("", None) => check(Permission::all_topics(Write)),
-            ("", Some(queue)) => check(queue_permission(Write, &names.for_rules(&self.host, queue))),
-            (exchange, _) => check(Permission::amqp(Write, &names.for_rules(&self.host, exchange))),
+            ("", None) => check(Permission::any_queue(&names.exchange(&self.host, ""))),
+            ("", Some(queue)) => check(queue_permission(AmqpAction::Send, &names.queue(&self.host, queue))),
+            (exchange, _) => {
+                check(Permission::amqp(AmqpAction::Publish, &names.exchange(&self.host, exchange)))
+            }
         }
     }
 }

@@ -4,8 +4,8 @@
 //! Reading order: `names` (queues as topics),  `user_ids`, `streams`, `dead_letter_exchange`, `exchange_calls` (what
 //! the broker asks of the exchanges), `trusted` (what they ask of the broker).
 
+mod adopted_topics;
 mod dead_letter_exchange;
-
 mod exchange_calls;
 mod foreign_records;
 mod names;
@@ -15,15 +15,15 @@ mod user_ids;
 
 pub use crate::audit::amqp_arguments as arguments_text;
 pub use crate::queueing::Publisher;
+pub use adopted_topics::alternate_exchange;
 pub use dead_letter_exchange::DeadLetterExchange;
 pub(crate) use exchange_calls::AttachedExchanges;
 pub use exchange_calls::{DeadLetter, ExchangeCalls, QueuedCopies};
 pub(crate) use foreign_records::keep_topic;
 pub use mq_controller::hosts;
 pub use mq_model::amqp::*;
-pub use names::{
-    EXCLUSIVE_PREFIX, Names, bound_queue_permission, needs_no_rule, queue_permission, topic_name,
-};
+pub use mq_model::pattern::PartialPattern;
+pub use names::{EXCLUSIVE_PREFIX, Names, isolated_topic_name, needs_no_rule, queue_permission, topic_name};
 pub(crate) use streams::{check_added_partitions, correct_for_stream};
 pub use trusted::{DirectReply, ReplyMessage, TrustedBroker};
 pub use user_ids::{STAMP_HEADER, has_stamp, header, new_stamp};

@@ -1,7 +1,7 @@
 //! From the name of a queue in its virtual host to the name of its topic, and back.
 
-use mq_auth::{AmqpName, Authority, Need, Permission, after_host};
-use mq_model::access::{DEFAULT_HOST, Operation};
+use mq_auth::{AmqpAction, AmqpName, Authority, Need, Permission, Sharing, after_host};
+use mq_model::access::DEFAULT_HOST;
 use mq_model::amqp::in_topic_name;
 use mq_model::image::{DeclaredQueue, Image};
 use mq_types::name::check_topic_name;
@@ -17,17 +17,9 @@ pub fn needs_no_rule(name: &str) -> bool {
 }
 
 /// The permission for a queue by its AMQP name. Whether the caller owns the queue is checked when it is looked up.
-pub fn queue_permission<'a>(right: Operation, queue: &'a AmqpName<'a>) -> Permission<'a> {
-    Permission::queue(right, queue).needing(need_of(queue))
-}
-
-/// The same as [`queue_permission`] for a queue as the destination of a binding.
-pub fn bound_queue_permission<'a>(right: Operation, queue: &'a AmqpName<'a>) -> Permission<'a> {
-    Permission::amqp(right, queue).needing(need_of(queue))
-}
-
-fn need_of(queue: &AmqpName<'_>) -> Need {
-    if needs_no_rule(queue.name()) { Need::NoDenial } else { Need::Rule }
+pub fn queue_permission<'a>(action: AmqpAction, queue: &'a AmqpName<'a>) -> Permission<'a> {
+    let need = if needs_no_rule(queue.name()) { Need::NoDenial } else { Need::Rule };
+    Permission::amqp(action, queue).needing(need)
 }
 
 /// The name of a queue's topic. It is the name itself if a topic can have that and the virtual host is `/`. Otherwise
@@ -36,10 +28,22 @@ pub fn topic_name<'a>(host: &str, name: &'a str) -> Cow<'a, str> {
     if host == DEFAULT_HOST && check_topic_name(name).is_ok() {
         return name.into();
     }
-    let legal = |text: &str| String::from_iter(in_topic_name(text));
-    let prefix = if host == DEFAULT_HOST { String::new() } else { legal(host) + "." };
+    let prefix =
+        if host == DEFAULT_HOST { String::new() } else { String::from_iter(in_topic_name(host)) + "." };
+    with_checksum(&prefix, host, name).into()
+}
+
+/// The same for an isolated queue, which leaves its own name free for a topic: in `/` it gets `_.NAME-CHECKSUM`.
+pub fn isolated_topic_name<'a>(host: &str, name: &'a str) -> Cow<'a, str> {
+    match topic_name(host, name) {
+        topic if topic == name => with_checksum("_.", host, name).into(),
+        topic => topic,
+    }
+}
+
+fn with_checksum(prefix: &str, host: &str, name: &str) -> String {
     let checksum = crc32fast::hash(format!("{host}\0{name}").as_bytes());
-    format!("{prefix}{}-{checksum:08x}", legal(name)).into()
+    format!("{prefix}{}-{checksum:08x}", String::from_iter(in_topic_name(name)))
 }
 
 /// Translates names by the virtual hosts and the queues of one moment.
@@ -76,11 +80,39 @@ impl<'a> Names<'a> {
         self.configured_hosts.iter().map(String::as_str).chain(self.image.topology.hosts_in_name_of(topic))
     }
 
-    /// A queue or an exchange as rules know it.
-    pub fn for_rules<'n>(self, host: &'n str, name: &'n str) -> AmqpName<'n> {
-        let topic = topic_name(host, name);
+    /// A queue as rules know it. The queue need not exist.
+    pub fn queue<'n>(self, host: &'n str, name: &'n str) -> AmqpName<'n> {
+        self.for_rules(host, name, self.sharing_of_queue(host, name))
+    }
+
+    /// An exchange as rules know it. The exchange need not exist.
+    pub fn exchange<'n>(self, host: &'n str, name: &'n str) -> AmqpName<'n> {
+        let declared = self.image.topology.hosts.get(host).and_then(|it| it.exchanges.get(name));
+        let is_isolated = declared.is_some_and(|it| it.is_isolated);
+        self.for_rules(host, name, if is_isolated { Sharing::Isolated } else { Sharing::Shared })
+    }
+
+    /// Whether this queue has adopted the topic of its name, which has clients on other ports.
+    pub fn is_on_topic(self, host: &str, queue: &str) -> bool {
+        self.sharing_of_queue(host, queue) == Sharing::OnTopic
+    }
+
+    fn sharing_of_queue(self, host: &str, name: &str) -> Sharing {
+        match self.image.topology.queue(host, name) {
+            Some(queue) if queue.is_isolated => Sharing::Isolated,
+            Some(queue) if queue.has_adopted_topic && topic_name(host, name) == name => Sharing::OnTopic,
+            _ => Sharing::Shared,
+        }
+    }
+
+    fn for_rules<'n>(self, host: &'n str, name: &'n str, sharing: Sharing) -> AmqpName<'n> {
+        let topic = if sharing == Sharing::Isolated {
+            isolated_topic_name(host, name)
+        } else {
+            topic_name(host, name)
+        };
         let hosts = self.hosts_for(&topic);
-        AmqpName::new(host, name, topic, hosts)
+        AmqpName::new(host, name, topic, sharing, hosts)
     }
 
     /// The queue whose rules are those of this topic, and its declaration if it has one. `None`: it is a plain topic, as
@@ -89,12 +121,12 @@ impl<'a> Names<'a> {
         let found = if self.image.topology.hosts.is_empty() { None } else { self.image.topic(topic) };
         let Some(info) = found.and_then(|topic| topic.queues.get(DeclaredQueue::GROUP)) else {
             let (host, name) = self.named_by_checksum(topic)?;
-            return Some((self.for_rules(host, name), None));
+            return Some((self.for_rules(host, name, Sharing::Shared), None));
         };
         let (host, name) = (info.amqp_host.as_deref()?, info.amqp_name.as_str());
         let declared = self.image.topology.queue(host, name)?;
         let is_plain = declared.has_adopted_topic && name == topic;
-        (!is_plain).then(|| (self.for_rules(host, name), Some(declared)))
+        (!is_plain).then(|| (self.queue(host, name), Some(declared)))
     }
 
     /// The host and the queue that a topic is named for. Such a topic may be created before its queue, and outlive it.

@@ -1,6 +1,7 @@
 //! Where a queue's dead letters go, and whether the user for whom they are moved has the rights and the quota for that.
 //!
 //! A queue without such a user needs no rights: it is older than level 3, or its client had not logged in.
+//! `amqp::adopted_topics` has the one exception.
 
 use super::maintenance::find_queue;
 use super::{Queues, ResolvedQueue};
@@ -98,8 +99,16 @@ impl ResolvedQueue {
 impl Queues {
     pub(crate) fn dead_letter_route(&self, image: &Image, queue: &ResolvedQueue) -> Option<DeadLetterRoute> {
         let (target, user) = (queue.dead_letter_target(image)?, queue.acting_user());
-        let obstacle = user.zip(self.missing_right(image, queue)).map(|(user, permission)| {
-            let (name, topic, group) = (&user.name, &queue.topic.name, &queue.group);
+        let obstacle = self.missing_right(image, queue).map(|permission| {
+            let (topic, group) = (&queue.topic.name, &queue.group);
+            let Some(user) = user else {
+                return format!(
+                    "dead letters stay in the queue: moving them to {target} needs a user who may {permission}; `mqctl \
+                     queue take-over {topic} {group}` moves them with your permissions, which exposes them to readers \
+                     of the target"
+                );
+            };
+            let name = &user.name;
             let why = match user.is_deleted {
                 true => "who was deleted;".to_owned(),
                 false => format!(
@@ -117,6 +126,18 @@ impl Queues {
 
     /// The first permission that the queue's user lacks for a move. Nothing is audited, since this is asked every second.
     pub(super) fn missing_right(&self, image: &Image, queue: &ResolvedQueue) -> Option<String> {
+        self.missing_right_of_user(image, queue).or_else(|| self.missing_topic_right(image, queue))
+    }
+
+    fn missing_topic_right(&self, image: &Image, queue: &ResolvedQueue) -> Option<String> {
+        if QueueConfig::dead_letter_topic(queue.configs()).is_some() {
+            return None;
+        }
+        let authority = &self.node.security.authority;
+        queue.dead_letter_exchange(image)?.missing_topic_right(authority, image, queue.acting_user())
+    }
+
+    fn missing_right_of_user(&self, image: &Image, queue: &ResolvedQueue) -> Option<String> {
         let session = Session::acting_for(queue.acting_user()?);
         let check =
             |permission: Permission<'_>| match self.node.security.authority.allows(&session, permission) {
@@ -129,6 +150,9 @@ impl Queues {
     /// Whether the queue's user has the rights for a move that is about to be made. In the mode `observe`, the audit log
     /// names a right that it lacks.
     pub(super) fn authorize_move(&self, image: &Image, queue: &ResolvedQueue) -> bool {
+        if self.missing_topic_right(image, queue).is_some() {
+            return false;
+        }
         let Some(session) = queue.acting_user().map(Session::acting_for) else { return true };
         let check = |permission: Permission<'_>| self.node.security.authority.authorize(&session, permission);
         queue.check_dead_letter_rights(&self.node, image, &session, check).is_ok()

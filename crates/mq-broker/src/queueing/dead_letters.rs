@@ -237,6 +237,9 @@ pub(super) async fn dead_letter_refused(
     let Some(records) = records else { return answer(false) };
     let Some(exchanges) = queues.exchanges.wait(&queues.node.stopping).await else { return answer(false) };
     let image = queues.node.router.confirmed_image(caller).await.unwrap_or(image);
+    if exchange.missing_topic_right(&queues.node.security.authority, &image, user.as_ref()).is_some() {
+        return answer(false);
+    }
     let death = Death { cause: Cause::Overflow.into(), reason: String::new(), at_ms: wall_ms() };
     let (mut receipts, mut moved_bytes) = (Vec::new(), 0);
     for record in records.flatten().skip(stored_count as usize) {

@@ -5,8 +5,8 @@
 use super::Permissions;
 use crate::amqp::{Names, needs_no_rule};
 use crate::api::Error;
-use mq_auth::{Need, Permission, Session};
-use mq_model::access::Operation::{self, Create, Delete, Describe, Read, Write};
+use mq_auth::{AmqpAction, Need, Permission, Session};
+use mq_model::access::Operation::{self, Alter, Create, Delete, Describe, Read, Write};
 use mq_model::access::{DEFAULT_HOST, Mode};
 use mq_model::controller::Reply;
 use mq_model::image::{DeclaredQueue, Image, Topic, topic_of_companion};
@@ -69,11 +69,24 @@ impl Permissions<'_> {
     /// Checks a right on the group of a queue. AMQP's clients know no groups, so for their queues the topic's rules do
     /// instead: whoever may delete the topic may also change the queue. A rule that denies wins all the same.
     pub fn authorize_group_on(self, topic: &str, right: Operation, group: &str) -> Result<(), Error> {
-        let may_delete = || {
-            let grants = |delete: Permission<'_>| self.authority().grants(self.session, delete);
-            self.judge(Permission::topic(Delete, topic), grants)
-        };
-        let is_implied = group == DeclaredQueue::GROUP && (matches!(right, Describe | Read) || may_delete());
+        self.authorize_group_for(AmqpAction::Delete, topic, right, group)
+    }
+
+    /// Checks the right on the group that purging a queue needs.
+    pub(super) fn authorize_purge(self, topic: &str, group: &str) -> Result<(), Error> {
+        self.authorize_group_for(AmqpAction::Purge, topic, Alter, group)
+    }
+
+    fn authorize_group_for(
+        self,
+        action: AmqpAction,
+        topic: &str,
+        right: Operation,
+        group: &str,
+    ) -> Result<(), Error> {
+        let grants = |it: Permission<'_>| self.authority().grants(self.session, it.for_action(action));
+        let is_implied = group == DeclaredQueue::GROUP
+            && (matches!(right, Describe | Read) || self.judge(Permission::topic(Delete, topic), grants));
         let need = if is_implied { Need::NoDenial } else { Need::Rule };
         self.authorize(Permission::group(right, group).needing(need))
     }

@@ -8,7 +8,7 @@ use crate::clients::open_connections::{ConnectionId, PROTOCOLS};
 use crate::each_broker::Answers;
 use mq_auth::Permission;
 use mq_model::Feature;
-use mq_model::access::Operation::{Alter, Describe};
+use mq_model::access::Operation::{self, Alter, Describe};
 use mq_peer::wire::{call, response};
 use mq_types::{BrokerId, Level};
 use std::collections::BTreeMap;
@@ -98,13 +98,30 @@ impl OperationCalls<'_> {
     /// The connections of AMQP that have opened a virtual host, with their channels. `only`: the one to look for.
     ///
     /// # Errors
-    /// The client may not describe the cluster.
+    /// The client may not describe the cluster, and has no tag that shows it its own connections.
     pub async fn amqp_connections(self, only: Option<ConnectionId>) -> Result<Vec<ClientConnection>, Error> {
-        self.client.require(Permission::cluster(Describe))?;
+        let user = self.authorize_or_confine(Describe, None)?;
         let brokers = self.client.parts.surveyor.brokers_to_ask(None)?;
-        let of_each = brokers.into_iter().map(|broker| self.amqp_connections_of(broker, only));
+        let of_each = brokers.into_iter().map(|broker| self.amqp_connections_of(broker, only, user.clone()));
         let all = futures::future::try_join_all(of_each).await?;
         Ok(all.into_iter().flatten().filter(|connection| connection.amqp.is_some()).collect())
+    }
+
+    /// The user for a filter. As in RabbitMQ, a tag for the management API covers the user's own connections.
+    fn authorize_or_confine(
+        self,
+        operation: Operation,
+        user: Option<String>,
+    ) -> Result<Option<String>, Error> {
+        let (permission, session) = (Permission::cluster(operation), self.client.session());
+        let covers_own = user.as_deref().is_none_or(|user| user == session.user());
+        if covers_own
+            && !self.client.permissions().allows(permission)
+            && self.client.authority().amqp(session).is_manager()
+        {
+            return Ok(Some(session.user().to_owned()));
+        }
+        self.client.require(permission).map(|()| user)
     }
 
     /// Asks one broker page by page, since it may end a page early. One that does not answer has no clients to list.
@@ -112,9 +129,9 @@ impl OperationCalls<'_> {
         self,
         broker: BrokerId,
         id: Option<ConnectionId>,
+        user: Option<String>,
     ) -> Result<Vec<ClientConnection>, Error> {
-        let filter =
-            &ConnectionFilter { id, broker: Some(broker), protocol: Some("amqp".to_owned()), user: None };
+        let filter = &ConnectionFilter { id, broker: Some(broker), protocol: Some("amqp".to_owned()), user };
         let mut all = Vec::<ClientConnection>::new();
         loop {
             let after = all.last().map(|last| last.id);
@@ -145,7 +162,8 @@ impl OperationCalls<'_> {
         filter: ConnectionFilter,
         reason: &str,
     ) -> Result<SelectedConnections, Error> {
-        let filter = &ConnectionFilter { protocol: Some("amqp".to_owned()), ..filter };
+        let user = self.authorize_or_confine(Alter, filter.user.clone())?;
+        let filter = &ConnectionFilter { protocol: Some("amqp".to_owned()), user, ..filter };
         let close_reason = Some(reason);
         let selection = Selection {
             filter,
@@ -169,6 +187,7 @@ impl OperationCalls<'_> {
         own: Option<ConnectionId>,
         validate_only: bool,
     ) -> Result<SelectedConnections, Error> {
+        self.client.require(Permission::cluster(Alter))?;
         let selection = Selection {
             filter,
             after: None,
@@ -182,7 +201,6 @@ impl OperationCalls<'_> {
 
     async fn close(self, selection: Selection<'_>, reason: &str) -> Result<SelectedConnections, Error> {
         let Selection { filter, close_reason, .. } = selection;
-        self.client.require(Permission::cluster(Alter))?;
         self.client.count_if_error(filter.check().and_then(|()| check_close(filter, reason)))?;
         let audit =
             self.client.begin_audit(|_| close_reason.map(|reason| audit::close_connections(filter, reason)));

@@ -147,7 +147,7 @@ fn delete_host(image: &mut Image, name: &str) {
         delete_declared_queue(image, queue).expect("a declared queue has a live topic");
     }
     change_host(image, name, |host| *host = Host::default());
-    if image.access.users.values().any(|user| user.permissions.contains_key(name)) {
+    if image.access.users.values().any(|user| user.refers_to_host(name)) {
         Arc::make_mut(&mut image.access).forget_host(name);
     }
 }

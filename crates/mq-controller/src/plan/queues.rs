@@ -6,6 +6,7 @@ use crate::apply::queues::COMPANION_QUEUE_CONFIGS;
 use crate::options::Options;
 use crate::placement::{LeaderView, place_replicas};
 use mq_model::Feature;
+use mq_model::amqp::ISOLATED_NAMES;
 use mq_model::api::{Error, invalid};
 use mq_model::config::{GroupConfig, QueueConfig};
 use mq_model::controller::{AddCompanion, Configure, Declare, QueueAction, QueueChange};
@@ -58,6 +59,9 @@ pub(super) fn plan_queue_change(
         Some(QueueAction::Configure(configure)) => check_configure(image, &change.name, configure)?,
         Some(QueueAction::ConfigureGroup(configs)) => check_group_configs(configs, image, &change.name)?,
         Some(QueueAction::Declare(declare)) => {
+            if declare.queue.is_isolated {
+                image.require(ISOLATED_NAMES)?;
+            }
             QueueConfig::check(&declare.configs).map_err(|error| invalid("arguments", error))?;
             if !declare.queue.has_adopted_topic || image.has(SHARED_TOPICS) {
                 let bytes_max = (options.request_bytes_max + MESSAGE_OVERHEAD_BYTES).min(1 << 30);
@@ -67,6 +71,9 @@ pub(super) fn plan_queue_change(
             {
                 place_topic(image, view, options, declare)?;
             }
+        }
+        Some(QueueAction::DeclareExchange(exchange)) if exchange.is_isolated => {
+            image.require(ISOLATED_NAMES)?;
         }
         Some(QueueAction::KeepTopic(_)) => image.require(SHARED_TOPICS)?,
         Some(QueueAction::AddCompanion(add)) => plan_companion(add, image, view, options)?,

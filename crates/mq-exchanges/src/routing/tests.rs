@@ -4,6 +4,7 @@ use super::*;
 use crate::arguments::canonical;
 use futures::FutureExt;
 use mq_amqp_wire::Properties;
+use mq_broker::amqp::ALTERNATE_EXCHANGE;
 use mq_broker::image::DeclaredQueue;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};

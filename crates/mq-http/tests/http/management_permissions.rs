@@ -2,6 +2,7 @@
 
 use crate::logins::{basic, enforce};
 use crate::server::{Answer, HttpPort, start};
+use mq_broker::access::{Change, CreateUser};
 use mq_testkit::Running;
 use mq_testkit::permissions::{Caller, Expected, Trial, USER, trials};
 use serde_json::{Value, json};
@@ -13,7 +14,7 @@ fn policy() -> Value {
 }
 
 fn permission() -> Value {
-    json!({"configure": "", "write": "", "read": ""})
+    json!({"exchange": "", "configure": "", "write": "", "read": ""})
 }
 
 /// The route with the names of this trial. `HOST` is `/`, unless the route is about the host itself.
@@ -34,6 +35,7 @@ async fn prepare(server: &Running, trial: &Trial) {
         (is_about(&["POLICY"]), "PUT policies/HOST/POLICY", policy()),
         (is_about(&["USER"]), "PUT users/USER", json!({"tags": ""})),
         (is_about(&["USER"]), "PUT permissions/HOST/USER", permission()),
+        (is_about(&["topic-permissions/"]), "PUT topic-permissions/HOST/USER", permission()),
         (is_about(&["DELETE vhosts"]), "PUT vhosts/HOST", json!({})),
     ] {
         if is_needed {
@@ -60,9 +62,10 @@ async fn attempt(server: &Running, trial: &Trial) -> Answer {
 async fn every_route_works_with_what_its_row_says_and_not_with_all_the_rest() {
     let server = start().await;
     enforce(&server).await;
-    let user = json!({"password": "password", "tags": ""});
-    server.api_as(&basic("admin"), &format!("PUT users/{USER}"), &user).await.succeeded();
     let administrator = server.local();
+    let password = administrator.access().password_keys("password".to_owned()).await.ok();
+    let user = CreateUser { name: USER.to_owned(), password, ..CreateUser::default() };
+    administrator.access().change(Change::CreateUser(user.into()), false).await.expect("it is valid");
 
     let mut faults = Vec::new();
     for trial in trials("RabbitMQ's management API") {

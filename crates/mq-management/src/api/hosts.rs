@@ -6,13 +6,15 @@ use super::failure::{Failure, Outcome};
 use super::listing::{self, one};
 use super::messages::Answer;
 use crate::objects::{host_json, policy_json, read_host, read_policy};
+use crate::users::set_permission;
+use mq_broker::access::{ADMIN_ROLE, HostPermission};
 use mq_broker::api::invalid;
 use mq_broker::image::Policy;
 use mq_exchanges::Inspector;
 use serde_json::{Value as Json, json};
 
 pub(super) async fn list(call: &Call<'_>) -> Outcome {
-    let scope = call.scope(None).await?;
+    let scope = call.monitored();
     listing::list(call, scope.hosts.iter().map(|host| row(call, &scope.known, host)).collect()).await
 }
 
@@ -31,7 +33,27 @@ pub(super) async fn put(call: &Call<'_>, name: &str) -> Outcome {
     }
     let is_new = !host.exists();
     host.administration().set_host(read_host(&fields)?, false).await?;
+    if is_new {
+        permit_creator(call, name).await?;
+    }
     Ok(Answer::put(is_new))
+}
+
+/// As in RabbitMQ, the administrator who creates a virtual host gets all permissions in it. Those of mq need none.
+async fn permit_creator(call: &Call<'_>, host: &str) -> Outcome<()> {
+    let name = call.session.session().user();
+    if call
+        .known()
+        .image()
+        .access
+        .users
+        .get(name)
+        .is_some_and(|it| it.is_from_rabbitmq && it.has_role(ADMIN_ROLE))
+    {
+        let [configure, write, read] = [".*"; 3].map(str::to_owned);
+        set_permission(call.session, name, host, Some(HostPermission { configure, write, read })).await?;
+    }
+    Ok(())
 }
 
 pub(super) async fn delete(call: &Call<'_>, name: &str) -> Outcome {

@@ -78,16 +78,22 @@ pub(super) async fn get_permission(call: &Call<'_>, host: &str, user: &str) -> O
 }
 
 pub(super) async fn put_permission(call: &Call<'_>, host: &str, user: &str) -> Outcome {
-    call.session.access().all()?;
+    let access = with_host_and_user(call, host, user).await?;
     let permission = read_permission(&call.fields().await?)?;
+    set_permission(call.session, user, host, Some(permission)).await?;
+    Ok(Answer::put(!has_permission(&access, host, user)))
+}
+
+/// All users as the controller has them, for an administrator, if this virtual host and this user exist.
+pub(super) async fn with_host_and_user(call: &Call<'_>, host: &str, user: &str) -> Outcome<Arc<Access>> {
+    call.session.access().all()?;
     let opened = call.host_unchecked(host);
     opened.catch_up().await?;
     let access = call.session.access().all()?;
     if !opened.exists() || !access.users.contains_key(user) {
         return Err(Failure::new(400, "vhost_or_user_not_found"));
     }
-    set_permission(call.session, user, host, Some(permission)).await?;
-    Ok(Answer::put(!has_permission(&access, host, user)))
+    Ok(access)
 }
 
 pub(super) async fn delete_permission(call: &Call<'_>, host: &str, user: &str) -> Outcome {
@@ -101,7 +107,10 @@ fn has_permission(access: &Access, host: &str, user: &str) -> bool {
 }
 
 /// All users, for a client that may see them, once `is_there` holds.
-async fn found(call: &Call<'_>, is_there: &(dyn Fn(&Access) -> bool + Sync)) -> Outcome<Arc<Access>> {
+pub(super) async fn found(
+    call: &Call<'_>,
+    is_there: &(dyn Fn(&Access) -> bool + Sync),
+) -> Outcome<Arc<Access>> {
     call.session.access().all_to_describe()?;
     let known = call.found("", &|known| is_there(&known.image().access)).await?;
     Ok(Arc::clone(&known.image().access))

@@ -1,6 +1,7 @@
 //! Writes the definitions that the cluster has, as RabbitMQ 4 would.
 
 use crate::objects::{binding_json, exchange_json, host_json, policy_json, queue_json, queue_type};
+use crate::topic_permissions::topic_permission_json;
 use crate::users::{permission_json, user_json};
 use mq_broker::BrokerSession;
 use mq_broker::amqp::QUEUE_TYPE;
@@ -54,7 +55,10 @@ fn write_access(file: &mut Writer, session: &BrokerSession) -> Result<(), Error>
         user.permissions.iter().map(move |(host, permission)| permission_json(name, host, permission))
     });
     file.section("permissions", &mut permissions);
-    file.section("topic_permissions", &mut std::iter::empty());
+    let mut topic_permissions = access.users.iter().flat_map(|(name, user)| {
+        user.topic_permissions.iter().map(move |permission| topic_permission_json(name, permission))
+    });
+    file.section("topic_permissions", &mut topic_permissions);
     Ok(())
 }
 

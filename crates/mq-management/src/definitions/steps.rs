@@ -1,15 +1,16 @@
 //! Carries out the steps of an import. Those of one section run side by side, so that they share the controller's syncs.
 
 use super::file::Place;
+use crate::topic_permissions::set_topic_permission;
 use crate::users::{NewPassword, put_user, set_permission};
 use futures::future::try_join_all;
 use mq_amqp_wire::Table;
 use mq_broker::BrokerSession;
-use mq_broker::access::{ADMINISTRATOR_TAG, HostPermission};
+use mq_broker::access::{ADMINISTRATOR_TAG, HostPermission, TopicPermission};
 use mq_broker::api::{Error, invalid};
 use mq_broker::image::{Exchange, HostSettings, Policy};
 use mq_exchanges::refusal::Refusal;
-use mq_exchanges::{Destination, Exchanges, QueueDeclaration, VirtualHost};
+use mq_exchanges::{Destination, Exchanges, QueueDeclaration, Via, VirtualHost};
 use mq_types::ErrorReason;
 use std::time::Instant;
 
@@ -28,6 +29,7 @@ pub(super) enum Action {
     Host(HostSettings),
     /// With its tags.
     User(String, Vec<String>, NewPassword),
+    TopicPermission(String, TopicPermission),
     Permission(String, HostPermission),
     Policy(String, Policy),
     Exchange(String, Exchange),
@@ -63,7 +65,7 @@ pub(super) async fn apply(
             steps[next..].iter().take(BATCH_MAX_COUNT).take_while(|step| phase(step) == phase(first)).count();
         let batch =
             steps[next..next + count].iter().map(|step| {
-                let host = VirtualHost::open(&exchanges, session, &step.host);
+                let host = VirtualHost::open(&exchanges, session, &step.host).via(Via::Import);
                 async move {
                     apply_one(session, &host, &step.action).await.map_err(|refusal| failure(step, refusal))
                 }
@@ -84,6 +86,9 @@ async fn apply_one(session: &BrokerSession, host: &VirtualHost, action: &Action)
         Action::Host(settings) if *settings == HostSettings::default() && host.exists() => {}
         Action::Host(settings) => host.administration().set_host(settings.clone(), false).await?,
         Action::User(name, tags, password) => put_user(session, name, tags, password).await?,
+        Action::TopicPermission(user, permission) => {
+            set_topic_permission(session, user, permission.clone()).await?;
+        }
         Action::Permission(user, permission) => {
             set_permission(session, user, host.name(), Some(permission.clone())).await?;
         }

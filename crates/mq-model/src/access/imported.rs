@@ -2,7 +2,7 @@
 
 use super::{
     ADMIN_ROLE, Access, CreateUser, HostPermission, PasswordKeys, PutUser, RehashPassword, SetPermission,
-    User,
+    SetTopicPermission, User,
 };
 use crate::api::{Error, invalid};
 use crate::pattern::PartialPattern;
@@ -11,6 +11,20 @@ use crate::pattern::PartialPattern;
 pub const ADMINISTRATOR_TAG: &str = "administrator";
 
 impl User {
+    /// Whether RabbitMQ's access control applies to the user. A user from before level 14 is known by what it was given.
+    pub fn is_rabbitmq_user(&self) -> bool {
+        let has_imported_password = self.password.as_ref().is_some_and(|keys| keys.imported_checksum != 0);
+        self.is_from_rabbitmq
+            || has_imported_password
+            || !self.permissions.is_empty()
+            || !self.tags.is_empty()
+    }
+
+    /// Whether the user has a permission or a topic permission for this virtual host.
+    pub fn refers_to_host(&self, host: &str) -> bool {
+        self.permissions.contains_key(host) || self.topic_permissions.iter().any(|it| it.host == host)
+    }
+
     /// The user's tags, of which `administrator` follows the role.
     pub fn shown_tags(&self) -> Vec<&str> {
         let is_administrator = self.has_role(ADMIN_ROLE);
@@ -49,6 +63,7 @@ impl Access {
     pub fn forget_host(&mut self, host: &str) {
         for user in self.users.values_mut() {
             user.permissions.remove(host);
+            user.topic_permissions.retain(|it| it.host != host);
         }
     }
 
@@ -56,6 +71,7 @@ impl Access {
         if !self.users.contains_key(&put.name) {
             let (name, decoy_seed) = (put.name.clone(), put.decoy_seed.clone());
             self.create_user(&CreateUser { name, decoy_seed, ..CreateUser::default() })?;
+            self.user_mut(&put.name)?.is_from_rabbitmq = put.is_from_rabbitmq;
         }
 
         let user = self.user_mut(&put.name)?;
@@ -77,6 +93,16 @@ impl Access {
             Some(permission) => permissions.insert(set.host.clone(), permission.clone()),
             None => permissions.remove(&set.host),
         };
+        Ok(())
+    }
+
+    pub(super) fn set_topic_permission(&mut self, set: &SetTopicPermission) -> Result<(), Error> {
+        let permissions = &mut self.user_mut(&set.user)?.topic_permissions;
+        permissions.retain(|it| it.key() != set.permission.key());
+        if !set.remove {
+            let index = permissions.partition_point(|it| it.key() < set.permission.key());
+            permissions.insert(index, set.permission.clone());
+        }
         Ok(())
     }
 

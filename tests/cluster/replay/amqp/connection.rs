@@ -46,6 +46,13 @@ pub(super) struct Reply {
 
 impl Connection {
     pub(super) fn open(address: SocketAddr) -> Connection {
+        let connection = Connection::log_in(address, "guest", "guest", "/");
+        assert!(!connection.is_closed(), "the broker has refused the connection: {}", connection.events);
+        connection
+    }
+
+    /// The connection is closed if the broker refuses the virtual host.
+    pub(super) fn log_in(address: SocketAddr, user: &str, password: &str, host: &str) -> Connection {
         let mut connection = Connection {
             socket: connect(address),
             input: BytesMut::new(),
@@ -60,7 +67,7 @@ impl Connection {
         let login = Method::ConnectionStartOk {
             properties: notation::table(&json!({ "capabilities": capabilities })),
             mechanism: "PLAIN".to_owned(),
-            response: "\0guest\0guest".into(),
+            response: format!("\0{user}\0{password}").into(),
             locale: "en_US".to_owned(),
         };
         connection.send(0, &login);
@@ -68,8 +75,8 @@ impl Connection {
 
         let tune = Method::ConnectionTuneOk { channel_max: 100, frame_max: FRAME_BYTES_MAX, heartbeat: 0 };
         connection.send(0, &tune);
-        connection.send(0, &Method::ConnectionOpen { virtual_host: "/".to_owned() });
-        connection.reply(0).expect("the broker opens the connection");
+        connection.send(0, &Method::ConnectionOpen { virtual_host: host.to_owned() });
+        connection.reply(0);
         connection
     }
 

@@ -1,6 +1,7 @@
 //! Performs recorded AMQP steps, and collects all that each has caused. tests/originals/amqp_session.py says how steps
 //! and answers are written.
 
+pub(super) mod access;
 mod connection;
 mod notation;
 

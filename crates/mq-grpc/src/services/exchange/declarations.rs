@@ -24,7 +24,7 @@ pub(super) async fn declare_exchange(
         is_auto_delete: request.auto_delete,
         is_internal: request.internal,
         arguments: parse_table("arguments", &request.arguments)?.to_bytes(),
-        charged_to: String::new(),
+        ..Exchange::default()
     };
     let outcome = host.check_exchange(&request.exchange, &declared).map_err(about("exchange"))?;
     if !request.validate_only {
