@@ -260,6 +260,11 @@ impl Cluster {
         }
     }
 
+    /// Whether a broker that was started has ended by itself. From then on, it counts as stopped.
+    pub fn has_ended(&mut self, broker: usize) -> bool {
+        self.processes[broker].take_if(|process| !process.is_running()).is_some()
+    }
+
     /// Waits until a broker has ended by itself.
     pub fn wait_for_end(&mut self, broker: usize) -> ExitStatus {
         self.take(broker).wait_for_end()

@@ -14,7 +14,8 @@ use mq_types::{Body, EntryMeta, Index, Level, Levels, Offset, QuorumId};
 
 /// The engine cannot know whether the data directory has the last copy of a partition.
 const MOVE_AWAY: &str = "Only if other brokers serve all its partitions, you can instead move the data directory \
-                         away, keep it, and start again";
+                         away, keep it, and start again. As a last resort, `mqctl log dump DIR --records` prints its \
+                         records for a new cluster";
 
 /// Why an engine cannot continue from what recovery found. The broker must not start.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -22,6 +23,11 @@ pub enum OpenError {
     /// The controller's only voter has no snapshot. Its log alone does not hold the whole metadata.
     #[error("quorum 0 has no snapshot (`mqctl log verify` names it): put it back. {MOVE_AWAY}")]
     NoImage,
+    /// The controller's only voter is lost, and has not even the cluster's id. A start would wait for that for ever.
+    #[error(
+        "the log of quorum 0 has lost the cluster's metadata (see `mqctl log verify`): put it back. {MOVE_AWAY}"
+    )]
+    MetadataLost,
     /// The snapshot cannot be read.
     #[error("{0}; start a newer mq if a newer one wrote it. {MOVE_AWAY}")]
     Image(#[from] RecoverError),
@@ -69,6 +75,10 @@ pub(crate) fn recover_machine(options: &Options, found: &RecoveredReplica) -> Re
         let known = found.tail.iter().filter(|entry| entry.meta.index <= commit);
         let known: Vec<(EntryMeta, Body)> =
             known.filter_map(|entry| Some((entry.meta, entry.body.clone()?))).collect();
+        let is_founded = Controller::newest_image(found).is_some_and(|image| !image.cluster_id.is_empty());
+        if !is_founded && is_sole_voter(&found.membership, found.replica) {
+            return Err(OpenError::MetadataLost);
+        }
         ControllerDriver::new_read_only(controller, &known)
     } else {
         ControllerDriver::new(controller)

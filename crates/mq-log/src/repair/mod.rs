@@ -337,6 +337,10 @@ fn read_state<D: Disk>(
     let Some(mut salvaged) = state_recovery::salvage(disk, purpose)? else {
         return Err(RepairError::StateUnrecoverable { state: PathBuf::from(paths::STATE) });
     };
+    if purpose != Purpose::Inspection {
+        // The journals are about to go, and may hold the only copy of frames in segments that this state does not know.
+        Redo::without_state(disk).apply(disk)?;
+    }
     let replayed = replay(disk, &mut salvaged.found, purpose)?;
     let judged = match purpose {
         Purpose::Inspection => state::judge_replicas(&replayed.disk, salvaged, present, purpose)?,

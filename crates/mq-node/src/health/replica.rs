@@ -105,6 +105,10 @@ fn lost_message(
             view.high_watermark
         ),
     };
+    if reason == LostReason::AcceptedElsewhere && quorum != QuorumId::CONTROLLER {
+        let advice = "This data directory has no log to repair; `mqctl explain partition TOPIC/N` shows how to continue";
+        return (Severity::Error, format!("{what}: {effect}. {advice}"));
+    }
     let message = format!(
         "{what}: {effect}. When the broker is stopped, `mqctl log repair {} --dry-run` reports what is lost",
         node.local.corrupt_ranges.data_dir.display()

@@ -172,6 +172,10 @@ fn describe_plan(dir: &Path, plan: &Plan, names: &Names) -> String {
         }
         for (quorum, replica, verdict) in &state.verdicts {
             lines.push(format!("quorum {quorum}, replica {replica}: {}", describe_verdict(*verdict)));
+            if *verdict == StateVerdict::Quarantined && quorum.is_partition() {
+                let dir = dir.display();
+                lines.push(format!("  before the repair, save its records: `mqctl log dump {dir} --quorum {quorum} --records`"));
+            }
         }
     }
     lines.extend(plan.journals.iter().map(|damage| format!("in {}, {damage}", dir.display())));
