@@ -9,14 +9,6 @@ use crate::recovery::{OpenError, io_failed, torn_end};
 use std::io;
 use std::path::Path;
 
-/// The contents of a replica's directory, which may be missing.
-pub(super) fn list<D: Disk>(disk: &D, dir: &Path) -> Result<Vec<DirEntry>, OpenError> {
-    match disk.list(dir) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-        other => other.map_err(io_failed("list", dir)),
-    }
-}
-
 /// Whether the record is outdated, because a later segment than its newest was written in several rounds. The first of
 /// those rounds ended with a durable record that listed the segment.
 pub(super) fn has_newer_segment<D: Disk>(

@@ -5,7 +5,7 @@
 
 use crate::Options;
 use crate::damage::corrupt_frame;
-use crate::disk::{Disk, DiskFile};
+use crate::disk::{DirEntry, Disk, DiskFile};
 use crate::format::frame::{ChecksumSeed, FrameHeader};
 use crate::format::paths;
 use crate::format::segment_header::SegmentHeader;
@@ -18,7 +18,7 @@ use crate::recovery::header_recovery::{self, HeaderSource, ListedSegment, open_l
 use crate::recovery::state_recovery::{JournalLoss, Purpose, Recorded};
 use crate::recovery::torn_end::scan_tail;
 use crate::recovery::walk_start::{READ_AHEAD_BYTES, WalkStart, term_history_before, walk_start};
-use crate::recovery::{OpenError, io_failed};
+use crate::recovery::{OpenError, io_failed, leftovers};
 use mq_types::persist::LostReason;
 use mq_types::{Index, TermHistory};
 use std::io;
@@ -43,6 +43,10 @@ pub(crate) struct FoundLog<F: DiskFile> {
     pub(crate) is_damaged: bool,
     /// Why the replica is lost; `None`: nothing found here makes it so.
     pub(crate) lost: Option<LostReason>,
+    /// The contents of the replica's directory.
+    pub(crate) files: Vec<DirEntry>,
+    /// Whether those files prove that there was a newer state record.
+    pub(crate) is_outdated: bool,
 }
 
 impl<F: DiskFile> FoundLog<F> {
@@ -92,19 +96,19 @@ fn read_log<D: Disk>(
         needs_new_segment: false,
         is_damaged: false,
         lost: None,
+        files: Vec::new(),
+        is_outdated: false,
     };
-    let directory = match purpose {
-        Purpose::Recovery => disk.sync_dir(&dir),
-        Purpose::RecoveryOfSynced => Ok(()), // without the directory, the segments are found missing
-        Purpose::Inspection => disk.list(&dir).map(drop),
-    };
-    match directory {
+    let synced = if purpose == Purpose::Recovery { disk.sync_dir(&dir) } else { Ok(()) };
+    found.files = match synced.and_then(|()| disk.list(&dir)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             found.lost = Some(LostReason::MissingSegment);
             return Ok(found);
         }
-        other => other.map_err(io_failed("sync", &dir))?,
-    }
+        other => other.map_err(io_failed("open", &dir))?,
+    };
+    found.is_outdated = leftovers::has_newer_segment(disk, &dir, &found.files, state)?;
+
     let (newest, sealed) = state.segments.split_last().expect("a record lists at least one segment");
     for listed in sealed {
         let Some((segment, source)) = find_sealed(disk, &dir, state, listed)? else {
@@ -235,7 +239,7 @@ fn find_end<F: DiskFile>(
     if (ending == Ending::Corrupt || walk.durable > active.last.index) && !truncates {
         found.lost.get_or_insert(LostReason::CorruptEnd);
     }
-    if recorded.journal_loss == JournalLoss::UncertainEnd {
+    if recorded.journal_loss == JournalLoss::UncertainEnd || found.is_outdated {
         found.lost.get_or_insert(LostReason::CorruptEnd);
     }
     found.term_history = Some(walk.term_history);

@@ -39,6 +39,7 @@ fn lacks_only_tail<F: DiskFile>(found: &FoundReplica<F>) -> bool {
     state.quorum.is_partition()
         && state.has_other_voters()
         && found.found_log.lost == Some(LostReason::CorruptEnd)
+        && !found.found_log.is_outdated
         && !found.tail.is_cut_short
         && needed_index <= active.last.index
         && state.start.log_start <= active.last.end_offset()

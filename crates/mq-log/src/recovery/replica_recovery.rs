@@ -16,7 +16,7 @@ use crate::read::walk::Step;
 use crate::recovery::log_recovery::{self, FoundLog};
 use crate::recovery::replica_tail::{Tail, header_at};
 use crate::recovery::state_recovery::{Purpose, Recorded};
-use crate::recovery::{OpenError, io_failed, leftovers, lost_tail};
+use crate::recovery::{OpenError, io_failed, lost_tail};
 use crate::repair::cut::CutPoint;
 use crate::shard_store::severity;
 use crate::write::sync_plan::SyncPlan;
@@ -239,12 +239,7 @@ pub(crate) fn recover<D: Disk>(
             return recover(disk, state, Recorded::default(), salts, options, None, Purpose::Recovery);
         }
     }
-    let files = leftovers::list(disk, &dir)?;
-    if leftovers::has_newer_segment(disk, &dir, &files, &examined.state)? {
-        if !matches!(examined.state.health, ReplicaHealth::Lost(_)) {
-            examined.state.health = ReplicaHealth::Lost(LostReason::CorruptEnd);
-        }
-    } else if options.fetches_lost_tails {
+    if options.fetches_lost_tails {
         lost_tail::keep_log(&mut examined, before.health);
     }
 
@@ -265,6 +260,7 @@ pub(crate) fn recover<D: Disk>(
                 producer_replay = producer_replay::read(disk, &dir, &segments, snapshot_index, end.commit)?;
                 producer_replay.has_lost_snapshot = has_lost_snapshot;
             }
+            let files = found_log.files.clone();
             let log = reopen_log(disk, &files, found_log, &mut state, readable_end.as_ref(), salts, options)?;
             (LogSlot::Open(Box::new(log)), unlisted(&files, &state))
         }
