@@ -9,8 +9,8 @@ use crate::bit_flips::BitFlips;
 use crate::random::Random;
 use crate::{sometimes, stored_files};
 use mq_log::{Disk, MemDisk};
-use mq_types::QuorumId;
 use mq_types::persist::{RecoveredReplica, ReplicaHealth};
+use mq_types::{QuorumId, ReplicaId};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -101,23 +101,37 @@ impl JournalDamage {
         self.undamaged.is_some()
     }
 
-    /// Tells `flips` what the damage has done to the replicas that a start has found.
+    /// Tells `flips` what the damage has done to the replicas that a start has found. Fails if one has lost entries unnoticed.
     pub(crate) fn assess<'a>(
         &mut self,
         disk: &MemDisk,
         found: impl Iterator<Item = &'a RecoveredReplica>,
         flips: &mut BitFlips,
-    ) {
-        let Some(undamaged) = self.undamaged.take() else { return };
+    ) -> Result<(), String> {
+        let Some(undamaged) = self.undamaged.take() else { return Ok(()) };
         for replica in found.filter(|replica| replica.quorum != QuorumId::CONTROLLER) {
             let of = (replica.quorum, replica.replica);
             if replica.lost_tail_term.is_some() || matches!(replica.health, ReplicaHealth::Lost(_)) {
                 flips.cut_by_journal.insert(of);
+            } else if let Some(synced) = synced_index(&undamaged, of, flips)
+                && synced > replica.last_index.0
+            {
+                return Err(format!(
+                    "replica {} of quorum {} has lost entry {synced} with its journal, unnoticed",
+                    of.1, of.0
+                ));
             }
             // A replica that calls itself sound gets no excuse for a corrupt frame.
             if replica.lost_tail_term.is_some() || replica.health != ReplicaHealth::Sound {
                 flips.note_differences(disk, &undamaged, replica);
             }
         }
+        Ok(())
     }
+}
+
+/// The last index that was durable before the last round of a log, which may not have ended.
+fn synced_index(disk: &MemDisk, of: (QuorumId, ReplicaId), flips: &BitFlips) -> Option<u64> {
+    let last = flips.frames(disk, &stored_files::segments(disk, of).pop()?).pop()?;
+    (!last.is_segment_header()).then_some(last.synced)
 }

@@ -66,7 +66,7 @@ impl Broker {
             return Err(format!("recovery reports without a cause that {damage}"));
         }
         let mem = self.disk.mem().clone();
-        self.disk.journal_damage.assess(&mem, recovered(), &mut self.disk.bit_flips);
+        self.disk.journal_damage.assess(&mem, recovered(), &mut self.disk.bit_flips)?;
 
         for found in recovered() {
             let RecoveredReplica { quorum, replica, .. } = *found;

@@ -1,5 +1,6 @@
 //! Terms and votes never go back, and are durable before a message shows them. Each term has one leader.
 
+use super::log::ReplicaLog;
 use super::{Published, Quorum, started};
 use crate::history::StartedReplica;
 use crate::violation::{Check, Findings};
@@ -96,6 +97,13 @@ impl Quorum {
             let text =
                 format!("replica {from} acknowledges entry {index}, but its disk has synced up to {durable}");
             findings.add(Check::C8, text);
+        }
+        let end = |log: &ReplicaLog, index: Index| (log.term(index), index);
+        let was_longer = |(of, before): &(ReplicaId, ReplicaLog)| {
+            *of == from && end(before, before.durable) > end(&state.log, state.log.last)
+        };
+        if kind == MessageKind::Vote && term == durable.term && self.logs_before_loss.iter().any(was_longer) {
+            findings.add(Check::C15, format!("replica {from} campaigns without the tail that it has lost"));
         }
         if state.is_lost && (elects.is_some() || acknowledges) {
             findings.add(Check::C15, format!("replica {from} is lost, but sends a {kind:?}"));
