@@ -107,7 +107,7 @@ fn a_broker_is_not_ready_while_its_certificate_for_clients_has_expired() {
     let expired = issuer.issue(Holder::User("mq1"), SystemTime::now() - Duration::from_secs(60)).unwrap();
     issuer.write_directory(&broker.certs.join("mq1"), &expired, 0o600).unwrap();
     broker.mqd.wait_for_log("tls.crt has expired");
-    assert_has(&stderr(&healthcheck()), "unable to authenticate");
+    wait_for("unable to authenticate", || stderr(&healthcheck()));
 
     generate_certs(dir.path(), "certs", "--brokers 1=mq1");
     mq_wait::wait_for(|| mq_wait::require(healthcheck().status.success(), "the broker is not ready"));

@@ -85,7 +85,7 @@ fn an_enforcing_broker_without_keys_is_not_ready_until_the_provider_returns() {
     mqd.wait_for_log("the broker is not ready");
     assert_has(&mqd.log(), "oidc.cache: the file is corrupt");
     assert_has(&mqd.admin_get("/readyz").1, "cannot authenticate clients");
-    assert_has(&stderr(&local(&mqd, "healthcheck")), "unable to authenticate");
+    wait_for("unable to authenticate", || stderr(&local(&mqd, "healthcheck")));
 
     provider.publish(&key);
     mqd.ready_line();
