@@ -39,7 +39,7 @@ const SHARED_BYTES: [&str; 20] = [
 ];
 
 /// The fields that are large and rare, and would make every value of their type large.
-const BOXED: [&str; 19] = [
+const BOXED: [&str; 20] = [
     "access.AccessChange.change.alter_user",
     "access.AccessChange.change.create_key",
     "access.AccessChange.change.create_user",
@@ -49,6 +49,7 @@ const BOXED: [&str; 19] = [
     "access.AccessChange.change.set_topic_permission",
     "archive.Reply.reply.saved",
     "controller.ArchiveChange.action.add_queue",
+    "controller.ClosedTopic.isolated_for",
     "controller.Configure.acting_user",
     "controller.QueueChange.action.declare",
     "controller.Reply.kind.topic",

@@ -191,11 +191,14 @@ impl<'policy> Rights<'policy> {
         Rights { ignored: self.policy.roles.get(ADMIN_ROLE), ..self.clone() }
     }
 
-    /// Whether a rule of the user or of one of its roles allows anything.
+    /// Whether a rule of the user or of one of its roles allows something that the management API has. Kafka ACLs do not.
     pub(crate) fn has_own_rule(&self) -> bool {
         let own = self.rule_sets().filter(|set| !std::ptr::eq(*set, Arc::as_ptr(&self.policy.everybody)));
         let tables = own.flat_map(|set| set.by_type.iter().chain(set.by_host.values()));
-        tables.flat_map(RulesByName::all).any(|compiled| !compiled.rule.deny)
+        tables.flat_map(RulesByName::all).any(|it| {
+            let is_relevant = matches!(it.rule.resource.kind(), ResourceType::Topic | ResourceType::Cluster);
+            is_relevant && it.rule.origin() != Origin::Kafka && it.allows_from(self.ip)
+        })
     }
 
     /// Whether a rule may allow something in this virtual host.
@@ -206,7 +209,7 @@ impl<'policy> Rights<'policy> {
             of_topics
                 .filter(|it| may_match_host(&it.rule.resource, host))
                 .chain(of_host)
-                .any(|it| !it.rule.deny)
+                .any(|it| it.allows_from(self.ip))
         })
     }
 
@@ -366,6 +369,10 @@ impl RulesByName {
 }
 
 impl CompiledRule {
+    fn allows_from(&self, ip: IpAddr) -> bool {
+        !self.rule.deny && self.network.is_none_or(|network| network.contains(&ip))
+    }
+
     fn applies(&self, operation: Operation, ip: IpAddr) -> bool {
         self.rule.covers(operation) && self.network.is_none_or(|network| network.contains(&ip))
     }

@@ -58,9 +58,11 @@ impl Administration<'_> {
         self.authorize_policy_maker()?;
         check_policy(name, &policy)?;
         self.host.check_exists().await?;
-        self.authorize_adopted_topics(&policy)?;
         let is_this = |stored: &Policy| Policy { revision: policy.revision, ..stored.clone() } == policy;
         let is_same = self.is_so(|host| host.policies.get(name).is_some_and(is_this)).await?;
+        if !is_same {
+            self.authorize_adopted_topics(&policy)?;
+        }
         self.change(name, QueueAction::SetPolicy(policy), validate_only || is_same).await
     }
 

@@ -261,7 +261,8 @@ impl VirtualHost {
             }
             _ => None,
         };
-        let is_isolated = adopted.map_or(may_isolate, |_| leftover.is_some());
+        let is_isolated =
+            adopted.map_or(may_isolate, |topic| leftover.is_some() || topic.isolated_for.is_some());
         let name_topic = if is_isolated { isolated_topic_name } else { topic_name };
         let mut topic = name_topic(&self.name, name).into_owned();
         if adopted.is_none() && image.topic(&topic).is_some() {
@@ -309,7 +310,13 @@ impl VirtualHost {
         let names = self.names(&image);
         let is_of_other_host =
             names.named_by_checksum(&topic.name).is_some_and(|(host, _)| host != self.name);
-        if declared.is_exclusive || is_of_other_host || topic.queues.contains_key(DeclaredQueue::GROUP) {
+        let is_of_other_queue =
+            topic.isolated_for.as_ref().is_some_and(|it| it.host != self.name || it.name != name);
+        if declared.is_exclusive
+            || is_of_other_queue
+            || is_of_other_host
+            || topic.queues.contains_key(DeclaredQueue::GROUP)
+        {
             return Ok(false);
         }
         let right = if QueueConfig::of(&planned.configs).refuses_overflow { AlterConfigs } else { Read };
@@ -452,7 +459,10 @@ impl VirtualHost {
             let are_passed_on =
                 self.exchanges.broker.wait_for_dead_letters(self.session.session(), &queue.queue).await;
             // Dead letters may wait for their user's rights or quota. The leader deletes the queue when they have moved.
-            if are_passed_on || queue.queue.acting_user().is_none() {
+            let route = self.session.queues().dead_letter_route(&queue.queue);
+            let may_wait =
+                queue.queue.acting_user().is_some() || route.is_some_and(|it| it.obstacle.is_some());
+            if are_passed_on || !may_wait {
                 let deleting =
                     self.exchanges.broker.delete_abandoned(self.session.session(), &self.name, &queue.queue);
                 if let Err(error) = deleting.await {

@@ -17,7 +17,7 @@ mod wire;
 
 pub use crate::store::controller::{
     ActingUser, Backup, Binding, BrokerConfigs, Catalog, Cut, Damage, DeclaredQueue, Exchange, Gap,
-    GroupConfigs, HostSettings, Policy, QueueInfo, Recovery, Restore, Restored, Schedule,
+    GroupConfigs, HostSettings, Policy, QueueInfo, QueueName, Recovery, Restore, Restored, Schedule,
 };
 pub use assignment::{Assignment, ReplicaInfo, ReportedHealth};
 pub use broker::{BrokerInfo, Drain};

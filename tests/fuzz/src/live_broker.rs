@@ -155,6 +155,7 @@ fn image() -> Arc<Image> {
     };
     let topic = Topic {
         restored: None,
+        isolated_for: None,
         defaults: Default::default(),
         id: TopicId([1; 16]),
         name: "a".to_owned(),

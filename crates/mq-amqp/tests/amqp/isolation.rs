@@ -10,7 +10,7 @@ use mq_amqp_wire::{Method, Properties, Table, Value};
 use mq_broker::access::{
     Change, HostPermission, Operation, Origin, PutUser, Resource, Rule, Rules, SetPermission,
 };
-use mq_broker::image::{Exchange, Policy};
+use mq_broker::image::{Exchange, Image, Policy};
 use mq_exchanges::VirtualHost;
 use mq_testkit::Running;
 use mq_types::ErrorReason;
@@ -136,6 +136,23 @@ async fn an_administrator_can_declare_an_isolated_queue_again_on_its_old_topic()
     assert_eq!(shop.get("orders", true).await.body, "backlog");
     set_rules(&running, "allow all topic:orders").await;
     assert!(host_of(&running, "ada").await.queue("orders").await.is_err());
+}
+
+#[tokio::test]
+async fn a_topic_stays_isolated_after_its_queue_is_deleted() {
+    let (running, mut shop) = start().await;
+    shop.ok(&declare("orders eu", false, &[])).await;
+    let topic = running.local().queues().list()[0].topic.name.clone();
+    produce(&running.local(), &topic, &NewRecord::default()).await.unwrap();
+    host_of(&running, "shop").await.delete_queue("orders eu", false, false).await.unwrap();
+
+    let ada = session_of(&running, "ada").await;
+    for (rules, is_allowed) in [("allow read topic:orders*", false), ("allow read topic:/orders*", true)] {
+        set_rules(&running, rules).await;
+        assert_eq!(ada.topic(&topic).is_ok(), is_allowed, "{rules}");
+    }
+    let restored = Image::decode(&running.local().image().encode()).unwrap();
+    assert_eq!(restored.topic(&topic).unwrap().isolated_for.as_ref().unwrap().name, "orders eu");
 }
 
 #[tokio::test]

@@ -57,7 +57,7 @@ impl DeadLetterExchange {
             .find_map(|queue| missing(Write, queue))
     }
 
-    /// The queues to which bindings and alternate exchanges lead, whatever the keys of those bindings are.
+    /// The queues to which bindings and alternate exchanges may lead. Only direct exchanges are judged by their keys.
     fn reachable_queues<'a>(&'a self, host: &'a Host) -> Vec<&'a str> {
         let (mut queues, mut seen) = (Vec::new(), BTreeSet::new());
         let mut pending = vec![self.exchange.clone()];
@@ -70,7 +70,14 @@ impl DeadLetterExchange {
                 ("", None) => queues.extend(host.queues.keys().map(String::as_str)),
                 _ => pending.extend(alternate_exchange(host, &exchange)),
             }
-            for binding in host.bindings.of(&exchange) {
+            let kind = host
+                .exchanges
+                .get(&exchange)
+                .map(|it| it.kind.as_str())
+                .or(Host::predeclared_kind(&exchange));
+            let only_key = self.key.as_ref().filter(|_| kind == Some("direct"));
+            for binding in host.bindings.of(&exchange).filter(|it| only_key.is_none_or(|key| *key == it.key))
+            {
                 match binding.is_to_exchange {
                     true => pending.push(binding.destination.clone()),
                     false => queues.push(binding.destination.as_str()),

@@ -118,8 +118,11 @@ impl<'a> Names<'a> {
     /// The queue whose rules are those of this topic, and its declaration if it has one. `None`: it is a plain topic, as
     /// is one that a queue of the same name has adopted, since that has clients on other ports.
     pub(crate) fn queue_of_topic(self, topic: &'a str) -> Option<(AmqpName<'a>, Option<&'a DeclaredQueue>)> {
-        let found = if self.image.topology.hosts.is_empty() { None } else { self.image.topic(topic) };
+        let found = self.image.topic(topic);
         let Some(info) = found.and_then(|topic| topic.queues.get(DeclaredQueue::GROUP)) else {
+            if let Some(queue) = found.and_then(|topic| topic.isolated_for.as_deref()) {
+                return Some((self.for_rules(&queue.host, &queue.name, Sharing::Isolated), None));
+            }
             let (host, name) = self.named_by_checksum(topic)?;
             return Some((self.for_rules(host, name, Sharing::Shared), None));
         };

@@ -34,6 +34,7 @@ fn image() -> Image {
     {
         let topic = Topic {
             restored: None,
+            isolated_for: None,
             defaults: Default::default(),
             charged_to: String::new(),
             id,

@@ -29,6 +29,7 @@ fn cluster(brokers: u32, partitions: u32) -> Survey {
     };
     let topic = Topic {
         restored: None,
+        isolated_for: None,
         defaults: Default::default(),
         id: TOPIC,
         name: "t".to_owned(),

@@ -5,7 +5,7 @@
 
 use mq_model::config::TopicConfig;
 use mq_model::controller::Declare;
-use mq_model::image::{DeclaredQueue, Host, Image, QueueInfo, SHARED_TOPICS, Topic};
+use mq_model::image::{DeclaredQueue, Host, Image, QueueInfo, QueueName, SHARED_TOPICS, Topic};
 use mq_types::TopicId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -67,6 +67,10 @@ pub(crate) fn undeclare_queue(image: &mut Image, topic_id: TopicId) {
 
     let removed = image.topics.change_queues(topic_id, |queues| queues.remove(DeclaredQueue::GROUP));
     if let Some(QueueInfo { amqp_host: Some(host), amqp_name, .. }) = removed {
+        if image.topology.queue(&host, &amqp_name).is_some_and(|queue| queue.is_isolated) {
+            let queue = Arc::new(QueueName { host: host.clone(), name: amqp_name.clone() });
+            image.topics.change(topic_id, |topic| topic.isolated_for = Some(queue));
+        }
         change_host(image, &host, |host| host.delete_queue(&amqp_name));
     }
 }

@@ -108,6 +108,7 @@ pub(crate) fn add_closed_topic(image: &mut Image, closed: &ClosedTopic, at_ms: i
         queues,
         charged_to,
         restored,
+        isolated_for: closed.isolated_for.clone().map(Arc::from),
     }));
     Ok(())
 }

@@ -40,6 +40,7 @@ pub(crate) fn create_topic(
         charged_to: String::new(),
         queues: Default::default(),
         restored: None,
+        isolated_for: None,
     });
     image.names.insert(name.to_owned(), topic_id);
     image.topics.insert(Arc::clone(&topic));
@@ -217,6 +218,7 @@ pub(crate) fn create_coordinators(
         charged_to: String::new(),
         queues: Default::default(),
         restored: None,
+        isolated_for: None,
     }));
     Ok(Reply::Done)
 }

@@ -9,6 +9,7 @@ use mq_types::compression::Compression;
 fn topic(pairs: &[(&str, &str)]) -> Topic {
     Topic {
         restored: None,
+        isolated_for: None,
         defaults: Default::default(),
         id: TopicId([1; 16]),
         name: "t".to_owned(),

@@ -49,6 +49,7 @@ impl Cluster {
             PartitionInfo { id: PartitionId(0), quorum: QUORUM, replication_factor: 3, assignment };
         let topic = Topic {
             restored: None,
+            isolated_for: None,
             defaults: Default::default(),
             id: TopicId([1; 16]),
             name: "a".to_owned(),

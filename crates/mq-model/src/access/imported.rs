@@ -68,7 +68,7 @@ impl Access {
     }
 
     pub(super) fn put_user(&mut self, put: &PutUser) -> Result<(), Error> {
-        if !self.users.contains_key(&put.name) {
+        if self.users.get(&put.name).is_none_or(User::is_placeholder) {
             let (name, decoy_seed) = (put.name.clone(), put.decoy_seed.clone());
             self.create_user(&CreateUser { name, decoy_seed, ..CreateUser::default() })?;
             self.user_mut(&put.name)?.is_from_rabbitmq = put.is_from_rabbitmq;

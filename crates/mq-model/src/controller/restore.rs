@@ -55,6 +55,12 @@ impl Restore {
             stored_below: partitions.iter().map(|partition| partition.stored_below).collect(),
             placement: Vec::new(),
             ends: partitions.iter().map(|partition| partition.end_offset).collect(),
+            isolated_for: saved
+                .isolated_for
+                .as_deref()
+                .filter(|_| !self.is_renaming())
+                .cloned()
+                .map(Box::new),
         }
     }
 

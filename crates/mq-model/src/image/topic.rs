@@ -36,6 +36,8 @@ pub struct Topic {
     pub charged_to: String,
     /// `None`: the topic does not come from a backup.
     pub restored: Option<Arc<super::Restored>>,
+    /// The isolated AMQP queue that has left the topic behind, and whose rules still apply.
+    pub isolated_for: Option<Arc<super::QueueName>>,
 }
 
 /// A partition of a topic.

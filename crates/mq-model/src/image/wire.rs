@@ -206,6 +206,7 @@ impl From<&Topic> for TopicWire {
             queues: topic.queues.clone(),
             charged_to: topic.charged_to.clone(),
             restored: topic.restored.as_deref().cloned(),
+            isolated_for: topic.isolated_for.as_deref().cloned(),
             defaults: BTreeMap::new(),
         }
     }
@@ -240,6 +241,7 @@ impl TryFrom<TopicWire> for Topic {
             queues: wire.queues,
             charged_to: wire.charged_to,
             restored: wire.restored.map(Arc::new),
+            isolated_for: wire.isolated_for.map(Arc::new),
         })
     }
 }

@@ -24,6 +24,7 @@ fn a_member_is_reported_when_it_misses_two_heartbeats_or_keeps_a_revoked_partiti
 fn a_member_is_stuck_only_if_it_has_had_records_and_time_to_commit_them() {
     let topic = Topic {
         restored: None,
+        isolated_for: None,
         defaults: Default::default(),
         id: TopicId([1; 16]),
         name: "t".into(),

@@ -10,6 +10,7 @@ const NOW_MS: i64 = 1_000_000;
 fn held_for(age_ms: i64) -> HeldBack {
     let topic = Topic {
         restored: None,
+        isolated_for: None,
         defaults: Default::default(),
         id: TopicId([1; 16]),
         name: "t".into(),

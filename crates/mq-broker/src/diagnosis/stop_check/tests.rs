@@ -33,6 +33,7 @@ fn cluster(brokers: u32, replication_factor: u32) -> Survey {
     };
     let topic = Topic {
         restored: None,
+        isolated_for: None,
         defaults: Default::default(),
         id: TOPIC,
         name: "t".to_owned(),

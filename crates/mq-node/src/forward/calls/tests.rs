@@ -14,6 +14,7 @@ const FOUND: response::Found = response::Found { offset: 4, appended_at_ms: Some
 fn partition() -> ResolvedPartition {
     let topic = Topic {
         restored: None,
+        isolated_for: None,
         id: TopicId([1; 16]),
         name: "a".to_owned(),
         configs: [].into(),
