@@ -25,13 +25,15 @@ fn beside_mq(arguments: &[&str]) -> bool {
     let mut cluster = Cluster::of(dir.path(), 1);
     let password = cluster.scratch_path("admin.password");
     std::fs::write(&password, "differential").expect("the directory is writable");
-    cluster.set("MQ__SECURITY__ADMIN_PASSWORD_FILE", &password.display().to_string());
     cluster.listen(&[Port::Kafka]);
     cluster.start_all();
-    stdout(&mqctl(&format!("{} auth enforce", cluster.local_option(0))));
+    let create = format!("user create admin --role admin --new-password-file {}", password.display());
+    for command in [create.as_str(), "auth enforce"] {
+        stdout(&mqctl(&format!("{} {command}", cluster.local_option(0))));
+    }
 
     let address = cluster.endpoints(Port::Kafka).remove(0);
     let has_passed = tools::comparison("acls.py", &[&["--mq", address.as_str()], arguments].concat());
-    cluster.wait_until_ready();
+    cluster.stop_all();
     has_passed
 }

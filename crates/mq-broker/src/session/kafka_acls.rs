@@ -74,6 +74,14 @@ impl KafkaAcls<'_> {
         group: &str,
         subscription: Option<&Subscription>,
     ) -> Result<(), Error> {
+        self.0.authorize(Permission::group(Read, group))?;
+        // Kafka asks for Describe, which can be denied although Read is allowed.
+        for name in subscription.iter().flat_map(|subscription| &subscription.topics) {
+            if self.grants(Permission::topic(Read, name)) {
+                self.0.authorize(Permission::topic(Describe, name))?;
+            }
+        }
+
         // The heartbeat of a share group creates queues, for which Describe is not enough.
         let Some(subscription) = subscription.filter(|subscription| !subscription.is_sharing()) else {
             return self.0.authorize_member(group, subscription);
@@ -103,7 +111,8 @@ impl KafkaAcls<'_> {
         mut names: Vec<String>,
     ) -> Result<Option<PermittedTopics>, Error> {
         let may_subscribe = |name: &String| {
-            self.0.allows(Permission::topic(Read, name)) || self.grants(Permission::topic(Describe, name))
+            let describe = Permission::topic(Describe, name);
+            self.0.allows(describe) && (self.0.allows(Permission::topic(Read, name)) || self.grants(describe))
         };
         let matching_count = names.len();
         names.retain(may_subscribe);
