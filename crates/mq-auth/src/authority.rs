@@ -194,7 +194,7 @@ impl Authority {
         AmqpChecks { authority: self, session }
     }
 
-    /// Whether any user has a RabbitMQ permission in this virtual host.
+    /// Whether any user has or had a RabbitMQ permission in this virtual host.
     pub fn host_has_permissions(&self, host: &str) -> bool {
         self.policy.load().permitted_hosts.contains(host)
     }

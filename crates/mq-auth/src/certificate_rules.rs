@@ -1,6 +1,6 @@
 //! Which user a client certificate stands for, by rules like those of Kafka's `ssl.principal.mapping.rules`.
 
-use mq_model::access::Access;
+use mq_model::access::{Access, Origin};
 use mq_tls::Certificate;
 use regex::Regex;
 use std::str::FromStr;
@@ -70,6 +70,13 @@ impl CertificateRules {
             return Some(certificate.subject.clone());
         }
         user
+    }
+
+    /// Whether logging in by the common name would evade a Kafka ACL that denies the whole subject something. Explicit
+    /// rules define the principal as they do in Kafka, so they evade nothing.
+    pub(crate) fn evades_denial(&self, access: &Access, user: &str, subject: &str) -> bool {
+        let mut rules = access.rules.by_subject().get(subject).into_iter().flat_map(|rules| rules.iter());
+        self.0.is_empty() && user != subject && rules.any(|rule| rule.deny && rule.origin() == Origin::Kafka)
     }
 
     /// The name of the user; `None`: no rule matches.

@@ -306,6 +306,12 @@ impl Authority {
             _ if certificate.broker().is_some() => {
                 Err(Rejected::because("the certificate belongs to a broker, not to a user"))
             }
+            Some(user) if self.options.certificate_rules.evades_denial(&policy.access, &user, subject) => {
+                Err(Rejected::because(format!(
+                    "the certificate is for {user:?}, but a deny ACL names {subject:?}; move the ACL to that user, or \
+                     set tls.user_rules"
+                )))
+            }
             Some(user) if policy.access.accepts_certificates_of(&user) => {
                 Ok(Login { user, proof: Proof::Certificate { expires_at_ms: certificate.expires_at_ms } })
             }

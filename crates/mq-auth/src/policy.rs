@@ -22,7 +22,7 @@ pub(crate) struct Policy {
     pub(crate) version: u64,
     /// The access keys by their ids, each with its user.
     pub(crate) keys: HashMap<String, (String, AccessKey)>,
-    /// The virtual hosts in which some user has a RabbitMQ permission.
+    /// The virtual hosts in which some user has or had a RabbitMQ permission.
     pub(crate) permitted_hosts: HashSet<String>,
     users: HashMap<String, CompiledUser>,
     roles: HashMap<String, Arc<RuleSet>>,
@@ -106,8 +106,7 @@ impl Policy {
         });
         let version = before.map_or(0, |before| before.version + 1);
         let keys = access.keys().map(|(user, key)| (key.id.clone(), (user.clone(), key.clone()))).collect();
-        let permitted_hosts =
-            access.users.values().flat_map(|user| user.permissions.keys()).cloned().collect();
+        let permitted_hosts = access.permitted_hosts().into_iter().cloned().collect();
         Policy {
             keys,
             permitted_hosts,

@@ -25,6 +25,7 @@ use cluster::{
     join_broker, raise_level, register_broker, swap_voter, undrain_broker,
 };
 use mq_model::access::Change;
+use mq_model::amqp::RABBITMQ_ACCESS;
 use mq_model::controller::Reply;
 use mq_model::image::Image;
 use mq_types::Index;
@@ -139,7 +140,11 @@ fn change_cluster(image: &mut Image, command: &ClusterCommand, at_ms: i64) -> Re
             Ok(Reply::Done)
         }
         ClusterCommand::ChangeAccess(change) => {
-            image.access = image.access.changed(change).map_err(Rejection::Access)?.into();
+            let mut access = image.access.changed(change).map_err(Rejection::Access)?;
+            if image.has(RABBITMQ_ACCESS) {
+                access.keep_restrictions_of(&image.access);
+            }
+            image.access = access.into();
             if let Change::DeleteUser(name) = change {
                 mark_acting_user_deleted(image, name);
             }

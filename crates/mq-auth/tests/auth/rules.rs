@@ -1,8 +1,10 @@
 //! What rules allow, in each mode.
 
 use crate::fixture::{Fixture, PASSWORD, client, rule};
-use mq_auth::{Options, Permission, Session};
-use mq_model::access::{Change, Mode, Operation, Rule, Rules, Subject};
+use mq_auth::{AmqpName, Options, Permission, Session, Sharing};
+use mq_model::access::{
+    Change, HostPermission, Mode, Operation, Origin, Rule, Rules, SetPermission, Subject,
+};
 use mq_types::ErrorReason;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
@@ -168,5 +170,26 @@ async fn compiled_rules_decide_as_a_scan_of_all_rules_does() {
             );
         }
         fixture.change(&Change::RemoveRules(Rules { rules }));
+    }
+}
+
+#[tokio::test]
+async fn revoking_the_last_permission_opens_neither_hosts_nor_queues() {
+    let mut fixture = Fixture::new().await;
+    fixture.create("app", &[]).await;
+    let acl = Rule { origin: Origin::Kafka.into(), ..rule("allow alice read topic:orders") };
+    fixture.change(&Change::AddRules(Rules { rules: vec![acl] }));
+    let (alice, app) = (fixture.log_in("alice").await, fixture.log_in("app").await);
+    let queue = AmqpName::new("/", "orders", "orders".into(), Sharing::Shared, std::iter::empty());
+
+    let Fixture { authority, mut access } = fixture;
+    for (permission, is_open) in [(None, true), (Some(HostPermission::default()), false), (None, false)] {
+        let set = SetPermission { user: "app".to_owned(), host: "/".to_owned(), permission };
+        let mut next = access.changed(&Change::SetPermission(set.into())).unwrap();
+        next.keep_restrictions_of(&access);
+        access = next.into();
+        authority.set_access(&access);
+        assert_eq!(authority.allows(&alice, Permission::queue(Operation::Read, &queue)), is_open);
+        assert_eq!(authority.amqp(&app).authorize_host("shop").is_ok(), is_open);
     }
 }

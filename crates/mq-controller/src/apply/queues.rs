@@ -8,6 +8,7 @@ use super::amqp_topics::{adopt_topic, change_host, keep_topic, release_topic};
 use super::policies::{follow_policies, set_policy};
 use super::topics::{create_topic, live_topic_mut, purge_topic};
 use crate::rejection::Rejection;
+use mq_model::amqp::RABBITMQ_ACCESS;
 use mq_model::config::GroupConfig;
 use mq_model::controller::{Configure, Declare, QueueAction, QueueChange, Reply};
 use mq_model::image::{Companion, DeclaredQueue, GroupConfigs, Host, Image, QueueInfo, Topic};
@@ -147,8 +148,16 @@ fn delete_host(image: &mut Image, name: &str) {
         delete_declared_queue(image, queue).expect("a declared queue has a live topic");
     }
     change_host(image, name, |host| *host = Host::default());
-    if image.access.users.values().any(|user| user.refers_to_host(name)) {
-        Arc::make_mut(&mut image.access).forget_host(name);
+    let before = &*image.access;
+    if before.revoked_hosts.contains(name) || before.users.values().any(|user| user.refers_to_host(name)) {
+        let mut access = before.clone();
+        access.forget_host(name);
+        if image.has(RABBITMQ_ACCESS) {
+            access.keep_restrictions_of(before);
+        }
+        // The host has no queues left to protect.
+        access.revoked_hosts.remove(name);
+        image.access = Arc::new(access);
     }
 }
 

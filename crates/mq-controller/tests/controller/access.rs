@@ -3,8 +3,9 @@
 use crate::acting_users::at_level;
 use mq_controller::{ClusterCommand, Command};
 use mq_model::access::{
-    Access, AlterUser, Change, CreateUser, Mode, Operation, Origin, PasswordKeys, PutUser, Quota, Resource,
-    ResourceType, Rule, Rules, ScramKeys, SetQuota, SetTopicPermission, TopicPermission,
+    Access, AlterUser, Change, CreateUser, HostPermission, Mode, Operation, Origin, PasswordKeys, PutUser,
+    Quota, Resource, ResourceType, Rule, Rules, ScramKeys, SetPermission, SetQuota, SetTopicPermission,
+    TopicPermission,
 };
 use mq_model::controller::{QueueAction, QueueChange, Request};
 use mq_model::image::{Exchange, Image};
@@ -269,4 +270,34 @@ fn topic_permissions_and_isolation_wait_for_level_14_and_survive_a_snapshot() {
 
     operator.ask(in_shop(QueueAction::DeleteHost(()))).unwrap();
     assert_eq!(operator.image().access.users["app"].topic_permissions, []);
+}
+
+#[test]
+fn from_level_14_the_restrictions_of_a_permission_outlast_it_and_survive_a_snapshot() {
+    let request = |change| Request::ChangeAccess { change, validate_only: false };
+    let permit = |permission| {
+        let set = SetPermission { user: "app".to_owned(), host: "shop".to_owned(), permission };
+        request(Change::SetPermission(set.into()))
+    };
+    let in_shop = |action| {
+        let (host, name) = ("shop".to_owned(), "events".to_owned());
+        Request::ChangeQueues(QueueChange { host, name, action: Some(action), ..QueueChange::default() })
+    };
+    for (revocation, marks) in [
+        (permit(None), (true, true)),
+        (request(Change::DeleteUser("app".to_owned())), (false, true)),
+        (in_shop(QueueAction::DeleteHost(())), (true, false)),
+    ] {
+        for (level, expected) in [(Level::THIRTEENTH, (false, false)), (Level::FOURTEENTH, marks)] {
+            let mut operator = at_level(level);
+            operator.ask(in_shop(QueueAction::DeclareExchange(Exchange::default()))).unwrap();
+            operator.ask(request(create("app", &[]))).unwrap();
+            operator.ask(permit(Some(HostPermission::default()))).unwrap();
+            operator.ask(revocation.clone()).unwrap();
+
+            let access = Image::decode(&operator.image().encode()).unwrap().access;
+            let is_user_marked = access.users.get("app").is_some_and(|user| user.is_from_rabbitmq);
+            assert_eq!((is_user_marked, access.revoked_hosts.contains("shop")), expected, "{revocation:?}");
+        }
+    }
 }

@@ -2,6 +2,7 @@
 
 use crate::logins::{basic, basic_with, enforce};
 use crate::server::{HttpPort, start};
+use mq_broker::access::{Change, CreateUser, Operation, Origin, Resource, ResourceType, Rule, Rules};
 use mq_testkit::{Running, eventually, require};
 use serde_json::{Value, json};
 
@@ -127,6 +128,17 @@ async fn missing_fields_get_the_defaults_of_rabbitmq() {
 #[tokio::test]
 async fn a_collision_is_named_and_stops_the_import_unless_it_is_allowed() {
     let server = imported().await;
+    let native = CreateUser { name: "native".to_owned(), ..CreateUser::default() };
+    let acl = Rule {
+        subject: r"OU=apps,CN=etl\,eu,O=shop".to_owned(),
+        resource: Resource { kind: ResourceType::Topic.into(), name: "t".to_owned(), is_prefix: false },
+        operation: Operation::Read.into(),
+        origin: Origin::Kafka.into(),
+        ..Rule::default()
+    };
+    for change in [Change::CreateUser(native.into()), Change::AddRules(Rules { rules: vec![acl] })] {
+        server.local().access().change(change, false).await.unwrap();
+    }
     let hash = &definitions()["users"][0]["password_hash"];
     let foreign = &read(&server, "users/plain").await["password_hash"];
     for (file, place) in [
@@ -142,6 +154,15 @@ async fn a_collision_is_named_and_stops_the_import_unless_it_is_allowed() {
             r#"permissions[0] "writer""#,
         ),
         (json!({"queues": [{"vhost": "/", "name": "t"}]}), r#"queues[0] "t""#),
+        (json!({"users": [{"name": "etl,eu", "password_hash": hash}]}), r#"users[0] "etl,eu""#),
+        (
+            json!({"users": [{"name": "native"}], "permissions": [permission("native")]}),
+            r#"permissions[0] "native""#,
+        ),
+        (
+            json!({"users": [{"name": "admin", "password_hash": hash}], "permissions": [permission("admin")]}),
+            r#"permissions[0] "admin""#,
+        ),
     ] {
         let before = read(&server, "definitions").await;
         let refusal = server
@@ -152,7 +173,8 @@ async fn a_collision_is_named_and_stops_the_import_unless_it_is_allowed() {
         assert_eq!(read(&server, "definitions").await, before);
 
         let report = as_admin(&server, "POST definitions?allow-collisions=true", &file).await;
-        assert!(report["notes"][0].as_str().unwrap().contains(place), "{report}");
+        let notes = report["notes"].as_array().unwrap();
+        assert!(notes.iter().any(|note| note.as_str().unwrap().contains(place)), "{report}");
         assert_ne!(read(&server, "definitions").await, before);
         as_admin(&server, "POST definitions", &file).await;
     }
@@ -176,5 +198,19 @@ async fn an_import_is_resumed_and_outlasts_its_user() {
         .api_as(&basic("plain"), "POST definitions/shop", &json!({"queues": []}))
         .await
         .refused(401, "not_authorised");
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn the_first_permission_of_a_host_is_reported_if_its_queues_are_shared() {
+    let server = start().await;
+    enforce(&server).await;
+    let queues = json!({"vhosts": [{"name": "shop"}], "queues": [{"vhost": "shop", "name": "jobs"}]});
+    as_admin(&server, "POST definitions", &queues).await;
+    let file = json!({"permissions": (["reader", "writer"].map(permission))});
+    for expected_count in [1, 0] {
+        let report = as_admin(&server, "POST definitions", &file).await.to_string();
+        assert_eq!(report.matches("queues stay shared").count(), expected_count, "{report}");
+    }
     server.stop().await;
 }

@@ -6,6 +6,8 @@
 use crate::users::{NewPassword, placeholder};
 use mq_broker::BrokerSession;
 use mq_broker::access::{ADMIN_ROLE, Access, PasswordKeys};
+use mq_broker::amqp::RABBITMQ_ACCESS;
+use std::collections::BTreeMap;
 use tokio::runtime::Handle;
 
 /// How a user in a file relates to the cluster's user of that name.
@@ -37,10 +39,31 @@ pub(super) fn identify(
 
     // An interrupted import of a user without a password leaves exactly such an account.
     let is_blank = user.password.is_none()
+        && (user.is_from_rabbitmq || !session.image().has(RABBITMQ_ACCESS))
         && user.keys.is_empty()
         && user.roles.iter().all(|role| role == ADMIN_ROLE)
         && access.rules.by_subject().get(name).is_none_or(|rules| rules.is_empty());
     if is_blank { Identity::Same } else { Identity::Unconfirmed }
+}
+
+/// The Kafka principals that are certificate subjects, by their common names. A new user with such a name would take over
+/// the certificate's logins.
+pub(super) fn subjects_by_common_name(access: &Access) -> BTreeMap<String, String> {
+    let subjects = access.users.keys().filter(|name| access.has_kafka_grant(name));
+    subjects.filter_map(|subject| Some((common_name(subject)?, subject.clone()))).collect()
+}
+
+fn common_name(subject: &str) -> Option<String> {
+    let (mut attribute, mut chars) = (String::new(), subject.chars());
+    while let Some(next) = chars.next() {
+        match next {
+            '\\' => attribute.extend(chars.next()),
+            ',' | '+' if attribute.starts_with("CN=") => break,
+            ',' | '+' => attribute.clear(),
+            other => attribute.push(other),
+        }
+    }
+    attribute.strip_prefix("CN=").map(str::to_owned)
 }
 
 fn is_stored(session: &BrokerSession, given: &NewPassword, stored: &PasswordKeys) -> bool {

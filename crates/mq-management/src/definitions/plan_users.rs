@@ -1,7 +1,7 @@
 //! Checks the users and the permissions of a file. What would give a user more than it had is left out.
 
 use super::file::Place;
-use super::namesakes::{Identity, identify};
+use super::namesakes::{Identity, identify, subjects_by_common_name};
 use super::plan::{Plan, Problem};
 use super::steps::Action;
 use crate::fields::Fields;
@@ -12,7 +12,7 @@ use mq_broker::access::{ADMIN_ROLE, ADMINISTRATOR_TAG, Access, Change, Mode, Pas
 use mq_broker::amqp::RABBITMQ_ACCESS;
 use mq_broker::api::Error;
 use mq_broker::auth::InvalidHash;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The user that every RabbitMQ begins with, and its password. RabbitMQ lets it in only from its own machine.
@@ -25,8 +25,11 @@ pub(super) struct UsersPlan<'a> {
     session: &'a BrokerSession,
     /// `None`: the client may not manage users. That happens only while rules are not enforced.
     access: Option<Arc<Access>>,
+    subjects_by_common_name: BTreeMap<String, String>,
+    /// The virtual hosts of the permissions so far.
+    hosts: BTreeSet<String>,
     left_out: BTreeSet<String>,
-    /// The users with [`Identity::Unconfirmed`].
+    /// The users with [`Identity::Unconfirmed`], and the importing user unless it is the file's.
     unconfirmed: BTreeSet<String>,
     /// The users and virtual hosts with a topic permission that cannot be imported.
     restricted: BTreeSet<(String, String)>,
@@ -40,9 +43,12 @@ impl<'a> UsersPlan<'a> {
     pub(super) fn new(session: &'a BrokerSession) -> UsersPlan<'a> {
         let is_administrator =
             session.authority().roles(session.session()).iter().any(|role| role == ADMIN_ROLE);
+        let access = is_administrator.then(|| session.access().all().ok()).flatten();
         UsersPlan {
             session,
-            access: is_administrator.then(|| session.access().all().ok()).flatten(),
+            subjects_by_common_name: access.as_deref().map(subjects_by_common_name).unwrap_or_default(),
+            access,
+            hosts: BTreeSet::new(),
             left_out: BTreeSet::new(),
             unconfirmed: BTreeSet::new(),
             restricted: BTreeSet::new(),
@@ -69,12 +75,16 @@ impl<'a> UsersPlan<'a> {
             self.left_out.insert(name.to_owned());
             return Ok(());
         };
+        let identity = identify(self.session, access, name, &tags, password.as_ref());
         if self.session.session().logged_in_user() == Some(name) {
+            if identity != Identity::Same {
+                self.unconfirmed.insert(name.to_owned());
+            }
             plan.report.note(place, &"keeps its password and its tags, because it makes this import");
             return Ok(());
         }
 
-        match identify(self.session, access, name, &tags, password.as_ref()) {
+        match identity {
             Identity::Same => {}
             Identity::Unconfirmed => _ = self.unconfirmed.insert(name.to_owned()),
             Identity::Different => plan.collision(
@@ -90,6 +100,12 @@ impl<'a> UsersPlan<'a> {
         Access::default().validate(&Change::PutUser(put.into()))?;
         let is_new = !access.users.contains_key(name);
         self.new_users_count += usize::from(is_new);
+        if let Some(subject) = self.subjects_by_common_name.get(name).filter(|_| is_new) {
+            let what = format!(
+                "Kafka ACLs name the certificate {subject:?}, which by default logs in as this user instead"
+            );
+            plan.collision(place, &what);
+        }
         if is_unusable {
             plan.report.loss(
                 place,
@@ -210,9 +226,26 @@ impl<'a> UsersPlan<'a> {
                     "a user with this name exists; merging the two gives it this permission",
                 );
             }
+            if self.hosts.insert(host.to_owned()) {
+                self.remark_on_shared_queues(plan, place, host);
+            }
             plan.add(place, host, Action::Permission(user.to_owned(), permission));
         }
         Ok(())
+    }
+
+    /// A host's first permission changes who can reach the queues that are already there.
+    fn remark_on_shared_queues(&self, plan: &mut Plan, place: &Place, host: &str) {
+        let image = self.session.image();
+        let mut queues = image.topology.hosts.get(host).into_iter().flat_map(|it| it.queues.values());
+        if image.has(RABBITMQ_ACCESS)
+            && !self.session.authority().host_has_permissions(host)
+            && queues.any(|queue| !queue.is_isolated && !queue.has_adopted_topic)
+        {
+            let remark = "is the first permission in its virtual host: the existing queues stay shared with mq's ACLs, \
+                          but Kafka ACLs for their names no longer allow access; use `topic:HOST/NAME`";
+            plan.report.note(place, &remark);
+        }
     }
 
     pub(super) fn check_room(&self) -> Result<(), Error> {

@@ -17,13 +17,14 @@ pub use validate::{KAFKA_OPERATIONS, check_role_name, check_user_name};
 pub use virtual_host::DEFAULT_HOST;
 
 use crate::store::access::Access as AccessWire;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 mod change;
 mod imported;
 mod kafka;
 mod key;
+mod revocation;
 mod rule;
 mod rule_list;
 mod topic_permission;
@@ -53,17 +54,39 @@ pub struct Access {
     /// Random bytes from which brokers derive salts for users that do not exist. If these salts differed between
     /// brokers or restarts, a stranger could tell them from real ones.
     pub decoy_seed: Vec<u8>,
+    /// The virtual hosts that have lost their last RabbitMQ permission at some time. Only deleting a host removes it.
+    pub revoked_hosts: BTreeSet<String>,
 }
 
 impl From<Access> for AccessWire {
-    fn from(Access { mode, users, roles, rules, default_quota, decoy_seed }: Access) -> AccessWire {
-        AccessWire { mode, users, roles, rules: rules.iter().cloned().collect(), default_quota, decoy_seed }
+    fn from(
+        Access { mode, users, roles, rules, default_quota, decoy_seed, revoked_hosts }: Access,
+    ) -> AccessWire {
+        AccessWire {
+            mode,
+            users,
+            roles,
+            rules: rules.iter().cloned().collect(),
+            default_quota,
+            decoy_seed,
+            revoked_hosts: Vec::from_iter(revoked_hosts),
+        }
     }
 }
 
 impl From<AccessWire> for Access {
-    fn from(AccessWire { mode, users, roles, rules, default_quota, decoy_seed }: AccessWire) -> Access {
-        Access { mode, users, roles, rules: rules.into_iter().collect(), default_quota, decoy_seed }
+    fn from(
+        AccessWire { mode, users, roles, rules, default_quota, decoy_seed, revoked_hosts }: AccessWire,
+    ) -> Access {
+        Access {
+            mode,
+            users,
+            roles,
+            rules: rules.into_iter().collect(),
+            default_quota,
+            decoy_seed,
+            revoked_hosts: BTreeSet::from_iter(revoked_hosts),
+        }
     }
 }
 
@@ -113,6 +136,7 @@ impl Access {
         both.roles.dedup();
         self.rules.iter().for_each(|rule| both.rules.insert(rule.clone()));
         both.default_quota = self.default_quota.or(saved.default_quota);
+        both.revoked_hosts.extend(self.revoked_hosts.iter().cloned());
         both
     }
 
