@@ -50,7 +50,7 @@ use crate::log::closed_log::OpenLogs;
 use crate::read::memory_tail::TailBudget;
 use crate::recovery::replica_recovery::{ReopenedReplica, recover};
 use crate::recovery::state_recovery::{FoundState, Purpose};
-use crate::repair::state::give_up_uncertain;
+use crate::repair::state::read_for_start;
 use crate::shard_store::{Replica, ShardStore};
 use crate::state_log::{StateIoError, StateLog};
 use crate::write::cached_tail::CachedTail;
@@ -176,10 +176,7 @@ impl From<StateIoError> for OpenError {
 /// returned is durable.
 pub fn open<D: Disk>(disk: D, options: Options) -> Result<Vec<OpenedShard<D>>, OpenError> {
     let present = prepare(&disk)?;
-    let mut state = match state_recovery::read(&disk, present.len(), Purpose::Recovery) {
-        Err(error @ OpenError::StateUnknown { .. }) => give_up_uncertain(&disk, &present)?.ok_or(error)?,
-        other => other?,
-    };
+    let mut state = read_for_start(&disk, &present, Purpose::Recovery)?;
     let redo = Redo::read(&disk, &mut state, Purpose::Recovery)?;
     let damaged_journals = redo.damage.clone();
     redo.apply(&disk)?;

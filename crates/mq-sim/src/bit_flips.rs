@@ -10,7 +10,7 @@ use crate::random::Random;
 use crate::stored_files::{self, Frame, SegmentFile};
 use mq_log::{CorruptRange, MemDisk};
 use mq_types::healing::Place;
-use mq_types::persist::RecoveredReplica;
+use mq_types::persist::{RecoveredReplica, ReplicaHealth};
 use mq_types::{QuorumId, ReplicaId, Term};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
@@ -182,8 +182,9 @@ impl BitFlips {
             // Each recovery gives its new segments headers of its own.
             for frame in stored_files::frames(&written).into_iter().skip(1) {
                 let range = frame.bytes.start as usize..frame.bytes.end as usize;
-                let may_be_rewritten =
-                    *frame.indexes.end() > found.last_index.0 && found.lost_tail_term.is_none();
+                let may_be_rewritten = *frame.indexes.end() > found.last_index.0
+                    && found.lost_tail_term.is_none()
+                    && !matches!(found.health, ReplicaHealth::Lost(_));
                 if range.end > stored.len() || may_be_rewritten {
                     break;
                 }

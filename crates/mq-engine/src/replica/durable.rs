@@ -126,8 +126,8 @@ impl Replica {
             && self.core.lifecycle != Lifecycle::Deleting
         {
             self.core.lifecycle = Lifecycle::Lost;
-            self.core.health = ReplicaHealth::Lost(reason);
-            self.core.note_remains();
+            let before = std::mem::replace(&mut self.core.health, ReplicaHealth::Lost(reason));
+            self.core.note_remains(before);
             self.drop_member();
             self.core.machine.give_up_pending(None, turn);
             turn.event(Event::Lost { quorum, replica, reason });

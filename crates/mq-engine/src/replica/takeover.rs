@@ -63,8 +63,9 @@ impl Core {
     }
 
     /// The mark "lost" is durable, and the Raft member is about to be dropped.
-    pub(super) fn note_remains(&mut self) {
-        if let Some(member) = &self.member {
+    pub(super) fn note_remains(&mut self, health_before: ReplicaHealth) {
+        // A repair may cut a damaged log far below Raft's end. Only the next start finds out where.
+        if let Some(member) = self.member.as_ref().filter(|_| health_before == ReplicaHealth::Sound) {
             self.remains = Remains::new(self.health, log_end(member));
         }
         self.is_sole_voter |= self.remains.as_ref().is_some_and(|remains| remains.is_prepared);

@@ -207,6 +207,19 @@ fn a_replica_whose_log_is_shorter_than_it_acknowledged_is_marked_as_lost_once() 
 }
 
 #[test]
+fn a_replica_that_is_lost_while_running_offers_its_log_only_if_that_was_sound() {
+    for (health, end) in [(ReplicaHealth::Sound, Some(Offset(5))), (ReplicaHealth::Damaged, None)] {
+        let (broker, quorum) = with_records();
+        let mut broker = restart_with(broker, quorum, health);
+        broker.receive(PeerMessage::Raft(heartbeat_beyond(quorum, broker.stored(quorum).replica)));
+        broker.settle();
+        let view = &broker.views[&quorum];
+        assert_eq!(view.health, ReplicaHealth::Lost(LostReason::ShorterThanAcknowledged));
+        assert_eq!(view.log_end.map(|end| end.next_offset), end);
+    }
+}
+
+#[test]
 fn a_broker_with_a_lost_controller_still_knows_its_topics() {
     let (mut broker, quorum) = with_records();
     let stored = broker.shards[0].disk.replicas.get_mut(&QuorumId::CONTROLLER).unwrap();

@@ -318,3 +318,24 @@ fn a_lost_replica_is_preferred_to_a_working_one_only_if_it_has_more_records() {
         assert_eq!((left.next_offset, left.needs_repair), (Offset(records), needs_repair));
     }
 }
+
+#[test]
+fn a_lost_replica_counts_only_as_far_as_its_repair_would_keep_it() {
+    let (mut cluster, quorum) = without_majority();
+    cluster.restart(3, |disk| {
+        lose_replica(disk, quorum, 5);
+        let mut spoil_first_record = |item| match item {
+            Item::Entry { file, position, meta, .. } if meta.span > 0 && meta.base_offset == Offset(0) => {
+                disk.damage(&file, |bytes| bytes[position.0 as usize + 20] ^= 1).expect("it exists");
+            }
+            _ => {}
+        };
+        inspect(&disk.fork(), Path::new(""), &mut spoil_first_record).unwrap();
+        assert_eq!(repair::preview(disk, |quorum| quorum.is_partition()).unwrap()[0].next_offset, Offset(0));
+    });
+    cluster.cut.remove(&3);
+    cluster.pass(5_000);
+
+    let left = survivors(&cluster, quorum).unwrap();
+    assert_eq!((left.next_offset, left.needs_repair), (Offset(3), false));
+}

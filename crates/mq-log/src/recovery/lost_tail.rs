@@ -21,6 +21,10 @@ pub(super) fn keep_log<F: DiskFile>(found: &mut FoundReplica<F>, stored: Replica
     let is_damaged = found.found_log.is_damaged || found.tail.has_corrupt_frame;
     let state = &mut found.state;
     state.health = if is_damaged { ReplicaHealth::Damaged } else { stored };
+    if found.unchanged_tail_term.is_some() {
+        state.lost_tail_term = found.unchanged_tail_term;
+        return;
+    }
     state.lost_tail_term = Some(state.vote.term);
     // The leader of the old term would never send entries again that this replica has acknowledged.
     if !planted!("damaged_tail_keeps_its_term") {

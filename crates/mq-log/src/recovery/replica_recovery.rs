@@ -99,6 +99,8 @@ pub(crate) struct FoundReplica<F: crate::DiskFile> {
     pub(crate) segments: Vec<Arc<Segment<F>>>,
     readable_end: Option<ReadableEnd>,
     pub(crate) tail: Tail,
+    /// The stored term of an uncertain tail, if the log has lost nothing since.
+    pub(super) unchanged_tail_term: Option<Term>,
     high_watermark: Offset,
 }
 
@@ -171,10 +173,13 @@ pub(crate) fn examine<D: Disk>(
     }
     state.lost_tail_term.take_if(|lost| entered > *lost);
     if tail.is_cut_short
-        || state.lost_tail_term.is_some()
         || readable_end.as_ref().is_none_or(|readable_end| readable_end.commit > readable_end.last.index)
     {
         found_log.lost.get_or_insert(LostReason::CorruptEnd);
+    }
+    let unchanged_tail_term = state.lost_tail_term.filter(|_| found_log.lost.is_none());
+    if unchanged_tail_term.is_some() {
+        found_log.lost = Some(LostReason::CorruptEnd);
     }
     let lacks_snapshot = snapshot.is_none() && state.snapshot_index.is_some() && !state.quorum.is_partition();
     if lacks_snapshot && !may_lack_state {
@@ -194,7 +199,16 @@ pub(crate) fn examine<D: Disk>(
     if severity(health) > severity(state.health) {
         state.health = health;
     }
-    Ok(FoundReplica { state, found_log, snapshot, segments, readable_end, tail, high_watermark })
+    Ok(FoundReplica {
+        state,
+        found_log,
+        snapshot,
+        segments,
+        readable_end,
+        tail,
+        unchanged_tail_term,
+        high_watermark,
+    })
 }
 
 /// The offset after the last record that is known to be committed.
@@ -242,12 +256,13 @@ pub(crate) fn recover<D: Disk>(
     if options.fetches_lost_tails {
         lost_tail::keep_log(&mut examined, before.health);
     }
+    let cut = CutPoint::of_survivor(disk, &examined);
 
     let mut producer_replay = ProducerReplay {
         has_corrupt_frame: examined.tail.lacks_committed_entry,
         ..ProducerReplay::default()
     };
-    let FoundReplica { mut state, found_log, snapshot, segments, readable_end, tail, high_watermark } =
+    let FoundReplica { mut state, found_log, snapshot, segments, readable_end, tail, high_watermark, .. } =
         examined;
     let (log, unlisted_files) = match state.health {
         ReplicaHealth::Sound | ReplicaHealth::Damaged => {
@@ -273,7 +288,7 @@ pub(crate) fn recover<D: Disk>(
     if state != before {
         state.version += 1;
     }
-    let for_engine = describe_for_engine(
+    let mut for_engine = describe_for_engine(
         &state,
         readable_end,
         high_watermark,
@@ -282,6 +297,9 @@ pub(crate) fn recover<D: Disk>(
         tail.entries,
         &durable_log,
     );
+    if let Some(cut) = cut {
+        cut.shorten(&mut for_engine);
+    }
     Ok(ReopenedReplica { state, for_engine: Some(for_engine), log, durable_log, unlisted_files, recorded })
 }
 

@@ -24,8 +24,8 @@ use crate::recovery::torn_write;
 use crate::recovery::{OpenError, io_failed, make_directory, sync};
 use crate::write::sync_plan::SyncPlan;
 use crate::write::write_plan::PrevEntry;
-use mq_types::persist::{ReplicaHealth, TrimPoint, Vote};
-use mq_types::{Index, Offset, SegmentNumber, Term, TermHistory};
+use mq_types::persist::{RecoveredReplica, ReplicaHealth, TrimPoint, Vote};
+use mq_types::{Index, Offset, QuorumId, SegmentNumber, Term, TermHistory};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -112,6 +112,36 @@ impl<F: DiskFile> CutPoint<F> {
         }
         cut.stay_above_log_start();
         Ok(cut)
+    }
+
+    /// The cut that a lost replica would need if it were chosen over its peers. `None`: no such choice can arise.
+    pub(crate) fn of_survivor<D: Disk<File = F>>(
+        disk: &D,
+        examined: &FoundReplica<F>,
+    ) -> Option<CutPoint<F>> {
+        let state = &examined.state;
+        let is_lost = matches!(state.health, ReplicaHealth::Lost(_));
+        if !is_lost || !state.has_other_voters() || state.quorum == QuorumId::CONTROLLER {
+            return None;
+        }
+        let dir = paths::replica_dir(state.quorum, state.replica);
+        // An unreadable block would fail the repair, but must not prevent the start that replaces this replica.
+        Some(CutPoint::find(disk, &dir, examined).unwrap_or_else(|_| CutPoint::keep_nothing(&dir, state)))
+    }
+
+    /// Leaves out of a replica's description what the cut would not keep. Recovery passes corrupt frames, and a cut does not.
+    pub(crate) fn shorten(self, found: &mut RecoveredReplica) {
+        let last = self.previous;
+        if last.index >= found.last_index {
+            return;
+        }
+        found.last_index = last.index;
+        found.next_offset = last.end_offset;
+        found.last_appended_at_ms = last.appended_at_ms;
+        found.term_history = self.term_history;
+        found.commit = found.commit.min(last.index);
+        found.high_watermark = found.high_watermark.min(last.end_offset);
+        found.tail.retain(|entry| entry.meta.index <= last.index);
     }
 
     /// The cut of a log of which nothing can be kept.

@@ -262,6 +262,11 @@ pub fn plan<D: Disk>(disk: &D) -> Result<Plan, RepairError> {
     Ok(Plan { state: found.plan, journals, replicas })
 }
 
+/// Fails if [`crate::open`] would refuse the state files, whereas [`preview`] reads past their damage. Changes nothing.
+pub fn check_state<D: Disk>(disk: &D) -> Result<(), OpenError> {
+    state::read_for_start(disk, &replica_directories(disk)?, Purpose::Inspection).map(drop)
+}
+
 /// The replicas of the wanted quorums as [`crate::open`] would find them, but without the batches that rebuild a partition's
 /// producers. Changes nothing.
 pub fn preview<D: Disk>(
@@ -277,7 +282,12 @@ pub fn preview<D: Disk>(
         if record.health != ReplicaHealth::Deleted && is_wanted(record.quorum) {
             let recorded = state.recorded_of(record);
             let found = examine(&replayed.disk, record.clone(), recorded, &options, Purpose::Inspection)?;
-            replicas.push(found.describe());
+            let cut = CutPoint::of_survivor(&replayed.disk, &found);
+            let mut described = found.describe();
+            if let Some(cut) = cut {
+                cut.shorten(&mut described);
+            }
+            replicas.push(described);
         }
     }
     Ok(replicas)
@@ -311,10 +321,16 @@ pub fn apply<D: Disk>(
         .collect();
     let present = present.difference(&unlisted).copied().collect();
     options.shards = state.shards.max(1);
+    // Otherwise the uncertain tails of replicas with peers would be stored as lost, for good.
+    options.fetches_lost_tails = true;
     let shards = open_state(disk, options, &present, state, &approved_cuts)?;
     let recovered = shards.iter().flat_map(|shard| &shard.recovered);
+    let health = |found: &RecoveredReplica| match found.lost_tail_term {
+        Some(_) => ReplicaHealth::Lost(LostReason::CorruptEnd), // as in the plan
+        None => found.health,
+    };
     Ok(recovered
-        .map(|found| ReplicaOutcome { quorum: found.quorum, replica: found.replica, health: found.health })
+        .map(|found| ReplicaOutcome { quorum: found.quorum, replica: found.replica, health: health(found) })
         .collect())
 }
 

@@ -23,13 +23,18 @@ use mq_types::{EntryKind, Index, QuorumId, ReplicaId, Term};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-/// The state with which a broker starts without a repair: the replicas that a damaged file lists are lost. `None`: one
-/// of them may be the only copy of its log, so an operator must decide.
-pub(crate) fn give_up_uncertain<D: Disk>(
+/// The state with which a broker starts without a repair: the replicas that a damaged file lists are lost. Fails if one
+/// of them may be the only copy of its log, so that an operator must decide.
+pub(crate) fn read_for_start<D: Disk>(
     disk: &D,
     present: &BTreeSet<(QuorumId, ReplicaId)>,
-) -> Result<Option<FoundState>, OpenError> {
-    let Some(salvaged) = state_recovery::salvage(disk, Purpose::Recovery)? else { return Ok(None) };
+    purpose: Purpose,
+) -> Result<FoundState, OpenError> {
+    let unknown = match state_recovery::read(disk, present.len(), purpose) {
+        Err(error @ OpenError::StateUnknown { .. }) => error,
+        other => return other,
+    };
+    let Some(salvaged) = state_recovery::salvage(disk, purpose)? else { return Err(unknown) };
     let may_be_only_copy = |ids: &(QuorumId, ReplicaId)| match salvaged.found.replicas.get(ids) {
         // A replica without members is waiting for its first install snapshot.
         Some(record) => {
@@ -41,9 +46,9 @@ pub(crate) fn give_up_uncertain<D: Disk>(
         None => true,
     };
     if present.iter().any(may_be_only_copy) {
-        return Ok(None);
+        return Err(unknown);
     }
-    Ok(Some(judge_replicas(disk, salvaged, present, Purpose::Recovery)?.state))
+    Ok(judge_replicas(disk, salvaged, present, purpose)?.state)
 }
 
 /// Decides on every replica that a damaged file lists, and on every replica directory that no record lists.

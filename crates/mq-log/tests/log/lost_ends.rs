@@ -4,7 +4,7 @@
 use crate::fixture::*;
 use crate::journal::{Logs, PAGE_BYTES, assert_recovers, healths, journal_file, options, power_cut};
 use mq_log::disk::Crash;
-use mq_log::{Disk, MemDisk, OpenError, OpenedShard, Options};
+use mq_log::{Disk, MemDisk, OpenError, OpenedShard, Options, repair};
 use mq_types::persist::{LostReason, ReplicaHealth, ReplicaWrite};
 use mq_types::{Index, QuorumId, Term};
 use std::path::{Path, PathBuf};
@@ -241,6 +241,33 @@ fn a_replica_with_peers_keeps_its_log_and_is_uncertain_until_it_has_an_entry_of_
     let found = found_on(&[open_as_broker(&power_cut(&disk))]);
     assert_eq!((found[&PARTITION].0.lost_tail_term, &found[&PARTITION].1), (None, &model.entries));
     assert!(found[&QuorumId(1025)].0.lost_tail_term.is_some());
+}
+
+#[test]
+fn an_uncertain_tail_outlasts_a_repair_and_only_a_new_loss_raises_its_term() {
+    let (disk, mut logs) = with_receipts(2, &[1, 2, 3]);
+    logs.append(&[1]);
+    logs.checkpoint().unwrap();
+    let models = logs.models.clone();
+    logs.append(&[1]);
+    let disk = without_journal(&disk);
+    let outcomes = repair::apply(disk.clone(), options(1), &repair::plan(&disk).unwrap()).unwrap();
+    assert_eq!(outcomes[0].health, LOST);
+
+    let assert_uncertain = |disk: &MemDisk, term| {
+        let OpenedShard { store, recovered, .. } = open_as_broker(disk);
+        let found = &recovered[0];
+        assert_eq!(
+            (found.health, found.lost_tail_term, found.vote.term),
+            (SOUND, Some(Term(term)), Term(term + 1))
+        );
+        store
+    };
+    drop(assert_uncertain(&disk, 2));
+    let mut logs = Logs { store: assert_uncertain(&disk, 2), models };
+    logs.store.allow_journal();
+    logs.append(&[1]);
+    drop(assert_uncertain(&without_journal(&disk), 3));
 }
 
 #[test]

@@ -106,6 +106,9 @@ fn a_block_that_is_corrupt_in_both_copies_makes_replicas_with_other_voters_lost(
         let mut log = SizedLog::of(&[1_000]);
         let position = with_two_votes(&mut log)[vote];
         log.damage_state(position + 30);
+        let operations = log.disk.operations();
+        mq_log::repair::check_state(&log.disk).expect("a start needs no repair");
+        assert_eq!(log.disk.operations(), operations);
         for _ in 0..2 {
             assert_eq!(log.restart().health, ReplicaHealth::Lost(LostReason::UnknownState), "vote {vote}");
         }
@@ -127,6 +130,7 @@ fn a_block_that_is_corrupt_in_both_copies_is_left_to_a_repair_if_a_log_may_have_
         }
         let position = with_two_votes(&mut log)[0];
         log.damage_state(position + 30);
+        assert!(matches!(mq_log::repair::check_state(&log.disk), Err(OpenError::StateUnknown { .. })));
         let refused = mq_log::open(log.disk.clone(), defaults());
         assert!(matches!(refused, Err(OpenError::StateUnknown { .. })), "{refused:?}");
         assert_eq!(state_files(&log.disk), state_copies());

@@ -64,7 +64,10 @@ impl SurvivingBroker {
             return Ok(SurvivingBroker { data_dir, survivors: read(&path.join(RECOVERING))? });
         }
 
-        let replicas = repair::preview(&OsDisk::read_only(path), |_| true).map_err(RecoverError::Preview)?;
+        let disk = OsDisk::read_only(path);
+        // The other survivors must not carry out a plan that this one cannot follow.
+        repair::check_state(&disk).map_err(RecoverError::Log)?;
+        let replicas = repair::preview(&disk, |_| true).map_err(RecoverError::Preview)?;
         let own = describe(&data_dir.meta, &replicas);
         let mut survivors =
             descriptions.iter().map(|file| read(file)).collect::<Result<Vec<_>, _>>()?.concat();

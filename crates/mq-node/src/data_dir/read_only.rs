@@ -21,7 +21,9 @@ pub(super) struct ReadOnlyDataDir {
 
 impl ReadOnlyDataDir {
     pub(super) fn open(path: &Path) -> Result<ReadOnlyDataDir, DataDirError> {
-        let lock = match File::open(path.join(LOCK)) {
+        // NFS grants an exclusive lock only on a writable descriptor, which a read-only mount refuses.
+        let writable = File::options().read(true).write(true).open(path.join(LOCK));
+        let lock = match writable.or_else(|_| File::open(path.join(LOCK))) {
             Ok(file) => Some(take_lock(path, file)?),
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(error) => return Err(failed("open", &path.join(LOCK))(error)),
