@@ -151,6 +151,11 @@ impl Survey {
             Ok(left) if left.abandons_records() && !self.image.has(Survivors::FROM_LOST) => {
                 return RECOVER.to_owned();
             }
+            // A replica that was damaged before it became lost offers its log only after a restart.
+            Ok(left) if left.request.survivor.is_none() && left.abandons_records() => (
+                " --give-up",
+                "; a lost replica still has records, so restart its broker and check the health again first",
+            ),
             Ok(left) if left.request.survivor.is_none() => (" --give-up", ""),
             Ok(left) if left.needs_repair => {
                 ("", "; the longest copy then needs a repair, for which its broker must stop")
