@@ -31,7 +31,7 @@ pub(super) struct Stream {
     call: Option<Call<ConsumeRequest, ConsumeResponse>>,
     /// Whether `call` has joined the group.
     has_joined: bool,
-    standing: Standing,
+    membership: Membership,
     /// The last call that had joined, until the next one has fenced it. Dropping a call half-closes it, and then its
     /// broker, which may only have been slow, would take the member out of the group.
     abandoned: Option<Call<ConsumeRequest, ConsumeResponse>>,
@@ -42,7 +42,7 @@ pub(super) struct Stream {
 
 /// The consumer's place in its group, according to the last response.
 #[derive(Debug, PartialEq)]
-enum Standing {
+enum Membership {
     New,
     Member,
     Removed,
@@ -67,7 +67,7 @@ impl Stream {
             reconnect_timeout,
             call: None,
             has_joined: false,
-            standing: Standing::New,
+            membership: Membership::New,
             abandoned: None,
             joining_since: None,
             retry_at: Instant::now(),
@@ -106,9 +106,9 @@ impl Stream {
                 self.has_joined = true;
                 self.subscribe.member_id = assigned.member_id;
                 (self.abandoned, self.joining_since) = (None, None);
-                match std::mem::replace(&mut self.standing, Standing::Member) {
-                    Standing::New | Standing::Member => Ok(Received::Joined(assigned.added)),
-                    Standing::Removed => Ok(Received::Rejoined(assigned.added)),
+                match std::mem::replace(&mut self.membership, Membership::Member) {
+                    Membership::New | Membership::Member => Ok(Received::Joined(assigned.added)),
+                    Membership::Removed => Ok(Received::Rejoined(assigned.added)),
                 }
             }
             // The broker keeps trying by itself, but it may be cut off from the partition's leader.
@@ -131,7 +131,7 @@ impl Stream {
     async fn connect(&mut self) -> Result<Received, ClientError> {
         sleep_until(self.retry_at).await;
         let broker = self.client.brokers.best();
-        let is_resuming = self.standing == Standing::Member;
+        let is_resuming = self.membership == Membership::Member;
         let begin = move |broker: Connection, actions| async move {
             let mut request = Request::new(actions);
             if is_resuming {
@@ -152,8 +152,8 @@ impl Stream {
     /// Gives up the call. Returns the error only if another attempt is of no use.
     fn failed(&mut self, broker: &Connection, error: ClientError) -> Result<Received, ClientError> {
         self.abandon();
-        if error.reason() == ErrorReason::UnknownMember && self.standing == Standing::Member {
-            self.standing = Standing::Removed;
+        if error.reason() == ErrorReason::UnknownMember && self.membership == Membership::Member {
+            self.membership = Membership::Removed;
         }
         self.client.brokers.note_failure(broker, &error);
         // A broker that stops asks for a long pause, which another broker does not need.

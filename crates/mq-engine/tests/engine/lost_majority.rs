@@ -331,7 +331,10 @@ fn a_lost_replica_counts_only_as_far_as_its_repair_would_keep_it() {
             _ => {}
         };
         inspect(&disk.fork(), Path::new(""), &mut spoil_first_record).unwrap();
-        assert_eq!(repair::preview(disk, |quorum| quorum.is_partition()).unwrap()[0].next_offset, Offset(0));
+        assert_eq!(
+            repair::preview(disk, mq_types::QuorumId::is_partition).unwrap()[0].next_offset,
+            Offset(0)
+        );
     });
     cluster.cut.remove(&3);
     cluster.pass(5_000);

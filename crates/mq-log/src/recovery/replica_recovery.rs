@@ -163,15 +163,7 @@ pub(crate) fn examine<D: Disk>(
         }
         high_watermark = find_high_watermark(disk, &dir, &state, &segments, end, &tail)?;
     }
-    // An entry of a term proves that the replica has entered the term. If no frame can be read, the log's start gives
-    // the term.
-    let entered = readable_end
-        .as_ref()
-        .map_or(state.start.prev_term, |readable_end| readable_end.term_history.last_term());
-    if entered > state.vote.term {
-        state.vote = Vote { term: entered, voted_for: None };
-    }
-    state.lost_tail_term.take_if(|lost| entered > *lost);
+    enter_last_term(&mut state, readable_end.as_ref());
     if tail.is_cut_short
         || readable_end.as_ref().is_none_or(|readable_end| readable_end.commit > readable_end.last.index)
     {
@@ -209,6 +201,15 @@ pub(crate) fn examine<D: Disk>(
         unchanged_tail_term,
         high_watermark,
     })
+}
+
+/// An entry of a term proves that the replica has entered the term. If no frame can be read, the log's start gives the term.
+fn enter_last_term(state: &mut ReplicaState, readable_end: Option<&ReadableEnd>) {
+    let entered = readable_end.map_or(state.start.prev_term, |end| end.term_history.last_term());
+    if entered > state.vote.term {
+        state.vote = Vote { term: entered, voted_for: None };
+    }
+    state.lost_tail_term.take_if(|lost| entered > *lost);
 }
 
 /// The offset after the last record that is known to be committed.

@@ -5,9 +5,9 @@ mod compaction;
 #[path = "../fixture/mod.rs"]
 mod fixture;
 mod format_1;
+mod offline_tools;
 #[path = "../fixture/old_format.rs"]
 mod old_format;
-mod offline_tools;
 mod operations;
 mod scenario;
 mod states;

@@ -6,6 +6,7 @@ use super::{
 };
 use crate::api::{Error, invalid};
 use crate::pattern::PartialPattern;
+use std::collections::BTreeSet;
 
 /// The tag that stands for the role `admin`.
 pub const ADMINISTRATOR_TAG: &str = "administrator";
@@ -59,6 +60,29 @@ impl HostPermission {
 }
 
 impl Access {
+    /// The virtual hosts in which some user has or had a RabbitMQ permission.
+    pub fn permitted_hosts(&self) -> BTreeSet<&String> {
+        self.users.values().flat_map(|user| user.permissions.keys()).chain(&self.revoked_hosts).collect()
+    }
+
+    /// Stores the restrictions that `before` implied, and that this state would lose. Requires
+    /// [`RABBITMQ_ACCESS`](crate::amqp::RABBITMQ_ACCESS).
+    ///
+    /// A permission also restricts: its user needs one for every virtual host, and Kafka ACLs do not reach the queues of its
+    /// host. Both restrictions must outlast the permission, or a revocation would widen access.
+    pub fn keep_restrictions_of(&mut self, before: &Access) {
+        let remaining = self.permitted_hosts();
+        let revoked = Vec::from_iter(before.permitted_hosts().difference(&remaining).copied().cloned());
+        self.revoked_hosts.extend(revoked);
+
+        for (name, user) in &mut self.users {
+            let is_restricted = user.is_rabbitmq_user();
+            let was_restricted = before.users.get(name).is_some_and(User::is_rabbitmq_user);
+            // The role `admin` opens every host anyway.
+            user.is_from_rabbitmq |= was_restricted && !is_restricted && !user.has_role(ADMIN_ROLE);
+        }
+    }
+
     /// Removes all permissions for a virtual host.
     pub fn forget_host(&mut self, host: &str) {
         for user in self.users.values_mut() {

@@ -24,7 +24,6 @@ mod change;
 mod imported;
 mod kafka;
 mod key;
-mod revocation;
 mod rule;
 mod rule_list;
 mod topic_permission;

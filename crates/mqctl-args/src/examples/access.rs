@@ -91,7 +91,6 @@ Examples:
   mqctl generate certs certs --brokers mq1,mq2,mq3
   mqctl generate certs certs --brokers 4=mq4 --hosts mq.example.org
   mqctl generate certs certs --clients billing --days 90
-  mqctl generate certs certs --rotate-ca start
 
 New brokers are assigned the next ids in order, unless specified as ID=HOST. Start each broker with its own \
 directory: mqd --tls-dir DIR/HOST. To renew the certificates, run the same command again; brokers reload them \
