@@ -59,7 +59,7 @@ class Acl(NamedTuple):
 
 @dataclasses.dataclass
 class Case:
-    """What a seed generates: a user, the cluster's ACLs, and the resources that the user's requests name."""
+    """The output of a seed: a user, the cluster's ACLs, and the resources that the user's requests name."""
 
     user: str
     acls: list[Acl]

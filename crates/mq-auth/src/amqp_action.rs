@@ -5,7 +5,7 @@
 use mq_model::access::Operation;
 use std::fmt;
 
-/// What a client does with a queue or an exchange, over AMQP or the management API.
+/// A client's action on a queue or an exchange, over AMQP or the management API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum AmqpAction {
     /// See it in a list.
@@ -32,7 +32,7 @@ pub enum AmqpAction {
     Send,
 }
 
-/// What an action needs of the user's permission in the virtual host.
+/// The part of the user's permission in the virtual host that an action needs.
 #[derive(Clone, Copy)]
 pub(crate) enum Required {
     NoPattern,
@@ -44,7 +44,7 @@ pub(crate) enum Required {
 }
 
 impl AmqpAction {
-    /// What RabbitMQ requires, and the operation of the rules that apply.
+    /// RabbitMQ's requirement, and the operation of the rules that apply.
     pub(crate) fn row(self) -> (Required, Operation) {
         match self {
             AmqpAction::List => (Required::AnyPatternOrTag, Operation::Describe),
@@ -59,7 +59,7 @@ impl AmqpAction {
         }
     }
 
-    /// What an operation of another protocol amounts to. `None`: RabbitMQ has nothing like it.
+    /// The equivalent of another protocol's operation. `None`: RabbitMQ has nothing like it.
     pub(crate) fn of(operation: Operation, is_queue: bool) -> Option<AmqpAction> {
         match operation {
             Operation::Describe | Operation::DescribeConfigs => Some(AmqpAction::List),
@@ -85,7 +85,7 @@ pub enum Audience<'host> {
     Administrators,
 }
 
-/// What a user outside the audience may not do.
+/// The action that is denied to a user outside the audience.
 impl fmt::Display for Audience<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (tag, host) = match *self {

@@ -16,7 +16,7 @@ pub struct Permission<'name> {
     /// The queue or exchange whose topic `name` is.
     pub(crate) amqp: Option<&'name AmqpName<'name>>,
     pub(crate) need: Need,
-    /// What RabbitMQ's permissions are asked for. `None`: only rules apply.
+    /// The action that RabbitMQ's permissions must allow. `None`: only rules apply.
     pub(crate) action: Option<(AmqpAction, &'name AmqpName<'name>)>,
 }
 

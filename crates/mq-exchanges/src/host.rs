@@ -240,7 +240,7 @@ impl VirtualHost {
         Err(refusal)
     }
 
-    /// What to ask the controller for.
+    /// The request to the controller.
     fn plan(&self, name: &str, declared: &QueueDeclaration) -> Result<Declare, Refusal> {
         self.authorize(AmqpAction::Create, "queue", name)?;
         let planned = arguments::plan(declared, &self.named("queue", name))?;

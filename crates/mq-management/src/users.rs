@@ -24,7 +24,7 @@ pub(crate) enum NewPassword {
     Placeholder(String),
 }
 
-/// What responses have instead of a hash, so that writing a user back keeps its password.
+/// The placeholder for a hash in responses, so that writing a user back keeps its password.
 ///
 /// RabbitMQ could not use SCRAM's keys, and an imported hash is quick to guess. The fingerprint distinguishes namesakes
 /// in different clusters. It covers only the salts, which SCRAM discloses anyway.

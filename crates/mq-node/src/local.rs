@@ -111,7 +111,7 @@ impl Local {
         BrokerReport { views: views.collect(), findings: findings.unwrap_or_default() }
     }
 
-    /// What this broker's process uses, and its limits.
+    /// The resource usage of this broker's process, and its limits.
     pub fn resources(&self) -> response::Resources {
         let Replicas { metrics, memory, .. } = &*self.replicas;
         let platform = mq_platform::platform();

@@ -2,7 +2,7 @@
 
 use crate::address_list::AddressLists;
 
-/// What the HTTP library reads if a client's bytes arrive in pieces of this size.
+/// The HTTP library's input if a client's bytes arrive in pieces of this size.
 pub fn shorten_address_lists(sent: &[u8], piece_bytes: usize) -> Vec<u8> {
     let mut bytes = sent.to_vec();
     let mut lists = AddressLists::START;

@@ -25,7 +25,7 @@ pub(super) struct Object {
     pub(super) name: String,
 }
 
-/// What a grant applies to.
+/// The target of a grant.
 #[derive(Clone, Debug)]
 pub(super) enum Scope {
     /// An ACL for a topic. One that spells out the checksum of a queue is deliberate, and applies to that queue.

@@ -1,4 +1,4 @@
-//! What `mqctl generate certs` keeps when it replaces certificates or their CA.
+//! The settings that `mqctl generate certs` keeps when it replaces certificates or their CA.
 
 use super::assert_has;
 use mq_tests::process::scratch;

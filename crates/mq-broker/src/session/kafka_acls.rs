@@ -17,7 +17,7 @@ use std::sync::Arc;
 pub struct KafkaAcls<'a>(Permissions<'a>);
 
 impl<'a> Permissions<'a> {
-    /// What Kafka's requests may do and see.
+    /// The permissions of Kafka's requests.
     pub fn kafka(self) -> KafkaAcls<'a> {
         KafkaAcls(self)
     }

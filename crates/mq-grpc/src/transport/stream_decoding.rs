@@ -34,7 +34,7 @@ struct Reading {
     progress: Progress,
 }
 
-/// What the present decoder has read.
+/// The input that the present decoder has read.
 #[derive(Default)]
 struct Progress {
     read_bytes: usize,

@@ -1,4 +1,4 @@
-//! What a rule means according to its origin, and patterns that match forbidden topics. tests/originals/acls.py compares
+//! The meaning of a rule by its origin, and patterns that match forbidden topics. tests/originals/acls.py compares
 //! every request with Kafka.
 
 use crate::access::{all_acls, describe_configs};

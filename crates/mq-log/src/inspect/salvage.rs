@@ -21,7 +21,7 @@ use std::path::{Path, PathBuf};
 
 const READ_AHEAD_BYTES: usize = 1 << 20;
 
-/// What is left of a log, in the order of its offsets.
+/// The remains of a log, in the order of its offsets.
 #[derive(Debug)]
 pub enum Salvaged {
     /// A batch, which need not have been committed.

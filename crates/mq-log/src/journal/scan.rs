@@ -11,7 +11,7 @@ use crate::format::frame::read_u32;
 use mq_types::planted;
 use std::collections::BTreeMap;
 
-/// What other files say about a journal.
+/// The extent of a journal according to other files.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Expected {
     /// All blocks below this page were synced.

@@ -58,7 +58,7 @@ pub(crate) struct Recorded {
     pub(crate) journal_loss: JournalLoss,
 }
 
-/// What a damaged journal may have cost a log.
+/// The frames that a damaged journal may have cost a log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum JournalLoss {
     #[default]

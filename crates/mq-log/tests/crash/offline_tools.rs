@@ -1,4 +1,4 @@
-//! What the offline tools say after a crash, which by itself never loses anything.
+//! The reports of the offline tools after a crash, which by itself never loses anything.
 
 use crate::fixture::*;
 use crate::scenario::{run_appends_until, run_journal_until, run_until, run_whole};

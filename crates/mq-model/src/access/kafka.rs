@@ -1,4 +1,4 @@
-//! What Kafka's ACLs and quotas add to the model.
+//! The parts of the model that Kafka's ACLs and quotas need.
 //!
 //! Kafka has no list of users, so an ACL or a quota may name any principal. In mq, rules and quotas belong to users, and
 //! deleting a user revokes its certificates. An unknown principal therefore gets a *placeholder*: a user without

@@ -61,7 +61,7 @@ impl RuleList {
     }
 }
 
-/// What tells the rules of one subject apart for clients, in the order by which rules are sorted.
+/// The fields that tell one subject's rules apart for clients, in the order by which rules are sorted.
 fn identity(rule: &Rule) -> (&Resource, i32, bool, &str) {
     (&rule.resource, rule.operation, rule.deny, &rule.host)
 }

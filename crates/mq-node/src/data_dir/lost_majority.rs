@@ -175,7 +175,7 @@ fn check_is_described(own: &Survivor, survivors: &[Survivor]) -> Result<(), Reco
     if survivors.iter().any(is_own) { Ok(()) } else { Err(RecoverError::NotDescribed(own.broker)) }
 }
 
-/// What the plan changes in a replica besides its members.
+/// The plan's changes to a replica besides its members.
 fn settle(found: &RecoveredReplica, plan: &RecoveryPlan) -> Option<ReplicaWrite> {
     let write = ReplicaWrite::new(found.quorum, found.replica);
     if plan.to_quarantine.contains(&found.replica) {

@@ -1,4 +1,4 @@
-//! What the writer does when the disk is full, and at each cluster level.
+//! The writer's behaviour when the disk is full, and at each cluster level.
 
 use super::ShardWriter;
 use crate::DiskReserve;

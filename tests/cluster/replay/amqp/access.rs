@@ -18,9 +18,9 @@ const CHANNEL: u16 = 1;
 pub(in crate::replay) struct Session {
     amqp: SocketAddr,
     http: SocketAddr,
-    /// What `@` stands for.
+    /// The replacement for `@`.
     number: String,
-    /// What `$own` stands for.
+    /// The replacement for `$own`.
     own_queue: String,
     /// The user's connections, by virtual host.
     connections: HashMap<String, Connection>,
