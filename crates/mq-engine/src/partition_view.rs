@@ -74,6 +74,20 @@ pub struct LogEnd {
     pub next_offset: Offset,
 }
 
+impl PartitionView {
+    /// Whether this replica would hold an election among exactly the voters of `leader_view`. A membership change takes effect on
+    /// each replica when that replica applies it. Until then, the replica depends on the old voters.
+    #[must_use]
+    pub fn has_adopted_voters_of(&self, leader_view: &PartitionView) -> bool {
+        self.voters().eq(leader_view.voters()) && !self.members.iter().any(|member| member.incoming)
+    }
+
+    /// The members that vote, in the order of their ids.
+    pub fn voters(&self) -> impl Iterator<Item = ReplicaId> {
+        self.members.iter().filter(|member| member.voter).map(|member| member.replica)
+    }
+}
+
 /// A member of a quorum. Only the leader knows how far it has come: other views say `false`, 0 and `None` about that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemberView {
@@ -81,6 +95,8 @@ pub struct MemberView {
     pub replica: ReplicaId,
     /// Whether it votes. Otherwise it is a learner.
     pub voter: bool,
+    /// Whether it votes only in the new half of a joint configuration, where an election also needs a majority of the old half.
+    pub incoming: bool,
     /// Whether it has answered within two election timeouts, and has what was committed ten seconds ago.
     pub in_sync: bool,
     /// How many committed entries it has not acknowledged to this leader.

@@ -87,7 +87,7 @@ impl Survivors {
         }
         let best = longest(&views);
         let voters = match best {
-            Some((view, _)) => Vec::from_iter(view.members.iter().filter(|it| it.voter).map(|it| it.replica)),
+            Some((view, _)) => Vec::from_iter(view.voters()),
             None => Vec::from_iter(assignment.ids()),
         };
         // A replica that was added empty has no vote until it has a log.

@@ -168,9 +168,10 @@ impl Cluster {
         eventually(async || {
             let views =
                 Vec::from_iter(self.running.values().filter_map(|broker| broker.anonymous().view(quorum)));
-            let members = &views.iter().find(|view| view.serving).ok_or("there is no leader")?.members;
-            let voters = Vec::from_iter(members.iter().filter(|member| member.voter));
-            let runs = |replica| views.iter().any(|view| view.replica == replica && view.caught_up);
+            let leader = views.iter().find(|view| view.serving).ok_or("there is no leader")?;
+            let voters = Vec::from_iter(leader.members.iter().filter(|member| member.voter));
+            let ready = || views.iter().filter(|view| view.caught_up && view.has_adopted_voters_of(leader));
+            let runs = |replica| ready().any(|view| view.replica == replica);
             let are_ready = voters.iter().all(|voter| voter.in_sync && runs(voter.replica));
             require(voters.len() == count && are_ready, format!("the voters are {voters:?}"))
         })

@@ -89,7 +89,8 @@ pub fn start_cluster(count: usize, adjust: &dyn Fn(&mut Options)) -> LocalBoxFut
 
 fn is_in_cluster_of(broker: &Broker, count: usize) -> bool {
     let connected_count = broker.peers().iter().filter(|peer| peer.is_connected).count();
-    let voters_count = |view: PartitionView| view.members.iter().filter(|member| member.voter).count();
+    let voters_count =
+        |view: PartitionView| view.members.iter().filter(|it| it.voter && !it.incoming).count();
     let controller = broker.with_session(Session::local("test")).view(QuorumId::CONTROLLER);
     connected_count + 1 == count && controller.map(voters_count) == Some(count)
 }

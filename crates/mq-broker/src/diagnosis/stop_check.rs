@@ -118,7 +118,7 @@ impl Survey {
                 None => good_count += 1,
             }
         }
-        // While voters are exchanged, the old and the new ones each need a majority, and a view does not tell them apart.
+        // While voters are exchanged, the old and the new ones each need a majority, and a view does not say which ones leave.
         let is_exchanging = state.replicas.iter().any(|replica| replica.is_removing && replica.is_voter);
         let needed = (voters.len() / 2 + 1).max(if is_exchanging { good_count + problems.len() } else { 0 });
         if good_count >= needed {
@@ -144,10 +144,12 @@ impl Survey {
             Some("has a damaged or lost replica")
         } else if self.image.brokers.get(&broker).is_some_and(|info| info.disk_full) {
             Some("has a full disk")
-        } else if replica.is_in_sync && (follows || state.leader == Some(broker)) {
-            None
-        } else {
+        } else if !(replica.is_in_sync && (follows || state.leader == Some(broker))) {
             Some("has yet to catch up")
+        } else if state.leader_view.is_some_and(|leader_view| !view.has_adopted_voters_of(leader_view)) {
+            Some("has yet to complete a change of the voters")
+        } else {
+            None
         }
     }
 }

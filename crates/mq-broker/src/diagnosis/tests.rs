@@ -40,8 +40,14 @@ fn cluster(brokers: u32, partitions: u32) -> Survey {
         charged_to: String::new(),
         queues: Default::default(),
     };
-    let member =
-        |replica| MemberView { replica, voter: true, in_sync: true, lag_entries: 0, behind_since_ms: None };
+    let member = |replica| MemberView {
+        replica,
+        voter: true,
+        incoming: false,
+        in_sync: true,
+        lag_entries: 0,
+        behind_since_ms: None,
+    };
     let report = |broker| {
         let members = assignment.ids().map(member).collect();
         let view = PartitionView {
@@ -80,7 +86,14 @@ impl Survey {
 
     fn lags(&mut self, broker: u32, voter: bool) {
         let replica = replica_on(broker);
-        let behind = MemberView { replica, voter, in_sync: false, lag_entries: 7, behind_since_ms: Some(50) };
+        let behind = MemberView {
+            replica,
+            voter,
+            incoming: false,
+            in_sync: false,
+            lag_entries: 7,
+            behind_since_ms: Some(50),
+        };
         self.change_views(1, |view| Arc::make_mut(&mut view.members)[broker as usize - 1] = behind);
     }
 

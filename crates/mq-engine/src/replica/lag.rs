@@ -114,11 +114,13 @@ impl Lag {
         }
         self.followers.retain(|follower| member.peer(follower.replica).is_some());
         self.scratch.clear();
+        let old_voters = &membership.voters_outgoing;
         for replica in all_members(membership) {
             let voter = !membership.learners.contains(&replica);
             let mut view = MemberView {
                 replica,
                 voter,
+                incoming: voter && !old_voters.is_empty() && !old_voters.contains(&replica),
                 in_sync: member.is_leader(),
                 lag_entries: 0,
                 behind_since_ms: None,

@@ -68,6 +68,44 @@ fn a_topic_with_three_replicas_survives_the_loss_of_the_broker_that_created_the_
 }
 
 #[test]
+fn a_sole_voter_is_needed_until_the_new_voters_have_adopted_the_change() {
+    let mut was_needed_among_three_voters = false;
+    for steps_count in 0..100 {
+        let mut cluster = Cluster::of(3);
+        let quorum = cluster.create_topic(1);
+        let first = cluster.leader(quorum);
+        let others = [(first + 1) % 3, (first + 2) % 3];
+        cluster.reassign(&[first, others[0], others[1]].map(|at| at as u32 + 1));
+        let has_three_voters =
+            |cluster: &Cluster| cluster.brokers[first].views[&quorum].voters().count() == 3;
+        let advance = |cluster: &mut Cluster| {
+            cluster.tick();
+            cluster.step();
+        };
+        for _ in 0..200 {
+            if !has_three_voters(&cluster) {
+                advance(&mut cluster);
+            }
+        }
+        (0..steps_count).for_each(|_| advance(&mut cluster));
+        assert!(has_three_voters(&cluster));
+        let view = |at: usize| &cluster.brokers[at].views[&quorum];
+        let is_adopted = others.iter().all(|at| view(*at).has_adopted_voters_of(view(first)));
+
+        cluster.cut.insert(first);
+        cluster.pass(8_000);
+        let has_leader = others.iter().any(|at| cluster.brokers[*at].views[&quorum].serving);
+        if is_adopted {
+            assert!(has_leader, "no leader after {steps_count} steps");
+            assert!(was_needed_among_three_voters, "the test has missed the joint configuration");
+            return;
+        }
+        was_needed_among_three_voters |= !has_leader;
+    }
+    panic!("the change was never adopted");
+}
+
+#[test]
 fn a_replica_moves_to_another_broker_while_records_are_appended() {
     let mut cluster = Cluster::of(4);
     let quorum = cluster.create_topic(3);

@@ -80,7 +80,7 @@ fn pending(node: &Node) -> Pending {
 /// vote of its predecessor, the next broker that stops takes the majority away.
 fn is_joining(replica: ReplicaId, assignment: &Assignment, view: Option<&PartitionView>) -> bool {
     let mut members = view.iter().flat_map(|view| view.members.iter());
-    let votes = members.any(|member| member.replica == replica && member.voter);
+    let votes = members.any(|member| member.replica == replica && member.voter && !member.incoming);
     let has_predecessor = assignment.removing.iter().any(|old| old.replica.broker() == replica.broker());
     assignment.replicas.len() > 1 && (!votes || has_predecessor)
 }

@@ -44,8 +44,14 @@ fn cluster(brokers: u32, replication_factor: u32) -> Survey {
         charged_to: String::new(),
         queues: Default::default(),
     };
-    let member =
-        |replica| MemberView { replica, voter: true, in_sync: true, lag_entries: 0, behind_since_ms: None };
+    let member = |replica| MemberView {
+        replica,
+        voter: true,
+        incoming: false,
+        in_sync: true,
+        lag_entries: 0,
+        behind_since_ms: None,
+    };
     let report = |broker: u32| {
         let mut report = BrokerReport::default();
         for (quorum, count) in [(QuorumId::CONTROLLER, brokers), (PARTITION, replicas)] {
@@ -72,6 +78,13 @@ fn view_on(survey: &mut Survey, broker: u32) -> &mut PartitionView {
 
 fn member_on(survey: &mut Survey, broker: usize) -> &mut MemberView {
     &mut Arc::make_mut(&mut view_on(survey, 1).members)[broker - 1]
+}
+
+/// Takes a broker's vote away in every replica's view.
+fn make_learner(survey: &mut Survey, broker: usize) {
+    for view in survey.reports.values_mut().filter_map(|report| report.views.get_mut(&PARTITION)) {
+        Arc::make_mut(&mut view.members)[broker - 1].voter = false;
+    }
 }
 
 fn partition_of(survey: &mut Survey) -> &mut PartitionInfo {
@@ -120,7 +133,10 @@ fn only_a_sound_voter_that_has_caught_up_counts() {
     blocks(|it| view_on(it, 3).caught_up = false, "broker 3 has yet to catch up");
     blocks(|it| view_on(it, 3).leader = None, "broker 3 has yet to catch up");
     blocks(|it| view_on(it, 3).health = ReplicaHealth::Damaged, "broker 3 has a damaged or lost replica");
-    blocks(|it| member_on(it, 3).voter = false, "replicas are still being added or moved");
+    blocks(|it| make_learner(it, 3), "replicas are still being added or moved");
+    let unapplied = "broker 3 has yet to complete a change of the voters";
+    blocks(|it| Arc::make_mut(&mut view_on(it, 3).members)[2].voter = false, unapplied);
+    blocks(|it| Arc::make_mut(&mut view_on(it, 3).members)[2].incoming = true, unapplied);
     blocks(|it| view_on(it, 1).serving = false, "no leader reports which replicas are in sync");
     blocks(
         |it| Arc::make_mut(&mut it.image).brokers.get_mut(&BrokerId(3)).unwrap().disk_full = true,

@@ -68,12 +68,8 @@ fn encode_view(view: &PartitionView) -> response::View {
         ReplicaHealth::Lost(LostReason::BadSnapshot) => response::Health::LostBadSnapshot,
         ReplicaHealth::Lost(LostReason::UnknownState) => response::Health::LostUnknownState,
     };
-    let member = |&MemberView { replica, voter, in_sync, lag_entries, behind_since_ms }| response::Member {
-        replica: replica.0,
-        voter,
-        in_sync,
-        lag_entries,
-        behind_since_ms,
+    let member = |&MemberView { replica, voter, incoming, in_sync, lag_entries, behind_since_ms }| {
+        response::Member { replica: replica.0, voter, incoming, in_sync, lag_entries, behind_since_ms }
     };
     response::View {
         replica: view.replica.0,
@@ -108,12 +104,8 @@ fn decode_view(view: &response::View) -> Option<PartitionView> {
         response::Health::LostUnknownState => ReplicaHealth::Lost(LostReason::UnknownState),
         response::Health::Unspecified => return None,
     };
-    let member = |&response::Member { replica, voter, in_sync, lag_entries, behind_since_ms }| MemberView {
-        replica: ReplicaId(replica),
-        voter,
-        in_sync,
-        lag_entries,
-        behind_since_ms,
+    let member = |&response::Member { replica, voter, incoming, in_sync, lag_entries, behind_since_ms }| {
+        MemberView { replica: ReplicaId(replica), voter, incoming, in_sync, lag_entries, behind_since_ms }
     };
     let Bounds { log_start, high_watermark, last_stable, term } = decode_bounds(view.bounds?);
     Some(PartitionView {

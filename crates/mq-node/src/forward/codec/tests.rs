@@ -13,6 +13,7 @@ fn a_report_arrives_as_it_was_sent() {
     let member = MemberView {
         replica: replica_on(3),
         voter: true,
+        incoming: true,
         in_sync: false,
         lag_entries: 7,
         behind_since_ms: Some(8),
