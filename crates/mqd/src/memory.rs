@@ -33,8 +33,8 @@ fn choose_limit(configured_bytes: u64, detected: Memory) -> MemoryLimit {
         .map_or_else(MemoryLimit::default, |bytes| MemoryLimit::new(bytes.max(MEMORY_BYTES_MIN) as usize))
 }
 
-/// Must be called before threads start. The allocator asks for transparent huge pages, with which each size class of
-/// each thread occupies up to 2 MiB, however little of it is used.
+/// Must be called before threads start. Some systems give transparent huge pages to every process. Each size class of
+/// each thread then occupies up to 2 MiB, however little of it is used.
 pub(crate) fn fit_allocator(limit: MemoryLimit) {
     if limit.is_tight() {
         platform().disable_huge_pages();

@@ -10,8 +10,8 @@ use std::process::Stdio;
 
 /// The time is divided into so many parts, and the last is compared with the one before the middle.
 const PARTS_COUNT: usize = 6;
-/// A broker chooses its allocator settings by its memory limit. Two brokers have the limits of the Compose and Kubernetes files,
-/// and so use no huge pages. The third has none.
+/// A broker chooses its allocator settings by its memory limit. Two brokers have the limits of the Compose and Kubernetes files.
+/// The third has none.
 const MEMORY_LIMITS: [&str; 2] = ["1GiB", "4GiB"];
 /// What is measured, on which brokers, and by how much the highest value may grow in half of the time.
 const MEASURES: [(&str, Range<usize>, u64); 5] = [
