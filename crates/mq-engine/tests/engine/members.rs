@@ -76,19 +76,15 @@ fn a_sole_voter_is_needed_until_the_new_voters_have_adopted_the_change() {
         let first = cluster.leader(quorum);
         let others = [(first + 1) % 3, (first + 2) % 3];
         cluster.reassign(&[first, others[0], others[1]].map(|at| at as u32 + 1));
-        let has_three_voters =
-            |cluster: &Cluster| cluster.brokers[first].views[&quorum].voters().count() == 3;
-        let advance = |cluster: &mut Cluster| {
+        // Learners that catch up at the same time get their votes together, through a joint configuration.
+        let shows_three_voters = (0..300).any(|_| {
+            cluster.settle();
             cluster.tick();
             cluster.step();
-        };
-        for _ in 0..200 {
-            if !has_three_voters(&cluster) {
-                advance(&mut cluster);
-            }
-        }
-        (0..steps_count).for_each(|_| advance(&mut cluster));
-        assert!(has_three_voters(&cluster));
+            cluster.brokers[first].views[&quorum].voters().count() == 3
+        });
+        assert!(shows_three_voters);
+        (0..steps_count).for_each(|_| cluster.step());
         let view = |at: usize| &cluster.brokers[at].views[&quorum];
         let is_adopted = others.iter().all(|at| view(*at).has_adopted_voters_of(view(first)));
 
