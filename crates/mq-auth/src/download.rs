@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 
 /// The largest document, in bytes.
 pub(crate) const DOCUMENT_BYTES_MAX: u64 = 1 << 20;
-/// How long one document may take, with its redirects.
-const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long one document may take, with its redirects and DNS lookups. A dead name server adds 5 s to each lookup.
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(12);
 const REDIRECTS_MAX_COUNT: usize = 5;
 /// The first of these variables that names an HTTP proxy counts, whatever the scheme of the URL.
 const PROXY_VARIABLES: [&str; 6] =

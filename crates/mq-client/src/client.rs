@@ -6,7 +6,7 @@
 
 use std::{any::Any, sync::Arc, time::Duration};
 
-use futures::{FutureExt, TryFutureExt, future::BoxFuture};
+use futures::{FutureExt, StreamExt, TryFutureExt, future::BoxFuture, stream::FuturesUnordered};
 use mq_proto::v1::ItemError;
 use mq_types::Backoff;
 use tokio::time::{Instant, timeout_at};
@@ -94,13 +94,16 @@ impl Client {
             return Ok(client);
         }
         // A broker that is starting accepts connections, and answers them when it is ready. Calls can wait for that.
+        // The endpoints are tried together, because slow DNS lookups would add up.
+        let mut connecting = FuturesUnordered::from_iter(given.iter().map(Connection::connect_again));
         let mut attempts = Vec::new();
-        for connection in &given {
-            match connection.connect_again().await {
+        while let Some(connected) = connecting.next().await {
+            match connected {
                 Ok(_) => return Ok(client),
                 Err(attempt) => attempts.push(attempt),
             }
         }
+        attempts.sort_by_key(|attempt| given.iter().position(|given| given.endpoint() == attempt.endpoint));
         Err(ClientError::Unreachable { attempts })
     }
 

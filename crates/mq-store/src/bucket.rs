@@ -22,7 +22,8 @@ use std::time::Duration;
 
 /// How long one request may take, such as that for a page of a list. Large uploads have only the limit of the [`Link`].
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Includes the DNS lookup, to which each dead name server adds 5 s.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(12);
 const LARGE_BYTES_MIN: u64 = 1 << 20;
 
 /// Callers try again by themselves, and operators should soon hear what fails.
@@ -200,6 +201,7 @@ fn clients(url: &Url, access: &Access) -> Result<(ClientOptions, reqwest::Client
     let skips_system = access.ca_file.is_some() || (is_plain && !access.uses_machine_credentials);
     let mut options = ClientOptions::new()
         .with_timeout(REQUEST_TIMEOUT)
+        .with_connect_timeout(CONNECT_TIMEOUT)
         .with_allow_http(is_plain)
         .with_no_system_certificates(skips_system);
     let mut uploads =

@@ -16,7 +16,8 @@ pub(crate) const LOCAL_HINT: &str =
     "`mqctl --local DATA_DIR cluster health` on its machine shows which are missing";
 /// What `/readyz` begins with if the broker waits for others.
 const WAITING: &str = "the broker is starting: it waits for ";
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Includes the DNS lookup, to which each dead name server adds 5 s.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(12);
 const RESPONSE_BYTES_MAX: u64 = 4 << 10;
 
 /// Returns once the client's broker says that it waits for other brokers: its endpoint, and its words. A client with TLS

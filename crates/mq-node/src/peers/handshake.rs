@@ -18,13 +18,14 @@ impl Peers {
         purpose: Purpose,
         to: Option<BrokerId>,
     ) -> Result<(Hello, Connection), PeerError> {
+        let addresses = self.resolver.resolve(endpoint).await?;
         let greeting = wire::Greeting {
             hello: Some(self.introduction()),
             purpose: purpose.into(),
             to: to.map_or(0, |to| to.0),
         };
         let (answer, connection, certified): (wire::Answer, _, _) = in_time(self.silence_max, async {
-            let (mut connection, certified) = self.connect(endpoint).await?;
+            let (mut connection, certified) = self.connect(&addresses).await?;
             connection.writer.write(&Frame::new(greeting).encode()).await?;
             Ok((connection.reader.read(HANDSHAKE_BYTES_MAX).await?.head, connection, certified))
         })

@@ -8,7 +8,7 @@ use mq_tls::{Stream, Tls};
 use mq_types::{BrokerId, Levels};
 use std::io;
 use std::time::Duration;
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, lookup_host};
 
 /// How long an endpoint has to accept the connection, and then again to say who it is.
 const ANSWER_WAIT: Duration = Duration::from_secs(2);
@@ -22,7 +22,10 @@ pub(crate) async fn inquire(inquiry: &Inquiry, own: BrokerId, tls: Option<&Tls>)
 }
 
 async fn call(endpoint: &str, own: BrokerId, tls: Option<&Tls>) -> Heard {
-    let Ok(socket) = in_time(ANSWER_WAIT, async { Ok(TcpStream::connect(endpoint).await?) }).await else {
+    // Only the system's own timeout limits the lookup. Otherwise a slow name server would make a running broker look absent.
+    let Ok(addresses) = lookup_host(endpoint).await.map(Vec::from_iter) else { return Heard::Nobody };
+    let Ok(socket) = in_time(ANSWER_WAIT, async { Ok(TcpStream::connect(&addresses[..]).await?) }).await
+    else {
         return Heard::Nobody;
     };
     match in_time(ANSWER_WAIT, greet(socket, own, tls)).await {

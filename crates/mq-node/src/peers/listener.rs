@@ -4,6 +4,7 @@ use super::Peers;
 use super::complaints::Complaints;
 use super::connection::{Connection, PeerError, in_time};
 use super::link::Link;
+use super::resolver::REFRESH_WAIT;
 use super::tasks::Tasks;
 use crate::acceptor::Acceptor;
 use crate::forward;
@@ -29,6 +30,8 @@ const REFUSAL_BYTES_MAX: usize = 1_024;
 /// How long a peer whose connections have ended may take to show that it still runs. If it is wrongly taken for dead,
 /// pre-votes fail and nothing changes.
 const PROBE_WAIT: Duration = Duration::from_millis(100);
+const _: () =
+    assert!(2 * REFRESH_WAIT.as_millis() <= PROBE_WAIT.as_millis(), "slow DNS leaves time for a probe");
 
 /// The connections that one process has opened to this broker. They end with the control connection.
 pub(super) struct Inbound {
@@ -182,7 +185,7 @@ async fn receive(
 async fn deliver(peers: &Peers, lane: Lane, messages: Vec<PeerMessage>) {
     let mut by_shard: Vec<Vec<PeerMessage>> = vec![Vec::new(); peers.inboxes.len()];
     for message in messages {
-        let receivers = &mut by_shard[message.shards(peers.inboxes.shard_count())];
+        let receivers = &mut by_shard[message.shards(peers.inboxes.rule(), peers.inboxes.shard_count())];
         for (copy, receiver) in std::iter::repeat_n(message, receivers.len()).zip(receivers) {
             receiver.push(copy);
         }

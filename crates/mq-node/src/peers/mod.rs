@@ -12,6 +12,7 @@ mod identity;
 mod inquiry;
 mod link;
 mod listener;
+mod resolver;
 mod sender;
 mod tasks;
 mod tls;
@@ -33,6 +34,7 @@ use mq_engine::{Input, PeerMessage, Recipient};
 use mq_peer::{BROKERS_MAX, Callers, Contact, Contacts, wire};
 use mq_types::{BrokerId, QuorumId};
 use parking_lot::Mutex;
+use resolver::Resolver;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -51,6 +53,7 @@ pub struct Peers {
     pub(crate) identity: Identity,
     security: Arc<Security>,
     links: Mutex<BTreeMap<BrokerId, Arc<Link>>>,
+    resolver: Resolver,
     inboxes: Inboxes,
     images: Arc<Images>,
     /// How long a peer may take for a handshake or be silent on a control connection.
@@ -92,6 +95,7 @@ impl Peers {
             identity,
             security,
             links: Mutex::default(),
+            resolver: Resolver::system(),
             inboxes,
             images,
             silence_max: Duration::from_millis(mq_peer::silence_ms_max(election_timeout_ms)),
@@ -215,7 +219,7 @@ impl Peers {
         // All at once: there may be tens of thousands, and each would wake its shard for a turn.
         let mut by_shard = BTreeMap::<_, Vec<_>>::new();
         for quorum in quorums {
-            let shard = usize::from(quorum.shard(self.inboxes.shard_count()).0);
+            let shard = self.inboxes.shard_of(quorum);
             by_shard.entry(shard).or_default().push(Input::Unreachable { quorum, broker });
         }
         by_shard.into_iter().for_each(|(shard, inputs)| self.inboxes[shard].push(inputs));

@@ -6,6 +6,7 @@ use mq_model::access::Mode;
 use mq_peer::Hello;
 use mq_tls::{Accepted, Port, Stream, Trust};
 use std::io;
+use std::net::SocketAddr;
 use tokio::net::TcpStream;
 
 /// The broker id in the certificate of the other side; `None`: the connection has no TLS.
@@ -25,15 +26,18 @@ impl Certified {
 }
 
 impl Peers {
-    pub(super) async fn connect(&self, endpoint: &str) -> Result<(Connection, Certified), PeerError> {
-        let socket = TcpStream::connect(endpoint).await?;
+    pub(super) async fn connect(
+        &self,
+        addresses: &[SocketAddr],
+    ) -> Result<(Connection, Certified), PeerError> {
+        let socket = TcpStream::connect(addresses).await?;
         let Some(tls) = &self.security.tls else { return self.certify(Stream::Left(socket), None) };
         let trust = tls.trust();
         match tls.connect_to_peer(socket).await {
             Ok(stream) => self.certify(stream, Some(trust)),
             // A broker without TLS just closes the connection. A wrong certificate must show before TLS is required.
             Err(error) if tls.allows_plaintext() && error.kind() != io::ErrorKind::InvalidData => {
-                self.certify(Stream::Left(TcpStream::connect(endpoint).await?), None)
+                self.certify(Stream::Left(TcpStream::connect(addresses).await?), None)
             }
             Err(error) => Err(PeerError::Tls(error)),
         }

@@ -7,7 +7,7 @@ use mq_kafka_wire::{Request, api_versions, fetch, read_response, write_request};
 use mq_tls::Stream;
 use tokio::{
     io::{self, AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
+    net::{TcpStream, lookup_host},
     time::{Instant, timeout},
 };
 
@@ -32,8 +32,10 @@ pub(super) struct Connection {
 impl Connection {
     /// Connects, asks the broker for its versions, and logs in.
     pub(super) async fn open(address: &str, security: &Security) -> Result<Connection, KafkaError> {
+        // One dead name server would use up the time for connecting.
+        let resolved = Vec::from_iter(within(REQUEST_TIMEOUT, address, lookup_host(address)).await?);
         let connecting = async {
-            let socket = TcpStream::connect(address).await?;
+            let socket = TcpStream::connect(&resolved[..]).await?;
             let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
             match &security.tls {
                 Some(tls) => tls.connect(host, socket).await,
