@@ -1,7 +1,9 @@
 //! The health check: the problems of this broker, and what to do about each.
 //!
-//! Nothing here asks another broker or repairs anything. `diagnosis` in `mq-broker` has the problems of the whole cluster.
+//! No check asks another broker or repairs anything. `diagnosis` in `mq-broker` has the problems of the whole cluster.
 
+mod backlog;
+pub(crate) mod catch_up;
 pub(crate) mod condition;
 mod damaged_replica;
 pub(crate) mod finding;
@@ -71,6 +73,7 @@ pub fn of_broker(node: &Node) -> Vec<Finding> {
         .into_iter()
         .flatten();
     own.chain(check_file_system(node))
+        .chain(catch_up::finding(node))
         .chain(node.security.findings(broker))
         .chain(crate::archive::findings(node))
         .chain(peers.filter_map(|peer| check_peer(broker, peer)))

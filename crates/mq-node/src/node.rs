@@ -36,6 +36,8 @@ pub struct Node {
     pub unsent_records: UnsentRecords,
     /// Cancelled when the replicas have caught up after the start.
     pub caught_up: CancellationToken,
+    /// How far the replicas that are behind have come, in words for an operator.
+    pub(crate) catch_up_progress: parking_lot::Mutex<Option<String>>,
     pub(crate) condition: watch::Sender<Condition>,
     /// Whether the data directory is on tmpfs or ramfs.
     pub(crate) is_data_in_memory: bool,

@@ -35,6 +35,8 @@ pub struct Options {
     /// How fast followers catch up while producers write, in bytes per second on top of what these write. Default
     /// 32 MiB.
     pub catch_up_bytes_per_second: u64,
+    /// Whether followers catch up faster than that while producers are not slowed down. Default true.
+    pub catch_up_adaptive: bool,
     /// How long a leader must be silent before a follower campaigns, in ms. Default, and the least: 1.5 s.
     pub election_timeout_ms: u64,
     /// The broker's rack, or empty.
@@ -153,6 +155,7 @@ impl Options {
             peer_endpoint: String::new(),
             seeds: Vec::new(),
             catch_up_bytes_per_second: 32 << 20,
+            catch_up_adaptive: true,
             election_timeout_ms: mq_engine::ELECTION_TIMEOUT_MS,
             rack: String::new(),
             version: env!("CARGO_PKG_VERSION").to_owned(),

@@ -8,7 +8,7 @@ use crate::data_dir::{DataDir, Meta};
 use crate::forward::{Forwarding, Router};
 use crate::health;
 use crate::health::StartProgress;
-use crate::health::{condition, readiness};
+use crate::health::{catch_up, condition, readiness};
 use crate::local::{Local, Services};
 use crate::memory::{MemoryLimit, MemoryPool, Purpose};
 use crate::metrics::Metrics;
@@ -37,7 +37,7 @@ use mq_engine::{ClockNote, Engine};
 use mq_log::{OpenedShard, OsDisk, PersistError};
 use mq_model::image::{BrokerInfo, Image};
 use mq_peer::{Hello, Roster};
-use mq_types::{Levels, QuorumId, ShardId};
+use mq_types::{Levels, QuorumId, ShardId, ShardRule};
 use prometheus_client::collector::Collector;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -57,12 +57,18 @@ const ALL_SEEDS_WAIT: Duration = Duration::from_secs(2);
 const LOOKAHEAD_RECORDS_MAX: usize = 4_096;
 const LIMIT_PER_LOOKAHEAD_RECORD_BYTES: usize = 512 << 10;
 
+/// Enough threads to sync all the files of a round at once. Each has a stack and a heap, so a small broker allows fewer.
+const SYNC_THREADS_MAX_COUNT: usize = 64;
+const LIMIT_PER_SYNC_THREAD_BYTES: usize = 16 << 20;
+
 /// The opened data directory, with everything that recovery has found in it.
 struct OpenedStorage {
     data_dir: Arc<DataDir>,
     roster: Roster,
     disk: OsDisk,
     shards: Vec<OpenedShard<OsDisk>>,
+    /// The rule by which recovery has divided the replicas; `None` if there are none, so that any rule fits.
+    shard_rule: Option<ShardRule>,
     space: Space,
     clock: Clock,
 }
@@ -109,6 +115,7 @@ impl Starting {
         let topics = image.topics.values().filter(|topic| topic.deleted_at_ms.is_none());
         node.wait_for_leaders(&topics.cloned().collect::<Vec<_>>()).await;
         readiness::watch(node);
+        tokio::spawn(catch_up::run(Arc::downgrade(node)));
         tokio::spawn(condition::run(Arc::downgrade(node)));
         for finding in [health::check_open_files(node), health::check_file_system(node)].iter().flatten() {
             tracing::warn!("{}", finding.message);
@@ -172,8 +179,10 @@ fn open_storage(options: &Options) -> Result<OpenedStorage, StartError> {
     let data_dir = DataDir::open(&options.data_dir, &Meta::fresh(options.broker_id))?;
     let roster = data_dir.read_roster()?;
     let disk = OsDisk::with_open_files_max(data_dir.path(), options.limits.log_files_open_max)
-        .allow_syncfs(options.syncfs);
+        .allow_syncfs(options.syncfs)
+        .with_sync_threads(options.limits.memory.fit(SYNC_THREADS_MAX_COUNT, LIMIT_PER_SYNC_THREAD_BYTES));
     let log = mq_log::Options {
+        shard_rule: ShardRule::at(roster.cluster_level.unwrap_or_default()),
         segment_size_bytes_max: options.segment_size_bytes_max,
         preallocate_step_bytes: options.preallocate_step_bytes,
         // Rounded up, because 0 has another meaning.
@@ -189,8 +198,9 @@ fn open_storage(options: &Options) -> Result<OpenedStorage, StartError> {
         .map_err(|error| StartError::Space { path: data_dir.path().to_owned(), error })?;
     let shards = data_dir.open_logs(&disk, &log, &space)?;
     assert_eq!(shards.len(), usize::from(options.shards), "a store for every shard");
+    let shard_rule = shards.iter().any(|shard| !shard.recovered.is_empty()).then_some(log.shard_rule);
     let clock = data_dir.open_clock(options.clock_pause_ms)?;
-    Ok(OpenedStorage { data_dir: Arc::new(data_dir), roster, disk, shards, space, clock })
+    Ok(OpenedStorage { data_dir: Arc::new(data_dir), roster, disk, shards, shard_rule, space, clock })
 }
 
 /// Puts a broker together. Its engines start only when it has a cluster, and no peer has objected.
@@ -203,7 +213,7 @@ async fn assemble(
     collectors: Collectors<'_>,
 ) -> Result<Arc<Node>, StartError> {
     let identity = identity(options, &opened);
-    let OpenedStorage { data_dir, disk, shards, space, clock, .. } = opened;
+    let OpenedStorage { data_dir, disk, shards, shard_rule, space, clock, .. } = opened;
     let limits = options.limits;
     let memory = MemoryPool::new(limits.memory);
     let (views, images) = (Arc::<Views>::default(), Arc::<Images>::default());
@@ -228,6 +238,7 @@ async fn assemble(
     progress.set_recovered(&peers, &images, &views);
     let metrics = metrics(collectors(&views, &images), &peers, &security, &stores, &views, &memory);
     let meta = peers.find_cluster(&data_dir).await?;
+    inboxes.set_rule(shard_rule.unwrap_or(ShardRule::at(peers.identity.cluster_level())));
     let replicas = Replicas {
         broker: meta.broker_id,
         limits,
@@ -250,6 +261,7 @@ async fn assemble(
         forwarding,
         unsent_records: UnsentRecords::new(&memory, limits.decompressed_bytes_max),
         caught_up: CancellationToken::new(),
+        catch_up_progress: Default::default(),
         condition: Default::default(),
         is_data_in_memory: disk.is_in_memory(),
         scans: Arc::new(ScanReader::new(Arc::clone(&router))),
@@ -311,7 +323,7 @@ fn start_threads(
             Ok(())
         })?,
     ];
-    let read_pacer = Arc::new(ReadPacer::new(options.catch_up_bytes_per_second));
+    let read_pacer = Arc::new(ReadPacer::new(options.catch_up_bytes_per_second, options.catch_up_adaptive));
     // All engines get the note of the broker's last run, which the first one may replace.
     let (started_at, clock_note) = (Instant::now(), node.clock.note());
     let tails = node.memory.cache_parts(options.tail_bytes_max as usize, shards.len());
@@ -365,6 +377,7 @@ fn engine_options(options: &Options, node: &Node, clock: ClockNote, shard: Shard
         directory: meta.directory_id,
         shard,
         shards: options.shards,
+        shard_rule: node.inboxes.rule(),
         seed: rand::random(),
         election_timeout_ms: options.election_timeout_ms,
         info: BrokerInfo {
@@ -378,7 +391,7 @@ fn engine_options(options: &Options, node: &Node, clock: ClockNote, shard: Shard
             levels: Levels::SUPPORTED,
             disk_full: false,
         },
-        new_cluster_level: node.peers.identity.hello().cluster_level.unwrap_or_default(),
+        new_cluster_level: node.peers.identity.cluster_level(),
         new_cluster_id: (!meta.cluster_created).then(|| meta.cluster_id.clone()),
         controller: options.controller,
         retention_interval_ms: options.retention_interval_ms,

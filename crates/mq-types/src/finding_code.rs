@@ -70,6 +70,9 @@ codes! {
     /// The broker is running but not yet serving clients. The message says what it is waiting for, usually a majority of
     /// the brokers. To list the missing brokers, run `mqctl --local DATA_DIR cluster health` on its machine.
     BrokerStarting = "BROKER_STARTING";
+    /// The broker is copying records from the leaders after a restart, a disk replacement or a reassignment. The message
+    /// gives the progress and the estimated remaining time.
+    CatchingUp = "CATCHING_UP";
     /// One of the broker's TLS certificates has expired or expires soon. Replace the file; no restart is needed.
     CertificateExpires = "CERTIFICATE_EXPIRES";
     /// The broker advertises a host that its TLS certificate does not cover, so clients that connect to that host reject

@@ -201,6 +201,7 @@ fn broker_options(
         peer_endpoint: advertised(&config.peer.advertise, peer_address),
         seeds: config.peer.seeds.clone(),
         catch_up_bytes_per_second: config.peer.catch_up_bytes_per_second,
+        catch_up_adaptive: config.peer.catch_up_adaptive,
         election_timeout_ms: whole_ms(config.peer.election_timeout),
         rack: config.broker.rack.clone(),
         version: env!("CARGO_PKG_VERSION").to_owned(),

@@ -1,6 +1,7 @@
 //! The threads that run the engines. Requests wait in an `inbox`, a `shard` gives them to its engine in one turn, and its
 //! `writer` makes the turn's writes durable.
 
+mod catch_up_rate;
 pub(crate) mod checkpoints;
 pub(crate) mod events;
 pub(crate) mod inbox;

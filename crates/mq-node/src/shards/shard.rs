@@ -280,7 +280,7 @@ impl Shard {
                 size_bytes,
                 commit_took,
             );
-            self.read_pacer.count_produced(size_bytes);
+            self.read_pacer.count_produced(size_bytes, commit_took);
             if produced.durability == api::Durability::None {
                 self.pending.unwritten.push(pending.permits);
             }

@@ -95,6 +95,10 @@ pub(crate) fn load(
             of_image.clone_from(&loaded.config);
         }
     }
+    // A configured throttle may protect something that producers' latency does not show, such as a metered link.
+    if loaded.is_set("peer.catch_up_bytes_per_second") && !loaded.is_set("peer.catch_up_adaptive") {
+        loaded.config.peer.catch_up_adaptive = false;
+    }
     if problems.is_empty() {
         loaded.check(&mut problems);
         loaded.check_needs(&mut problems);

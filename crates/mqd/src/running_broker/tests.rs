@@ -27,6 +27,7 @@ const PASSED_ON: &[(&str, &str)] = &[
     ("peer.advertise", "mq.example.org:9651"),
     ("peer.seeds", "a:1,b:1"),
     ("peer.catch_up_bytes_per_second", "1MiB"),
+    ("peer.catch_up_adaptive", "false"),
     ("peer.election_timeout", "5s"),
     ("http.allowed_origins", "https://app.example.org"),
     ("http.hosts", "mq.example.org"),
@@ -142,6 +143,7 @@ async fn handed_over(config: &Config) -> String {
         peer_endpoint,
         seeds,
         catch_up_bytes_per_second,
+        catch_up_adaptive,
         election_timeout_ms,
         rack,
         version,
@@ -178,7 +180,8 @@ async fn handed_over(config: &Config) -> String {
         rack,
         version,
     );
-    let sizes = (catch_up_bytes_per_second, segment_size_bytes_max, preallocate_step_bytes, cached_bytes_max);
+    let catch_up = (catch_up_bytes_per_second, catch_up_adaptive);
+    let sizes = (catch_up, segment_size_bytes_max, preallocate_step_bytes, cached_bytes_max);
     let times = (retention_interval_ms, clock_pause_ms, election_timeout_ms);
     let access = (auth, admin_password_file);
     let mut without_ports = config.clone();

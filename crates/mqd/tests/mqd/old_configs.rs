@@ -73,6 +73,19 @@ fn every_key_of_the_printed_files_keeps_its_value_also_as_a_variable() {
 }
 
 #[test]
+fn a_configured_catch_up_rate_remains_a_limit_unless_adaptation_is_requested() {
+    let throttled = || ConfigRun::print().file("peer.catch_up_bytes_per_second = \"32MiB\"");
+    for (run, expected) in [
+        (ConfigRun::print(), "= true"),
+        (throttled(), "= false"),
+        (throttled().env("MQ__PEER__CATCH_UP_ADAPTIVE", "true"), "= true"),
+    ] {
+        let printed = run.accepted();
+        assert!(line(&printed, "peer", "catch_up_adaptive").contains(expected), "{printed}");
+    }
+}
+
+#[test]
 fn an_old_name_sets_the_new_key_and_names_it() {
     for (old, new, value) in RENAMED {
         let is_old = format!("limits.{old} is an old name, which still works; the new one is");

@@ -13,7 +13,7 @@ use mq_model::controller;
 use mq_model::image::BrokerInfo;
 use mq_testkit::unit::{logged, replica_on};
 use mq_types::batch::{BatchBuilder, NewRecord, ValidateOptions, validate};
-use mq_types::{BrokerId, Compression, DirectoryId, Offset, Position, TopicId};
+use mq_types::{BrokerId, Compression, DirectoryId, Offset, Position, ShardRule, TopicId};
 use std::time::Duration;
 use tempfile::TempDir;
 
@@ -30,6 +30,7 @@ fn engine() -> Engine {
         directory,
         shard: ShardId(0),
         shards: 1,
+        shard_rule: ShardRule::Scattered,
         seed: 1,
         info: BrokerInfo {
             directory,
@@ -67,6 +68,7 @@ fn shard() -> (TempDir, Shard) {
     let (views, images) = (Arc::<Views>::default(), Arc::<Images>::default());
     let metrics = Arc::new(Metrics::new(Vec::new()));
     let inboxes = Inboxes::new(1, 1);
+    inboxes.set_rule(ShardRule::Scattered);
     let context = WriterContext {
         views: Arc::clone(&views),
         metrics: Arc::clone(&metrics),
@@ -110,7 +112,7 @@ fn shard() -> (TempDir, Shard) {
         security,
         compaction_orders: std::sync::mpsc::sync_channel(1).0,
         healing_jobs: crate::upkeep::healing::job_queue().0,
-        read_pacer: Arc::new(ReadPacer::new(1)),
+        read_pacer: Arc::new(ReadPacer::new(1, false)),
         writer: Writer::new(
             ShardId(0),
             store,

@@ -17,6 +17,9 @@ section! {
     /// The replication throttle: the rate at which this broker sends old records to new or lagging replicas,
     /// in addition to current producer traffic. It does not apply while nothing is produced.
     catch_up_bytes_per_second: Size(MIB..=64 * GIB) = BROKER.catch_up_bytes_per_second;
+    /// Whether to exceed that rate while producers are not slowed down, so that idle bandwidth is used.
+    /// The default is false if peer.catch_up_bytes_per_second is set.
+    catch_up_adaptive: Bool = BROKER.catch_up_adaptive;
     /// How long a leader must be unresponsive before a new one is elected. Each follower waits between one
     /// and two times this value. Handshakes and pings between brokers may take a third longer than this
     /// value. Raise it on all brokers if their round-trip time exceeds a fifth of it, for example between
