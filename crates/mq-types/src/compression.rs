@@ -1,14 +1,18 @@
 //! Compression and decompression of record batches.
 //!
 //! A client may send a small batch that decompresses to a huge one. So decompression is a stream with a cap, and its
-//! memory depends on the cap and on constants of the codecs, never on sizes that the data claims.
+//! memory depends on the cap and on constants of the codecs, never on sizes that the data claims. Its time
+//! follows the actual bytes too, although clients declare blocks and windows of several MiB for a single record.
 
+use blocks::{BlockBuffer, Blocks, Streamed};
 use std::{
     fmt,
-    io::{self, Read, Write},
+    io::{self, BufRead, Read, Write},
+    ops::Range,
     str::FromStr,
 };
 
+mod blocks;
 mod lz4;
 mod snappy;
 pub(crate) mod zstandard;
@@ -96,14 +100,15 @@ impl Compression {
     /// This call or a later `read` fails if the data is not valid for this codec, or decompresses to more than
     /// `cap_bytes` (the error then contains [`CapExceeded`]).
     pub fn decompress(self, data: &[u8], cap_bytes: u64) -> io::Result<Decompressor<'_>> {
-        let inner: Box<dyn Read + '_> = match self {
-            Compression::None => Box::new(data),
-            Compression::Gzip => Box::new(flate2::bufread::MultiGzDecoder::new(data)),
+        let mut buffer = BlockBuffer::take();
+        let blocks: Box<dyn Blocks + '_> = match self {
+            Compression::None => Box::new(Streamed(data)),
+            Compression::Gzip => Box::new(Streamed(flate2::bufread::MultiGzDecoder::new(data))),
             Compression::Snappy => Box::new(snappy::Reader::new(data, cap_bytes)),
             Compression::Lz4 => Box::new(lz4::Reader::new(data)?),
-            Compression::Zstd => zstandard::reader(data, cap_bytes)?,
+            Compression::Zstd => zstandard::blocks(data, cap_bytes, &mut buffer)?,
         };
-        Ok(Decompressor { inner, cap_bytes, left_bytes: cap_bytes })
+        Ok(Decompressor { blocks, buffer, unread: 0..0, cap_bytes, decoded_bytes: 0 })
     }
 
     /// Whether the data is zstd with a window that is too large to be streamed, as the levels above 19 write it.
@@ -131,33 +136,68 @@ impl FromStr for Compression {
 
 /// Decompresses data while it is read, up to a cap. See [`Compression::decompress`].
 pub struct Decompressor<'a> {
-    inner: Box<dyn Read + 'a>,
+    blocks: Box<dyn Blocks + 'a>,
+    buffer: BlockBuffer,
+    /// The rest of the present block, as positions in `buffer`.
+    unread: Range<usize>,
     cap_bytes: u64,
-    left_bytes: u64,
+    /// The size of all blocks so far, including bytes beyond the cap, which are never returned.
+    decoded_bytes: u64,
+}
+
+impl Decompressor<'_> {
+    fn advance(&mut self) -> io::Result<()> {
+        if let Some(left_bytes) = self.cap_bytes.checked_sub(self.decoded_bytes) {
+            let size_bytes = self.blocks.next_into(&mut self.buffer)? as u64;
+            self.decoded_bytes += size_bytes;
+            self.unread = 0..size_bytes.min(left_bytes) as usize;
+        }
+        if self.unread.is_empty() && self.decoded_bytes > self.cap_bytes {
+            return Err(cap_exceeded(self.cap_bytes));
+        }
+        Ok(())
+    }
 }
 
 impl fmt::Debug for Decompressor<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Decompressor")
             .field("cap_bytes", &self.cap_bytes)
-            .field("left_bytes", &self.left_bytes)
+            .field("decoded_bytes", &self.decoded_bytes)
             .finish_non_exhaustive()
+    }
+}
+
+impl BufRead for Decompressor<'_> {
+    #[inline]
+    fn fill_buf(&mut self) -> io::Result<&[u8]> {
+        if self.unread.is_empty() {
+            self.advance()?;
+        }
+        Ok(&self.buffer.bytes[self.unread.clone()])
+    }
+
+    #[inline]
+    fn consume(&mut self, size_bytes: usize) {
+        self.unread.start += size_bytes.min(self.unread.len());
     }
 }
 
 impl Read for Decompressor<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        // Try to read one byte more than the cap allows, to notice data that is longer.
-        let wanted =
-            buffer.len().min(usize::try_from(self.left_bytes.saturating_add(1)).unwrap_or(usize::MAX));
-        let read = self.inner.read(&mut buffer[..wanted])?;
-        match self.left_bytes.checked_sub(read as u64) {
-            Some(left) => {
-                self.left_bytes = left;
-                Ok(read)
-            }
-            None => Err(cap_exceeded(self.cap_bytes)),
+        let size_bytes = self.fill_buf()?.read(buffer)?;
+        self.consume(size_bytes);
+        Ok(size_bytes)
+    }
+
+    /// The default method would zero the output first, and double it many times for a single block.
+    fn read_to_end(&mut self, output: &mut Vec<u8>) -> io::Result<usize> {
+        let before_bytes = output.len();
+        while let block @ [_, ..] = self.fill_buf()? {
+            output.extend_from_slice(block);
+            self.unread = 0..0;
         }
+        Ok(output.len() - before_bytes)
     }
 }
 

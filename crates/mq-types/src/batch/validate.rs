@@ -10,11 +10,8 @@ use super::records::decompression_error;
 use super::{Batch, BatchError, Provenance, RecordError};
 use crate::timestamp::{NO_TIMESTAMP, is_timestamp_ms};
 use crate::{Compression, crc32c::crc32c};
-use std::io::{self, BufRead, BufReader};
+use std::io::{self, BufRead};
 use std::ops::RangeInclusive;
-
-/// The size of the buffer for decompressed data.
-const WINDOW_BYTES: usize = 16 * 1024;
 
 /// The memory of a decoded header, with the spare room of its list. In a batch, an empty header takes two bytes.
 const DECODED_HEADER_BYTES: usize = 128;
@@ -168,8 +165,7 @@ fn check_records(
     let decompressor = compression
         .decompress(&data, options.decompressed_bytes_max as u64)
         .map_err(|error| decompression_error(&error, compression, 0))?;
-    let input = BufReader::with_capacity(WINDOW_BYTES, decompressor);
-    let mut checked = StreamValidator::new(input, compression).check_all(checker)?;
+    let mut checked = StreamValidator::new(decompressor, compression).check_all(checker)?;
     checked.exceeds_first_level |= compression.has_large_window(&data);
     Ok(checked)
 }
@@ -199,6 +195,7 @@ impl RecordChecker {
     /// Reads and checks the next record. `number` is its number in the batch, from 0.
     ///
     /// Some rules hold only for batches of producers, not for stored ones: e.g. compaction leaves gaps between offsets.
+    #[inline(always)]
     fn check<R: RecordReader>(&mut self, reader: &mut R, number: u32) -> Result<(), R::Error> {
         let parsed = record::read_record(reader, self.headers_max_count)?;
         if u32::try_from(parsed.offset_delta) != Ok(number) {
@@ -257,7 +254,7 @@ impl<R: BufRead> StreamValidator<R> {
     fn check_all(mut self, mut checker: RecordChecker) -> Result<CheckedRecords, BatchError> {
         let record_count = checker.record_count;
         for number in 0..record_count {
-            checker.check(&mut self, number).map_err(|error| match error {
+            self.check_next(&mut checker, number).map_err(|error| match error {
                 StreamError::Record(error) => BatchError::Record { number, error },
                 StreamError::Decompression(error) => {
                     decompression_error(&error, self.compression, self.read_bytes)
@@ -270,6 +267,16 @@ impl<R: BufRead> StreamValidator<R> {
             Ok(_) => Err(BatchError::BytesAfterRecords { record_count }),
             Err(error) => Err(decompression_error(&error, self.compression, self.read_bytes)),
         }
+    }
+
+    /// Most records lie within one chunk, where they can be checked in place.
+    fn check_next(&mut self, checker: &mut RecordChecker, number: u32) -> Result<(), StreamError> {
+        let Some(size_bytes) = slice::check_first(self.input.fill_buf()?, checker, number) else {
+            return checker.check(self, number);
+        };
+        self.input.consume(size_bytes);
+        self.read_bytes += size_bytes as u64;
+        Ok(())
     }
 
     /// Reads `length` bytes and passes them to `check`, in chunks of any size.

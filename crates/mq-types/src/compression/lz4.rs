@@ -4,12 +4,12 @@
 //! block that the header allows, up to 4 MiB for a batch of any size. It also accepts frames that Kafka's clients cannot
 //! read: frames without an end mark, with empty blocks, or with blocks that depend on each other.
 
+use super::blocks::{BlockBuffer, Blocks, KEPT_BYTES_MAX};
 use super::invalid;
-use lz4_flex::block::decompress_into;
+use lz4_flex::block::{DecompressError, decompress_into};
 use lz4_flex::frame::{BlockMode, FrameEncoder, FrameInfo};
-use std::borrow::Cow;
 use std::hash::Hasher;
-use std::io::{self, Cursor, Read, Write};
+use std::io::{self, Write};
 use twox_hash::XxHash32;
 
 const MAGIC: [u8; 4] = [0x04, 0x22, 0x4d, 0x18];
@@ -23,10 +23,10 @@ const FLAG_CONTENT_CHECKSUM: u8 = 1 << 2;
 const FLAG_DICTIONARY: u8 = 1;
 /// The bit in the length field of a block which means that the block is not compressed.
 const BLOCK_STORED: u32 = 1 << 31;
-/// A block does not state its decompressed size. The first buffer is this many times as large as the block.
+/// A block does not state its decompressed size. The first attempt has room for this ratio, within the kept buffer.
 const USUAL_RATIO_MAX: usize = 16;
-/// No byte of a block can stand for more bytes than this.
-const RATIO_MAX: usize = 256;
+/// Each further attempt has this many times the room.
+const GROWTH_FACTOR: usize = 4;
 
 pub(super) fn compress(data: &[u8]) -> io::Result<Vec<u8>> {
     let info = FrameInfo::new().block_mode(BlockMode::Independent);
@@ -39,7 +39,6 @@ pub(super) struct Reader<'a> {
     header: Header,
     /// The blocks that are not decompressed yet.
     parser: FrameParser<'a>,
-    block: Cursor<Cow<'a, [u8]>>,
     content_bytes: u64,
     /// The checksum of the content so far, and the expected one.
     checksum: Option<(XxHash32, u32)>,
@@ -59,23 +58,7 @@ impl<'a> Reader<'a> {
         }
 
         let checksum = checksum.map(|expected| (XxHash32::with_seed(0), expected));
-        Ok(Reader { header, parser, block: Cursor::default(), content_bytes: 0, checksum })
-    }
-
-    /// Decompresses the next block. The parser stays before the end mark or a bad block, so a repeated call ends alike.
-    fn advance(&mut self) -> io::Result<()> {
-        let mut parser = self.parser;
-        let Some(block) = parser.block(&self.header)? else { return self.check_content() };
-        self.block = Cursor::default(); // two blocks are never in memory together
-        let content = block.content(self.header.block_bytes_max)?;
-
-        self.content_bytes += content.len() as u64;
-        if let Some((hasher, _)) = &mut self.checksum {
-            hasher.write(&content);
-        }
-        self.parser = parser;
-        self.block = Cursor::new(content);
-        Ok(())
+        Ok(Reader { header, parser, content_bytes: 0, checksum })
     }
 
     fn check_content(&self) -> io::Result<()> {
@@ -89,12 +72,19 @@ impl<'a> Reader<'a> {
     }
 }
 
-impl Read for Reader<'_> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if self.block.position() == self.block.get_ref().len() as u64 {
-            self.advance()?;
+impl Blocks for Reader<'_> {
+    /// The parser stays before the end mark or a bad block, so a repeated call ends alike.
+    fn next_into(&mut self, buffer: &mut BlockBuffer) -> io::Result<usize> {
+        let mut parser = self.parser;
+        let Some(block) = parser.block(&self.header)? else { return self.check_content().map(|()| 0) };
+        let size_bytes = block.decompress(buffer, self.header.block_bytes_max)?;
+
+        self.content_bytes += size_bytes as u64;
+        if let Some((hasher, _)) = &mut self.checksum {
+            hasher.write(&buffer.bytes[..size_bytes]);
         }
-        self.block.read(buffer)
+        self.parser = parser;
+        Ok(size_bytes)
     }
 }
 
@@ -116,27 +106,28 @@ struct Block<'a> {
     checksum: Option<u32>,
 }
 
-impl<'a> Block<'a> {
-    /// The decompressed bytes, of which there is at least one.
-    fn content(&self, bytes_max: usize) -> io::Result<Cow<'a, [u8]>> {
+impl Block<'_> {
+    /// Returns the decompressed size, which is at least 1.
+    fn decompress(&self, buffer: &mut BlockBuffer, bytes_max: usize) -> io::Result<usize> {
         if self.checksum.is_some_and(|expected| XxHash32::oneshot(0, self.data) != expected) {
             return Err(invalid("the checksum of an lz4 block is wrong"));
         }
         if self.is_stored {
-            return Ok(Cow::Borrowed(self.data));
+            buffer.room(self.data.len()).copy_from_slice(self.data);
+            return Ok(self.data.len());
         }
 
-        let decompress = |ratio: usize| {
-            let mut content = vec![0; bytes_max.min(ratio * self.data.len())];
-            decompress_into(self.data, &mut content).map(|length| {
-                content.truncate(length);
-                content
-            })
-        };
-        match decompress(USUAL_RATIO_MAX).or_else(|_| decompress(RATIO_MAX)) {
-            Ok(content) if content.is_empty() => Err(invalid("an lz4 block is empty")),
-            Ok(content) => Ok(Cow::Owned(content)),
-            Err(error) => Err(io::Error::new(io::ErrorKind::InvalidData, error)),
+        let usual_bytes = (USUAL_RATIO_MAX * self.data.len()).next_power_of_two().min(KEPT_BYTES_MAX);
+        let mut room_bytes = usual_bytes.max(buffer.bytes.len()).max(self.data.len());
+        loop {
+            match decompress_into(self.data, buffer.room(room_bytes.min(bytes_max))) {
+                Ok(0) => return Err(invalid("an lz4 block is empty")),
+                Ok(size_bytes) => return Ok(size_bytes),
+                Err(DecompressError::OutputTooSmall { .. }) if room_bytes < bytes_max => {
+                    room_bytes *= GROWTH_FACTOR;
+                }
+                Err(error) => return Err(io::Error::new(io::ErrorKind::InvalidData, error)),
+            }
         }
     }
 }

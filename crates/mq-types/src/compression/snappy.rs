@@ -6,8 +6,9 @@
 //! The integers are big endian. A raw block can only be decompressed as a whole, so one block at a time is in memory.
 //! Kafka does not use the official framing format of snappy.
 
+use super::blocks::{BlockBuffer, Blocks};
 use super::{cap_exceeded, invalid};
-use std::io::{self, Read};
+use std::io;
 
 const XERIAL_MAGIC: &[u8] = b"\x82SNAPPY\0";
 const XERIAL_HEADER_BYTES: usize = 16;
@@ -19,10 +20,6 @@ pub(super) struct Reader<'a> {
     data: &'a [u8],
     /// Whether `data` is a sequence of blocks with a length each, not one raw block.
     framed: bool,
-    /// The present block, decompressed.
-    block: Vec<u8>,
-    /// How much of `block` was read.
-    read_bytes: usize,
     cap_bytes: u64,
     /// How many bytes the next blocks may still decompress to.
     left_bytes: u64,
@@ -32,7 +29,7 @@ impl<'a> Reader<'a> {
     pub(super) fn new(data: &'a [u8], cap_bytes: u64) -> Reader<'a> {
         let framed = data.len() >= XERIAL_HEADER_BYTES && data.starts_with(XERIAL_MAGIC);
         let data = if framed { &data[XERIAL_HEADER_BYTES..] } else { data };
-        Reader { data, framed, block: Vec::new(), read_bytes: 0, cap_bytes, left_bytes: cap_bytes }
+        Reader { data, framed, cap_bytes, left_bytes: cap_bytes }
     }
 
     /// Splits the next compressed block off the data.
@@ -53,10 +50,10 @@ impl<'a> Reader<'a> {
     }
 }
 
-impl Read for Reader<'_> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+impl Blocks for Reader<'_> {
+    fn next_into(&mut self, buffer: &mut BlockBuffer) -> io::Result<usize> {
         // Blocks may be empty. The loop ends because every block takes at least a byte of the data.
-        while self.read_bytes == self.block.len() && !self.data.is_empty() {
+        while !self.data.is_empty() {
             let compressed = self.next_block()?;
             let claimed = snap::raw::decompress_len(compressed)? as u64;
             if claimed > self.left_bytes {
@@ -65,14 +62,13 @@ impl Read for Reader<'_> {
             if claimed > compressed.len() as u64 * EXPANSION_FACTOR_MAX {
                 return Err(invalid("a snappy block claims more bytes than its data can hold"));
             }
-            self.block = snap::raw::Decoder::new().decompress_vec(compressed)?;
+            let size_bytes =
+                snap::raw::Decoder::new().decompress(compressed, buffer.room(claimed as usize))?;
             self.left_bytes -= claimed;
-            self.read_bytes = 0;
+            if size_bytes > 0 {
+                return Ok(size_bytes);
+            }
         }
-        let unread = &self.block[self.read_bytes..];
-        let length = unread.len().min(buffer.len());
-        buffer[..length].copy_from_slice(&unread[..length]);
-        self.read_bytes += length;
-        Ok(length)
+        Ok(0)
     }
 }

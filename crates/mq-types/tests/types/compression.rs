@@ -3,7 +3,7 @@
 use lz4_flex::frame::{BlockMode, BlockSize, FrameDecoder, FrameEncoder, FrameInfo};
 use mq_types::Compression;
 use mq_types::compression::CapExceeded;
-use std::io::{self, Read, Write};
+use std::io::{self, BufRead, Read, Write};
 
 fn decompress(compression: Compression, data: &[u8], cap_bytes: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
@@ -183,4 +183,76 @@ fn gzip_members_are_decompressed_one_after_another() {
     let data = [&b"ab"[..], b"cd"].map(|part| Compression::Gzip.compress(part).unwrap()).concat();
     assert_eq!(decompress(Compression::Gzip, &data, 4).unwrap(), b"abcd");
     assert!(hits_cap(decompress(Compression::Gzip, &data, 3)));
+}
+
+/// A zstd frame without a content size, as Java's client writes it.
+fn zstd_stream(window_log: u32, content: &[u8]) -> Vec<u8> {
+    let mut encoder = zstd::stream::Encoder::new(Vec::new(), 3).unwrap();
+    encoder.window_log(window_log).unwrap();
+    encoder.write_all(content).unwrap();
+    encoder.finish().unwrap()
+}
+
+/// The content as each family of clients frames it.
+fn framings(content: &[u8]) -> [(&'static str, Compression, Vec<u8>); 7] {
+    let own =
+        |clients, compression: Compression| (clients, compression, compression.compress(content).unwrap());
+    let lz4 = |size| FrameInfo::new().block_size(size);
+    [
+        own("all", Compression::Gzip),
+        own("librdkafka and Go", Compression::Snappy),
+        ("Java", Compression::Snappy, xerial(&Vec::from_iter(content.chunks(32 << 10)))),
+        ("Java and librdkafka", Compression::Lz4, lz4_frame(lz4(BlockSize::Max64KB), content)),
+        ("Go", Compression::Lz4, lz4_frame(lz4(BlockSize::Max4MB).content_checksum(true), content)),
+        own("librdkafka and Go", Compression::Zstd),
+        ("Java", Compression::Zstd, zstd_stream(21, content)),
+    ]
+}
+
+#[test]
+fn a_reused_buffer_returns_nothing_of_earlier_data() {
+    for (turn, size) in [300_000, 1, (128 << 10) + 1, 128 << 10, 100, 20_000].into_iter().enumerate() {
+        let content = &words(turn + size)[turn..];
+        for (clients, compression, data) in framings(content) {
+            let name = format!("{compression} of {clients}, {size} bytes");
+            assert!(decompress(compression, &data[..data.len() - 1], 1 << 20).is_err(), "{name}");
+            assert!(decompress(compression, &data, 1 << 20).unwrap() == content, "{name}");
+        }
+    }
+
+    // A match at offset 0 would copy what the buffer held before.
+    let header = &Compression::Lz4.compress(b"").unwrap()[..7];
+    let lz4 = |offset: u8| [header, &[6, 0, 0, 0], &[0x10, b'a', offset, 0, 0x10, b'b'], &[0; 4]].concat();
+    assert_eq!(decompress(Compression::Lz4, &lz4(1), 100).unwrap(), b"aaaaab");
+    assert!(decompress(Compression::Lz4, &lz4(0), 100).is_err());
+}
+
+#[test]
+fn small_data_needs_no_new_buffer_whatever_sizes_its_frame_declares() {
+    let address = |compression: Compression, data: &[u8]| {
+        let mut decompressor = compression.decompress(data, 16 << 20).unwrap();
+        decompressor.fill_buf().unwrap().as_ptr()
+    };
+    let kept = address(Compression::Snappy, &Compression::Snappy.compress(&words(256 << 10)).unwrap());
+    // If that buffer had been freed, this one would take its address.
+    let _decoy = std::hint::black_box(vec![0_u8; 256 << 10]);
+    for (clients, compression, data) in framings(&words(1_000)) {
+        assert_eq!(address(compression, &data), kept, "{compression} of {clients}");
+    }
+}
+
+#[test]
+fn zstd_data_that_a_streaming_consumer_rejects_is_rejected() {
+    // A frame with a window of 2^(10 + exponent) bytes, and one block that repeats a byte.
+    let repeated = |exponent: u8, size: u32| {
+        let [low, middle, high, _] = ((size << 3) | 0b011).to_le_bytes();
+        vec![0x28, 0xb5, 0x2f, 0xfd, 0x00, exponent << 3, low, middle, high, b'a']
+    };
+    for (exponent, block_bytes_max) in [(11, 128 << 10), (0, 1 << 10)] {
+        for (size, is_valid) in [(block_bytes_max, true), (block_bytes_max + 1, false)] {
+            let data = repeated(exponent, size);
+            assert_eq!(zstd::decode_all(&data[..]).is_ok(), is_valid, "{size}");
+            assert_eq!(decompress(Compression::Zstd, &data, 1 << 20).is_ok(), is_valid, "{size}");
+        }
+    }
 }

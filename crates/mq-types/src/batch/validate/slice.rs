@@ -18,6 +18,15 @@ pub(super) fn check_all(data: &[u8], mut checker: RecordChecker) -> Result<Check
     }
 }
 
+/// Checks the record at the start of `data`, and returns its size. `None`: the record is incomplete or invalid, and the
+/// checker is unchanged.
+#[inline]
+pub(super) fn check_first(data: &[u8], checker: &mut RecordChecker, number: u32) -> Option<usize> {
+    let mut validator = SliceValidator { left: data, after: None };
+    checker.check(&mut validator, number).ok()?;
+    Some(data.len() - validator.left.len())
+}
+
 struct SliceValidator<'a> {
     /// The unread bytes of the present record; between two records, those of the batch.
     left: &'a [u8],

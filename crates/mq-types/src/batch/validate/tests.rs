@@ -5,6 +5,7 @@ use crate::batch::{BatchBuilder, HEADER_BYTES, NewRecord, RecordError};
 use crate::{Batch, BatchError, Compression};
 use bytes::{Bytes, BytesMut};
 use proptest::prelude::*;
+use std::io::BufReader;
 
 type Field = Option<Vec<u8>>;
 /// Timestamp, value and headers.
@@ -67,13 +68,14 @@ impl Damaged {
 }
 
 /// The results of the slice validator and of the stream validator.
-fn both_results(batch: &Batch) -> [Result<super::CheckedRecords, BatchError>; 2] {
+fn both_results(batch: &Batch, chunk_bytes: usize) -> [Result<super::CheckedRecords, BatchError>; 2] {
     let data: Bytes = batch.records_data();
     let checker =
         || RecordChecker::new(batch, &ValidateOptions { size_bytes_max: 0, decompressed_bytes_max: 0 });
     [
         slice::check_all(&data, checker()),
-        StreamValidator::new(&data[..], Compression::None).check_all(checker()),
+        StreamValidator::new(BufReader::with_capacity(chunk_bytes, &data[..]), Compression::None)
+            .check_all(checker()),
     ]
 }
 
@@ -81,8 +83,11 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(2_000))]
 
     #[test]
-    fn the_slice_validator_returns_what_the_stream_validator_returns(damaged in damaged()) {
-        let [of_slice, of_stream] = both_results(&damaged.batch());
+    fn the_slice_validator_returns_what_the_stream_validator_returns(
+        damaged in damaged(),
+        chunk_bytes in prop_oneof![Just(1), 2..1_000_usize],
+    ) {
+        let [of_slice, of_stream] = both_results(&damaged.batch(), chunk_bytes);
         if let Err(BatchError::Record { number, error: RecordError::CutOff }) = of_slice {
             // The slice validator notices an incomplete record at its beginning. The stream validator may find another
             // error in the record first.
