@@ -7,7 +7,7 @@
 use crate::apis::{self, produce};
 use crate::call::{Call, Client, QUOTA_PAUSE_MAX};
 use crate::fault::Fault;
-use crate::frames::{PendingReply, Reply, read_frame, write_replies};
+use crate::frames::{PendingReply, Reply, RequestFrame, read_frame, write_replies};
 use crate::login::{Login, Offer};
 use crate::server::Server;
 use bytes::Bytes;
@@ -131,12 +131,12 @@ async fn read_requests(
 ) -> Result<(), Fault> {
     while let Ok(slot) = queue.reserve().await {
         login.check_not_failed()?;
-        let (frame, permit) = tokio::select! {
+        let RequestFrame { bytes, permit, buffer } = tokio::select! {
             biased;
             read = read_frame(&mut input, &client.server, &client.connection) => read?,
             fault = login.until_ended() => return Err(fault),
         };
-        let (header, body) = match answer_without_login(&mut login, frame).await? {
+        let (header, body) = match answer_without_login(&mut login, bytes).await? {
             Received::Answered(frame) => {
                 slot.send(future::ready(Ok(Some(Reply::from(frame)))).boxed());
                 continue;
@@ -149,7 +149,7 @@ async fn read_requests(
         let mut pause = broker.quota_pause(Meter::Requests);
         let call = Call::new(Arc::clone(client), broker, header);
         if key == wire::produce::KEY {
-            let (reply, pause_for_bytes) = produce::submit(call, body).await?;
+            let (reply, pause_for_bytes) = produce::submit(call, body, buffer).await?;
             slot.send(reply.inspect(move |_| drop(permit)).boxed());
             pause = pause.max(pause_for_bytes);
         } else {

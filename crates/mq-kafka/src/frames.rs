@@ -4,6 +4,7 @@ use crate::fault::Fault;
 use crate::server::Server;
 use bytes::{BufMut, Bytes};
 use futures::future::{BoxFuture, poll_immediate};
+use mq_broker::memory::Buffer;
 use mq_kafka_wire::Frame;
 use mq_port::{Connection, RequestPermit, ResponsePermit};
 use std::io;
@@ -45,12 +46,29 @@ impl From<Frame> for Reply {
     }
 }
 
-/// The next frame without its length, and the memory that it is charged with.
+/// A frame from a client, without its length.
+pub(crate) struct RequestFrame {
+    pub(crate) bytes: Bytes,
+    /// The memory that the frame is charged with until it is answered.
+    pub(crate) permit: Option<RequestPermit>,
+    pub(crate) buffer: RequestBuffer,
+}
+
+/// The kind of memory that holds a request.
+#[derive(Clone, Copy)]
+pub(crate) enum RequestBuffer {
+    /// One of the server's reusable buffers, which is counted for as long as any slice of it lives.
+    Pooled,
+    /// An ordinary allocation, which is counted only until the request is answered.
+    Plain { size_bytes: usize },
+}
+
+/// Reads the next frame.
 pub(crate) async fn read_frame(
     input: &mut (impl AsyncRead + Unpin),
-    Server { pool, logins, .. }: &Server,
+    Server { pool, logins, buffers, .. }: &Server,
     connection: &Arc<Connection>,
-) -> Result<(Bytes, Option<RequestPermit>), Fault> {
+) -> Result<RequestFrame, Fault> {
     let prefix = input.read_u32().await?;
     let (size_bytes, needs_login) = (prefix as usize, pool.is_stranger(connection));
     let max_bytes = match needs_login {
@@ -68,10 +86,10 @@ pub(crate) async fn read_frame(
     }
     if needs_login && size_bytes > SMALL_LOGIN_BYTES {
         let _memory = logins.acquire(size_bytes).await;
-        return Ok((read_exactly(input, size_bytes).await?, None));
+        return Ok(read_exactly(input, size_bytes, None).await?);
     }
     if size_bytes <= SMALL_FRAME_BYTES || needs_login {
-        return Ok((read_exactly(input, size_bytes).await?, None));
+        return Ok(read_exactly(input, size_bytes, None).await?);
     }
     let key = input.read_i16().await?;
     let max_bytes = pool.request_budget.message_bytes_max();
@@ -81,22 +99,34 @@ pub(crate) async fn read_frame(
 
     let mut permit = pool.request_budget.acquire_for_many(connection, size_bytes).await;
     let time_max = ARRIVAL_TIME_MAX + Duration::from_secs(size_bytes as u64 / ARRIVAL_BYTES_PER_SECOND_MIN);
+    let pooled = if key == mq_kafka_wire::produce::KEY { buffers.take(size_bytes) } else { None };
     let key = key.to_be_bytes();
-    let frame = timeout(time_max, read_exactly(&mut key.chain(input), size_bytes))
+    let frame = timeout(time_max, read_exactly(&mut key.chain(input), size_bytes, pooled))
         .await
         .map_err(|_| Fault::Slow)??;
     permit.arrived();
-    Ok((frame, Some(permit)))
+    Ok(RequestFrame { permit: Some(permit), ..frame })
 }
 
-async fn read_exactly(input: &mut (impl AsyncRead + Unpin), size_bytes: usize) -> io::Result<Bytes> {
-    let mut frame = Vec::with_capacity(size_bytes);
+async fn read_exactly(
+    input: &mut (impl AsyncRead + Unpin),
+    size_bytes: usize,
+    mut pooled: Option<Buffer>,
+) -> io::Result<RequestFrame> {
+    let mut plain = Vec::new();
+    let frame = pooled.as_mut().map_or(&mut plain, Buffer::bytes_mut);
+    frame.reserve_exact(size_bytes);
     while let missing_bytes @ 1.. = size_bytes - frame.len() {
-        if input.read_buf(&mut (&mut frame).limit(missing_bytes)).await? == 0 {
+        if input.read_buf(&mut (&mut *frame).limit(missing_bytes)).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
     }
-    Ok(frame.into())
+
+    let (bytes, buffer) = match pooled {
+        Some(pooled) => (pooled.freeze(), RequestBuffer::Pooled),
+        None => (plain.into(), RequestBuffer::Plain { size_bytes }),
+    };
+    Ok(RequestFrame { bytes, permit: None, buffer })
 }
 
 /// Writes the replies as they become ready, until the queue ends. Replies that are ready together share one write.

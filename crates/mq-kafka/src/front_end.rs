@@ -9,7 +9,14 @@ use std::sync::Arc;
 impl FrontEnd for Kafka {
     fn serve(self: Box<Self>, ports: Ports) -> BoxFuture<'static, ()> {
         let server = Arc::new(Server::new(Arc::clone(&ports.pool), *self, ports.stopping.clone()));
+        let upkeep = Arc::clone(&server).free_spare_buffers();
         let serve = move |number, slot, socket| connection::serve(Arc::clone(&server), number, slot, socket);
-        Box::pin(ports.serve_tcp("kafka", serve))
+        let serving = ports.serve_tcp("kafka", serve);
+        Box::pin(async move {
+            tokio::select! {
+                () = serving => {}
+                () = upkeep => {}
+            }
+        })
     }
 }

@@ -5,10 +5,11 @@
 //! with a *reserve* that no other can take, and borrows beyond that from the rest of the pool. A budget can always make
 //! progress once its own permits are dropped, whatever the others hold.
 //!
-//! Reading order: `purpose` (the reserves), `ledger` (the rules), `budget`, `cache`, `pool`, and `limit` for the
-//! buffers that have a fixed size.
+//! Reading order: `purpose` (the reserves), `ledger` (the rules), `budget`, `cache`, `buffers`, `pool`, and `limit`
+//! for the buffers that have a fixed size.
 
 mod budget;
+mod buffers;
 mod cache;
 mod ledger;
 mod limit;
@@ -16,6 +17,7 @@ mod pool;
 mod purpose;
 
 pub use budget::{Budget, Permit};
+pub use buffers::{Buffer, Buffers};
 pub use cache::{Cache, CacheEntries, CachePart};
 pub use limit::MemoryLimit;
 pub use pool::MemoryPool;

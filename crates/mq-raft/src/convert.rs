@@ -19,6 +19,8 @@ use raft::eraftpb::{self, EntryType, MessageType};
 
 /// The size of the part of the context that every kind has.
 const HEAD_BYTES: usize = 1 + 8;
+/// The bit of the kind that carries [`Batch::is_detached`]. Without it, a cache would copy the batch again.
+const DETACHED: u8 = 1 << 7;
 
 /// The end of a log: where the next entry must continue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,7 +70,8 @@ pub(crate) fn entry_type(kind: EntryKind) -> EntryType {
 
 fn context(entry: &Entry) -> Bytes {
     let mut context = BytesMut::with_capacity(HEAD_BYTES + PREFIX_BYTES);
-    context.extend_from_slice(&[entry.body.kind() as u8]);
+    let flag = if matches!(&entry.body, Body::Data(batch) if batch.is_detached()) { DETACHED } else { 0 };
+    context.extend_from_slice(&[entry.body.kind() as u8 | flag]);
     context.extend_from_slice(&entry.appended_at_ms.to_le_bytes());
     match &entry.body {
         Body::Data(batch) => {
@@ -91,13 +94,14 @@ pub(crate) fn entry_from_raft(entry: &eraftpb::Entry) -> Option<Entry> {
         return None;
     }
     assert!(entry.context.len() > HEAD_BYTES, "entry {} has an unknown context", entry.index);
-    let kind = EntryKind::from_u8(entry.context[0]).expect("`entry_to_raft` wrote the context");
+    let kind = EntryKind::from_u8(entry.context[0] & !DETACHED).expect("`entry_to_raft` wrote the context");
     let (head, rest) = entry.context.split_at(HEAD_BYTES);
     let appended_at_ms = i64::from_le_bytes(head[1..].try_into().expect("8 bytes"));
     let data = entry.data.clone();
     let (base_offset, body) = if kind == EntryKind::Data {
         let prefix = rest.try_into().expect("`entry_to_raft` wrote the context");
         let batch = Batch::from_parts(prefix, data).expect("`entry_to_raft` took a valid batch apart");
+        let batch = if head[0] & DETACHED != 0 { batch.assume_detached() } else { batch };
         (batch.base_offset(), Body::Data(batch))
     } else {
         let base_offset = Offset(u64::from_le_bytes(rest.try_into().expect("8 bytes")));

@@ -186,6 +186,42 @@ fn a_cache_loses_its_oldest_entries_before_a_request_waits_and_grows_again_after
 }
 
 #[test]
+fn a_buffer_is_counted_while_a_slice_lives_and_is_then_reused_empty() {
+    let pool = MemoryPool::default();
+    let buffers = pool.buffers(128 * KIB);
+    let [first, second] = [1, 2].map(|byte| {
+        let mut buffer = buffers.take(60 * KIB).unwrap();
+        buffer.bytes_mut().resize(60 * KIB, byte);
+        buffer.freeze().slice(..1)
+    });
+    buffers.free_spare();
+    assert_eq!(used_bytes(&pool), 128 * KIB);
+    assert!(buffers.take(16 * KIB).is_none());
+
+    drop(first);
+    let mut reused = buffers.take(50 * KIB).unwrap();
+    assert_eq!((reused.bytes_mut().len(), reused.bytes_mut().capacity()), (0, 64 * KIB));
+    reused.bytes_mut().push(3);
+    assert_eq!(second[..], [2]);
+
+    drop(reused);
+    let smaller = buffers.take(16 * KIB).expect("the spare buffer makes room");
+    assert_eq!(used_bytes(&pool), 80 * KIB);
+
+    drop((second, smaller));
+    buffers.free_spare();
+    assert_eq!(used_bytes(&pool), 0);
+}
+
+#[test]
+fn buffers_take_no_more_than_their_reserve() {
+    let pool = MemoryPool::new(MemoryLimit::new(256 << 20));
+    let buffers = pool.buffers(NO_CAP);
+    let taken = Vec::from_iter((0..10).filter_map(|_| buffers.take(1_024 * KIB)));
+    assert_eq!(taken.len(), 3);
+}
+
+#[test]
 fn the_parts_of_a_cache_divide_what_the_budgets_leave() {
     let pool = pool();
     let mut parts = pool.cache_parts(NO_CAP, 2);

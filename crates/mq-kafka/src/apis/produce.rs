@@ -6,7 +6,7 @@
 use super::transactions::producer;
 use crate::call::{Call, FoundTopic, QUOTA_PAUSE_MAX, partition_of, throttle_time_ms};
 use crate::fault::Fault;
-use crate::frames::PendingReply;
+use crate::frames::{PendingReply, RequestBuffer};
 use crate::refusal::{Refusal, Result};
 use crate::refused_batches::SentBatch;
 use bytes::Bytes;
@@ -41,7 +41,7 @@ const RESPONSE_RECORD_ERRORS_MAX_COUNT: usize = 4 * RECORD_ERRORS_MAX_COUNT;
 /// Some clients send a timeout of 0, or less.
 const TIMEOUT_MS_MIN: u64 = 1_000;
 /// A batch shares the buffer of its request, and keeps all of it alive, while the broker counts only the batch's memory.
-/// So a batch is copied if its request is so many times larger.
+/// So a batch is copied if its request is so many times larger, unless the buffer is a pooled one.
 const REQUEST_TO_BATCH_RATIO_MAX: usize = 16;
 /// The broker decompresses each batch to check it. Thousands in one request must not keep the thread to themselves.
 const BUSY_TIME_MAX: Duration = Duration::from_micros(500);
@@ -50,7 +50,7 @@ const BUSY_TIME_MAX: Duration = Duration::from_micros(500);
 struct AppendOptions {
     acks: Acks,
     timeout: Duration,
-    request_bytes: usize,
+    buffer: RequestBuffer,
     /// The cluster metadata, taken at most once: leaving out the topics that a client may not see takes long.
     image: OnceLock<Arc<Image>>,
     transaction: Option<Enlisted>,
@@ -74,13 +74,16 @@ struct Submitted {
 
 /// Hands the batches of a request to the broker, in their order. Returns the reply, and the pause that the client's
 /// quota demands.
-pub(crate) async fn submit(call: Call, body: Bytes) -> Result<(PendingReply, Duration), Fault> {
-    let request_bytes = body.len();
+pub(crate) async fn submit(
+    call: Call,
+    body: Bytes,
+    buffer: RequestBuffer,
+) -> Result<(PendingReply, Duration), Fault> {
     let (request, permit) = call.decode::<Request>(body).await?;
     if request.acks == 0 {
         call.broker.wait_for_quota(Meter::BytesIn).await; // nobody would hear of a refusal
     }
-    let mut options = append_options(&call, &request, request_bytes);
+    let mut options = append_options(&call, &request, buffer);
     if request.acks != 0
         && let Err(error) = call.client.connection.fence.check(stated_timeout(&request)).await
     {
@@ -176,7 +179,7 @@ fn stated_timeout(request: &Request) -> Option<Duration> {
     u64::try_from(request.timeout_ms).ok().filter(|ms| *ms > 0).map(Duration::from_millis)
 }
 
-fn append_options(call: &Call, request: &Request, request_bytes: usize) -> Result<AppendOptions> {
+fn append_options(call: &Call, request: &Request, buffer: RequestBuffer) -> Result<AppendOptions> {
     let acks = match request.acks {
         0 => Acks::None,
         // 1 is the default of older clients, whose users have not chosen to lose records.
@@ -193,7 +196,7 @@ fn append_options(call: &Call, request: &Request, request_bytes: usize) -> Resul
     }
     let timeout_ms = u64::try_from(request.timeout_ms).unwrap_or(0).max(TIMEOUT_MS_MIN);
     let timeout = Duration::from_millis(timeout_ms.min(call.limits().produce_timeout_ms_max));
-    Ok(AppendOptions { acks, timeout, request_bytes, image: OnceLock::new(), transaction: None })
+    Ok(AppendOptions { acks, timeout, buffer, image: OnceLock::new(), transaction: None })
 }
 
 /// Asks the coordinator to confirm the partitions that the request may write to. `None`: there are none. Every request
@@ -244,7 +247,7 @@ async fn submit_batch(
     records: Option<Records>,
     options: &AppendOptions,
 ) -> Result<Submitted> {
-    let batch = decode_batch(records, options.request_bytes).inspect_err(|refusal| {
+    let batch = decode_batch(records, options.buffer).inspect_err(|refusal| {
         call.broker.count_rejection(&Error::CorruptBatch { problem: refusal.message.clone() });
     })?;
     let queued = queue_batch(call, &call.broker, &partition, &batch, options).await;
@@ -294,13 +297,16 @@ fn identity_of(records: Option<&Records>) -> Option<ProducerIdentity> {
     ProducerIdentity::of_header(records?.0.last()?.first_chunk()?)
 }
 
-fn decode_batch(records: Option<Records>, request_bytes: usize) -> Result<Batch> {
+fn decode_batch(records: Option<Records>, buffer: RequestBuffer) -> Result<Batch> {
     let bytes = records.and_then(|Records(mut parts)| parts.pop()).unwrap_or_default();
     if let Some(magic @ (0 | 1)) = bytes.get(MAGIC_AT) {
         let message = format!("the records have format {magic}; use a client for Kafka 0.11 or later");
         return Err(Refusal::new(ErrorCode::UNSUPPORTED_FOR_MESSAGE_FORMAT, message));
     }
     let batch = Batch::decode(bytes).map_err(|error| Refusal::new(ErrorCode::INVALID_RECORD, error))?;
+    let RequestBuffer::Plain { size_bytes: request_bytes } = buffer else {
+        return Ok(batch.assume_detached());
+    };
     let is_small_part = batch.len_bytes() * REQUEST_TO_BATCH_RATIO_MAX < request_bytes;
     Ok(if is_small_part { batch.detached() } else { batch })
 }

@@ -7,7 +7,7 @@ use mq_kafka_wire::fetch::ForgottenTopic;
 use mq_kafka_wire::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use mq_kafka_wire::{ErrorCode, Uuid, delete_records, fetch, init_producer_id, list_offsets, produce};
 use mq_types::Compression;
-use mq_types::batch::{BatchBuilder, NewRecord, ProducerIdentity};
+use mq_types::batch::{Batch, BatchBuilder, NewRecord, ProducerIdentity};
 
 #[tokio::test]
 async fn records_come_back_byte_for_byte_in_every_version() {
@@ -33,6 +33,24 @@ async fn records_come_back_byte_for_byte_in_every_version() {
         assert_eq!(base_offsets(&data), [18, 20], "an offset within a batch gets the whole batch");
         assert!(batches(&data).iter().all(|batch| batch.rest() == sent.rest() && batch.checksum_matches()));
     }
+}
+
+#[tokio::test]
+async fn batches_that_are_cached_for_a_consumer_stay_in_the_buffers_of_their_requests() {
+    let running = start().await;
+    let mut client = running.connect().await;
+    client.produce(0, &batch(b"a log is cached once it has been read")).await;
+    client.call_in(12, &fetch_request(&[(0, 0)])).await;
+
+    let sent = [1, 2, 3, 4, 5].map(|byte| batch(&[byte; 30_000]));
+    for batch in &sent {
+        client.produce(0, batch).await;
+    }
+    assert_eq!(running.memory().usage()["buffers"], sent.len() * (32 << 10));
+
+    let fetched = client.call_in(12, &fetch_request(&[(0, 1)])).await;
+    let found = batches(&fetched.responses[0].partitions[0]);
+    assert!(found.iter().map(Batch::rest).eq(sent.iter().map(Batch::rest)));
 }
 
 #[tokio::test]

@@ -1,6 +1,7 @@
 //! Divides the pool into budgets and caches, and reports their usage.
 
 use super::budget::{Budget, Lender};
+use super::buffers::Buffers;
 use super::cache::{Cache, CacheEntries, CachePart};
 use super::limit::MemoryLimit;
 use super::purpose::Purpose;
@@ -33,6 +34,12 @@ impl MemoryPool {
         let budget = Budget::new(&self.lender, cap_bytes, self.set_aside(purpose, cap_bytes));
         self.budgets.lock().push((purpose, budget.clone()));
         budget
+    }
+
+    /// Adds reusable buffers of at most `cap_bytes` in all. The pool cannot evict them, so they get only their reserve.
+    pub fn buffers(&self, cap_bytes: usize) -> Buffers {
+        let reserve_bytes = Purpose::Buffers.reserve_bytes(self.limit.pool_bytes());
+        Buffers::new(self.budget(Purpose::Buffers, cap_bytes.min(reserve_bytes)))
     }
 
     /// Adds a cache of at most `cap_bytes`. Like budgets, caches are created only at startup.

@@ -18,6 +18,8 @@ pub enum Purpose {
     Logins,
     /// What a connection reads from its socket beyond the request that it is receiving.
     ReadAhead,
+    /// Reusable request buffers, including those that cached batches keep alive.
+    Buffers,
     /// The flow-control windows of HTTP/2.
     Windows,
     /// Batches that wait to be committed on this broker.
@@ -52,6 +54,7 @@ impl Purpose {
             | Purpose::RepeatedRequests
             | Purpose::Logins
             | Purpose::ReadAhead => "requests",
+            Purpose::Buffers => "buffers",
             Purpose::Windows => "windows",
             Purpose::Batches | Purpose::ForwardedBatches => "batches",
             Purpose::Responses | Purpose::QueueReads => "responses",
@@ -69,6 +72,7 @@ impl Purpose {
             Purpose::Responses => 24,
             Purpose::Batches => 16,
             Purpose::Requests => 12,
+            Purpose::Buffers => 8,
             Purpose::OrdinaryRequests
             | Purpose::RepeatedRequests
             | Purpose::Replication

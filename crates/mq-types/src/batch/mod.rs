@@ -54,7 +54,7 @@ const MAGIC: u8 = 2;
 pub struct Batch {
     prefix: [u8; PREFIX_BYTES],
     rest: Bytes,
-    /// Whether `rest` is known to be a buffer of its own. See [`Batch::detached`].
+    /// See [`Batch::is_detached`].
     is_detached: bool,
 }
 
@@ -112,11 +112,22 @@ impl Batch {
         Ok(batch)
     }
 
-    /// The same batch in a buffer of its own, so that keeping it keeps no request in memory. Copies it at most once.
+    /// The same batch, copied into a buffer of its own unless it [is detached](Batch::is_detached) already.
     #[must_use]
     pub fn detached(&self) -> Batch {
         let rest = if self.is_detached { self.rest.clone() } else { Bytes::copy_from_slice(&self.rest) };
         Batch { prefix: self.prefix, rest, is_detached: true }
+    }
+
+    /// Whether keeping the batch is known to keep no uncounted memory alive, such as the rest of a request.
+    pub fn is_detached(&self) -> bool {
+        self.is_detached
+    }
+
+    /// Declares that the batch has a buffer of its own, or one that counts against a memory limit for as long as it lives.
+    #[must_use]
+    pub fn assume_detached(self) -> Batch {
+        Batch { is_detached: true, ..self }
     }
 
     /// The first 21 bytes, which hold the fields that the leader sets.
