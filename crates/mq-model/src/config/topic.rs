@@ -330,13 +330,15 @@ impl TopicConfig {
         let unsigned = |key: &ConfigDef| u64::try_from(configs.number(key)).ok();
         let policy = configs.choice(&CLEANUP_POLICY);
         let deletes = policy.contains("delete");
+        // "producer" is no codec, and parsing it would allocate an error for every batch.
+        let compression = configs.choice(&COMPRESSION_TYPE);
         let log_append_time = configs.choice(&MESSAGE_TIMESTAMP_TYPE) == "LogAppendTime";
         let distance =
             |key: &ConfigDef| Some(configs.number(key)).filter(|ms| !log_append_time && *ms < i64::MAX);
         TopicConfig {
             max_message_bytes: unsigned(&MAX_MESSAGE_BYTES).expect("its bounds are not negative"),
             is_size_limit_set: configs.of_key(&MAX_MESSAGE_BYTES).contains_key(MAX_MESSAGE_BYTES.name),
-            compression: configs.choice(&COMPRESSION_TYPE).parse().ok(), // "producer" is no codec
+            compression: Compression::ALL.into_iter().find(|codec| codec.name() == compression),
             log_append_time,
             timestamp_ahead_ms_max: distance(&TIMESTAMP_AFTER_MAX_MS),
             timestamp_behind_ms_max: distance(&TIMESTAMP_BEFORE_MAX_MS),

@@ -37,8 +37,17 @@ impl LocalReads {
         bytes_max: usize,
         isolation: Isolation,
     ) -> Result<Fetched, Error> {
-        let from = self.readable_offset(partition, from).await?;
-        self.read_batches(partition, &self.replicas.live_view(partition)?, from, bytes_max, isolation).await
+        let mut view = self.replicas.live_view(partition)?;
+        let from = match fetch_start(&view, from)? {
+            FetchStart::At(offset) => offset,
+            FetchStart::Unconfirmed(_) => {
+                // Boxed, so that the future of an ordinary read is small.
+                let offset = Box::pin(self.readable_offset(partition, from)).await?;
+                view = self.replicas.live_view(partition)?;
+                offset
+            }
+        };
+        self.read_batches(partition, &view, from, bytes_max, isolation).await
     }
 
     /// Reads the batches that `view` shows to a reader with this isolation.
@@ -91,7 +100,7 @@ impl LocalReads {
             }
         }
         let view = self.view_with_objects(partition, start)?;
-        self.stores.read(partition.quorum, &view, offsets, bytes_max, isolation).await
+        Box::pin(self.stores.read(partition.quorum, &view, offsets, bytes_max, isolation)).await
     }
 
     /// The newest view, which lists an object for all that is evicted. A trim may have taken `from` meanwhile.
