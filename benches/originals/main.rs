@@ -15,6 +15,7 @@ mod writing;
 mod zeromq;
 
 use anyhow::{Context, Result};
+use everyday::workloads;
 use mq_benches::bench::{self, Run};
 use mq_benches::cluster::{BROKERS, measure_each};
 use mq_benches::report::Entry;
@@ -23,16 +24,23 @@ use pair::{KafkaSyncs, Pair};
 
 type Measurement = (&'static str, fn(&Pair, &mut Entry) -> Result<()>);
 
-const EVERYDAY_ONE_BROKER: [Measurement; 5] = [
-    ("everyday, 1 broker: steady", everyday::steady),
-    ("everyday, 1 broker: full speed", everyday::full_speed),
+const EVERYDAY_ONE_BROKER: [Measurement; 12] = [
+    ("everyday, 1 broker: workload steady", everyday::steady),
+    ("everyday, 1 broker: workload busy", workloads::busy),
+    ("everyday, 1 broker: workload services", workloads::services),
+    ("everyday, 1 broker: workload fanout", workloads::fanout),
+    ("everyday, 1 broker: workload lz4", workloads::lz4),
+    ("everyday, 1 broker: workload zstd", workloads::zstd),
+    ("everyday, 1 broker: workload small", workloads::small),
+    ("everyday, 1 broker: workload full", everyday::full_speed),
+    ("everyday, 1 broker: variations", workloads::variations),
     ("everyday, 1 broker: 3,000 writes a second", everyday::slow_disk),
     ("everyday, 1 broker: rising load", everyday::rising_load),
     ("everyday, 1 broker: 1,000 partitions", everyday::many_partitions),
 ];
 const EVERYDAY_THREE_BROKERS: [Measurement; 2] = [
-    ("everyday, 3 brokers: steady", everyday::steady),
-    ("everyday, 3 brokers: full speed", everyday::full_speed),
+    ("everyday, 3 brokers: workload steady", everyday::steady),
+    ("everyday, 3 brokers: workload full", everyday::full_speed),
 ];
 
 const ONE_BROKER: [Measurement; 8] = [

@@ -7,9 +7,12 @@ use mq_benches::bench::Run;
 use mq_benches::cluster::Cluster;
 use mq_benches::mqd::Mqd;
 use mq_tests::originals::{Server, kafka};
+use mq_tests::process::free_address;
+use mq_tls::{BrokerName, Holder, Issuer};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::{Duration, SystemTime};
 
 /// The settings of a Java producer that is tuned for throughput.
 pub(crate) const LARGE_BATCHES: &str = "batch.size=262144 linger.ms=5";
@@ -23,6 +26,8 @@ pub(crate) struct Pair<'run> {
     pub(crate) mq: Side,
     pub(crate) kafka: Side,
     pub(crate) cluster: Cluster,
+    /// The certificate of the CA that has signed those of all brokers.
+    pub(crate) ca_file: PathBuf,
     _server: Server,
 }
 
@@ -38,6 +43,7 @@ pub(crate) enum KafkaSyncs {
 pub(crate) struct Side {
     /// Where it serves Kafka's clients.
     pub(crate) address: SocketAddr,
+    pub(crate) tls_address: SocketAddr,
     pub(crate) processes: Vec<u32>,
     pub(crate) dir: PathBuf,
 }
@@ -51,6 +57,8 @@ impl<'run> Pair<'run> {
     ) -> Result<Pair<'run>> {
         let java =
             Java::install(".", &["Copy.java", "Latency.java"], run.target.join("tmp/originals/benches"))?;
+        let mut cluster = Cluster::start(run, mqd, brokers_count)?;
+        let (ca_file, key_store) = issue_certificates(&mut cluster)?;
         let majority = brokers_count / 2 + 1;
         let flush = if syncs == KafkaSyncs::BeforeAck { "log.flush.interval.messages=1" } else { "" };
         let settings = format!(
@@ -58,17 +66,30 @@ impl<'run> Pair<'run> {
              min.insync.replicas={majority}\n\
              transaction.state.log.min.isr={majority}\n\
              transaction.state.log.num.partitions=2\n\
-             transaction.state.log.replication.factor={brokers_count}\n"
+             transaction.state.log.replication.factor={brokers_count}\n\
+             listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SSL:SSL\n\
+             ssl.keystore.type=PEM\n\
+             ssl.keystore.location={}\n",
+            key_store.display()
         );
-        let server = kafka::start(|| java.for_broker(), run.new_dir()?, brokers_count, &settings);
-        let mut cluster = Cluster::start(run, mqd, brokers_count)?;
+        let tls = Vec::from_iter((0..brokers_count).map(|_| free_address()));
+        let server =
+            kafka::start_with_tls(|| java.for_broker(), run.new_dir()?, brokers_count, &settings, &tls);
         let addresses: Vec<_> =
             cluster.brokers.iter_mut().map(Mqd::restart_with_kafka).collect::<Result<_>>()?;
-        let mq =
-            Side { address: addresses[0], processes: cluster.process_ids(), dir: cluster.dir.path().into() };
-        let kafka =
-            Side { address: server.address, processes: server.process_ids.clone(), dir: server.dir().into() };
-        Ok(Pair { run, java, mq, kafka, cluster, _server: server })
+        let mq = Side {
+            address: addresses[0],
+            tls_address: addresses[0],
+            processes: cluster.process_ids(),
+            dir: cluster.dir.path().into(),
+        };
+        let kafka = Side {
+            address: server.address,
+            tls_address: tls[0],
+            processes: server.process_ids.clone(),
+            dir: server.dir().into(),
+        };
+        Ok(Pair { run, java, mq, kafka, cluster, ca_file, _server: server })
     }
 
     /// Creates a topic in both clusters, with a replica on each broker.
@@ -135,6 +156,30 @@ impl<'run> Pair<'run> {
     pub(crate) fn mqctl_bench(&self, words: &str, records: Records) -> Result<Round> {
         mqctl_bench(&self.cluster, words, records)
     }
+}
+
+/// Lets mq's brokers accept TLS beside plaintext from their next start. Returns the CA's file, and a key store for Kafka.
+fn issue_certificates(cluster: &mut Cluster) -> Result<(PathBuf, PathBuf)> {
+    let issuer = Issuer::generate()?;
+    let expires_at = SystemTime::now() + Duration::from_secs(365 * 24 * 3600);
+    let hosts = [cluster.brokers[0].grpc.ip().to_string()];
+    let issue = |id| {
+        let name = &BrokerName { cluster: "bench".to_owned(), id };
+        issuer.issue(Holder::Broker { name, hosts: &hosts }, expires_at)
+    };
+    for (id, broker) in (1..).zip(&mut cluster.brokers) {
+        let dir = cluster.dir.path().join(format!("tls-{id}"));
+        issuer.write_directory(&dir, &issue(id)?, 0o600)?;
+        broker.set_variable("MQ__TLS__DIR", &dir);
+        broker.set_variable("MQ__TLS__ALLOW_PLAINTEXT", "true");
+    }
+
+    let ca_file = cluster.dir.path().join("ca.crt");
+    std::fs::write(&ca_file, &issuer.key_pair().certificate)?;
+    let key_store = cluster.dir.path().join("kafka.pem");
+    let of_kafka = issue(1)?;
+    std::fs::write(&key_store, format!("{}{}", of_kafka.key, of_kafka.certificate))?;
+    Ok((ca_file, key_store))
 }
 
 pub(crate) fn mqctl_bench(cluster: &Cluster, words: &str, records: Records) -> Result<Round> {

@@ -15,6 +15,9 @@ pub struct Arguments {
     /// Rounds of each measurement, after one to warm up
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub rounds: u32,
+    /// The length of a round of the `everyday` workloads in `originals`
+    #[arg(long, default_value_t = 6, value_parser = clap::value_parser!(u64).range(1..=600))]
+    pub seconds: u64,
     /// Append all results to this file, one line of JSON for each benchmark
     #[arg(long, value_name = "FILE")]
     pub json: Option<PathBuf>,

@@ -22,10 +22,17 @@ pub(super) fn build(run: &Run) -> Result<()> {
 
 pub(super) fn round(pair: &Pair, side: &Side, load: &Load) -> Result<Round> {
     let mut client = Command::new(program(pair.run));
-    client.args(["-broker", &side.address.to_string(), "-topic", &load.topic]);
+    if load.uses_tls {
+        client.args(["-broker", &side.tls_address.to_string(), "-ca"]).arg(&pair.ca_file);
+    } else {
+        client.args(["-broker", &side.address.to_string()]);
+    }
+    client.args(["-topic", &load.topic, "-partitions", &load.partitions_count.to_string()]);
+    client.args(["-replicas", &side.processes.len().to_string()]);
+    client.args(["-size", &load.value_bytes.to_string()]).args(load.flags.split_whitespace());
     client.args(["-rate", &load.per_second.unwrap_or(0).to_string()]);
     client.args(["-for", &format!("{}ms", load.length.as_millis())]);
-    Round::of(side, || {
+    Round::of(side, load, || {
         let printed = output_of(&mut client)?;
         let [records_count, per_second, p50_ms, p99_ms] = last_numbers(&printed)[..] else {
             bail!("the load has printed: {printed}");

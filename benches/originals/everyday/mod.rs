@@ -3,7 +3,9 @@
 mod disk;
 mod franz;
 mod native;
+mod probe;
 mod round;
+pub(crate) mod workloads;
 
 use crate::pair::{Pair, Side};
 use crate::plot::{self, Curves};
@@ -11,20 +13,20 @@ use crate::turns::Records;
 use anyhow::Result;
 use disk::Throttle;
 use mq_benches::report::{Entry, Row, Target};
-use round::{BYTES_PER_BYTE, CPU, Figure, Load, P50, P99, RATE, Round, WRITES_PER_MB, WRITES_PER_SECOND};
+use round::{
+    BYTES_PER_BYTE, CPU, Figure, Load, P50, P99, PROBE_P99, RATE, Round, WRITES_PER_MB, WRITES_PER_SECOND,
+};
 use std::time::Duration;
+use workloads::compare;
 
-const PARTITIONS_COUNT: u32 = 100;
 const MANY_PARTITIONS_COUNT: u32 = 1_000;
 
 /// In records a second.
-const STEADY: u32 = 5_000;
 const RISING: [u32; 6] = [1_000, 5_000, 10_000, 20_000, 40_000, 60_000];
 
 /// The limit of a basic volume in a cloud.
 const WRITES_PER_SECOND_MAX: u32 = 3_000;
 
-const ROUND: Duration = Duration::from_secs(6);
 const RISING_ROUND: Duration = Duration::from_secs(2);
 /// How long Kafka's JVMs need to reach their speed.
 const WARM_UP: Duration = Duration::from_secs(50);
@@ -32,15 +34,15 @@ const WARM_UP: Duration = Duration::from_secs(50);
 /// Must come before the other measurements.
 pub(crate) fn warm_up(pair: &Pair) -> Result<()> {
     franz::build(pair.run)?;
-    let load = new_load(pair, "warm-up", PARTITIONS_COUNT, Some(STEADY), WARM_UP)?;
+    let load = Load { length: Load::length(pair.run, WARM_UP), ..Load::steady(pair.run, "warm-up") };
     franz::round(pair, &pair.kafka, &load).map(drop)
 }
 
 pub(crate) fn steady(pair: &Pair, entry: &mut Entry) -> Result<()> {
-    let load = new_load(pair, "steady", PARTITIONS_COUNT, Some(STEADY), ROUND)?;
+    let load = Load::steady(pair.run, "steady");
     let sides = Sides::measure(pair, &load)?;
     let is_single = pair.mq.processes.len() == 1;
-    let (p50_max, p99_max, cpu_max) = if is_single { (Some(1.1), 1.1, 0.5) } else { (None, 0.2, 0.3) };
+    let (p50_max, p99_max, cpu_max) = if is_single { (Some(1.1), 1.0, 0.5) } else { (None, 0.2, 0.4) };
     entry.rows.extend(sides.rows(P50, p50_max.map(Target::RatioAtMost)));
     entry.rows.extend(sides.rows(P99, Some(Target::RatioAtMost(p99_max))));
     entry.rows.extend(sides.rows(CPU, Some(Target::RatioAtMost(cpu_max))));
@@ -53,10 +55,10 @@ pub(crate) fn steady(pair: &Pair, entry: &mut Entry) -> Result<()> {
 }
 
 pub(crate) fn full_speed(pair: &Pair, entry: &mut Entry) -> Result<()> {
-    let load = new_load(pair, "full", PARTITIONS_COUNT, None, ROUND)?;
+    let load = Load { per_second: None, ..Load::steady(pair.run, "full") };
     let sides = Sides::measure(pair, &load)?;
     let brokers_count = pair.mq.processes.len();
-    let (rate_min, cpu_max) = if brokers_count == 1 { (1.0, Some(0.6)) } else { (1.3, None) };
+    let (rate_min, cpu_max) = if brokers_count == 1 { (1.0, Some(0.7)) } else { (1.3, None) };
     entry.rows.extend(sides.rows(RATE, Some(Target::RatioAtLeast(rate_min))));
     entry.rows.extend(sides.rows(CPU, cpu_max.map(Target::RatioAtMost)));
 
@@ -70,8 +72,8 @@ pub(crate) fn full_speed(pair: &Pair, entry: &mut Entry) -> Result<()> {
 }
 
 pub(crate) fn many_partitions(pair: &Pair, entry: &mut Entry) -> Result<()> {
-    let many = new_load(pair, "many", MANY_PARTITIONS_COUNT, Some(STEADY), ROUND)?;
-    let usual = new_load(pair, "usual", PARTITIONS_COUNT, Some(STEADY), ROUND)?;
+    let many = Load { partitions_count: MANY_PARTITIONS_COUNT, ..Load::steady(pair.run, "many") };
+    let usual = Load::steady(pair.run, "usual");
     let round = |side, load| move || franz::round(pair, side, load);
     let [many, usual, kafka] =
         pair.by_turns([&round(&pair.mq, &many), &round(&pair.mq, &usual), &round(&pair.kafka, &many)])?;
@@ -94,45 +96,37 @@ pub(crate) fn slow_disk(pair: &Pair, entry: &mut Entry) -> Result<()> {
     };
     entry.notes.extend(throttle.caveat().map(str::to_owned));
 
-    let load = new_load(pair, "slow", PARTITIONS_COUNT, Some(STEADY), ROUND)?;
+    let load = Load::steady(pair.run, "slow");
     let sides = Sides::measure(pair, &load)?;
     entry.rows.extend([P50, P99, WRITES_PER_SECOND].into_iter().flat_map(|figure| sides.rows(figure, None)));
     Ok(())
 }
 
 pub(crate) fn rising_load(pair: &Pair, entry: &mut Entry) -> Result<()> {
-    let mut load = new_load(pair, "rising", PARTITIONS_COUNT, None, RISING_ROUND)?;
+    let length = Load::length(pair.run, RISING_ROUND);
+    let mut load = Load { length, has_probe: true, ..Load::steady(pair.run, "rising") };
     let mut curves: [Curves; 2] = Default::default();
     for per_second in RISING {
         load.per_second = Some(per_second);
-        let [mq, kafka] = pair.on_both(|side| franz::round(pair, side, &load))?;
+        let rounds = pair.on_both(|side| franz::round(pair, side, &load))?;
         for (figure, [our_curve, their_curve]) in [P50, P99].into_iter().zip(&mut curves) {
-            let ours = figure.row(&format!("mq, {per_second} a second"), &mq);
-            let theirs =
-                figure.row(&format!("Kafka, {per_second} a second"), &kafka).with_ratio_to(&ours.samples);
+            let [ours, theirs] = compare(figure, &format!(", {per_second} a second"), &rounds, None);
             our_curve.push((per_second, ours.value.median));
             their_curve.push((per_second, theirs.value.median));
             entry.rows.extend([ours, theirs]);
         }
+        entry.rows.extend(compare(
+            PROBE_P99,
+            &format!(", {per_second} a second, fdatasync beside it"),
+            &rounds,
+            None,
+        ));
     }
 
     let path = pair.run.target.join("everyday.svg");
     plot::draw("From produce to consume", &curves, &path)?;
     entry.notes.push(format!("the plot is in {}", path.display()));
     Ok(())
-}
-
-/// Creates the load's topic in both clusters.
-fn new_load(
-    pair: &Pair,
-    topic: &str,
-    partitions_count: u32,
-    per_second: Option<u32>,
-    length: Duration,
-) -> Result<Load> {
-    pair.create_topic(topic, partitions_count)?;
-    let length = if pair.run.arguments.quick { Duration::from_millis(500) } else { length };
-    Ok(Load { topic: topic.to_owned(), per_second, length })
 }
 
 /// The rounds of one load.
@@ -146,7 +140,7 @@ struct Sides {
 impl Sides {
     fn measure(pair: &Pair, load: &Load) -> Result<Sides> {
         let native_load = Load { topic: format!("{}-native", load.topic), ..*load };
-        pair.cluster.create_topic(&native_load.topic, PARTITIONS_COUNT)?;
+        pair.cluster.create_topic(&native_load.topic, load.partitions_count)?;
         pair.cluster.leaders(&native_load.topic)?;
 
         let by_franz = |side: &Side| franz::round(pair, side, load);

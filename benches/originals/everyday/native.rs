@@ -20,7 +20,9 @@ const PATIENCE: Duration = Duration::from_secs(120);
 pub(super) fn round(pair: &Pair, load: &Load) -> Result<Round> {
     let patiently =
         async { tokio::time::timeout(load.length + PATIENCE, run(&pair.cluster.client, load)).await };
-    Round::of(&pair.mq, || pair.cluster.runtime.block_on(patiently).context("not all records were read")?)
+    Round::of(&pair.mq, load, || {
+        pair.cluster.runtime.block_on(patiently).context("not all records were read")?
+    })
 }
 
 async fn run(client: &Client, load: &Load) -> Result<Seen> {

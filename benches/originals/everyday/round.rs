@@ -1,8 +1,10 @@
 //! One round of a load, and the figures that are taken of it.
 
 use super::disk::Counters;
+use super::probe;
 use crate::pair::Side;
 use anyhow::Result;
+use mq_benches::bench::Run;
 use mq_benches::meter::Meter;
 use mq_benches::payload::RECORD_BYTES;
 use mq_benches::report::Row;
@@ -13,6 +15,34 @@ pub(super) struct Load {
     /// In records; `None`: as fast as possible.
     pub(super) per_second: Option<u32>,
     pub(super) length: Duration,
+    pub(super) partitions_count: u32,
+    pub(super) value_bytes: usize,
+    pub(super) uses_tls: bool,
+    /// Further flags of `go/load.go`.
+    pub(super) flags: &'static str,
+    /// Whether the `fdatasync` probe runs, whose writes add to the disk's counters.
+    pub(super) has_probe: bool,
+}
+
+impl Load {
+    /// The load from which all others are derived.
+    pub(super) fn steady(run: &Run, topic: &str) -> Load {
+        Load {
+            topic: topic.to_owned(),
+            per_second: Some(5_000),
+            length: Load::length(run, Duration::from_secs(run.arguments.seconds)),
+            partitions_count: 100,
+            value_bytes: RECORD_BYTES,
+            uses_tls: false,
+            flags: "",
+            has_probe: false,
+        }
+    }
+
+    /// Shortens a round for `--quick`.
+    pub(super) fn length(run: &Run, usual: Duration) -> Duration {
+        if run.arguments.quick { Duration::from_millis(500) } else { usual }
+    }
 }
 
 /// The figures that the client has measured.
@@ -32,21 +62,35 @@ pub(super) struct Round {
     written: Counters,
     wall: Duration,
     brokers_count: f64,
+    value_bytes: usize,
+    probe_p99: Option<Duration>,
 }
 
 impl Round {
-    pub(super) fn of(side: &Side, client: impl FnOnce() -> Result<Seen>) -> Result<Round> {
+    pub(super) fn of(side: &Side, load: &Load, client: impl FnOnce() -> Result<Seen>) -> Result<Round> {
         let before = Counters::after_sync(&side.dir)?;
         let meter = Meter::start(&side.processes)?;
-        let seen = client()?;
+        let (seen, probe_p99) = if load.has_probe {
+            probe::beside(&side.dir, client).map(|(seen, p99)| (seen, Some(p99)))?
+        } else {
+            (client()?, None)
+        };
         let usage = meter.stop()?;
         let written = Counters::after_sync(&side.dir)?.since(before);
         let brokers_count = side.processes.len() as f64;
-        Ok(Round { seen, cpu: usage.cpu.iter().sum(), written, wall: usage.wall, brokers_count })
+        Ok(Round {
+            seen,
+            cpu: usage.cpu.iter().sum(),
+            written,
+            wall: usage.wall,
+            brokers_count,
+            value_bytes: load.value_bytes,
+            probe_p99,
+        })
     }
 
     fn mb(&self) -> f64 {
-        self.seen.records_count * RECORD_BYTES as f64 / 1e6
+        self.seen.records_count * self.value_bytes as f64 / 1e6
     }
 }
 
@@ -58,6 +102,10 @@ pub(super) struct Figure {
 
 pub(super) const P50: Figure = Figure { unit: "ms p50", take: |round| round.seen.p50_ms };
 pub(super) const P99: Figure = Figure { unit: "ms p99", take: |round| round.seen.p99_ms };
+pub(super) const PROBE_P99: Figure = Figure {
+    unit: "ms p99",
+    take: |round| round.probe_p99.expect("the load has a probe").as_secs_f64() * 1e3,
+};
 pub(super) const RATE: Figure = Figure { unit: "records/s", take: |round| round.seen.per_second };
 pub(super) const CPU: Figure =
     Figure { unit: "ms CPU/MB", take: |round| round.cpu.as_secs_f64() * 1e3 / round.mb() };

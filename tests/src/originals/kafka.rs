@@ -3,17 +3,30 @@
 use super::Server;
 use crate::process::free_address;
 use crate::toolchain::run_to_success;
+use std::net::SocketAddr;
 use std::process::Command;
 use tempfile::TempDir;
 
 /// `java` must have Kafka on its class path. `settings` are further lines for `server.properties`.
 pub fn start(java: impl Fn() -> Command, dir: TempDir, brokers_count: usize, settings: &str) -> Server {
+    start_with_tls(java, dir, brokers_count, settings, &[])
+}
+
+/// The same as [`start`], with a TLS listener for each broker that has an address in `tls`. `settings` name the key.
+pub fn start_with_tls(
+    java: impl Fn() -> Command,
+    dir: TempDir,
+    brokers_count: usize,
+    settings: &str,
+    tls: &[SocketAddr],
+) -> Server {
     let brokers = Vec::from_iter((1..=brokers_count).map(|id| (id, free_address(), free_address())));
     let voters =
         Vec::from_iter(brokers.iter().map(|(id, _, controller)| format!("{id}@{controller}"))).join(",");
     let mut server = Server::new(brokers[0].1, dir);
     for (id, address, controller) in &brokers {
-        let listeners = format!("PLAINTEXT://{address},CONTROLLER://{controller}");
+        let secure = tls.get(id - 1).map(|address| format!(",SSL://{address}")).unwrap_or_default();
+        let listeners = format!("PLAINTEXT://{address},CONTROLLER://{controller}{secure}");
         let properties = format!(
             "process.roles=broker,controller\n\
              node.id={id}\n\
