@@ -14,7 +14,7 @@ use mq_model::queues::{self, Ack, Acknowledge, Operation, Pull, Token, Verdict};
 use mq_queues::{RecordInfo, Scanned};
 use mq_types::batch::{BatchBuilder, NewRecord, ValidateOptions, ValidatedBatch, validate};
 use mq_types::compression::Compression;
-use mq_types::{BrokerId, DirectoryId, Level, Offset, QuorumId, ShardId, TopicId};
+use mq_types::{BrokerId, DirectoryId, Level, Offset, QuorumId, ShardId, ShardRule, TopicId};
 use std::time::Instant;
 
 const NAME: &str = "a queue in the engine";
@@ -199,6 +199,7 @@ fn options() -> Options {
         directory,
         shard: ShardId(0),
         shards: 1,
+        shard_rule: ShardRule::Scattered,
         seed: 1,
         info: BrokerInfo { directory, ..BrokerInfo::default() },
         new_cluster_id: Some("bench".to_owned()),

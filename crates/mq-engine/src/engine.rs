@@ -70,11 +70,7 @@ impl Engine {
         assert!(options.shard.0 < options.shards, "shard {} of {}", options.shard, options.shards);
         let options = Arc::new(options);
         for quorum in recovered.iter().map(|found| found.quorum) {
-            assert_eq!(
-                quorum.shard(options.shards),
-                options.shard,
-                "quorum {quorum} belongs to another shard"
-            );
+            assert_eq!(options.shard_of(quorum), options.shard, "quorum {quorum} belongs to another shard");
         }
         recovered.retain(|found| found.health != ReplicaHealth::Deleted);
         let mut replicas = ReplicaTable::new(Arc::clone(&options));

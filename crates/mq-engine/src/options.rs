@@ -2,7 +2,7 @@
 
 use crate::ClockNote;
 use mq_model::image::BrokerInfo;
-use mq_types::{BrokerId, DirectoryId, Level, ShardId};
+use mq_types::{BrokerId, DirectoryId, Level, QuorumId, ShardId, ShardRule};
 
 /// The time between two ticks of a shard that is not busy, in ms.
 pub(crate) const TICK_MS: u64 = 100;
@@ -20,6 +20,8 @@ pub struct Options {
     pub shard: ShardId,
     /// How many shards the broker runs.
     pub shards: u16,
+    /// Divides the replicas among the shards.
+    pub shard_rule: ShardRule,
     /// A new random number at each start of the broker. Spreads election timeouts, and tells replies to this run from
     /// late replies to the run before.
     pub seed: u64,
@@ -63,6 +65,11 @@ pub struct Options {
 }
 
 impl Options {
+    /// The shard that runs this broker's replica of a quorum.
+    pub fn shard_of(&self, quorum: QuorumId) -> ShardId {
+        self.shard_rule.shard(quorum, self.shards)
+    }
+
     pub(crate) fn election_ticks(&self) -> usize {
         self.election_timeout_ms.div_ceil(TICK_MS) as usize
     }

@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use mq_controller::Command;
-use mq_types::{BrokerId, Entry, Index, Message, Offset, QuorumId, ReplicaId, ShardId, Term};
+use mq_types::{BrokerId, Entry, Index, Message, Offset, QuorumId, ReplicaId, ShardId, ShardRule, Term};
 use std::ops::Range;
 
 /// The broker that gets a message.
@@ -161,8 +161,8 @@ pub struct StateOffer {
 
 impl PeerMessage {
     /// The numbers of the shards whose engines get the message, on a broker with so many shards.
-    pub fn shards(&self, count: u16) -> Range<usize> {
-        let of_quorum = usize::from(self.quorum().shard(count).0);
+    pub fn shards(&self, rule: ShardRule, count: u16) -> Range<usize> {
+        let of_quorum = usize::from(rule.shard(self.quorum(), count).0);
         if matches!(self, PeerMessage::Pulse(_)) { 0..count.into() } else { of_quorum..of_quorum + 1 }
     }
 

@@ -18,7 +18,7 @@ use mq_model::image::{
     BrokerInfo, Companion, Image, PartitionInfo, QueueInfo, ReplicaInfo, ReportedHealth, Topic,
 };
 use mq_queues::{QueueOfTopic, QueueState};
-use mq_types::persist::{LostReason, Membership, NewReplica, TrimPoint};
+use mq_types::persist::{LostReason, Membership, NewReplica, Snapshot, TrimPoint};
 use mq_types::{QuorumId, ReplicaId, ShardId};
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -374,7 +374,7 @@ impl Engine {
     }
 
     fn is_of_this_shard(&self, quorum: QuorumId) -> bool {
-        quorum.shard(self.options.shards) == self.options.shard
+        self.options.shard_of(quorum) == self.options.shard
     }
 
     /// The producer table of this shard's replica of a partition.
@@ -385,6 +385,11 @@ impl Engine {
     /// The queues of this shard's replica of a partition.
     pub fn queue_state(&self, quorum: QuorumId) -> Option<Cow<'_, QueueState>> {
         self.replicas.queue_state(quorum)
+    }
+
+    /// The committed state of this shard's replica of a coordinator.
+    pub fn coordinator_state(&self, quorum: QuorumId) -> Option<Snapshot> {
+        self.replicas.whole(quorum).filter(|_| quorum.is_coordinator())?.applied_state()
     }
 
     /// Whether this shard's replica of a quorum looks for a complete state, or has no state at all.

@@ -1,11 +1,14 @@
 //! Settings of a store. The caller reads them from the configuration.
 
+use mq_types::{QuorumId, ShardId, ShardRule};
+
 /// Settings of a store. All sizes are in bytes.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The number of shards. A quorum belongs to the shard (quorum id modulo this number). The number may change
-    /// whenever the data directory is opened.
+    /// The number of shards. May change whenever the data directory is opened.
     pub shards: u16,
+    /// Divides the recovered replicas among the shards. May change like their number.
+    pub shard_rule: ShardRule,
     /// The size at which a segment is full, unless the replica has a setting of its own. A single entry may exceed
     /// it.
     pub segment_size_bytes_max: u64,
@@ -44,6 +47,7 @@ impl Options {
         assert!(shards > 0, "a store has at least one shard");
         Options {
             shards,
+            shard_rule: ShardRule::Modulo,
             segment_size_bytes_max: 1 << 30,
             preallocate_step_bytes: 16 << 20,
             index_interval_bytes: 16 << 10,
@@ -58,5 +62,9 @@ impl Options {
             fetches_lost_tails: false,
             salt_seed,
         }
+    }
+
+    pub(crate) fn shard_of(&self, quorum: QuorumId) -> ShardId {
+        self.shard_rule.shard(quorum, self.shards)
     }
 }

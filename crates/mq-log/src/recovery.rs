@@ -295,7 +295,7 @@ fn write_state<D: Disk>(
     let mut blocks: Vec<StateBlock> =
         (0..options.shards).map(|_| StateBlock { file_set, ..StateBlock::default() }).collect();
     for reopened in replicas.values() {
-        let block = &mut blocks[usize::from(reopened.state.quorum.shard(options.shards).0)];
+        let block = &mut blocks[usize::from(options.shard_of(reopened.state.quorum).0)];
         block.records.push(reopened.state.clone());
         block.synced_indexes.extend(reopened.synced_index());
     }
@@ -448,7 +448,7 @@ fn assemble<D: Disk>(
     for reopened in replicas.into_values() {
         let recorded_synced = reopened.synced_index();
         let Some(recovered) = reopened.for_engine else { continue };
-        let shard = &mut shards[usize::from(reopened.state.quorum.shard(options.shards).0)];
+        let shard = &mut shards[usize::from(options.shard_of(reopened.state.quorum).0)];
         if reopened.log.open().is_some() {
             shard.store.open_logs.add(recovered.quorum);
         }

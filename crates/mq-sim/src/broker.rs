@@ -21,7 +21,8 @@ use mq_engine::{ClockNote, Engine, Input, PartitionView};
 use mq_log::{MemDisk, OpenError, PersistError, Reader, Scrubber};
 use mq_model::api::RequestId;
 use mq_model::image::{BrokerInfo, Image};
-use mq_types::{BrokerId, DirectoryId, QuorumId, ShardId};
+use mq_types::persist::Snapshot;
+use mq_types::{BrokerId, DirectoryId, QuorumId, ReplicaId, ShardId, ShardRule};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -49,6 +50,8 @@ pub(crate) struct Broker {
     pub(crate) config: Arc<RunConfig>,
     random: Random,
     pub(crate) shards: u16,
+    /// Follows the level at each start, so an upgraded cluster has brokers with both rules.
+    pub(crate) shard_rule: ShardRule,
     /// Identifies the contents of the disk. A replacement disk gets a new id.
     pub(crate) directory: DirectoryId,
     /// The number of the current process: counts the processes that have ended.
@@ -80,6 +83,8 @@ pub(crate) struct Process {
     pub(crate) scrubber: Option<Scrubber>,
     pub(crate) compaction: Option<crate::compaction::Compaction>,
     pub(crate) healing: Healing,
+    /// As of the last tick, for the replicas that followed no other then.
+    pub(crate) coordinator_states: BTreeMap<(QuorumId, ReplicaId), Snapshot>,
     pub(crate) archive: Option<crate::archive::Shell>,
     /// `None`: the process was not asked to stop.
     pub(crate) stop: Option<StopPhase>,
@@ -109,6 +114,7 @@ impl Broker {
             config: Arc::clone(config),
             random: Random::new(seed, "broker"),
             shards: config.shards[index],
+            shard_rule: ShardRule::at(config.level),
             directory: DirectoryId([broker_id(index).0 as u8; 16]),
             incarnation: 0,
             process: None,
@@ -128,7 +134,9 @@ impl Broker {
             true => ExitReason::DiskFailed,
             false => self.exit_reason("the ballast could not be opened", &error),
         })?;
-        let log_options = self.disk.log_options(self.shards);
+        self.shard_rule = ShardRule::at(context.newest_image.level.max(self.config.level));
+        let log_options =
+            mq_log::Options { shard_rule: self.shard_rule, ..self.disk.log_options(self.shards) };
         let opened = mq_log::open(self.disk.mem().clone(), log_options);
         let opened = opened.map_err(|error| match &error {
             // `mq-node` does not start on a full disk either; whatever supervises it tries again.
@@ -158,6 +166,7 @@ impl Broker {
             scrubber: self.config.scrub.and_then(|options| Scrubber::new(options, 0)),
             compaction: self.config.compaction.map(|options| options.start(seed)),
             healing: Healing::new(seed),
+            coordinator_states: BTreeMap::new(),
             archive: context.archive.as_ref().map(|world| crate::archive::Shell::new(seed, world)),
             stop: None,
             is_clock_skewed: false,
@@ -236,6 +245,7 @@ impl Broker {
             directory,
             shard,
             shards: self.shards,
+            shard_rule: self.shard_rule,
             seed,
             election_timeout_ms: self.config.election_timeout_ms,
             info: BrokerInfo {
@@ -334,9 +344,13 @@ impl Broker {
         self.schedule_turn(shard, context);
     }
 
+    pub(crate) fn shard_of(&self, quorum: QuorumId) -> usize {
+        usize::from(self.shard_rule.shard(quorum, self.shards).0)
+    }
+
     /// Queues an input for the shard that holds the quorum.
     pub(crate) fn deliver_to_quorum(&mut self, quorum: QuorumId, input: Input, context: &mut SimContext) {
-        self.deliver(usize::from(quorum.shard(self.shards).0), input, context);
+        self.deliver(self.shard_of(quorum), input, context);
     }
 
     /// A tick, about every 100 ms.
@@ -347,6 +361,7 @@ impl Broker {
         }
         let now_ms = self.clock.read(context.now_us()).monotonic_ms;
         let Some(process) = &mut self.process else { return Ok(()) };
+        process.check_coordinator_states().map_err(ExitReason::Violation)?;
         let mut has_files_to_delete = false;
         for shard in &mut process.shards {
             shard.tick();

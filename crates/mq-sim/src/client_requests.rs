@@ -94,7 +94,7 @@ impl Broker {
         waiter: (CallId, ReplyTo),
         context: &mut SimContext,
     ) {
-        let shard = usize::from(quorum.shard(self.shards).0);
+        let shard = self.shard_of(quorum);
         let Some(process) = &mut self.process else { return };
         process.last_request += 1;
         let id = RequestId(process.last_request);

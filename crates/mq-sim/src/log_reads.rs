@@ -52,7 +52,7 @@ impl Broker {
                 format!("replica {replica} of quorum {quorum} is corrupt where no bit has flipped: {place}");
             return Err(ExitReason::Violation(what));
         }
-        let shard = usize::from(quorum.shard(self.shards).0);
+        let shard = self.shard_of(quorum);
         self.deliver(shard, Input::Damaged { quorum, replica, place: place.place }, context);
         Ok(())
     }

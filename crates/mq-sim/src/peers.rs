@@ -146,7 +146,7 @@ impl World {
     fn deliver(&mut self, to: BrokerIndex, message: PeerMessage) {
         let text = || format!("b{} gets {}", to + 1, trace::message_text(&message));
         self.context.step(&[8, to as u64, message.quorum().0], text);
-        let shards = message.shards(self.brokers[to].shards);
+        let shards = message.shards(self.brokers[to].shard_rule, self.brokers[to].shards);
         for (copy, shard) in std::iter::repeat_n(message, shards.len()).zip(shards) {
             self.brokers[to].deliver(shard, Input::Peer(copy), &mut self.context);
         }

@@ -41,11 +41,11 @@ impl Broker {
         if running.suspended_effects.is_some() {
             return Ok(());
         }
+        let is_here = |quorum| usize::from(self.shard_rule.shard(quorum, self.shards).0) == shard;
         let has_tick = std::mem::take(&mut running.waiting_ticks) > 0;
         if has_tick {
             for (&quorum, view) in process.views.range(..QuorumId::FIRST_PARTITION) {
-                let is_here = usize::from(quorum.shard(self.shards).0) == shard;
-                if quorum.is_coordinator() && is_here && view.leader == Some(view.replica) {
+                if quorum.is_coordinator() && is_here(quorum) && view.leader == Some(view.replica) {
                     context
                         .history
                         .fact(context.queue.now_us(), Fact::CoordinatorTicked { quorum, term: view.term });
@@ -57,7 +57,7 @@ impl Broker {
         let reported = Vec::from_iter(inputs.iter().filter_map(healing::reported_segment));
         let now_us = context.now_us();
         let judged = context.queue_judge.as_mut().and_then(|judge| Some((judge.quorum?, judge)));
-        let effects = match judged.filter(|(quorum, _)| usize::from(quorum.shard(self.shards).0) == shard) {
+        let effects = match judged.filter(|(quorum, _)| is_here(*quorum)) {
             Some((quorum, judge)) => {
                 let (view, reader) = (process.views.get(&quorum), process.readers.get(&quorum));
                 let scene = Scene { process: (self.index, self.incarnation), now, now_us, view, reader };

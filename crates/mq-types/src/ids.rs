@@ -74,7 +74,7 @@ number! {
     PartitionId(u32)
 }
 number! {
-    /// The number of a shard in its broker, from 0. See [`QuorumId::shard`].
+    /// The number of a shard in its broker, from 0. See [`crate::ShardRule`].
     ShardId(u16)
 }
 number! {
@@ -122,12 +122,6 @@ impl QuorumId {
     /// Whether this quorum is a coordinator of consumer groups.
     pub fn is_coordinator(self) -> bool {
         QuorumId::COORDINATORS.contains(&self.0)
-    }
-
-    /// The shard of this quorum's replica on a broker with this number of shards.
-    pub fn shard(self, shards: u16) -> ShardId {
-        assert!(shards > 0, "a broker has at least one shard");
-        ShardId((self.0 % u64::from(shards)) as u16)
     }
 }
 

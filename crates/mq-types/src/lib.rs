@@ -18,6 +18,7 @@ pub mod healing;
 pub mod ids;
 pub mod level;
 pub mod message;
+pub mod mix;
 pub mod name;
 pub mod outcomes;
 pub mod partitioner;
@@ -25,6 +26,7 @@ pub mod persist;
 pub mod planted;
 pub mod printable;
 pub mod queue_header;
+pub mod shard_rule;
 pub mod store;
 pub mod term_history;
 pub mod text;
@@ -43,6 +45,7 @@ pub use ids::{
 };
 pub use level::{Level, Levels};
 pub use message::Message;
+pub use shard_rule::ShardRule;
 pub use term_history::TermHistory;
 
 /// The socket in a data directory on which its broker serves the gRPC API to an administrator, without a login.

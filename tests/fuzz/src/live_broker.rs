@@ -119,6 +119,7 @@ fn options() -> Options {
         directory: DIRECTORY,
         shard: ShardId(SHARD as u16),
         shards: SHARDS,
+        shard_rule: mq_types::ShardRule::Modulo,
         seed: 1,
         info: BrokerInfo::default(),
         new_cluster_id: None,

@@ -11,7 +11,7 @@ use mq_log::{MemDisk, OpenedShard, PersistError};
 use mq_types::persist::{
     LostReason, NewReplica, ReplicaHealth, ReplicaWrite, Snapshot, Trim, TrimPoint, Vote,
 };
-use mq_types::{Index, Offset, QuorumId, Term};
+use mq_types::{Index, Offset, QuorumId, ShardRule, Term};
 
 #[path = "../../../crates/mq-log/tests/fixture/mod.rs"]
 mod fixture;
@@ -119,7 +119,8 @@ impl Run {
         }
         let shards = self.shards.len() as u16;
         for at in 0..self.shards.len() {
-            let of_shard = |write: &&ReplicaWrite| usize::from(write.quorum.shard(shards).0) == at;
+            let of_shard =
+                |write: &&ReplicaWrite| usize::from(ShardRule::Modulo.shard(write.quorum, shards).0) == at;
             let writes: Vec<ReplicaWrite> = writes.iter().filter(of_shard).cloned().collect();
             self.known.begin(writes.clone());
             let split = writes.into_iter().flat_map(|write| split(write, chosen & 64 != 0)).collect();
@@ -236,7 +237,7 @@ impl Run {
     fn check_readers(&self) {
         let shards = self.shards.len() as u16;
         for model in self.known.durable.values() {
-            let store = &self.shards[usize::from(model.quorum.shard(shards).0)].store;
+            let store = &self.shards[usize::from(ShardRule::Modulo.shard(model.quorum, shards).0)].store;
             let reader = store.reader(model.quorum).expect("it is here");
             let (from, end) = (model.start.log_start, model.next_offset());
             assert_eq!(reader.log_start(), from);

@@ -214,7 +214,7 @@ fn a_crash_at_any_write_of_a_purge_leaves_no_replica_and_no_order_to_delete_one(
 fn absence_from_the_image_deletes_nothing() {
     let mut broker = Broker::founded(2);
     let quorum = broker.create_topic("a", 2, &[])[1];
-    assert_eq!(quorum.shard(2).0, 1);
+    assert_eq!(broker.options.shard_of(quorum).0, 1);
     broker.shards[1].inputs.push(Input::Image(Default::default()));
     broker.settle();
     assert!(broker.views.contains_key(&quorum));

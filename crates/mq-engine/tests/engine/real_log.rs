@@ -136,7 +136,7 @@ impl Run {
             let start = self.starts.get(quorum).copied().unwrap_or_default();
             assert!(view.high_watermark >= end, "{end} was acknowledged, {} is there", view.high_watermark);
             assert!(view.log_start >= start, "deleted up to {start}, but it starts at {}", view.log_start);
-            let shard = &self.broker.shards[usize::from(quorum.shard(2).0)];
+            let shard = &self.broker.shards[usize::from(self.broker.options.shard_of(*quorum).0)];
             let log = shard.log.as_ref().expect("it runs on a log");
             let reader = log.reader(*quorum).expect("it is open");
             let mut next = view.log_start;

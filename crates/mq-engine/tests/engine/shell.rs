@@ -106,6 +106,7 @@ pub(crate) fn options(broker: u32, shards: u16) -> Options {
         directory: DIRECTORY,
         shard: ShardId(0),
         shards,
+        shard_rule: mq_types::ShardRule::Modulo,
         seed: u64::from(broker),
         info: BrokerInfo {
             directory: DIRECTORY,
@@ -342,7 +343,7 @@ impl Broker {
     }
 
     fn shard_of(&mut self, quorum: QuorumId) -> &mut Shard {
-        let shard = quorum.shard(self.options.shards);
+        let shard = self.options.shard_of(quorum);
         &mut self.shards[usize::from(shard.0)]
     }
 
@@ -369,7 +370,7 @@ impl Broker {
 
     /// The durable state of this broker's replica of a quorum.
     pub(crate) fn stored(&self, quorum: QuorumId) -> &crate::disk::Stored {
-        let shard = quorum.shard(self.options.shards);
+        let shard = self.options.shard_of(quorum);
         &self.shards[usize::from(shard.0)].disk.replicas[&quorum]
     }
 

@@ -8,6 +8,7 @@ use crate::message::Message;
 use crate::refusal::{PRECONDITION_FAILED, Refusal};
 use mq_amqp_wire::{Table, Value};
 use mq_broker::image::Binding;
+use mq_types::mix::mix;
 use mq_types::partitioner::murmur2;
 use std::sync::Arc;
 
@@ -76,13 +77,6 @@ pub(super) fn choose<'a>(bindings: &[&'a Arc<Binding>], hash: i32) -> Option<&'a
     };
     let scored = bindings.iter().map(|binding| (score(binding), *binding));
     scored.max_by(|(one, _), (other, _)| one.total_cmp(other)).map(|(_, binding)| binding)
-}
-
-/// The finalizer of SplitMix64.
-fn mix(mut bits: u64) -> u64 {
-    bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    bits ^ (bits >> 31)
 }
 
 #[cfg(test)]

@@ -224,7 +224,7 @@ fn uncertain_users(state: &FoundState, shard: ShardId) -> Losses {
     let users = state.replicas.values().filter(|record| {
         matches!(record.health, ReplicaHealth::Sound | ReplicaHealth::Damaged)
             && record.quorum != QuorumId::CONTROLLER
-            && record.quorum.shard(state.shards) == shard
+            && state.replica_shards[&(record.quorum, record.replica)] == shard
             && listed.is_none_or(|listed| listed.contains(&record.quorum))
     });
     users.map(|record| (record.quorum, JournalLoss::UncertainEnd)).collect()

@@ -18,6 +18,8 @@ use std::path::{Path, PathBuf};
 pub(crate) struct FoundState {
     /// The newest state record of every replica.
     pub(crate) replicas: BTreeMap<(QuorumId, ReplicaId), ReplicaState>,
+    /// The shard whose state file has that record, and whose journal the replica has therefore used.
+    pub(crate) replica_shards: BTreeMap<(QuorumId, ReplicaId), ShardId>,
     /// The highest indexes that were recorded for every segment.
     pub(crate) synced_indexes: BTreeMap<(QuorumId, ReplicaId, SegmentNumber), Recorded>,
     /// All journals that there are.
@@ -391,6 +393,7 @@ fn add_block(shard: ShardId, block: &StateBlock, found: &mut FoundState) {
         let key = (record.quorum, record.replica);
         if found.replicas.get(&key).is_none_or(|known| known.version < record.version) {
             found.replicas.insert(key, record.clone());
+            found.replica_shards.insert(key, shard);
         }
     }
     for synced_index in &block.synced_indexes {

@@ -5,7 +5,7 @@ use crate::fixture::*;
 use mq_log::disk::Fault;
 use mq_log::{MemDisk, OpenError, OpenedShard, Options, PersistError};
 use mq_types::persist::{NewReplica, ReplicaHealth, ReplicaWrite, Snapshot, Trim, TrimPoint};
-use mq_types::{Index, Offset, QuorumId, Term};
+use mq_types::{Index, Offset, QuorumId, ShardRule, Term};
 
 /// The number of shards in each of the three parts of the scenario.
 pub(crate) type Shards = [u16; 3];
@@ -47,7 +47,8 @@ impl Run {
     fn round(&mut self, writes: &[ReplicaWrite]) -> Result<(), Stopped> {
         let shards = self.shards.len() as u16;
         for shard in &mut self.shards {
-            let of_shard = |write: &ReplicaWrite| write.quorum.shard(shards) == shard.store.shard();
+            let of_shard =
+                |write: &ReplicaWrite| ShardRule::Modulo.shard(write.quorum, shards) == shard.store.shard();
             let writes: Vec<_> = writes.iter().filter(|write| of_shard(write)).cloned().collect();
             self.known.begin(writes.clone());
             shard.store.persist_round(writes)?;

@@ -28,7 +28,14 @@ impl<D: Disk> Logs<D> {
     }
 
     fn of(disk: &D, quorums: impl IntoIterator<Item = QuorumId>, voters: &[u32]) -> Logs<D> {
-        let mut store = open(disk, options(1)).remove(0).store;
+        Logs::in_store(open(disk, options(1)).remove(0).store, quorums, voters)
+    }
+
+    pub(crate) fn in_store(
+        mut store: ShardStore<D>,
+        quorums: impl IntoIterator<Item = QuorumId>,
+        voters: &[u32],
+    ) -> Logs<D> {
         store.allow_journal();
         let (start, membership) = (TrimPoint::INITIAL, membership(1, voters));
         let create = NewReplica { start, membership, accepted: true, snapshot: None };
@@ -39,7 +46,7 @@ impl<D: Disk> Logs<D> {
         Logs { store, models }
     }
 
-    fn try_append(&mut self, sizes: &[u32]) -> Result<RoundReport, PersistError> {
+    pub(crate) fn try_append(&mut self, sizes: &[u32]) -> Result<RoundReport, PersistError> {
         let write = |model: &Model| ReplicaWrite { entries: model.next_entries(2, sizes), ..model.write() };
         let writes = Vec::from_iter(self.models.iter().map(write));
         let report = self.store.persist_round(writes.clone())?;

@@ -5,10 +5,12 @@ mod damage;
 mod fixture;
 #[path = "../fixture/old_format.rs"]
 mod old_format;
+mod shard_rules;
 mod sized_log;
 mod watched_disk;
 
 mod closed_logs;
+mod concurrent_syncs;
 mod damaged_replica;
 mod direct_writes;
 mod disk_conformance;

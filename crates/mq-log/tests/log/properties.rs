@@ -4,7 +4,7 @@ use crate::fixture::*;
 use mq_log::disk::Crash;
 use mq_log::{MemDisk, ShardStore};
 use mq_types::persist::{ReplicaWrite, Snapshot, Trim, TrimPoint, Vote};
-use mq_types::{Index, Offset, Term};
+use mq_types::{Index, Offset, ShardRule, Term};
 use proptest::prelude::*;
 
 /// One random step. Numbers are reduced to what is possible when the step is run.
@@ -122,7 +122,7 @@ fn run(steps: &[Step]) -> Result<(), TestCaseError> {
                 model.vote = replica.vote;
                 model.commit = model.commit.max(replica.commit);
                 model.commit_on_disk = replica.commit;
-                let at = usize::from(PARTITION.shard(*shards).0);
+                let at = usize::from(ShardRule::Modulo.shard(PARTITION, *shards).0);
                 store = opened.swap_remove(at).store;
             }
             step => {

@@ -35,22 +35,28 @@ impl Peers {
             return Ok(data_dir.meta().clone());
         }
         let began = Instant::now();
-        let (cluster_id, cluster_created, answers) = loop {
+        let (cluster_id, cluster_created, level, answers) = loop {
             let (listened, mut endpoints) = (began.elapsed(), own.seeds.clone());
             endpoints.extend(self.callers.lock().endpoints(self.created_at.elapsed()).cloned());
             let answers = self.ask_for_admission(&endpoints).await?;
             match Founding::decide(&own, &answers, listened) {
-                Founding::Join(cluster_id) => break (cluster_id, true, answers),
+                Founding::Join(cluster_id) => {
+                    let members = answers.values().flatten().filter(|peer| peer.cluster_id == cluster_id);
+                    let level = members.filter_map(|member| member.cluster_level).max();
+                    break (cluster_id, true, level, answers);
+                }
                 Founding::Found(level) => {
-                    self.identity.roster.lock().cluster_level = Some(level);
-                    self.identity.store(0).await?;
-                    break (uuid::Uuid::new_v4().to_string(), false, answers);
+                    break (uuid::Uuid::new_v4().to_string(), false, Some(level), answers);
                 }
                 Founding::Wait(_) if began.elapsed() < QUIET_WAIT => {}
                 Founding::Wait(why) => self.complain(&format!("waiting for a cluster: {why}")),
             }
             tokio::time::sleep(ASK_AGAIN_AFTER).await;
         };
+        // Older versions must refuse the directory before anything in it depends on the level.
+        self.identity.roster.lock().cluster_level = level;
+        self.identity.store(0).await?;
+
         let meta = Meta { cluster_id, cluster_created, ..data_dir.meta().clone() };
         data_dir.write_meta(&meta)?;
         self.identity.set_cluster_id(&meta.cluster_id);

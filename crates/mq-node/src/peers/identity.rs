@@ -3,6 +3,7 @@
 use crate::data_dir::{DataDir, DataDirError};
 use mq_model::image::Image;
 use mq_peer::{Hello, Roster};
+use mq_types::Level;
 use parking_lot::Mutex;
 use std::sync::{Arc, Weak};
 
@@ -32,6 +33,11 @@ impl Identity {
     pub(crate) fn hello(&self) -> Hello {
         let cluster_level = self.roster.lock().cluster_level;
         Hello { cluster_level, ..self.hello.lock().clone() }
+    }
+
+    /// The last level that this broker has heard of, or else the first one.
+    pub(crate) fn cluster_level(&self) -> Level {
+        self.roster.lock().cluster_level.unwrap_or_default()
     }
 
     pub(super) fn set_cluster_id(&self, cluster_id: &str) {

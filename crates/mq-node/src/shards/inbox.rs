@@ -10,11 +10,11 @@ use crate::memory::Permit;
 use mq_engine::{Input, PeerMessage};
 use mq_model::api;
 use mq_model::image::Image;
-use mq_types::QuorumId;
+use mq_types::{QuorumId, ShardRule};
 use std::cell::Cell;
 use std::future::poll_fn;
 use std::pin::pin;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Instant;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
@@ -64,20 +64,38 @@ pub(crate) struct InboxContents {
 
 /// The inboxes of all shards, by the shard's number.
 #[derive(Clone)]
-pub(crate) struct Inboxes(Arc<[Arc<Inbox>]>);
+pub(crate) struct Inboxes {
+    all: Arc<[Arc<Inbox>]>,
+    /// Set before the engines start. A new broker must first ask its peers for the cluster's level.
+    rule: Arc<OnceLock<ShardRule>>,
+}
 
 impl Inboxes {
     pub(crate) fn new(shard_count: usize, requests_max: usize) -> Inboxes {
-        Inboxes((0..shard_count).map(|_| Arc::new(Inbox::new(requests_max))).collect())
+        let all = (0..shard_count).map(|_| Arc::new(Inbox::new(requests_max))).collect();
+        Inboxes { all, rule: Arc::default() }
+    }
+
+    pub(crate) fn set_rule(&self, rule: ShardRule) {
+        self.rule.set(rule).expect("a replica stays on its shard while the broker runs");
+    }
+
+    pub(crate) fn rule(&self) -> ShardRule {
+        *self.rule.get().expect("nothing is sent to a quorum before the engines start")
     }
 
     pub(crate) fn shard_count(&self) -> u16 {
-        u16::try_from(self.0.len()).expect("options allow no more shards")
+        u16::try_from(self.all.len()).expect("options allow no more shards")
+    }
+
+    /// The number of the shard that runs a quorum.
+    pub(crate) fn shard_of(&self, quorum: QuorumId) -> usize {
+        usize::from(self.rule().shard(quorum, self.shard_count()).0)
     }
 
     /// The inbox of the shard that runs a quorum.
     pub(crate) fn of(&self, quorum: QuorumId) -> &Inbox {
-        &self.0[usize::from(quorum.shard(self.shard_count()).0)]
+        &self.all[self.shard_of(quorum)]
     }
 
     /// Runs `submit`, and wakes the shards for its requests only when it ends or has to wait. Otherwise a shard would begin a
@@ -113,7 +131,7 @@ impl std::ops::Deref for Inboxes {
     type Target = [Arc<Inbox>];
 
     fn deref(&self) -> &[Arc<Inbox>] {
-        &self.0
+        &self.all
     }
 }
 

@@ -8,6 +8,7 @@ mod compression;
 mod forge;
 mod invalid_batches;
 mod numbers;
+mod shard_rule;
 mod term_history;
 mod text;
 mod writes;

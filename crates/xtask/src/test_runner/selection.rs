@@ -41,6 +41,8 @@ const LONG_TESTS: &[&str] = &[
     "mq-amqp/amqp/permissions::every_method_works",
     "mq-amqp/amqp/prefetch::a_prefetch_of_zero",
     "mq-broker/broker/copies::",
+    "mq-broker/broker/rebalance::",
+    "mq-broker/broker/shards::",
     "mq-controller/controller/properties::",
     "mq-controller/controller/shares::one_user_is_refused_after_a_warning",
     "mq-engine/engine/cluster::sleep::many_replicas",
