@@ -75,13 +75,13 @@ impl CopyBacklog {
 
 /// How many bytes of the leader's log a follower lacks.
 ///
-/// Sizes alone understate this if the follower still has records that the leader has deleted. Offsets alone do so if the
-/// leader has compacted or evicted its older records.
+/// The estimate compares sizes, because offsets mislead when records differ in size. Records that the leader has deleted
+/// meanwhile do not count towards the follower's size.
 pub(super) fn missing_bytes(follower: &PartitionView, leader: &PartitionView) -> u64 {
-    let record_count = leader.high_watermark.0.saturating_sub(leader.log_start.0);
-    let missing_count = leader.high_watermark.0.saturating_sub(follower.high_watermark.0).min(record_count);
-    let by_offsets = leader.size_bytes as f64 * missing_count as f64 / record_count.max(1) as f64;
-    leader.size_bytes.saturating_sub(follower.size_bytes).max(by_offsets as u64)
+    let record_count = follower.high_watermark.0.saturating_sub(follower.log_start.0);
+    let deleted_count = leader.log_start.0.saturating_sub(follower.log_start.0).min(record_count);
+    let deleted_bytes = follower.size_bytes as f64 * deleted_count as f64 / record_count.max(1) as f64;
+    (leader.size_bytes + deleted_bytes as u64).saturating_sub(follower.size_bytes)
 }
 
 fn rounded(seconds: u64) -> humantime::FormattedDuration {

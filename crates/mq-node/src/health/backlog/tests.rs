@@ -32,7 +32,7 @@ fn the_estimate_survives_silent_leaders_and_new_replicas() {
 }
 
 #[test]
-fn neither_retention_nor_eviction_hides_a_backlog() {
+fn neither_retention_nor_uneven_records_distort_the_backlog() {
     let log = |start, end, size_bytes| PartitionView {
         log_start: Offset(start),
         high_watermark: Offset(end),
@@ -42,5 +42,6 @@ fn neither_retention_nor_eviction_hides_a_backlog() {
     assert_eq!(missing_bytes(&log(0, 0, 0), &log(500, 600, 1_000)), 1_000);
     assert_eq!(missing_bytes(&log(0, 100, 1_000), &log(40, 140, 1_000)), 400);
     assert_eq!(missing_bytes(&log(0, 930, 300), &log(0, 1_000, 1_000)), 700);
+    assert_eq!(missing_bytes(&log(0, 10, 900), &log(0, 1_000, 1_000)), 100);
     assert_eq!(missing_bytes(&log(0, 9, 90), &log(0, 0, 0)), 0);
 }
