@@ -147,7 +147,7 @@ impl<D: Disk> ShardStore<D> {
         self.state_log.shard()
     }
 
-    /// Whether a round syncs many files at once, instead of one by one.
+    /// Whether a round can make many files durable with a single sync.
     pub fn can_sync_all(&self) -> bool {
         self.disk.can_sync_all()
     }

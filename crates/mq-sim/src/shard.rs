@@ -6,7 +6,6 @@ use crate::disk::BrokerDisk;
 use crate::history::History;
 use crate::sometimes;
 use mq_engine::{Effect, Engine, Input};
-use mq_log::disk::MemFile;
 use mq_log::{CheckpointStep, FinishedStep, MemDisk, PersistError, ShardStore};
 use mq_writer::{PersistedRound, QueuedWrite, ShardWriter};
 use std::collections::VecDeque;
@@ -41,7 +40,7 @@ pub(crate) enum CheckpointFault {
 
 /// How far a step of a checkpoint has come. Rounds may come between its stages.
 enum StepStage {
-    Taken(CheckpointStep<MemFile>),
+    Taken(CheckpointStep<MemDisk>),
     Run(FinishedStep),
 }
 

@@ -28,7 +28,7 @@ const JOURNAL_USERS_INTERVAL_MS: u64 = 30_000;
 /// Free space is measured again after this many written bytes, or after this time in ms.
 const CHECK_BYTES: u64 = 1 << 20;
 const CHECK_INTERVAL_MS: u64 = 50;
-/// The quorums in one round if files are synced one by one. A shard sends no heartbeats during a round, and a round of
+/// The quorums in one round if each file needs its own sync. A shard sends no heartbeats during a round, and a round of
 /// thousands of syncs would be taken for a hung disk.
 const ROUND_QUORUMS_MAX: usize = 64;
 
@@ -220,7 +220,7 @@ impl<D: Disk> ShardWriter<D> {
     }
 
     /// Work for the shell to run beside the rounds. To be asked after each round, and now and then without one.
-    pub fn next_checkpoint_step(&mut self) -> Option<CheckpointStep<D::File>> {
+    pub fn next_checkpoint_step(&mut self) -> Option<CheckpointStep<D>> {
         self.store.next_checkpoint_step()
     }
 

@@ -29,12 +29,24 @@ struct Table<F> {
     next_number: u64,
     /// The file that was asked last to close. The next search starts after it, so that every file is asked in order.
     clock_hand: u64,
+    /// See [`DescriptorPool::has_run_out`].
+    has_run_out: bool,
 }
 
 impl<F: Closable> DescriptorPool<F> {
     pub(super) fn new(files_max: usize) -> DescriptorPool<F> {
-        let table = Table { open: BTreeMap::new(), next_number: 0, clock_hand: 0 };
+        let table = Table { open: BTreeMap::new(), next_number: 0, clock_hand: 0, has_run_out: false };
         DescriptorPool { files_max, table: Mutex::new(table) }
+    }
+
+    pub(super) fn files_max(&self) -> usize {
+        self.files_max
+    }
+
+    /// Whether a file had to be closed because the system had no descriptor left, since the last
+    /// [`DescriptorPool::close_unused`]. The pool may then have far fewer descriptors than its limit.
+    pub(super) fn has_run_out(&self) -> bool {
+        self.table().has_run_out
     }
 
     /// Runs `open`, which needs a descriptor. Closes idle files first if too many are open, and when the system has
@@ -43,7 +55,9 @@ impl<F: Closable> DescriptorPool<F> {
         while self.open_count() >= self.files_max && self.close_idle() {}
         loop {
             match open() {
-                Err(error) if is_out_of_descriptors(&error) && self.close_idle() => {}
+                Err(error) if is_out_of_descriptors(&error) && self.close_idle() => {
+                    self.table().has_run_out = true;
+                }
                 other => return other,
             }
         }
@@ -65,6 +79,7 @@ impl<F: Closable> DescriptorPool<F> {
 
     /// Asks each file once to close, as long as more than `kept_count` are open.
     pub(super) fn close_unused(&self, kept_count: usize) {
+        self.table().has_run_out = false;
         for _ in (0..self.open_count()).take_while(|_| self.open_count() > kept_count) {
             self.ask_next();
         }

@@ -11,6 +11,7 @@
 //!   durable: a crash of the machine right afterwards may lose them.
 //! * **Failed sync** ([`Fault::Io`] at a sync): unsynced bytes stay readable and never become durable, even though a
 //!   later sync succeeds. After [`DiskFile::drop_cached`], reads return what the disk really holds.
+//! * **Concurrent syncs** ([`Disk::sync_together`]): any of them may come first, depending on the operation's number.
 //! * **Failed write** ([`Fault::Io`] at a write): a beginning of the write was done, up to a block that depends on
 //!   the operation's number.
 //! * **Failed read** ([`MemDisk::plan_read_error`]): that read fails, and the next one may succeed.
@@ -24,7 +25,7 @@
 
 use super::mem_dir::Directory;
 use super::mem_file::{BLOCK_BYTES, FileContent};
-use super::{Capacity, DirEntry, Disk, DiskFile};
+use super::{Capacity, DirEntry, Disk, DiskFile, SyncError, SyncJob};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IoSlice};
 use std::ops::{Deref, Range};
@@ -384,6 +385,12 @@ impl Disk for MemDisk {
     fn sync_dir(&self, directory: &Path) -> io::Result<()> {
         self.begin_atomic_change()?.directory(directory)?.sync();
         Ok(())
+    }
+
+    fn sync_together(&self, mut syncs: Vec<SyncJob>) -> Result<(), SyncError> {
+        let first = self.operations() as usize % syncs.len().max(1);
+        syncs.rotate_left(first);
+        syncs.into_iter().try_for_each(|sync| sync())
     }
 
     fn sync_all(&self) -> io::Result<()> {

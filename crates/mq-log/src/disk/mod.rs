@@ -30,6 +30,7 @@ mod os_file;
 mod os_read;
 mod os_scan;
 mod os_space;
+mod os_sync_threads;
 
 pub use mem::{Fault, MemDisk, MemFile, MemMap};
 pub use mem_crash::{ChangedPart, Crash, UnsyncedChange};
@@ -40,7 +41,7 @@ pub use os_file::OsFile;
 use std::fmt::Debug;
 use std::io::{self, IoSlice};
 use std::ops::{Deref, Range};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// Direct writes begin and end at multiples of this, in bytes.
 pub const DIRECT_BLOCK_BYTES: u64 = 4 << 10;
@@ -61,6 +62,18 @@ pub struct Capacity {
     pub available_bytes: u64,
     /// The size of the whole disk.
     pub total_bytes: u64,
+}
+
+/// The sync of one file or directory, for [`Disk::sync_together`].
+pub type SyncJob = Box<dyn FnOnce() -> Result<(), SyncError> + Send>;
+
+/// A failed sync.
+#[derive(Debug)]
+pub struct SyncError {
+    /// The file or directory.
+    pub path: PathBuf,
+    /// The disk's error.
+    pub source: io::Error,
 }
 
 /// A file system below one root directory. The module's documentation says what is durable when.
@@ -113,6 +126,12 @@ pub trait Disk: Clone + Debug + Send + Sync + 'static {
     /// cache, and a failed write is reported.
     fn can_sync_all(&self) -> bool {
         true
+    }
+
+    /// Runs the syncs of different files in any order, or at the same time. Succeeds once all of them have succeeded. After
+    /// a failure, the syncs that have not begun are skipped. In both cases, none is still running when this returns.
+    fn sync_together(&self, syncs: Vec<SyncJob>) -> Result<(), SyncError> {
+        syncs.into_iter().try_for_each(|sync| sync())
     }
 
     /// Runs jobs that use different files, and returns their results in order. A real disk gives each a thread, so that

@@ -2,13 +2,18 @@
 
 use super::descriptor_pool::DescriptorPool;
 use super::os_file::{Mode, OsFile, PooledFile};
-use super::{Capacity, DirEntry, Disk};
+use super::os_sync_threads::SyncThreads;
+use super::{Capacity, DirEntry, Disk, SyncError, SyncJob};
 use mq_platform::{FileSystem, platform};
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+
+/// A sync keeps a descriptor in use, and a round fails if it can neither get one nor close an idle file. So each sync thread
+/// needs this many files of the limit on open files.
+const FILES_PER_SYNC_THREAD_COUNT: usize = 8;
 
 /// A directory of the file system, used as a disk.
 #[derive(Clone, Debug)]
@@ -22,6 +27,8 @@ pub struct OsDisk {
     can_sync_all: bool,
     /// The open files, shared with the disks of all writers.
     descriptors: Arc<DescriptorPool<PooledFile>>,
+    /// Shared with the disks of all writers.
+    sync_threads: Arc<SyncThreads>,
     /// The user and group that own new files and directories. `None`: this process's user.
     owner: Option<(u32, u32)>,
 }
@@ -52,7 +59,8 @@ impl OsDisk {
         let root_handle = descriptors.open(|| File::open(&root));
         let can_sync_all = root_handle.as_ref().is_ok_and(|root| platform().can_sync_file_system(root));
         let (root, root_handle) = (Arc::new(root), Arc::new(root_handle));
-        OsDisk { root, writable, root_handle, can_sync_all, descriptors, owner: None }
+        let sync_threads = SyncThreads::new(0);
+        OsDisk { root, writable, root_handle, can_sync_all, descriptors, sync_threads, owner: None }
     }
 
     /// Opens this directory for an offline tool, which may run as another user than the broker. New files are given
@@ -66,6 +74,13 @@ impl OsDisk {
     /// Sets whether one `syncfs` may replace the syncs of many files, where that is safe. By default it may.
     pub fn allow_syncfs(self, is_allowed: bool) -> OsDisk {
         OsDisk { can_sync_all: self.can_sync_all && is_allowed, ..self }
+    }
+
+    /// Lets up to this many threads help with [`Disk::sync_together`], or fewer under a low limit on open files. By default
+    /// there are none.
+    pub fn with_sync_threads(self, count: usize) -> OsDisk {
+        let count = count.min(self.descriptors.files_max() / FILES_PER_SYNC_THREAD_COUNT);
+        OsDisk { sync_threads: SyncThreads::new(count), ..self }
     }
 
     /// Gives a new file or directory to the configured owner.
@@ -171,6 +186,14 @@ impl Disk for OsDisk {
         self.can_sync_all
     }
 
+    fn sync_together(&self, syncs: Vec<SyncJob>) -> Result<(), SyncError> {
+        if self.descriptors.has_run_out() {
+            // One after the other, the syncs need only a single descriptor.
+            return syncs.into_iter().try_for_each(|sync| sync());
+        }
+        self.sync_threads.run(syncs)
+    }
+
     fn side_by_side<J: Send, T: Send>(&self, jobs: Vec<J>, run: impl Fn(J) -> T + Sync) -> Vec<T> {
         if jobs.len() < 2 {
             return jobs.into_iter().map(run).collect();
@@ -183,6 +206,7 @@ impl Disk for OsDisk {
 
     fn for_writer(&self) -> OsDisk {
         let disk = OsDisk::open_root(self.root.to_path_buf(), self.writable, Arc::clone(&self.descriptors));
-        OsDisk { owner: self.owner, ..disk }.allow_syncfs(self.can_sync_all)
+        let sync_threads = Arc::clone(&self.sync_threads);
+        OsDisk { owner: self.owner, sync_threads, ..disk }.allow_syncfs(self.can_sync_all)
     }
 }

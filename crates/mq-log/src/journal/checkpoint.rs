@@ -4,6 +4,7 @@
 //! wait for much.
 
 use super::{Journal, SegmentId, Unwritten};
+use crate::disk::{SyncError, SyncJob};
 use crate::shard_store::{PersistError, ShardStore};
 use crate::write::allocate::failed;
 use crate::{Disk, DiskFile};
@@ -38,8 +39,9 @@ struct Checkpoint<F> {
 /// Work for another thread than the shard's.
 #[derive(Debug)]
 #[must_use = "the checkpoint waits for this step"]
-pub struct CheckpointStep<F> {
-    segments: Vec<Arc<Unwritten<F>>>,
+pub struct CheckpointStep<D: Disk> {
+    disk: D,
+    segments: Vec<Arc<Unwritten<D::File>>>,
 }
 
 /// The outcome of a step, for [`ShardStore::finish_checkpoint_step`].
@@ -86,7 +88,8 @@ impl<F: DiskFile> Journal<F> {
         self.checkpoints.running.is_some() || self.checkpoints.for_next.contains_key(&segment)
     }
 
-    fn next_step(&mut self) -> Option<CheckpointStep<F>> {
+    /// The segments of the next step.
+    fn next_step(&mut self) -> Option<Vec<Arc<Unwritten<F>>>> {
         let is_half_full = 2 * self.used_pages() >= self.ring.pages_count;
         let Checkpoints { for_next, running, is_wanted } = &mut self.checkpoints;
         if running.is_none() && (is_half_full || *is_wanted) && !for_next.is_empty() {
@@ -106,7 +109,7 @@ impl<F: DiskFile> Journal<F> {
             segments.push(Arc::clone(segment));
         }
         running.in_step_count = segments.len();
-        Some(CheckpointStep { segments })
+        Some(segments)
     }
 
     fn finish_step(&mut self) -> Result<(), PersistError> {
@@ -121,7 +124,7 @@ impl<F: DiskFile> Journal<F> {
     }
 }
 
-impl<F: DiskFile> CheckpointStep<F> {
+impl<D: Disk> CheckpointStep<D> {
     /// Writes and syncs the frames of a few segments.
     pub fn run(&self) -> FinishedStep {
         FinishedStep(self.write_and_sync())
@@ -137,11 +140,15 @@ impl<F: DiskFile> CheckpointStep<F> {
         for segment in &self.segments {
             segment.sync(|file| unless_deleted(file.begin_sync())).map_err(failed("sync", &segment.path))?;
         }
-        for segment in &self.segments {
-            segment.sync(|file| unless_deleted(file.sync_data())).map_err(failed("sync", &segment.path))?;
-        }
-        Ok(())
+        Ok(self.disk.sync_together(self.segments.iter().cloned().map(segment_sync).collect())?)
     }
+}
+
+fn segment_sync<F: DiskFile>(segment: Arc<Unwritten<F>>) -> SyncJob {
+    Box::new(move || {
+        let synced = segment.sync(|file| unless_deleted(file.sync_data()));
+        synced.map_err(|source| SyncError { path: segment.path.clone(), source })
+    })
 }
 
 /// A round may have dropped the segment meanwhile. Its file is missed only if its descriptor was closed, which syncs it.
@@ -154,8 +161,9 @@ fn unless_deleted(synced: io::Result<()>) -> io::Result<()> {
 
 impl<D: Disk> ShardStore<D> {
     /// The next step of a checkpoint; `None`: none is due, or the last one is not finished. To be called between rounds.
-    pub fn next_checkpoint_step(&mut self) -> Option<CheckpointStep<D::File>> {
-        self.journal.open_mut().filter(|_| !self.failed)?.next_step()
+    pub fn next_checkpoint_step(&mut self) -> Option<CheckpointStep<D>> {
+        let segments = self.journal.open_mut().filter(|_| !self.failed)?.next_step()?;
+        Some(CheckpointStep { disk: self.disk.clone(), segments })
     }
 
     /// Takes the outcome of the last step.

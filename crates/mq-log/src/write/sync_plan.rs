@@ -1,12 +1,12 @@
-//! The files and directories that a round must sync. A few files are synced one by one, many by one sync of the whole
-//! file system.
+//! The files and directories that a round must sync. Each gets a sync of its own, and these run concurrently. Where the
+//! disk allows it, many files share one sync of the whole file system instead.
 //!
 //! `round` decides what is synced before what.
 
+use crate::disk::{SyncError, SyncJob};
 use crate::{Disk, DiskFile, OpenError, PersistError};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
-use std::io;
 use std::path::PathBuf;
 
 /// From this number of files on, the whole file system is synced at once. Each sync of a single file waits for the
@@ -25,13 +25,6 @@ pub(crate) struct SyncPlan<F> {
     files: BTreeMap<OsString, F>,
     /// Directories are synced after the files, each of them once.
     directories: BTreeSet<PathBuf>,
-}
-
-/// A failed sync.
-#[derive(Debug)]
-pub(crate) struct SyncError {
-    pub(crate) path: PathBuf,
-    pub(crate) source: io::Error,
 }
 
 impl From<SyncError> for PersistError {
@@ -73,22 +66,28 @@ impl<F: DiskFile> SyncPlan<F> {
             return Ok(1);
         }
         let count = self.files.len() + self.directories.len();
-        // The disk stores the later files while the first one is waited for.
+        // There may be fewer threads than files. The disk stores the later files while the first ones are waited for.
         for (path, file) in self.files.iter().skip(1) {
             file.begin_sync().map_err(|source| SyncError { path: path.into(), source })?;
         }
-        for (path, file) in self.files {
-            if mq_types::planted!("no_sync") {
-                continue;
-            }
-            file.sync_data().map_err(|source| SyncError { path: path.into(), source })?;
+        if !mq_types::planted!("no_sync") {
+            disk.sync_together(
+                self.files.into_iter().map(|(path, file)| file_sync(path.into(), file)).collect(),
+            )?;
         }
-        for path in self.directories {
-            if mq_types::planted!("no_directory_sync") {
-                continue;
-            }
-            disk.sync_dir(&path).map_err(|source| SyncError { path, source })?;
+        if !mq_types::planted!("no_directory_sync") {
+            disk.sync_together(
+                self.directories.into_iter().map(|path| directory_sync(disk.clone(), path)).collect(),
+            )?;
         }
         Ok(count as u32)
     }
+}
+
+fn file_sync(path: PathBuf, file: impl DiskFile) -> SyncJob {
+    Box::new(move || file.sync_data().map_err(|source| SyncError { path, source }))
+}
+
+fn directory_sync(disk: impl Disk, path: PathBuf) -> SyncJob {
+    Box::new(move || disk.sync_dir(&path).map_err(|source| SyncError { path, source }))
 }

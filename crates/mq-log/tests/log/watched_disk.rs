@@ -1,6 +1,6 @@
 //! The in-memory disk with a record of the calls on its files, for tests of what an operation costs.
 
-use mq_log::disk::{Capacity, DirEntry, MemFile, MemMap};
+use mq_log::disk::{Capacity, DirEntry, MemFile, MemMap, SyncError, SyncJob};
 use mq_log::{Disk, DiskFile, MemDisk};
 use std::collections::BTreeMap;
 use std::io::{IoSlice, Result};
@@ -28,11 +28,17 @@ pub(crate) struct WatchedDisk {
     inner: MemDisk,
     calls: Arc<Mutex<BTreeMap<PathBuf, Calls>>>,
     bad_blocks: Arc<Mutex<BTreeMap<PathBuf, Range<u64>>>>,
+    sync_counts: Arc<Mutex<Vec<usize>>>,
 }
 
 impl WatchedDisk {
     pub(crate) fn new(disk: &MemDisk) -> WatchedDisk {
-        WatchedDisk { inner: disk.clone(), calls: Arc::default(), bad_blocks: Arc::default() }
+        WatchedDisk {
+            inner: disk.clone(),
+            calls: Arc::default(),
+            bad_blocks: Arc::default(),
+            sync_counts: Arc::default(),
+        }
     }
 
     /// Lets every read fail that touches these bytes of a file.
@@ -43,6 +49,11 @@ impl WatchedDisk {
     /// The calls on this file since they were last taken.
     pub(crate) fn take(&self, path: &Path) -> Calls {
         self.calls.lock().expect("no panic while it is held").remove(path).unwrap_or_default()
+    }
+
+    /// The size of each group of concurrent syncs since they were last taken.
+    pub(crate) fn take_sync_counts(&self) -> Vec<usize> {
+        std::mem::take(&mut self.sync_counts.lock().expect("no panic while it is held"))
     }
 
     fn watch(&self, path: &Path, inner: MemFile) -> WatchedFile {
@@ -79,6 +90,12 @@ impl Disk for WatchedDisk {
     }
     fn sync_dir(&self, directory: &Path) -> Result<()> {
         self.inner.sync_dir(directory)
+    }
+    fn sync_together(&self, syncs: Vec<SyncJob>) -> std::result::Result<(), SyncError> {
+        if !syncs.is_empty() {
+            self.sync_counts.lock().expect("no panic while it is held").push(syncs.len());
+        }
+        self.inner.sync_together(syncs)
     }
     fn sync_all(&self) -> Result<()> {
         self.inner.sync_all()

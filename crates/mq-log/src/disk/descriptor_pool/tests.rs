@@ -36,6 +36,10 @@ fn only_a_lack_of_descriptors_closes_a_file_and_each_is_asked_twice_at_most() {
             (is_opened, requests),
             "{error}"
         );
+
+        assert_eq!(pool.has_run_out(), is_opened);
+        pool.close_unused(usize::MAX);
+        assert!(!pool.has_run_out());
     }
 }
 
