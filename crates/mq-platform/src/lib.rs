@@ -139,8 +139,9 @@ pub trait Platform: Sync {
     /// Asks for huge pages for an anonymous map.
     fn prefer_huge_pages(&self, map: &memmap2::MmapMut) {}
 
-    /// Turns transparent huge pages off for this process.
-    fn disable_huge_pages(&self) {}
+    /// Keeps transparent huge pages out of all memory that has not asked for them. Where the system cannot make that
+    /// distinction, the process gets none at all.
+    fn restrict_huge_pages(&self) {}
 
     /// Sets how long mimalloc keeps free pages before it returns them to the system. To be called before threads start.
     fn set_purge_delay(&self, delay_ms: u16) {}

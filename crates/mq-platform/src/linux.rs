@@ -19,6 +19,9 @@ use std::time::Duration;
 /// error of the file system's own `sync_fs`, which commits the journal and flushes the disk.
 const SYNCFS_REPORTS_ERRORS_SINCE: (u32, u32) = (5, 17);
 const DESCRIPTORS_DIRECTORY: &str = "/proc/self/fd";
+const HUGE_PAGES_SETTING: &str = "/sys/kernel/mm/transparent_hugepage/enabled";
+/// A flag of `PR_SET_THP_DISABLE`, which Linux rejects before 6.18.
+const THP_DISABLE_EXCEPT_ADVISED: libc::c_ulong = 1 << 1;
 
 pub(crate) struct Linux;
 
@@ -107,8 +110,15 @@ impl Platform for Linux {
     }
 
     /// A sandbox may forbid the call, and the process then merely uses more memory.
-    fn disable_huge_pages(&self) {
-        let _ = raw::disable_huge_pages();
+    fn restrict_huge_pages(&self) {
+        if raw::disable_huge_pages(THP_DISABLE_EXCEPT_ADVISED).is_ok() {
+            return;
+        }
+        let is_on_request =
+            fs::read_to_string(HUGE_PAGES_SETTING).is_ok_and(|text| text.contains("[madvise]"));
+        if !is_on_request {
+            let _ = raw::disable_huge_pages(0);
+        }
     }
 
     fn set_purge_delay(&self, delay_ms: u16) {

@@ -47,12 +47,12 @@ pub(crate) fn write_file_range(file: &File, position: u64, len: usize) -> io::Re
 
 /// `prctl` with `PR_SET_THP_DISABLE`.
 #[cfg(target_os = "linux")]
-pub(crate) fn disable_huge_pages() -> io::Result<()> {
+pub(crate) fn disable_huge_pages(flags: libc::c_ulong) -> io::Result<()> {
     const SET: libc::c_ulong = 1;
     const UNUSED: libc::c_ulong = 0;
     // SAFETY: this option takes no pointers, and all four arguments have the width that the kernel reads.
     #[allow(unsafe_code)]
-    let result = unsafe { libc::prctl(libc::PR_SET_THP_DISABLE, SET, UNUSED, UNUSED, UNUSED) };
+    let result = unsafe { libc::prctl(libc::PR_SET_THP_DISABLE, SET, flags, UNUSED, UNUSED) };
     if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 

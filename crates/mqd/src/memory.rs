@@ -37,7 +37,7 @@ fn choose_limit(configured_bytes: u64, detected: Memory) -> MemoryLimit {
 /// each thread then occupies up to 2 MiB, however little of it is used.
 pub(crate) fn fit_allocator(limit: MemoryLimit) {
     if limit.is_tight() {
-        platform().disable_huge_pages();
+        platform().restrict_huge_pages();
     }
     if let Some(delay_ms) = purge_delay_ms(limit) {
         platform().set_purge_delay(delay_ms);
