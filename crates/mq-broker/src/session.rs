@@ -342,8 +342,14 @@ impl BrokerSession {
     ///
     /// # Errors
     /// The controller refused the request, or the outcome is unknown.
-    pub async fn change_metadata(&self, request: controller::Request) -> Result<controller::Reply, Error> {
+    pub async fn change_metadata(
+        &self,
+        mut request: controller::Request,
+    ) -> Result<controller::Reply, Error> {
         self.count_if_error(self.permissions().authorize_change(&request))?;
+        if let controller::Request::Rebalance { sizes_bytes, .. } = &mut request {
+            *sizes_bytes = Box::pin(self.operations().sizes_to_balance()).await;
+        }
         let audit = audit_metadata_change(self.node(), self.session(), &request);
         let reply = audited(audit, change_metadata(self.node(), &self.caller, request)).await;
         self.count_if_error(reply).map(|reply| self.permissions().hide_exclusive_moves(reply))

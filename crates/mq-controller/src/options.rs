@@ -16,6 +16,9 @@ pub struct Options {
     pub coordinators_count: u32,
     /// Whether replicas are rebalanced when a broker is added to the cluster.
     pub rebalance_on_join: bool,
+    /// The difference between two brokers that a rebalance always accepts. Retention deletes whole segments, so equally
+    /// busy partitions differ in size at any moment.
+    pub rebalance_tolerance_bytes: u64,
     /// How many partitions a topic may have.
     pub partitions_per_topic_max: u32,
     /// How many partitions all topics together may have, topics in the trash included.
@@ -37,6 +40,7 @@ impl Default for Options {
             replication_factor_default: 3,
             coordinators_count: 8,
             rebalance_on_join: false,
+            rebalance_tolerance_bytes: 1 << 30,
             partitions_per_topic_max: 10_000,
             partitions_per_cluster_max: 100_000,
             queue_partitions_max: u32::MAX,

@@ -12,10 +12,11 @@ mod partition_count;
 pub(crate) mod queues;
 
 use super::rejection::{fewer_partitions, not_in_trash};
-use super::{ClusterCommand, Command, LeaderView, Options, place_replicas, shares};
+use super::{ClusterCommand, Command, LeaderView, Options, PlannedMove, place_replicas, shares};
 use crate::apply::allocation::check_registered;
 use crate::apply::apply;
 use crate::apply::topics::{COORDINATOR_REPLICAS_COUNT, check_name_free};
+use crate::placement::place_added_partitions;
 use crate::rejection::all_replicas_lost;
 use archive::plan_archive_change;
 use cluster::plan_recovery;
@@ -42,6 +43,8 @@ type Placement = Vec<Vec<BrokerId>>;
 pub enum Plan {
     /// Propose this command, and reply to the request when the command is applied.
     Propose(Command),
+    /// Like [`Plan::Propose`], and propose these moves next. The command is valid without them.
+    ProposeWithMoves(Command, Vec<PlannedMove>),
     /// Reply to the request at once: it asked only for a check, or there is nothing to change.
     Reply(Reply),
 }
@@ -60,11 +63,11 @@ pub(crate) fn plan(
 ) -> Result<Plan, api::Error> {
     let validate_only = request.is_validate_only();
     let planned = plan_request(image, view, options, request)?;
-    let Plan::Propose(command) = planned else { return Ok(planned) };
+    let (Plan::Propose(command) | Plan::ProposeWithMoves(command, _)) = &planned else { return Ok(planned) };
     // Apply the command to a copy of the image first, so that a command that would be refused is not even proposed.
-    let reply = apply(&mut image.clone(), &command, image.revision.next(), now_wall_ms)?;
-    crate::queue_partitions::check(image, view, options, &command)?;
-    Ok(if validate_only { Plan::Reply(reply) } else { Plan::Propose(command) })
+    let reply = apply(&mut image.clone(), command, image.revision.next(), now_wall_ms)?;
+    crate::queue_partitions::check(image, view, options, command)?;
+    Ok(if validate_only { Plan::Reply(reply) } else { planned })
 }
 
 fn plan_request(
@@ -76,10 +79,7 @@ fn plan_request(
     let propose = |command| Plan::Propose(Command::Cluster(command));
     request.feature().map(|feature| image.require(feature)).transpose()?;
     Ok(match request {
-        Request::Charged { user, request } => match plan_request(image, view, options, *request)? {
-            Plan::Propose(command) => Plan::Propose(shares::charge(image, view, options, &user, command)?),
-            reply @ Plan::Reply(_) => reply,
-        },
+        Request::Charged { user, request } => plan_charged(image, view, options, &user, *request)?,
         Request::CreateTopic { .. } | Request::AddPartitions { .. } => {
             plan_partitions(image, view, options, request, None)?
         }
@@ -107,7 +107,9 @@ fn plan_request(
         }
         Request::UndrainBroker { broker, .. } => propose(ClusterCommand::Undrain { broker }),
         Request::RemoveBroker { broker, .. } => propose(cluster::remove(image, view, broker)?),
-        Request::Rebalance { .. } => propose(cluster::rebalance(image, view)),
+        Request::Rebalance { sizes_bytes, .. } => {
+            propose(cluster::rebalance(image, view, options, &sizes_bytes))
+        }
         Request::ChangeAccess { change, .. } => {
             image.access.validate(&change)?;
             change.check_level(image)?;
@@ -134,6 +136,22 @@ fn plan_request(
             propose(ClusterCommand::AllocateProducerIds { count: PRODUCER_IDS_PER_BLOCK_COUNT })
         }
         Request::RaiseLevel { level, .. } => propose(cluster::raise_level(image, view, level)?),
+    })
+}
+
+/// Plans a request that takes from a user's share.
+fn plan_charged(
+    image: &Image,
+    view: &LeaderView,
+    options: &Options,
+    user: &str,
+    request: Request,
+) -> Result<Plan, api::Error> {
+    let charge = |command| shares::charge(image, view, options, user, command);
+    Ok(match plan_request(image, view, options, request)? {
+        Plan::Propose(command) => Plan::Propose(charge(command)?),
+        Plan::ProposeWithMoves(command, moves) => Plan::ProposeWithMoves(charge(command)?, moves),
+        reply @ Plan::Reply(_) => reply,
     })
 }
 
@@ -304,9 +322,12 @@ fn plan_add_partitions(
         let replica_count = possible_count.max(topic.partitions[0].assignment.replicas.len() as u32);
         check_chosen(image, view, chosen, added, replica_count)?;
     }
-    let placement =
-        chosen.map_or_else(|| place_replicas(image, view, added, topic.replication_factor), Ok)?;
-    Ok(Plan::Propose(Command::AddPartitions { topic_id: topic.id, first_partition, placement }))
+    let (placement, moves) = match chosen {
+        Some(chosen) => (chosen, Vec::new()),
+        None => place_added_partitions(image, view, topic, added)?,
+    };
+    let command = Command::AddPartitions { topic_id: topic.id, first_partition, placement };
+    Ok(if moves.is_empty() { Plan::Propose(command) } else { Plan::ProposeWithMoves(command, moves) })
 }
 
 fn plan_delete_topic(

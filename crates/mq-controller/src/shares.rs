@@ -3,7 +3,6 @@
 //! Only the leader judges. Replicas just store the user of a [`Command::Charged`] with what the command has created.
 
 use super::{ClusterCommand, Command, LeaderView, Options};
-use crate::plan::queues::GROUPS_MAX_COUNT;
 use mq_model::api::{Error, RETRY_SOON_MS, invalid};
 use mq_model::controller::QueueAction;
 use mq_model::image::{Host, Image, QUEUES_PER_TOPIC_MAX_COUNT};
@@ -11,6 +10,9 @@ use mq_model::shares::{Warning, is_near, room};
 use mq_types::TopicId;
 use prost::Message;
 use std::collections::BTreeMap;
+
+/// How many groups may have configs.
+pub(crate) const GROUPS_MAX_COUNT: usize = 10_000;
 
 /// A limit on metadata that all users share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,12 +4,12 @@
 //!
 //! All of that follows from the image, so a new leader continues where the old one stopped.
 
-use super::placement::LeaderView;
+use super::placement::{Extent, LeaderView};
 use super::{ClusterCommand, Options, Racks};
 use crate::placement::layout::Layout;
 use mq_model::image::{Image, ReportedHealth};
 use mq_types::BrokerId;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The commands that are due. `absent` are the brokers that have been silent for longer than a restart takes.
 pub(crate) fn due_commands(
@@ -24,15 +24,15 @@ pub(crate) fn due_commands(
 fn moves(image: &Image, view: &LeaderView, options: &Options) -> Option<ClusterCommand> {
     let is_healthy = |broker: &BrokerId| view.obstacle(image, *broker).is_none();
     if options.rebalance_on_join && image.unbalanced.iter().any(is_healthy) {
-        return Some(crate::plan::cluster::rebalance(image, view));
+        return Some(crate::plan::cluster::rebalance(image, view, options, &BTreeMap::new()));
     }
     let mut layout = Layout::of_working(image, view);
     layout.empty_drained_brokers();
     layout.add_missing_replicas();
     layout.thin_out_crowded_racks();
-    // Otherwise the first broker of a cluster would go on leading everything that it had when it was alone.
     layout.keep_changed_only();
-    layout.spread_leaders();
+    // Otherwise the first broker of a cluster would go on leading everything that it had when it was alone.
+    layout.balance(Extent::Necessary);
     let moves = layout.into_moves();
     (!moves.is_empty()).then_some(ClusterCommand::Move { moves, balanced: Vec::new() })
 }

@@ -9,8 +9,8 @@ use crate::writes::Writes;
 use crate::{Effect, PeerMessage, Recipient};
 use bytes::Bytes;
 use mq_controller::{
-    ClusterCommand, Command, Controller, LeaderView, Plan, RecoverError, Silence, added_queue_partitions,
-    claims, near_limits,
+    ClusterCommand, Command, Controller, LeaderView, Plan, PlannedMove, RecoverError, Silence,
+    added_queue_partitions, claims, near_limits,
 };
 use mq_model::api::{self, Error, RETRY_SOON_MS, RequestId};
 use mq_model::controller::{ArchiveAction, ArchiveChange, Request};
@@ -137,6 +137,34 @@ impl ControllerDriver {
         self.controller.plan(&self.view, turn.now.wall_ms, request)
     }
 
+    /// Adds a request's command to this turn's entries, followed by its moves, or refuses the request.
+    fn propose(
+        &mut self,
+        id: RequestId,
+        command: &Command,
+        moves: Vec<PlannedMove>,
+        builder: &mut EntryBuilder,
+        turn: &mut Turn,
+    ) {
+        let placement = match self.admit(command, turn) {
+            Ok(placement) => placement,
+            Err(error) => return turn.reply(id, Err(error)),
+        };
+
+        let index = builder.push(Body::Command(command.encode()));
+        self.to_propose.push((id, index));
+        self.view.proposed.insert(index, placement);
+        self.view.queue_partitions.insert(index, added_queue_partitions(self.controller.image(), command));
+        if let Command::Charged { user, command } = command {
+            self.view.claims.insert(index, claims(self.controller.image(), user, command));
+        }
+
+        if !moves.is_empty() {
+            let command = Command::Cluster(ClusterCommand::Move { moves, balanced: Vec::new() });
+            builder.push(Body::Command(command.encode()));
+        }
+    }
+
     /// Replies to the requests that wait for their command: this replica will not learn their outcome.
     fn fail_pending(&mut self, turn: &mut Turn) {
         for (id, outcome) in self.controller.leadership_lost() {
@@ -216,19 +244,10 @@ impl StateMachine for ControllerDriver {
         };
         for (id, request) in requests {
             match self.plan(request, turn) {
-                Ok(Plan::Propose(command)) => match self.admit(&command, turn) {
-                    Ok(placement) => {
-                        let index = builder.push(Body::Command(command.encode()));
-                        self.to_propose.push((id, index));
-                        self.view.proposed.insert(index, placement);
-                        let added = added_queue_partitions(self.controller.image(), &command);
-                        self.view.queue_partitions.insert(index, added);
-                        if let Command::Charged { user, command } = &command {
-                            self.view.claims.insert(index, claims(self.controller.image(), user, command));
-                        }
-                    }
-                    Err(error) => turn.reply(id, Err(error)),
-                },
+                Ok(Plan::Propose(command)) => self.propose(id, &command, Vec::new(), builder, turn),
+                Ok(Plan::ProposeWithMoves(command, moves)) => {
+                    self.propose(id, &command, moves, builder, turn);
+                }
                 Ok(Plan::Reply(reply)) => turn.reply(id, Ok(mq_model::api::Reply::Controller(reply))),
                 Err(error) => turn.reply(id, Err(error)),
             }

@@ -11,5 +11,5 @@ pub use crate::store::controller::{
     AddCompanion, ArchiveChange, Backups, ClosedQueue, ClosedTopic, Configure, DamageChange, Declare,
     FinishRestore, Forget, NewClaim, NewGaps, QueueChange, RecoverPartition,
 };
-pub use request::{Move, Reply, Request};
+pub use request::{BALANCED_BYTES, Move, Reply, Request};
 pub use restore::RestoredPartition;

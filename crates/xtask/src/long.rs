@@ -10,7 +10,7 @@ use cargo_metadata::Metadata;
 use clap::{Args, ValueEnum};
 
 use crate::{
-    cargo::{command, execute, succeeds},
+    cargo::{cargo_command, command, execute, succeeds},
     chaos, compose, console, dist,
     outcome::{self, Outcome, SKIP_MARKER},
     search::{self, Search},
@@ -62,6 +62,8 @@ enum Step {
     Pauses,
     /// Each kind of damage to each kind of file, followed by the advice that mq prints.
     Damage,
+    /// The balance of topics after random changes of clusters with up to 100 brokers.
+    Placement,
     /// Transactions of librdkafka and Kafka's Java client, through 100 broker kills.
     Transactions,
     /// Old and new clients with their defaults, also through proxies.
@@ -179,6 +181,10 @@ impl Long {
             Step::Chaos => chaos::faults(metadata, 100 * self.minutes() / FULL_MINUTES),
             Step::Pauses => chaos::ignored(metadata, "half_alive::pauses::"),
             Step::Damage => chaos::ignored(metadata, "damaged_files::"),
+            Step::Placement => {
+                let test = ["test", "--workspace", "--test", "controller", "--", "--ignored", "--nocapture"];
+                succeeds(cargo_command(metadata).args(test))
+            }
             Step::Transactions => steps::run_clients(metadata, "kafka", &["kills"]),
             Step::Versions => chaos::ignored(metadata, "everyday::versions::"),
             Step::Azurite => chaos::ignored(metadata, "everyday::azurite::"),

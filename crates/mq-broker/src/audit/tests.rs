@@ -135,7 +135,7 @@ fn changes_of_the_cluster_and_of_partitions_name_their_arguments() {
         let recovery = RecoverPartition { quorum: 9, survivor, cut_offset: 5, ..RecoverPartition::default() };
         check(&Request::RecoverPartition { recovery, validate_only }, said);
     }
-    check(&Request::Rebalance { validate_only }, "rebalance the cluster");
+    check(&Request::Rebalance { sizes_bytes: [].into(), validate_only }, "rebalance the cluster");
     let raise = Request::RaiseLevel { level: Some(Level::THIRD), validate_only };
     check(&raise, "raise the cluster's level from 2 to 3");
     let change =

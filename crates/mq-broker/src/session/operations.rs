@@ -7,11 +7,12 @@ use crate::metadata::change_metadata;
 use mq_auth::Permission;
 use mq_engine::{GivenUp, Survivors};
 use mq_model::access::Operation::Alter;
-use mq_model::controller::{Move, Request};
+use mq_model::controller::{BALANCED_BYTES, Move, Request};
 use mq_model::image::Recovery;
 use mq_node::forward::calls;
 use mq_node::{NO_LEADER, ReportRequest, ResolvedPartition};
-use mq_types::{BrokerId, Offset, ReplicaId};
+use mq_types::{BrokerId, Offset, QuorumId, ReplicaId};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// What the operator has agreed to.
@@ -45,6 +46,25 @@ pub struct OperationCalls<'a> {
 }
 
 impl OperationCalls<'_> {
+    /// The size in bytes of each partition's largest replica, since a replica that is being copied will grow to that.
+    /// Empty while the controller's leader may be too old to use it.
+    pub(super) async fn sizes_to_balance(self) -> BTreeMap<QuorumId, u64> {
+        let mut sizes_bytes = BTreeMap::new();
+        let image = self.client.node().images.current();
+        if !image.has(BALANCED_BYTES) {
+            return sizes_bytes;
+        }
+
+        let quorums = image.partitions().map(|(_, partition)| partition.quorum).collect();
+        let survey =
+            self.client.diagnosis().survey_in(image, ReportRequest { quorums, findings: false }).await;
+        for (quorum, view) in survey.reports.values().flat_map(|report| &report.views) {
+            let largest = sizes_bytes.entry(*quorum).or_default();
+            *largest = view.size_bytes.max(*largest);
+        }
+        sizes_bytes
+    }
+
     /// Moves a partition's leadership to the broker `to`, or to the best other voter. Returns the new leader.
     ///
     /// # Errors

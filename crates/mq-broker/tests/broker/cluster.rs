@@ -10,6 +10,7 @@ pub(crate) fn new_cluster() -> Cluster {
         adjust(options);
         options.grpc_endpoint = format!("broker-{}:9650", options.broker_id);
         options.limits.disk_ballast_bytes = 0;
+        options.controller.rebalance_tolerance_bytes = 10_000;
     })
 }
 

@@ -3,19 +3,23 @@
 //! The steps change a draft of the cluster's layout. The moves are the difference between the draft and the image, so
 //! a partition moves once, however many steps have changed it.
 
+use super::bytes::Sizes;
+use super::counts::{Movable, even_out_topics};
+use super::goals::{self, Extent};
+use super::loads::{LeaderView, Loads};
 use super::racks::Racks;
-use super::{LeaderView, Load, Loads};
+use super::spread::{Role, Spread};
 use crate::command::PlannedMove;
-use mq_model::image::{Image, PartitionInfo, Topic};
-use mq_types::BrokerId;
+use mq_model::image::{Image, PartitionInfo, ReportedHealth, Topic};
+use mq_types::{BrokerId, QuorumId, TopicId};
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A draft of where all partitions should be.
 pub(crate) struct Layout<'a> {
     image: &'a Image,
-    pub(crate) loads: Loads<'a>,
-    /// The partitions that the steps may change.
+    pub(crate) loads: Loads,
+    /// The partitions that the steps may change, grouped by topic and in ascending order within it.
     pub(crate) drafts: Vec<Draft<'a>>,
 }
 
@@ -29,7 +33,27 @@ pub(crate) struct Draft<'a> {
     blocked: Vec<BrokerId>,
 }
 
-impl Draft<'_> {
+impl<'a> Draft<'a> {
+    fn of(topic: &'a Topic, partition: &'a PartitionInfo) -> Draft<'a> {
+        let assignment = &partition.assignment;
+        Draft { topic, partition, brokers: assignment.brokers(), blocked: assignment.blocked_brokers() }
+    }
+
+    /// Whether the partition can have a leader to carry a move out.
+    fn is_working(&self, view: &LeaderView) -> bool {
+        let assignment = &self.partition.assignment;
+        assignment.can_elect_leader() && assignment.has_majority_without(&view.silent)
+    }
+
+    /// Whether all replicas are sound and answer, and no move is under way.
+    fn is_settled(&self, view: &LeaderView) -> bool {
+        let assignment = &self.partition.assignment;
+        self.is_working(view)
+            && assignment.removing.is_empty()
+            && assignment.replicas.iter().all(|info| info.health == ReportedHealth::Sound)
+            && !self.brokers.iter().any(|broker| view.silent.contains(broker))
+    }
+
     fn without(&self, broker: BrokerId) -> Vec<BrokerId> {
         self.brokers.iter().copied().filter(|other| *other != broker).collect()
     }
@@ -39,11 +63,11 @@ impl Draft<'_> {
     }
 
     /// The best broker for one more replica beside those on `kept`.
-    fn choose(&self, loads: &Loads<'_>, kept: &[BrokerId]) -> Option<BrokerId> {
+    fn choose(&self, loads: &Loads, kept: &[BrokerId]) -> Option<BrokerId> {
         loads.choose(kept, &self.blocked, self.partition.quorum.0)
     }
 
-    fn set(&mut self, brokers: Vec<BrokerId>, loads: &mut Loads<'_>) {
+    fn set(&mut self, brokers: Vec<BrokerId>, loads: &mut Loads) {
         loads.subtract(&self.brokers);
         loads.add(&brokers);
         self.brokers = brokers;
@@ -53,21 +77,22 @@ impl Draft<'_> {
 impl<'a> Layout<'a> {
     /// The present layout, in which all partitions may be changed.
     pub(crate) fn of(image: &'a Image, view: &LeaderView) -> Layout<'a> {
-        let drafts = image.partitions().map(|(topic, partition)| {
-            let assignment = &partition.assignment;
-            Draft { topic, partition, brokers: assignment.brokers(), blocked: assignment.blocked_brokers() }
-        });
+        let drafts = image.partitions().map(|(topic, partition)| Draft::of(topic, partition));
         Layout { image, loads: Loads::of(image, view), drafts: drafts.collect() }
     }
 
-    /// The present layout, in which only partitions are changed that can have a leader to carry the move out.
+    /// The present layout, in which only working partitions may be changed.
     pub(crate) fn of_working(image: &'a Image, view: &LeaderView) -> Layout<'a> {
         let mut layout = Layout::of(image, view);
-        layout.drafts.retain(|draft| {
-            let assignment = &draft.partition.assignment;
-            assignment.can_elect_leader() && assignment.has_majority_without(&view.silent)
-        });
+        layout.drafts.retain(|draft| draft.is_working(view));
         layout
+    }
+
+    /// The present layout, in which only the working partitions of one topic may be changed.
+    pub(super) fn of_topic(image: &'a Image, view: &LeaderView, topic: &'a Topic) -> Layout<'a> {
+        let drafts = topic.partitions.iter().map(|partition| Draft::of(topic, partition));
+        let drafts = drafts.filter(|draft| draft.is_working(view)).collect();
+        Layout { image, loads: Loads::of(image, view), drafts }
     }
 
     /// Moves the replicas off the brokers that are being emptied. A replica with nowhere to go stays; but if its broker
@@ -104,24 +129,17 @@ impl<'a> Layout<'a> {
         self.drafts.retain(|draft| draft.brokers != draft.partition.assignment.brokers());
     }
 
-    /// Spreads replicas over racks and healthy brokers, and then the preferred leaders.
-    pub(crate) fn rebalance(&mut self) {
+    /// Spreads all partitions over the racks, and then pursues every goal. Bytes are left out if any size is unknown,
+    /// because a broker that has not reported would appear empty.
+    pub(crate) fn rebalance(&mut self, sizes_bytes: &BTreeMap<QuorumId, u64>, tolerance_bytes: u64) {
         self.spread_over_racks(|_| true);
-        self.even_out(
-            |load| load.replicas,
-            |loads, draft, from, to| {
-                if !draft.brokers.contains(&from)
-                    || draft.brokers.contains(&to)
-                    || draft.blocked.contains(&to)
-                {
-                    return None;
-                }
-                let kept = draft.without(from);
-                (loads.in_rack_of(to, &kept) <= loads.in_rack_of(from, &kept))
-                    .then(|| draft.replacing(from, to))
-            },
-        );
-        self.spread_leaders();
+
+        let size_of = |draft: &Draft<'_>| sizes_bytes.get(&draft.partition.quorum).copied();
+        let known: Option<Vec<u64>> = self.drafts.iter().map(size_of).collect();
+        let sizes = known.as_deref().map(|partitions_bytes| Sizes { partitions_bytes, tolerance_bytes });
+        let mut spread = self.to_spread();
+        goals::balance(&mut spread, Extent::Cluster, sizes);
+        self.adopt(spread.placement());
     }
 
     /// Spreads the partitions that would not survive the loss of a rack, and could.
@@ -131,13 +149,19 @@ impl<'a> Layout<'a> {
     }
 
     fn spread_over_racks(&mut self, is_due: impl Fn(&Draft<'_>) -> bool) {
+        let racks = BTreeSet::from_iter(self.loads.candidates().map(|(_, load)| load.rack));
         for draft in self.drafts.iter_mut().filter(|draft| is_due(draft)) {
             let mut fullest_first = draft.brokers.clone();
             fullest_first.sort_by_key(|broker| Reverse(self.loads.get(*broker).replicas));
             for old in fullest_first {
                 let kept = draft.without(old);
-                if let Some(new) = draft.choose(&self.loads, &kept)
-                    && self.loads.in_rack_of(new, &kept) < self.loads.in_rack_of(old, &kept)
+                let beside_old = self.loads.in_rack(self.loads.get(old).rack, &kept);
+                let is_better = |rack: usize| self.loads.in_rack(rack, &kept) < beside_old;
+                // Choosing examines every broker, which is too slow to do for every replica.
+                if beside_old > 0
+                    && racks.iter().copied().any(is_better)
+                    && let Some(new) = draft.choose(&self.loads, &kept)
+                    && is_better(self.loads.get(new).rack)
                 {
                     draft.set(draft.replacing(old, new), &mut self.loads);
                 }
@@ -145,42 +169,65 @@ impl<'a> Layout<'a> {
         }
     }
 
-    /// Changes preferred leaders, which copies no data.
-    pub(crate) fn spread_leaders(&mut self) {
-        self.even_out(
-            |load| load.preferred_leaders,
-            |_, draft, from, to| {
-                let can_shift = draft.brokers[0] == from && draft.brokers.contains(&to);
-                can_shift.then(|| [vec![to], draft.without(to)].concat())
-            },
-        );
+    /// Evens out the topics of the drafts.
+    pub(crate) fn balance(&mut self, extent: Extent) {
+        let mut spread = self.to_spread();
+        goals::balance(&mut spread, extent, None);
+        self.adopt(spread.placement());
     }
 
-    /// Shifts load between healthy brokers, always over the widest gap that can be narrowed, so that few shifts are
-    /// needed. `shift` gives a partition's brokers after one unit has gone from one broker to another, if it can.
-    fn even_out(
-        &mut self,
-        count: fn(Load<'_>) -> usize,
-        shift: fn(&Loads<'_>, &Draft<'_>, BrokerId, BrokerId) -> Option<Vec<BrokerId>>,
-    ) {
-        let (healthy, Layout { loads, drafts, .. }) = (self.loads.healthy(), self);
-        // Each shift lowers the sum of the squares of the counts, so the passes end.
-        let mut has_shifted = true;
-        while std::mem::take(&mut has_shifted) {
-            // In one pass, each pair of brokers looks at each partition once.
-            let pairs = healthy.iter().flat_map(|from| healthy.iter().map(move |to| (*from, *to)));
-            let mut unseen: BTreeMap<_, _> = pairs.map(|pair| (pair, 0..drafts.len())).collect();
-            loop {
-                let gap = |&(from, to): &_| count(loads.get(from)).saturating_sub(count(loads.get(to)));
-                let open = unseen.iter_mut().filter(|(pair, rest)| rest.start < rest.end && gap(pair) >= 2);
-                let Some((&(from, to), rest)) = open.max_by_key(|(pair, _)| gap(pair)) else { break };
-                if let Some((at, brokers)) =
-                    rest.find_map(|at| Some((at, shift(loads, &drafts[at], from, to)?)))
-                {
-                    drafts[at].set(brokers, loads);
-                    has_shifted = true;
-                }
+    /// The topics with a replica on this broker that are settled and as even as they can be. An uneven topic may be an
+    /// operator's choice, and could take many moves to even out.
+    pub(crate) fn even_topics_on(mut self, broker: BrokerId, view: &LeaderView) -> BTreeSet<TopicId> {
+        let on_broker = self.drafts.iter().filter(|draft| draft.brokers.contains(&broker));
+        let mut topics = BTreeSet::from_iter(on_broker.map(|draft| draft.topic.id));
+        self.drafts.retain(|draft| topics.contains(&draft.topic.id));
+
+        let mut spread = self.to_spread();
+        even_out_topics(&mut spread, Role::Replica, Movable::All);
+        even_out_topics(&mut spread, Role::Leader, Movable::All);
+        for (draft, brokers) in self.drafts.iter().zip(spread.placement()) {
+            if brokers != draft.brokers || !draft.is_settled(view) {
+                topics.remove(&draft.topic.id);
             }
+        }
+        topics
+    }
+
+    /// Evens out these topics, even if that moves replicas that could stay.
+    pub(crate) fn even_out(&mut self, topics: &BTreeSet<TopicId>) {
+        let others = Vec::from_iter(self.drafts.extract_if(.., |draft| !topics.contains(&draft.topic.id)));
+        self.balance(Extent::Topics);
+        self.drafts.extend(others);
+    }
+
+    /// Evens out the only topic of this layout together with its new partitions, and returns their brokers.
+    pub(super) fn balance_added(&mut self, topic: &Topic, added: &[Vec<BrokerId>]) -> Vec<Vec<BrokerId>> {
+        let mut spread = Spread::new(&self.loads);
+        add_topic(&mut spread, topic, &self.drafts);
+        // Uneven leaders may be an operator's choice, which adding partitions must not undo.
+        let extent = if spread.has_even_leaders(0) { Extent::Leaders } else { Extent::Necessary };
+        added.iter().for_each(|brokers| spread.add(brokers, &[], &[]));
+        goals::balance(&mut spread, extent, None);
+
+        let mut existing = spread.placement();
+        let added = existing.split_off(self.drafts.len());
+        self.adopt(existing);
+        added
+    }
+
+    fn to_spread(&self) -> Spread {
+        let mut spread = Spread::new(&self.loads);
+        for drafts in self.drafts.chunk_by(|one, next| one.topic.id == next.topic.id) {
+            add_topic(&mut spread, drafts[0].topic, drafts);
+        }
+        spread
+    }
+
+    fn adopt(&mut self, placement: Vec<Vec<BrokerId>>) {
+        assert_eq!(placement.len(), self.drafts.len(), "each draft was balanced");
+        for (draft, brokers) in self.drafts.iter_mut().zip(placement) {
+            draft.set(brokers, &mut self.loads);
         }
     }
 
@@ -194,5 +241,18 @@ impl<'a> Layout<'a> {
             to: brokers,
         };
         self.drafts.into_iter().map(planned).collect()
+    }
+}
+
+/// The topic's partitions that have no draft are fixed.
+fn add_topic(spread: &mut Spread, topic: &Topic, drafts: &[Draft<'_>]) {
+    spread.begin_topic();
+    let mut drafts = drafts.iter().peekable();
+    for partition in &topic.partitions {
+        let assigned = partition.assignment.brokers();
+        match drafts.next_if(|draft| draft.partition.id == partition.id) {
+            Some(draft) => spread.add(&draft.brokers, &assigned, &draft.blocked),
+            None => spread.add_fixed(&assigned),
+        }
     }
 }

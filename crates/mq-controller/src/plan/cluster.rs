@@ -1,14 +1,15 @@
 //! Plans an operator's requests that concern brokers or the whole cluster: drain, remove, rebalance, raise the level.
 
-use crate::ClusterCommand;
 use crate::apply::cluster::{begin_removal, drain_broker};
 use crate::placement::layout::{Draft, Layout};
-use crate::placement::{LeaderView, Obstacle, place_replicas};
+use crate::placement::{Extent, LeaderView, Obstacle, place_replicas};
 use crate::rejection::all_replicas_lost;
+use crate::{ClusterCommand, Options};
 use mq_model::api::{Error, invalid};
 use mq_model::controller::RecoverPartition;
 use mq_model::image::{Drain, Image};
-use mq_types::{BrokerId, Level};
+use mq_types::{BrokerId, Level, QuorumId};
+use std::collections::BTreeMap;
 
 pub(super) fn drain(
     image: &Image,
@@ -22,7 +23,8 @@ pub(super) fn drain(
     let mut after = image.clone();
     drain_broker(&mut after, broker, Drain::Replicas)?;
     let mut layout = Layout::of(&after, view);
-    layout.drafts.retain(|draft| draft.brokers.contains(&broker));
+    let even_topics = Layout::of(image, view).even_topics_on(broker, view);
+    layout.drafts.retain(|draft| draft.brokers.contains(&broker) || even_topics.contains(&draft.topic.id));
     if let Some(lost) = name_partitions(&layout, |draft| draft.partition.assignment.is_lost()) {
         return Err(all_replicas_lost("broker_id", &lost));
     }
@@ -35,7 +37,9 @@ pub(super) fn drain(
         );
         return Err(invalid("broker_id", problem));
     }
-    layout.spread_leaders();
+    layout.balance(Extent::Necessary);
+    // The brokers with too few replicas of a topic may already have the drained partitions, so others may have to move.
+    layout.even_out(&even_topics);
     Ok(ClusterCommand::Drain { broker, drain: Drain::Replicas, moves: layout.into_moves() })
 }
 
@@ -91,7 +95,8 @@ pub(super) fn remove(image: &Image, view: &LeaderView, broker: BrokerId) -> Resu
              fix that, or remove broker {learner} first"
         ));
     }
-    layout.spread_leaders();
+    // Further moves would compete with the copies that restore the replication factor.
+    layout.balance(Extent::Necessary);
     Ok(ClusterCommand::Remove { broker, moves: layout.into_moves() })
 }
 
@@ -106,11 +111,16 @@ fn unfit_next_voter(image: &Image, view: &LeaderView) -> Option<(BrokerId, Obsta
         .find(|(_, obstacle)| matches!(obstacle, Obstacle::Silent | Obstacle::DiskFull))
 }
 
-pub(crate) fn rebalance(image: &Image, view: &LeaderView) -> ClusterCommand {
+pub(crate) fn rebalance(
+    image: &Image,
+    view: &LeaderView,
+    options: &Options,
+    sizes_bytes: &BTreeMap<QuorumId, u64>,
+) -> ClusterCommand {
     let mut layout = Layout::of_working(image, view);
     layout.empty_drained_brokers();
     layout.add_missing_replicas();
-    layout.rebalance();
+    layout.rebalance(sizes_bytes, options.rebalance_tolerance_bytes);
     ClusterCommand::Move { balanced: layout.loads.healthy(), moves: layout.into_moves() }
 }
 

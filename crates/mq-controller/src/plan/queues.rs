@@ -5,6 +5,7 @@ use super::partition_count::check_partition_count;
 use crate::apply::queues::COMPANION_QUEUE_CONFIGS;
 use crate::options::Options;
 use crate::placement::{LeaderView, place_replicas};
+use crate::shares::GROUPS_MAX_COUNT;
 use mq_model::Feature;
 use mq_model::amqp::ISOLATED_NAMES;
 use mq_model::api::{Error, invalid};
@@ -25,9 +26,6 @@ const MESSAGE_OVERHEAD_BYTES: u64 = 256 << 10;
 
 /// [`QueueInfo::acting_user`]. An older broker would neither store nor check the user.
 const ACTING_USERS: Feature = Feature { name: "a user for a queue's dead letters", level: Level::THIRD };
-
-/// How many groups may have configs.
-pub(crate) const GROUPS_MAX_COUNT: usize = 10_000;
 
 /// Checks what a client may get wrong, and places a new topic.
 pub(super) fn plan_queue_change(

@@ -33,7 +33,7 @@ fn the_coordinators_grow_to_three_replicas_and_are_rebalanced() {
         operator.upkeep();
     }
     assert_eq!(operator.loads(), [(8, 3), (8, 3), (8, 2), (0, 0)]);
-    operator.ask(Request::Rebalance { validate_only: false }).unwrap();
+    operator.ask(Request::Rebalance { sizes_bytes: [].into(), validate_only: false }).unwrap();
     assert_eq!(operator.loads(), [(6, 2); 4]);
 }
 

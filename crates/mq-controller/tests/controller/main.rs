@@ -5,6 +5,7 @@
 mod access;
 mod acting_users;
 mod assignments;
+mod balance;
 mod commands;
 mod coordinators;
 mod cuts;

@@ -9,9 +9,9 @@ use mq_model::controller::{Move, Reply, Request};
 use mq_model::image::{BrokerInfo, Drain, ReportedHealth};
 use mq_types::{BrokerId, Level, Levels, QuorumId};
 use proptest::prelude::*;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-const REBALANCE: Request = Request::Rebalance { validate_only: false };
+const REBALANCE: Request = Request::Rebalance { sizes_bytes: BTreeMap::new(), validate_only: false };
 const NO_MOVES: Result<Reply, String> = Ok(Reply::Moves(Vec::new()));
 
 fn moved(from: &[u32], to: &[u32]) -> Result<Reply, String> {

@@ -55,6 +55,7 @@ impl Operator {
         let reply =
             match self.log.controller.plan(&self.view, AT_MS, request).map_err(|error| error.to_string())? {
                 Plan::Reply(reply) => reply,
+                Plan::ProposeWithMoves(..) => panic!("only the tests of balance expect moves with a command"),
                 Plan::Propose(command) => {
                     self.log.add_pending(1, 1, 1);
                     let Some((_, Ok(api::Reply::Controller(reply)))) = self.log.apply(&command, 1, AT_MS)

@@ -64,7 +64,7 @@ fn a_new_broker_gets_replicas_first() {
     let mut image = in_racks(&["", ""]);
     create(&mut image, 1, 4, 1);
     apply(&mut image, &register(3, "")).unwrap();
-    assert_eq!(create(&mut image, 2, 2, 1), [[3], [3]]);
+    assert_eq!([2, 3].map(|id| create(&mut image, id, 1, 1)), [[[3]], [[3]]]);
 }
 
 #[test]
@@ -159,9 +159,9 @@ fn a_broker_that_is_a_preferred_leader_already_comes_last() {
 }
 
 #[test]
-fn a_new_broker_is_preferred_only_until_it_has_as_many_replicas_as_the_others() {
+fn a_new_broker_gets_only_its_share_of_a_new_topic_and_the_remainder() {
     let mut image = in_racks(&[""]);
-    create(&mut image, 1, 2, 1);
+    create(&mut image, 1, 9, 1);
     apply(&mut image, &register(2, "")).unwrap();
-    assert_eq!(create(&mut image, 2, 4, 1), [[2], [2], [1], [2]]);
+    assert_eq!(counts(&create(&mut image, 2, 5, 1), false), BTreeMap::from([(1, 2), (2, 3)]));
 }

@@ -104,6 +104,29 @@ fn a_dead_broker_loses_its_vote_in_quorum_0_and_can_be_removed() {
 }
 
 #[test]
+fn after_a_partition_is_added_each_broker_leads_one() {
+    let mut cluster = Cluster::at_level(4, Level::THIRTEENTH);
+    cluster.pass(6_000);
+    // The new partition belongs on brokers 1 and 3, which both lead already.
+    let placement = [[1, 2], [3, 4], [2, 4]].map(|ids| ids.map(BrokerId).into()).into();
+    cluster.control(&Request::Placed { request: Box::new(new_topic(2)), placement }).unwrap();
+    cluster.pass(2_000);
+
+    let add = Request::AddPartitions {
+        name: "a".to_owned(),
+        topic_id: None,
+        partition_count: 4,
+        validate_only: false,
+    };
+    let topic = topic_of(cluster.control(&add));
+    cluster.pass(10_000);
+    let mut leaders =
+        Vec::from_iter(topic.partitions.iter().map(|partition| cluster.leader(partition.quorum)));
+    leaders.sort_unstable();
+    assert_eq!(leaders, [0, 1, 2, 3]);
+}
+
+#[test]
 fn the_sole_voter_of_all_quorums_can_be_cut_off_as_soon_as_it_counts_as_removed() {
     let mut cluster = Cluster::of(2);
     let (quorum, broker) = (cluster.create_topic(1), BrokerId(1));

@@ -208,7 +208,7 @@ async fn remove_broker(call: &Call, request: v1::RemoveBrokerRequest) -> Answer<
 }
 
 async fn rebalance(call: &Call, request: v1::RebalanceRequest) -> Answer<v1::RebalanceResponse> {
-    let request = MetadataRequest::Rebalance { validate_only: request.validate_only };
+    let request = MetadataRequest::Rebalance { sizes_bytes: [].into(), validate_only: request.validate_only };
     Ok(v1::RebalanceResponse { moves: begin_moves(call, request).await? })
 }
 

@@ -5,12 +5,14 @@ use crate::config::TopicConfig;
 use crate::image::{BrokerConfigs, Cut, Recovery, Topic};
 use crate::shares::SHARES;
 use crate::{Feature, access};
-use mq_types::{BrokerId, Level, TopicId};
+use mq_types::{BrokerId, Level, QuorumId, TopicId};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
 const PLACED: Feature = Feature { name: "choosing the brokers of new partitions", level: Level::SECOND };
+/// The sizes in [`Request::Rebalance`].
+pub const BALANCED_BYTES: Feature = Feature { name: "rebalancing by size", level: Level::FOURTEENTH };
 
 /// A request to change the cluster's metadata. With `validate_only` the request is checked, and nothing changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -133,6 +135,8 @@ pub enum Request {
     },
     /// Spread replicas and preferred leaders evenly. The reply lists the moves, which have only begun.
     Rebalance {
+        /// The size of each partition, which the controller does not know. The broker that takes the request fills it in.
+        sizes_bytes: BTreeMap<QuorumId, u64>,
         /// Only check the request.
         validate_only: bool,
     },
@@ -214,6 +218,7 @@ impl Request {
             _ if self.enables_tiering() => Some(crate::archive::ARCHIVE),
             Request::ChangeArchive { change, .. } => Some(change.feature()),
             Request::Placed { .. } => Some(PLACED),
+            Request::Rebalance { sizes_bytes, .. } if !sizes_bytes.is_empty() => Some(BALANCED_BYTES),
             Request::Charged { .. } => Some(SHARES),
             Request::RecordCuts(_) => Some(Cut::FEATURE),
             Request::RecoverPartition { .. } => Some(Recovery::FEATURE),

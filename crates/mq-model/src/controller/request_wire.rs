@@ -12,8 +12,9 @@ use crate::wire::{
     DecodeError, brokers_from_wire, brokers_to_wire, placement_from_wire, placement_to_wire, topic_id,
 };
 use bytes::Bytes;
-use mq_types::{BrokerId, Level, TopicId};
+use mq_types::{BrokerId, Level, QuorumId, TopicId};
 use prost::Message;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 impl Request {
@@ -86,7 +87,7 @@ impl Request {
                 RequestWire { placement: Some(placement), ..request.to_wire() }
             }
             Request::Charged { user, request } => RequestWire { charged_to: user, ..request.to_wire() },
-            Request::Rebalance { .. } => of(Kind::Rebalance),
+            Request::Rebalance { sizes_bytes, .. } => with_sizes(of(Kind::Rebalance), &sizes_bytes),
             Request::RaiseLevel { level, .. } => {
                 RequestWire { level: level.map(|level| level.0), ..of(Kind::RaiseLevel) }
             }
@@ -158,10 +159,17 @@ impl Request {
             Kind::ConfigureBroker => {
                 Request::ConfigureBroker { change: wire.broker_configs.unwrap_or_default(), validate_only }
             }
-            Kind::Rebalance => Request::Rebalance { validate_only },
+            Kind::Rebalance => {
+                let sizes = wire.sizes_bytes.into_iter().map(|(quorum, size)| (QuorumId(quorum), size));
+                Request::Rebalance { sizes_bytes: sizes.collect(), validate_only }
+            }
             Kind::RaiseLevel => Request::RaiseLevel { level: wire.level.map(Level), validate_only },
         })
     }
+}
+
+fn with_sizes(wire: RequestWire, sizes_bytes: &BTreeMap<QuorumId, u64>) -> RequestWire {
+    RequestWire { sizes_bytes: sizes_bytes.iter().map(|(quorum, size)| (quorum.0, *size)).collect(), ..wire }
 }
 
 impl Reply {

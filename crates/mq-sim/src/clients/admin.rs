@@ -123,7 +123,9 @@ impl Clients {
         let keeps_copies = drain == Some(Drain::Replicas) && self.config.brokers > REPLICAS as usize;
         let validate_only = false;
         let (action, request) = match (drain, self.random.below(3)) {
-            (None, 0) => (AdminAction::Rebalance, Request::Rebalance { validate_only }),
+            (None, 0) => {
+                (AdminAction::Rebalance, Request::Rebalance { sizes_bytes: [].into(), validate_only })
+            }
             (None, kind) => {
                 (AdminAction::Drain, Request::DrainBroker { broker, leaders_only: kind == 1, validate_only })
             }

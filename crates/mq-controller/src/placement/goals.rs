@@ -1,0 +1,92 @@
+//! The goals of balancing, in their order: each topic's replicas, the brokers' totals, their bytes, and then the leaders.
+//!
+//! Even totals alone can leave a busy topic on three of many brokers. So topics come first, and no later goal undoes an
+//! earlier one. Each goal is first pursued with the shifts that cost nothing.
+
+use super::bytes::{Sizes, even_out_bytes};
+use super::counts::{Movable, even_out_topics, even_out_totals};
+use super::spread::{Role, Shift, Spread};
+use std::collections::BTreeMap;
+
+/// How much a plan may change beyond the partitions that have to change.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Extent {
+    /// Nothing: only the brokers of new replicas, and the leaders of their partitions, are chosen.
+    Necessary,
+    /// Other leaders change if that makes their topic more even.
+    Leaders,
+    /// Other replicas also move if that makes their topic more even.
+    Topics,
+    /// Replicas and leaders also move for the sake of the brokers' totals.
+    Cluster,
+}
+
+/// Bytes are balanced only if there are `sizes`.
+pub(super) fn balance(spread: &mut Spread, extent: Extent, sizes: Option<Sizes<'_>>) {
+    even_out_topics(spread, Role::Replica, Movable::Changed);
+    if extent >= Extent::Topics {
+        even_out_topics(spread, Role::Replica, Movable::All);
+    }
+    even_out_totals(spread, Role::Replica, Movable::Changed);
+    if extent == Extent::Cluster {
+        even_out_totals(spread, Role::Replica, Movable::All);
+    }
+    (0..spread.topics.len()).for_each(|topic| save_copies(spread, topic));
+
+    if let Some(sizes) = sizes {
+        even_out_bytes(spread, sizes);
+    }
+
+    let movable = |needed| if extent >= needed { Movable::All } else { Movable::Changed };
+    if extent == Extent::Leaders {
+        even_out_topics(spread, Role::Leader, Movable::Changed);
+    }
+    even_out_topics(spread, Role::Leader, movable(Extent::Leaders));
+    even_out_totals(spread, Role::Leader, movable(Extent::Cluster));
+}
+
+/// A broker may give a partition away for one goal, and take another of the same topic for the next. Keeping the first
+/// and passing on the second gives the same counts with one copy less.
+fn save_copies(spread: &mut Spread, topic: usize) {
+    let partitions = spread.topics[topic].partitions.clone();
+    let mut taken: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
+    for partition in partitions.clone() {
+        spread.partitions[partition]
+            .added()
+            .for_each(|broker| taken.entry(broker).or_default().push(partition));
+    }
+
+    for partition in partitions {
+        while let Some((kept, passed_on)) = find_saving(spread, partition, &taken) {
+            spread.apply(Role::Replica, kept);
+            spread.apply(Role::Replica, passed_on);
+            for shift in [kept, passed_on] {
+                taken.entry(shift.from).or_default().retain(|other| *other != shift.partition);
+            }
+            if !spread.partitions[passed_on.partition].assigned.contains(&passed_on.to) {
+                taken.entry(passed_on.to).or_default().push(passed_on.partition);
+            }
+        }
+    }
+}
+
+/// `taken` lists the partitions of the topic that are copied to each broker.
+fn find_saving(
+    spread: &Spread,
+    partition: usize,
+    taken: &BTreeMap<usize, Vec<usize>>,
+) -> Option<(Shift, Shift)> {
+    for old in spread.partitions[partition].dropped() {
+        let Some(others) = taken.get(&old) else { continue };
+        for new in spread.partitions[partition].added() {
+            let kept = Shift { partition, from: new, to: old };
+            let mut shifts = others.iter().map(|&partition| Shift { partition, from: old, to: new });
+            if spread.allows(kept, &[])
+                && let Some(passed_on) = shifts.find(|shift| spread.allows(*shift, &[]))
+            {
+                return Some((kept, passed_on));
+            }
+        }
+    }
+    None
+}
