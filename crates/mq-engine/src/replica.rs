@@ -80,7 +80,7 @@ use membership::Reconciler;
 use mq_controller::Command;
 use mq_model::image::ReportedHealth;
 use mq_raft::{Leadership, Member, Role, StepError};
-use mq_types::persist::{LostReason, NewReplica, RecoveredReplica, ReplicaHealth, TrimPoint};
+use mq_types::persist::{LostReason, NewReplica, RecoveredReplica, ReplicaHealth, Snapshot, TrimPoint};
 use mq_types::{BrokerId, Entry, Index, Message, QuorumId, ReplicaId, Term};
 use refill::Refill;
 use sleep::Sleep;
@@ -292,6 +292,12 @@ impl Replica {
     /// Whether the replica must not serve its state, pass it on, or store it.
     pub(crate) fn withholds_state(&self) -> bool {
         self.refill.withholds_state(&self.core)
+    }
+
+    /// The state as of the last applied entry; `None`: the replica is not sound, or not accepted.
+    pub(crate) fn applied_state(&self) -> Option<Snapshot> {
+        let index = self.is_working().then_some(self.core.applied)?;
+        Some(Snapshot { index, data: self.core.machine.encode_state(index)? })
     }
 
     fn is_working(&self) -> bool {

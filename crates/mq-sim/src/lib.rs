@@ -21,6 +21,7 @@ mod committed_batches;
 mod compaction;
 mod condition;
 mod context;
+mod coordinator_states;
 mod deletion;
 mod disk;
 mod disk_loss;

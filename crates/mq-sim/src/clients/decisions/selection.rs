@@ -14,7 +14,7 @@ use mq_model::api::{self, Error, Outcome};
 use mq_model::config::QueueConfig;
 use mq_model::controller::{Configure, QueueAction};
 use mq_model::queues::{
-    Ack, Acknowledge, DELIVER_AT_HEADER, Delivery, Operation, Pull, Recall, Reply, Verdict,
+    self, Ack, Acknowledge, DELIVER_AT_HEADER, Delivery, Item, Operation, Peek, Pull, Recall, Reply, Verdict,
 };
 use mq_queues::client::credit::Credit;
 use std::collections::BTreeMap;
@@ -29,6 +29,8 @@ const KINDS_COUNT: u64 = 3;
 const LOST_PULL_MS: i64 = 60_000;
 /// For how long a wish holds at any leader, in ms, with a margin for clocks that drift.
 const WISH_KEPT_MS: i64 = 1_800;
+/// How many of the newest records a peek covers.
+const PEEKED_COUNT: u32 = 16;
 
 #[derive(Clone, Copy, Debug)]
 pub(in crate::clients) enum Call {
@@ -36,6 +38,11 @@ pub(in crate::clients) enum Call {
     Recall(u64),
     Pull(usize, Option<Filter>),
     Describe(usize),
+    /// A peek at these offsets of the filtered queue, all of which were committed before.
+    Peek {
+        from: u64,
+        until: u64,
+    },
     /// A consumer that never gets its filter has asked for this kind, at this time.
     Wish(usize, i64),
 }
@@ -63,6 +70,13 @@ struct Fate {
     is_delivered: bool,
     has_failed_in_filtered: bool,
     is_accepted: [bool; QUEUES.len()],
+}
+
+impl Fate {
+    /// The record, if nothing but a filter can have settled it in this queue.
+    fn left_to_filter(&self, queue: usize) -> Option<Sent> {
+        self.sent.filter(|_| !self.is_accepted[queue] && self.recalls_count == 0)
+    }
 }
 
 #[derive(Default)]
@@ -153,8 +167,23 @@ impl Selection {
                     call,
                 );
             }
+            17.. => self.peek(turn),
             _ => {}
         }
+    }
+
+    /// A description shows a record as settled only after all earlier ones. By then it is usually due, and no longer wished.
+    fn peek(&self, turn: &mut Turn) {
+        let until = self.end();
+        let from = until.saturating_sub(PEEKED_COUNT.into());
+        let peek = Peek { from, items_max: PEEKED_COUNT, selection: queues::Selection::All.into() };
+        let call = DecisionCall::Selection(Call::Peek { from, until });
+        turn.ask(TOPIC, Some(QUEUES[FILTERED]), Operation::Peek(peek), call);
+    }
+
+    /// The offset after the last record that is known to be committed.
+    fn end(&self) -> u64 {
+        self.records.last_key_value().map_or(0, |(offset, _)| offset + 1)
     }
 
     fn pull(&mut self, queue: usize, turn: &mut Turn) {
@@ -228,6 +257,9 @@ impl Selection {
                     turn.is_draining && summary.ready_count + summary.locked_count == 0;
                 self.judge_settled(queue, summary.oldest_offset, turn)
             }
+            (Call::Peek { from, until }, Ok(api::Reply::Queue(Reply::Peeked(peeked)))) => {
+                self.judge_unlisted(from..until, &peeked.items, turn)
+            }
             (Call::Wish(kind, asked_at_ms), Ok(_)) => {
                 let known = &self.wished_ms[kind];
                 let start_ms = if known.contains(&turn.now_ms) { known.start } else { turn.now_ms };
@@ -273,9 +305,7 @@ impl Selection {
         let from = self.judged_until[queue];
         self.judged_until[queue] = until.max(from);
         for (offset, fate) in self.records.range(from..until.max(from)) {
-            let Some(sent) = fate.sent.filter(|_| !fate.is_accepted[queue] && fate.recalls_count == 0) else {
-                continue;
-            };
+            let Some(sent) = fate.left_to_filter(queue) else { continue };
             let due_ms = sent.due_ms.filter(|_| !turn.has_wrong_clocks).unwrap_or(sent.at_ms);
             if queue != FILTERED || self.refused_until_ms[sent.kind] < due_ms {
                 return Err(format!(
@@ -286,18 +316,41 @@ impl Selection {
             if fate.has_failed_in_filtered {
                 return Err(format!("D7: a filter has settled record {offset} after an attempt: {fate:?}"));
             }
-            let wished_ms = &self.wished_ms[sent.kind];
-            if wished_ms.start < sent.at_ms && turn.now_ms < wished_ms.end && !turn.has_wrong_clocks {
-                return Err(format!("D8: a filter has settled record {offset}, which is wished: {fate:?}"));
-            }
+            self.check_not_early(*offset, sent, turn)?;
             sometimes!("decisions: a filter settled a record");
+        }
+        Ok(())
+    }
+
+    fn judge_unlisted(&self, offsets: Range<u64>, listed: &[Item], turn: &Turn) -> Result<(), String> {
+        for (&offset, fate) in self.records.range(offsets) {
+            if let Some(sent) = fate.left_to_filter(FILTERED)
+                && listed.iter().all(|item| item.offset != offset)
+            {
+                self.check_not_early(offset, sent, turn)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that a record which a filter has settled is due, and has not been wished ever since it was sent.
+    fn check_not_early(&self, offset: u64, sent: Sent, turn: &Turn) -> Result<(), String> {
+        if turn.has_wrong_clocks {
+            return Ok(());
+        }
+        if sent.due_ms.is_some_and(|due_ms| turn.now_ms < due_ms) {
+            return Err(format!("D6: a filter has settled record {offset}, which is not due: {sent:?}"));
+        }
+        let wished_ms = &self.wished_ms[sent.kind];
+        if wished_ms.start < sent.at_ms && turn.now_ms < wished_ms.end {
+            return Err(format!("D8: a filter has settled record {offset}, which is wished: {sent:?}"));
         }
         Ok(())
     }
 
     /// A wrong clock may have parked records for longer than a run takes.
     pub(super) fn is_drained(&self, turn: &Turn) -> Result<(), String> {
-        let end = self.records.last_key_value().map_or(0, |(offset, _)| offset + 1);
+        let end = self.end();
         let is_drained = |queue: usize| {
             self.has_nothing_ready[queue] && (turn.has_wrong_clocks || self.judged_until[queue] >= end)
         };
