@@ -94,8 +94,8 @@ impl BrokerDisk {
             // In half of the processes, direct writes and others take turns.
             direct_write_bytes_min: salt_seed[0].is_multiple_of(2).then_some(2 * u64::from(salt_seed[1])),
             cached_tail_bytes_max: 1,
-            // A quarter of the processes have no journal, and in the others it goes round many times.
-            journal_bytes: u64::from(salt_seed[2].saturating_sub(64)) << 10,
+            // A quarter of the processes have no journal, and in most others it goes round many times.
+            journal_bytes: u64::from(salt_seed[2].saturating_sub(64)) * self.options.journal_unit_bytes,
             journaled_bytes_max: 64 << (salt_seed[3] % 8 + 3),
             tail_bytes_max: u64::from(salt_seed[4].saturating_sub(128)) << 8,
             // In half of the processes, all logs that are not being written are closed.
@@ -264,6 +264,7 @@ mod tests {
             preallocate_step_bytes: 1 << 10,
             index_interval_bytes: 1 << 10,
             state_log_bytes: 1 << 20,
+            journal_unit_bytes: 1 << 10,
         };
         let mut disk = BrokerDisk::new(MemDisk::new(), options, Random::new(0, "disk"));
         disk.plan_stop(0);

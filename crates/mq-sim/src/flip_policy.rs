@@ -113,6 +113,9 @@ pub(crate) fn flip_bits(
         context.step(&[104, broker as u64], || format!("b{}: a journal is damaged", broker + 1));
         return true;
     }
+    if brokers[broker].config.damages_only_journals {
+        return false;
+    }
     if random.one_in(8) {
         let has_flipped = brokers[broker].disk.bit_flips.flip_state(&mem, random);
         if has_flipped {

@@ -65,8 +65,11 @@ impl JournalDamage {
         let mut harms = vec![Harm::FlippedBit, Harm::Garbage, Harm::Garbage, Harm::Missing];
         if disk.bytes(&file.with_file_name("receipts")).is_ok_and(|bytes| !bytes.is_empty()) {
             harms.extend([Harm::Truncated; 2]);
-            if !is_power_loss {
-                harms.extend([Harm::Zeroed, Harm::Zeroed, Harm::OlderCopy]);
+            if is_power_loss {
+                // The receipts may be set back, so that only the file's length shows the loss.
+                harms.extend([Harm::Truncated; 3]);
+            } else {
+                harms.extend([Harm::Zeroed, Harm::OlderCopy].repeat(3));
             }
         }
         if !is_power_loss {

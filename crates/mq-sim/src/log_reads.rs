@@ -72,6 +72,11 @@ impl Broker {
             let RecoveredReplica { quorum, replica, .. } = *found;
             let reason = match (found.health, found.lost_tail_term) {
                 (ReplicaHealth::Lost(reason), _) => reason,
+                (_, Some(term)) if found.vote.term <= term => {
+                    return Err(format!(
+                        "replica {replica} of quorum {quorum} stays in term {term}, whose leader counts on its lost tail"
+                    ));
+                }
                 (_, Some(term)) => {
                     sometimes!("a replica started with an uncertain tail");
                     self.disk.bit_flips.lost_tails.insert((quorum, replica), term);

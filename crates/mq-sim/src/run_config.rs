@@ -17,6 +17,8 @@ use std::collections::BTreeMap;
 
 /// The mean time between two flips in [`Scenario::Corruption`], in microseconds.
 const FREQUENT_FLIPS_MEAN_US: u64 = 1_500_000;
+/// The mean time between two attempts to damage a journal in the runs that damage nothing else, in microseconds.
+const JOURNAL_DAMAGE_MEAN_US: u64 = 300_000;
 
 /// The faults and features that a run may have.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
@@ -36,7 +38,7 @@ pub enum Scenario {
     Time,
     /// Any faults, and every run has queues.
     Queues,
-    /// Any faults, and in every run bits flip often and replicas heal.
+    /// Any faults, and in every run bits flip or journals are damaged often, and replicas heal.
     Corruption,
     /// No flipped bits, and every run has filters, recalls, half messages, scheduled records and access keys.
     Decisions,
@@ -70,6 +72,8 @@ pub(crate) struct DiskOptions {
     pub(crate) preallocate_step_bytes: u64,
     pub(crate) index_interval_bytes: u64,
     pub(crate) state_log_bytes: u64,
+    /// Each process draws the size of its journals as a multiple of this.
+    pub(crate) journal_unit_bytes: u64,
 }
 
 /// The options of the clients.
@@ -118,6 +122,8 @@ pub struct RunConfig {
     pub(crate) moves: bool,
     /// Whether bits may flip in all replicas of a quorum, in different entries. Otherwise one is corrupt at a time.
     pub(crate) damages_all_replicas: bool,
+    /// Whether [`FaultKind::BitFlip`] damages nothing but journals.
+    pub(crate) damages_only_journals: bool,
     /// The fewest replicas that a partition is reassigned to.
     pub(crate) copies_min: u64,
     pub(crate) partitions: u32,
@@ -200,6 +206,7 @@ impl RunConfig {
             moves,
             damages_all_replicas: level >= mq_types::Level::THIRD
                 && !Random::new(seed, "all replicas").one_in(3),
+            damages_only_journals: false,
             // With flipped bits, a partition with fewer replicas could lose its last good copy in a move.
             copies_min: if rot.contains_key(&FaultKind::BitFlip) { 3 } else { copies_min },
             partitions: random.between(2..=5) as u32,
@@ -238,6 +245,7 @@ impl RunConfig {
         }
         .with_archive(extras.has_archive)
         .with_lasting_faults(scenario == Scenario::Liveness)
+        .with_journal_damage(scenario)
         .with_raises(scenario)
         .without_long_waits()
         .with_keyed_calls()
@@ -268,6 +276,21 @@ impl RunConfig {
             self.safety_us /= 4;
             self.election_timeout_ms *= *random.pick(&[1, 1, 1, 2]);
             self.lasting_faults = Some(LastingFault::draw(random, self.brokers));
+        }
+        self
+    }
+
+    /// A journal is damaged only while the cluster can spare a whole disk, which flips and other faults seldom allow. So some
+    /// runs of `corruption` have no flips, and few other faults.
+    fn with_journal_damage(mut self, scenario: Scenario) -> RunConfig {
+        if scenario == Scenario::Corruption && Random::new(self.seed, "journal damage").one_in(6) {
+            self.damages_only_journals = true;
+            self.faults.values_mut().for_each(|mean_us| *mean_us *= 16);
+            self.faults.insert(FaultKind::BitFlip, JOURNAL_DAMAGE_MEAN_US);
+            // Only logs that share a round begin to use the journal.
+            self.disk.round_us_max = 20_000;
+            // Only in its first lap can a journal's lost end pass for unwritten.
+            self.disk.journal_unit_bytes *= 16;
         }
         self
     }
@@ -445,6 +468,7 @@ fn draw_disk(random: &mut Random) -> DiskOptions {
         preallocate_step_bytes: random.scaled(500..=8_000),
         index_interval_bytes: random.scaled(256..=8_192),
         state_log_bytes: random.scaled(4_000..=64_000),
+        journal_unit_bytes: 1 << 10,
     }
 }
 

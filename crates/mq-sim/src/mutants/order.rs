@@ -32,6 +32,9 @@ enum Hint {
 /// The bugs that let a wrong clock delete records. Retention by size would excuse that.
 const TRIMS_TOO_EARLY: &[&str] = &["clock_set_back", "every_time_is", "wrong_clock", "believes_the_clock"];
 
+/// The bugs that need a damaged journal. Only a settled cluster with all its brokers gets one.
+const OF_JOURNAL_DAMAGE: &[&str] = &["by_truncation", "despite_receipt", "journal_users", "damaged_tail"];
+
 /// Each hint is for the bugs whose name or file contains one of its texts.
 const HINTS: &[(Hint, &[&str])] = &[
     (Hint::Feature(Feature::Groups), &["mq-groups/", "/coordinator_driver"]),
@@ -58,12 +61,9 @@ const HINTS: &[(Hint, &[&str])] = &[
     (Hint::Fault(FaultKind::DiskLost), &["after_a_wipe", "votes_before_accepted"]),
     (Hint::Fault(FaultKind::DiskFull), &["full_disk", "without_space"]),
     (Hint::Fault(FaultKind::DiskError), &["after_an_error", "trusts_page_cache"]),
-    (Hint::Fault(FaultKind::PowerCut), &["sync", "/journal/", "before_checkpoint"]),
-    (
-        Hint::Fault(FaultKind::PowerCutOfAll),
-        &["trusts_page_cache", "sync_on_open", "torn_block", "mark_committed"],
-    ),
-    (Hint::Fault(FaultKind::DiskSlow), &["mark_committed", "before_serving", "torn_block"]),
+    (Hint::Fault(FaultKind::PowerCut), &["sync", "/journal/"]),
+    (Hint::Fault(FaultKind::PowerCutOfAll), &["sync_on_open", "mark_committed"]),
+    (Hint::Fault(FaultKind::DiskSlow), &["mark_committed", "before_serving"]),
     (Hint::Fault(FaultKind::StopAtOperation), &["torn_block", "sync_on_open"]),
     (Hint::Fault(FaultKind::DiskHung), &["before_checkpoint"]),
     (Hint::Fault(FaultKind::DeposeQueueLeader), &["deposed_leader_delivers", "mark_committed"]),
@@ -107,18 +107,26 @@ const HINTS: &[(Hint, &[&str])] = &[
     (Hint::Lasting(|fault| matches!(fault, LastingFault::CutOffTogether(..))), &["cut_off_together"]),
     (Hint::Lasting(|fault| matches!(fault, LastingFault::AllDisksHang)), &["all_hang"]),
     (Hint::Run(sleep::has_failover), &["/replica/sleep"]),
+    (
+        Hint::Run(|run| run.level == Levels::SUPPORTED.newest),
+        &["/journal/", "before_checkpoint", "damaged_tail"],
+    ),
     (Hint::Run(|run| !Lulls::draw(run).is_empty()), &["before_checkpoint"]),
+    (Hint::Run(|run| run.scrub.is_some_and(|scrub| scrub.interval_ms < 4_000)), &["before_checkpoint"]),
     (Hint::Run(|run| run.clock_jumps == ClockJumps::NearSkew), &["implausible_time"]),
     (Hint::Run(|run| run.clock_jumps == ClockJumps::BeyondRetention), TRIMS_TOO_EARLY),
     (Hint::Run(|run| run.retention_bytes.is_none() && run.compaction.is_none()), TRIMS_TOO_EARLY),
     (Hint::Run(|run| !run.reports_clock_skew), &["clock", "plausible"]),
     (Hint::Run(|run| !run.heals()), &["incomplete_list"]),
     (Hint::Run(|run| run.compaction.is_none()), &["key_freed"]),
+    // On a slow disk, more logs share a round, and so use the journal.
+    (Hint::Run(|run| run.disk.round_us_max > 5_000), &["/journal/", "before_checkpoint"]),
+    (Hint::Run(|run| !run.moves), OF_JOURNAL_DAMAGE),
+    (Hint::Run(|run| run.damages_only_journals), OF_JOURNAL_DAMAGE),
     (
         Hint::Run(|run| run.faults.len() < 10),
         &["lapsed_hold", "filter_judges", "is_wished", "draft_outlives"],
     ),
-    (Hint::Run(|run| run.load.timeout_us > 2_000_000), &["filter_judges"]),
     (Hint::Run(|run| !run.trims), &["wrong_clock", "believes_the_clock", "implausible_time"]),
     (Hint::Run(|run| run.trims), &["install_snapshot", "replicas_trim"]),
     (Hint::Run(|run| run.damages_all_replicas), &["incomplete_state"]),
@@ -164,6 +172,10 @@ pub(super) fn scenario_for(bug: &str, planted_in: &[String]) -> Scenario {
         Scenario::Decisions
     } else if is_of_queues || is_in("/client/consumer") {
         Scenario::Queues
+    } else if bug.starts_with("torn_block") {
+        Scenario::Process
+    } else if bug.ends_with("before_checkpoint") || bug.ends_with("trusts_page_cache") {
+        Scenario::Disk
     } else {
         Scenario::Swarm
     }
@@ -187,7 +199,8 @@ pub(super) fn seeds_for(
         let is_long = config.has(Feature::Backups) || config.has(Feature::Decisions);
         // Most bugs are in code that an older level does not run.
         let is_old = config.level < Levels::SUPPORTED.newest;
-        (missed_count, is_old, is_long)
+        // Most bugs of healing need flipped bits.
+        (missed_count, config.damages_only_journals, is_old, is_long)
     };
 
     let end = seeds.end;
