@@ -14,8 +14,13 @@ use crate::random::Random;
 use crate::run_config::RunConfig;
 use crate::shard::CheckpointFault;
 use crate::sometimes;
+use crate::time::ClockJumps;
 use crate::turn::EffectFault;
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+/// The time after the brokers have started and, in most runs, before the first record is appended.
+const EARLY_CLOCK_JUMP_US: RangeInclusive<u64> = 400_000..=600_000;
 
 /// Identifies an active fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -79,10 +84,16 @@ impl FaultInjector {
     }
 
     /// Schedules the first fault of each kind.
-    pub(crate) fn start(&mut self, from_us: u64, context: &mut SimContext) {
+    pub(crate) fn start(&mut self, from_us: u64, clock_jumps: ClockJumps, context: &mut SimContext) {
         for (kind, mean_us) in &self.means_us {
             let random = self.random.get_mut(kind).expect("each kind of fault has a random stream");
-            let first_us = from_us + random.below(2 * mean_us);
+            // Retention stops at the first segment that is young enough, so a wrong time matters most in a log's first entry.
+            let is_early = *kind == FaultKind::ClockJump && clock_jumps == ClockJumps::BeyondRetention;
+            let first_us = if is_early {
+                random.between(EARLY_CLOCK_JUMP_US)
+            } else {
+                from_us + random.below(2 * mean_us)
+            };
             context.schedule_at(first_us, Event::FaultBegins { kind: *kind });
         }
     }

@@ -140,7 +140,7 @@ impl<'faults> Service<'faults> {
     fn are_present_voters_sound(&self, quorum: QuorumId, world: &World) -> bool {
         let sound = (0..world.brokers.len()).filter(|broker| !self.is_faulty(*broker));
         sound.filter_map(|broker| view(broker, quorum, world)).all(|view| {
-            let voters = BTreeSet::from_iter(view.members.iter().filter(|it| it.voter).map(|it| it.replica));
+            let voters = BTreeSet::from_iter(view.voters());
             voters.is_empty() || self.is_mostly_sound(&voters)
         })
     }

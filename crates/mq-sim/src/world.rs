@@ -81,7 +81,7 @@ impl World {
         }
         // A quarter of the runs have faults while the cluster is being created.
         let from_us = if self.random.one_in(4) { 0 } else { 6_000_000 };
-        self.faults.start(from_us, &mut self.context);
+        self.faults.start(from_us, self.config.clock_jumps, &mut self.context);
     }
 
     /// Processes events until the given time, or until a violation.
