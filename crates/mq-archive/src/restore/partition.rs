@@ -16,9 +16,6 @@ use mq_types::batch::Batch;
 use mq_types::{Offset, QuorumId};
 use std::ops::Range;
 
-/// The most offsets that a batch can take.
-const SPAN_COUNT_MAX: u64 = i32::MAX as u64;
-
 /// The objects that stay in the store. Above the last stable offset, their flags may tell of transactions that ended after
 /// the backup.
 pub(super) fn copied_objects(topic: &Topic, saved: &SavedPartition) -> Vec<Object> {
@@ -181,8 +178,9 @@ impl<'a> Loader<'a> {
 }
 
 fn pad(batches: &mut Vec<TimedBatch>, offsets: Range<Offset>, appended_at_ms: i64) {
-    for base in (offsets.start.0..offsets.end.0).step_by(SPAN_COUNT_MAX as usize) {
-        let batch = Batch::padding(Offset(base), SPAN_COUNT_MAX.min(offsets.end.0 - base) as u32);
+    for base in (offsets.start.0..offsets.end.0).step_by(Batch::SPAN_MAX_COUNT as usize) {
+        let batch =
+            Batch::padding(Offset(base), (offsets.end.0 - base).min(Batch::SPAN_MAX_COUNT.into()) as u32);
         batches.push(TimedBatch { batch: batch.to_bytes(), appended_at_ms });
     }
 }

@@ -25,6 +25,9 @@ const LARGE_HEADERS_AND_WINDOWS: Feature = Feature {
     level: Level::SECOND,
 };
 
+/// See [`mq_types::batch::validate_with_gaps`]. An older leader would refuse such a batch as corrupt.
+const GAPS: Feature = Feature { name: "a batch with gaps between its offsets", level: Level::FOURTEENTH };
+
 /// How soon a client should retry after too many bytes were in flight, in ms: about the length of one write.
 const OVERLOADED_RETRY_MS: u32 = 20;
 
@@ -180,6 +183,7 @@ impl Partition {
         if produce.batch.exceeds_first_level() {
             turn.image.require(LARGE_HEADERS_AND_WINDOWS)?;
         }
+        check_gaps(produce, turn)?;
         let is_waived =
             produce.batch.provenance().waives_default_size_limit && turn.image.has(TopicConfig::SIZE_WAIVERS);
         let max_bytes = config.waiving_default_size_limit(is_waived).max_message_bytes;
@@ -209,7 +213,7 @@ impl Partition {
     fn append(&mut self, id: RequestId, produce: api::Produce, builder: &mut EntryBuilder) {
         let base_offset = builder.next_offset();
         let mut batch = produce.batch.into_batch();
-        if self.topic.as_deref().is_some_and(|topic| topic.config.log_append_time) {
+        if self.topic.as_deref().is_some_and(|topic| topic.config.log_append_time) && !batch.is_padding() {
             batch.set_log_append_time(builder.appended_at_ms());
         }
         let (producer, record_count, size_bytes) =
@@ -383,6 +387,20 @@ fn check_in_flight(in_flight_bytes: usize, size_bytes: usize, turn: &Turn) -> Re
         return Err(Error::Overloaded { problem, retry_after_ms: OVERLOADED_RETRY_MS });
     }
     Ok(())
+}
+
+/// Only the copy of a log has a use for gaps, and it is written by conditional appends.
+fn check_gaps(produce: &api::Produce, turn: &Turn) -> Result<(), Error> {
+    let batch = produce.batch.batch();
+    if !batch.has_gaps() {
+        return Ok(());
+    }
+    if produce.expected_next_offset.is_none() {
+        let problem =
+            format!("recordCount is {}, but the batch takes {} offsets", batch.record_count(), batch.span());
+        return Err(Error::CorruptBatch { problem });
+    }
+    turn.image.require(GAPS)
 }
 
 fn check_condition(produce: &api::Produce, builder: &EntryBuilder) -> Result<(), Error> {

@@ -1,12 +1,14 @@
 //! Produce requests to one partition: order, acknowledgements, conditions and limits.
 
 use crate::control_entries::append;
-use crate::shell::{Broker, base_offset, batch, produced, topic_of};
+use crate::disk::Disk;
+use crate::shell::{Broker, base_offset, batch, options, produced, topic_of};
 use mq_engine::partition::Control;
 use mq_engine::{Input, PeerMessage};
 use mq_model::api::{Acks, Durability, Error, Produce, Reply, Request, RequestId};
 use mq_model::controller;
-use mq_types::{Body, Offset, QuorumId, TopicId};
+use mq_types::batch::{ValidateOptions, validate_with_gaps};
+use mq_types::{Batch, Body, ErrorReason, Level, Offset, QuorumId, TopicId};
 use std::collections::BTreeMap;
 
 fn with_partition(configs: &[(&str, &str)]) -> (Broker, QuorumId) {
@@ -255,4 +257,32 @@ fn batches_that_another_leader_has_overwritten_take_no_room_in_the_next_term() {
     let above_the_limit = broker.produce(quorum, 100, Acks::Majority);
     broker.settle();
     assert_eq!(base_offset(&broker.replies[&above_the_limit]), Offset(0));
+}
+
+#[test]
+fn gaps_need_a_condition_and_level_14() {
+    let limits = ValidateOptions { size_bytes_max: 100, decompressed_bytes_max: 100 };
+    for (new_cluster_level, expected_next_offset, expected) in [
+        (Level::THIRTEENTH, Some(Offset(0)), Err(ErrorReason::InvalidRequest)),
+        (Level::FOURTEENTH, None, Err(ErrorReason::CorruptBatch)),
+        (Level::FOURTEENTH, Some(Offset(1)), Err(ErrorReason::UnexpectedNextOffset)),
+        (Level::FOURTEENTH, Some(Offset(0)), Ok(Offset(500))),
+    ] {
+        let mut broker =
+            Broker::start(mq_engine::Options { new_cluster_level, ..options(1, 1) }, vec![Disk::default()]);
+        broker.settle();
+        let quorum = broker.create_topic("a", 1, &[])[0];
+        let batch = validate_with_gaps(None, &Batch::padding(Offset(0), 500), &limits).unwrap();
+
+        let outcome = broker.call(Request::Produce(Produce {
+            quorum,
+            batch,
+            acks: Acks::Majority,
+            expected_next_offset,
+        }));
+        assert_eq!(
+            outcome.as_ref().map(|_| produced(&outcome).high_watermark).map_err(Error::reason),
+            expected
+        );
+    }
 }

@@ -7,7 +7,7 @@ use mq_model::api::{self, Error, Produced, SizeLimit};
 use mq_model::config::TopicConfig;
 use mq_types::batch::{
     Batch, BatchBuilder, BatchError, NewRecord, Provenance, TransactionPart, ValidateOptions, ValidatedBatch,
-    validate_in,
+    validate_with_gaps,
 };
 use mq_types::{Compression, Offset, Term};
 use std::time::Duration;
@@ -136,14 +136,14 @@ fn validate_within(
     topic: &TopicConfig,
     transaction: Option<i32>,
 ) -> Result<ValidatedBatch, Error> {
-    let checked = validate_in(transaction, batch, options).map_err(batch_error)?;
+    let checked = validate_with_gaps(transaction, batch, options).map_err(batch_error)?;
     check_timestamps(&checked, topic)?;
     let Some(compression) = topic.compression else { return Ok(checked) };
-    if batch.compression().map_err(batch_error)? == compression {
+    if batch.compression().map_err(batch_error)? == compression || batch.is_padding() {
         return Ok(checked);
     }
     let batch = compress(batch, compression, options.decompressed_bytes_max)?;
-    validate_in(transaction, &batch, options).map_err(batch_error)
+    validate_with_gaps(transaction, &batch, options).map_err(batch_error)
 }
 
 /// Checks the topic's limits on how far timestamps may be from the broker's clock.
@@ -169,13 +169,14 @@ fn check_timestamps(batch: &ValidatedBatch, topic: &TopicConfig) -> Result<(), E
     Ok(())
 }
 
-/// Builds a batch of the same records and producer with another compression.
+/// Builds a batch of the same records, offsets and producer with another compression.
 fn compress(batch: &Batch, compression: Compression, decompressed_bytes_max: usize) -> Result<Batch, Error> {
     let mut builder = BatchBuilder::new();
     for record in batch.records(decompressed_bytes_max).map_err(batch_error)? {
         let record = record.map_err(batch_error)?;
         let headers = record.headers.iter().map(|header| (header.key.as_str(), header.value.as_deref()));
         let headers: Vec<_> = headers.collect();
+        builder.skip_to((record.offset.0 - batch.base_offset().0) as u32);
         let pushed = builder.push(&NewRecord {
             timestamp_ms: record.timestamp_ms,
             key: record.key.as_deref(),
@@ -185,6 +186,7 @@ fn compress(batch: &Batch, compression: Compression, decompressed_bytes_max: usi
         // Records that were compressed may have more bytes than the format allows in one batch.
         pushed.map_err(|error| Error::CorruptBatch { problem: error.to_string() })?;
     }
+    builder.skip_to(batch.span());
     let built = builder.finish_as(batch.producer(), compression);
     Ok(if batch.attributes().is_transactional() { built.into_part(TransactionPart::Records) } else { built })
 }

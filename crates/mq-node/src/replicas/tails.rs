@@ -61,7 +61,8 @@ impl Tails {
         let evicted_ms = self.logs.views.with_view(quorum, |view| {
             let object =
                 view.archive.finals_from(offset).first().filter(|_| offset < view.archive.evicted_below);
-            object.map(|object| object.first_appended_at_ms)
+            // An object that covers only a gap has no time.
+            object.map(|object| object.first_appended_at_ms).filter(|at_ms| *at_ms != 0)
         })?;
         let cached = self.append_times.lock().get(&(quorum, offset)).copied().or(evicted_ms);
         if cached.is_some() || !may_read {

@@ -38,6 +38,8 @@ pub struct BatchBuilder {
     /// Space for the header, then the encoded records without compression.
     bytes: BytesMut,
     record_count: u32,
+    /// The offset delta of the next record.
+    span: u32,
     base_timestamp_ms: i64,
     max_timestamp_ms: i64,
 }
@@ -58,7 +60,7 @@ impl BatchBuilder {
     pub fn with_capacity(size_bytes: usize) -> BatchBuilder {
         let mut bytes = BytesMut::with_capacity(size_bytes.max(HEADER_BYTES));
         bytes.put_bytes(0, HEADER_BYTES);
-        BatchBuilder { bytes, record_count: 0, base_timestamp_ms: 0, max_timestamp_ms: i64::MIN }
+        BatchBuilder { bytes, record_count: 0, span: 0, base_timestamp_ms: 0, max_timestamp_ms: i64::MIN }
     }
 
     /// The number of records so far.
@@ -79,7 +81,7 @@ impl BatchBuilder {
     /// The size that the batch would have with this record, in bytes without compression.
     pub fn size_bytes_with(&self, record: &NewRecord<'_>) -> usize {
         let delta_ms = record.timestamp_ms.wrapping_sub(self.first_timestamp_ms(record));
-        self.size_bytes_with_body(record.body_bytes(delta_ms, self.record_count))
+        self.size_bytes_with_body(record.body_bytes(delta_ms, self.span))
     }
 
     /// Adds a record at the next offset.
@@ -92,18 +94,29 @@ impl BatchBuilder {
         let delta_ms = timestamp_ms
             .checked_sub(base_timestamp_ms)
             .ok_or(PushError::Timestamp { timestamp_ms, base_timestamp_ms })?;
-        let body_bytes = record.body_bytes(delta_ms, self.record_count);
+        let body_bytes = record.body_bytes(delta_ms, self.span);
         let size_bytes = self.size_bytes_with_body(body_bytes);
         if size_bytes > SIZE_BYTES_MAX {
             return Err(PushError::TooLarge { size_bytes });
         }
         self.bytes.reserve(size_bytes - self.bytes.len());
-        record.put(&mut self.bytes, body_bytes, delta_ms, self.record_count);
+        record.put(&mut self.bytes, body_bytes, delta_ms, self.span);
         assert_eq!(self.bytes.len(), size_bytes, "a record has the size that was computed before");
         self.base_timestamp_ms = base_timestamp_ms;
         self.max_timestamp_ms = self.max_timestamp_ms.max(timestamp_ms);
         self.record_count += 1;
+        self.span += 1;
         Ok(())
+    }
+
+    /// Leaves the offsets before `offset_delta` without a record. A broker accepts a batch with such gaps only in a
+    /// request that has `expected_next_offset`.
+    ///
+    /// # Panics
+    /// If the batch already extends beyond that offset, or the offset needs more than 31 bits.
+    pub fn skip_to(&mut self, offset_delta: u32) {
+        assert!((self.span..=Batch::SPAN_MAX_COUNT).contains(&offset_delta), "offsets ascend within 31 bits");
+        self.span = offset_delta;
     }
 
     /// Finishes the batch, and leaves an empty builder. The base offset is 0 and the leader epoch -1 until the leader
@@ -123,7 +136,7 @@ impl BatchBuilder {
     /// If there are no records.
     pub fn finish_as(&mut self, producer: Option<ProducerIdentity>, compression: Compression) -> Batch {
         assert!(!self.is_empty(), "a batch has at least one record");
-        let BatchBuilder { mut bytes, record_count, base_timestamp_ms, max_timestamp_ms } =
+        let BatchBuilder { mut bytes, record_count, span, base_timestamp_ms, max_timestamp_ms } =
             std::mem::take(self);
         let mut used = Compression::None;
         if compression != Compression::None {
@@ -136,7 +149,7 @@ impl BatchBuilder {
                 used = compression;
             }
         }
-        let last_offset_delta = record_count - 1;
+        let last_offset_delta = span - 1;
         let mut fields = &mut bytes[PREFIX_BYTES..HEADER_BYTES];
         fields.put_u16(Attributes::with_compression(used).0);
         fields.put_u32(last_offset_delta);

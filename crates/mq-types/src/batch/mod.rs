@@ -31,7 +31,7 @@ pub use producer::{ProducerIdentity, REMEMBERED_BATCHES_COUNT};
 pub use provenance::{Offer, Provenance};
 pub use record::{NewRecord, Record, RecordHeader, RecordRef};
 pub use records::Records;
-pub use validate::{ValidateOptions, ValidatedBatch, validate, validate_in};
+pub use validate::{ValidateOptions, ValidatedBatch, validate, validate_in, validate_with_gaps};
 
 use crate::{Compression, Offset, Term, crc32c::crc32c};
 use bytes::{Bytes, BytesMut};

@@ -9,13 +9,21 @@ use bytes::BufMut;
 const PADDING_TIMESTAMP: i64 = -2;
 
 impl Batch {
+    /// The most offsets that a batch can take.
+    pub const SPAN_MAX_COUNT: u32 = i32::MAX as u32;
+
+    /// Whether some of the batch's offsets have no record.
+    pub fn has_gaps(&self) -> bool {
+        self.record_count() < self.span()
+    }
+
     /// A batch without records and without a producer, which takes `span` offsets.
     pub fn emptied(base_offset: Offset, span: u32, leader_epoch: Term) -> Batch {
         Batch::without_records(base_offset, span, leader_epoch, -1)
     }
 
-    /// Takes the offsets for which a restored log has no records. Unlike an emptied batch it hides no producer, so recovery
-    /// needs no snapshot that covers it.
+    /// Takes the offsets for which a restored or mirrored log has no records. Unlike an emptied batch it hides no producer, so
+    /// recovery needs no snapshot that covers it.
     pub fn padding(base_offset: Offset, span: u32) -> Batch {
         Batch::without_records(base_offset, span, Term(0), PADDING_TIMESTAMP)
     }

@@ -9,7 +9,7 @@ use super::record::{self, RecordReader};
 use super::records::decompression_error;
 use super::{Batch, BatchError, Provenance, RecordError};
 use crate::timestamp::{NO_TIMESTAMP, is_timestamp_ms};
-use crate::{Compression, crc32c::crc32c};
+use crate::{Compression, Offset, crc32c::crc32c};
 use std::io::{self, BufRead};
 use std::ops::RangeInclusive;
 
@@ -123,6 +123,33 @@ pub fn validate_in(
     batch: &Batch,
     options: &ValidateOptions,
 ) -> Result<ValidatedBatch, BatchError> {
+    check_batch(transaction, batch, options, false)
+}
+
+/// The same as [`validate_in`], but a batch without a producer may have gaps or be [padding](Batch::padding), as in the
+/// copy of another log. A producer's sequence numbers would no longer count its records.
+///
+/// # Errors
+/// The first error that is found.
+pub fn validate_with_gaps(
+    transaction: Option<i32>,
+    batch: &Batch,
+    options: &ValidateOptions,
+) -> Result<ValidatedBatch, BatchError> {
+    let may_have_gaps = match batch.record_count() {
+        // Recovery would mistake any other empty batch for one that compaction has emptied.
+        0 => batch.rest() == Batch::padding(Offset(0), batch.span()).rest(),
+        _ => batch.producer().is_none(),
+    };
+    check_batch(transaction, batch, options, may_have_gaps && batch.span() <= Batch::SPAN_MAX_COUNT)
+}
+
+fn check_batch(
+    transaction: Option<i32>,
+    batch: &Batch,
+    options: &ValidateOptions,
+    may_have_gaps: bool,
+) -> Result<ValidatedBatch, BatchError> {
     let (size_bytes, max_bytes) = (batch.len_bytes() as u64, options.size_bytes_max as u64);
     if size_bytes > max_bytes {
         return Err(BatchError::TooLarge { size_bytes, max_bytes });
@@ -135,7 +162,7 @@ pub fn validate_in(
     if forbidden.0 != 0 {
         return Err(BatchError::Attributes { bits: forbidden.0 });
     }
-    if batch.record_count() != batch.span() {
+    if batch.has_gaps() && !may_have_gaps {
         return Err(batch.counts_error());
     }
     batch.checked_producer()?;
@@ -148,7 +175,7 @@ pub fn validate_in(
         return Err(BatchError::Timestamp { field, timestamp_ms });
     }
     let records = check_records(batch, compression, options)?;
-    assert!(batch.record_count() > 0, "a span is at least 1, and the count equals it");
+    assert!(batch.record_count() > 0 || batch.is_padding(), "only padding has no records");
     Ok(ValidatedBatch { batch: batch.clone(), records, transaction, provenance: Provenance::default() })
 }
 
@@ -173,6 +200,9 @@ fn check_records(
 /// The rules for each record of one batch, and what the records so far have shown.
 struct RecordChecker {
     record_count: u32,
+    /// How many of the batch's offsets have no record.
+    gaps_count: u32,
+    next_offset_delta: u32,
     base_timestamp_ms: i64,
     headers_max_count: u32,
     checked: CheckedRecords,
@@ -182,6 +212,8 @@ impl RecordChecker {
     fn new(batch: &Batch, options: &ValidateOptions) -> RecordChecker {
         RecordChecker {
             record_count: batch.record_count(),
+            gaps_count: batch.span() - batch.record_count(),
+            next_offset_delta: 0,
             base_timestamp_ms: batch.base_timestamp_ms(),
             headers_max_count: options.headers_max_count(),
             checked: CheckedRecords {
@@ -193,14 +225,14 @@ impl RecordChecker {
     }
 
     /// Reads and checks the next record. `number` is its number in the batch, from 0.
-    ///
-    /// Some rules hold only for batches of producers, not for stored ones: e.g. compaction leaves gaps between offsets.
     #[inline(always)]
     fn check<R: RecordReader>(&mut self, reader: &mut R, number: u32) -> Result<(), R::Error> {
         let parsed = record::read_record(reader, self.headers_max_count)?;
-        if u32::try_from(parsed.offset_delta) != Ok(number) {
-            return Err(RecordError::OffsetDelta { found: parsed.offset_delta, expected: number }.into());
-        }
+        let expected = self.next_offset_delta;
+        let offset_delta = match u32::try_from(parsed.offset_delta) {
+            Ok(delta) if (expected..=number + self.gaps_count).contains(&delta) => delta,
+            _ => return Err(RecordError::OffsetDelta { found: parsed.offset_delta, expected }.into()),
+        };
         let timestamp_ms = self.base_timestamp_ms.saturating_add(parsed.timestamp_delta_ms);
         if !is_timestamp_ms(timestamp_ms) {
             return Err(RecordError::Timestamp { timestamp_ms }.into());
@@ -209,6 +241,7 @@ impl RecordChecker {
             self.checked.earliest_ms = self.checked.earliest_ms.min(timestamp_ms);
             self.checked.latest_ms = self.checked.latest_ms.max(timestamp_ms);
         }
+        self.next_offset_delta = offset_delta + 1;
         self.checked.lacks_key |= parsed.key.is_none();
         self.checked.exceeds_first_level |= parsed.headers_count > FIRST_LEVEL_HEADERS_MAX_COUNT
             || parsed.headers_bytes > FIRST_LEVEL_HEADERS_BYTES_MAX;

@@ -4,11 +4,11 @@
 use crate::forge::{Forged, LIMITS, one_record, ordinary, with_true_checksum, with_true_length};
 use bytes::{Bytes, BytesMut};
 use mq_types::batch::{
-    BatchBuilder, BatchError, HEADER_BYTES, NewRecord, RecordError, RecordField, ValidateOptions, next_batch,
-    validate,
+    BatchBuilder, BatchError, HEADER_BYTES, NewRecord, ProducerIdentity, RecordError, RecordField,
+    ValidateOptions, next_batch, validate, validate_with_gaps,
 };
 use mq_types::timestamp::{TIMESTAMP_MS_MAX, TIMESTAMP_MS_MIN};
-use mq_types::{Batch, Compression};
+use mq_types::{Batch, Compression, Offset, Term};
 use proptest::prelude::*;
 
 /// A record of `one_record(b"x")`: length 7, attributes, timestamp and offset delta 0, key null, value "x", no headers.
@@ -441,5 +441,35 @@ proptest! {
         let outcome = check(bytes.clone());
         let count = read(bytes);
         prop_assert!(outcome.is_err() || count.is_ok(), "{outcome:?} but {count:?}");
+    }
+}
+
+#[test]
+fn gaps_are_valid_only_on_request_and_only_as_the_header_states_them() {
+    let with_gaps = |batch: &Batch| validate_with_gaps(None, batch, &LIMITS).map(drop);
+    for compression in Compression::ALL {
+        let mut builder = BatchBuilder::new();
+        for offset_delta in [2, 3, 9] {
+            builder.skip_to(offset_delta);
+            builder.push(&NewRecord { value: Some(&[0; 100]), ..NewRecord::default() }).unwrap();
+        }
+        let mut batch = builder.finish(compression);
+        assert_eq!(with_gaps(&batch), Ok(()));
+        assert!(matches!(check(batch.to_bytes()), Err(BatchError::Counts { .. })));
+
+        let mut too_short = BytesMut::from(batch.to_bytes());
+        too_short[26] = 8; // the low byte of lastOffsetDelta
+        let error = RecordError::OffsetDelta { found: 9, expected: 4 };
+        let too_short = Batch::decode(with_true_checksum(too_short)).unwrap();
+        assert_eq!(with_gaps(&too_short), Err(BatchError::Record { number: 2, error }));
+
+        batch.set_producer(Some(ProducerIdentity { id: 1, epoch: 0, base_sequence: 0 }));
+        assert!(matches!(with_gaps(&batch), Err(BatchError::Counts { .. })));
+    }
+
+    assert_eq!(with_gaps(&Batch::padding(Offset(7), Batch::SPAN_MAX_COUNT)), Ok(()));
+    for batch in [Batch::emptied(Offset(0), 5, Term(1)), Batch::padding(Offset(0), Batch::SPAN_MAX_COUNT + 1)]
+    {
+        assert!(matches!(with_gaps(&batch), Err(BatchError::Counts { .. })));
     }
 }
