@@ -6,6 +6,7 @@ mod credit;
 mod dead_paths;
 mod discards;
 mod filters;
+mod gaps;
 mod headers;
 mod isolation;
 mod kept_locks;

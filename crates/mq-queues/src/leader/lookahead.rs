@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 /// The most offsets of one scan.
-const SCAN_OFFSETS_MAX: u64 = 4_096;
+pub(super) const SCAN_OFFSETS_MAX: u64 = 4_096;
 /// Every lane may have so many records in its window, however many lanes there are.
 pub(super) const WINDOW_RECORDS_MIN: usize = 64;
 

@@ -91,6 +91,8 @@ pub(super) struct Queue {
     /// Nothing is delivered until this entry is applied, which changes what comes next.
     pub(super) paused_until: Index,
     pub(super) is_scanning: bool,
+    /// The offsets in which the latest consecutive scans have found no record.
+    pub(super) gap: Range<Offset>,
     /// Whether the windows wanted no more records when they were last asked.
     pub(super) is_read_far_enough: bool,
     pub(super) scan_pause: Option<ScanPause>,
@@ -143,6 +145,7 @@ impl Queue {
             last_return: Index(0),
             paused_until: Index(0),
             is_scanning: false,
+            gap: Range::default(),
             is_read_far_enough: false,
             scan_pause: None,
             pinning_below: None,

@@ -1,7 +1,7 @@
 //! A queue's scans: asks for them, and sorts what they find into lanes, parked records and nothing.
 
 use super::context::{Output, TurnContext};
-use super::lookahead::{Depth, Known, WINDOW_RECORDS_MIN};
+use super::lookahead::{Depth, Known, SCAN_OFFSETS_MAX, WINDOW_RECORDS_MIN};
 use super::queue::{Queue, ScanPause};
 use crate::ttl::longer_ttl_ms;
 use crate::{RecordInfo, Scan, Scanned};
@@ -59,7 +59,10 @@ impl Queue {
             }
             return;
         }
-        let locations = location..wanted.end.min(same_until) + distance;
+        // A mirrored or compacted log can lack billions of offsets, so each scan within a gap reaches twice as far.
+        let stride = if self.gap.end == wanted.start { self.gap.end - self.gap.start } else { 0 };
+        let until = wanted.end.max(context.offsets.end.min(wanted.start + stride));
+        let locations = location..until.min(same_until) + distance;
         let scan = Scan {
             quorum: context.quorum,
             queue: self.id,
@@ -99,9 +102,16 @@ impl Queue {
             return;
         }
         let outcome = outcome.and_then(|Scanned { records, until }| {
+            // The scan that leaves a gap may have found more records than one turn should handle.
+            let until =
+                records.get(SCAN_OFFSETS_MAX as usize).map_or(until, |first_left| first_left.location);
             let offsets = scan.offset_at(scan.locations.start)..scan.offset_at(until.min(scan.locations.end));
             if offsets.is_empty() {
                 return Err("nothing could be read".to_owned());
+            }
+            if records.is_empty() {
+                let start = if self.gap.end == offsets.start { self.gap.start } else { offsets.start };
+                self.gap = start..offsets.end;
             }
             let mut unread = self.lookahead.unread_within(&offsets).into_iter();
             unread.try_for_each(|(priority_level, run)| {
