@@ -40,9 +40,10 @@ pub(crate) const MIRROR: &str = "\
 Examples:
   mqctl mirror --from kafka://kafka1:9092,kafka2:9092 --dry-run
   mqctl mirror --from kafka://kafka1:9092 --follow
+  mqctl mirror --from kafka://kafka1:9092 --verify
   mqctl mirror --from kafka://kafka1:9093 --from-ca ca.crt --from-user mirror orders payments
 
-Each committed record is copied once, with its key, timestamp and headers, but gets a new offset. After an \
+Each committed record is copied once, with its offset, key, timestamp and headers. After an \
 interruption, run the same command to resume; progress is stored in the group mqctl-mirror. No other client may write \
 to the topics in mq during the copy. Groups resume at their first unread record, unless they have members in mq or \
 their offsets have changed there. To migrate, stop the Kafka producers and consumers, run this once more without \

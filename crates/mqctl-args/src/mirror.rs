@@ -51,6 +51,17 @@ pub struct Mirror {
     /// Only show what would be created and copied
     #[arg(long)]
     pub dry_run: bool,
+    /// Copy nothing, and compare the records on both sides by offset and content
+    #[arg(long, conflicts_with_all = ["follow", "skip_deleted", "dry_run"])]
+    pub verify: bool,
+    /// Copy nothing, and write a MirrorMaker 2 configuration to this directory, which copies back to Kafka the records
+    /// that were produced to mq after the last run
+    #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath, requires = "rollback_from")]
+    #[arg(conflicts_with_all = ["follow", "skip_deleted", "dry_run", "verify"])]
+    pub rollback: Option<PathBuf>,
+    /// The Kafka listeners of mq that MirrorMaker 2 connects to, as kafka://HOST:PORT,HOST:PORT
+    #[arg(long, value_name = "URL", requires = "rollback")]
+    pub rollback_from: Option<Bootstrap>,
     #[command(flatten)]
     pub output: OutputArgs,
 }

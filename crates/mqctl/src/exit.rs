@@ -28,6 +28,11 @@ pub struct UsageError {
 #[error("not confirmed")]
 pub struct Declined;
 
+/// The context of an error that is part of a report which was printed, so that no second JSON document follows.
+#[derive(Debug, thiserror::Error)]
+#[error("incomplete")]
+pub struct Incomplete;
+
 /// Makes a usage error from a message.
 pub fn usage(message: impl Into<String>) -> anyhow::Error {
     UsageError { message: message.into() }.into()

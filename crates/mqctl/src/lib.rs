@@ -5,6 +5,7 @@
 
 #[allow(missing_docs, reason = "a flattened field has the doc of its type")]
 pub mod cli;
+mod coalescer;
 pub mod commands;
 pub mod exit;
 pub mod input_format;
@@ -33,7 +34,7 @@ use mq_client::{ClientError, v1::ErrorReason};
 
 use crate::{
     cli::{Cli, Command},
-    exit::{Declined, Exit, UsageError},
+    exit::{Declined, Exit, Incomplete, UsageError},
     output::{Output, OutputFormat, print_message},
     session::ErrorWithHint,
 };
@@ -74,10 +75,9 @@ pub fn main() -> ExitCode {
             if let Some(hint) = hint(&error, &globals) {
                 print_message(&hint);
             }
-            if answers_json {
-                let failure = json::Failure { error: format!("{error:#}"), reason: reason(&error) };
+            if answers_json && !error.is::<Incomplete>() {
                 // The error is on stderr already, so a failure to print it on stdout is ignored.
-                let _ = output.print_json(&failure);
+                let _ = output.print_json(&failure(&error));
             }
             Exit::of(&error).into()
         }
@@ -89,6 +89,10 @@ fn output_format(matches: &ArgMatches) -> Option<OutputFormat> {
     let after = matches.subcommand().and_then(|(_, matches)| output_format(matches));
     let given = |id| matches.try_get_one::<OutputFormat>(id).ok().flatten().copied();
     after.or_else(|| given("leaf_output")).or_else(|| given("format"))
+}
+
+fn failure(error: &anyhow::Error) -> json::Failure {
+    json::Failure { error: format!("{error:#}"), reason: reason(error) }
 }
 
 /// One word for an error, for scripts.

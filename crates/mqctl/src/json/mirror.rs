@@ -2,8 +2,10 @@
 
 use serde::Serialize;
 
+use super::Failure;
+
 /// What a run has done.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 pub struct Mirror {
     pub dry_run: bool,
     pub topics: Vec<Topic>,
@@ -11,13 +13,27 @@ pub struct Mirror {
     pub groups: Vec<GroupOffset>,
     /// For people: what stays behind in Kafka, besides the configs that are left out.
     pub not_copied: Vec<String>,
+    pub problems: Vec<Problem>,
+    /// The first of the problems, in the fields that every failed command has.
+    #[serde(flatten)]
+    pub failure: Option<Failure>,
 }
 
-/// A topic. Configs are left out only by the run that creates it.
-#[derive(Clone, Debug, Serialize)]
+/// Why a partition, a topic, or the groups of all topics were not copied or not verified.
+#[derive(Debug, Serialize)]
+pub struct Problem {
+    pub topic: Option<String>,
+    pub partition: Option<i32>,
+    #[serde(flatten)]
+    pub failure: Failure,
+}
+
+/// A topic. Configs are changed or left out only by the run that creates it.
+#[derive(Clone, Debug, Default, Serialize)]
 pub struct Topic {
     pub name: String,
     pub created: bool,
+    pub configs_changed: Vec<String>,
     pub configs_left_out: Vec<String>,
 }
 
@@ -30,6 +46,9 @@ pub struct Partition {
     pub kafka_offset: i64,
     pub kafka_end_offset: i64,
     pub mq_offset: i64,
+    pub offsets_preserved: bool,
+    /// With `--verify`, if the two sides agree.
+    pub verified_records: Option<i64>,
 }
 
 /// The committed offset of a group in a partition.
@@ -55,4 +74,15 @@ pub enum GroupOutcome {
     MovedInMq,
     HasMembers,
     InvalidName,
+    Forbidden,
+}
+
+/// What `--rollback` has written.
+#[derive(Debug, Serialize)]
+pub struct Rollback {
+    pub config_file: String,
+    pub offsets_file: String,
+    pub included_topics: Vec<String>,
+    /// The topics of mq whose records are not copied back.
+    pub other_topics: Vec<String>,
 }

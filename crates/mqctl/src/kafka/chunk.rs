@@ -13,7 +13,7 @@ use mq_types::{
 /// The largest size of one batch after decompression.
 const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
 /// A chunk ends with the batch that brings its records to this size in memory. Later batches are fetched again.
-const CHUNK_BYTES_MAX: usize = 32 << 20;
+const CHUNK_BYTES_MAX: usize = 16 << 20;
 
 /// The committed records of successive offsets.
 #[derive(Clone, Debug, Default)]

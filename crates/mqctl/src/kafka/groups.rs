@@ -1,6 +1,6 @@
 //! Reads the committed offsets of all groups of a Kafka cluster.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, rc::Rc};
 
 use mq_kafka_wire::{ErrorCode, list_groups, offset_fetch};
 
@@ -15,17 +15,27 @@ const SHARE: &str = "share";
 #[derive(Default)]
 pub(crate) struct Groups {
     /// The committed offsets: by topic and partition, then by group.
-    pub(crate) offsets: BTreeMap<(String, i32), BTreeMap<String, i64>>,
+    pub(crate) commits: BTreeMap<(String, i32), BTreeMap<String, Commit>>,
     /// These have a state for each record, and no committed offsets.
     pub(crate) share_groups: Vec<String>,
-    /// The groups that have committed metadata with an offset, by topic.
-    pub(crate) with_metadata: BTreeMap<String, Vec<String>>,
+}
+
+/// A group's committed offset in one partition.
+pub(crate) struct Commit {
+    pub(crate) offset: i64,
+    pub(crate) metadata: String,
 }
 
 impl Kafka {
-    /// The committed offsets of all groups. A broker lists only those that it coordinates, and nobody reports the ones
-    /// whose coordinator is missing or has just moved.
-    pub(crate) async fn groups(&self) -> Result<Groups, KafkaError> {
+    /// The committed offsets of all groups.
+    pub(crate) async fn groups(&self) -> Result<Rc<Groups>, KafkaError> {
+        self.group_listings
+            .ask((), (), async |callers| vec![self.read_groups().await.map(Rc::new); callers.len()])
+            .await
+    }
+
+    /// A broker lists only the groups that it coordinates, and nobody reports those whose coordinator is missing or has moved.
+    async fn read_groups(&self) -> Result<Groups, KafkaError> {
         self.retry(async || {
             let (mut groups, coordinators) = (Groups::default(), self.coordinators());
             for broker in self.brokers() {
@@ -74,18 +84,15 @@ impl Kafka {
             let subject = format!("the group {}", group.group_id);
             check(response.error_code, &subject)?;
             for topic in response.topics {
-                if topic
-                    .partitions
-                    .iter()
-                    .any(|found| found.metadata.as_ref().is_some_and(|it| !it.is_empty()))
-                {
-                    groups.with_metadata.entry(topic.name.clone()).or_default().push(group.group_id.clone());
-                }
                 for found in topic.partitions {
                     check(found.error_code, &subject)?;
                     if found.committed_offset >= 0 {
-                        let offsets = groups.offsets.entry((topic.name.clone(), found.partition_index));
-                        offsets.or_default().insert(group.group_id.clone(), found.committed_offset);
+                        let commit = Commit {
+                            offset: found.committed_offset,
+                            metadata: found.metadata.unwrap_or_default(),
+                        };
+                        let commits = groups.commits.entry((topic.name.clone(), found.partition_index));
+                        commits.or_default().insert(group.group_id.clone(), commit);
                     }
                 }
             }

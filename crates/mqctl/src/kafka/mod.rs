@@ -6,43 +6,41 @@ mod chunk;
 mod connection;
 mod groups;
 mod login;
+mod partitions;
 mod scram;
 
-use std::{cell::RefCell, collections::BTreeMap, ops::Range, time::Duration};
-
-use mq_kafka_wire::{
-    ErrorCode, Request, Uuid, describe_configs, fetch, list_offsets, metadata,
-    offset_for_leader_epoch as epochs,
+use std::{
+    cell::RefCell,
+    collections::{BTreeMap, BTreeSet},
+    rc::Rc,
+    time::Duration,
 };
+
+use mq_kafka_wire::{ErrorCode, Request, Uuid, describe_configs, metadata};
 use tokio::time::Instant;
 
 pub use self::chunk::Chunk;
 use self::connection::Connection;
 pub(crate) use self::{
-    groups::Groups,
+    groups::{Commit, Groups},
     login::{Login, Security},
+    partitions::Bound,
 };
 use crate::cli::mirror::Bootstrap;
+use crate::coalescer::Coalescer;
 use crate::suggest::nearest;
 
 /// For how long a call is repeated after its first failure. Kafka takes less to replace a leader that has died.
 const PATIENCE: Duration = Duration::from_secs(60);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
-/// The size of a fetch. Kafka sends a larger batch too if it is the first.
-const FETCH_BYTES: i32 = 4 << 20;
-// The timestamps that stand for the ends of a partition.
-const LATEST: i64 = -1;
-const EARLIEST: i64 = -2;
-const READ_UNCOMMITTED: i8 = 0;
-const READ_COMMITTED: i8 = 1;
 const RESOURCE_TOPIC: i8 = 2;
 /// The source of a config that is set on the topic itself.
 const CONFIG_SOURCE_TOPIC: i8 = 1;
 
 /// Why a call has failed.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum KafkaError {
-    /// The call may succeed later, perhaps at another broker. Only [`Kafka::connect`] returns this.
+    /// The call may succeed later, perhaps at another broker.
     #[error("{0}")]
     Retriable(String),
     /// The partition does not have the offset: its log starts later, or ends earlier.
@@ -57,7 +55,7 @@ pub(crate) enum KafkaError {
 }
 
 /// A topic in Kafka.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Topic {
     pub(crate) name: String,
     /// Zero before Kafka 2.8.
@@ -73,20 +71,15 @@ pub(crate) struct Config {
     pub(crate) is_own: bool,
 }
 
-/// An end of a partition.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Bound {
-    LogStart,
-    /// The end for `read_committed`: the first offset of the oldest open transaction, or else the high watermark.
-    LastStable,
-    HighWatermark,
-}
-
-/// A client of a cluster. Calls may run concurrently, each on a connection of its own.
+/// A client of a cluster. Requests may run concurrently, each on a connection of its own.
 pub(crate) struct Kafka {
     bootstrap: Vec<String>,
     security: Security,
+    /// Topics and partitions are sorted.
     metadata: RefCell<metadata::Response>,
+    refreshes: Coalescer<(), (), Result<(), KafkaError>>,
+    group_listings: Coalescer<(), (), Result<Rc<Groups>, KafkaError>>,
+    waiting: partitions::Waiting,
     /// Connections without a request, by address.
     idle: RefCell<BTreeMap<String, Vec<Connection>>>,
 }
@@ -98,6 +91,9 @@ impl Kafka {
             bootstrap: bootstrap.addresses().to_vec(),
             security,
             metadata: RefCell::default(),
+            refreshes: Coalescer::default(),
+            group_listings: Coalescer::default(),
+            waiting: partitions::Waiting::default(),
             idle: RefCell::default(),
         };
         kafka.refresh().await?;
@@ -125,28 +121,24 @@ impl Kafka {
         self.security.login.is_some() || self.security.tls.is_some()
     }
 
-    /// The named topics as they are now. Without names, all but Kafka's internal ones.
-    pub(crate) async fn topics(&self, names: &[String]) -> Result<Vec<Topic>, KafkaError> {
-        self.retry(async || {
-            self.refresh().await?;
-            self.known_topics(names)
-        })
-        .await
+    /// Fails for the first name that is not in the latest metadata.
+    pub(crate) fn check_topics_exist(&self, names: &[String]) -> Result<(), KafkaError> {
+        let metadata = self.metadata.borrow();
+        let Some(missing) = names.iter().find(|name| find_topic(&metadata, name).is_none()) else {
+            return Ok(());
+        };
+        let all = metadata.topics.iter().filter_map(|topic| topic.name.as_deref());
+        let hint = nearest(missing, all).map(|near| format!("; did you mean {near:?}?")).unwrap_or_default();
+        Err(KafkaError::Failed(format!("Kafka shows no topic {missing:?}{hint}")))
     }
 
-    fn known_topics(&self, names: &[String]) -> Result<Vec<Topic>, KafkaError> {
-        let metadata = self.metadata.borrow();
-        let all = || metadata.topics.iter().filter_map(|topic| topic.name.as_deref());
-        if let Some(missing) = names.iter().find(|name| !all().any(|known| known == name.as_str())) {
-            let hint =
-                nearest(missing, all()).map(|near| format!("; did you mean {near:?}?")).unwrap_or_default();
-            return Err(KafkaError::Failed(format!("Kafka shows no topic {missing:?}{hint}")));
-        }
+    /// The named topics in the latest metadata, sorted. Without names, all but Kafka's internal ones.
+    pub(crate) fn topics(&self, names: &[String]) -> Vec<Topic> {
+        let names = BTreeSet::from_iter(names);
         let mut topics = Vec::new();
-        for topic in &metadata.topics {
+        for topic in &self.metadata.borrow().topics {
             let name = topic.name.clone().unwrap_or_default();
             if names.contains(&name) || (names.is_empty() && !topic.is_internal) {
-                check(topic.error_code, &name)?;
                 topics.push(Topic {
                     name,
                     id: topic.topic_id,
@@ -154,7 +146,7 @@ impl Kafka {
                 });
             }
         }
-        Ok(topics)
+        topics
     }
 
     /// The configs of a topic.
@@ -177,104 +169,6 @@ impl Kafka {
         .await
     }
 
-    /// The offset at one end of a partition.
-    pub(crate) async fn offset(
-        &self,
-        topic: &Topic,
-        partition: i32,
-        bound: Bound,
-    ) -> Result<i64, KafkaError> {
-        let asked = list_offsets::ListOffsetsPartition {
-            partition_index: partition,
-            timestamp: if bound == Bound::LogStart { EARLIEST } else { LATEST },
-            ..Default::default()
-        };
-        let request = list_offsets::Request {
-            replica_id: -1,
-            isolation_level: if bound == Bound::HighWatermark { READ_UNCOMMITTED } else { READ_COMMITTED },
-            topics: vec![list_offsets::ListOffsetsTopic {
-                name: topic.name.clone(),
-                partitions: vec![asked],
-            }],
-            ..Default::default()
-        };
-        self.retry(async || {
-            let response = self.call(&self.leader(topic, partition)?, 7, &request).await?;
-            let found = only(only(response.topics)?.partitions)?;
-            check(found.error_code, &topic.name)?;
-            Ok(found.offset)
-        })
-        .await
-    }
-
-    /// The offset after the records of a leader epoch; `None`: Kafka does not know the epoch.
-    pub(crate) async fn end_of_epoch(
-        &self,
-        topic: &Topic,
-        partition: i32,
-        leader_epoch: i32,
-    ) -> Result<Option<i64>, KafkaError> {
-        let partitions =
-            vec![epochs::OffsetForLeaderPartition { partition, leader_epoch, ..Default::default() }];
-        let topics = vec![epochs::OffsetForLeaderTopic { topic: topic.name.clone(), partitions }];
-        let request = epochs::Request { replica_id: -1, topics };
-        self.retry(async || {
-            let found = only(
-                only(self.call(&self.leader(topic, partition)?, 4, &request).await?.topics)?.partitions,
-            )?;
-            check(found.error_code, &topic.name)?;
-            Ok(Some(found.end_offset).filter(|end| *end >= 0))
-        })
-        .await
-    }
-
-    /// Reads the committed records of at least the first of `offsets`, which must lie before [`Bound::LastStable`].
-    pub(crate) async fn read(
-        &self,
-        topic: &Topic,
-        partition: i32,
-        offsets: Range<i64>,
-    ) -> Result<Chunk, KafkaError> {
-        let asked = fetch::FetchPartition {
-            partition,
-            fetch_offset: offsets.start,
-            partition_max_bytes: FETCH_BYTES,
-            ..Default::default()
-        };
-        let request = fetch::Request {
-            max_wait_ms: 500,
-            min_bytes: 1,
-            max_bytes: FETCH_BYTES,
-            isolation_level: READ_COMMITTED,
-            topics: vec![fetch::FetchTopic {
-                topic: topic.name.clone(),
-                topic_id: topic.id,
-                partitions: vec![asked],
-            }],
-            ..Default::default()
-        };
-        // Version 13 names the topic by its id, so that no record comes from a topic that was created again.
-        let version_max = if topic.id == Uuid::ZERO { 12 } else { 13 };
-        self.retry(async || {
-            let response = self.call(&self.leader(topic, partition)?, version_max, &request).await?;
-            check(response.error_code, &topic.name)?;
-            let found = only(only(response.responses)?.partitions)?;
-            check(found.error_code, &topic.name)?;
-            let batches = found.records.and_then(|mut records| records.0.pop()).unwrap_or_default();
-            let chunk =
-                Chunk::decode(batches, found.aborted_transactions.unwrap_or_default(), offsets.clone())
-                    .map_err(|error| KafkaError::Failed(format!("{error:#}")))?;
-            if chunk.next_offset == offsets.start {
-                return Err(KafkaError::Retriable(format!(
-                    "Kafka sends nothing from offset {} on",
-                    offsets.start
-                )));
-            }
-            Ok(chunk)
-        })
-        .await
-    }
-
     /// Repeats `attempt` with fresh metadata while its errors are retriable, for [`PATIENCE`] at most.
     async fn retry<T>(&self, attempt: impl AsyncFn() -> Result<T, KafkaError>) -> Result<T, KafkaError> {
         let mut first_failure: Option<Instant> = None;
@@ -284,10 +178,7 @@ impl Kafka {
                 outcome => return outcome,
             };
             if first_failure.get_or_insert_with(Instant::now).elapsed() >= PATIENCE {
-                return Err(KafkaError::Failed(format!(
-                    "{problem}; given up after {} s",
-                    PATIENCE.as_secs()
-                )));
+                return Err(KafkaError::Retriable(format!("{problem} (tried for {} s)", PATIENCE.as_secs())));
             }
             tokio::time::sleep(RETRY_PAUSE).await;
             // Without new metadata the next attempt uses the old, and reports its own error.
@@ -295,13 +186,22 @@ impl Kafka {
         }
     }
 
-    async fn refresh(&self) -> Result<(), KafkaError> {
+    /// Updates the metadata.
+    pub(crate) async fn refresh(&self) -> Result<(), KafkaError> {
+        self.refreshes.ask((), (), async |callers| vec![self.read_metadata().await; callers.len()]).await
+    }
+
+    async fn read_metadata(&self) -> Result<(), KafkaError> {
         let request =
             metadata::Request { topics: None, allow_auto_topic_creation: false, ..Default::default() };
         let mut problems = Vec::new();
         for address in self.bootstrap.iter().cloned().chain(self.brokers()) {
             match self.call(&address, 12, &request).await {
-                Ok(metadata) => {
+                Ok(mut metadata) => {
+                    metadata.topics.sort_by(|one, other| one.name.cmp(&other.name));
+                    for topic in &mut metadata.topics {
+                        topic.partitions.sort_by_key(|partition| partition.partition_index);
+                    }
                     *self.metadata.borrow_mut() = metadata;
                     return Ok(());
                 }
@@ -319,12 +219,18 @@ impl Kafka {
     /// The address of a partition's leader.
     fn leader(&self, topic: &Topic, partition: i32) -> Result<String, KafkaError> {
         let metadata = self.metadata.borrow();
-        let known = metadata.topics.iter().find(|known| known.name.as_ref() == Some(&topic.name));
-        if known.is_some_and(|known| known.topic_id != topic.id && known.error_code == ErrorCode::NONE) {
-            return Err(KafkaError::Failed(format!("{} was deleted and created again in Kafka", topic.name)));
+        let known = find_topic(&metadata, &topic.name);
+        if let Some(known) = known {
+            check(known.error_code, &topic.name)?;
+            if known.topic_id != topic.id {
+                return Err(KafkaError::Failed(format!(
+                    "{} was deleted and created again in Kafka",
+                    topic.name
+                )));
+            }
         }
         let leader = known
-            .and_then(|known| known.partitions.iter().find(|known| known.partition_index == partition))
+            .and_then(|known| known.partitions.get(partition as usize))
             .and_then(|known| metadata.brokers.iter().find(|broker| broker.node_id == known.leader_id));
         leader.map(address_of).ok_or_else(|| {
             KafkaError::Retriable(format!("Kafka has no leader of {}/{partition}", topic.name))
@@ -353,14 +259,22 @@ impl Kafka {
     }
 }
 
+fn find_topic<'a>(
+    metadata: &'a metadata::Response,
+    name: &str,
+) -> Option<&'a metadata::MetadataResponseTopic> {
+    let at = metadata.topics.binary_search_by(|topic| topic.name.as_deref().cmp(&Some(name))).ok()?;
+    Some(&metadata.topics[at])
+}
+
 fn address_of(broker: &metadata::MetadataResponseBroker) -> String {
     let (host, port) = (&broker.host, broker.port);
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
 /// The item of a response to a request for one. A broker that throttles a fetch answers without any.
-fn only<T>(mut items: Vec<T>) -> Result<T, KafkaError> {
-    items.pop().ok_or_else(|| KafkaError::Retriable("Kafka's response is empty".to_owned()))
+fn only<T>(items: impl IntoIterator<Item = T>) -> Result<T, KafkaError> {
+    items.into_iter().next().ok_or_else(|| KafkaError::Retriable("Kafka's response is empty".to_owned()))
 }
 
 fn check(code: ErrorCode, subject: &str) -> Result<(), KafkaError> {

@@ -1,4 +1,4 @@
-//! Translates the committed offsets of groups from Kafka to mq.
+//! Copies the committed offsets of groups from Kafka to mq, and translates them for a copy that has renumbered its records.
 //!
 //! No table of offsets is kept. A group's offset in mq is found by going back from a pair of offsets that is known, by
 //! the number of records that were copied in between. Kafka is read again to count them. An offset that Kafka has
@@ -13,8 +13,11 @@ use mq_types::{batch::Record, name::check_group_name};
 use super::{GROUP, Partition};
 use crate::{
     json::mirror::{GroupOffset, GroupOutcome},
-    kafka::{Kafka, KafkaError},
+    kafka::{Commit, Kafka, KafkaError},
 };
+
+/// The most metadata that mq stores with an offset.
+const METADATA_BYTES_MAX: usize = 4_096;
 
 /// An offset in Kafka, with the offset in mq of the first copied record from there on.
 #[derive(Clone, Copy)]
@@ -26,11 +29,11 @@ struct Pair {
 }
 
 impl Partition {
-    /// Sets the offsets of groups in mq to what `offsets` are in Kafka.
+    /// Sets the offsets of groups in mq to what they are in Kafka.
     pub(crate) async fn mirror_groups(
         &mut self,
         kafka: &Kafka,
-        offsets: &BTreeMap<String, i64>,
+        commits: &BTreeMap<String, Commit>,
         dry_run: bool,
     ) -> anyhow::Result<()> {
         let position = self.target.position();
@@ -41,25 +44,26 @@ impl Partition {
         };
         let mut known = gapless(position.gapless_from);
         // The highest offset first: each count then ends where the one before began.
-        let mut offsets: Vec<(&String, &i64)> =
-            offsets.iter().filter(|(group, _)| group.as_str() != GROUP).collect();
-        offsets.sort_by_key(|(_, offset)| Reverse(**offset));
+        let mut commits = Vec::from_iter(commits.iter().filter(|(group, _)| group.as_str() != GROUP));
+        commits.sort_by_key(|(_, commit)| Reverse(commit.offset));
         let mut groups = Vec::new();
-        for (group, &kafka_offset) in offsets {
+        for (group, commit) in commits {
+            let kafka_offset = commit.offset;
+            let metadata = self.metadata_to_copy(group, commit);
             // A group may be ahead of the copy, if it reads open transactions.
             let copied = kafka_offset.min(position.kafka_offset);
-            let (outcome, mq_offset) = match self.reason_to_leave(group, copied, dry_run).await? {
+            let (outcome, mq_offset) = match self.reason_to_leave(group, copied, metadata, dry_run).await? {
                 Some(left) => left,
                 None => {
                     let pair = if copied >= position.gapless_from {
                         gapless(copied)
                     } else {
-                        known = self.translate(kafka, copied, known).await?;
+                        known = Box::pin(self.translate(kafka, copied, known)).await?;
                         known
                     };
                     let is_exact = pair.is_exact && copied == kafka_offset;
-                    self.set_group(group, Pair { kafka_offset: copied, mq_offset: pair.mq_offset, is_exact })
-                        .await?
+                    let pair = Pair { kafka_offset: copied, mq_offset: pair.mq_offset, is_exact };
+                    self.set_group(group, pair, metadata).await?
                 }
             };
             let (topic, partition) = (self.topic.name.clone(), self.index);
@@ -76,36 +80,74 @@ impl Partition {
         Ok(())
     }
 
+    /// `None`: the commit has no metadata, or must go without. Metadata may name offsets, so a renumbered copy gets none.
+    fn metadata_to_copy<'a>(
+        &mut self,
+        group: &String,
+        Commit { metadata, .. }: &'a Commit,
+    ) -> Option<&'a str> {
+        if metadata.is_empty() {
+            return None;
+        }
+        let fits = metadata.len() <= METADATA_BYTES_MAX && self.target.own_commits().has_room_for(group);
+        if fits && self.target.keeps_offsets() {
+            return Some(metadata);
+        }
+        if !self.groups_without_metadata.contains(group) {
+            self.groups_without_metadata.push(group.clone());
+        }
+        None
+    }
+
     /// Why a group's offset in mq is not to be set, and that offset. `None`: it is to be set.
     async fn reason_to_leave(
         &self,
         group: &str,
         kafka_offset: i64,
+        metadata: Option<&str>,
         dry_run: bool,
     ) -> anyhow::Result<Option<(GroupOutcome, Option<i64>)>> {
         if check_group_name(group).is_err() {
             return Ok(Some((GroupOutcome::InvalidName, None)));
         }
-        // Before anything is copied, a dry run may not have a topic in mq to ask about.
-        let has_topic = !dry_run || self.target.position().mq_offset > 0;
-        let committed = if has_topic { self.target.committed(group).await? } else { None };
-        let outcome = match &committed {
-            Some(committed) if !is_marked(committed) => GroupOutcome::MovedInMq,
-            Some(committed) if committed.metadata == mark(kafka_offset, committed.next_offset) => {
-                GroupOutcome::Unchanged
+        if dry_run && self.is_new {
+            return Ok(Some((GroupOutcome::WouldSet, None)));
+        }
+        let committed = match self.target.committed(group).await {
+            Err(error) if error.reason() == ErrorReason::Forbidden => {
+                return Ok(Some((GroupOutcome::Forbidden, None)));
             }
+            committed => committed?,
+        };
+        let is_own = |committed| is_marked(committed) || self.target.own_commits().contains(group, committed);
+        let is_current = |committed: &CommittedOffset| match metadata {
+            Some(metadata) => committed.next_offset == kafka_offset && committed.metadata == metadata,
+            None => committed.metadata == mark(kafka_offset, committed.next_offset),
+        };
+        let outcome = match &committed {
+            Some(committed) if !is_own(committed) => GroupOutcome::MovedInMq,
+            Some(committed) if is_current(committed) => GroupOutcome::Unchanged,
             _ if dry_run => GroupOutcome::WouldSet,
             _ => return Ok(None),
         };
         Ok(Some((outcome, committed.map(|committed| committed.next_offset))))
     }
 
-    async fn set_group(&self, group: &str, pair: Pair) -> anyhow::Result<(GroupOutcome, Option<i64>)> {
+    async fn set_group(
+        &mut self,
+        group: &str,
+        pair: Pair,
+        metadata: Option<&str>,
+    ) -> anyhow::Result<(GroupOutcome, Option<i64>)> {
+        if let Some(metadata) = metadata {
+            self.target.announce_commit(group, pair.mq_offset, metadata).await?;
+        }
         // The count may have taken long enough for a member to come, commit and leave.
-        if let Some(left) = self.reason_to_leave(group, pair.kafka_offset, false).await? {
+        if let Some(left) = self.reason_to_leave(group, pair.kafka_offset, metadata, false).await? {
             return Ok(left);
         }
-        match self.target.commit(group, pair.mq_offset, mark(pair.kafka_offset, pair.mq_offset)).await {
+        let metadata = metadata.map_or_else(|| mark(pair.kafka_offset, pair.mq_offset), str::to_owned);
+        match self.target.commit(group, pair.mq_offset, metadata).await {
             Ok(()) if pair.is_exact => Ok((GroupOutcome::Set, Some(pair.mq_offset))),
             Ok(()) => Ok((GroupOutcome::SetEarlier, Some(pair.mq_offset))),
             Err(error)
@@ -113,6 +155,7 @@ impl Partition {
             {
                 Ok((GroupOutcome::HasMembers, None))
             }
+            Err(error) if error.reason() == ErrorReason::Forbidden => Ok((GroupOutcome::Forbidden, None)),
             Err(error) => Err(anyhow::Error::from(error).context(format!("the group {group}"))),
         }
     }
@@ -182,8 +225,8 @@ impl Partition {
     }
 }
 
-/// The metadata of an offset that the mirror commits. Any other commit or seek replaces it, and so shows that the group
-/// has moved in mq.
+/// The metadata of an offset that the mirror commits without Kafka's. Any other commit or seek replaces it, and so shows
+/// that the group has moved in mq.
 fn mark(kafka_offset: i64, mq_offset: i64) -> String {
     format!("mirrored {kafka_offset} as {mq_offset}")
 }

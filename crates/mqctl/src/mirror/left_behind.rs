@@ -2,28 +2,35 @@
 
 use std::collections::BTreeSet;
 
-use crate::{
-    json::mirror::Topic,
-    kafka::{Groups, Kafka},
-};
+use super::copier::TopicCopy;
+use crate::kafka::{Groups, Kafka};
 
 /// How many names a line shows.
 const NAMES_MAX_COUNT: usize = 10;
 
-/// One line for each kind of thing that stays in Kafka while these topics are copied.
-pub(crate) fn not_copied(kafka: &Kafka, topics: &[Topic], groups: &Groups) -> Vec<String> {
+/// One line for each kind of thing that stays in Kafka.
+pub(super) fn left_in_kafka(kafka: &Kafka, named_topics: &[String], groups: &Groups) -> Vec<String> {
     let mut lines =
-        vec!["ACLs, users, quotas, the configs of brokers, and the state of producers".to_owned()];
+        vec!["ACLs, users, quotas, the configs of brokers, and the state of producers and queues".to_owned()];
     if kafka.is_secured() {
         lines.push("topics and groups that this login may not describe, which Kafka hides".to_owned());
     }
-    let is_copied = |name: &String| topics.iter().any(|topic| topic.name == *name);
     let internal = kafka.internal_topics();
-    lines.extend(named("the internal topics", internal.iter().filter(|name| !is_copied(name))));
+    lines.extend(named("the internal topics", internal.iter().filter(|name| !named_topics.contains(name))));
     lines.extend(named("the progress of the share groups", &groups.share_groups));
-    let with_metadata = topics.iter().filter_map(|topic| groups.with_metadata.get(&topic.name)).flatten();
-    lines.extend(named("the metadata in the commits of the groups", with_metadata));
     lines
+}
+
+/// One line for each kind of thing that these copies lack.
+pub(super) fn left_by_copies(topics: &[TopicCopy]) -> impl Iterator<Item = String> {
+    let partitions = || topics.iter().flat_map(|topic| &topic.partitions);
+    let groups = partitions().flat_map(|partition| &partition.groups_without_metadata);
+    let untrimmed = partitions().filter(|one| one.target.is_untrimmed).map(|one| &one.topic.name);
+    let lines = [
+        named("the metadata in the commits of the groups", groups),
+        named("the log start offsets, for lack of the permission to delete records in", untrimmed),
+    ];
+    lines.into_iter().flatten()
 }
 
 fn named<'a>(what: &str, names: impl IntoIterator<Item = &'a String>) -> Option<String> {

@@ -5,10 +5,26 @@ use std::time::Duration;
 use anyhow::ensure;
 use mq_kafka_wire::Uuid;
 
-use super::{Partition, Position, target::checksum};
+use super::{Partition, Position, checkpoint::checksum};
 use crate::kafka::{Chunk, Kafka, KafkaError};
 
+/// The names of the topics that Kafka Streams purges contain one of these. The second is for foreign-key joins.
+const PURGED_TOPIC_WORDS: [&str; 2] = ["-repartition", "-subscription-"];
+
 impl Partition {
+    /// Whether Kafka Streams has deleted the records below `log_start`, which it does once it has processed them. The
+    /// names of its internal topics begin with the name of its group.
+    pub(super) async fn is_purged(&self, kafka: &Kafka, log_start: i64) -> anyhow::Result<bool> {
+        let name = &self.topic.name;
+        if !PURGED_TOPIC_WORDS.iter().any(|word| name.to_lowercase().contains(word)) {
+            return Ok(false);
+        }
+        let groups = kafka.groups().await?;
+        let mut commits = groups.commits.get(&(name.clone(), self.index)).into_iter().flatten();
+        Ok(commits
+            .any(|(group, commit)| name.starts_with(&format!("{group}-")) && commit.offset >= log_start))
+    }
+
     /// After an unclean election, the log may have grown back with other records at offsets that were copied.
     pub(super) async fn check_epoch(&self, kafka: &Kafka) -> anyhow::Result<()> {
         let Some(epoch) = self.target.leader_epoch() else { return Ok(()) };
@@ -51,7 +67,7 @@ impl Partition {
         let behind_ms = now_ms - self.target.complete_at_ms()?;
         let (first, last) = (position.kafka_offset, chunk.next_offset - 1);
         let cleaned_count = chunk.next_offset - first - chunk.records.len() as i64 - chunk.skipped_count;
-        (position.mq_offset > 0 && cleaned_count > 0 && behind_ms >= retention_ms).then(|| {
+        (!self.target.is_empty() && cleaned_count > 0 && behind_ms >= retention_ms).then(|| {
             let behind = humantime::format_duration(Duration::from_secs(behind_ms.unsigned_abs() / 1_000));
             format!(
                 "Kafka has cleaned away {cleaned_count} of the offsets {first} to {last}. It keeps tombstones for \

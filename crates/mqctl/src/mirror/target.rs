@@ -9,78 +9,29 @@
 //!
 //! So the partition ends either at the checkpoint or after one announced batch, and anything else is the work of
 //! another writer. To tell which, Kafka is not asked: it may have compacted or deleted the records since.
+//!
+//! Records keep their offsets because a batch repeats the gaps before and between them. Padding fills any other gap.
 
-use std::{ops::Range, time::Duration};
+use std::{ops::Range, rc::Rc};
 
 use anyhow::{Context, bail, ensure};
-use bytes::Bytes;
 use mq_client::{
-    BatchBuilder, Client, ClientError, NewRecord,
-    v1::{self, ErrorReason, offset_spec::Spec},
+    BatchBuilder, ClientError, NewRecord,
+    v1::{self, ErrorReason},
 };
-use mq_types::{Compression, batch::Record, crc32c::crc32c};
-use serde::{Deserialize, Serialize};
+use mq_types::{Batch, Compression, Offset, batch::Record};
 
+use super::{
+    checkpoint::{ANNOUNCED_COUNT_MAX, Announcement, Checkpoint, GROUP, OwnCommits, Position, checksum},
+    destination::{ATTEMPTS_MAX, Destination, RETRY_PAUSE},
+};
 use crate::kafka::Chunk;
 
-/// The group whose committed offsets hold the checkpoints.
-pub const GROUP: &str = "mqctl-mirror";
-/// How many announced batches a checkpoint keeps. They must fit into the 4 KiB of an offset's metadata.
-const ANNOUNCED_COUNT_MAX: usize = 16;
-/// How often a request is sent while its outcome stays open.
-const ATTEMPTS_MAX: u32 = 30;
 /// How old the stored time of a complete copy may get while nothing else changes, in ms.
 const COMPLETE_AT_SLACK_MS: i64 = 60_000;
-const RETRY_PAUSE: Duration = Duration::from_millis(200);
-
-/// How far a partition is copied: the records before `kafka_offset` are those before `mq_offset`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Position {
-    /// The next offset to read in Kafka.
-    pub kafka_offset: i64,
-    /// The next offset to write in mq.
-    pub mq_offset: i64,
-    /// From this offset in Kafka on, a record was copied for every offset.
-    pub gapless_from: i64,
-}
-
-impl Position {
-    fn skip_to(&mut self, kafka_offset: i64) {
-        if kafka_offset > self.kafka_offset {
-            (self.kafka_offset, self.gapless_from) = (kafka_offset, kafka_offset);
-        }
-    }
-
-    fn after(mut self, records: &[Record]) -> Position {
-        for record in records {
-            self.skip_to(record.offset.as_i64());
-            self.kafka_offset += 1;
-            self.mq_offset += 1;
-        }
-        self
-    }
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Checkpoint {
-    /// See [`Target::new`].
-    origin: String,
-    position: Position,
-    /// The leader epoch in Kafka of the last batch that was read.
-    leader_epoch: Option<i32>,
-    /// When the copy last lacked nothing that Kafka had, or else began, in ms since 1970. Only for compacted topics.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    complete_at_ms: Option<i64>,
-    /// The batches of which one may follow `position`. Those of earlier runs stay until the partition has grown,
-    /// because the request of a killed run may still be on its way.
-    announced: Vec<Announcement>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Announcement {
-    checksum: u32,
-    after: Position,
-}
+const SPAN_MAX_COUNT: i64 = Batch::SPAN_MAX_COUNT as i64;
+/// How much a gap can add to the next record: four bytes to its offset delta, and one to its length.
+const GAP_BYTES_MAX: usize = 5;
 
 /// A batch that is announced, and may be appended.
 #[derive(Debug)]
@@ -90,36 +41,29 @@ pub struct AnnouncedBatch {
 }
 
 /// A partition of mq that is the copy of one in Kafka.
-#[derive(Debug)]
 pub struct Target {
-    client: Client,
-    partition: v1::TopicPartition,
-    batch_bytes_max: usize,
+    topic: Rc<Destination>,
+    index: i32,
     checkpoint: Checkpoint,
     /// The position that was committed last; `None`: no run has got that far.
     saved: Option<Position>,
     saved_complete_at_ms: Option<i64>,
+    /// Whether the user lacked the permission to move the log start to where it is in Kafka.
+    pub(super) is_untrimmed: bool,
 }
 
 impl Target {
     /// A target to which nothing was copied. `origin` is the id of the Kafka cluster, followed by that of the topic if
     /// it has one.
-    pub fn new(
-        client: Client,
-        partition: v1::TopicPartition,
-        origin: String,
-        batch_bytes_max: usize,
-    ) -> Target {
+    pub fn new(topic: Rc<Destination>, index: i32, origin: String) -> Target {
         let checkpoint = Checkpoint { origin, ..Checkpoint::default() };
-        Target { client, partition, batch_bytes_max, checkpoint, saved: None, saved_complete_at_ms: None }
+        Target { topic, index, checkpoint, saved: None, saved_complete_at_ms: None, is_untrimmed: false }
     }
 
     /// Finds out how far earlier runs have come. Changes nothing in mq.
     pub async fn resume(&mut self) -> anyhow::Result<()> {
         if let Some(committed) = self.committed(GROUP).await? {
-            let stored: Checkpoint = serde_json::from_str(&committed.metadata).with_context(|| {
-                format!("the offset of the group {GROUP} has no checkpoint; if it was moved: mqctl group undo {GROUP}")
-            })?;
+            let stored = Checkpoint::parse(&committed.metadata)?;
             // A topic gets an id when Kafka is upgraded to 2.8, and is still the same topic.
             ensure!(
                 self.checkpoint.origin.starts_with(&stored.origin),
@@ -143,7 +87,12 @@ impl Target {
 
     /// Whether the copy has begun, even if there were no records yet.
     pub(super) fn has_begun(&self) -> bool {
-        self.saved.is_some()
+        self.saved.is_some() && !self.checkpoint.is_starting
+    }
+
+    /// Whether it is certain that no record has been copied.
+    pub(super) fn is_empty(&self) -> bool {
+        self.position().mq_offset == 0 || !self.has_begun()
     }
 
     /// The leader epoch in Kafka of the last batch that was read.
@@ -160,9 +109,55 @@ impl Target {
         self.checkpoint.complete_at_ms = Some(at_ms);
     }
 
-    /// Notes that Kafka has no records between the position and this offset.
-    pub fn skip_to(&mut self, kafka_offset: i64) {
+    /// Whether every record so far has the offset that it has in Kafka.
+    pub fn keeps_offsets(&self) -> bool {
+        self.position().kafka_offset == self.position().mq_offset
+    }
+
+    /// Whether Kafka's gaps are repeated in mq. That is of no use once records have been renumbered.
+    fn keeps_gaps(&self) -> bool {
+        self.topic.accepts_gaps && self.keeps_offsets()
+    }
+
+    /// Begins the copy at Kafka's log start. A dry run changes only the position.
+    pub(super) async fn start_at(&mut self, log_start: i64, dry_run: bool) -> anyhow::Result<()> {
+        assert!(!self.has_begun(), "only a partition without records is trimmed");
+        if !self.keeps_gaps() || log_start == 0 {
+            return self.skip_to(log_start).await;
+        }
+        if dry_run {
+            self.move_to(Position::same(log_start));
+            return Ok(());
+        }
+
+        self.checkpoint.is_starting = true;
+        self.skip_to(log_start).await?;
+        // Kafka's log start can move back when its leader changes.
+        match self.topic.trim(self.index, self.position().mq_offset).await {
+            Err(error) if error.reason() == ErrorReason::Forbidden => self.is_untrimmed = true,
+            trimmed => trimmed.context("could not move the log start")?,
+        }
+        Ok(())
+    }
+
+    /// Goes on at Kafka's log start, without the records before it.
+    pub(super) async fn skip_deleted(&mut self, log_start: i64) -> anyhow::Result<()> {
+        // The epoch may have ended among the deleted records, which would look like a truncation.
+        self.checkpoint.leader_epoch = None;
+        self.skip_to(log_start).await
+    }
+
+    /// Moves on to this offset, before which Kafka has no more records.
+    async fn skip_to(&mut self, kafka_offset: i64) -> anyhow::Result<()> {
+        while self.keeps_gaps() && self.position().mq_offset < kafka_offset {
+            let base = self.position().mq_offset;
+            let span = SPAN_MAX_COUNT.min(kafka_offset - base);
+            let padding = Batch::padding(Offset(0), span as u32);
+            let batch = self.announce_batch(&padding, &[], Position::same(base + span)).await?;
+            self.append(batch).await?;
+        }
         self.checkpoint.position.skip_to(kafka_offset);
+        Ok(())
     }
 
     /// Appends the records of a chunk that was read from the position on.
@@ -172,9 +167,10 @@ impl Target {
             let position = self.position();
             let copied =
                 chunk.records.partition_point(|record| record.offset.as_i64() < position.kafka_offset);
-            if copied == chunk.records.len() {
-                self.skip_to(chunk.next_offset);
-                return Ok(());
+            let Some(first) = chunk.records.get(copied) else { return self.skip_to(chunk.next_offset).await };
+            if first.offset.as_i64() - position.kafka_offset >= SPAN_MAX_COUNT {
+                self.skip_to(first.offset.as_i64()).await?;
+                continue;
             }
             let batch = self.announce(&chunk.records[copied..], chunk.compression).await?;
             self.append(batch).await?;
@@ -187,34 +183,38 @@ impl Target {
         records: &[Record],
         compression: Compression,
     ) -> anyhow::Result<AnnouncedBatch> {
-        let mut builder = BatchBuilder::new();
-        for record in records {
-            let headers: Vec<_> =
-                record.headers.iter().map(|header| (header.key.as_str(), header.value.as_deref())).collect();
-            let new = NewRecord {
-                timestamp_ms: record.timestamp_ms,
-                key: record.key.as_deref(),
-                value: record.value.as_deref(),
-                headers: &headers,
-            };
-            if !builder.is_empty() && builder.size_bytes_with(&new) > self.batch_bytes_max {
-                break;
-            }
-            builder.push(&new).with_context(|| format!("the record at offset {} in Kafka", record.offset))?;
-        }
-        let records = &records[..builder.record_count() as usize];
-        let after = self.position().after(records);
+        let base_offset = self.keeps_gaps().then_some(self.position().mq_offset);
+        let batch = build(records, base_offset, self.topic.batch_bytes_max)?.finish(compression);
+        let records = &records[..batch.record_count() as usize];
+        let after = match base_offset {
+            Some(base_offset) => Position::same(base_offset + i64::from(batch.span())),
+            None => self.position().after(records),
+        };
+        self.checkpoint.is_starting = false;
+        self.announce_batch(&batch, records, after).await
+    }
+
+    async fn announce_batch(
+        &mut self,
+        batch: &Batch,
+        records: &[Record],
+        after: Position,
+    ) -> anyhow::Result<AnnouncedBatch> {
+        let announcement = Announcement { checksum: checksum(records), after, count: Some(records.len()) };
         let announced = &mut self.checkpoint.announced;
+        announced.retain(|earlier| *earlier != announcement);
         if announced.len() >= ANNOUNCED_COUNT_MAX {
             announced.remove(0);
         }
-        announced.push(Announcement { checksum: checksum(records), after });
+        announced.push(announcement);
         self.commit_checkpoint().await?;
+
+        let v1::TopicPartition { topic, partition, topic_id } = self.topic.partition(self.index);
         let request = v1::ProduceRequest {
-            topic: self.partition.topic.clone(),
-            topic_id: self.partition.topic_id.clone(),
-            partition: Some(self.partition.partition),
-            kafka_batch: builder.finish(compression).to_bytes(),
+            topic,
+            topic_id,
+            partition: Some(partition),
+            kafka_batch: batch.to_bytes(),
             expected_next_offset: Some(self.position().mq_offset),
             ..Default::default()
         };
@@ -225,9 +225,9 @@ impl Target {
     /// which records the partition has then.
     pub async fn append(&mut self, batch: AnnouncedBatch) -> anyhow::Result<()> {
         let mut attempt = 1;
-        while let Err(error) = self.client.produce(batch.request.clone()).await {
+        while let Err(error) = self.topic.client.produce(batch.request.clone()).await {
             if error.reason() == ErrorReason::BatchTooLarge {
-                let topic = &self.partition.topic;
+                let topic = &self.topic.name;
                 return Err(error).context(format!(
                     "mqctl topic alter {topic} --set max.message.bytes=N raises the limit"
                 ));
@@ -254,7 +254,8 @@ impl Target {
     pub async fn save(&mut self) -> anyhow::Result<()> {
         let is_stale =
             self.complete_at_ms() > self.saved_complete_at_ms.map(|at_ms| at_ms + COMPLETE_AT_SLACK_MS);
-        if self.saved != Some(self.position()) || is_stale {
+        let was_starting = std::mem::take(&mut self.checkpoint.is_starting);
+        if self.saved != Some(self.position()) || is_stale || was_starting {
             self.commit_checkpoint().await?;
         }
         Ok(())
@@ -268,20 +269,13 @@ impl Target {
     /// Returns whether an announced batch was appended, and moves the position behind it. Fails if the partition has
     /// other records after the position.
     async fn find_announced(&mut self) -> anyhow::Result<bool> {
-        let latest = v1::OffsetSpec { spec: Some(Spec::Anchor(v1::Anchor::Latest.into())) };
-        let asked =
-            v1::PartitionOffsetSpec { topic_partition: Some(self.partition.clone()), spec: Some(latest) };
-        let found = self.client.list_offsets(vec![asked]).await?.remove(0);
-        if let Some(error) = found.error {
-            return Err(ClientError::from(error).into());
-        }
-        let (expected, end) = (self.position().mq_offset, found.offset);
+        let (expected, end) = (self.position().mq_offset, self.topic.end(self.index).await?);
         if end == expected {
             return Ok(false);
         }
         ensure!(
             end > expected,
-            "{expected} records were copied, but mq has only {end}; {}",
+            "the copy has reached offset {expected}, but the partition in mq ends at {end}; {}",
             self.how_to_start_over()
         );
         let mut candidates = self.checkpoint.announced.clone();
@@ -289,15 +283,15 @@ impl Target {
         if !candidates.is_empty() {
             let (mut records, mut next) = (Vec::<Record>::new(), expected);
             while next < end {
-                let chunk = self.read(next..end).await?;
+                let chunk = Box::pin(self.read(next..end)).await?;
                 records.extend(chunk.records);
                 next = chunk.next_offset;
             }
-            // If mq has compacted or deleted some of the records, their number is all that is left to go by.
-            if records.len() as i64 == end - expected {
-                let found = checksum(&records);
-                candidates.retain(|batch| batch.checksum == found);
-            }
+            // If mq has compacted or deleted some of the records, the batch's end is all that is left to go by.
+            let found = checksum(&records);
+            let span = (end - expected) as usize;
+            candidates.retain(|batch| batch.checksum == found || records.len() < batch.count.unwrap_or(span));
+            candidates.sort_by_key(|batch| (batch.checksum != found, batch.after.kafka_offset));
         }
         let Some(batch) = candidates.first() else {
             bail!(
@@ -310,66 +304,37 @@ impl Target {
         Ok(true)
     }
 
-    /// Reads what mq still has of at least the first of `offsets`.
     pub(super) async fn read(&self, offsets: Range<i64>) -> anyhow::Result<Chunk> {
-        let asked = v1::FetchPartition {
-            topic_partition: Some(self.partition.clone()),
-            start: Some(v1::OffsetSpec { spec: Some(Spec::Offset(offsets.start)) }),
-            ..Default::default()
-        };
-        let request = v1::FetchRequest {
-            partitions: vec![asked],
-            format: v1::BatchFormat::KafkaV2.into(),
-            ..Default::default()
-        };
-        for _ in 0..ATTEMPTS_MAX {
-            let Some(fetched) = self.client.fetch(request.clone()).await?.partitions.pop() else { continue };
-            let (batches, next_offset) = match fetched.error {
-                None => (fetched.kafka_batches, fetched.next_offset),
-                Some(error) if error.retriable => (Bytes::new(), offsets.start),
-                Some(error) => {
-                    match error.metadata.get("log_start_offset").and_then(|start| start.parse::<i64>().ok()) {
-                        Some(log_start) if log_start > offsets.start => (Bytes::new(), log_start),
-                        _ => return Err(ClientError::from(error).into()),
-                    }
-                }
-            };
-            if !batches.is_empty() {
-                return Chunk::decode(batches, Vec::new(), offsets);
-            }
-            if next_offset > offsets.start {
-                return Ok(Chunk { next_offset: next_offset.min(offsets.end), ..Chunk::default() });
-            }
-            tokio::time::sleep(RETRY_PAUSE).await;
-        }
-        bail!("mq sends nothing from offset {} on; mqctl cluster health may say why", offsets.start)
+        self.topic.read(self.index, offsets).await
     }
 
-    /// The offset that a group has committed in this partition.
     pub(super) async fn committed(&self, group: &str) -> Result<Option<v1::CommittedOffset>, ClientError> {
-        let partitions = vec![self.partition.clone()];
-        let request = v1::FetchOffsetsRequest { group: group.to_owned(), partitions, ..Default::default() };
-        Ok(self.client.fetch_offsets(request).await?.pop())
+        self.topic.committed(self.index, group).await
     }
 
-    /// Commits an offset of a group. mq refuses that while the group has members.
     pub(super) async fn commit(
         &self,
         group: &str,
         next_offset: i64,
         metadata: String,
     ) -> Result<(), ClientError> {
-        let topic_partition = Some(self.partition.clone());
-        let offsets =
-            vec![v1::CommittedOffset { topic_partition, next_offset, metadata, ..Default::default() }];
-        let request = v1::CommitOffsetsRequest { group: group.to_owned(), offsets, ..Default::default() };
-        for _ in 1..ATTEMPTS_MAX {
-            match self.client.commit_offsets(request.clone()).await {
-                Err(error) if error.outcome_unknown() => tokio::time::sleep(RETRY_PAUSE).await,
-                outcome => return outcome,
-            }
-        }
-        self.client.commit_offsets(request).await
+        self.topic.commit(self.index, group, next_offset, metadata).await
+    }
+
+    pub(super) fn own_commits(&self) -> &OwnCommits {
+        &self.checkpoint.own_commits
+    }
+
+    /// Records that the mirror is about to make this commit for a group.
+    pub(super) async fn announce_commit(
+        &mut self,
+        group: &str,
+        next_offset: i64,
+        metadata: &str,
+    ) -> anyhow::Result<()> {
+        let present = self.committed(group).await?;
+        self.checkpoint.own_commits.add(group, present.as_ref(), next_offset, metadata);
+        self.commit_checkpoint().await
     }
 
     async fn commit_checkpoint(&mut self) -> anyhow::Result<()> {
@@ -382,16 +347,32 @@ impl Target {
     }
 
     pub(super) fn how_to_start_over(&self) -> String {
-        format!("to copy the topic from scratch, first run: mqctl topic delete {}", self.partition.topic)
+        format!("to copy the topic from scratch, first run: mqctl topic delete {}", self.topic.name)
     }
 }
 
-/// A checksum of timestamps, keys and values. That of a batch would not do: the broker may compress the batch anew.
-pub(super) fn checksum(records: &[Record]) -> u32 {
-    let of = |part: &Option<Bytes>| crc32c(part.as_deref().unwrap_or_default());
-    records.iter().fold(0, |sum: u32, record| {
-        let parts =
-            [sum, record.timestamp_ms as u32, of(&record.key), of(&record.value)].map(u32::to_be_bytes);
-        crc32c(parts.as_flattened())
-    })
+/// Adds the first record to a batch, and as many more as fit. With a `base_offset`, they keep their distance from it.
+fn build(records: &[Record], base_offset: Option<i64>, bytes_max: usize) -> anyhow::Result<BatchBuilder> {
+    let mut builder = BatchBuilder::new();
+    for (number, record) in (0..).zip(records) {
+        let headers = Vec::from_iter(
+            record.headers.iter().map(|header| (header.key.as_str(), header.value.as_deref())),
+        );
+        let new = NewRecord {
+            timestamp_ms: record.timestamp_ms,
+            key: record.key.as_deref(),
+            value: record.value.as_deref(),
+            headers: &headers,
+        };
+
+        let offset_delta = base_offset.map_or(number, |base| record.offset.as_i64() - base);
+        let size_bytes =
+            builder.size_bytes_with(&new) + if offset_delta > number { GAP_BYTES_MAX } else { 0 };
+        if number > 0 && (size_bytes > bytes_max || offset_delta >= SPAN_MAX_COUNT) {
+            break;
+        }
+        builder.skip_to(offset_delta.try_into()?);
+        builder.push(&new).with_context(|| format!("the record at offset {} in Kafka", record.offset))?;
+    }
+    Ok(builder)
 }

@@ -209,7 +209,11 @@ impl State {
         if offset < self.log_start {
             found.error_code = ErrorCode::OFFSET_OUT_OF_RANGE;
         }
-        let topic = fetch::FetchableTopicResponse { partitions: vec![found], ..Default::default() };
+        let topic = fetch::FetchableTopicResponse {
+            topic: "t".to_owned(),
+            partitions: vec![found],
+            ..Default::default()
+        };
         fetch::Response { responses: vec![topic], ..Default::default() }
     }
 

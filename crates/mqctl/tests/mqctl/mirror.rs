@@ -1,20 +1,25 @@
 //! `mqctl mirror` into a real broker.
 
+use std::rc::Rc;
+
 use bytes::Bytes;
 use mq_client::{Client, Options, v1};
 use mq_kafka_wire::ErrorCode;
-use mq_testkit::{Stopped, listen};
+use mq_testkit::{Running, Stopped, listen};
 use mq_types::{
     Batch, Compression, Offset, Term,
     batch::{BatchBuilder, NewRecord, Record},
 };
-use mqctl::{kafka::Chunk, mirror::Target};
+use mqctl::{
+    kafka::Chunk,
+    mirror::{Destination, GROUP, Target},
+};
 use serde_json::{Value, json};
 
 use crate::{
-    broker::{broker_after, serve, small_files},
+    broker::{broker_after, scratch, serve, small_files},
     kafka::{Kafka, MARKER, State, TRANSACTIONAL, batch, batch_of},
-    program::{Mqctl, assert_fields},
+    program::{Mqctl, assert_fields, json_of, text},
 };
 
 /// The values of a topic in mq.
@@ -38,50 +43,40 @@ async fn client(mqctl: &Mqctl) -> Client {
     Client::connect([&mqctl.endpoint], Options::default()).await.expect("the broker runs")
 }
 
+async fn commit(mqctl: &Mqctl, group: &str, next_offset: i64, metadata: &str) {
+    let topic_partition = Some(v1::TopicPartition { topic: "t".to_owned(), ..Default::default() });
+    let offsets = vec![v1::CommittedOffset {
+        topic_partition,
+        next_offset,
+        metadata: metadata.to_owned(),
+        ..Default::default()
+    }];
+    let request = v1::CommitOffsetsRequest { group: group.to_owned(), offsets, ..Default::default() };
+    client(mqctl).await.commit_offsets(request).await.expect("the group has no members");
+}
+
 /// Partition 0 of a topic, as a run finds it that has just started. Two records of one letter fit into a batch.
-async fn resumed(client: &Client, topic: &str) -> anyhow::Result<Target> {
-    let partition = v1::TopicPartition { topic: topic.to_owned(), ..Default::default() };
-    let mut target = Target::new(client.clone(), partition, "cluster/topic".to_owned(), 80);
+async fn resumed(client: &Client, topic: &str, accepts_gaps: bool) -> anyhow::Result<Target> {
+    let configs = [("max.message.bytes".to_owned(), "84".to_owned())].into();
+    let topic = v1::Topic { name: topic.to_owned(), configs, ..Default::default() };
+    let mut target =
+        Target::new(Rc::new(Destination::new(client.clone(), topic, accepts_gaps)), 0, "/".to_owned());
     target.resume().await?;
     Ok(target)
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn another_mq_is_mirrored_through_its_kafka_port() {
+/// An mq broker in the place of Kafka, with the command that mirrors it.
+async fn source() -> (Mqctl, Running, String) {
     let (listener, address) = listen().await;
     let stopped = Stopped::default().with(&small_files);
     let mut broker =
         stopped.with(&|options| options.kafka_endpoints = vec![address.to_string()]).start().await;
     broker.serve_on(Box::<mq_kafka::Kafka>::default(), mq_port::Limits::default(), vec![listener]);
-    let source = serve(&mut broker).await;
-    for line in [
-        "topic create t -p 2 --config retention.ms=86400000",
-        "produce t -p 0 -k key -H h=1 -H h=2 a b c d e",
-        "produce t -p 1 x y",
-        "topic trim t -p 0 --to 2 --yes",
-        "group seek billing -t t -p 0 --to 3",
-    ] {
-        source.ok(line).await;
-    }
-    let (target, _broker) = broker_after(&[]).await;
-    let mirror = format!("mirror --from kafka://{address}");
-    assert_eq!(groups(&target.json(&mirror).await), ["billing 1 set"]);
-
-    source.ok("produce t -p 0 f g").await;
-    source.ok("group seek billing -t t -p 0 --to 6").await;
-    let second = target.json(&mirror).await;
-    assert_fields(&second["partitions"][0], &json!({"copied_records": 2, "kafka_offset": 7, "mq_offset": 5}));
-    assert_eq!(groups(&second), ["billing 4 set"]);
-    for partition in 0..2 {
-        let consume = format!("consume t -p {partition} -o start:end -f %k/%h/%d/%v;");
-        assert_eq!(target.ok(&consume).await, source.ok(&consume).await);
-    }
-    assert_eq!(target.json("topic list").await[0]["configs"]["retention.ms"], "86400000");
+    (serve(&mut broker).await, broker, format!("mirror --from kafka://{address}"))
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn committed_records_are_copied_and_groups_go_on_where_they_were() {
-    let (mqctl, _broker) = broker_after(&[]).await;
+/// Committed and aborted transactions, in a log that starts within a batch.
+fn transactions() -> State {
     let batches = vec![
         batch(8, "--ab"),
         batch_of(1, TRANSACTIONAL, 12, "XX"),
@@ -92,21 +87,84 @@ async fn committed_records_are_copied_and_groups_go_on_where_they_were() {
         batch_of(2, MARKER, 19, "!"),
         batch_of(1, MARKER, 20, "!"),
     ];
-    let kafka = Kafka::start(State {
+    State {
         log_start: 10,
         batches,
         aborted: vec![(1, 12, 16)],
         groups: vec![("g1", 11), ("g2", 13), ("g3", 18), ("g4", 21), ("g5", 99)],
         fetch_error: ErrorCode::NOT_LEADER_OR_FOLLOWER,
         ..State::default()
-    })
-    .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn another_mq_is_mirrored_through_its_kafka_port() {
+    let (source, _source, mirror) = source().await;
+    for line in [
+        "topic create t -p 2 --config retention.ms=86400000",
+        "produce t -p 0 -k key -H h=1 -H h=2 a b c d e",
+        "produce t -p 1 x y",
+        "topic trim t -p 0 --to 2 --yes",
+        "group seek billing -t t -p 0 --to 3",
+    ] {
+        source.ok(line).await;
+    }
+    let (target, _broker) = broker_after(&[]).await;
+    assert_eq!(groups(&target.json(&mirror).await), ["billing 3 set"]);
+
+    source.ok("produce t -p 0 f g").await;
+    source.ok("group seek billing -t t -p 0 --to 6").await;
+    let second = target.json(&mirror).await;
+    assert_fields(&second["partitions"][0], &json!({"copied_records": 2, "kafka_offset": 7, "mq_offset": 7}));
+    assert_eq!(groups(&second), ["billing 6 set"]);
+    for partition in 0..2 {
+        let consume = format!("consume t -p {partition} -o start:end -f %o/%k/%h/%d/%v;");
+        assert_eq!(target.ok(&consume).await, source.ok(&consume).await);
+    }
+    assert_eq!(target.json("topic list").await[0]["configs"]["retention.ms"], "86400000");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn committed_records_are_copied_and_groups_go_on_where_they_were() {
+    let (mqctl, _broker) = broker_after(&[]).await;
+    let kafka = Kafka::start(transactions()).await;
     let planned = mqctl.json(&kafka.mirror("--dry-run")).await;
     assert_fields(&planned["partitions"][0], &json!({"kafka_offset": 10, "kafka_end_offset": 21}));
     assert_eq!(mqctl.json("topic list").await, json!([]));
 
     let first = mqctl.json(&kafka.mirror("")).await;
-    assert_eq!(first["topics"], json!([{"name": "t", "created": true, "configs_left_out": []}]));
+    assert_eq!(
+        first["topics"],
+        json!([{"name": "t", "created": true, "configs_changed": [], "configs_left_out": []}])
+    );
+    assert_eq!(mqctl.ok("consume t -o start:end -f %o%v,").await, "10a,11b,14c,17d,18e,");
+    assert_eq!(groups(&first), ["g1 11 set", "g2 13 set", "g3 18 set", "g4 21 set", "g5 21 set_earlier"]);
+    assert_fields(
+        &mqctl.json("partition list t").await[0],
+        &json!({"log_start_offset": 10, "high_watermark": 21}),
+    );
+
+    assert_eq!(mqctl.ok("consume t -g g1 -n 3 -f %v").await, "bcd");
+    kafka.state().batches.push(batch(21, "fg"));
+    kafka.state().groups = vec![("g1", 12), ("g2", 22), ("g3", 18), ("g4", 17)];
+    let second = mqctl.json(&kafka.mirror("t")).await;
+    assert_eq!(mqctl.ok("consume t -o 19:end -f %o%v,").await, "21f,22g,");
+    assert_eq!(groups(&second), ["g1 18 moved_in_mq", "g2 22 set", "g3 18 unchanged", "g4 17 set"]);
+    assert_eq!(mqctl.json(&kafka.mirror("--verify")).await["partitions"][0]["verified_records"], 7);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_that_an_older_version_has_renumbered_continues_with_a_warning() {
+    let (mqctl, _broker) = broker_after(&["topic create t -p 1"]).await;
+    let position = json!({"kafka_offset": 10, "mq_offset": 0, "gapless_from": 10});
+    let checkpoint = json!({"origin": "/", "position": position, "leader_epoch": null, "announced": []});
+    commit(&mqctl, GROUP, 0, &checkpoint.to_string()).await;
+    let kafka = Kafka::start(transactions()).await;
+    assert!(mqctl.says(&kafka.mirror("-q --dry-run")).await.contains("will skip records or lose state"));
+    assert!(mqctl.fails(1, &kafka.mirror("--verify")).await.contains("cannot be verified"));
+
+    let first = mqctl.json(&kafka.mirror("")).await;
+    assert_eq!(first["partitions"][0]["offsets_preserved"], false);
     assert_eq!(values(&mqctl, "t").await, "abcde");
     assert_eq!(groups(&first), ["g1 1 set", "g2 2 set", "g3 4 set", "g4 5 set", "g5 5 set_earlier"]);
 
@@ -120,8 +178,12 @@ async fn committed_records_are_copied_and_groups_go_on_where_they_were() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_skips_nothing_if_kafka_has_removed_records_since_they_were_copied() {
-    let (mqctl, _broker) = broker_after(&[]).await;
+    let (mqctl, _broker) = broker_after(&["topic create t -p 1"]).await;
     let batches = vec![batch(0, "ab"), batch(5, "cd"), batch(7, "ef"), batch(20, "g")];
+    let begun = Chunk { records: records(&batches[0]), next_offset: 5, ..Chunk::default() };
+    let mut renumbering = resumed(&client(&mqctl).await, "t", false).await.unwrap();
+    renumbering.write(&begun).await.unwrap();
+    renumbering.save().await.unwrap();
     let kafka = Kafka::start(State { batches, ..State::default() }).await;
     mqctl.ok(&kafka.mirror("")).await;
     assert_eq!(values(&mqctl, "t").await, "abcdefg");
@@ -234,7 +296,7 @@ async fn a_run_succeeds_only_if_nothing_is_missing() {
 
     kafka.state().groups = vec![("late", 3)];
     kafka.state().leaderless_count = 4;
-    assert_eq!(groups(&mqctl.json(&mirror).await), ["late 1 set"]);
+    assert_eq!(groups(&mqctl.json(&mirror).await), ["late 3 set"]);
     assert_eq!(values(&mqctl, "t").await, "abc");
 }
 
@@ -286,29 +348,26 @@ async fn a_run_says_what_it_does_not_copy() {
     let groups = vec![("plain", 0), ("noting", 0), ("shared", 0)];
     let kafka = Kafka::start(State { groups, ..State::default() }).await;
     assert!(mqctl.says(&kafka.mirror("--dry-run")).await.contains("not copied: ACLs"));
-    let expected = [
-        "the internal topics __consumer_offsets",
-        "the progress of the share groups shared",
-        "the metadata in the commits of the groups noting",
-    ];
+    let expected = ["the internal topics __consumer_offsets", "the progress of the share groups shared"];
     assert_eq!(mqctl.json(&kafka.mirror("")).await["not_copied"].as_array().unwrap()[1..], expected);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_run_may_be_killed_after_any_step() {
-    let (mqctl, _broker) = broker_after(&["topic create t0 t1 t2 t3 t4 t5 t6 -p 1"]).await;
+    let (mqctl, _broker) = broker_after(&[]).await;
     let client = client(&mqctl).await;
     let all = [records(&batch(10, "abc")), records(&batch(20, "def"))].concat();
-    for steps in 0..=6_usize {
-        let topic = format!("t{steps}");
-        let mut killed = resumed(&client, &topic).await.unwrap();
+    for (steps, accepts_gaps) in (0..=6_usize).flat_map(|steps| [(steps, false), (steps, true)]) {
+        let topic = format!("t{steps}{accepts_gaps}");
+        mqctl.ok(&format!("topic create {topic} -p 1")).await;
+        let mut killed = resumed(&client, &topic, accepts_gaps).await.unwrap();
         for number in 0..steps.div_ceil(2) {
             let announced = killed.announce(&all[2 * number..], Compression::None).await.unwrap();
             if 2 * number + 1 < steps {
                 killed.append(announced).await.unwrap();
             }
         }
-        let mut next = resumed(&client, &topic).await.unwrap();
+        let mut next = resumed(&client, &topic, accepts_gaps).await.unwrap();
         assert_eq!(next.position(), killed.position(), "after {steps} steps");
         next.write(&Chunk { records: all.clone(), next_offset: 23, ..Chunk::default() }).await.unwrap();
         assert_eq!(values(&mqctl, &topic).await, "abcdef", "after {steps} steps");
@@ -317,13 +376,13 @@ async fn a_run_may_be_killed_after_any_step() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_late_batch_of_a_killed_run_is_told_from_that_of_a_stranger() {
-    let (mqctl, _broker) = broker_after(&["topic create late foreign -p 1"]).await;
+    let (mqctl, _broker) = broker_after(&["topic create late foreign gaps -p 1"]).await;
     let client = client(&mqctl).await;
     let all = records(&batch(10, "abc"));
 
-    let mut killed = resumed(&client, "late").await.unwrap();
+    let mut killed = resumed(&client, "late", true).await.unwrap();
     let late = killed.announce(&all[..1], Compression::None).await.unwrap();
-    let mut next = resumed(&client, "late").await.unwrap();
+    let mut next = resumed(&client, "late", true).await.unwrap();
     let overtaken = next.announce(&all, Compression::None).await.unwrap();
     killed.append(late).await.unwrap();
     next.append(overtaken).await.unwrap();
@@ -331,10 +390,13 @@ async fn the_late_batch_of_a_killed_run_is_told_from_that_of_a_stranger() {
     next.write(&Chunk { records: all.clone(), next_offset: 13, ..Chunk::default() }).await.unwrap();
     assert_eq!(values(&mqctl, "late").await, "abc");
 
-    let mut killed = resumed(&client, "foreign").await.unwrap();
-    killed.announce(&all, Compression::None).await.unwrap();
-    mqctl.ok("produce foreign x y").await;
-    assert!(resumed(&client, "foreign").await.unwrap_err().to_string().contains("somebody else has written"));
+    for (topic, accepts_gaps, values) in [("foreign", false, "x y"), ("gaps", true, "x y z")] {
+        let mut killed = resumed(&client, topic, accepts_gaps).await.unwrap();
+        killed.announce(&records(&batch(1, "ab")), Compression::None).await.unwrap();
+        mqctl.ok(&format!("produce {topic} {values}")).await;
+        let error = resumed(&client, topic, accepts_gaps).await.err().unwrap();
+        assert!(error.to_string().contains("somebody else has written"), "{error}");
+    }
 }
 
 #[test]
@@ -345,4 +407,143 @@ fn old_and_corrupt_batches_are_refused() {
         let error = Chunk::decode(Bytes::from(bytes), Vec::new(), 0..3).unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn gaps_beyond_32_bits_survive_compression_and_a_restart() {
+    let (mqctl, broker) = broker_after(&[]).await;
+    let batches = vec![batch(10_000_000_000, "a"), batch(10_000_000_500, "b"), batch(15_000_000_000, "c")];
+    let configs = vec![("compression.type", "zstd")];
+    let kafka = Kafka::start(State { log_start: 9_999_999_999, batches, configs, ..State::default() }).await;
+    mqctl.ok(&kafka.mirror("")).await;
+
+    let mut broker = broker.stop().await.start().await;
+    let mqctl = serve(&mut broker).await;
+    mqctl.ok("produce t d").await;
+    assert_eq!(
+        mqctl.ok("consume t -o start:end -f %o%v,").await,
+        "10000000000a,10000000500b,15000000000c,15000000001d,"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_commit_keeps_its_metadata_until_the_group_moves_in_mq() {
+    let (mqctl, _broker) = broker_after(&[]).await;
+    let kafka = Kafka::start(State { batches: vec![batch(0, "abcd")], ..State::default() }).await;
+    for (offset, expected) in [(1, "noting 1 set"), (1, "noting 1 unchanged"), (2, "noting 2 set")] {
+        kafka.state().groups = vec![("noting", offset)];
+        assert_eq!(groups(&mqctl.json(&kafka.mirror("")).await), [expected]);
+    }
+    let request = v1::FetchOffsetsRequest { group: "noting".to_owned(), ..Default::default() };
+    assert_eq!(client(&mqctl).await.fetch_offsets(request).await.unwrap()[0].metadata, "note");
+
+    commit(&mqctl, "noting", 3, "note").await;
+    assert_eq!(groups(&mqctl.json(&kafka.mirror("")).await), ["noting 3 moved_in_mq"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_config_beyond_the_bounds_of_mq_gets_the_nearest_value() {
+    let (mqctl, _broker) = broker_after(&[]).await;
+    let configs = vec![("segment.bytes", "100"), ("retention.ms", "-5"), ("max.message.bytes", "2147483647")];
+    let kafka = Kafka::start(State { configs, ..State::default() }).await;
+    let changed = &mqctl.json(&kafka.mirror("")).await["topics"][0]["configs_changed"];
+    assert_eq!(changed[0], "segment.bytes=65536 instead of 100");
+
+    let configs = &mqctl.json("topic list").await[0]["configs"];
+    assert_eq!(configs["retention.ms"], "-1");
+    let largest: u64 = configs["max.message.bytes"].as_str().unwrap().parse().unwrap();
+    mqctl.fails(1, &format!("topic alter t --set max.message.bytes={}", largest + 1)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_problem_stops_only_its_topic_and_a_purge_of_processed_records_is_none() {
+    let (source, _source, mirror) = source().await;
+    let (target, _broker) = broker_after(&[]).await;
+    source.ok("topic create app-a-repartition app-b-repartition app-events orders -p 1").await;
+    target.ok(&mirror).await;
+    for (topic, processed) in [("app-a-repartition", 2), ("app-b-repartition", 1), ("app-events", 2)] {
+        source.ok(&format!("produce {topic} a b c")).await;
+        source.ok(&format!("group seek app -t {topic} --to {processed}")).await;
+        source.ok(&format!("topic trim {topic} --to 2 --yes")).await;
+    }
+    source.ok("topic alter orders --partitions 2").await;
+    source.ok("produce orders -p 1 late").await;
+
+    let ran = target.run(&format!("{mirror} -o json")).await;
+    assert_eq!(ran.status.code(), Some(1));
+    assert!(text(&ran.stderr).contains("app-events/0: Kafka has deleted the offsets 0 to 1"));
+    let report = json_of(&ran);
+    let failed = Vec::from_iter(report["problems"].as_array().unwrap().iter().map(|one| &one["topic"]));
+    assert_eq!(failed, ["app-b-repartition", "app-events"]);
+    assert_eq!(report["reason"], "FAILED");
+    assert_eq!(target.ok("consume app-a-repartition -o start:end -f %o%v").await, "2c");
+    assert_eq!(values(&target, "orders").await, "late");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn verification_finds_each_kind_of_difference() {
+    let (mqctl, _broker) = broker_after(&[]).await;
+    let batches = vec![batch(0, "ab"), batch(3, "d")];
+    let kafka = Kafka::start(State { batches, ..State::default() }).await;
+    assert!(mqctl.fails(1, &kafka.mirror("--verify")).await.contains("no such topic"));
+    mqctl.ok(&kafka.mirror("")).await;
+
+    for (first, last, expected) in [
+        ("aX", "d", "offset 1 differ"),
+        ("abc", "d", "only Kafka has a record at offset 2"),
+        ("a", "d", "only mq has a record at offset 1"),
+        ("ab", "def", "lacks the last 2 offsets"),
+    ] {
+        kafka.state().batches = vec![batch(0, first), batch(3, last)];
+        let error = mqctl.fails(1, &kafka.mirror("--verify")).await;
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn verification_of_a_compacted_topic_compares_the_newest_values() {
+    let keyed = |(offset, key): (u64, &str)| {
+        let mut builder = BatchBuilder::new();
+        builder
+            .push(&NewRecord { key: Some(key.as_bytes()), value: Some(b"v"), ..Default::default() })
+            .unwrap();
+        let mut batch = builder.finish(Compression::None);
+        batch.stamp(Offset(offset), Term(1));
+        batch
+    };
+    let (mqctl, _broker) = broker_after(&[]).await;
+    let batches = (0..).zip(["a", "b", "a"]).map(keyed).collect();
+    let kafka =
+        Kafka::start(State { batches, configs: vec![("cleanup.policy", "compact")], ..State::default() })
+            .await;
+    mqctl.ok(&kafka.mirror("")).await;
+
+    kafka.state().batches.remove(0);
+    mqctl.ok(&kafka.mirror("--verify")).await;
+    kafka.state().batches.remove(0);
+    assert!(
+        mqctl
+            .fails(1, &kafka.mirror("--verify"))
+            .await
+            .contains("offset 1 has the newest value of its key only in mq")
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_begins_after_the_copied_history() {
+    let (mqctl, _broker) = broker_after(&["topic create native -p 1"]).await;
+    let (kafka, directory) = (Kafka::start(transactions()).await, scratch());
+    let rollback = kafka
+        .mirror(&format!("--rollback {} --rollback-from kafka://127.0.0.1:1", directory.path().display()));
+    assert!(mqctl.fails(1, &rollback).await.contains("no topic that was mirrored"));
+    mqctl.ok(&kafka.mirror("")).await;
+    mqctl.ok("produce t new").await;
+
+    assert_fields(
+        &mqctl.json(&rollback).await,
+        &json!({"included_topics": ["t"], "other_topics": ["native"]}),
+    );
+    let key = r#"["MirrorSourceConnector",{"cluster":"mq","partition":0,"topic":"t"}]"#;
+    let offsets = std::fs::read_to_string(directory.path().join("offsets.tsv")).unwrap();
+    assert_eq!(offsets, format!("{key}\t{{\"offset\":20}}\n"));
 }

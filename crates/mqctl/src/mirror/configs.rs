@@ -1,0 +1,151 @@
+//! Chooses the configs with which the copy of a topic is created.
+//!
+//! The broker knows which keys and values it takes, whether it is newer or older than this program. So each candidate is
+//! tried in a request that only validates.
+
+use std::collections::BTreeMap;
+
+use mq_client::{
+    Client, ClientError,
+    v1::{self, ErrorReason},
+};
+
+use crate::{json::mirror::Topic as Summary, kafka::Config};
+
+const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
+const CLEANUP_POLICY: &str = "cleanup.policy";
+const DELETE_RETENTION: &str = "delete.retention.ms";
+/// The default of both Kafka and mq.
+const DELETE_RETENTION_MS_DEFAULT: i64 = 86_400_000;
+pub(super) const TIMESTAMP_TYPE: &str = "message.timestamp.type";
+pub(super) const LOG_APPEND_TIME: &str = "LogAppendTime";
+/// The configs that are copied even if their value is the cluster's, and are never left out. With its own defaults, mq
+/// could delete records that Kafka keeps.
+const RETENTION_CONFIGS: [&str; 4] =
+    [CLEANUP_POLICY, DELETE_RETENTION, "min.compaction.lag.ms", "retention.ms"];
+/// The configs that judge the time of a record by the broker's clock. Old records would be refused.
+const TIMESTAMP_BOUNDS: [&str; 3] = [
+    "message.timestamp.after.max.ms",
+    "message.timestamp.before.max.ms",
+    "message.timestamp.difference.max.ms",
+];
+/// Kafka keeps up to a segment more than this says, which a group may have yet to read. mq would delete that at once.
+const RETENTION_BYTES: &str = "retention.bytes";
+/// A value that mq takes for the sizes whose bounds differ from Kafka's. The search for the nearest one begins there.
+const USUAL_SIZE_BYTES: i64 = 1 << 20;
+
+/// The configs for a new topic. Those that are changed or left out are noted in its summary.
+pub(super) async fn choose(
+    client: &Client,
+    configs: &[Config],
+    summary: &mut Summary,
+) -> anyhow::Result<BTreeMap<String, String>> {
+    let mut taken = BTreeMap::new();
+    for config @ Config { key, value, is_own } in configs {
+        let is_retention = RETENTION_CONFIGS.contains(&key.as_str());
+        if spoils_the_copy(config) {
+            summary.configs_left_out.push(format!("{key}={value}"));
+            continue;
+        }
+        if !is_own && !is_retention && key != MAX_MESSAGE_BYTES {
+            continue;
+        }
+
+        let trial = Trial { client, topic: &summary.name, key };
+        if let Some(same) = trial.same(value).await? {
+            taken.insert(key.clone(), same);
+        } else if let Some(nearest) = trial.nearest(value).await? {
+            summary.configs_changed.push(format!("{key}={nearest} instead of {value}"));
+            taken.insert(key.clone(), nearest);
+        } else if is_retention {
+            // Left in, so that the creation fails with the broker's reason.
+            taken.insert(key.clone(), value.clone());
+        } else {
+            summary.configs_left_out.push(format!("{key}={value}"));
+        }
+    }
+    Ok(taken)
+}
+
+/// Tries values for one key.
+struct Trial<'a> {
+    client: &'a Client,
+    topic: &'a str,
+    key: &'a str,
+}
+
+impl Trial<'_> {
+    /// A spelling of the value that the broker takes. Older brokers know only one.
+    async fn same(&self, value: &str) -> Result<Option<String>, ClientError> {
+        for spelling in [value.to_owned(), value.replace(' ', "").replace("uncompressed", "none")] {
+            if self.accepts(&spelling).await? {
+                return Ok(Some(spelling));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The nearest value with which mq deletes nothing that Kafka keeps.
+    async fn nearest(&self, value: &str) -> Result<Option<String>, ClientError> {
+        let nearest = match (self.key, value.trim().parse::<i64>()) {
+            (MAX_MESSAGE_BYTES | "segment.bytes", Ok(refused)) => {
+                self.nearest_size(refused).await?.to_string()
+            }
+            ("retention.ms", Ok(..0)) => "-1".to_owned(),
+            (CLEANUP_POLICY, _) => {
+                let policies =
+                    Vec::from_iter(["compact", "delete"].into_iter().filter(|it| value.contains(it)));
+                if policies.is_empty() { "none".to_owned() } else { policies.join(",") }
+            }
+            _ => return Ok(None),
+        };
+        Ok(self.accepts(&nearest).await?.then_some(nearest))
+    }
+
+    async fn nearest_size(&self, mut refused: i64) -> Result<i64, ClientError> {
+        let mut accepted = USUAL_SIZE_BYTES;
+        while accepted.abs_diff(refused) > 1 {
+            let middle = accepted.midpoint(refused);
+            match self.accepts(&middle.to_string()).await? {
+                true => accepted = middle,
+                false => refused = middle,
+            }
+        }
+        Ok(accepted)
+    }
+
+    async fn accepts(&self, value: &str) -> Result<bool, ClientError> {
+        let request = v1::CreateTopicRequest {
+            topic: self.topic.to_owned(),
+            partition_count: 1,
+            replication_factor: 0,
+            configs: BTreeMap::from([(self.key.to_owned(), value.to_owned())]),
+            validate_only: true,
+        };
+        match self.client.create_topic(request).await {
+            Err(error) if error.reason() == ErrorReason::InvalidRequest => Ok(false),
+            validated => validated.map(|_| true),
+        }
+    }
+}
+
+/// For how long Kafka keeps tombstones, if it compacts the topic. Where it does not say, the copy's configs count.
+pub(super) fn tombstone_retention_ms(configs: &[Config], copy: &v1::Topic) -> Option<i64> {
+    let value = |key: &str| {
+        let in_kafka = configs.iter().find(|config| config.key == key).map(|config| &config.value);
+        in_kafka.or_else(|| copy.configs.get(key))
+    };
+    let retention_ms = value(DELETE_RETENTION).and_then(|value| value.trim().parse().ok());
+    value(CLEANUP_POLICY)?.contains("compact").then_some(retention_ms.unwrap_or(DELETE_RETENTION_MS_DEFAULT))
+}
+
+/// Whether a config would change, refuse or delete records while they are copied, or could not be undone.
+fn spoils_the_copy(Config { key, value, is_own }: &Config) -> bool {
+    match key.as_str() {
+        TIMESTAMP_TYPE => value.trim() == LOG_APPEND_TIME,
+        RETENTION_BYTES => value.trim() != "-1",
+        // Tiering cannot be switched off again, so it is left to the operator.
+        "remote.storage.enable" => value.trim().eq_ignore_ascii_case("true"),
+        key => *is_own && TIMESTAMP_BOUNDS.contains(&key),
+    }
+}
