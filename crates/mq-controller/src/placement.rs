@@ -9,6 +9,7 @@ mod bytes;
 mod counts;
 mod goals;
 pub(crate) mod layout;
+mod leaders;
 mod loads;
 pub(crate) mod racks;
 mod spread;

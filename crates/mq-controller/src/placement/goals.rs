@@ -5,6 +5,7 @@
 
 use super::bytes::{Sizes, even_out_bytes};
 use super::counts::{Movable, even_out_topics, even_out_totals};
+use super::leaders::exchange_for_leaders;
 use super::spread::{Role, Shift, Spread};
 use std::collections::BTreeMap;
 
@@ -42,6 +43,7 @@ pub(super) fn balance(spread: &mut Spread, extent: Extent, sizes: Option<Sizes<'
         even_out_topics(spread, Role::Leader, Movable::Changed);
     }
     even_out_topics(spread, Role::Leader, movable(Extent::Leaders));
+    exchange_for_leaders(spread, &|partition| extent >= Extent::Topics || partition.assigned.is_empty());
     even_out_totals(spread, Role::Leader, movable(Extent::Cluster));
 }
 
