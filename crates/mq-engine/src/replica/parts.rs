@@ -227,6 +227,7 @@ impl Replica {
     /// its state, and after entries were applied.
     pub(super) fn refill_state(&mut self, turn: &mut Turn) {
         self.refill.check_state(&self.core);
+        self.refill.check_level(&self.core, &turn.image);
         if !self.refill.is_searching() {
             return;
         }

@@ -50,7 +50,9 @@ const WRITTEN_OFF_WAIT_MS: u64 = 10_000;
 pub(super) enum Refill {
     NotNeeded,
     Searching(Box<Search>),
-    /// No member has a complete state, or the cluster's level does not allow asking.
+    /// The cluster's level does not allow asking.
+    AwaitingLevel,
+    /// No member has a complete state.
     GivenUp,
 }
 
@@ -181,8 +183,12 @@ impl Refill {
             && search.rebuild.is_none()
             && others.iter().all(|id| search.refused.contains(id));
         let level = known_level(core.quorum, turn);
-        if others.is_empty() || have_all_refused || level.is_some_and(|level| level < REFILL.level) {
+        if others.is_empty() || have_all_refused {
             *self = Refill::GivenUp;
+            return SearchStep::GivenUp;
+        }
+        if level.is_some_and(|level| level < REFILL.level) {
+            *self = Refill::AwaitingLevel;
             return SearchStep::GivenUp;
         }
         if level.is_none() {
@@ -225,7 +231,9 @@ impl Refill {
             (Refill::Searching(search), true) if search.is_withheld => {
                 Completeness::Withheld { awaited: search.awaited.map(ReplicaId::broker) }
             }
-            (Refill::Searching(_) | Refill::GivenUp, true) => Completeness::Incomplete,
+            (Refill::Searching(_) | Refill::AwaitingLevel | Refill::GivenUp, true) => {
+                Completeness::Incomplete
+            }
         }
     }
 
@@ -241,6 +249,17 @@ impl Refill {
     /// Begins the search if the state of a partition has turned out to be incomplete.
     pub(super) fn check_state(&mut self, core: &Core) {
         self.search_if_incomplete(core, || None);
+    }
+
+    /// Resumes a partition's search once the level allows it. The state has been in use, so it is not withheld again.
+    pub(super) fn check_level(&mut self, core: &Core, image: &Image) {
+        if matches!(self, Refill::AwaitingLevel) && core.quorum.is_partition() && image.has(REFILL) {
+            *self = Refill::NotNeeded;
+            self.check_state(core);
+            if let Refill::Searching(search) = self {
+                search.is_withheld = false;
+            }
+        }
     }
 
     fn search_if_incomplete(&mut self, core: &Core, rebuild: impl FnOnce() -> Option<Rebuild>) {
