@@ -172,8 +172,7 @@ impl<F: DiskFile> Segment<F> {
                     let get = |at| sparse_index::read_point(&file, at, &self.seed);
                     sparse_index::last_matching(*count, get, holds)?
                 }
-                Err(error) if error.kind() == io::ErrorKind::NotFound => SearchResult::BadIndex,
-                Err(error) => return Err(error),
+                Err(_) => SearchResult::BadIndex,
             },
             Points::Sealed(points) => {
                 let points = match points.get() {
@@ -221,23 +220,19 @@ impl<F: DiskFile> Segment<F> {
             .with_unwritten(self.unwritten.clone())
     }
 
-    /// The index points of a sealed segment: mapped from the index file if every point is valid, otherwise rebuilt.
+    /// The index points of a sealed segment: mapped from the index file if that is readable and valid, otherwise rebuilt.
     fn find_points<D: Disk<File = F>>(
         &self,
         disk: &D,
         dir: &Path,
         file: &F,
     ) -> io::Result<SealedPoints<F::Map>> {
-        match disk.open(&self.index_path(dir)) {
-            Ok(index) => {
-                let points = SealedPoints::Mapped(index.map()?);
-                let good = |at| points.get(at, &self.seed).is_some();
-                if points.fits(&self.salt) && (0..points.count()).all(good) {
-                    return Ok(points);
-                }
+        if let Ok(index) = disk.open(&self.index_path(dir)).and_then(|index| index.map()) {
+            let points = SealedPoints::Mapped(index);
+            let good = |at| points.get(at, &self.seed).is_some();
+            if points.fits(&self.salt) && (0..points.count()).all(good) {
+                return Ok(points);
             }
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => return Err(error),
         }
         let walker = self.walker(file.clone(), self.frames_at, Some(self.before_first));
         let points = rebuild(walker, &self.seed, self.end.position)?;
