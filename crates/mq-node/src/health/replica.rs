@@ -91,8 +91,11 @@ fn lost_message(
         ),
         _ => format!("broker {broker}'s copy has lost data that it had reported as durable ({reason:?})"),
     };
+    // A broker that has lost the metadata does not know the controller's replicas, but every broker has one.
+    let has_others = assignment.replicas.len() > 1
+        || (quorum == QuorumId::CONTROLLER && !node.peers.statuses().is_empty());
     // A lost replica serves only if no other one has a vote.
-    if assignment.replicas.len() > 1 && !view.serving {
+    if has_others && !view.serving {
         let message = format!("{what}: it is replaced automatically once the other replicas have a leader");
         return (Severity::Warning, message);
     }
