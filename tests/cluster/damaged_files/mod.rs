@@ -172,8 +172,8 @@ impl Scene {
         }
 
         let has_good_copies = damaged_count < self.cluster.count();
-        let mut operator = Operator::new(&mut self.cluster);
-        operator.bring_up(&damaged);
+        let mut operator = Operator::new(&mut self.cluster, damaged);
+        operator.bring_up();
         let keys = operator.read_keys();
         let lost = Vec::from_iter(self.records.iter().filter(|(_, key)| !keys.contains(key)));
         let has_offset = operator.committed_offset() == Some(COMMITTED_OFFSET);

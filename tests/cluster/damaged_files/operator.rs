@@ -9,13 +9,16 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// More steps than this mean that the advice leads in a circle.
-const STEPS_MAX_COUNT: usize = 40;
+/// More steps than this mean that the advice leads in a circle. Three unreadable journals take the most: six to start the
+/// brokers, six to repair them, and for each of twelve logs one recovery and two quarantined copies.
+const STEPS_MAX_COUNT: usize = 48;
 
 pub(super) struct Operator<'a> {
     cluster: &'a mut Cluster,
     /// Where files are moved away to.
     attic: tempfile::TempDir,
+    /// The files that an error may name.
+    damaged: Vec<PathBuf>,
     /// The advice that was followed.
     pub(super) steps: Vec<String>,
     /// The output of `mqctl log dump --records`, which has yet to be produced.
@@ -32,18 +35,18 @@ fn number_after(text: &str, words: &str) -> Option<usize> {
 }
 
 impl<'a> Operator<'a> {
-    pub(super) fn new(cluster: &'a mut Cluster) -> Operator<'a> {
+    pub(super) fn new(cluster: &'a mut Cluster, damaged: Vec<PathBuf>) -> Operator<'a> {
         let attic = tempfile::tempdir_in(cluster.scratch_path(".")).expect("it is writable");
-        Operator { cluster, attic, steps: Vec::new(), rescued: String::new() }
+        Operator { cluster, attic, damaged, steps: Vec::new(), rescued: String::new() }
     }
 
-    /// Starts the brokers, and works until every partition takes records. `damaged` are the files that a refusal may name.
-    pub(super) fn bring_up(&mut self, damaged: &[PathBuf]) {
+    /// Starts the brokers, and works until every partition takes records.
+    pub(super) fn bring_up(&mut self) {
         loop {
             let steps_count = self.steps.len();
             assert!(steps_count <= STEPS_MAX_COUNT, "the advice does not end: {:#?}", self.steps);
             wait_for(|| {
-                self.attend_to_brokers(damaged);
+                self.attend_to_brokers();
                 let attended = self.attend_to_health();
                 if self.steps.len() > steps_count { Ok(()) } else { attended }
             });
@@ -61,13 +64,13 @@ impl<'a> Operator<'a> {
         stdout(&ask(self.cluster, &format!("produce t -f json --file {}", file.display())));
     }
 
-    fn attend_to_brokers(&mut self, damaged: &[PathBuf]) {
+    fn attend_to_brokers(&mut self) {
         for broker in 0..self.cluster.count() {
             if self.cluster.has_ended(broker) {
                 let log = self.cluster.log(broker);
                 let refusal = log.lines().rfind(|line| line.starts_with("mqd: "));
                 assert!(!log.contains("panicked"), "{log}");
-                self.follow_refusal(broker, refusal.expect("it says why"), damaged);
+                self.follow_refusal(broker, refusal.expect("it says why"));
             }
             if !self.cluster.is_started(broker) {
                 self.cluster.start(broker);
@@ -75,19 +78,13 @@ impl<'a> Operator<'a> {
         }
     }
 
-    fn follow_refusal(&mut self, broker: usize, refusal: &str, damaged: &[PathBuf]) {
+    fn follow_refusal(&mut self, broker: usize, refusal: &str) {
         self.steps.push(refusal.to_owned());
         let dir = self.cluster.data_dir(broker).to_owned();
         let is_alone = self.cluster.count() == 1;
 
         if refusal.contains("(os error") || (is_alone && refusal.contains("move only this file away")) {
-            let is_named = |file: &&PathBuf| {
-                let name = file.strip_prefix(&dir).ok().and_then(Path::to_str);
-                file.exists() && name.is_some_and(|name| refusal.contains(name))
-            };
-            self.move_away(
-                damaged.iter().find(is_named).unwrap_or_else(|| panic!("no file is named: {refusal}")),
-            );
+            self.move_named_file(&dir, refusal);
         } else if refusal.contains("start the other brokers first") {
             wait_for(|| {
                 require(ask(self.cluster, "healthcheck").status.success(), "the others are not ready")
@@ -97,6 +94,15 @@ impl<'a> Operator<'a> {
         } else {
             self.replace_directory(&dir, refusal);
         }
+    }
+
+    fn move_named_file(&mut self, dir: &Path, error: &str) {
+        let is_named = |file: &&PathBuf| {
+            let name = file.strip_prefix(dir).ok().and_then(Path::to_str);
+            file.exists() && name.is_some_and(|name| error.contains(name))
+        };
+        let file = self.damaged.iter().find(is_named).cloned();
+        self.move_away(&file.unwrap_or_else(|| panic!("no file is named: {error}")));
     }
 
     fn replace_directory(&mut self, dir: &Path, advice: &str) {
@@ -157,6 +163,10 @@ impl<'a> Operator<'a> {
         let dir = self.cluster.data_dir(broker).to_owned();
         let plan = said(&mqctl(&format!("log repair {} --dry-run", dir.display())));
         self.steps.push(plan.clone());
+        if plan.contains("(os error") {
+            self.move_named_file(&dir, &plan);
+            return self.repair(broker);
+        }
         if let Some(hopeless) = plan.lines().find(|line| line.contains("Keep the data directory")) {
             return self.replace_directory(&dir, hopeless);
         }
@@ -190,7 +200,7 @@ impl<'a> Operator<'a> {
         Ok(report["findings"].as_array().ok_or_else(|| said(&ran))?.iter().map(Finding::of).collect())
     }
 
-    /// The keys of all records. Continues after each corrupt one, as its error advises.
+    /// The keys of all records. Continues after each corrupt range, as its error advises.
     pub(super) fn read_keys(&mut self) -> BTreeSet<String> {
         let mut keys = BTreeSet::new();
         for partition in 0..PARTITIONS_COUNT {
@@ -199,7 +209,8 @@ impl<'a> Operator<'a> {
                 let ran = ask(self.cluster, &format!("consume t -p {partition} -o {from}:end -f %k\\n"));
                 keys.extend(String::from_utf8_lossy(&ran.stdout).lines().map(str::to_owned));
                 if let Some(offset) = number_after(&said(&ran), "corrupt at offset ") {
-                    from = (offset + 1).to_string();
+                    let last = number_after(&said(&ran), &format!("offsets {offset} to ")).unwrap_or(offset);
+                    from = (last + 1).to_string();
                     self.steps.push(said(&ran));
                 }
                 require(ran.status.success(), said(&ran))
