@@ -9,7 +9,7 @@ use std::{
     path::Path,
 };
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use mq_client::{Client, v1};
 use serde_json::json;
 
@@ -44,6 +44,20 @@ pub(crate) async fn write_rollback(
         ensure!(
             cutover.contains_key(name),
             "Kafka has the topic {name:?}, but the group {GROUP} does not say how much of it was mirrored, so its history could be repeated"
+        );
+    }
+
+    // These would silently stay behind, or arrive under another name.
+    let is_special = |name: &&String| {
+        name.starts_with("__")
+            || name.starts_with('.')
+            || (name.starts_with("mm2") && name.ends_with(".internal"))
+            || name.ends_with(".checkpoints.internal")
+            || name.ends_with("heartbeats")
+    };
+    if let Some(name) = topics.iter().find(is_special) {
+        bail!(
+            "MirrorMaker 2 treats the topic {name:?} as an internal one; name the other topics, and copy this one by other means"
         );
     }
 
