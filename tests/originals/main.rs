@@ -22,6 +22,10 @@ const SHARE_SETTINGS: &str = "share.coordinator.state.topic.num.partitions=2\n\
                               share.coordinator.state.topic.replication.factor=1\n\
                               share.coordinator.state.topic.min.isr=1\n\
                               group.share.min.record.lock.duration.ms=1000\n";
+/// Lets a single Kafka broker serve transactions.
+const TRANSACTION_SETTINGS: &str = "transaction.state.log.num.partitions=2\n\
+                                    transaction.state.log.replication.factor=1\n\
+                                    transaction.state.log.min.isr=1\n";
 
 struct Check {
     /// The word that selects this check with the others of its kind.
@@ -33,7 +37,7 @@ struct Check {
     run: fn(&Cluster) -> bool,
 }
 
-const CHECKS: [Check; 18] = [
+const CHECKS: [Check; 19] = [
     Check {
         kind: "replay",
         name: "amqp",
@@ -141,6 +145,12 @@ const CHECKS: [Check; 18] = [
                 &[&start_kafka().address.to_string(), &mq.endpoints(Port::Kafka)[0]],
             )
         },
+    },
+    Check {
+        kind: "frameworks",
+        name: "migration",
+        probes: &[PYTHON, JAVA],
+        run: |_| tools::migration(&kafka::start(|| tools::java("kafka"), scratch(), 1, TRANSACTION_SETTINGS)),
     },
 ];
 

@@ -1,5 +1,6 @@
 //! Installs the programs of other languages under `target/tmp/originals`, and runs them.
 
+use mq_tests::originals::Server;
 use mq_tests::toolchain::{run_to_success, shell};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -74,6 +75,13 @@ pub(crate) fn comparison(script: &str, arguments: &[&str]) -> bool {
 pub(crate) fn celery(address: &str) -> bool {
     let python = python("celery", "frameworks/requirements.txt", &[]);
     succeeds(Command::new(python).arg(source("frameworks/celery_tasks.py")).arg(address))
+}
+
+pub(crate) fn migration(kafka: &Server) -> bool {
+    let mut script = Command::new(python("migration", "frameworks/migration/requirements.txt", &[]));
+    script.arg(source("frameworks/migration/migration.py"));
+    script.arg(mq_tests::process::program("mqd").with_file_name(""));
+    succeeds(script.arg(installed("kafka")).arg(kafka.address.to_string()))
 }
 
 pub(crate) fn java_program(name: &str, file: &str, arguments: &[&str]) -> bool {

@@ -1,4 +1,4 @@
-<!-- Kafka's broker, which is the original of the differential test, with Kafka Streams and MirrorMaker 2. -->
+<!-- Kafka's broker, which is the original of the differential test, with its tools, Kafka Streams and MirrorMaker 2. -->
 <project>
   <modelVersion>4.0.0</modelVersion>
   <groupId>checks</groupId>
@@ -13,6 +13,7 @@
     <dependency><groupId>org.apache.kafka</groupId><artifactId>kafka_2.13</artifactId><version>${kafka}</version></dependency>
     <dependency><groupId>org.apache.kafka</groupId><artifactId>kafka-streams</artifactId><version>${kafka}</version></dependency>
     <dependency><groupId>org.apache.kafka</groupId><artifactId>connect-mirror</artifactId><version>${kafka}</version></dependency>
+    <dependency><groupId>org.apache.kafka</groupId><artifactId>kafka-tools</artifactId><version>${kafka}</version></dependency>
     <dependency><groupId>org.slf4j</groupId><artifactId>slf4j-simple</artifactId><version>1.7.36</version></dependency>
   </dependencies>
 </project>
