@@ -126,7 +126,8 @@ impl Runs {
         let command = command.unwrap_or_else(|| panic!("mqctl {line} has no --output")).clone();
         assert!(!values.is_empty(), "mqctl {line} prints no JSON");
         for value in values {
-            if value.get("reason").is_some() && value.get("error").is_some() {
+            // A mirror that fails still prints its whole report.
+            if value.get("reason").is_some() && value.get("error").is_some() && command != "mirror" {
                 self.add_value("(an error) $", value);
                 continue;
             }

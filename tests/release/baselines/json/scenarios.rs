@@ -230,9 +230,16 @@ fn cluster(runs: &mut Runs, dir: &Path, kafka: &str) {
     runs.target = format!("--brokers {}", cluster.hosts[0].grpc);
     runs.ok(&[
         &format!("mirror --from kafka://{kafka} t"),
+        &format!("mirror --from kafka://{kafka} t --verify"),
+        &format!(
+            "mirror --from kafka://{kafka} --rollback {} --rollback-from kafka://127.0.0.1:1",
+            dir.join("rollback").display()
+        ),
         "topic create one -p 3 -r 1",
         "cluster raise-level --dry-run",
     ]);
+    runs.ok(&["produce t -p 0 foreign"]);
+    runs.exits(1, &format!("mirror --from kafka://{kafka} t"));
     runs.until("partition list one", &["/0/leader_id", "/0/high_watermark", "/0/replicas/0/lag_entries"]);
     runs.until("partition transfer t/0 --dry-run", &["/leader_id"]);
     for partition in 0..3 {
