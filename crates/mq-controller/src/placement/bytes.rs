@@ -110,9 +110,8 @@ impl ByteBalancer<'_> {
                 break;
             }
 
-            let totals = self.spread.totals(Role::Replica);
             let is_surplus = self.spread.keeps_topic_even(Role::Replica, shift);
-            if is_surplus && totals[full] > totals[empty] && self.is_worthwhile(shift, 0) {
+            if is_surplus && self.is_worthwhile(shift, 0) && self.keeps_totals_even(shift) {
                 self.apply(shift);
             } else if let Some(back) = returns.smallest(self.spread, shift)
                 && self.is_worthwhile(shift, self.sizes_bytes[back.partition])
@@ -122,6 +121,16 @@ impl ByteBalancer<'_> {
             }
         }
         self.gap_bytes(full, empty) < first_gap_bytes
+    }
+
+    /// Racks of different sizes have different totals, so each broker is also compared with the others in its rack.
+    fn keeps_totals_even(&self, Shift { from, to, .. }: Shift) -> bool {
+        let Spread { healthy, racks, .. } = &*self.spread;
+        let totals = self.spread.totals(Role::Replica);
+        let neighbours = |broker: usize| healthy.iter().filter(move |other| racks[**other] == racks[broker]);
+        totals[from] > totals[to]
+            && neighbours(from).all(|other| totals[*other] <= totals[from])
+            && neighbours(to).all(|other| totals[*other] >= totals[to])
     }
 
     /// Replicas of similar size are not worth copying, and a difference close to the gap would only reverse the gap. A
