@@ -59,36 +59,47 @@ fn save_copies(spread: &mut Spread, topic: usize) {
     }
 
     for partition in partitions {
-        while let Some((kept, passed_on)) = find_saving(spread, partition, &taken) {
-            spread.apply(Role::Replica, kept);
-            spread.apply(Role::Replica, passed_on);
-            for shift in [kept, passed_on] {
+        while let Some(shifts) = find_saving(spread, partition, &taken) {
+            for shift in shifts {
+                spread.apply(Role::Replica, shift);
                 taken.entry(shift.from).or_default().retain(|other| *other != shift.partition);
-            }
-            if !spread.partitions[passed_on.partition].assigned.contains(&passed_on.to) {
-                taken.entry(passed_on.to).or_default().push(passed_on.partition);
+                if !spread.partitions[shift.partition].assigned.contains(&shift.to) {
+                    taken.entry(shift.to).or_default().push(shift.partition);
+                }
             }
         }
     }
 }
 
 /// `taken` lists the partitions of the topic that are copied to each broker.
-fn find_saving(
-    spread: &Spread,
-    partition: usize,
-    taken: &BTreeMap<usize, Vec<usize>>,
-) -> Option<(Shift, Shift)> {
+fn find_saving(spread: &Spread, partition: usize, taken: &BTreeMap<usize, Vec<usize>>) -> Option<Vec<Shift>> {
+    let is_allowed = |shift: &Shift| spread.allows(*shift, &[]);
     for old in spread.partitions[partition].dropped() {
-        let Some(others) = taken.get(&old) else { continue };
-        for new in spread.partitions[partition].added() {
-            let kept = Shift { partition, from: new, to: old };
-            let mut shifts = others.iter().map(|&partition| Shift { partition, from: old, to: new });
-            if spread.allows(kept, &[])
-                && let Some(passed_on) = shifts.find(|shift| spread.allows(*shift, &[]))
-            {
-                return Some((kept, passed_on));
+        let Some(others @ [first, ..]) = taken.get(&old).map(Vec::as_slice) else { continue };
+        let undoings =
+            spread.partitions[partition].added().map(|new| Shift { partition, from: new, to: old });
+        for kept in undoings.filter(is_allowed) {
+            let mut shifts = others.iter().map(|&partition| Shift { partition, from: old, to: kept.from });
+            if let Some(passed_on) = shifts.find(is_allowed) {
+                return Some(vec![kept, passed_on]);
+            }
+            if let Some([returned, direct]) = find_shortcut(spread, kept, *first) {
+                return Some(vec![kept, returned, direct]);
             }
         }
     }
     None
+}
+
+/// If the `second` partition cannot be passed on, it stays with its former broker, which gives a third one instead.
+fn find_shortcut(spread: &Spread, kept: Shift, second: usize) -> Option<[Shift; 2]> {
+    let is_allowed = |shift: &Shift| spread.allows(*shift, &[]);
+    let formers = spread.partitions[second].dropped().filter(|broker| spread.healthy.contains(broker));
+    let returned = formers.map(|to| Shift { partition: second, from: kept.to, to }).find(is_allowed)?;
+
+    let of_topic = spread.topics[spread.partitions[second].topic].partitions.clone();
+    let thirds = of_topic.filter(|third| spread.partitions[*third].brokers.contains(&returned.to));
+    let direct =
+        thirds.map(|partition| Shift { partition, from: returned.to, to: kept.from }).find(is_allowed)?;
+    Some([returned, direct])
 }

@@ -198,6 +198,7 @@ fn sample_of_random_changes_keeps_every_topic_even() {
     (0..7).for_each(|seed| check(seed, 10, 16));
     check(8, 100, 4);
     check(243, 30, 30); // even leaders need an exchange of replicas
+    check(892, 12, 30); // saving a copy needs a third partition
 }
 
 #[test]
