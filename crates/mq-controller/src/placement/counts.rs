@@ -7,6 +7,10 @@
 use super::spread::{Role, Shift, Spread};
 use std::collections::VecDeque;
 
+/// How many offers are rejected before the totals are left to the next rebalance. Planning blocks the controller's shard,
+/// and the last gaps between racks of different sizes need a long search for each shift.
+const REJECTED_COUNT_MAX: usize = 10_000_000;
+
 /// What may be shifted.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Movable {
@@ -39,6 +43,7 @@ struct Balancer<'a> {
     /// The partitions in which each broker may give up its role. Those that a search rejects go to the back, because
     /// rejecting them again for every shift would take quadratic time.
     offers: Vec<VecDeque<usize>>,
+    rejected_count: usize,
 }
 
 enum Search {
@@ -71,7 +76,7 @@ impl<'a> Balancer<'a> {
                 }
             }
         }
-        Balancer { spread, role, topic, counts, offers }
+        Balancer { spread, role, topic, counts, offers, rejected_count: 0 }
     }
 
     /// Each path lowers the sum of the squares of the counts, so the passes end.
@@ -102,6 +107,9 @@ impl<'a> Balancer<'a> {
             match self.search(source, region, fewest) {
                 Search::Found(path) => {
                     path.into_iter().for_each(|shift| self.apply(shift));
+                    if self.topic.is_none() && self.rejected_count > REJECTED_COUNT_MAX {
+                        return false;
+                    }
                     has_shifted = true;
                 }
                 Search::Exhausted(reached) => {
@@ -153,7 +161,7 @@ impl<'a> Balancer<'a> {
 
     /// A shift that continues `path` from its end to one of the `wanted` brokers, which are in ascending order.
     fn next_shift(&mut self, from: usize, path: &[Shift], wanted: &[usize]) -> Option<Shift> {
-        if wanted.is_empty() || !self.may_enter_racks(from, path, wanted) {
+        if wanted.is_empty() || (self.role == Role::Replica && !self.may_enter_racks(from, path, wanted)) {
             return None;
         }
         for _ in 0..self.offers[from].len() {
@@ -161,25 +169,22 @@ impl<'a> Balancer<'a> {
                 return Some(shift);
             }
             self.offers[from].rotate_left(1);
+            self.rejected_count += 1;
         }
         None
     }
 
     /// Asks once for each rack instead of for each broker. With as many racks as replicas, most searches end here.
     fn may_enter_racks(&self, from: usize, path: &[Shift], wanted: &[usize]) -> bool {
-        let mut closed_racks = Vec::new();
+        let mut one_per_rack: Vec<usize> = Vec::new();
         for &to in wanted {
-            let rack = self.spread.racks[to];
-            if !closed_racks.contains(&rack) {
-                let may_enter =
-                    |&partition: &usize| self.spread.racks_allow(Shift { partition, from, to }, path);
-                if self.role == Role::Leader || self.offers[from].iter().any(may_enter) {
-                    return true;
-                }
-                closed_racks.push(rack);
+            if one_per_rack.iter().all(|other| self.spread.racks[*other] != self.spread.racks[to]) {
+                one_per_rack.push(to);
             }
         }
-        false
+        self.offers[from].iter().any(|&partition| {
+            one_per_rack.iter().any(|&to| self.spread.racks_allow(Shift { partition, from, to }, path))
+        })
     }
 
     /// The shift in this partition to the wanted broker with the lowest total.

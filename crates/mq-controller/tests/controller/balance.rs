@@ -155,7 +155,7 @@ fn a_hundred_thousand_partitions_are_spread_over_a_hundred_brokers() {
             bytes[99] / GIB,
             cluster.planning_time
         );
-        assert!(copy_count < 153_000, "half of the replicas have to move");
+        assert!((149_000..153_000).contains(&copy_count), "half of the replicas have to move");
         cluster
             .placements()
             .iter()
