@@ -140,6 +140,7 @@ impl Engine {
                 .get(QueueConfig::FILTER)
                 .and_then(|text| text.parse().ok())
                 .map(std::sync::Arc::new),
+            raised_ttl_ms: info.raised_ttl_ms,
             filter_hash: info.filter_hash(),
             commits_when_due: Companion::named(&topic.name) == Some(Companion::Scheduled),
             delivers_check_backs: Companion::named(&topic.name) == Some(Companion::Halves),

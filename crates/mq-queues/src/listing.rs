@@ -14,6 +14,8 @@ pub struct QueueOfTopic {
     pub name: String,
     /// The queue's configs.
     pub config: QueueConfig,
+    /// See [`mq_model::image::QueueInfo::raised_ttl_ms`].
+    pub raised_ttl_ms: Option<i64>,
     /// `None`: it takes all records.
     pub filter: Option<Arc<mq_queue_filter::Condition>>,
     /// See [`mq_model::image::QueueInfo::filter_hash`].

@@ -4,6 +4,7 @@
 //! The leader logs each change, whose place in the log divides the records, so no clock is involved, and every record's
 //! time to live is committed before the record is.
 
+use crate::QueueOfTopic;
 use mq_model::queues::{TtlChange, TtlPeriod};
 use mq_types::{Index, Offset};
 
@@ -61,6 +62,15 @@ pub(crate) struct TtlRecorder {
 impl TtlRecorder {
     pub(crate) fn new(initial_ttl_ms: Option<i64>) -> TtlRecorder {
         TtlRecorder { initial_ttl_ms, proposed: None }
+    }
+
+    /// Corruption can also have emptied the history, long after the level was raised, so the longer time counts.
+    pub(crate) fn of(listed: &QueueOfTopic) -> TtlRecorder {
+        TtlRecorder::new(match listed.raised_ttl_ms {
+            None => listed.config.ttl_ms,
+            Some(..0) => None,
+            raised_ttl_ms => longer_ttl_ms(raised_ttl_ms, listed.config.ttl_ms),
+        })
     }
 
     /// The queue's time to live for this record.

@@ -5,9 +5,11 @@
 //! When that is done too, the image forgets the broker, and bans its data directory.
 
 use super::allocation::{allocate_replica, check_registered};
+use super::queues::note_raised_ttls;
 use crate::Rejection;
 use mq_model::controller::Reply;
 use mq_model::image::{BrokerConfigs, BrokerInfo, Drain, Image, ReplicaInfo, ReportedHealth};
+use mq_model::queues::TTL_HISTORY;
 use mq_types::{BrokerId, DirectoryId, Level, ReplicaId};
 use std::sync::Arc;
 
@@ -188,6 +190,9 @@ pub(crate) fn raise_level(image: &mut Image, level: Level) -> Result<Reply, Reje
     }
     for (broker, info) in &image.brokers {
         check_level(*broker, info, level)?;
+    }
+    if !image.has(TTL_HISTORY) && level >= TTL_HISTORY.level {
+        note_raised_ttls(image);
     }
     image.level = level;
     Ok(Reply::Level(level))

@@ -9,7 +9,7 @@ use super::policies::{follow_policies, set_policy};
 use super::topics::{create_topic, live_topic_mut, purge_topic};
 use crate::rejection::Rejection;
 use mq_model::amqp::RABBITMQ_ACCESS;
-use mq_model::config::GroupConfig;
+use mq_model::config::{GroupConfig, QueueConfig};
 use mq_model::controller::{Configure, Declare, QueueAction, QueueChange, Reply};
 use mq_model::image::{Companion, DeclaredQueue, GroupConfigs, Host, Image, QueueInfo, Topic};
 use mq_types::{BrokerId, TopicId};
@@ -88,6 +88,7 @@ fn declare_queue(
         amqp_host: Some(change.host.clone()),
         amqp_name: change.name.clone(),
         acting_user: declare.acting_user.as_ref().and_then(|user| user_to_store(user, &image.access)),
+        raised_ttl_ms: None,
         charged_to: String::new(),
     };
     if !live_topic_mut(image, queue.topic())?.queues.contains_key(DeclaredQueue::GROUP) {
@@ -119,6 +120,18 @@ fn configure_queue(image: &mut Image, group: &str, id: u64, configure: &Configur
         }
     });
     Ok(())
+}
+
+/// A partition that sleeps or has no leader may not begin its history of `ttl.ms` before that config changes.
+pub(super) fn note_raised_ttls(image: &mut Image) {
+    image.topics.change_each(
+        |topic| !topic.queues.is_empty(),
+        |topic| {
+            for queue in topic.queues.values_mut() {
+                queue.raised_ttl_ms = Some(QueueConfig::of(&queue.configs).ttl_ms.unwrap_or(-1));
+            }
+        },
+    );
 }
 
 fn delete_queue(image: &mut Image, group: &str, id: u64) -> Result<(), Rejection> {

@@ -125,7 +125,7 @@ impl Queue {
             filter: Filter::of(listed, is_inherited, now_ms),
             commits_when_due: listed.commits_when_due,
             delivers_check_backs: listed.delivers_check_backs,
-            ttl: TtlRecorder::new(listed.config.ttl_ms),
+            ttl: TtlRecorder::of(listed),
             lookahead: Lookahead::default(),
             taken: TakenRecords::default(),
             keeper: LockKeeper::default(),

@@ -1,6 +1,6 @@
 //! A record keeps the time to live that its queue had when the record was appended.
 
-use super::{PLAIN, Queue};
+use super::{PLAIN, QUORUM, Queue};
 use crate::shell::Broker;
 use mq_model::controller::{ArchiveAction, Request, RestoredPartition};
 use mq_model::image::Restore;
@@ -41,6 +41,19 @@ fn a_ttl_is_retroactive_only_below_level_14() {
         queue.broker.pass(500);
         assert_eq!(queue.pull_all(), expected);
     }
+}
+
+#[test]
+fn a_ttl_that_is_set_before_a_partition_has_begun_its_history_spares_the_backlog() {
+    let mut queue = Queue::at_level(Level::THIRTEENTH, &[]);
+    queue.send(&[PLAIN]);
+    let before = queue.broker.stored(QUORUM).clone();
+    queue.broker.control(Request::RaiseLevel { level: None, validate_only: false }).unwrap();
+    queue.configure(&[("ttl.ms", "100")]);
+
+    // The partition's log is now as if it had had no leader during both changes.
+    queue.broker.shards[0].disk.replicas.insert(QUORUM, before);
+    assert_eq!(queue.restarted().pull_all(), [0]);
 }
 
 #[test]
