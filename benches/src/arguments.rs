@@ -7,7 +7,7 @@ use std::path::PathBuf;
 #[derive(Clone, Debug, Parser)]
 #[command(name = "cargo bench -p mq-benches --")]
 pub struct Arguments {
-    /// Run only measurements whose name contains this
+    /// Run only measurements whose name contains this, or one of several texts that are separated by "|"
     pub filter: Option<String>,
     /// Run for seconds only, which shows that the benchmarks work; the figures mean nothing
     #[arg(long)]
@@ -42,7 +42,7 @@ pub struct Arguments {
 impl Arguments {
     /// Whether the filter selects a measurement with this name.
     pub fn wants(&self, name: &str) -> bool {
-        self.filter.as_ref().is_none_or(|filter| name.contains(filter))
+        self.filter.as_ref().is_none_or(|filter| filter.split('|').any(|text| name.contains(text)))
     }
 
     /// The number of rounds, without the one that warms up.
