@@ -40,7 +40,6 @@ pub(crate) const MIRROR: &str = "\
 Examples:
   mqctl mirror --from kafka://kafka1:9092,kafka2:9092 --dry-run
   mqctl mirror --from kafka://kafka1:9092 --follow
-  mqctl mirror --from kafka://kafka1:9092 --verify
   mqctl mirror --from kafka://kafka1:9093 --from-ca ca.crt --from-user mirror orders payments
 
 Each committed record is copied once, with its offset, key, timestamp and headers. After an \
