@@ -1,5 +1,5 @@
 //! An error of the disk is passed on. It is never taken for a full disk or a missing file, and for damage only if it
-//! repeats at the same place (see `healing`).
+//! repeats at the same place (see `healing`). Only a sealed segment's index is rebuilt instead, since it is a cache.
 
 use crate::sized_log::*;
 use mq_log::disk::Fault;
@@ -42,20 +42,25 @@ fn with_snapshot() -> SizedLog {
     log
 }
 
-/// Lets each read of `act` fail in turn. `act` must return that error.
-fn fails_at_every_read(start: impl Fn() -> SizedLog, act: impl Fn(&SizedLog) -> Option<io::Error>) {
+/// Lets each read of `act` fail in turn. `act` must return that error, except for the sealed indexes that it uses.
+fn fails_at_every_read(
+    indexes_count: usize,
+    start: impl Fn() -> SizedLog,
+    act: impl Fn(&SizedLog) -> Option<io::Error>,
+) {
     let trial = start();
     let first = trial.disk.reads();
     assert!(act(&trial).is_none() && trial.disk.reads() > first);
+    let mut survived = Vec::new();
     for read in first..trial.disk.reads() {
         let log = start();
         log.disk.plan_read_error(read);
-        assert_eq!(
-            act(&log).map(|error| error.kind()),
-            Some(io::Error::from_raw_os_error(EIO).kind()),
-            "read {read}"
-        );
+        match act(&log) {
+            Some(error) => assert_eq!(error.kind(), io::Error::from_raw_os_error(EIO).kind(), "read {read}"),
+            None => survived.push(read),
+        }
     }
+    assert_eq!(survived.len(), 2 * indexes_count, "only opening and mapping an index may fail: {survived:?}");
 }
 
 fn source_of(error: ReadError) -> io::Error {
@@ -65,7 +70,7 @@ fn source_of(error: ReadError) -> io::Error {
 
 #[test]
 fn an_error_at_any_read_fails_the_open() {
-    fails_at_every_read(with_snapshot, |log| match mq_log::open(log.disk.clone(), defaults()).err()? {
+    fails_at_every_read(3, with_snapshot, |log| match mq_log::open(log.disk.clone(), defaults()).err()? {
         OpenError::Io { source, .. } => Some(source),
         other => panic!("{other}"),
     });
@@ -79,7 +84,7 @@ fn an_error_at_any_read_fails_the_plan_of_a_repair() {
         log.damage(&segment(11, 4), |bytes| bytes.truncate(1_000));
         log
     };
-    fails_at_every_read(lost, |log| match repair::plan(&log.disk).err()? {
+    fails_at_every_read(2, lost, |log| match repair::plan(&log.disk).err()? {
         RepairError::Open(OpenError::Io { source, .. }) => Some(source),
         other => panic!("{other}"),
     });
@@ -87,14 +92,14 @@ fn an_error_at_any_read_fails_the_plan_of_a_repair() {
 
 #[test]
 fn an_error_at_any_read_fails_a_search_a_scrub_and_the_list_of_deletions() {
-    fails_at_every_read(with_snapshot, |log| log.reader().meta_at(Offset(1)).err().map(source_of));
-    fails_at_every_read(with_snapshot, |log| log.reader().scrub(None, 5_000).err().map(source_of));
-    fails_at_every_read(with_snapshot, |log| deletion::list(&log.disk).err());
+    fails_at_every_read(1, with_snapshot, |log| log.reader().meta_at(Offset(1)).err().map(source_of));
+    fails_at_every_read(0, with_snapshot, |log| log.reader().scrub(None, 5_000).err().map(source_of));
+    fails_at_every_read(0, with_snapshot, |log| deletion::list(&log.disk).err());
 }
 
 #[test]
 fn an_error_at_any_read_of_an_inspection_fails_it_or_is_a_finding() {
-    fails_at_every_read(with_snapshot, |log| {
+    fails_at_every_read(0, with_snapshot, |log| {
         let mut found = None;
         let mut take = |item| {
             if let Item::Finding(finding) = item
