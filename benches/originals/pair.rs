@@ -9,6 +9,7 @@ use mq_benches::mqd::Mqd;
 use mq_tests::originals::{Server, kafka};
 use mq_tests::process::free_address;
 use mq_tls::{BrokerName, Holder, Issuer};
+use std::cell::Cell;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -28,6 +29,8 @@ pub(crate) struct Pair<'run> {
     pub(crate) cluster: Cluster,
     /// The certificate of the CA that has signed those of all brokers.
     pub(crate) ca_file: PathBuf,
+    /// Whether the round under way is one whose results are discarded.
+    pub(crate) is_warming_up: Cell<bool>,
     _server: Server,
 }
 
@@ -89,7 +92,7 @@ impl<'run> Pair<'run> {
             processes: server.process_ids.clone(),
             dir: server.dir().into(),
         };
-        Ok(Pair { run, java, mq, kafka, cluster, ca_file, _server: server })
+        Ok(Pair { run, java, mq, kafka, cluster, ca_file, is_warming_up: Cell::new(false), _server: server })
     }
 
     /// Creates a topic in both clusters, with a replica on each broker.
@@ -107,7 +110,14 @@ impl<'run> Pair<'run> {
         &self,
         loads: [&dyn Fn() -> Result<T>; N],
     ) -> Result<[Vec<T>; N]> {
-        by_turns(self.run, &self.mq.dir, loads)
+        let loads = loads.map(|load| {
+            let is_first = Cell::new(true);
+            move || {
+                self.is_warming_up.set(is_first.replace(false));
+                load()
+            }
+        });
+        by_turns(self.run, &self.mq.dir, loads.each_ref().map(|load| load as &dyn Fn() -> Result<T>))
     }
 
     /// Gives the same load to mq and to Kafka by turns.

@@ -21,6 +21,7 @@ pub(super) fn build(run: &Run) -> Result<()> {
 }
 
 pub(super) fn round(pair: &Pair, side: &Side, load: &Load) -> Result<Round> {
+    let load = &load.of_round(pair);
     let mut client = Command::new(program(pair.run));
     if load.uses_tls {
         client.args(["-broker", &side.tls_address.to_string(), "-ca"]).arg(&pair.ca_file);

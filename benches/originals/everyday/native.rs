@@ -18,6 +18,7 @@ const UNACKNOWLEDGED_COUNT_MAX: usize = 1 << 16;
 const PATIENCE: Duration = Duration::from_secs(120);
 
 pub(super) fn round(pair: &Pair, load: &Load) -> Result<Round> {
+    let load = &load.of_round(pair);
     let patiently =
         async { tokio::time::timeout(load.length + PATIENCE, run(&pair.cluster.client, load)).await };
     Round::of(&pair.mq, load, || {

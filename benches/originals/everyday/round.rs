@@ -2,13 +2,16 @@
 
 use super::disk::Counters;
 use super::probe;
-use crate::pair::Side;
+use crate::pair::{Pair, Side};
 use anyhow::Result;
 use mq_benches::bench::Run;
 use mq_benches::meter::Meter;
 use mq_benches::payload::RECORD_BYTES;
 use mq_benches::report::Row;
 use std::time::Duration;
+
+/// The longest round that only warms up.
+const WARM_UP_ROUND_MAX: Duration = Duration::from_secs(6);
 
 pub(super) struct Load {
     pub(super) topic: String,
@@ -37,6 +40,12 @@ impl Load {
             flags: "",
             has_probe: false,
         }
+    }
+
+    /// The load for the round under way.
+    pub(super) fn of_round(&self, pair: &Pair) -> Load {
+        let length = if pair.is_warming_up.get() { self.length.min(WARM_UP_ROUND_MAX) } else { self.length };
+        Load { topic: self.topic.clone(), length, ..*self }
     }
 
     /// Shortens a round for `--quick`.
