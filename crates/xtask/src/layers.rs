@@ -67,6 +67,7 @@ const TABLE: &[(u8, &str, Imports)] = &[
             "mq-controller",
             "mq-kafka-wire",
             "mq-log",
+            "mq-model",
             "mq-notation",
             "mq-tls",
             "mq-types",

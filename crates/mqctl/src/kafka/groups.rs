@@ -16,7 +16,7 @@ const SHARE: &str = "share";
 pub(crate) struct Groups {
     /// The committed offsets: by topic and partition, then by group.
     pub(crate) commits: BTreeMap<(String, i32), BTreeMap<String, Commit>>,
-    /// These have a state for each record, and no committed offsets.
+    /// Share groups have a state for each record, and no committed offsets.
     pub(crate) share_groups: Vec<String>,
 }
 

@@ -124,7 +124,7 @@ fn commit_checksum(next_offset: i64, metadata: &str) -> u32 {
     crc32c(format!("{next_offset} {metadata}").as_bytes())
 }
 
-/// A checksum of timestamps, keys and values. That of a batch would not do: the broker may compress the batch anew.
+/// A checksum of timestamps, keys and values. The batch's own checksum would not do: the broker may compress the batch anew.
 pub(super) fn checksum(records: &[Record]) -> u32 {
     let of = |part: &Option<Bytes>| crc32c(part.as_deref().unwrap_or_default());
     records.iter().fold(0, |sum: u32, record| {

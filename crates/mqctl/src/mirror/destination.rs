@@ -8,12 +8,13 @@ use mq_client::{
     Client, ClientError,
     v1::{self, offset_spec::Spec},
 };
+use mq_types::Backoff;
 
 use crate::{coalescer::Coalescer, kafka::Chunk};
 
 /// How often a request is sent while its outcome stays open.
 pub(super) const ATTEMPTS_MAX: u32 = 30;
-pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(200);
+const RETRY_BACKOFF: Backoff = Backoff { first_ms: 25, max_ms: 250 };
 /// The size of a batch before compression, unless the topic allows less or a single record has more.
 const BATCH_BYTES_MAX: usize = 1 << 20;
 
@@ -109,7 +110,7 @@ impl Destination {
             if next_offset > offsets.start {
                 return Ok(Chunk { next_offset: next_offset.min(offsets.end), ..Chunk::default() });
             }
-            tokio::time::sleep(RETRY_PAUSE).await;
+            pause_after(attempt).await;
         }
         bail!("mq sends nothing from offset {} on; mqctl cluster health may say why", offsets.start)
     }
@@ -155,12 +156,17 @@ impl Destination {
 
     async fn commit_all(&self, group: &str, offsets: Vec<v1::CommittedOffset>) -> Result<(), ClientError> {
         let request = v1::CommitOffsetsRequest { group: group.to_owned(), offsets, ..Default::default() };
-        for _ in 1..ATTEMPTS_MAX {
+        for attempt in 1..ATTEMPTS_MAX {
             match self.client.commit_offsets(request.clone()).await {
-                Err(error) if error.outcome_unknown() => tokio::time::sleep(RETRY_PAUSE).await,
+                Err(error) if error.outcome_unknown() => pause_after(attempt).await,
                 outcome => return outcome,
             }
         }
         self.client.commit_offsets(request).await
     }
+}
+
+/// Waits before a request is repeated. The first attempt has the number 1.
+pub(super) async fn pause_after(attempt: u32) {
+    tokio::time::sleep(Duration::from_millis(RETRY_BACKOFF.nth_ms(attempt - 1))).await;
 }

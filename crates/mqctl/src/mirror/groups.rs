@@ -8,6 +8,7 @@
 use std::{cmp::Reverse, collections::BTreeMap};
 
 use mq_client::v1::{CommittedOffset, ErrorReason};
+use mq_model::groups::METADATA_BYTES_MAX;
 use mq_types::{batch::Record, name::check_group_name};
 
 use super::{GROUP, Partition};
@@ -16,8 +17,11 @@ use crate::{
     kafka::{Commit, Kafka, KafkaError},
 };
 
-/// The most metadata that mq stores with an offset.
-const METADATA_BYTES_MAX: usize = 4_096;
+/// What the mirror does with a group's offset in mq.
+enum Decision {
+    Set { present: Option<CommittedOffset> },
+    Leave { outcome: GroupOutcome, mq_offset: Option<i64> },
+}
 
 /// An offset in Kafka, with the offset in mq of the first copied record from there on.
 #[derive(Clone, Copy)]
@@ -52,9 +56,9 @@ impl Partition {
             let metadata = self.metadata_to_copy(group, commit);
             // A group may be ahead of the copy, if it reads open transactions.
             let copied = kafka_offset.min(position.kafka_offset);
-            let (outcome, mq_offset) = match self.reason_to_leave(group, copied, metadata, dry_run).await? {
-                Some(left) => left,
-                None => {
+            let (outcome, mq_offset) = match self.decide(group, copied, metadata, dry_run).await? {
+                Decision::Leave { outcome, mq_offset } => (outcome, mq_offset),
+                Decision::Set { present } => {
                     let pair = if copied >= position.gapless_from {
                         gapless(copied)
                     } else {
@@ -63,7 +67,7 @@ impl Partition {
                     };
                     let is_exact = pair.is_exact && copied == kafka_offset;
                     let pair = Pair { kafka_offset: copied, mq_offset: pair.mq_offset, is_exact };
-                    self.set_group(group, pair, metadata).await?
+                    self.set_group(group, present.as_ref(), pair, metadata).await?
                 }
             };
             let (topic, partition) = (self.topic.name.clone(), self.index);
@@ -99,27 +103,29 @@ impl Partition {
         None
     }
 
-    /// Why a group's offset in mq is not to be set, and that offset. `None`: it is to be set.
-    async fn reason_to_leave(
+    /// Reads a group's offset in mq, and decides whether to replace it.
+    async fn decide(
         &self,
         group: &str,
         kafka_offset: i64,
         metadata: Option<&str>,
         dry_run: bool,
-    ) -> anyhow::Result<Option<(GroupOutcome, Option<i64>)>> {
+    ) -> anyhow::Result<Decision> {
         if check_group_name(group).is_err() {
-            return Ok(Some((GroupOutcome::InvalidName, None)));
+            return Ok(Decision::Leave { outcome: GroupOutcome::InvalidName, mq_offset: None });
         }
         if dry_run && self.is_new {
-            return Ok(Some((GroupOutcome::WouldSet, None)));
+            return Ok(Decision::Leave { outcome: GroupOutcome::WouldSet, mq_offset: None });
         }
         let committed = match self.target.committed(group).await {
             Err(error) if error.reason() == ErrorReason::Forbidden => {
-                return Ok(Some((GroupOutcome::Forbidden, None)));
+                return Ok(Decision::Leave { outcome: GroupOutcome::Forbidden, mq_offset: None });
             }
             committed => committed?,
         };
-        let is_own = |committed| is_marked(committed) || self.target.own_commits().contains(group, committed);
+        let is_own = |committed: &CommittedOffset| {
+            is_marked(committed) || self.target.own_commits().contains(group, committed)
+        };
         let is_current = |committed: &CommittedOffset| match metadata {
             Some(metadata) => committed.next_offset == kafka_offset && committed.metadata == metadata,
             None => committed.metadata == mark(kafka_offset, committed.next_offset),
@@ -128,23 +134,26 @@ impl Partition {
             Some(committed) if !is_own(committed) => GroupOutcome::MovedInMq,
             Some(committed) if is_current(committed) => GroupOutcome::Unchanged,
             _ if dry_run => GroupOutcome::WouldSet,
-            _ => return Ok(None),
+            _ => return Ok(Decision::Set { present: committed }),
         };
-        Ok(Some((outcome, committed.map(|committed| committed.next_offset))))
+        Ok(Decision::Leave { outcome, mq_offset: committed.map(|committed| committed.next_offset) })
     }
 
     async fn set_group(
         &mut self,
         group: &str,
+        present: Option<&CommittedOffset>,
         pair: Pair,
         metadata: Option<&str>,
     ) -> anyhow::Result<(GroupOutcome, Option<i64>)> {
         if let Some(metadata) = metadata {
-            self.target.announce_commit(group, pair.mq_offset, metadata).await?;
+            self.target.announce_commit(group, present, pair.mq_offset, metadata).await?;
         }
-        // The count may have taken long enough for a member to come, commit and leave.
-        if let Some(left) = self.reason_to_leave(group, pair.kafka_offset, metadata, false).await? {
-            return Ok(left);
+        // The translation or the announcement may have taken long enough for a member to come, commit and leave.
+        if let Decision::Leave { outcome, mq_offset } =
+            self.decide(group, pair.kafka_offset, metadata, false).await?
+        {
+            return Ok((outcome, mq_offset));
         }
         let metadata = metadata.map_or_else(|| mark(pair.kafka_offset, pair.mq_offset), str::to_owned);
         match self.target.commit(group, pair.mq_offset, metadata).await {

@@ -23,7 +23,7 @@ use mq_types::{Batch, Compression, Offset, batch::Record};
 
 use super::{
     checkpoint::{ANNOUNCED_COUNT_MAX, Announcement, Checkpoint, GROUP, OwnCommits, Position, checksum},
-    destination::{ATTEMPTS_MAX, Destination, RETRY_PAUSE},
+    destination::{ATTEMPTS_MAX, Destination, pause_after},
 };
 use crate::kafka::Chunk;
 
@@ -114,7 +114,7 @@ impl Target {
         self.position().kafka_offset == self.position().mq_offset
     }
 
-    /// Whether Kafka's gaps are repeated in mq. That is of no use once records have been renumbered.
+    /// Whether Kafka's gaps are repeated in mq. Gaps are of no use once records have been renumbered.
     fn keeps_gaps(&self) -> bool {
         self.topic.accepts_gaps && self.keeps_offsets()
     }
@@ -239,8 +239,8 @@ impl Target {
                 return Err(error)
                     .context(format!("could not append Kafka's records from offset {kafka_offset} on"));
             }
+            pause_after(attempt).await;
             attempt += 1;
-            tokio::time::sleep(RETRY_PAUSE).await;
             if self.find_announced().await? {
                 return Ok(());
             }
@@ -325,15 +325,15 @@ impl Target {
         &self.checkpoint.own_commits
     }
 
-    /// Records that the mirror is about to make this commit for a group.
+    /// Records that the mirror is about to make this commit for a group, in place of the `present` one.
     pub(super) async fn announce_commit(
         &mut self,
         group: &str,
+        present: Option<&v1::CommittedOffset>,
         next_offset: i64,
         metadata: &str,
     ) -> anyhow::Result<()> {
-        let present = self.committed(group).await?;
-        self.checkpoint.own_commits.add(group, present.as_ref(), next_offset, metadata);
+        self.checkpoint.own_commits.add(group, present, next_offset, metadata);
         self.commit_checkpoint().await
     }
 
