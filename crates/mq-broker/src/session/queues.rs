@@ -3,7 +3,7 @@
 //! A consumer must be allowed to read the topic and the group. `amqp_rules` has what differs for AMQP's queues.
 
 use super::BrokerSession;
-use crate::api::Error;
+use crate::api::{Error, Isolation};
 use crate::audit::{audited, records_change};
 use crate::clients::quotas::ReadCharge;
 use crate::queueing::{
@@ -29,6 +29,8 @@ use tokio::time::sleep;
 
 /// The pause before records are given back that could not be read, and before a pull that has failed is repeated.
 pub(super) const FAILURE_PAUSE: Duration = Duration::from_millis(100);
+/// How much is read to find the end of a gap. One padding batch spans up to two billion offsets.
+const GAP_READ_BYTES: usize = 64 << 10;
 
 /// The calls of one session about queues.
 #[derive(Clone, Copy)]
@@ -256,6 +258,22 @@ impl QueueCalls<'_> {
         let charge = record.as_ref().map(ReadCharge::of_record).unwrap_or_default();
         self.client.charge(Meter::BytesOut, charge.size_bytes);
         Ok(record)
+    }
+
+    /// The first location from this one on that may have a record. A long gap can take several calls.
+    ///
+    /// # Errors
+    /// As for [`BrokerSession::fetch`].
+    pub async fn gap_end(self, of: &QueuePartition, location: u64) -> Result<Offset, Error> {
+        self.authorize_operator((Read, &of.queue.topic.name), (Read, &of.queue.group))?;
+        let caller =
+            Caller { only_leader: None, isolation: Isolation::Committed, ..self.client.caller.clone() };
+        let from = location.cast_signed();
+        let fetched = self.client.node().fetch_records(&caller, &of.resolved(), from, GAP_READ_BYTES).await;
+
+        let mut records = self.client.count_if_error(fetched)?;
+        let first = self.client.count_if_error(records.next_record())?;
+        Ok(first.map_or(records.next_offset, |(record, _)| record.offset))
     }
 
     /// The records that could be read, each with its offset in the queue, and the tokens of the others. Every

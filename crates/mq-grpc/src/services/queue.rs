@@ -33,6 +33,8 @@ use tonic::Streaming;
 const PARTITIONS_CONCURRENT_MAX_COUNT: usize = 32;
 /// The most offsets that one request names.
 const OFFSETS_MAX_COUNT: usize = 10_000;
+/// How many pages without a record one peek skips before it returns an empty one.
+const EMPTY_PAGES_MAX_COUNT: usize = 16;
 
 /// Serves QueueService.
 pub(crate) struct Queue;
@@ -78,7 +80,7 @@ async fn peek(call: &Call, request: v1::PeekRequest) -> Answer<v1::PeekResponse>
     drop(request); // no budget counts it while the call waits
     call.broker.wait_for_quota(Meter::BytesOut).await;
     let bytes_max = call.stream_bytes_max();
-    within_budget(call, bytes_max * COPIES, || read_items(&call.broker, &of, asked, bytes_max)).await
+    within_budget(call, bytes_max * COPIES, || read_past_gaps(&call.broker, &of, asked, bytes_max)).await
 }
 
 async fn cancel(call: &Call, request: v1::CancelRequest) -> Answer<v1::CancelResponse> {
@@ -230,6 +232,23 @@ fn parse_peek(request: &v1::PeekRequest) -> Result<Peek, Error> {
     })
 }
 
+/// Returns the first page that has a record. A queue's leader also lists offsets without one until it has scanned them.
+async fn read_past_gaps(
+    broker: &BrokerSession,
+    of: &QueuePartition,
+    mut asked: Peek,
+    bytes_max: usize,
+) -> Answer<v1::PeekResponse> {
+    for _ in 0..EMPTY_PAGES_MAX_COUNT {
+        let page = read_items(broker, of, asked, bytes_max).await?;
+        if !page.records.is_empty() || page.next_offset < 0 {
+            return Ok(page);
+        }
+        asked.from = page.next_offset.cast_unsigned();
+    }
+    Ok(v1::PeekResponse { records: Vec::new(), next_offset: asked.from.cast_signed() })
+}
+
 /// Lists and reads records until the response has `bytes_max`. The first record may be larger.
 async fn read_items(
     broker: &BrokerSession,
@@ -241,6 +260,9 @@ async fn read_items(
     let items = broker.queues().peek(of, asked).await.map_err(counted)?;
     let last = items.last().filter(|_| items.len() == items_max);
     let mut next_offset = last.map_or(-1, |last| last.offset.cast_signed() + 1);
+    // A gap at the location of a relocated record says nothing about the offsets that follow it in the queue.
+    let last_location = last.filter(|last| last.location == last.offset).map(|last| last.location);
+
     let (mut records, mut size_bytes) = (Vec::new(), 0);
     for item in items {
         let Some(read) = broker.queues().read_queued(of, item.location).await.transpose() else { continue };
@@ -254,6 +276,14 @@ async fn read_items(
         }
         size_bytes += record.encoded_len();
         records.push(record);
+    }
+
+    // A mirrored or compacted log can lack billions of offsets. A read error is left to the record that has it.
+    if records.is_empty()
+        && let Some(location) = last_location
+        && let Ok(end) = Box::pin(broker.queues().gap_end(of, location)).await
+    {
+        next_offset = next_offset.max(end.as_i64());
     }
     Ok(v1::PeekResponse { records, next_offset })
 }
