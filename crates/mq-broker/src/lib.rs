@@ -17,6 +17,7 @@ mod each_broker;
 mod figures;
 mod first_administrator;
 mod health_watch;
+pub mod kafka_acl;
 mod keyed;
 mod metadata;
 pub mod offload;

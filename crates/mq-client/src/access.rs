@@ -84,6 +84,14 @@ impl Client {
         self.call(request, rpc!(access.remove_rules)).await.map(drop)
     }
 
+    /// Adds the ACLs of a Kafka cluster as rules with Kafka's semantics, and says which were skipped.
+    pub async fn import_kafka_acls(
+        &self,
+        request: v1::ImportKafkaAclsRequest,
+    ) -> Result<v1::ImportKafkaAclsResponse, ClientError> {
+        self.call(request, rpc!(access.import_kafka_acls)).await
+    }
+
     /// Sets or removes a quota.
     pub async fn set_quota(&self, request: v1::SetQuotaRequest) -> Result<(), ClientError> {
         self.call(request, rpc!(access.set_quota)).await.map(drop)

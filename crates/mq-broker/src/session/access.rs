@@ -1,15 +1,21 @@
 //! The calls by which administrators manage users, roles, rules and quotas.
 
 use super::BrokerSession;
-use crate::api::Error;
+use crate::api::{Error, invalid};
+use crate::kafka_acl::{Acl, Import};
 use mq_auth::{Password, Permission};
 use mq_model::access::{
     Access, AccessKey, Change, CreateKey, KAFKA_ACLS, Mode, Operation, Origin, PasswordKeys, Resource, Rule,
-    check_user_name,
+    Rules, check_user_name,
 };
 use mq_model::controller::Request;
 use std::net::IpAddr;
 use std::sync::Arc;
+
+/// The most ACLs in one import, which may have to compare each of them with all others.
+const IMPORTED_ACLS_MAX_COUNT: usize = 20_000;
+/// How many rules an import adds in one change.
+const IMPORT_STEP_RULES_COUNT: usize = 500;
 
 /// The calls of one session about users, roles, rules and quotas.
 #[derive(Clone, Copy)]
@@ -118,6 +124,26 @@ impl AccessCalls<'_> {
         self.change(Change::CreateKey(CreateKey { user, key: key.clone() }.into()), validate_only)
             .await
             .map(|()| key)
+    }
+
+    /// Adds the ACLs of a Kafka cluster as rules with Kafka's semantics. Repeating the call completes a partial import.
+    ///
+    /// # Errors
+    /// As for [`AccessCalls::change`], or there are too many ACLs, or the cluster's level is too low.
+    pub async fn import_kafka_acls(self, acls: &[Acl], validate_only: bool) -> Result<Import, Error> {
+        self.all()?;
+        let image = self.client.node().images.current();
+        self.client.count_if_error(image.require(KAFKA_ACLS))?;
+        if acls.len() > IMPORTED_ACLS_MAX_COUNT {
+            let problem = format!("{} are given; expected at most {IMPORTED_ACLS_MAX_COUNT}", acls.len());
+            return self.client.count_if_error(Err(invalid("acls", problem)));
+        }
+
+        let import = Import::plan(&image, acls);
+        for rules in import.added.chunks(IMPORT_STEP_RULES_COUNT) {
+            self.change(Change::AddRules(Rules { rules: rules.to_vec() }), validate_only).await?;
+        }
+        Ok(import)
     }
 
     /// Changes users, roles, rules or quotas. Returns when the change is in force on all brokers that keep up.

@@ -28,6 +28,7 @@ service! {
     delete_role(v1::DeleteRoleRequest) -> v1::DeleteRoleResponse;
     add_rules(v1::AddRulesRequest) -> v1::AddRulesResponse;
     remove_rules(v1::RemoveRulesRequest) -> v1::RemoveRulesResponse;
+    import_kafka_acls(v1::ImportKafkaAclsRequest) -> v1::ImportKafkaAclsResponse;
     set_quota(v1::SetQuotaRequest) -> v1::SetQuotaResponse;
     create_access_key(v1::CreateAccessKeyRequest) -> v1::CreateAccessKeyResponse;
     list_access_keys(v1::ListAccessKeysRequest) -> v1::ListAccessKeysResponse;
@@ -121,6 +122,28 @@ async fn add_rules(call: &Call, request: v1::AddRulesRequest) -> Answer<v1::AddR
 async fn remove_rules(call: &Call, request: v1::RemoveRulesRequest) -> Answer<v1::RemoveRulesResponse> {
     check_administrator(call)?;
     apply(call, Change::RemoveRules(rules(request.rules)?), request.validate_only).await
+}
+
+async fn import_kafka_acls(
+    call: &Call,
+    request: v1::ImportKafkaAclsRequest,
+) -> Answer<v1::ImportKafkaAclsResponse> {
+    check_administrator(call)?;
+    let acls = Vec::from_iter(request.acls.iter().map(messages::kafka_acl));
+    let import =
+        call.broker.access().import_kafka_acls(&acls, request.validate_only).await.map_err(counted)?;
+
+    let mut response = v1::ImportKafkaAclsResponse::default();
+    response.added_count = import.added.len() as i64;
+    response.existing_count = import.existing_count as i64;
+    for (index, reason) in import.skipped {
+        let mut skipped = v1::SkippedKafkaAcl::default();
+        skipped.acl = Some(request.acls[index].clone());
+        skipped.reason = reason;
+        response.skipped.push(skipped);
+    }
+    call.budget.hand_over(call.budget.acquire_in_time(prost::Message::encoded_len(&response)).await?);
+    Ok(response)
 }
 
 async fn set_quota(call: &Call, request: v1::SetQuotaRequest) -> Answer<v1::SetQuotaResponse> {

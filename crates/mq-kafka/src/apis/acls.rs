@@ -1,15 +1,11 @@
 //! Kafka's ACLs as the cluster's rules: DescribeAcls, CreateAcls and DeleteAcls.
-//!
-//! The principal `User:alice` is the user `alice`, `User:*` is everybody who is logged in, and `Role:reader` is a role.
 
 use crate::call::Call;
 use crate::refusal::{Refusal, Result, status_of};
-use mq_broker::access::{
-    Access, Change, KAFKA_ACLS, KAFKA_OPERATIONS, Mode, Operation, Origin, Resource, ResourceType, Rule,
-    Rules, Subject,
-};
+use mq_broker::access::{Access, Change, Mode, Operation, ResourceType, Rule, Rules};
+use mq_broker::kafka_acl::{self, Acl, OPERATIONS, operation_of, to_acl};
 use mq_kafka_wire::ErrorCode;
-use mq_kafka_wire::create_acls::{self, AclCreation as Acl, AclCreationResult};
+use mq_kafka_wire::create_acls::{self, AclCreation, AclCreationResult};
 use mq_kafka_wire::delete_acls::{
     self, DeleteAclsFilter as Filter, DeleteAclsFilterResult, DeleteAclsMatchingAcl,
 };
@@ -19,45 +15,8 @@ use std::sync::Arc;
 
 /// In every field of a filter that has a number.
 const ANY: i8 = 1;
-// The types of patterns. A filter with MATCH finds all patterns that apply to its name.
+/// A filter with this pattern type finds all patterns that apply to its name.
 const MATCH: i8 = 2;
-const LITERAL: i8 = 3;
-const PREFIXED: i8 = 4;
-// The types of permissions.
-const DENY: i8 = 2;
-const ALLOW: i8 = 3;
-/// As the name of a resource or as a host: all.
-const WILDCARD: &str = "*";
-const CLUSTER_NAME: &str = "kafka-cluster";
-
-const RESOURCE_TYPES: [(i8, ResourceType); 4] = [
-    (2, ResourceType::Topic),
-    (3, ResourceType::Group),
-    (4, ResourceType::Cluster),
-    (5, ResourceType::Transaction),
-];
-
-const OPERATIONS: [(i8, Operation); 11] = [
-    (2, Operation::All),
-    (3, Operation::Read),
-    (4, Operation::Write),
-    (5, Operation::Create),
-    (6, Operation::Delete),
-    (7, Operation::Alter),
-    (8, Operation::Describe),
-    (9, Operation::ClusterAction),
-    (10, Operation::DescribeConfigs),
-    (11, Operation::AlterConfigs),
-    (12, Operation::IdempotentWrite),
-];
-
-pub(super) fn from_kafka<T: Copy>(table: &[(i8, T)], number: i8) -> Option<T> {
-    table.iter().find(|(known, _)| *known == number).map(|(_, value)| *value)
-}
-
-fn to_kafka<T: PartialEq>(table: &[(i8, T)], value: &T) -> i8 {
-    table.iter().find(|(_, known)| known == value).map_or(0, |(number, _)| *number)
-}
 
 /// What the client may do with a resource, as one bit for each of Kafka's operations.
 pub(super) fn allowed_operations(call: &Call, kind: ResourceType, name: &str) -> i32 {
@@ -74,16 +33,6 @@ pub(super) fn allowed_operations(call: &Call, kind: ResourceType, name: &str) ->
 /// The [`allowed_operations`], or the value by which Kafka says that the client has not asked for them.
 pub(super) fn operations_if_asked(call: &Call, kind: ResourceType, name: &str, is_asked: bool) -> i32 {
     if is_asked { allowed_operations(call, kind, name) } else { i32::MIN }
-}
-
-/// Below the level that has the operation, to allow DescribeConfigs is to allow Describe, which includes it.
-fn operation_of(call: &Call, number: i8, is_denied: bool) -> Option<Operation> {
-    match from_kafka(&OPERATIONS, number)? {
-        Operation::DescribeConfigs if !is_denied && !call.broker.image().has(KAFKA_OPERATIONS) => {
-            Some(Operation::Describe)
-        }
-        operation => Some(operation),
-    }
 }
 
 /// The cluster's users and rules, for an administrator. Where rules are not enforced, the others get the answer of a
@@ -104,69 +53,18 @@ pub(super) fn access_to_list(call: &Call, operation: Operation) -> Result<Arc<Ac
     Ok(calls.all_to_monitor(operation).map_or_else(|| calls.all_to_describe(), Ok)?)
 }
 
-fn to_rule(call: &Call, acl: Acl) -> Result<Rule> {
-    let invalid = |message: &str| Refusal::new(ErrorCode::INVALID_REQUEST, message);
-    let subject = match acl.principal.split_once(':') {
-        Some(("User", name)) if !name.starts_with("role:") => name.to_owned(),
-        Some(("Role", name)) => format!("role:{name}"),
-        _ => return Err(invalid("expected a principal such as User:alice, User:* or Role:reader")),
+fn to_rule(call: &Call, creation: AclCreation) -> Result<Rule> {
+    let acl = Acl {
+        resource_type: creation.resource_type,
+        resource_name: creation.resource_name,
+        resource_pattern_type: creation.resource_pattern_type,
+        principal: creation.principal,
+        host: creation.host,
+        operation: creation.operation,
+        permission_type: creation.permission_type,
     };
-    let kind = from_kafka(&RESOURCE_TYPES, acl.resource_type);
-    let kind = kind.ok_or_else(|| {
-        invalid("ACLs are supported only for topics, groups, transactional ids and the cluster")
-    })?;
-    let operation = operation_of(call, acl.operation, acl.permission_type == DENY);
-    let operation = operation.ok_or_else(|| {
-        invalid("mq does not support this operation: delegation tokens and two-phase commit are unavailable")
-    })?;
-    let (name, is_prefix) = match (kind, acl.resource_pattern_type) {
-        (ResourceType::Cluster, LITERAL)
-            if [CLUSTER_NAME, WILDCARD].contains(&acl.resource_name.as_str()) =>
-        {
-            (String::new(), false)
-        }
-        (ResourceType::Cluster, _) => {
-            return Err(invalid("expected the literal name kafka-cluster for the cluster"));
-        }
-        (_, LITERAL) if acl.resource_name == WILDCARD => (String::new(), true),
-        (_, pattern @ (LITERAL | PREFIXED)) if !acl.resource_name.is_empty() => {
-            (acl.resource_name, pattern == PREFIXED)
-        }
-        _ => return Err(invalid("expected a name with the pattern type literal or prefixed")),
-    };
-    if ![ALLOW, DENY].contains(&acl.permission_type) || acl.host.is_empty() {
-        return Err(invalid("expected the permission allow or deny, for a host or for *"));
-    }
-    let origin = if call.broker.image().has(KAFKA_ACLS) { Origin::Kafka } else { Origin::Unrecorded };
-    Ok(Rule {
-        subject,
-        resource: Resource { kind: kind.into(), name, is_prefix },
-        operation: operation.into(),
-        deny: acl.permission_type == DENY,
-        host: if acl.host == WILDCARD { String::new() } else { acl.host },
-        origin: origin.into(),
-    })
-}
-
-fn to_acl(rule: &Rule) -> Acl {
-    let Resource { name, is_prefix, .. } = &rule.resource;
-    let (resource_name, resource_pattern_type) = match rule.resource.kind() {
-        ResourceType::Cluster => (CLUSTER_NAME, LITERAL),
-        _ if name.is_empty() => (WILDCARD, LITERAL),
-        _ => (name.as_str(), if *is_prefix { PREFIXED } else { LITERAL }),
-    };
-    Acl {
-        resource_type: to_kafka(&RESOURCE_TYPES, &rule.resource.kind()),
-        resource_name: resource_name.to_owned(),
-        resource_pattern_type,
-        principal: match rule.subject() {
-            Subject::Role(role) => format!("Role:{role}"),
-            Subject::User(_) | Subject::Everybody => format!("User:{}", rule.subject),
-        },
-        host: if rule.host.is_empty() { WILDCARD.to_owned() } else { rule.host.clone() },
-        operation: to_kafka(&OPERATIONS, &rule.operation()),
-        permission_type: if rule.deny { DENY } else { ALLOW },
-    }
+    kafka_acl::to_rule(&call.broker.image(), acl)
+        .map_err(|problem| Refusal::new(ErrorCode::INVALID_REQUEST, problem))
 }
 
 /// `operation` is that of the filter.
@@ -191,7 +89,7 @@ fn passes(filter: &Filter, operation: Option<Operation>, rule: &Rule) -> bool {
 
 /// The rules that pass a filter, without those of the built-in roles.
 fn find(call: &Call, access: &Access, filter: &Filter) -> Vec<Rule> {
-    let operation = operation_of(call, filter.operation, false);
+    let operation = operation_of(&call.broker.image(), filter.operation, false);
     access.rules.distinct().filter(|rule| passes(filter, operation, rule)).cloned().collect()
 }
 

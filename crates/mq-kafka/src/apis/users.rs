@@ -4,11 +4,12 @@
 //! A user has one password, where Kafka has one for each mechanism. So a request that sets credentials replaces all that
 //! the user had, or a password that was changed for one mechanism would still work with the other.
 
-use super::acls::{access_to_list, from_kafka};
+use super::acls::access_to_list;
 use crate::call::Call;
 use crate::refusal::{Refusal, Result, status_of};
 use mq_broker::access::{AlterUser, Change, CreateUser, Operation, PasswordKeys};
 use mq_broker::auth::Hash;
+use mq_broker::kafka_acl::from_kafka;
 use mq_kafka_wire::ErrorCode;
 use mq_kafka_wire::alter_user_scram_credentials::{self as alter, AlterUserScramCredentialsResult};
 use mq_kafka_wire::describe_user_scram_credentials::{

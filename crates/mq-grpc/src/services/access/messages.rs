@@ -6,6 +6,7 @@ use mq_broker::access::{
     Access, BUILT_IN_ROLES, Mode, Operation, Quota, Resource, ResourceType, Rule, built_in_rules,
 };
 use mq_broker::api::{Error, invalid};
+use mq_broker::kafka_acl::Acl;
 use mq_proto::v1;
 
 const MODES: [(v1::Mode, Mode); 3] =
@@ -83,6 +84,20 @@ pub(super) fn rule_message(rule: &Rule, built_in: bool) -> v1::Rule {
         resource,
         host,
         built_in,
+    }
+}
+
+/// A code that is out of range becomes 0, which means "unknown" in Kafka.
+pub(super) fn kafka_acl(given: &v1::KafkaAcl) -> Acl {
+    let code = |number: i32| i8::try_from(number).unwrap_or(0);
+    Acl {
+        resource_type: code(given.resource_type),
+        resource_name: given.resource_name.clone(),
+        resource_pattern_type: code(given.pattern_type),
+        principal: given.principal.clone(),
+        host: given.host.clone(),
+        operation: code(given.operation),
+        permission_type: code(given.permission_type),
     }
 }
 
