@@ -202,7 +202,7 @@ impl ClientError {
     }
 
     /// Whether a request that may be carried out twice is worth another attempt.
-    pub(crate) fn may_pass(&self) -> bool {
+    pub fn may_pass(&self) -> bool {
         self.retriable() || (self.outcome_unknown() && !self.is_unknown_call())
     }
 

@@ -48,6 +48,9 @@ pub struct Mirror {
     /// Continue if Kafka has deleted records, or may have compacted away tombstones, before they were copied
     #[arg(long)]
     pub skip_deleted: bool,
+    /// Also copy all of Kafka's ACLs, after the records; requires an administrator in mq
+    #[arg(long, conflicts_with_all = ["follow", "verify", "rollback"])]
+    pub acls: bool,
     /// Only show what would be created and copied
     #[arg(long)]
     pub dry_run: bool,

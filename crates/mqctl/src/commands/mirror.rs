@@ -18,6 +18,13 @@ pub(super) async fn run(session: &Session, args: &Mirror) -> anyhow::Result<Exit
     if let (Some(directory), Some(mq)) = (&args.rollback, &args.rollback_from) {
         let rollback = Box::pin(mirror::write_rollback(session, args, directory, mq)).await?;
         session.output.print(&rollback, |_| rollback_steps(args, &rollback))?;
+        if !rollback.pending_groups.is_empty() {
+            print_message(&format!(
+                "warning: these groups read partitions that Kafka does not have, and may get no offsets there: {}; \
+                 create the missing topics and partitions in Kafka, and repeat this command before you start MirrorMaker",
+                rollback.pending_groups.join(", ")
+            ));
+        }
         return Ok(Exit::Ok);
     }
 
@@ -25,6 +32,9 @@ pub(super) async fn run(session: &Session, args: &Mirror) -> anyhow::Result<Exit
     let summary = summary(args.dry_run, &outcome);
     session.output.print(&summary, |_| tables(&summary, args.verify))?;
 
+    if let Some(acls) = &summary.acls {
+        print_acls(session, acls, args.dry_run);
+    }
     if args.dry_run {
         session.say("nothing was copied: --dry-run");
     } else if outcome.is_interrupted && !args.verify {
@@ -36,16 +46,31 @@ pub(super) async fn run(session: &Session, args: &Mirror) -> anyhow::Result<Exit
     print_problems(&summary.problems);
 
     let is_cut_short = outcome.is_interrupted && !args.follow;
+    let lacks_acls = !args.dry_run && summary.acls.is_some_and(|acls| !acls.skipped.is_empty());
     match first_error(outcome) {
         Some(error) => Err(error.context(Incomplete)),
-        None => Ok(if is_cut_short || !missing.is_empty() { Exit::Error } else { Exit::Ok }),
+        None => Ok(if is_cut_short || lacks_acls || !missing.is_empty() { Exit::Error } else { Exit::Ok }),
+    }
+}
+
+/// Skipped ACLs are printed despite `--quiet`.
+fn print_acls(session: &Session, acls: &json::Acls, dry_run: bool) {
+    let verb = if dry_run { "would add" } else { "added" };
+    session.say(&format!(
+        "{verb} {}; mq already had {}",
+        counted(acls.added_count, "ACL"),
+        acls.existing_count
+    ));
+    for json::SkippedAcl { acl, reason } in &acls.skipped {
+        print_message(&format!("not copied: the ACL {acl}: {reason}"));
     }
 }
 
 fn rollback_steps(args: &Mirror, rollback: &json::Rollback) -> String {
-    let json::Rollback { config_file, offsets_file, included_topics, other_topics } = rollback;
-    let topic =
-        format!("--bootstrap-server {} --topic mm2-offsets.mq.internal", args.from.addresses().join(","));
+    let json::Rollback { config_file, offsets_file, groups_file, included_topics, other_topics, .. } =
+        rollback;
+    let server = format!("--bootstrap-server {}", args.from.addresses().join(","));
+    let topic = format!("{server} --topic mm2-offsets.mq.internal");
     let mut lines = vec![
         format!(
             "To copy the new records of {} back to Kafka, run:",
@@ -53,8 +78,17 @@ fn rollback_steps(args: &Mirror, rollback: &json::Rollback) -> String {
         ),
         format!("  kafka-topics.sh {topic} --create --config cleanup.policy=compact"),
         format!("  kafka-console-producer.sh {topic} --property parse.key=true < {offsets_file}"),
-        format!("  connect-mirror-maker.sh {config_file} --clusters kafka"),
     ];
+    if !rollback.new_groups.is_empty() {
+        // Any client can choose a group's name, and the operator pastes this line into a shell.
+        let option = |group: &String| format!("--group='{}'", group.replace('\'', r"'\''"));
+        let groups = Vec::from_iter(rollback.new_groups.iter().map(option)).join(" ");
+        lines.push(format!(
+            "  kafka-consumer-groups.sh {server} --reset-offsets --from-file {groups_file} --execute {groups}"
+        ));
+    }
+    lines.push(format!("  connect-mirror-maker.sh {config_file} --clusters kafka"));
+
     if !other_topics.is_empty() {
         lines.push(format!("Not copied back unless you name them: {}", other_topics.join(", ")));
     }
@@ -66,7 +100,7 @@ fn print_problems(problems: &[json::Problem]) {
     if problems.len() == 1 {
         return;
     }
-    for of_topic in problems.chunk_by(|one, next| one.topic == next.topic) {
+    for of_topic in problems.chunk_by(|one, next| one.topic.is_some() && one.topic == next.topic) {
         let error = &of_topic[0].failure.error;
         match of_topic.len() as u64 - 1 {
             0 => print_message(error),
@@ -79,7 +113,7 @@ fn first_error(outcome: Outcome) -> Option<anyhow::Error> {
     let mut topics = outcome.topics.into_iter();
     let of_topic =
         topics.find_map(|topic| topic.error.or(topic.partitions.into_iter().find_map(|one| one.error)));
-    of_topic.or(outcome.groups_error)
+    of_topic.or(outcome.groups_error).or(outcome.acls.and_then(Result::err))
 }
 
 /// What a run that has come to its end could not copy. After the last run, clients must not move over without it.
@@ -141,6 +175,11 @@ fn summary(dry_run: bool, outcome: &Outcome) -> json::Mirror {
         }
     }
     note_problem(None, None, outcome.groups_error.as_ref());
+    match &outcome.acls {
+        Some(Ok(acls)) => summary.acls = Some(acls.clone()),
+        Some(Err(error)) => note_problem(None, None, Some(error)),
+        None => {}
+    }
     summary.groups.sort_by(|one, other| one.group.cmp(&other.group));
     summary
 }

@@ -11,6 +11,8 @@ pub struct Mirror {
     pub topics: Vec<Topic>,
     pub partitions: Vec<Partition>,
     pub groups: Vec<GroupOffset>,
+    /// With `--acls`, unless a problem has prevented the copy.
+    pub acls: Option<Acls>,
     /// For people: what stays behind in Kafka, besides the configs that are left out.
     pub not_copied: Vec<String>,
     pub problems: Vec<Problem>,
@@ -19,7 +21,7 @@ pub struct Mirror {
     pub failure: Option<Failure>,
 }
 
-/// Why a partition, a topic, or the groups of all topics were not copied or not verified.
+/// Why a partition, a topic, the ACLs, or the groups of all topics were not copied or not verified.
 #[derive(Debug, Serialize)]
 pub struct Problem {
     pub topic: Option<String>,
@@ -77,11 +79,31 @@ pub enum GroupOutcome {
     Forbidden,
 }
 
+/// What became of Kafka's ACLs.
+#[derive(Clone, Debug, Serialize)]
+pub struct Acls {
+    pub added_count: i64,
+    pub existing_count: i64,
+    pub skipped: Vec<SkippedAcl>,
+}
+
+/// An ACL that was not copied.
+#[derive(Clone, Debug, Serialize)]
+pub struct SkippedAcl {
+    pub acl: String,
+    pub reason: String,
+}
+
 /// What `--rollback` has written.
 #[derive(Debug, Serialize)]
 pub struct Rollback {
     pub config_file: String,
     pub offsets_file: String,
+    pub groups_file: String,
+    /// The groups that lack an offset in Kafka, and get one from `groups_file`.
+    pub new_groups: Vec<String>,
+    /// The groups with an offset in a partition that Kafka does not have yet.
+    pub pending_groups: Vec<String>,
     pub included_topics: Vec<String>,
     /// The topics of mq whose records are not copied back.
     pub other_topics: Vec<String>,

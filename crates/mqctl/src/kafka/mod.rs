@@ -1,7 +1,8 @@
-//! A client that reads a Kafka cluster and changes nothing in it: topics, configs, records, and the offsets of groups.
+//! A client that reads a Kafka cluster and changes nothing in it: topics, configs, records, the offsets of groups, and ACLs.
 //!
-//! It speaks to Kafka 2.1 and later.
+//! The client supports Kafka 2.1 and later.
 
+mod acls;
 mod chunk;
 mod connection;
 mod groups;
@@ -17,11 +18,13 @@ use std::{
 };
 
 use mq_kafka_wire::{ErrorCode, Request, Uuid, describe_configs, metadata};
+use mq_types::Backoff;
 use tokio::time::Instant;
 
 pub use self::chunk::Chunk;
 use self::connection::Connection;
 pub(crate) use self::{
+    acls::acl_text,
     groups::{Commit, Groups},
     login::{Login, Security},
     partitions::Bound,
@@ -32,7 +35,7 @@ use crate::suggest::nearest;
 
 /// For how long a call is repeated after its first failure. Kafka takes less to replace a leader that has died.
 const PATIENCE: Duration = Duration::from_secs(60);
-const RETRY_PAUSE: Duration = Duration::from_millis(500);
+const RETRY_BACKOFF: Backoff = Backoff { first_ms: 100, max_ms: 1_000 };
 const RESOURCE_TOPIC: i8 = 2;
 /// The source of a config that is set on the topic itself.
 const CONFIG_SOURCE_TOPIC: i8 = 1;
@@ -172,6 +175,7 @@ impl Kafka {
     /// Repeats `attempt` with fresh metadata while its errors are retriable, for [`PATIENCE`] at most.
     async fn retry<T>(&self, attempt: impl AsyncFn() -> Result<T, KafkaError>) -> Result<T, KafkaError> {
         let mut first_failure: Option<Instant> = None;
+        let mut pause_ms = 0;
         loop {
             let problem = match attempt().await {
                 Err(KafkaError::Retriable(problem)) => problem,
@@ -180,7 +184,8 @@ impl Kafka {
             if first_failure.get_or_insert_with(Instant::now).elapsed() >= PATIENCE {
                 return Err(KafkaError::Retriable(format!("{problem} (tried for {} s)", PATIENCE.as_secs())));
             }
-            tokio::time::sleep(RETRY_PAUSE).await;
+            pause_ms = RETRY_BACKOFF.next_ms(pause_ms);
+            tokio::time::sleep(Duration::from_millis(pause_ms)).await;
             // Without new metadata the next attempt uses the old, and reports its own error.
             let _ = self.refresh().await;
         }

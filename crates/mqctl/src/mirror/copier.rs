@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, anyhow, ensure};
 use futures::{StreamExt, stream};
 use mq_client::ClientError;
 use mq_types::Level;
@@ -45,8 +45,19 @@ impl TopicCopy {
         TopicCopy { source, summary, partitions: Vec::new(), error: None }
     }
 
-    pub(super) fn has_failed(&self) -> bool {
-        self.error.is_some() || self.partitions.iter().any(|partition| partition.error.is_some())
+    pub(super) fn first_error(&self) -> Option<&anyhow::Error> {
+        self.error.as_ref().or_else(|| self.partitions.iter().find_map(|partition| partition.error.as_ref()))
+    }
+
+    /// Records an error for whatever the copy lacks, now that Kafka has deleted the topic.
+    pub(super) fn note_deleted(&mut self) {
+        if self.partitions.is_empty() {
+            let name = &self.source.name;
+            self.error.get_or_insert_with(|| {
+                anyhow!("{name}: the topic was deleted in Kafka before its copy began")
+            });
+        }
+        self.partitions.iter_mut().for_each(Partition::note_deleted);
     }
 }
 
@@ -91,6 +102,7 @@ impl<'a> Copier<'a> {
     /// Returns when each partition is done or has failed for good. The work may be dropped at any point, as by a kill.
     pub(super) async fn copy_topic(&self, copy: &mut TopicCopy) {
         let name = copy.source.name.clone();
+        let unknown_lag = self.progress.new_lag();
         while let Err(error) = Box::pin(self.prepare(copy)).await {
             if !self.is_retried(&name, copy.error.insert(error.context(name.clone()))) {
                 return;
@@ -98,6 +110,8 @@ impl<'a> Copier<'a> {
             self.next_pass().await;
         }
         copy.error = None;
+        drop(unknown_lag);
+
         stream::iter(&mut copy.partitions).for_each_concurrent(None, |one| self.copy_partition(one)).await;
     }
 
@@ -148,7 +162,7 @@ impl<'a> Copier<'a> {
         &self,
         partition: &mut Partition,
         groups: Option<&Groups>,
-        lag: &Lag<'_>,
+        lag: &Lag,
     ) -> anyhow::Result<()> {
         if !partition.is_resumed {
             Box::pin(partition.target.resume()).await?;
@@ -161,6 +175,8 @@ impl<'a> Copier<'a> {
             let _permit = self.readers.acquire().await?;
             return Box::pin(partition.verify(&self.kafka, |left| lag.set(left))).await;
         }
+
+        lag.set(partition.offsets_left());
         // A killed run may have padded the log up to its end, and not yet have moved its start.
         if partition.offsets_left() > 0 || (partition.end_offset > 0 && !partition.target.has_begun()) {
             self.copy_records(partition, lag).await?;
@@ -185,7 +201,7 @@ impl<'a> Copier<'a> {
     }
 
     /// Takes a permit for each fetch, so that partitions with large backlogs take turns with the others.
-    async fn copy_records(&self, partition: &mut Partition, lag: &Lag<'_>) -> anyhow::Result<()> {
+    async fn copy_records(&self, partition: &mut Partition, lag: &Lag) -> anyhow::Result<()> {
         let permit = self.readers.acquire().await?;
         Box::pin(partition.find_start(&self.kafka, self.args.dry_run)).await?;
         drop(permit);
@@ -204,8 +220,9 @@ impl<'a> Copier<'a> {
         Ok(())
     }
 
-    fn warn_if_renumbered(&self, partition: &Partition) {
-        if !partition.target.keeps_offsets() {
+    fn warn_if_renumbered(&self, partition: &mut Partition) {
+        if !partition.is_renumbering_reported && !partition.target.keeps_offsets() {
+            partition.is_renumbering_reported = true;
             let (name, advice) = (&partition.topic.name, partition.target.how_to_start_over());
             self.progress.warn_once(&format!(
                 "warning: {name} has other offsets in mq than in Kafka. {RENUMBERING}; {advice}"
@@ -219,9 +236,7 @@ impl<'a> Copier<'a> {
             return false;
         }
         let is_of_outage = matches!(error.downcast_ref(), Some(KafkaError::Retriable(_)))
-            || error
-                .downcast_ref()
-                .is_some_and(|error: &ClientError| error.retriable() || error.outcome_unknown());
+            || error.downcast_ref().is_some_and(ClientError::may_pass);
         self.progress.report_problem(subject, error, if is_of_outage { "will retry" } else { "stopped" });
         is_of_outage
     }

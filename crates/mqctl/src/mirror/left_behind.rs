@@ -3,20 +3,24 @@
 use std::collections::BTreeSet;
 
 use super::copier::TopicCopy;
-use crate::kafka::{Groups, Kafka};
+use crate::{
+    cli::mirror::Mirror,
+    kafka::{Groups, Kafka},
+};
 
 /// How many names a line shows.
 const NAMES_MAX_COUNT: usize = 10;
 
 /// One line for each kind of thing that stays in Kafka.
-pub(super) fn left_in_kafka(kafka: &Kafka, named_topics: &[String], groups: &Groups) -> Vec<String> {
+pub(super) fn left_in_kafka(kafka: &Kafka, args: &Mirror, groups: &Groups) -> Vec<String> {
+    let acls = if args.acls { "" } else { "ACLs (see --acls), " };
     let mut lines =
-        vec!["ACLs, users, quotas, the configs of brokers, and the state of producers and queues".to_owned()];
+        vec![format!("{acls}users, quotas, the configs of brokers, and the state of producers and queues")];
     if kafka.is_secured() {
         lines.push("topics and groups that this login may not describe, which Kafka hides".to_owned());
     }
     let internal = kafka.internal_topics();
-    lines.extend(named("the internal topics", internal.iter().filter(|name| !named_topics.contains(name))));
+    lines.extend(named("the internal topics", internal.iter().filter(|name| !args.topics.contains(name))));
     lines.extend(named("the progress of the share groups", &groups.share_groups));
     lines
 }

@@ -3,6 +3,7 @@
 //! Reading order: `run` (all topics), `copier` (the passes of a partition), `partition` (the steps of a pass), `target`
 //! (exactly once), `losses` (what Kafka does not report) and `groups` (their offsets).
 
+mod acls;
 mod checkpoint;
 mod configs;
 mod copier;

@@ -1,6 +1,6 @@
 //! The steps with which one partition is copied.
 
-use anyhow::{bail, ensure};
+use anyhow::{anyhow, bail, ensure};
 
 use super::Target;
 use crate::{
@@ -20,6 +20,8 @@ pub(crate) struct Partition {
     end_at_ms: i64,
     /// Kafka's `delete.retention.ms`; `None`: the topic is not compacted.
     pub(super) tombstone_retention_ms: Option<i64>,
+    /// Whether this run has read `end_offset` from Kafka.
+    is_end_known: bool,
     /// Whether an open transaction keeps later records from being read.
     pub(crate) is_held_back: bool,
     /// How many records this run has copied.
@@ -34,6 +36,8 @@ pub(crate) struct Partition {
     pub(super) is_new: bool,
     /// Whether the target's position is known to be current. A failed request may have been carried out.
     pub(super) is_resumed: bool,
+    /// Whether the operator has been warned that the copy has other offsets than Kafka.
+    pub(super) is_renumbering_reported: bool,
     /// Why the last pass has failed.
     pub(crate) error: Option<anyhow::Error>,
 }
@@ -53,6 +57,7 @@ impl Partition {
             end_offset: 0,
             end_at_ms: 0,
             tombstone_retention_ms,
+            is_end_known: false,
             is_held_back: false,
             copied_count: 0,
             groups: Vec::new(),
@@ -60,6 +65,7 @@ impl Partition {
             verified_count: None,
             is_new,
             is_resumed: is_new,
+            is_renumbering_reported: false,
             error: None,
         }
     }
@@ -73,6 +79,7 @@ impl Partition {
         self.end_at_ms = now_ms();
         let high_watermark = kafka.offset(&self.topic, self.index, Bound::HighWatermark).await?;
         self.end_offset = kafka.offset(&self.topic, self.index, Bound::LastStable).await?;
+        self.is_end_known = true;
         self.is_held_back = self.end_offset < high_watermark;
         let position = self.target.position();
         ensure!(
@@ -109,6 +116,18 @@ impl Partition {
     /// How many offsets in Kafka lie between the position and the end of the copy.
     pub(crate) fn offsets_left(&self) -> i64 {
         (self.end_offset - self.target.position().kafka_offset).max(0)
+    }
+
+    /// Records an error unless the copy had reached the last known end when Kafka deleted the topic.
+    pub(super) fn note_deleted(&mut self) {
+        if self.is_end_known && self.offsets_left() == 0 && !self.is_held_back {
+            return;
+        }
+        let name = self.name();
+        let first = self.target.position().kafka_offset;
+        self.error = Some(anyhow!(
+            "{name}: the topic was deleted in Kafka before the records from offset {first} on were copied"
+        ));
     }
 
     /// Copies the records of one fetch. Returns what Kafka had deleted before it was copied, which is an error without

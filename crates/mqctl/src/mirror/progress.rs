@@ -4,6 +4,7 @@ use std::{
     cell::{Cell, RefCell},
     collections::{BTreeMap, BTreeSet},
     convert::Infallible,
+    rc::{Rc, Weak},
     time::Duration,
 };
 
@@ -19,31 +20,35 @@ const SPINNER_INTERVAL: Duration = Duration::from_millis(200);
 const LINE_INTERVAL: Duration = Duration::from_secs(10);
 /// The least time between two problems of one subject. All partitions of a topic usually have the same.
 const PROBLEM_INTERVAL: Duration = Duration::from_secs(60);
+/// For how long a partition counts as caught up after Kafka last confirmed it. A pass normally takes a second.
+const CAUGHT_UP_AGE_MAX: Duration = Duration::from_secs(8);
 
 pub(super) struct Progress<'a> {
     session: &'a Session,
     spinner: Option<Spinner>,
     copied_count: Cell<i64>,
-    offsets_left: Cell<i64>,
+    lags: RefCell<Vec<Weak<Lag>>>,
     said: RefCell<BTreeSet<String>>,
     problems_at: RefCell<BTreeMap<String, Instant>>,
 }
 
 /// One partition's part of the offsets that are left, until it is dropped.
-pub(super) struct Lag<'a> {
-    total: &'a Cell<i64>,
-    own: Cell<i64>,
+#[derive(Default)]
+pub(super) struct Lag {
+    offsets_left: Cell<i64>,
+    measured_at: Cell<Option<Instant>>,
 }
 
-impl Lag<'_> {
+impl Lag {
     pub(super) fn set(&self, offsets_left: i64) {
-        self.total.set(self.total.get() + offsets_left - self.own.replace(offsets_left));
+        self.offsets_left.set(offsets_left);
+        self.measured_at.set(Some(Instant::now()));
     }
-}
 
-impl Drop for Lag<'_> {
-    fn drop(&mut self) {
-        self.set(0);
+    /// Operators cut over at a lag of 0, so that value expires: producers may still reach a Kafka that the mirror cannot.
+    fn is_known(&self) -> bool {
+        self.offsets_left.get() > 0
+            || self.measured_at.get().is_some_and(|at| at.elapsed() < CAUGHT_UP_AGE_MAX)
     }
 }
 
@@ -53,14 +58,17 @@ impl<'a> Progress<'a> {
             session,
             spinner: if session.quiet { None } else { Spinner::on_terminal() },
             copied_count: Cell::default(),
-            offsets_left: Cell::default(),
+            lags: RefCell::default(),
             said: RefCell::default(),
             problems_at: RefCell::default(),
         }
     }
 
-    pub(super) fn new_lag(&self) -> Lag<'_> {
-        Lag { total: &self.offsets_left, own: Cell::default() }
+    /// The total lag is unknown until the new part is set or dropped.
+    pub(super) fn new_lag(&self) -> Rc<Lag> {
+        let lag = Rc::new(Lag::default());
+        self.lags.borrow_mut().push(Rc::downgrade(&lag));
+        lag
     }
 
     pub(super) fn count_copied(&self, count: i64) {
@@ -71,19 +79,31 @@ impl<'a> Progress<'a> {
         let mut shown = String::new();
         loop {
             tokio::time::sleep(if self.spinner.is_some() { SPINNER_INTERVAL } else { LINE_INTERVAL }).await;
-            let left = counted(self.offsets_left.get(), "offset");
-            let line = match is_verifying {
-                true => format!("at most {left} left to compare"),
-                false => {
-                    format!("copied {}; {left} behind Kafka", counted(self.copied_count.get(), "record"))
-                }
-            };
+            let line = self.status_line(is_verifying);
             match &self.spinner {
                 Some(spinner) => spinner.show(&line),
                 None if line != shown => self.session.say(&line),
                 None => {}
             }
             shown = line;
+        }
+    }
+
+    fn status_line(&self, is_verifying: bool) -> String {
+        self.lags.borrow_mut().retain(|lag| lag.strong_count() > 0);
+        let lags = Vec::from_iter(self.lags.borrow().iter().filter_map(Weak::upgrade));
+        let offsets_left: i64 = lags.iter().map(|lag| lag.offsets_left.get()).sum();
+
+        let left = counted(offsets_left, "offset");
+        let copied = counted(self.copied_count.get(), "record");
+        if is_verifying {
+            format!("at most {left} left to compare")
+        } else if lags.iter().all(|lag| lag.is_known()) {
+            format!("copied {copied}; {left} behind Kafka")
+        } else if offsets_left > 0 {
+            format!("copied {copied}; at least {left} behind Kafka")
+        } else {
+            format!("copied {copied}; the lag is unknown")
         }
     }
 

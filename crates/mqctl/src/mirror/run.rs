@@ -8,13 +8,15 @@ use futures::{
     future::LocalBoxFuture,
     stream::{self, FuturesUnordered},
 };
+use mq_kafka_wire::Uuid;
 use tokio_util::sync::CancellationToken;
 
 use super::{
+    acls::copy_acls,
     copier::{Copier, TopicCopy},
     left_behind::{left_by_copies, left_in_kafka},
 };
-use crate::{cli::mirror::Mirror, kafka::Topic, session::Session};
+use crate::{cli::mirror::Mirror, json::mirror::Acls, kafka::Topic, session::Session};
 
 /// The pause between two passes.
 const FOLLOW_PAUSE: Duration = Duration::from_secs(1);
@@ -27,6 +29,8 @@ pub(crate) struct Outcome {
     pub(crate) topics: Vec<TopicCopy>,
     /// Why Kafka's groups could not be read the last time.
     pub(crate) groups_error: Option<anyhow::Error>,
+    /// `None`: ACLs were not requested, or the run was interrupted.
+    pub(crate) acls: Option<anyhow::Result<Acls>>,
     pub(crate) not_copied: Vec<String>,
     pub(crate) is_interrupted: bool,
 }
@@ -41,17 +45,25 @@ pub(crate) async fn run(session: &Session, args: &Mirror) -> anyhow::Result<Outc
         current: BTreeMap::new(),
         running: FuturesUnordered::new(),
         ended: BTreeMap::new(),
+        deleted: Vec::new(),
     };
+    let mut acls = None;
 
     // Tokio's budget would have all partitions polled again for every 128 that make progress.
     let copying = tokio::task::unconstrained(async {
         if !args.verify {
+            let _unknown_lag = copier.progress.new_lag();
             groups.read().await;
         }
         tokio::select! {
-            ended = copies.run() => ended,
+            ended = copies.run() => ended?,
             never = groups.follow(), if args.follow => match never {},
         }
+        // ACLs come last, because a denial for all users applies to the mirror too.
+        if args.acls {
+            acls = Some(copy_acls(&session.client, &copier).await);
+        }
+        anyhow::Ok(())
     });
     let is_interrupted = tokio::select! {
         ended = copying => ended.map(|()| false)?,
@@ -60,12 +72,12 @@ pub(crate) async fn run(session: &Session, args: &Mirror) -> anyhow::Result<Outc
     };
 
     let topics = copies.finish().await;
-    let mut not_copied = left_in_kafka(&copier.kafka, &args.topics, &copier.passes.borrow());
+    let mut not_copied = left_in_kafka(&copier.kafka, args, &copier.passes.borrow());
     not_copied.extend(left_by_copies(&topics));
     if !args.verify {
         say_not_copied(&copier, &not_copied);
     }
-    Ok(Outcome { topics, groups_error: groups.error.take(), not_copied, is_interrupted })
+    Ok(Outcome { topics, groups_error: groups.error.take(), acls, not_copied, is_interrupted })
 }
 
 fn say_not_copied(copier: &Copier<'_>, lines: &[String]) {
@@ -84,7 +96,7 @@ impl GroupReader<'_> {
     async fn read(&self) {
         let Copier { args, kafka, passes, .. } = self.copier;
         let outcome = kafka.groups().await.map(|groups| {
-            say_not_copied(self.copier, &left_in_kafka(kafka, &args.topics, &groups));
+            say_not_copied(self.copier, &left_in_kafka(kafka, args, &groups));
             passes.send_replace(groups);
         });
         self.error.replace(outcome.context("could not read Kafka's groups").err());
@@ -108,6 +120,8 @@ struct Copies<'a> {
     running: FuturesUnordered<LocalBoxFuture<'a, TopicCopy>>,
     /// By name, so that the copy of a changed topic replaces the earlier one.
     ended: BTreeMap<String, TopicCopy>,
+    /// The incomplete copies of topics that Kafka has deleted. A new topic of the same name must not hide the loss.
+    deleted: Vec<TopicCopy>,
 }
 
 impl Copies<'_> {
@@ -162,11 +176,24 @@ impl Copies<'_> {
         }
     }
 
-    /// A topic that is deleted in Kafka stays in the report if its copy has failed.
-    fn note_ended(&mut self, copy: TopicCopy) {
-        if self.current.contains_key(&copy.source) || copy.has_failed() {
+    /// A topic that is deleted in Kafka stays in the report if its copy has failed or is behind.
+    fn note_ended(&mut self, mut copy: TopicCopy) {
+        if self.is_deleted(&copy.source) {
+            copy.note_deleted();
+            if let Some(error) = copy.first_error() {
+                self.copier.progress.report_problem(&copy.source.name, error, "stopped");
+                self.deleted.push(copy);
+            }
+        } else if self.current.contains_key(&copy.source) || copy.first_error().is_some() {
             self.ended.insert(copy.source.name.clone(), copy);
         }
+    }
+
+    /// A topic remains the same when it gains partitions, or gets its first id in an upgrade of Kafka.
+    fn is_deleted(&self, topic: &Topic) -> bool {
+        let lowest = Topic { name: topic.name.clone(), id: Uuid::ZERO, partition_count: 0 };
+        let Some((present, _)) = self.current.range(lowest..).next() else { return true };
+        present.name != topic.name || (topic.id != Uuid::ZERO && present.id != topic.id)
     }
 
     async fn finish(mut self) -> Vec<TopicCopy> {
@@ -174,6 +201,10 @@ impl Copies<'_> {
         while let Some(copy) = self.running.next().await {
             self.note_ended(copy);
         }
-        self.ended.into_values().collect()
+
+        let mut copies = self.deleted;
+        copies.extend(self.ended.into_values());
+        copies.sort_by(|one, other| one.source.name.cmp(&other.source.name));
+        copies
     }
 }

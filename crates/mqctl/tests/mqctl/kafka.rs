@@ -5,9 +5,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::{Bytes, BytesMut};
 use mq_kafka_wire::{
-    ErrorCode, Frame, Records, Request, RequestHeader, Uuid, api_versions, describe_configs, fetch,
-    list_groups, list_offsets, metadata, offset_fetch, offset_for_leader_epoch as epochs, read_request,
-    write_response,
+    ErrorCode, Frame, Records, Request, RequestHeader, Uuid, api_versions, describe_acls, describe_configs,
+    fetch, list_groups, list_offsets, metadata, offset_fetch, offset_for_leader_epoch as epochs,
+    read_request, write_response,
 };
 use mq_types::{
     Batch, Compression, Offset, Term,
@@ -63,6 +63,12 @@ pub(crate) struct State {
     pub(crate) leaderless_count: u32,
     /// The answer to the next fetch.
     pub(crate) fetch_error: ErrorCode,
+    /// Whether the topic is deleted just before the next fetch.
+    pub(crate) deletes_at_fetch: bool,
+    pub(crate) is_deleted: bool,
+    /// Whether connections are closed instead of answered.
+    pub(crate) is_down: bool,
+    pub(crate) acls: describe_acls::Response,
 }
 
 pub(crate) struct Kafka {
@@ -98,6 +104,9 @@ async fn serve(mut stream: TcpStream, state: Arc<Mutex<State>>, port: u16) -> st
     loop {
         let mut request = vec![0; stream.read_u32().await? as usize];
         stream.read_exact(&mut request).await?;
+        if state.lock().expect("the test has not panicked").is_down {
+            return Ok(());
+        }
         let mut response = state.lock().expect("the test has not panicked").answer(request.into(), port);
         stream.write_all_buf(&mut response).await?;
     }
@@ -117,6 +126,7 @@ impl State {
             describe_configs::KEY => {
                 respond(&header, frame, |_: describe_configs::Request| self.describe_configs())
             }
+            describe_acls::KEY => respond(&header, frame, |_: describe_acls::Request| self.acls.clone()),
             list_offsets::KEY => {
                 respond(&header, frame, |request: list_offsets::Request| self.list_offsets(&request))
             }
@@ -159,7 +169,8 @@ impl State {
             port: port.into(),
             ..Default::default()
         };
-        let topics = vec![topic("t", false), topic("__consumer_offsets", true)];
+        let mut topics = vec![topic("t", false), topic("__consumer_offsets", true)];
+        topics.retain(|topic| topic.is_internal || !self.is_deleted);
         metadata::Response { brokers: vec![broker], topics, ..Default::default() }
     }
 
@@ -209,6 +220,10 @@ impl State {
         if offset < self.log_start {
             found.error_code = ErrorCode::OFFSET_OUT_OF_RANGE;
         }
+        if self.deletes_at_fetch {
+            self.is_deleted = true;
+            found.error_code = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
+        }
         let topic = fetch::FetchableTopicResponse {
             topic: "t".to_owned(),
             partitions: vec![found],
@@ -247,6 +262,7 @@ fn versions() -> api_versions::Response {
         (list_groups::KEY, 4),
         (offset_fetch::KEY, 7),
         (epochs::KEY, 4),
+        (describe_acls::KEY, 3),
     ];
     let api_keys = served.map(|(api_key, max_version)| api_versions::ApiVersion {
         api_key,

@@ -1,5 +1,10 @@
 //! `mqctl mirror` into a real broker.
 
+mod acls;
+mod problems;
+mod rollback;
+mod verify;
+
 use std::rc::Rc;
 
 use bytes::Bytes;
@@ -7,7 +12,7 @@ use mq_client::{Client, Options, v1};
 use mq_kafka_wire::ErrorCode;
 use mq_testkit::{Running, Stopped, listen};
 use mq_types::{
-    Batch, Compression, Offset, Term,
+    Batch, Compression,
     batch::{BatchBuilder, NewRecord, Record},
 };
 use mqctl::{
@@ -17,9 +22,9 @@ use mqctl::{
 use serde_json::{Value, json};
 
 use crate::{
-    broker::{broker_after, scratch, serve, small_files},
+    broker::{broker_after, serve, small_files},
     kafka::{Kafka, MARKER, State, TRANSACTIONAL, batch, batch_of},
-    program::{Mqctl, assert_fields, json_of, text},
+    program::{Mqctl, assert_fields},
 };
 
 /// The values of a topic in mq.
@@ -243,106 +248,6 @@ async fn records_keep_their_parts_and_times_and_topics_their_configs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_that_cannot_be_continued_says_why() {
-    let (mqctl, _broker) = broker_after(&[]).await;
-    let kafka = Kafka::start(State { topic_id: 1, batches: vec![batch(0, "abc")], ..State::default() }).await;
-    let mirror = kafka.mirror("");
-    mqctl.ok(&mirror).await;
-    assert!(mqctl.fails(1, &kafka.mirror("typo")).await.contains("no topic \"typo\""));
-    assert!(mqctl.fails(2, "mirror --from kafkas://host:9093").await.contains("TLS"));
-
-    kafka.state().topic_id = 2;
-    assert!(mqctl.fails(1, &mirror).await.contains("created again"));
-    kafka.state().topic_id = 1;
-    kafka.state().batches = vec![batch(0, "a")];
-    assert!(mqctl.fails(1, &mirror).await.contains("now ends at 1"));
-
-    kafka.state().batches = vec![batch(0, "aXYZ")];
-    kafka.state().epoch_end = Some(1);
-    assert!(mqctl.fails(1, &mirror).await.contains("replaced its records from 1 on"));
-    kafka.state().epoch_end = None;
-
-    kafka.state().batches = vec![batch(5, "f")];
-    kafka.state().log_start = 5;
-    assert!(mqctl.fails(1, &mirror).await.contains("deleted the offsets 3 to 4"));
-    mqctl.ok(&kafka.mirror("--skip-deleted")).await;
-    assert_eq!(values(&mqctl, "t").await, "abcf");
-
-    mqctl.ok("produce t stranger").await;
-    assert!(mqctl.fails(1, &mirror).await.contains("somebody else has written"));
-    mqctl.ok("topic delete t --yes").await;
-    mqctl.ok(&mirror).await;
-    assert_eq!(values(&mqctl, "t").await, "f");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_run_succeeds_only_if_nothing_is_missing() {
-    let (mqctl, _broker) = broker_after(&[]).await;
-    let kafka = Kafka::start(State::default()).await;
-    let mirror = kafka.mirror("");
-    mqctl.ok(&mirror).await;
-    kafka.state().batches = vec![batch(2, "ab"), batch(4, "c")];
-    kafka.state().log_start = 2;
-    assert!(
-        mqctl.fails(1, &mirror).await.contains("deleted the offsets 0 to 1"),
-        "the partition was empty before"
-    );
-
-    kafka.state().open_from = Some(4);
-    assert!(mqctl.fails(1, &kafka.mirror("--skip-deleted")).await.contains("open from offset 4"));
-    kafka.state().open_from = None;
-    kafka.state().groups = vec![(" spaced ", 3)];
-    assert!(mqctl.fails(1, &mirror).await.contains("is not set"));
-
-    kafka.state().groups = vec![("late", 3)];
-    kafka.state().leaderless_count = 4;
-    assert_eq!(groups(&mqctl.json(&mirror).await), ["late 3 set"]);
-    assert_eq!(values(&mqctl, "t").await, "abc");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_compacted_topic_is_copied_with_its_keyless_records_and_missed_tombstones_are_noticed() {
-    let (mqctl, _broker) = broker_after(&[]).await;
-    let configs = |retention_ms| vec![("cleanup.policy", "compact"), ("delete.retention.ms", retention_ms)];
-    let batches = vec![batch(0, "ab"), batch(5, "c")];
-    let kafka = Kafka::start(State { topic_id: 1, batches, configs: configs("0"), ..State::default() }).await;
-    let mirror = kafka.mirror("");
-    mqctl.ok(&mirror).await;
-    assert!(mqctl.fails(1, "produce t keyless").await.contains("no key"));
-    kafka.state().batches.push(batch(6, "d"));
-    mqctl.ok(&mirror).await;
-
-    kafka.state().batches.push(batch(9, "e"));
-    assert!(mqctl.fails(1, &mirror).await.contains("cleaned away 2 of the offsets 7 to 9"));
-    assert!(mqctl.says(&kafka.mirror("--skip-deleted")).await.contains("may stay in mq"));
-    kafka.state().batches.push(batch(12, "f"));
-    kafka.state().configs = configs("86400000");
-    mqctl.ok(&mirror).await;
-    assert_eq!(values(&mqctl, "t").await, "abcdef");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_log_that_is_replaced_and_grows_back_is_noticed() {
-    let (mqctl, _broker) = broker_after(&[]).await;
-    let kafka = Kafka::start(State { batches: vec![batch(0, "abc")], ..State::default() }).await;
-    let mirror = kafka.mirror("");
-    mqctl.ok(&mirror).await;
-    kafka.state().batches = vec![batch(0, "WXYZ")];
-    assert!(mqctl.fails(1, &mirror).await.contains("another record at offset 2"), "the topic has no id");
-
-    kafka.state().topic_id = 1;
-    kafka.state().batches = vec![batch(0, "abcd")];
-    mqctl.ok("topic delete t --yes").await;
-    mqctl.ok(&mirror).await;
-    let mut replacement = batch(1, "WXYZ");
-    replacement.stamp(Offset(1), Term(2));
-    kafka.state().batches.push(batch(4, "e"));
-    kafka.state().election = Some((vec![batch(0, "a"), replacement], 1));
-    assert!(mqctl.fails(1, &mirror).await.contains("replaced its records from 1 on"));
-    assert_eq!(values(&mqctl, "t").await, "abcd");
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_run_says_what_it_does_not_copy() {
     let (mqctl, _broker) = broker_after(&[]).await;
     let groups = vec![("plain", 0), ("noting", 0), ("shared", 0)];
@@ -456,94 +361,18 @@ async fn a_config_beyond_the_bounds_of_mq_gets_the_nearest_value() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_problem_stops_only_its_topic_and_a_purge_of_processed_records_is_none() {
-    let (source, _source, mirror) = source().await;
-    let (target, _broker) = broker_after(&[]).await;
-    source.ok("topic create app-a-repartition app-b-repartition app-events orders -p 1").await;
-    target.ok(&mirror).await;
-    for (topic, processed) in [("app-a-repartition", 2), ("app-b-repartition", 1), ("app-events", 2)] {
-        source.ok(&format!("produce {topic} a b c")).await;
-        source.ok(&format!("group seek app -t {topic} --to {processed}")).await;
-        source.ok(&format!("topic trim {topic} --to 2 --yes")).await;
-    }
-    source.ok("topic alter orders --partitions 2").await;
-    source.ok("produce orders -p 1 late").await;
-
-    let ran = target.run(&format!("{mirror} -o json")).await;
-    assert_eq!(ran.status.code(), Some(1));
-    assert!(text(&ran.stderr).contains("app-events/0: Kafka has deleted the offsets 0 to 1"));
-    let report = json_of(&ran);
-    let failed = Vec::from_iter(report["problems"].as_array().unwrap().iter().map(|one| &one["topic"]));
-    assert_eq!(failed, ["app-b-repartition", "app-events"]);
-    assert_eq!(report["reason"], "FAILED");
-    assert_eq!(target.ok("consume app-a-repartition -o start:end -f %o%v").await, "2c");
-    assert_eq!(values(&target, "orders").await, "late");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn verification_finds_each_kind_of_difference() {
+async fn a_peek_at_a_queue_skips_large_gaps() {
     let (mqctl, _broker) = broker_after(&[]).await;
-    let batches = vec![batch(0, "ab"), batch(3, "d")];
+    let offsets = [1_000_000_000, 15_000_000_000];
+    // The leader settles the gaps that it has scanned, so a backlog must keep its scan from reaching them.
+    let mut batches = vec![batch(0, &"x".repeat(50_000))];
+    batches.extend(offsets.map(|offset| batch(offset, "x")));
+    batches.push(batch_of(1, MARKER, 20_000_000_000, "!"));
     let kafka = Kafka::start(State { batches, ..State::default() }).await;
-    assert!(mqctl.fails(1, &kafka.mirror("--verify")).await.contains("no such topic"));
     mqctl.ok(&kafka.mirror("")).await;
+    mqctl.ok("queue alter t g --set lock.ms=60000").await;
 
-    for (first, last, expected) in [
-        ("aX", "d", "offset 1 differ"),
-        ("abc", "d", "only Kafka has a record at offset 2"),
-        ("a", "d", "only mq has a record at offset 1"),
-        ("ab", "def", "lacks the last 2 offsets"),
-    ] {
-        kafka.state().batches = vec![batch(0, first), batch(3, last)];
-        let error = mqctl.fails(1, &kafka.mirror("--verify")).await;
-        assert!(error.contains(expected), "{error}");
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn verification_of_a_compacted_topic_compares_the_newest_values() {
-    let keyed = |(offset, key): (u64, &str)| {
-        let mut builder = BatchBuilder::new();
-        builder
-            .push(&NewRecord { key: Some(key.as_bytes()), value: Some(b"v"), ..Default::default() })
-            .unwrap();
-        let mut batch = builder.finish(Compression::None);
-        batch.stamp(Offset(offset), Term(1));
-        batch
-    };
-    let (mqctl, _broker) = broker_after(&[]).await;
-    let batches = (0..).zip(["a", "b", "a"]).map(keyed).collect();
-    let kafka =
-        Kafka::start(State { batches, configs: vec![("cleanup.policy", "compact")], ..State::default() })
-            .await;
-    mqctl.ok(&kafka.mirror("")).await;
-
-    kafka.state().batches.remove(0);
-    mqctl.ok(&kafka.mirror("--verify")).await;
-    kafka.state().batches.remove(0);
-    assert!(
-        mqctl
-            .fails(1, &kafka.mirror("--verify"))
-            .await
-            .contains("offset 1 has the newest value of its key only in mq")
-    );
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_rollback_begins_after_the_copied_history() {
-    let (mqctl, _broker) = broker_after(&["topic create native -p 1"]).await;
-    let (kafka, directory) = (Kafka::start(transactions()).await, scratch());
-    let rollback = kafka
-        .mirror(&format!("--rollback {} --rollback-from kafka://127.0.0.1:1", directory.path().display()));
-    assert!(mqctl.fails(1, &rollback).await.contains("no topic that was mirrored"));
-    mqctl.ok(&kafka.mirror("")).await;
-    mqctl.ok("produce t new").await;
-
-    assert_fields(
-        &mqctl.json(&rollback).await,
-        &json!({"included_topics": ["t"], "other_topics": ["native"]}),
-    );
-    let key = r#"["MirrorSourceConnector",{"cluster":"mq","partition":0,"topic":"t"}]"#;
-    let offsets = std::fs::read_to_string(directory.path().join("offsets.tsv")).unwrap();
-    assert_eq!(offsets, format!("{key}\t{{\"offset\":20}}\n"));
+    let peeked = mqctl.json("queue peek t g --from 50000").await;
+    let found = Vec::from_iter(peeked.as_array().unwrap().iter().map(|one| one["offset"].as_u64().unwrap()));
+    assert_eq!(found, offsets);
 }

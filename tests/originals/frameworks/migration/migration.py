@@ -25,10 +25,13 @@ HERE = Path(__file__).resolve().parent
 APPLICATIONS = ["streams", "quix", "bytewax"]
 WORDS = [(number % 2, f"word-{number}", b"x") for number in range(10)]
 REPEATS_COUNT = 20
+# The name needs quoting both in CSV and in the shell.
+MQ_ONLY_GROUP = "mq's own, lagging"
 # Maven's jars come without Kafka's scripts.
 SCRIPTS = {
     "kafka-topics.sh": "org.apache.kafka.tools.TopicCommand",
     "kafka-console-producer.sh": "org.apache.kafka.tools.ConsoleProducer",
+    "kafka-consumer-groups.sh": "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand",
     "connect-mirror-maker.sh": "org.apache.kafka.connect.mirror.MirrorMaker",
 }
 
@@ -125,6 +128,7 @@ class Migration:
         """By default, MirrorMaker would skip `*.replica`, copy aborted records, and fail on mq's own configs and large records."""
         topics = ["orders", "orders.replica", "new"]
         self.mq.create("new", durability="majority_fsync")
+        self.mq.read("orders", MQ_ONLY_GROUP)
         for topic in topics:
             self.mq.write(topic, orders("read-in-mq"))
         self.check_groups(self.mq, orders("read-in-mq"))
@@ -148,17 +152,19 @@ class Migration:
         # MirrorMaker translates only the end of a partition exactly. A group before it may keep its offset from the cutover.
         resumed, repeatable = self.kafka.read("orders", "lagging"), orders("unread") + orders("read-in-mq")
         assert [record for record in resumed if record not in repeatable] == orders("late"), resumed
+        resumed_new = self.kafka.read("orders", MQ_ONLY_GROUP)
+        assert sorted(resumed_new) == sorted(orders("read-in-mq") + orders("late")), resumed_new
         self.kafka.write("orders", orders("back"))
         self.check_groups(self.kafka, orders("back"))
         print(f"rollback: nothing lost; the lagging group has read {len(resumed) - len(orders('late'))} records again", flush=True)
 
     def start_rollback(self, topics):
-        """Runs the three commands that mqctl prints."""
+        """Runs the commands that mqctl prints."""
         printed = self.run(*self.mirror, *topics, "--rollback", "rollback", "--rollback-from", f"kafka://{self.mq.address}")
         commands = [line.split(maxsplit=1) for line in printed.splitlines() if line.startswith("  ")]
-        create, load, copy = (f"exec {shlex.join(self.java)} {SCRIPTS[script]} {rest}" for script, rest in commands)
-        self.run("sh", "-c", create)
-        self.run("sh", "-c", load)
+        *preparations, copy = (f"exec {shlex.join(self.java)} {SCRIPTS[script]} {rest}" for script, rest in commands)
+        for command in preparations:
+            self.run("sh", "-c", command)
         return self.start("sh", "-c", copy)
 
 
