@@ -83,6 +83,7 @@ const LONG_TESTS: &[&str] = &[
     "mq-tests/release/fixtures::the_director",
     "mq-tests/release/format_1::",
     "mq-tests/release/manual::mentions::the_programs_accept",
+    "mqctl/mqctl/mirror::problems::the_lag_is_unknown",
     "mqctl/mqctl/operating::",
     "mqctl/mqctl/produce::people_are_shown_ten_failures",
 ];
