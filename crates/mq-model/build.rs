@@ -15,8 +15,11 @@ const FILES: [&str; 4] = [
 ];
 
 /// The fields that share their buffer instead of owning it.
-const SHARED_BYTES: [&str; 20] = [
+const SHARED_BYTES: [&str; 25] = [
+    "archive.ObjectList.group_offsets",
+    "archive.Reply.group_offsets",
     "archive.SavedPartition.queues",
+    "archive.Seal.group_offsets",
     "archive.Seal.queues",
     "archive.TimedBatch.batch",
     "backup.Content.image",
@@ -29,6 +32,8 @@ const SHARED_BYTES: [&str; 20] = [
     "controller.FinishRestore.saved",
     "controller.Policy.definition",
     "controller.QueueChange.keep_topic",
+    "controller.SavedMetadata.groups",
+    "controller.SavedMetadata.image",
     "groups.JoinedMember.metadata",
     "groups.Member.assignment",
     "groups.MemberAssignment.assignment",
@@ -39,7 +44,7 @@ const SHARED_BYTES: [&str; 20] = [
 ];
 
 /// The fields that are large and rare, and would make every value of their type large.
-const BOXED: [&str; 20] = [
+const BOXED: [&str; 24] = [
     "access.AccessChange.change.alter_user",
     "access.AccessChange.change.create_key",
     "access.AccessChange.change.create_user",
@@ -48,11 +53,15 @@ const BOXED: [&str; 20] = [
     "access.AccessChange.change.set_permission",
     "access.AccessChange.change.set_topic_permission",
     "archive.Reply.reply.saved",
+    "archive.Reply.reply.transferred",
+    "archive.Request.request.transfer",
     "controller.ArchiveChange.action.add_queue",
+    "controller.ArchiveChange.action.step",
     "controller.ClosedTopic.isolated_for",
     "controller.Configure.acting_user",
     "controller.QueueChange.action.declare",
     "controller.Reply.kind.topic",
+    "controller.Restore.standby",
     "groups.FactField.fact.keyed_call",
     "groups.FactField.fact.member",
     "groups.Reply.reply.key",
@@ -85,9 +94,14 @@ const ORDERED: [&str; 19] = [
     "queues.TtlChange",
 ];
 
-/// The types with a `Debug` of their own. Those of `access` have secrets.
-const OWN_DEBUG: [&str; 4] =
-    ["access.AccessKey", "access.PasswordKeys", "access.ScramKeys", "groups.TopicPartition"];
+/// The types with a `Debug` of their own. All but the last have secrets.
+const OWN_DEBUG: [&str; 5] = [
+    "access.AccessKey",
+    "access.PasswordKeys",
+    "access.ScramKeys",
+    "controller.SavedMetadata",
+    "groups.TopicPartition",
+];
 
 fn main() -> Result<(), Box<dyn Error>> {
     let root = PathBuf::from(env::var("CARGO_MANIFEST_DIR")?).join("../../proto");

@@ -214,6 +214,7 @@ tests:
       - {series: 'mq_queue_discarded_records_total{job="mq", instance="a", cause="target_refused", group="g", topic="t"}', values: 0+1x32}
       - {series: 'mq_queue_discarded_records_total{job="mq", instance="a", cause="trimmed", group="g", topic="t"}', values: 0+1x32}
       - {series: 'mq_backup_overdue{job="mq", instance="a"}', values: 1x32}
+      - {series: 'mq_standby_lagging{job="mq", instance="a"}', values: 1x32}
       - {series: 'mq_store_failing{job="mq", instance="a"}', values: 1x32}
       - {series: 'mq_upload_waiting_bytes{job="mq", instance="a"}', values: 1e10+1e6x32}
       - {series: 'mq_archive_damaged{job="mq", instance="a"}', values: 1x32}
@@ -245,6 +246,7 @@ tests:
           - {labels: '{alertname="MqQueueLosesRecords", cause="cycle"}', value: 1}
           - {labels: '{alertname="MqQueueLosesRecords", cause="target_refused"}', value: 1}
           - {labels: '{alertname="MqBackupOverdue"}', value: 5}
+          - {labels: '{alertname="MqStandbyLagging"}', value: 5}
           - {labels: '{alertname="MqStoreFailing"}', value: 5}
           - {labels: '{alertname="MqUploadsFallBehind"}', value: 31}
           - {labels: '{alertname="MqArchiveDamaged"}', value: 0}
@@ -283,6 +285,7 @@ tests:
       - {series: 'mq_queue_discarded_records_total{job="mq", instance="a", cause="target_refused", group="g", topic="t"}', values: 3x32}
       - {series: 'mq_queue_discarded_records_total{job="mq", instance="a", cause="trimmed", group="g", topic="t"}', values: 0+1x32}
       - {series: 'mq_backup_overdue{job="mq", instance="a"}', values: 1x4 0x27}
+      - {series: 'mq_standby_lagging{job="mq", instance="a"}', values: 1x4 0x27}
       - {series: 'mq_store_failing{job="mq", instance="a"}', values: 1x4 0x27}
       - {series: 'mq_upload_waiting_bytes{job="mq", instance="a"}', values: 9.9e9+1e6x32}
       - {series: 'mq_upload_waiting_bytes{job="mq", instance="b"}', values: 2e10-1e6x32}

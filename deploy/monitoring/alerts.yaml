@@ -256,6 +256,14 @@ groups:
           summary: "No scheduled backup has completed for two backup intervals."
           description: Run mqctl backup status to find the cause.
 
+      - alert: MqStandbyLagging
+        expr: max(mq_standby_lagging) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The standby is more than two backup intervals behind its primary."
+          description: Run mqctl standby status here, and mqctl backup status on the primary.
+
       - alert: MqStoreFailing
         expr: mq_store_failing == 1
         for: 5m

@@ -6,16 +6,17 @@ mod roster;
 pub(crate) use roster::{Failures, Roster};
 
 use crate::backup_point::{self, BackupPoint, backed_up};
-use crate::claims::Claims;
+use crate::claims::{self, Claims};
 use crate::cluster::{CALLS_COUNT_MAX, each, partition_name};
 use crate::leader::{Leader, Polled};
 use crate::{Archive, ArchiveError, Cluster, Manifest, Omission, damage, relist, saved};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use mq_model::archive::SavedPartition;
+use mq_model::archive::{STANDBY, SavedPartition};
 use mq_model::controller::ArchiveAction;
 use mq_model::groups::{Action, SavedGroups};
 use mq_model::image::{Backup, BackupId, DAMAGE, Damage, Image};
+use mq_model::store::backup::Origin;
 use mq_types::{Backoff, QuorumId};
 use std::collections::BTreeMap;
 
@@ -73,6 +74,9 @@ impl<'a> Attempt<'a> {
             self.add_records(&mut manifest).await?;
         }
         self.add_lists(&mut manifest).await?;
+        if image.has(STANDBY) && !manifest.backup.has_only_lists {
+            manifest.origin = Some(self.origin().await?);
+        }
 
         // Whoever asks for a backup is about to rely on it. Scheduled ones leave this to the collector, unless there is doubt.
         let is_in_doubt = image.catalog.last_backup().is_none() || !image.catalog.damage.is_empty();
@@ -92,6 +96,12 @@ impl<'a> Attempt<'a> {
 
     async fn add_records(&self, manifest: &mut Manifest) -> Result<(), ArchiveError> {
         damage::distrust_listed(self.cluster, &manifest.image.catalog).await;
+        if let Some(revision) = backup_point::fenced_revision(&manifest.image) {
+            // This also commits the writes that were in flight, so that the backup has them.
+            self.roster
+                .each(backed_up(&manifest.image), |quorum| self.cluster.leader(quorum).fence(revision))
+                .await?;
+        }
         self.poll(backed_up(&manifest.image), |leader| leader.catch_up().boxed()).await?;
 
         manifest.backup.taken_at_ms = self.cluster.now().wall_ms;
@@ -124,6 +134,13 @@ impl<'a> Attempt<'a> {
         }
         partitions.retain(|quorum, _| !self.roster.is_left_out(*quorum));
         Ok((point, partitions))
+    }
+
+    async fn origin(&self) -> Result<Origin, ArchiveError> {
+        let is_contested = claims::is_contested(self.cluster, self.archive).await?;
+        let catalog = &self.cluster.image().catalog;
+        let adopted_through = catalog.adopted.iter().map(|backup| backup.number).max().unwrap_or(0);
+        Ok(Origin { every_ms: catalog.schedule.every_ms, is_contested, adopted_through })
     }
 
     /// Holds end by themselves, so failures do not matter.
@@ -166,7 +183,8 @@ impl<'a> Attempt<'a> {
             if !quorum.is_partition() || manifest.partitions.contains_key(&quorum) {
                 continue;
             }
-            if topic.is_closed() || manifest.image.is_exclusive(topic) {
+            let is_being_restored = topic.is_closed() && !manifest.image.is_maintained(topic);
+            if is_being_restored || manifest.image.is_exclusive(topic) {
                 without_list.push(quorum);
             } else {
                 to_ask.push(quorum);

@@ -45,6 +45,12 @@ pub(crate) fn backed_up(image: &Image) -> Vec<QuorumId> {
     topics.flat_map(|topic| &topic.partitions).map(|partition| partition.quorum).collect()
 }
 
+/// The revision of the hand-over, if the attempt under way is at its last backup. Leaders with older metadata are fenced.
+pub(crate) fn fenced_revision(image: &Image) -> Option<u64> {
+    let hand_over = image.catalog.hand_over.as_ref()?;
+    (hand_over.backup_name == image.catalog.attempt.name).then_some(hand_over.revision)
+}
+
 pub(crate) async fn find(
     cluster: &dyn Cluster,
     roster: &Roster<'_>,
@@ -102,7 +108,8 @@ impl Steps<'_> {
     }
 
     async fn hold(&self, coordinator: QuorumId, image: &Image, hold_ms: u64) -> Result<Term, ArchiveError> {
-        let hold = Action::Hold(HoldCommits { backup: self.backup.number, hold_ms });
+        let fenced_revision = fenced_revision(image).unwrap_or(0);
+        let hold = Action::Hold(HoldCommits { backup: self.backup.number, hold_ms, fenced_revision });
         let HeldCommits { term, endings } = self.cluster.ask_coordinator(coordinator, hold.on("")).await?;
         if planted!("cut_before_markers") {
             return Ok(Term(term));

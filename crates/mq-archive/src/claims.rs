@@ -63,6 +63,13 @@ impl Ownership<'_> {
     }
 }
 
+/// Whether another copy of the cluster seems to use the archive. Changes nothing.
+pub(crate) async fn is_contested(cluster: &dyn Cluster, archive: &Archive) -> Result<bool, ArchiveError> {
+    let stored = archive.list_claims().await?;
+    let catalog = &cluster.image().catalog;
+    Ok(catalog.needs_claim || has_foreign(catalog, &stored))
+}
+
 fn has_foreign(catalog: &Catalog, stored: &[u64]) -> bool {
     stored.iter().any(|claim| !catalog.claims.contains(claim)) && !planted!("foreign_claim_ignored")
 }

@@ -76,6 +76,8 @@ pub enum ArchiveError {
     Incomplete { number: u64, lacks: String },
     #[error("{cause}; `mqctl backup verify --deep` lists all damage, and --skip-damaged restores the rest")]
     RestoreMetDamage { cause: Box<ArchiveError> },
+    #[error("a standby cannot apply backup {number}: {why}")]
+    NotForStandby { number: u64, why: String },
 }
 
 impl ArchiveError {

@@ -3,6 +3,7 @@
 
 use crate::backup::Failures;
 use crate::claims::Claims;
+use crate::standby::Follower;
 use crate::status::restore_job;
 use crate::{Archive, ArchiveError, Cluster, Progress, Status, backup, collector, damage, restore};
 use futures::future::{Either, join3, select};
@@ -84,10 +85,12 @@ impl Keeper {
     }
 
     async fn run_restores(&self) {
+        let mut follower = Follower::default();
         loop {
             let image = self.cluster.image();
-            let work = pin!(self.restore(&image));
-            let replaced = pin!(self.wait_while(u64::MAX, |now| now.restore == image.catalog.restore));
+            let work = pin!(self.restore(&image, &mut follower));
+            let job = restore_job(&image.catalog);
+            let replaced = pin!(self.wait_while(u64::MAX, |now| restore_job(now) == job));
             let outcome = match select(work, replaced).await {
                 Either::Left((outcome, _)) => outcome,
                 Either::Right(_) => Ok(()),
@@ -96,14 +99,20 @@ impl Keeper {
         }
     }
 
-    async fn restore(&self, image: &Image) -> Result<(), ArchiveError> {
-        let Some(restore) = &image.catalog.restore else { return Ok(()) };
+    async fn restore(&self, image: &Image, follower: &mut Follower) -> Result<(), ArchiveError> {
+        let Some(restore) = &image.catalog.restore else {
+            *follower = Follower::default();
+            return Ok(());
+        };
         let source = if restore.archive_id == image.archive_id() {
             self.own_archive(image)?
         } else {
             let store = self.restore_store.clone().ok_or(ArchiveError::NoStore)?;
             Archive { store, id: restore.archive_id.clone() }
         };
+        if let Some(standby) = &restore.standby {
+            return follower.advance(&*self.cluster, restore, standby, &source).await;
+        }
         restore::run(&*self.cluster, restore, &source, self.own_archive(image).ok()).await
     }
 

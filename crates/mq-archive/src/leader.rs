@@ -2,9 +2,11 @@
 
 use crate::error::cause_of;
 use crate::{ArchiveError, Cluster};
+use bytes::Bytes;
 use mq_model::api::{self, Error};
 use mq_model::archive::{
-    CutAt, Load, Object, ObjectName, Objects, Reply, Request, SavedPartition, Seal, TimedBatch,
+    CutAt, Load, Object, ObjectName, Objects, Position, Reply, Request, SavedPartition, Seal, TimedBatch,
+    Transfer, Transferred,
 };
 use mq_model::image::BackupId;
 use mq_types::{Offset, QuorumId};
@@ -34,6 +36,10 @@ pub(crate) enum Polled {
 impl Leader<'_> {
     pub(crate) async fn catch_up(self) -> Result<Polled, ArchiveError> {
         self.poll(Request::CatchUp(())).await
+    }
+
+    pub(crate) async fn fence(self, revision: u64) -> Result<(), ArchiveError> {
+        self.ask(Request::Fence(revision)).await.map(drop)
     }
 
     pub(crate) async fn note(self, backup: BackupId) -> Result<(), ArchiveError> {
@@ -77,7 +83,7 @@ impl Leader<'_> {
             }
             Some(Reply::Waiting(size_bytes)) => Ok(Polled::Waiting { size_bytes }),
             Some(Reply::ListLost(())) => Ok(Polled::ListLost),
-            Some(Reply::Cut(_) | Reply::NextOffset(_)) => Err(self.failed(Error::WRONG_REPLY)),
+            Some(_) => Err(self.failed(Error::WRONG_REPLY)),
         }
     }
 
@@ -91,7 +97,7 @@ impl Leader<'_> {
         }
     }
 
-    fn failed(self, error: Error) -> ArchiveError {
+    pub(crate) fn failed(self, error: Error) -> ArchiveError {
         self.cluster.failed(self.quorum, cause_of(error))
     }
 }
@@ -110,6 +116,28 @@ impl Leader<'_> {
     pub(crate) async fn load(self, batches: Vec<TimedBatch>, end: Offset) -> Result<(), ArchiveError> {
         match self.ask(Request::Load(Load { batches })).await? {
             Some(Reply::NextOffset(next)) if next == end.0 => Ok(()),
+            _ => Err(RESTORE_INTERRUPTED),
+        }
+    }
+
+    pub(crate) async fn transfer(self, transfer: Transfer) -> Result<Transferred, ArchiveError> {
+        match self.ask(Request::Transfer(Box::new(transfer))).await? {
+            Some(Reply::Transferred(transferred)) => Ok(*transferred),
+            _ => Err(RESTORE_INTERRUPTED),
+        }
+    }
+
+    pub(crate) async fn position(self) -> Result<Position, ArchiveError> {
+        match self.ask(Request::Position(())).await? {
+            Some(Reply::Position(position)) => Ok(position),
+            _ => Err(RESTORE_INTERRUPTED),
+        }
+    }
+
+    /// Returns [`Seal::group_offsets`] of the last step that has sealed the partition.
+    pub(crate) async fn promote(self, end: Offset) -> Result<Bytes, ArchiveError> {
+        match self.ask(Request::Promote(end.0)).await? {
+            Some(Reply::GroupOffsets(offsets)) => Ok(offsets),
             _ => Err(RESTORE_INTERRUPTED),
         }
     }

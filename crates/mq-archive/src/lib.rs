@@ -4,7 +4,8 @@
 //! clock. They need no runtime, so the simulator runs the same code as the broker.
 //!
 //! Reading order: `archive` (the keys), `object` and `manifest` (the formats), `remote_reader` (reads), `keeper` (what the
-//! controller's leader does), and its work: `backup` with `backup_point`, `restore`, `collector`, `damage`.
+//! controller's leader does), and its work: `backup` with `backup_point`, `restore` and `standby` with `transfer`,
+//! `collector`, `damage`.
 
 #[cfg(feature = "api")]
 pub mod api;
@@ -26,7 +27,9 @@ mod remote_reader;
 mod restore;
 mod saved;
 mod selection;
+mod standby;
 mod status;
+mod transfer;
 mod verify;
 
 pub use archive::Archive;
@@ -42,5 +45,7 @@ pub use remote_reader::{ReadFailure, ReaderId, RemoteReader, Source};
 pub use restore::{RestorePlan, plan_restore};
 pub use saved::restored_frames;
 pub use selection::{Found, Purpose, Selection, list_archive, list_backups};
+pub use standby::{newest_backup, unapplied};
 pub use status::{Progress, Status};
+pub use transfer::Transferrer;
 pub use verify::{Verified, verify};

@@ -13,7 +13,7 @@ use bytes::{Buf, BufMut, Bytes};
 use mq_model::archive::{Object, SavedPartition};
 use mq_model::groups::SavedGroup;
 use mq_model::image::{Backup, BackupId, Image, Topic};
-use mq_model::store::backup::{Content, Omission, Summary};
+use mq_model::store::backup::{Content, Omission, Origin, Summary};
 use mq_types::store::StoreError;
 use mq_types::{Level, Levels, QuorumId};
 use prost::Message;
@@ -40,6 +40,8 @@ pub struct Manifest {
     pub partitions: BTreeMap<QuorumId, SavedPartition>,
     /// What the backup lacks, by ascending quorum. Such a partition has an empty entry in `partitions`.
     pub omissions: Vec<Omission>,
+    /// `None`: the cluster's level was too low for a standby.
+    pub origin: Option<Origin>,
 }
 
 impl Manifest {
@@ -83,6 +85,7 @@ impl Manifest {
             groups: self.groups.clone(),
             partitions: self.partitions.values().cloned().collect(),
             omissions: self.omissions.clone(),
+            origin: self.origin,
         };
         let summary = section(&self.summary());
         assert!(
@@ -103,10 +106,10 @@ impl Manifest {
             return Err(ArchiveError::NewerLevel { key: key.to_owned(), level: Level(level) });
         }
 
-        let Content { image, groups, partitions, omissions } = take_section(&mut bytes, key)?;
+        let Content { image, groups, partitions, omissions, origin } = take_section(&mut bytes, key)?;
         let image = Image::decode(&image).map_err(|_| ArchiveError::corrupt(key))?;
         let partitions = partitions.into_iter().map(|saved| (QuorumId(saved.quorum), saved)).collect();
-        Ok(Manifest { backup, image, groups, partitions, omissions })
+        Ok(Manifest { backup, image, groups, partitions, omissions, origin })
     }
 }
 

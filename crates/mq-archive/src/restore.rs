@@ -4,22 +4,24 @@
 mod partition;
 mod plan;
 
+pub(crate) use partition::Loader;
 pub use plan::{RestorePlan, plan_restore};
 
 use crate::cluster::{OPERATIONS_COUNT_MAX, each};
 use crate::{Archive, ArchiveError, Cluster, Manifest, saved};
 use mq_model::api::{self, Error};
+use mq_model::archive::TRANSFERS;
 use mq_model::controller::{self, ArchiveAction, NewGaps, RestoredPartition};
 use mq_model::groups::{Action, SavedGroup};
 use mq_model::image::{Gap, Image, Restore, Topic};
-use partition::{Loader, copied_objects};
+use partition::copied_objects;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// How many partitions are loaded at once. Each holds up to four blocks.
-const LOADS_COUNT_MAX: usize = 8;
+/// How many partitions each broker loads at once. Each holds up to four blocks.
+pub(crate) const LOADS_COUNT_MAX: usize = 8;
 
-/// How many objects are copied at once. Each is in memory.
+/// How many objects each broker copies at once. Each is in memory.
 const COPIES_COUNT_MAX: usize = 3;
 
 /// How many offsets of a group one request has, and how many gaps one command.
@@ -27,11 +29,11 @@ const OFFSETS_COUNT_MAX: usize = 256;
 const GAPS_COUNT_MAX: usize = 256;
 
 /// One run of a restore.
-struct Run<'a> {
-    cluster: &'a dyn Cluster,
-    restore: &'a Restore,
-    source: &'a Archive,
-    manifest: &'a Manifest,
+pub(crate) struct Run<'a> {
+    pub(crate) cluster: &'a dyn Cluster,
+    pub(crate) restore: &'a Restore,
+    pub(crate) source: &'a Archive,
+    pub(crate) manifest: &'a Manifest,
 }
 
 /// `own`: the cluster's archive, which only tiered topics need.
@@ -49,9 +51,7 @@ pub(crate) async fn run(
     });
 
     let run = Run { cluster, restore, source, manifest };
-    for gaps in plan.omitted.chunks(GAPS_COUNT_MAX) {
-        run.record_gaps(gaps.to_vec()).await?;
-    }
+    record_gaps(cluster, restore, &plan.omitted).await?;
     each(plan.topics.clone(), OPERATIONS_COUNT_MAX, |topic| run.create(topic)).await?;
 
     let image = cluster.image();
@@ -59,9 +59,9 @@ pub(crate) async fn run(
     if plan.has_tiered_topic() {
         run.copy_objects(&mut loaders, &own.ok_or(ArchiveError::NoStore)?).await?;
     }
-    each(loaders, LOADS_COUNT_MAX, Loader::load).await?;
+    each(loaders, LOADS_COUNT_MAX * run.brokers_count(), Loader::load).await?;
 
-    run.load_groups(plan.groups.clone()).await?;
+    load_groups(cluster, plan.groups.clone()).await?;
     cluster.change(ArchiveAction::FinishRestore(restore.finish(&manifest.image))).await.map(drop)
 }
 
@@ -86,7 +86,17 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    fn loaders(&'a self, plan: &'a RestorePlan, image: &'a Image) -> Result<Vec<Loader<'a>>, ArchiveError> {
+    /// How many brokers share the work.
+    pub(crate) fn brokers_count(&self) -> usize {
+        let image = self.cluster.image();
+        if image.has(TRANSFERS) { image.brokers.len() } else { 1 }
+    }
+
+    pub(crate) fn loaders(
+        &'a self,
+        plan: &'a RestorePlan,
+        image: &'a Image,
+    ) -> Result<Vec<Loader<'a>>, ArchiveError> {
         let mut loaders = Vec::new();
         for old in &plan.topics {
             let new = image.topics.get(&self.restore.new_id(old.id));
@@ -114,42 +124,47 @@ impl<'a> Run<'a> {
         let copy = |(position, number, object): (usize, u64, _)| async move {
             Ok(((position, number), all[position].copy(own, stored, number, object).await?))
         };
-        let copies = BTreeMap::from_iter(each(originals, COPIES_COUNT_MAX, copy).await?);
+        let copies =
+            BTreeMap::from_iter(each(originals, COPIES_COUNT_MAX * self.brokers_count(), copy).await?);
 
         for ((position, _), copy) in copies {
             loaders[position].finals.push(copy);
         }
         Ok(())
     }
+}
 
-    /// Gaps are committed before the restore goes on without their records, so none is left untold.
-    async fn record_gaps(&self, gaps: Vec<Gap>) -> Result<(), ArchiveError> {
-        for gap in &gaps {
-            tracing::warn!("the restore goes on without {gap}");
-        }
-        self.cluster
-            .change(ArchiveAction::AddGaps(NewGaps { token: self.restore.token, gaps }))
-            .await
-            .map(drop)
+/// Gaps are committed before the restore goes on without their records, so none is left untold.
+pub(crate) async fn record_gaps(
+    cluster: &dyn Cluster,
+    restore: &Restore,
+    gaps: &[Gap],
+) -> Result<(), ArchiveError> {
+    for gap in gaps {
+        tracing::warn!("the restore goes on without {gap}");
     }
-
-    async fn load_groups(&self, groups: Vec<SavedGroup>) -> Result<(), ArchiveError> {
-        if !groups.is_empty() {
-            self.cluster.call(api::Request::Controller(controller::Request::CreateCoordinators)).await?;
-        }
-        each(groups, OPERATIONS_COUNT_MAX, |group| self.load_group(group)).await.map(drop)
+    for gaps in gaps.chunks(GAPS_COUNT_MAX) {
+        cluster.change(ArchiveAction::AddGaps(NewGaps { token: restore.token, gaps: gaps.to_vec() })).await?;
     }
+    Ok(())
+}
 
-    async fn load_group(&self, mut group: SavedGroup) -> Result<(), ArchiveError> {
-        let quorum = self.cluster.image().coordinator_of(&group.name).ok_or(Error::MISROUTED)?;
-        loop {
-            let offsets = group.offsets.split_off(group.offsets.len().saturating_sub(OFFSETS_COUNT_MAX));
-            let subscribed = std::mem::take(&mut group.subscribed);
-            let part = SavedGroup { name: group.name.clone(), kind: group.kind, offsets, subscribed };
-            self.cluster.ask_coordinator::<()>(quorum, Action::LoadGroup(part).on(&group.name)).await?;
-            if group.offsets.is_empty() {
-                return Ok(());
-            }
+pub(crate) async fn load_groups(cluster: &dyn Cluster, groups: Vec<SavedGroup>) -> Result<(), ArchiveError> {
+    if !groups.is_empty() {
+        cluster.call(api::Request::Controller(controller::Request::CreateCoordinators)).await?;
+    }
+    each(groups, OPERATIONS_COUNT_MAX, |group| load_group(cluster, group)).await.map(drop)
+}
+
+async fn load_group(cluster: &dyn Cluster, mut group: SavedGroup) -> Result<(), ArchiveError> {
+    let quorum = cluster.image().coordinator_of(&group.name).ok_or(Error::MISROUTED)?;
+    loop {
+        let offsets = group.offsets.split_off(group.offsets.len().saturating_sub(OFFSETS_COUNT_MAX));
+        let subscribed = std::mem::take(&mut group.subscribed);
+        let part = SavedGroup { name: group.name.clone(), kind: group.kind, offsets, subscribed };
+        cluster.ask_coordinator::<()>(quorum, Action::LoadGroup(part).on(&group.name)).await?;
+        if group.offsets.is_empty() {
+            return Ok(());
         }
     }
 }

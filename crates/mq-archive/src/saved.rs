@@ -3,9 +3,9 @@
 use crate::object::{Block, Frame, despite_bad_downloads};
 use crate::{Archive, ArchiveError};
 use futures::stream::{self, BoxStream, StreamExt};
-use mq_model::archive::{Object, SavedPartition};
+use mq_model::archive::{LeftOut, Object, SavedPartition};
 use mq_types::outcomes::{AbortedRange, Outcomes};
-use mq_types::{Offset, QuorumId};
+use mq_types::{Offset, QuorumId, planted};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -54,11 +54,19 @@ pub fn restored_frames(
     saved: &SavedPartition,
     from: Offset,
 ) -> BoxStream<'static, Result<Vec<Frame>, ArchiveError>> {
-    pieces(archive, saved, from).map(|piece| piece.frames).boxed()
+    pieces(archive, saved, from, false).map(|piece| piece.frames).boxed()
 }
 
 /// The same as [`restored_frames`], with the offsets of each piece. The stream goes on after an error.
-pub(crate) fn pieces(archive: &Archive, saved: &SavedPartition, from: Offset) -> BoxStream<'static, Piece> {
+///
+/// With `adopts_transactions`, it also has the transactions that are open at the backup's end, and all markers. A later
+/// backup may commit such a transaction, and a standby could not insert its records then.
+pub(crate) fn pieces(
+    archive: &Archive,
+    saved: &SavedPartition,
+    from: Offset,
+    adopts_transactions: bool,
+) -> BoxStream<'static, Piece> {
     let end = end_offset(saved);
     let mut next = from.0.max(saved.log_start);
     let mut objects = Vec::new();
@@ -73,7 +81,9 @@ pub(crate) fn pieces(archive: &Archive, saved: &SavedPartition, from: Offset) ->
     let source = Arc::new(Source {
         archive: archive.clone(),
         quorum: QuorumId(saved.quorum),
-        left_out: left_out(saved),
+        left_out: as_aborted(saved.left_out.iter()),
+        open: adopts_transactions
+            .then(|| as_aborted(saved.left_out.iter().filter(|it| it.end_offset == end))),
     });
     let of_index = Arc::clone(&source);
     let blocks =
@@ -83,8 +93,8 @@ pub(crate) fn pieces(archive: &Archive, saved: &SavedPartition, from: Offset) ->
 }
 
 /// Markers do not count, since compaction removes them: the backup itself says which transactions it leaves out.
-fn left_out(saved: &SavedPartition) -> Outcomes {
-    let mut aborted = Vec::from_iter(saved.left_out.iter().map(|it| AbortedRange {
+fn as_aborted<'a>(left_out: impl Iterator<Item = &'a LeftOut>) -> Outcomes {
+    let mut aborted = Vec::from_iter(left_out.map(|it| AbortedRange {
         producer_id: it.producer_id,
         first_offset: Offset(it.first_offset),
         end_offset: Offset(it.end_offset),
@@ -97,6 +107,8 @@ struct Source {
     archive: Archive,
     quorum: QuorumId,
     left_out: Outcomes,
+    /// Those of `left_out` that are open; `None`: no transaction is adopted.
+    open: Option<Outcomes>,
 }
 
 /// Some offsets of a block, or why the index of their object cannot be read.
@@ -128,15 +140,24 @@ impl Source {
             Err(error) => Err(error),
         };
         if let Ok(frames) = &mut frames {
-            frames.retain(|frame| self.is_restored(frame, &offsets));
-            frames.iter_mut().for_each(|frame| frame.batch.forget_producer());
+            frames.retain(|frame| (offsets.start + 1..=offsets.end).contains(&frame.batch.end_offset().0));
+            frames.retain_mut(|frame| self.prepare(frame));
         }
         Piece { offsets, frames }
     }
 
-    fn is_restored(&self, Frame { batch, is_aborted, .. }: &Frame, offsets: &Range<u64>) -> bool {
-        let is_committed = !is_aborted && self.left_out.is_aborted(batch) == Some(false);
-        let ends_within = offsets.start < batch.end_offset().0 && batch.end_offset().0 <= offsets.end;
-        is_committed && ends_within && !batch.attributes().is_control()
+    /// Adopts or removes the frame's producer. Returns whether the frame is restored.
+    fn prepare(&self, Frame { batch, is_aborted, .. }: &mut Frame) -> bool {
+        let is_marker = batch.attributes().is_control();
+        let is_open = |open: &Outcomes| {
+            open.is_aborted(batch) == Some(true) && !planted!("standby_skips_open_transactions")
+        };
+        if self.open.as_ref().is_some_and(|open| is_marker || is_open(open)) {
+            batch.adopt_producer();
+            return true;
+        }
+        let is_committed = !is_marker && !*is_aborted && self.left_out.is_aborted(batch) == Some(false);
+        batch.forget_producer();
+        is_committed
     }
 }

@@ -80,8 +80,11 @@ impl Status {
     }
 }
 
+/// Each request for a standby's promotion is a job of its own.
 pub(crate) fn restore_job(catalog: &Catalog) -> String {
-    catalog.restore.as_ref().map(|restore| restore.token.to_string()).unwrap_or_default()
+    let promotion = catalog.standby().and_then(|standby| standby.promotion).map(|promotion| promotion.token);
+    let token = promotion.or(catalog.restore.as_ref().map(|restore| restore.token));
+    token.map(|token| token.to_string()).unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -121,6 +121,15 @@ impl<'name> Permission<'name> {
         is_one.then_some((self.operation, self.name))
     }
 
+    /// Whether producers or consumers need this permission to find, create, write or read something.
+    pub fn is_of_applications(self) -> bool {
+        match self.operation {
+            Operation::Describe => self.kind == ResourceType::Topic && !self.is_prefix,
+            Operation::Create | Operation::Read | Operation::Write => true,
+            _ => false,
+        }
+    }
+
     /// Names and prefixes that cover every topic that a pattern for whole names could match, now or later.
     ///
     /// A pattern is not judged by the topics that it matches today: the refusal would tell of hidden topics, and a

@@ -132,7 +132,7 @@ impl Survey {
         };
         let voters = Vec::from_iter(self.image.controller_voters().iter().map(|voter| voter.broker()));
         let controller = racks.crowded(&voters).map(|rack| finding(rack, CONTROLLER.to_owned()));
-        let live = self.image.partitions().filter(|(topic, _)| topic.deleted_at_ms.is_none());
+        let live = self.image.partitions().filter(|(topic, _)| self.image.is_maintained(topic));
         let partitions = live.filter_map(|(topic, partition)| {
             let rack = racks.crowded(&partition.assignment.brokers())?;
             Some(finding(rack, partition_subject(topic, partition)))

@@ -73,11 +73,11 @@ pub use queueing::{
     Receipt, ResolvedQueue, SharedCredit, SubscribeOptions, Subscription,
 };
 pub use session::{
-    AccessCalls, BackupCalls, BackupsOverview, BegunRestore, BrokerSession, CheckBack, ClientConnection,
-    ConfigCalls, ConnectionFilter, DiagnosisCalls, DiskUse, Enlisted, FoundRecord, GroupCalls, GroupLags,
-    GroupProducer, HalfCalls, HalfHandle, Held, KafkaAcls, KeyedCalls, LostStore, OperationCalls,
-    PartitionDiskUse, Permissions, ProducerGroups, PublishCalls, QueueCalls, QueueFigures,
-    RecoveredPartition, RecoveryOptions, RemotingBroker, RestoreRequest, RouteCalls, Samples,
+    AccessCalls, BackupCalls, BackupsOverview, BegunPromotion, BegunRestore, BegunStandby, BrokerSession,
+    CheckBack, ClientConnection, ConfigCalls, ConnectionFilter, DiagnosisCalls, DiskUse, Enlisted,
+    FoundRecord, GroupCalls, GroupLags, GroupProducer, HalfCalls, HalfHandle, Held, KafkaAcls, KeyedCalls,
+    LostStore, OperationCalls, PartitionDiskUse, Permissions, ProducerGroups, PublishCalls, QueueCalls,
+    QueueFigures, RecoveredPartition, RecoveryOptions, RemotingBroker, RestoreRequest, RouteCalls, Samples,
     SelectedConnections, SeriesName, ShortHandle, StatsCalls, TopicDiskUse, TransactionCalls, Watcher,
 };
 pub use weak_list::WeakList;

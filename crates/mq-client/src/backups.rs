@@ -91,6 +91,32 @@ impl Client {
     ) -> Result<v1::ReplaceStoreResponse, ClientError> {
         self.call(request, rpc!(backup.replace_store)).await
     }
+
+    /// Makes this cluster a standby, which keeps applying the newest backup of another cluster.
+    pub async fn start_standby(
+        &self,
+        request: v1::StartStandbyRequest,
+    ) -> Result<v1::StartStandbyResponse, ClientError> {
+        self.call(request, rpc!(backup.start_standby)).await
+    }
+
+    /// Returns whether this cluster is a standby, and its lag.
+    pub async fn describe_standby(&self) -> Result<v1::DescribeStandbyResponse, ClientError> {
+        self.query(v1::DescribeStandbyRequest::default(), rpc!(backup.describe_standby)).await
+    }
+
+    /// Begins the promotion of a standby. It is complete when [`Client::describe_standby`] has the promoted backup.
+    pub async fn promote_standby(
+        &self,
+        request: v1::PromoteStandbyRequest,
+    ) -> Result<v1::PromoteStandbyResponse, ClientError> {
+        self.call(request, rpc!(backup.promote_standby)).await
+    }
+
+    /// Makes a primary refuse writes, and asks for its last backup; or lets it accept writes again.
+    pub async fn hand_over(&self, request: v1::HandOverRequest) -> Result<(), ClientError> {
+        self.call(request, rpc!(backup.hand_over)).await.map(drop)
+    }
 }
 
 impl Verification {

@@ -7,6 +7,7 @@
 mod acting_user;
 pub(crate) mod allocation;
 mod amqp_topics;
+mod archive;
 mod charges;
 pub(crate) mod cluster;
 mod policies;
@@ -14,11 +15,13 @@ pub(crate) mod queues;
 mod recovery;
 mod replicas;
 pub(crate) mod restore;
+mod standby;
 pub(crate) mod topics;
 
 use super::{Command, Rejection};
 use crate::command::ClusterCommand;
 use acting_user::mark_acting_user_deleted;
+use archive::change_archive;
 use charges::store_charge;
 use cluster::{
     advance_removals, allocate_producer_ids, begin_removal, configure_broker, create_cluster, drain_broker,
@@ -35,7 +38,6 @@ use replicas::{
     accept_replica, announce_leader, members_removed, reassign_partition, replace_replica, replica_deleted,
     replica_healed, replica_health_changed, start_moves,
 };
-use restore::change_archive;
 use topics::{
     add_partitions, alter_configs, create_coordinators, create_topic, delete_topic, purge_topic,
     restart_trash_grace, restore_topic,
@@ -51,6 +53,9 @@ pub fn apply(image: &mut Image, command: &Command, index: Index, at_ms: i64) -> 
     assert!(index > image.revision, "commands are applied in order: {index} after {}", image.revision);
     let next_quorum_before = image.next_quorum;
     let applied = match command {
+        _ if image.catalog.hand_over.is_some() && changes_what_backups_have(command) => {
+            image.catalog.check_not_handed_over().map(|()| Reply::Done).map_err(Rejection::Archive)
+        }
         Command::CreateCluster { cluster_id, first_replica, level } => {
             create_cluster(image, cluster_id, *first_replica, *level)
         }
@@ -103,6 +108,19 @@ pub fn apply(image: &mut Image, command: &Command, index: Index, at_ms: i64) -> 
         image.topics.len()
     );
     applied
+}
+
+/// Whether the last backup of a hand-over would lack this change. New names of topics are refused where they are checked.
+fn changes_what_backups_have(command: &Command) -> bool {
+    use ClusterCommand::{ChangeAccess, ChangeQueues, ConfigureBroker};
+    matches!(
+        command,
+        Command::AlterTopicConfigs { .. }
+            | Command::AddPartitions { .. }
+            | Command::DeleteTopic { .. }
+            | Command::PurgeTopic { in_trash_since_ms: None, .. }
+            | Command::Cluster(ChangeAccess(_) | ChangeQueues(_) | ConfigureBroker(_))
+    )
 }
 
 fn change_cluster(image: &mut Image, command: &ClusterCommand, at_ms: i64) -> Result<Reply, Rejection> {

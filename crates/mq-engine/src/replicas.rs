@@ -147,6 +147,7 @@ impl Engine {
             later_quorums_from: QuorumId(info.later_quorums_from),
             start_offsets: info.start_offsets.clone(),
         };
+        let is_maintained = self.image.is_maintained(topic);
         TopicState {
             name: topic.name.clone(),
             in_trash: topic.deleted_at_ms.is_some(),
@@ -154,7 +155,9 @@ impl Engine {
             queues: topic.queues.iter().map(queue).collect(),
             revision: self.image.revision,
             is_closed: topic.is_closed(),
-            is_archived: !topic.is_closed() && (config.tiering.is_some() || !self.image.is_exclusive(topic)),
+            is_maintained,
+            is_archived: (!topic.is_closed() || is_maintained)
+                && (config.tiering.is_some() || !self.image.is_exclusive(topic)),
             stored_below: mq_types::Offset(0),
             restored_end: mq_types::Offset(0),
             keeps_all_until_ms: topic.keeps_all_until_ms(),

@@ -133,6 +133,7 @@ impl Leader {
     fn decide(&mut self, id: RequestId, request: Request) -> Result<Option<Reply>, Error> {
         let Leader { draft, membership, .. } = self;
         check_not_self_assigned(draft, &request)?;
+        backups::check_hand_over(draft, &request)?;
         Ok(Some(match request {
             Request::Heartbeat(heartbeat) => {
                 return Ok(answer_heartbeat(draft, membership, id, &heartbeat)?.map(Reply::Heartbeat));
@@ -182,7 +183,10 @@ impl Leader {
             Action::Describe(()) => Ok(Reply::Transactions(describe_transaction(draft, name))),
             Action::List(()) => Ok(Reply::Transactions(list_transactions(draft, &name))),
             Action::ListStaged(()) => Ok(Reply::Endings(list_staged(draft))),
-            Action::Hold(hold) => Ok(Reply::Held(commit_hold.begin(draft, hold))),
+            Action::Hold(hold) => {
+                draft.fence_older_images(hold.fenced_revision)?;
+                Ok(Reply::Held(commit_hold.begin(draft, hold)))
+            }
             Action::Release(backup) => commit_hold.release(backup).map(|()| Reply::Released(draft.term.0)),
             Action::SaveGroups(()) => Ok(Reply::Saved(save_groups(draft, &name))),
             Action::LoadGroup(saved) => load_group(draft, &name, saved).map(Reply::Done),

@@ -7,9 +7,11 @@ mod restore;
 
 pub use crate::store::controller::archive_change::Action as ArchiveAction;
 pub use crate::store::controller::queue_change::Action as QueueAction;
+pub use crate::store::controller::step_change::Action as StepAction;
 pub use crate::store::controller::{
-    AddCompanion, ArchiveChange, Backups, ClosedQueue, ClosedTopic, Configure, DamageChange, Declare,
-    FinishRestore, Forget, NewClaim, NewGaps, QueueChange, RecoverPartition,
+    AddCompanion, ArchiveChange, Backups, BeginStep, ClosedQueue, ClosedTopic, Configure, DamageChange,
+    Declare, FinishRestore, FollowedTopic, Forget, NewClaim, NewGaps, QueueChange, Recopy, RecoverPartition,
+    StepChange,
 };
 pub use request::{BALANCED_BYTES, Move, Reply, Request};
 pub use restore::RestoredPartition;

@@ -17,7 +17,8 @@ mod wire;
 
 pub use crate::store::controller::{
     ActingUser, Backup, Binding, BrokerConfigs, Catalog, Cut, Damage, DeclaredQueue, Exchange, Gap,
-    GroupConfigs, HostSettings, Policy, QueueInfo, QueueName, Recovery, Restore, Restored, Schedule,
+    GroupConfigs, HandOver, HostSettings, Policy, Promoted, Promotion, QueueInfo, QueueName, Recovery,
+    Restore, Restored, SavedMetadata, Schedule, Standby, Step,
 };
 pub use assignment::{Assignment, ReplicaInfo, ReportedHealth};
 pub use broker::{BrokerInfo, Drain};
@@ -195,8 +196,10 @@ impl Image {
 
     /// The partition that this quorum replicates, and its topic, which may be in the trash or that of the coordinators.
     pub fn partition(&self, quorum: QuorumId) -> Option<(&Arc<Topic>, &PartitionInfo)> {
-        let topic = self.topics.of_quorum(quorum).or(self.coordinators_topic.as_ref())?;
-        Some((topic, &topic.partitions[topic.partition(quorum)?]))
+        self.topics.of_quorum(quorum).or_else(|| {
+            let topic = self.coordinators_topic.as_ref()?;
+            Some((topic, &topic.partitions[topic.partition(quorum)?]))
+        })
     }
 
     /// The replicas that the controller has assigned to a quorum; `None`: the image has no such quorum.

@@ -93,7 +93,7 @@ fn own_partitions<'image>(
     node: &Node,
     image: &'image Image,
 ) -> impl Iterator<Item = (&'image Topic, &'image PartitionInfo)> {
-    let live = image.partitions().filter(|(topic, _)| topic.deleted_at_ms.is_none());
+    let live = image.partitions().filter(|(topic, _)| image.is_maintained(topic));
     live.filter(|(_, partition)| partition.assignment.on(node.meta.broker_id).is_some())
 }
 

@@ -38,7 +38,9 @@ mod start;
 mod upkeep;
 
 pub use acceptor::Acceptor;
-pub use archive::{StoreOptions, Stores, archive_findings, ask_stores, open_archive, report_verified};
+pub use archive::{
+    StoreOptions, Stores, archive_findings, ask_stores, open_archive, report_verified, unapplied_offsets,
+};
 pub use clock::wall_ms;
 pub use data_dir::lost_majority::{RecoverError, SurvivingBroker};
 pub use data_dir::{ConfiguredFiles, DataDirError, Meta};

@@ -40,7 +40,7 @@ impl CommittedBatches {
             let Body::Data(batch) = &entry.body else { continue };
             let place = (write.quorum, entry.term, entry.base_offset);
             // A restore appends batches that are compacted already.
-            if !is_compacted(batch) || !self.batches.contains_key(&place) {
+            if !batch.has_gaps() || !self.batches.contains_key(&place) {
                 self.batches.insert(place, batch.clone());
             }
         }
@@ -50,7 +50,7 @@ impl CommittedBatches {
     pub(crate) fn original_checksum(&self, quorum: QuorumId, entry: &Entry) -> Option<u32> {
         let Body::Data(batch) = &entry.body else { return None };
         let original = self.batches.get(&(quorum, entry.term, entry.base_offset))?;
-        is_compacted(batch).then(|| original.checksum())
+        batch.has_gaps().then(|| original.checksum())
     }
 
     /// The batches that this view is the first to show as committed.
@@ -86,10 +86,6 @@ impl CommittedBatches {
         let log = self.log(quorum);
         Some(log.get(log.partition_point(|it| it.batch.end_offset().0 <= offset))?.place)
     }
-}
-
-fn is_compacted(batch: &Batch) -> bool {
-    batch.record_count() < batch.span()
 }
 
 #[cfg(test)]

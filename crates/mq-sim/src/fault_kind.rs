@@ -118,6 +118,7 @@ impl FaultKind {
             | Scenario::Corruption
             | Scenario::Decisions
             | Scenario::Archive
+            | Scenario::Standby
             | Scenario::Upgrades => true,
             // The brokers of the majority must be sound afterwards.
             Scenario::Liveness => {

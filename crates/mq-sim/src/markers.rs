@@ -6,7 +6,7 @@ use crate::run_config::Scenario;
 use std::cell::RefCell;
 
 /// All markers. A long run should hit each of them, as far as its scenario has the features.
-pub const ALL: [&str; 133] = [
+pub const ALL: [&str; 139] = [
     "a bit of a journal flipped",
     "a bit of a state file flipped",
     "a broker crashed while a round was on its disk",
@@ -130,6 +130,12 @@ pub const ALL: [&str; 133] = [
     "decisions: a record was recalled",
     "late offsets met a coordinator that had forgotten their marker",
     "several logs shared a block of the journal",
+    "standby: a partition was copied again",
+    "standby: a step was judged",
+    "standby: a switchover was judged",
+    "standby: a tiered partition had evicted records",
+    "standby: a transaction was open at the promotion",
+    "standby: an incomplete promotion left gaps",
     "the ballast was released on a full disk",
     "the cluster was rebalanced",
     "the controller's image was stored",
@@ -152,6 +158,7 @@ pub(crate) fn is_of(name: &str, scenario: Scenario) -> bool {
         None => true,
         Some(("archive", _)) => matches!(scenario, Scenario::Swarm | Scenario::Archive),
         Some(("decisions", _)) => matches!(scenario, Scenario::Swarm | Scenario::Decisions),
+        Some(("standby", _)) => scenario == Scenario::Standby,
         Some(_) => scenario == Scenario::Swarm,
     }
 }

@@ -28,8 +28,13 @@ pub struct Outcome {
 #[must_use]
 pub fn run(config: &RunConfig, detail: TranscriptDetail) -> Outcome {
     let _ = markers::take(); // Left over from a run that panicked.
+    let is_printed = detail == TranscriptDetail::Print;
     let mut world = World::new(config.clone(), detail);
-    let lived = live(&mut world);
+    let lived = if config.has_standby {
+        crate::archive::live_with_standby(&mut world, is_printed)
+    } else {
+        live(&mut world)
+    };
     let mut stats = std::mem::take(&mut world.context.stats);
     stats.simulated_us = world.context.now_us();
     stats.operations = world.clients.calls_count();
@@ -37,7 +42,12 @@ pub fn run(config: &RunConfig, detail: TranscriptDetail) -> Outcome {
     stats.messages_lost = world.network.lost;
     stats.messages_duplicated = world.network.duplicated;
     stats.messages_late = world.network.late;
-    let violation = lived.map_or_else(Some, |()| world.context.history.finish());
+    let violation = match lived {
+        Err(violation) => Some(violation),
+        // The primary has stopped in the middle of its faults, and has no final logs. Its standby was judged in its place.
+        Ok(()) if config.has_standby => world.context.history.violation(),
+        Ok(()) => world.context.history.finish(),
+    };
     Outcome {
         config: config.clone(),
         stats,

@@ -48,6 +48,8 @@ pub enum Scenario {
     Liveness,
     /// As `swarm`, and every cluster starts at an older level and is raised.
     Upgrades,
+    /// As `archive`, and a second cluster with faults of its own follows the backups, and is promoted.
+    Standby,
 }
 
 /// The options of the network. Rates are in millionths of all messages.
@@ -170,6 +172,8 @@ pub struct RunConfig {
     pub(crate) has_decisions: bool,
     /// `None`: the run has no store. An eighth of the runs of `swarm` have one.
     pub(crate) archive: Option<ArchiveOptions>,
+    /// Whether a second cluster follows this one's backups.
+    pub(crate) has_standby: bool,
     /// The mean time between two faults of each kind, in microseconds.
     pub(crate) faults: BTreeMap<FaultKind, u64>,
     /// The faults that begin when the others have ended, and stay. `None`: there are none, and brokers do not judge their
@@ -239,6 +243,7 @@ impl RunConfig {
             publishers,
             has_decisions: extras.has_decisions,
             archive: None,
+            has_standby: scenario == Scenario::Standby,
             faults: draw_other_faults(random, seed, scenario, &groups, jobs.is_some()).chain(rot).collect(),
             lasting_faults: None,
             election_timeout_ms: mq_engine::ELECTION_TIMEOUT_MS,
@@ -314,7 +319,7 @@ impl RunConfig {
 
     /// With `min.compaction.lag.ms`, records from a clock that was ahead are not compacted for up to a day. Healing may
     /// have to wait for that, and no run is so long.
-    fn without_long_waits(mut self) -> RunConfig {
+    pub(crate) fn without_long_waits(mut self) -> RunConfig {
         if self.heals_in_the_end()
             && !self.are_clocks_believed()
             && let Some(compaction) = &mut self.compaction
@@ -356,7 +361,7 @@ impl Extras {
     fn draw(random: &mut Random, scenario: Scenario, level: mq_types::Level) -> Extras {
         if !matches!(scenario, Scenario::Swarm | Scenario::Upgrades) {
             return Extras {
-                has_archive: scenario == Scenario::Archive,
+                has_archive: matches!(scenario, Scenario::Archive | Scenario::Standby),
                 has_decisions: scenario == Scenario::Decisions,
             };
         }
@@ -432,6 +437,7 @@ fn draw_network(random: &mut Random, members: &mut Random, scenario: Scenario) -
             | Scenario::Archive
             | Scenario::Liveness
             | Scenario::Upgrades
+            | Scenario::Standby
     );
     let mut rate = |most: u64| {
         let rate = random.scaled(1..=most) as u32;

@@ -27,7 +27,11 @@ impl Lulls {
     /// A quarter of the runs whose partitions can sleep have lulls. The last one outlasts the faults.
     pub(crate) fn draw(config: &RunConfig) -> Lulls {
         let mut random = Random::new(config.seed, "lulls");
-        if config.last_level() < Level::FOURTH || config.faults.is_empty() || !random.one_in(4) {
+        if config.last_level() < Level::FOURTH
+            || config.faults.is_empty()
+            || config.has_standby
+            || !random.one_in(4)
+        {
             return Lulls(Vec::new());
         }
         let (mut lulls, mut begin_us) = (Vec::new(), 10_000_000);

@@ -39,7 +39,7 @@ pub(crate) struct Raise {
 
 /// Half of the runs start at the newest level, and the others at any older one that has the scenario's features.
 pub(crate) fn draw_first_level(random: &mut Random, scenario: Scenario) -> Level {
-    if !random.one_in(2) && scenario != Scenario::Upgrades {
+    if (!random.one_in(2) && scenario != Scenario::Upgrades) || scenario == Scenario::Standby {
         return NEWEST;
     }
     let oldest = match scenario {

@@ -71,11 +71,19 @@ impl World {
 
     /// Schedules the first events.
     pub(crate) fn start(&mut self) {
+        self.start_brokers();
+        self.clients.start(&mut self.context);
+        self.start_faults();
+    }
+
+    pub(crate) fn start_brokers(&mut self) {
         for broker in 0..self.brokers.len() {
             let delay_us = self.random.below(300_000);
             self.context.schedule_after(delay_us, Event::ProcessStart { broker, incarnation: 0 });
         }
-        self.clients.start(&mut self.context);
+    }
+
+    pub(crate) fn start_faults(&mut self) {
         if self.config.lasting_faults.is_some() {
             self.context.schedule_after(0, Event::Look);
         }

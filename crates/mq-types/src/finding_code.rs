@@ -120,6 +120,9 @@ codes! {
     /// Request latency is much higher on this broker than on most others, usually because of its disk. The broker transfers
     /// leadership to other brokers.
     DiskSlow = "DISK_SLOW";
+    /// This cluster refuses writes because of a planned switchover. Promote its standby, or run
+    /// `mqctl standby hand-over --cancel`.
+    HandedOver = "HANDED_OVER";
     /// Some members of the group have no assigned partition. Check their subscriptions, or add partitions.
     IdleMembers = "IDLE_MEMBERS";
     /// After corruption or log truncation, a partition's leader is missing some producer state, transaction outcomes or
@@ -210,6 +213,11 @@ codes! {
     /// A resource that all users share has reached 80% of its limit: partitions, queues, the AMQP topology, a coordinator's
     /// memory, or connections. The message says who uses the most, and how to free capacity.
     SharedLimitNear = "SHARED_LIMIT_NEAR";
+    /// This cluster is a standby, and refuses producers and consumers until it is promoted. The message gives its lag.
+    Standby = "STANDBY";
+    /// The standby's lag exceeds two of the primary's backup intervals plus one minute. Run `mqctl standby status` here, and
+    /// `mqctl backup status` on the primary.
+    StandbyLagging = "STANDBY_LAGGING";
     /// A broker cannot use the object store. Writes continue, but data that has not been uploaded stays on the local disk,
     /// which may fill up. Evicted records may be unavailable.
     StoreFailing = "STORE_FAILING";

@@ -6,6 +6,7 @@ pub(crate) mod connection;
 pub(crate) mod exchange;
 pub(crate) mod queue;
 pub(crate) mod search;
+pub(crate) mod standby;
 pub(crate) mod stats;
 pub(crate) mod transaction;
 pub(crate) mod vhost;

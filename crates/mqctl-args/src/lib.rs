@@ -26,6 +26,7 @@ mod produce;
 pub mod queue;
 pub mod rule;
 pub mod search;
+pub mod standby;
 pub mod stats;
 pub mod suggest;
 pub mod transaction;
@@ -88,6 +89,9 @@ pub enum Command {
     /// Take, list, verify and restore backups
     #[command(subcommand, after_help = examples::backup::BACKUP)]
     Backup(backup::Backup),
+    /// Run a standby cluster, and fail over or switch over to it
+    #[command(subcommand, after_help = examples::standby::STANDBY)]
+    Standby(standby::Standby),
     /// Manage which cluster owns an archive in the object store
     #[command(subcommand, after_help = examples::backup::CLAIM)]
     Store(backup::Store),

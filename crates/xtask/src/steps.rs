@@ -145,6 +145,7 @@ const SEARCH: &[Step] = &[
     step("twice", Work::Search(Search::Simulator(&["--seeds", "0..4", "--twice"]))),
     step("decisions", Work::Search(Search::Simulator(&["--scenario", "decisions", "--seeds", "0..6"]))),
     step("archive", Work::Search(Search::Simulator(&["--scenario", "archive", "--seeds", "0..10"]))),
+    step("standby", Work::Search(Search::Simulator(&["--scenario", "standby", "--seeds", "0..10"]))),
     step("liveness", Work::Search(Search::Simulator(&["--scenario", "liveness", "--seeds", "0..6"]))),
     step("simulate", Work::Search(Search::Simulator(&["--seeds", "4..34"]))),
 ];

@@ -4,6 +4,7 @@ mod advice;
 mod faults;
 mod last_copy;
 mod small_disks;
+mod standby;
 mod stores;
 mod under_load;
 

@@ -39,6 +39,7 @@ pages! {
     halves: "docs/use/halves.md" needs A_BROKER,
     tiering: "docs/use/tiering.md" needs A_BROKER,
     backups: "docs/operate/backups.md" needs NOTHING,
+    disaster_recovery: "docs/operate/disaster-recovery.md" needs NOTHING,
     install: "docs/operate/install.md" needs NOTHING,
     configure: "docs/operate/configure.md" needs NOTHING,
     cluster: "docs/operate/cluster.md" needs NOTHING,

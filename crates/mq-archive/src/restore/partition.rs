@@ -4,17 +4,18 @@
 use super::Run;
 use crate::archive::Listing;
 use crate::leader::Leader;
-use crate::object::despite_bad_downloads;
-use crate::saved::{self, Piece};
-use crate::{Archive, ArchiveError, Built};
-use futures::StreamExt;
-use mq_model::archive::{Object, ObjectName, SavedPartition, Seal, TimedBatch};
+use crate::transfer::{Transferrer, padding};
+use crate::{Archive, ArchiveError, saved};
+use mq_model::archive::{Object, ObjectName, SavedPartition, Seal, TRANSFERS, Transfer, Transferred};
 use mq_model::config::TopicConfig;
 use mq_model::image::{Gap, PartitionInfo, Topic};
 use mq_queues::QueueState;
-use mq_types::batch::Batch;
 use mq_types::{Offset, QuorumId};
 use std::ops::Range;
+
+/// One transfer reads at most so many objects, and no further one once it has so many bytes.
+const TRANSFER_OBJECTS_COUNT_MAX: usize = 16;
+const TRANSFER_BYTES: u64 = 8 << 20;
 
 /// The objects that stay in the store. Above the last stable offset, their flags may tell of transactions that ended after
 /// the backup.
@@ -28,13 +29,13 @@ pub(super) fn copied_objects(topic: &Topic, saved: &SavedPartition) -> Vec<Objec
     finals
 }
 
-pub(super) struct Loader<'a> {
+pub(crate) struct Loader<'a> {
     pub(super) run: &'a Run<'a>,
     pub(super) old: &'a Topic,
-    pub(super) new: &'a Topic,
-    pub(super) saved: &'a SavedPartition,
+    pub(crate) new: &'a Topic,
+    pub(crate) saved: &'a SavedPartition,
     /// The partition of the new topic.
-    pub(super) partition: &'a PartitionInfo,
+    pub(crate) partition: &'a PartitionInfo,
     /// The copies of [`copied_objects`] in the cluster's own archive.
     pub(super) finals: Vec<Object>,
 }
@@ -50,77 +51,95 @@ impl<'a> Loader<'a> {
     ) -> Result<Object, ArchiveError> {
         let quorum = self.partition.quorum;
         let name = ObjectName { term: ObjectName::RESTORED_TERM, number, salt: self.run.restore.token };
-        let copy = Object { name, ..original };
+        let mut copy = Object { name, ..original };
         if stored.get(&copy.id(quorum)) == Some(&copy.size_bytes) {
             self.count_done(original.size_bytes);
             return Ok(copy);
         }
 
-        let mut built = self.download(original).await?;
-        built.object = Object { name, reached_ms: original.reached_ms, ..built.object };
-        let copy = own.upload(quorum, built, 0).await?;
+        let transfer = Transfer { copy_name: Some(name), ..self.transfer_of(&[original]) };
+        if let Some(problem) = self.transfer(transfer, Some(own)).await?.problem {
+            self.check_may_skip(problem.into()).await?;
+            let (mut built, lost) = self.run.source.salvage(QuorumId(self.saved.quorum), original).await?;
+            self.record_gaps(lost).await?;
+            built.object = Object { name, reached_ms: original.reached_ms, ..built.object };
+            copy = own.upload(quorum, built, 0).await?;
+        }
         self.count_progress(original.size_bytes);
         Ok(copy)
     }
 
-    async fn download(&self, original: Object) -> Result<Built, ArchiveError> {
-        let quorum = QuorumId(self.saved.quorum);
-        let error = match despite_bad_downloads(|| self.run.source.download(quorum, original)).await {
-            Ok(built) => return Ok(built),
-            Err(error) => error,
-        };
-        self.check_may_skip(error).await?;
-        let (built, lost) = self.run.source.salvage(quorum, original).await?;
-        self.record_gaps(lost).await?;
-        Ok(built)
+    pub(super) async fn load(self) -> Result<(), ArchiveError> {
+        let next = self.leader().next_offset().await?;
+        self.load_records(next).await?;
+        self.leader().seal(self.seal()?).await
     }
 
-    pub(super) async fn load(self) -> Result<(), ArchiveError> {
+    /// Extends a log that ends at `next` to the end of the backup.
+    pub(crate) async fn load_records(&self, mut next: Offset) -> Result<(), ArchiveError> {
+        self.count_loaded(next);
         let end = Offset(saved::end_offset(self.saved));
-        let stored_below = Offset(self.finals.last().map_or(0, |last| last.end_offset));
-        let mut next = self.leader().next_offset().await?;
-        let loaded =
-            saved::needed(self.saved).skip(self.finals.len()).filter(|object| object.end_offset <= next.0);
-        self.count_done(loaded.map(|object| object.size_bytes).sum());
-
-        let mut pieces = saved::pieces(self.run.source, self.saved, next.max(stored_below));
-        let mut appended_at_ms = None;
-        while next < end
-            && let Some(Piece { offsets, frames }) = pieces.next().await
+        let needed = Vec::from_iter(saved::needed(self.saved).copied());
+        let mut from_offset = next.0.max(self.finals.last().map_or(0, |last| last.end_offset));
+        let mut appended_at_ms = needed.iter().map(|object| object.latest_appended_at_ms).max();
+        while from_offset < end.0
+            && let objects @ [.., last] = next_objects(&needed, from_offset)
         {
-            let frames = match frames {
-                Ok(frames) => frames,
-                Err(error) => {
-                    self.check_may_skip(error).await?;
-                    self.record_gaps(vec![offsets]).await?;
-                    continue;
-                }
-            };
-            let mut batches = Vec::new();
-            for frame in frames {
-                pad(&mut batches, next..frame.batch.base_offset(), frame.appended_at_ms);
-                batches
-                    .push(TimedBatch { batch: frame.batch.to_bytes(), appended_at_ms: frame.appended_at_ms });
-                next = frame.batch.end_offset();
-                appended_at_ms = Some(frame.appended_at_ms);
+            let transfer = Transfer { next_offset: next.0, from_offset, ..self.transfer_of(objects) };
+            let done = self.transfer(transfer, None).await?;
+            (next, from_offset) = (Offset(done.next_offset), last.end_offset);
+            appended_at_ms = done.appended_at_ms.or(appended_at_ms);
+            if done.size_bytes > 0 {
+                self.count_progress(done.size_bytes);
             }
-            self.append(batches, next).await?;
+            if let Some(problem) = done.problem {
+                self.check_may_skip(problem.into()).await?;
+                let unread = done.unread_base_offset..done.unread_end_offset;
+                from_offset = unread.end;
+                self.record_gaps(vec![unread]).await?;
+            }
         }
+        if next < end {
+            self.leader().load(padding(next..end, appended_at_ms.unwrap_or(0)).collect(), end).await?;
+        }
+        Ok(())
+    }
 
-        let latest_ms = saved::needed(self.saved).map(|object| object.latest_appended_at_ms).max();
-        let mut padding = Vec::new();
-        pad(&mut padding, next..end, appended_at_ms.or(latest_ms).unwrap_or(0));
-        self.append(padding, end).await?;
+    pub(crate) fn seal(&self) -> Result<Seal, ArchiveError> {
+        let end_offset = saved::end_offset(self.saved);
+        Ok(Seal {
+            end_offset,
+            log_start: self.saved.log_start,
+            queues: self.queues(Offset(end_offset))?.into(),
+            finals: self.finals.clone(),
+            ..Seal::default()
+        })
+    }
 
-        let queues = self.queues(end)?.into();
-        let seal =
-            Seal { end_offset: end.0, log_start: self.saved.log_start, queues, finals: self.finals.clone() };
-        self.leader().seal(seal).await
+    fn transfer_of(&self, objects: &[Object]) -> Transfer {
+        let SavedPartition { quorum, log_start, cut, .. } = *self.saved;
+        let (objects, left_out) = (objects.to_vec(), self.saved.left_out.clone());
+        Transfer {
+            archive_id: self.run.source.id.clone(),
+            saved: SavedPartition { quorum, objects, log_start, cut, left_out, ..SavedPartition::default() },
+            adopts_transactions: self.run.restore.standby.is_some(),
+            ..Transfer::default()
+        }
+    }
+
+    async fn transfer(&self, transfer: Transfer, own: Option<&Archive>) -> Result<Transferred, ArchiveError> {
+        let Run { cluster, source, .. } = *self.run;
+        if cluster.image().has(TRANSFERS) {
+            return self.leader().transfer(transfer).await;
+        }
+        let submit = |request| cluster.call(request);
+        let here = Transferrer { quorum: self.partition.quorum, source, own, submit: &submit };
+        here.run(transfer).await.map_err(|error| self.leader().failed(error))
     }
 
     /// Returns the error, unless it is damage that the operator has asked to skip.
     async fn check_may_skip(&self, error: ArchiveError) -> Result<(), ArchiveError> {
-        if !error.is_damage() {
+        if !error.is_damage() || self.run.restore.standby.is_some() {
             return Err(error);
         }
         // A store that has just been unmounted lacks all objects, and none of them is lost.
@@ -140,7 +159,7 @@ impl<'a> Loader<'a> {
             base_offset: offsets.start,
             end_offset: Some(offsets.end),
         });
-        self.run.record_gaps(gaps.collect()).await
+        super::record_gaps(self.run.cluster, self.run.restore, &Vec::from_iter(gaps)).await
     }
 
     fn queues(&self, end: Offset) -> Result<Vec<u8>, ArchiveError> {
@@ -150,17 +169,14 @@ impl<'a> Loader<'a> {
         renumbered.ok_or_else(|| ArchiveError::QueuesCorrupt { topic: self.old.name.clone() })
     }
 
-    async fn append(&self, batches: Vec<TimedBatch>, end: Offset) -> Result<(), ArchiveError> {
-        if !batches.is_empty() {
-            let size_bytes = batches.iter().map(|timed| timed.batch.len() as u64).sum();
-            self.leader().load(batches, end).await?;
-            self.count_progress(size_bytes);
-        }
-        Ok(())
+    pub(crate) fn leader(&self) -> Leader<'a> {
+        self.run.cluster.leader(self.partition.quorum)
     }
 
-    fn leader(&self) -> Leader<'a> {
-        self.run.cluster.leader(self.partition.quorum)
+    /// Counts the objects that a log which ends at `next` has already.
+    pub(crate) fn count_loaded(&self, next: Offset) {
+        let loaded = saved::needed(self.saved).skip(self.finals.len()).filter(|it| it.end_offset <= next.0);
+        self.count_done(loaded.map(|object| object.size_bytes).sum());
     }
 
     fn count_done(&self, size_bytes: u64) {
@@ -177,10 +193,14 @@ impl<'a> Loader<'a> {
     }
 }
 
-fn pad(batches: &mut Vec<TimedBatch>, offsets: Range<Offset>, appended_at_ms: i64) {
-    for base in (offsets.start.0..offsets.end.0).step_by(Batch::SPAN_MAX_COUNT as usize) {
-        let batch =
-            Batch::padding(Offset(base), (offsets.end.0 - base).min(Batch::SPAN_MAX_COUNT.into()) as u32);
-        batches.push(TimedBatch { batch: batch.to_bytes(), appended_at_ms });
-    }
+/// The objects for one transfer from this offset on.
+fn next_objects(needed: &[Object], from_offset: u64) -> &[Object] {
+    let later = &needed[needed.partition_point(|object| object.end_offset <= from_offset)..];
+    let mut size_bytes = 0;
+    let taken = later.iter().take(TRANSFER_OBJECTS_COUNT_MAX).take_while(|object| {
+        let has_room = size_bytes < TRANSFER_BYTES;
+        size_bytes = object.size_bytes.saturating_add(size_bytes);
+        has_room
+    });
+    &later[..taken.count()]
 }

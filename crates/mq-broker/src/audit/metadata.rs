@@ -109,6 +109,17 @@ fn archive_change(action: Option<&ArchiveAction>) -> String {
         Some(ArchiveAction::Schedule(it)) => {
             format!("schedule backups every {} ms, kept for {} ms", it.every_ms, it.keep_ms)
         }
+        Some(ArchiveAction::BeginRestore(it)) if it.standby.is_some() => {
+            let replaces = it.standby.as_ref().is_some_and(|standby| standby.replaces_cluster);
+            let how = if replaces { ", and delete all topics" } else { "" };
+            format!("become a standby of archive {}{how}", cut(&it.archive_id))
+        }
+        Some(ArchiveAction::Promote(it)) if it.accepts_incomplete => {
+            "promote the standby, even if incomplete".to_owned()
+        }
+        Some(ArchiveAction::Promote(_)) => "promote the standby".to_owned(),
+        Some(ArchiveAction::HandOver(_)) => "hand over to the standby".to_owned(),
+        Some(ArchiveAction::CancelHandOver(())) => "cancel the hand-over".to_owned(),
         Some(ArchiveAction::BeginRestore(it)) => {
             let what = if it.is_full() {
                 "the cluster".to_owned()

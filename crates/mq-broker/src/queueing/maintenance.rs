@@ -92,7 +92,8 @@ impl Maintenance {
         state: &mut DeadLetters,
     ) -> Result<(), Error> {
         let image = self.queues.node.images.current();
-        let Some(of) = find_queue(&image, quorum, summary.queue) else { return Ok(()) };
+        let found = find_queue(&image, quorum, summary.queue).filter(|_| image.catalog.hand_over.is_none());
+        let Some(of) = found else { return Ok(()) };
         let passes_on = of.queue.dead_letter_target(&image).is_some();
         let outcome = match summary.dead_count > 0 && passes_on {
             true => self.pass_dead_letters_on(&of, state).await,

@@ -206,7 +206,7 @@ impl<'a> BackupCalls<'a> {
         Ok(unknown)
     }
 
-    fn check_room(self) -> Result<(), Error> {
+    pub(super) fn check_room(self) -> Result<(), Error> {
         self.authorize()?;
         self.stores().check_room_for_backup(&self.client.node().views).map_err(|why| invalid("store", why))
     }
@@ -259,7 +259,7 @@ impl<'a> BackupCalls<'a> {
         self.stores().archive().map_err(refused)
     }
 
-    fn stores(self) -> &'a Stores {
+    pub(super) fn stores(self) -> &'a Stores {
         &self.client.node().local.stores
     }
 }

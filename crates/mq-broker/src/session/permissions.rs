@@ -47,6 +47,10 @@ impl<'a> Permissions<'a> {
     /// As for [`Authority::authorize`](crate::auth::Authority::authorize).
     pub fn authorize(self, permission: Permission<'_>) -> Result<(), Error> {
         self.judge(permission, |permission| self.authority().authorize(self.session, permission))?;
+        // A standby's topics are closed, and a client would only be told that they do not exist.
+        if permission.is_of_applications() {
+            self.node.images.current().catalog.check_not_standby()?;
+        }
         check_companion(permission)
     }
 

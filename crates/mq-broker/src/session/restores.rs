@@ -101,6 +101,7 @@ impl BackupCalls<'_> {
             topic,
             new_name,
             skips_damage,
+            standby: None,
         };
         Ok((found, restore))
     }

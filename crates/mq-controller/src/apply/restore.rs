@@ -1,4 +1,4 @@
-//! The steps of a restore, and the other changes of the archive.
+//! The steps of a restore.
 //!
 //! The topics of a restore are *closed* while they are loaded: like those in the trash they have replicas and serve nobody,
 //! but they hold on to their names. One command opens them all, so clients see the whole backup or nothing.
@@ -10,40 +10,17 @@ use super::topics::{check_name_free, remove_topic};
 use crate::rejection::Rejection;
 use mq_model::api::invalid;
 use mq_model::config::topic_defaults::CHANGED_DEFAULTS;
-use mq_model::controller::{
-    ArchiveAction, ArchiveChange, ClosedQueue, ClosedTopic, FinishRestore, NewGaps, Reply,
-};
+use mq_model::controller::{ClosedQueue, ClosedTopic, FinishRestore, NewGaps};
 use mq_model::image::{DeclaredQueue, Image, QueueInfo, Restore, Restored, Topic};
 use mq_types::TopicId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub(crate) fn change_archive(
-    image: &mut Image,
-    change: &ArchiveChange,
-    at_ms: i64,
-) -> Result<Reply, Rejection> {
-    let Some(action) = &change.action else { return Ok(Reply::Done) };
-    match action {
-        ArchiveAction::Confirm(()) => {}
-        ArchiveAction::BeginRestore(restore) => begin_restore(image, restore)?,
-        ArchiveAction::AddTopic(topic) => add_closed_topic(image, topic, at_ms)?,
-        ArchiveAction::AddQueue(queue) => add_closed_queue(image, queue)?,
-        ArchiveAction::FinishRestore(finish) => finish_restore(image, finish, at_ms)?,
-        ArchiveAction::CancelRestore(()) => cancel_restore(image)?,
-        ArchiveAction::AddGaps(gaps) => add_gaps(image, gaps)?,
-        _ => Arc::make_mut(&mut image.catalog)
-            .apply(action, &image.cluster_id, at_ms)
-            .map_err(Rejection::Archive)?,
-    }
-    Ok(Reply::Done)
-}
-
-fn closed_topics(image: &Image) -> impl Iterator<Item = &Arc<Topic>> {
+pub(super) fn closed_topics(image: &Image) -> impl Iterator<Item = &Arc<Topic>> {
     image.catalog.restore.iter().flat_map(|_| image.topics.in_trash()).filter(|topic| topic.is_closed())
 }
 
-fn restore_with(image: &Image, token: u64) -> Result<&Restore, Rejection> {
+pub(super) fn restore_with(image: &Image, token: u64) -> Result<&Restore, Rejection> {
     image
         .catalog
         .restore
@@ -53,6 +30,7 @@ fn restore_with(image: &Image, token: u64) -> Result<&Restore, Rejection> {
 }
 
 pub(crate) fn begin_restore(image: &mut Image, restore: &Restore) -> Result<(), Rejection> {
+    image.catalog.check_not_standby().map_err(Rejection::Archive)?;
     if image.catalog.restore.is_some() {
         return Err(refused(
             "backup",
@@ -74,6 +52,7 @@ pub(crate) fn begin_restore(image: &mut Image, restore: &Restore) -> Result<(), 
     check_name_free(image, &restore.new_name)?;
     let catalog = Arc::make_mut(&mut image.catalog);
     catalog.restore = Some(restore.clone());
+    catalog.promoted = None;
     catalog.restore_gaps.clear();
     Ok(())
 }
@@ -231,6 +210,6 @@ pub(crate) fn topic_id(bytes: &[u8]) -> TopicId {
     TopicId::from_slice(bytes).unwrap_or(Topic::COORDINATORS_ID)
 }
 
-fn refused(field: &'static str, problem: impl std::fmt::Display) -> Rejection {
+pub(super) fn refused(field: &'static str, problem: impl std::fmt::Display) -> Rejection {
     Rejection::Archive(invalid(field, problem))
 }

@@ -166,6 +166,8 @@ pub(crate) fn check_name_free(image: &Image, name: &str) -> Result<(), Rejection
 }
 
 pub(crate) fn check_not_being_restored(image: &Image, name: &str) -> Result<(), Rejection> {
+    let catalog = &image.catalog;
+    catalog.check_not_standby().and(catalog.check_not_handed_over()).map_err(Rejection::Archive)?;
     // Clients that create what they miss would take the names before the restore gets to them.
     let is_claimed = image.catalog.restore.as_ref().is_some_and(|it| it.is_full() || it.new_name == name);
     if !is_claimed {

@@ -3,11 +3,12 @@
 use super::partition_count::check_partition_count;
 use crate::apply::restore::topic_id;
 use crate::options::Options;
-use crate::placement::{LeaderView, place_replicas};
+use crate::placement::{LeaderView, place_added_partitions, place_replicas};
 use mq_model::api::{Error, invalid};
-use mq_model::controller::{ArchiveAction, ArchiveChange, ClosedTopic};
+use mq_model::controller::{ArchiveAction, ArchiveChange, ClosedTopic, Recopy, StepAction};
 use mq_model::image::{DAMAGE, Image, Schedule};
 use mq_model::wire::placement_to_wire;
+use mq_types::QuorumId;
 use mq_types::name::check_topic_name;
 
 /// How many backups a schedule may keep, and how many may have names.
@@ -28,7 +29,7 @@ pub(super) fn plan_archive_change(
     match &mut change.action {
         None => return Err(Error::Unimplemented { what: "this change of the archive".to_owned() }),
         Some(ArchiveAction::Schedule(schedule)) => check_schedule(*schedule)?,
-        Some(ArchiveAction::Want(name)) => {
+        Some(ArchiveAction::Want(name) | ArchiveAction::HandOver(name)) => {
             if check_topic_name(name).is_err() || name.parse::<u64>().is_ok() {
                 return Err(invalid(
                     "name",
@@ -43,6 +44,13 @@ pub(super) fn plan_archive_change(
             }
         }
         Some(ArchiveAction::AddTopic(topic)) => plan_closed_topic(topic, image, view, options)?,
+        Some(ArchiveAction::Step(step)) => match &mut step.action {
+            Some(StepAction::Topic(followed)) => {
+                plan_closed_topic(&mut followed.topic, image, view, options)?;
+            }
+            Some(StepAction::Recopy(recopy)) => plan_recopy(recopy, image, view)?,
+            _ => {}
+        },
         Some(_) => {}
     }
     Ok(change)
@@ -70,10 +78,27 @@ fn plan_closed_topic(
     if !image.has(DAMAGE) {
         topic.ends.clear();
     }
-    if !image.topics.contains_key(&topic_id(&topic.topic_id)) {
-        let count = topic.stored_below.len() as u32;
-        check_partition_count(image, options, count, count)?;
-        topic.placement = placement_to_wire(&place_replicas(image, view, count, topic.replication_factor)?);
+    let old = image.topics.get(&topic_id(&topic.topic_id));
+    let count = topic.stored_below.len() as u32;
+    let added_count = count.saturating_sub(old.map_or(0, |old| old.partitions.len() as u32));
+    if old.is_some() && added_count == 0 {
+        return Ok(());
     }
+    check_partition_count(image, options, count, added_count)?;
+    topic.placement = placement_to_wire(&match old {
+        Some(old) => place_added_partitions(image, view, old, added_count)?.0,
+        None => place_replicas(image, view, count, topic.replication_factor)?,
+    });
+    Ok(())
+}
+
+/// The partition stays on its brokers if they can all take a replica, so that its topic stays balanced.
+fn plan_recopy(recopy: &mut Recopy, image: &Image, view: &LeaderView) -> Result<(), Error> {
+    let Some((_, partition)) = image.partition(QuorumId(recopy.quorum)) else { return Ok(()) };
+    let brokers = Vec::from_iter(partition.assignment.replicas.iter().map(|info| info.replica.broker()));
+    let stays = brokers.iter().all(|broker| view.obstacle(image, *broker).is_none());
+    let placement =
+        if stays { vec![brokers] } else { place_replicas(image, view, 1, partition.replication_factor)? };
+    recopy.placement = placement_to_wire(&placement);
     Ok(())
 }

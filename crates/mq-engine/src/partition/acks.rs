@@ -44,8 +44,10 @@ pub(super) enum ProposalKind {
     Marker,
     /// Batches of a restore, which end at this offset.
     Loaded(Offset),
-    /// The last entry of a restore.
-    Sealed,
+    /// A seal or a fence.
+    ListChanged,
+    /// The last entry of a standby.
+    Promoted,
     /// So many copies of records.
     Copies(u32),
 }

@@ -9,6 +9,7 @@ use crate::state_machine::Context;
 use crate::turn::{STOPPING_RETRY_MS, Turn};
 use crate::writes::Writes;
 use mq_model::api::{Error, Reply, RequestId};
+use mq_model::queues;
 use mq_types::Offset;
 use mq_types::planted;
 
@@ -48,6 +49,20 @@ impl Partition {
         status.serving.then_some(()).ok_or_else(|| turn.not_leader(status.leadership))
     }
 
+    /// After a hand-over, queues can only be looked at.
+    pub(super) fn check_queue_request(
+        &self,
+        request: &queues::Request,
+        status: &ReplicaStatus,
+        turn: &Turn,
+    ) -> Result<(), Error> {
+        self.check_serving(status, turn)?;
+        match request.operation {
+            Some(queues::Operation::Describe(_) | queues::Operation::Peek(_)) => Ok(()),
+            _ => self.archive.check_not_handed_over(turn),
+        }
+    }
+
     fn check_delete(
         &self,
         before: Option<Offset>,
@@ -55,6 +70,7 @@ impl Partition {
         turn: &Turn,
     ) -> Result<Offset, Error> {
         self.check_serving(status, turn)?;
+        self.archive.check_not_handed_over(turn)?;
         let offset = before.unwrap_or(self.high_watermark);
         if offset > self.high_watermark {
             let (log_start, high_watermark) = (self.log_start, self.high_watermark);
@@ -102,8 +118,8 @@ impl Partition {
         segments: &Segments,
         writes: &mut Writes,
     ) {
-        let Some(topic) = self.topic.as_deref().filter(|topic| !topic.in_trash) else { return };
-        let TopicState { config, keeps_all_until_ms, restored_end, .. } = *topic;
+        let Some(topic) = self.maintained_topic() else { return };
+        let TopicState { config, keeps_all_until_ms, restored_end, is_closed, .. } = *topic;
         // A segment cannot be deleted by a control entry that it holds itself, since recovery needs the entry until the
         // new log start is durable. Such segments are deleted here, later, if none of their records is kept. The trim
         // ends at the end of a segment, not at the log start: after an install snapshot, the log start may lie beyond
@@ -119,7 +135,8 @@ impl Partition {
         if !writes.is_rolling() && wall_ms.is_some_and(is_old) {
             writes.next_write().roll = true;
         }
-        if !status.serving {
+        // A standby takes its log start from the primary.
+        if !status.serving || is_closed {
             return;
         }
         let (start, end) = (self.log_start, self.high_watermark);

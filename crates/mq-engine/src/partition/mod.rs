@@ -108,6 +108,11 @@ impl Partition {
         self.topic.as_deref().filter(|topic| !topic.in_trash)
     }
 
+    /// The topic, if the log is to be compacted and rolled.
+    pub(crate) fn maintained_topic(&self) -> Option<&TopicState> {
+        self.topic.as_deref().filter(|topic| topic.is_maintained)
+    }
+
     /// Makes the queues run in this turn if time alone has given them something to do.
     pub(crate) fn check_queues(&mut self, serving: bool, turn: &Turn) {
         self.queues.check(self.topic.as_deref().filter(|topic| !topic.in_trash), serving, turn);
@@ -223,7 +228,7 @@ impl Partition {
         segments: &Segments,
         turn: &mut Turn,
     ) {
-        if matches!(request, ArchiveRequest::Load(_) | ArchiveRequest::Seal(_)) {
+        if archive::is_load(&request) {
             return self.archive.loads.push((id, request));
         }
         let health = self.check_health(status);
@@ -269,7 +274,7 @@ impl StateMachine for Partition {
                     Some(seen),
                 ));
             }
-            api::Request::Queue { request, .. } => match self.check_serving(status, turn) {
+            api::Request::Queue { request, .. } => match self.check_queue_request(&request, status, turn) {
                 Ok(()) => self.queues.request(id, request),
                 Err(error) => turn.reply(id, Err(error)),
             },

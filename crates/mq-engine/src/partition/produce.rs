@@ -4,7 +4,7 @@
 //! when the request arrived.
 
 use super::acks::{PendingRequest, ProposalKind};
-use super::archive::build_load;
+use super::archive::{Built, build_load, may_load};
 use super::producers::{AppendedBatch, Original};
 use super::queue_driver::Queues;
 use super::{Control, Partition};
@@ -167,11 +167,12 @@ impl Partition {
         if !status.serving && !builder.has_majority_with_room() {
             return Err(turn.not_leader(status.leadership)); // a new leader has not heard from all followers yet
         }
+        let may_be_fenced = turn.image.catalog.is_open() && turn.image.has(archive::STANDBY);
         if !status.serving
-            && batch.producer().is_some()
+            && (batch.producer().is_some() || may_be_fenced)
             && !mq_types::planted!("sequence_checked_before_serving")
         {
-            // The log may hold batches of this producer that are not in the table yet.
+            // The log may hold batches of this producer that are not in the table yet, or a fence that is not applied.
             return check_in_flight(in_flight_bytes, size_bytes, turn).map(|()| Verdict::Wait);
         }
         self.check_transaction(&produce.batch)?;
@@ -180,6 +181,7 @@ impl Partition {
         if let Some(original) = self.producers.check(&produce.batch, appended_at_ms, now_ms)? {
             return Ok(Verdict::Duplicate(original));
         }
+        self.archive.check_not_handed_over(turn)?;
         if produce.batch.exceeds_first_level() {
             turn.image.require(LARGE_HEADERS_AND_WINDOWS)?;
         }
@@ -299,7 +301,10 @@ impl Partition {
         let reply = match pending.kind {
             ProposalKind::Marker => Reply::Marked,
             ProposalKind::Loaded(end) => Reply::Archive(mq_model::archive::Reply::NextOffset(end.0)),
-            ProposalKind::Sealed => Reply::Archive(mq_model::archive::Reply::Done(())),
+            ProposalKind::Promoted => {
+                Reply::Archive(archive::Reply::GroupOffsets(self.archive.list.group_offsets.clone()))
+            }
+            ProposalKind::ListChanged => Reply::Archive(mq_model::archive::Reply::Done(())),
             ProposalKind::Copies(count) => Reply::Queue(mq_model::queues::Reply::Changed(count.into())),
             ProposalKind::LogStart => Reply::Deleted { log_start: self.log_start },
             ProposalKind::Records { acks, base_offset, record_count, is_duplicate } => {
@@ -329,6 +334,7 @@ impl Partition {
             let admitted = self.check_serving(status, turn).and_then(|()| {
                 let builder = builder.as_mut().ok_or_else(|| turn.not_leader(status.leadership))?;
                 self.check_copies(&originals, &batch)?;
+                self.archive.check_not_handed_over(turn)?;
                 (!turn.admission.disk_full && builder.has_majority_with_room())
                     .then_some(builder)
                     .ok_or(Error::DiskFull)
@@ -356,20 +362,19 @@ impl Partition {
     /// Builds entries from the requests of this turn, or refuses them.
     fn build_loads(&mut self, status: &ReplicaStatus, builder: &mut Option<EntryBuilder>, turn: &mut Turn) {
         for (id, request) in std::mem::take(&mut self.archive.loads) {
-            let is_closed = self.topic.as_deref().is_some_and(|topic| topic.is_closed);
-            let Some(builder) = builder.as_mut().filter(|_| status.serving && is_closed) else {
+            let log = self.local_log();
+            let Some(builder) = builder.as_mut().filter(|_| status.serving && may_load(&request, &log, turn))
+            else {
                 turn.reply(id, Err(turn.not_leader(status.leadership)));
                 continue;
             };
-            match build_load(request, builder, turn.admission.disk_full).transpose() {
-                Some(Ok(kind)) => {
+            match build_load(request, &log, builder, turn.admission.disk_full) {
+                Ok(Built::Proposed(kind)) => {
                     let index = builder.next_index().previous();
                     self.proposals.push(Proposal { id: Some(id), index, size_bytes: 0, kind });
                 }
-                Some(Err(error)) => turn.reply(id, Err(error)),
-                None => {
-                    turn.reply(id, Ok(Reply::Archive(archive::Reply::NextOffset(builder.next_offset().0))));
-                }
+                Ok(Built::Answered(reply)) => turn.reply(id, Ok(Reply::Archive(reply))),
+                Err(error) => turn.reply(id, Err(error)),
             }
         }
     }

@@ -48,6 +48,8 @@ pub(crate) struct Queues {
     requests: Vec<(RequestId, Request)>,
     /// Whether the leader may have something to do.
     needs_run: bool,
+    /// Whether the leader has seen that the cluster refuses writes.
+    is_handed_over: bool,
 }
 
 /// The counters of [`Queues`] for a partition that has no queue.
@@ -273,7 +275,10 @@ impl Queues {
     /// Ends the leader if the replica no longer serves the partition.
     pub(crate) fn end_turn(&mut self, topic: Option<&TopicState>, status: &ReplicaStatus, turn: &mut Turn) {
         let is_deposed = self.leader.as_ref().is_some_and(|leader| leader.term != status.leadership.term);
-        if is_deposed || !status.serving || topic.is_none() || turn.admission.stopping {
+        // A new leader restarts the clocks, or the queues whose consumers were refused would count as abandoned.
+        let is_handed_over = self.leader.is_some() && turn.image.catalog.hand_over.is_some();
+        let has_resumed = std::mem::replace(&mut self.is_handed_over, is_handed_over) && !is_handed_over;
+        if is_deposed || has_resumed || !status.serving || topic.is_none() || turn.admission.stopping {
             self.abandon(status.quorum, turn);
         }
     }

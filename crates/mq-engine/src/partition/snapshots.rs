@@ -178,7 +178,12 @@ impl Partition {
             Some(Control::SetLogStart { offset }) => list.trim(*offset),
             Some(Control::Objects(entry)) => {
                 let change = entry.change.as_ref().expect("unknown changes do not decode");
-                if let (Change::Seal(seal), false) = (change, list.is_sealed) {
+                if matches!(change, Change::Replace(_)) && !state.is_complete() && !list.was_replaced {
+                    list.expired_below = meta.base_offset; // the entries that were missed may have raised it
+                }
+                if let Change::Seal(seal) = change
+                    && list.accepts(seal)
+                {
                     self.queues.load(&seal.queues);
                 }
                 list.apply(change, meta.term);

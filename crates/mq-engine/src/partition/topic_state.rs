@@ -22,6 +22,8 @@ pub(crate) struct TopicState {
     pub(crate) segment_bytes: u64,
     /// Whether the topic is being restored. It then counts as in the trash.
     pub(crate) is_closed: bool,
+    /// Whether the log is rolled, compacted and tiered: the topic is live, or it is a standby's.
+    pub(crate) is_maintained: bool,
     /// Whether the topic's records may be uploaded.
     pub(crate) is_archived: bool,
     /// See [`mq_model::image::Restored::stored_below`].

@@ -145,7 +145,7 @@ impl Compaction {
         wall_ms: Option<i64>,
         turn: &mut Turn,
     ) {
-        let topic = core.machine.partition().and_then(Partition::live_topic);
+        let topic = core.machine.partition().and_then(Partition::maintained_topic);
         let compacted =
             topic.and_then(|topic| Some((topic.config.compaction?, topic.config, topic.segment_bytes)));
         self.is_enabled = compacted.is_some();
@@ -156,7 +156,7 @@ impl Compaction {
         if knows_all_logs(core, around.status) {
             self.collect_bounds(
                 member,
-                core.machine.partition().map_or(Offset(0), |it| it.archive.expiry_max(turn)),
+                core.machine.partition().map_or(Offset(0), |it| it.archive.expiry_max(&it.local_log(), turn)),
             );
             // A sleeping leader has no regular heartbeats to carry the bounds, so it sends one. That wakes nobody.
             if let Some(member) = core.member.as_mut().filter(|_| !around.is_awake) {

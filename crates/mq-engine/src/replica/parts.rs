@@ -327,7 +327,8 @@ impl Replica {
 
     fn compacting(&self) -> Compacting {
         let is_rewriting = self.compaction.is_running || self.core.writes.is_swapping();
-        Compacting { clean_end: self.compaction.state.clean.end_offset, is_rewriting }
+        let state = &self.compaction.state;
+        Compacting { clean_end: state.clean.end_offset, expired_below: state.expired_below, is_rewriting }
     }
 
     pub(crate) fn uploaded(

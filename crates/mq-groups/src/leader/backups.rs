@@ -5,7 +5,7 @@ use super::offsets::{admit_offsets, check_partitions, record_offsets};
 use super::transactions::ending_of;
 use mq_model::api::{Error, RETRY_SOON_MS};
 use mq_model::groups::facts::{Fact, FirstSubscribed};
-use mq_model::groups::{HeldCommits, HoldCommits, Request, SavedGroup, SavedGroups};
+use mq_model::groups::{HeldCommits, HoldCommits, MemberAction, Request, SavedGroup, SavedGroups};
 use prost::Message;
 use std::ops::Bound;
 
@@ -60,11 +60,30 @@ pub(crate) fn load_group(draft: &mut Draft, name: &str, mut saved: SavedGroup) -
     Ok(())
 }
 
+/// After a hand-over, refuses the commits of transactions and offsets, which the last backup would lack.
+pub(crate) fn check_hand_over(draft: &Draft, request: &Request) -> Result<(), Error> {
+    let is_commit = match request {
+        Request::Transaction(asked) => asked.is_commit(),
+        Request::SelfAssigned(asked) => matches!(asked.member_action, Some(MemberAction::Commit(_))),
+        Request::Commit(_)
+        | Request::Seek(_)
+        | Request::Undo(_)
+        | Request::Delete(_)
+        | Request::DeleteOffsets(_) => true,
+        _ => false,
+    };
+    // Without an archive there is no hand-over, and a member can commit while this broker's metadata lags.
+    if !is_commit || !draft.image.catalog.is_open() {
+        return Ok(());
+    }
+    draft.check_image().and_then(|()| draft.image.catalog.check_not_handed_over())
+}
+
 impl CommitHold {
     pub(crate) fn begin(
         &mut self,
         draft: &Draft,
-        HoldCommits { backup, hold_ms }: HoldCommits,
+        HoldCommits { backup, hold_ms, .. }: HoldCommits,
     ) -> HeldCommits {
         if backup > self.backup {
             *self =

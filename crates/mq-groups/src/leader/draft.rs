@@ -194,6 +194,18 @@ impl Draft {
         self.state.metadata_seen = self.state.metadata_seen.max(self.image.revision.0);
     }
 
+    /// Writes an entry after which [`Draft::check_image`] refuses images below this revision; 0 fences none.
+    pub(crate) fn fence_older_images(&mut self, revision: u64) -> Result<(), Error> {
+        if self.image.revision.0 < revision {
+            return Err(Error::NoLeader { retry_after_ms: NO_LEADER_RETRY_MS });
+        }
+        if revision > 0 {
+            self.rely_on_image();
+            self.facts.push(GroupFacts::new("", []));
+        }
+        Ok(())
+    }
+
     pub(crate) fn check_image(&self) -> Result<(), Error> {
         self.is_image_current().then_some(()).ok_or(Error::NoLeader { retry_after_ms: NO_LEADER_RETRY_MS })
     }

@@ -1,5 +1,7 @@
 //! BackupService: backups, restores, and the claim on the archive.
 
+mod standby;
+
 use super::group::messages::not_negative;
 use super::response_stream::{Responses, client_gone, stream_with_permits, until_stopped};
 use crate::call::Call;
@@ -10,6 +12,7 @@ use mq_broker::{BackupProgress, BackupsOverview, BegunRestore, RestoreRequest};
 use mq_proto::v1;
 use mq_proto::v1::backup_service_server::BackupService;
 use prost::Message;
+use standby::{describe_standby, hand_over, promote_standby, start_standby};
 
 /// Serves BackupService.
 pub(crate) struct Backups;
@@ -28,6 +31,10 @@ service! {
     cancel_restore(v1::CancelRestoreRequest) -> v1::CancelRestoreResponse;
     claim_store(v1::ClaimStoreRequest) -> v1::ClaimStoreResponse;
     replace_store(v1::ReplaceStoreRequest) -> v1::ReplaceStoreResponse;
+    start_standby(v1::StartStandbyRequest) -> v1::StartStandbyResponse;
+    describe_standby(v1::DescribeStandbyRequest) -> v1::DescribeStandbyResponse;
+    promote_standby(v1::PromoteStandbyRequest) -> v1::PromoteStandbyResponse;
+    hand_over(v1::HandOverRequest) -> v1::HandOverResponse;
 }
 
 async fn describe_backups(call: &Call, _: v1::DescribeBackupsRequest) -> Answer<v1::DescribeBackupsResponse> {

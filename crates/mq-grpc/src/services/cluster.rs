@@ -105,7 +105,7 @@ async fn list_partitions(
     // One partition more than a page shows whether another page follows.
     let candidates_max =
         if request.unhealthy_only || request.moving_only { usize::MAX } else { page_size + 1 };
-    let live = image.replicated_topics().filter(|topic| topic.deleted_at_ms.is_none());
+    let live = image.replicated_topics().filter(|topic| image.is_maintained(topic));
     let mut topics =
         Vec::from_iter(live.filter(|topic| named.is_empty() || named.contains(topic.name.as_str())));
     topics.sort_unstable_by_key(|topic| &topic.name);

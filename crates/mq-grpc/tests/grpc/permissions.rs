@@ -110,7 +110,9 @@ fn request(method: &str, topic_id: &Bytes, lock_token: &Bytes) -> Option<Vec<u8>
         "TransferLeader" => request!(TransferLeaderRequest { topic_partition: t(), validate_only: true }),
         "DrainBroker" | "UndrainBroker" | "RemoveBroker" => request!(RemoveBrokerRequest { broker_id: 9 }),
         "CheckStop" => request!(CheckStopRequest { broker_id: 1 }),
-        "DescribeBackups" | "DescribeDisks" | "ListConnections" | "CloseConnections" => Vec::new(),
+        "DescribeBackups" | "DescribeStandby" | "DescribeDisks" | "ListConnections" | "CloseConnections" => {
+            Vec::new()
+        }
         "DescribeExchange" | "TraceRoute" => request!(DescribeExchangeRequest { exchange: "t" }),
         "Read" | "Search" => request!(ReadRequest { topic: "t" }),
         "Fetch" => request!(FetchRequest { partitions: all() }),

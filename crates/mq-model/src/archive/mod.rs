@@ -9,8 +9,10 @@ mod request;
 pub use crate::store::archive::list_change::Change;
 pub use crate::store::archive::reply::Reply;
 pub use crate::store::archive::request::Request;
+pub use crate::store::archive::transferred::Problem as TransferProblem;
 pub use crate::store::archive::{
-    CutAt, LeftOut, ListChange, Listed, Load, Object, ObjectName, Objects, SavedPartition, Seal, TimedBatch,
+    CutAt, LeftOut, ListChange, Listed, Load, Object, ObjectName, Objects, Position, SavedPartition, Seal,
+    TimedBatch, Transfer, Transferred,
 };
 pub use object::{ArchiveView, Inspection, ObjectId, Upload};
 
@@ -22,6 +24,13 @@ pub const ARCHIVE: Feature = Feature { name: "a backup or a tiered topic", level
 
 /// The entry that pins a list. Below its level, replicas evict without one.
 pub const PINS: Feature = Feature { name: "pinning a list of objects", level: Level::NINTH };
+
+/// A standby, the hand-over to it, and what backups record for it.
+pub const STANDBY: Feature = Feature { name: "a standby cluster", level: Level::FOURTEENTH };
+
+/// Below its level, all records of a restore pass through the controller's leader.
+pub const TRANSFERS: Feature =
+    Feature { name: "restoring on the partition leaders", level: Level::FOURTEENTH };
 
 /// The size at which an object is full, in bytes.
 pub const OBJECT_BYTES_DEFAULT: u64 = 64 << 20;

@@ -102,8 +102,13 @@ impl AddCompanion {
 impl ArchiveChange {
     /// What the cluster must have for this change.
     pub(super) fn feature(&self) -> Feature {
-        use ArchiveAction::{AddGaps, Adopt, BeginRestore, ChangeDamage, Commit, Forget};
+        use ArchiveAction::{
+            AddGaps, Adopt, BeginRestore, CancelHandOver, ChangeDamage, Commit, Forget, HandOver, Promote,
+            Step,
+        };
         match &self.action {
+            Some(Step(_) | Promote(_) | HandOver(_) | CancelHandOver(())) => crate::archive::STANDBY,
+            Some(BeginRestore(restore)) if restore.standby.is_some() => crate::archive::STANDBY,
             Some(Adopt(_) | Forget(_) | ChangeDamage(_) | AddGaps(_)) => DAMAGE,
             Some(BeginRestore(restore)) if restore.skips_damage => DAMAGE,
             Some(Commit(backup)) if !backup.lacks.is_empty() => DAMAGE,

@@ -5,6 +5,7 @@
 
 mod damage;
 mod retention;
+mod standby;
 
 pub use damage::{DAMAGE, Fate};
 
@@ -174,6 +175,12 @@ impl Catalog {
     /// Why the change is refused.
     pub fn apply(&mut self, action: &ArchiveAction, cluster_id: &str, at_ms: i64) -> Result<(), Error> {
         match action {
+            // A standby's backup would have no topics, and could be mistaken for the newest state.
+            ArchiveAction::Want(_) | ArchiveAction::Schedule(Schedule { every_ms: 1.., .. })
+                if self.standby().is_some() =>
+            {
+                self.check_not_standby()?;
+            }
             ArchiveAction::Open(()) if !self.is_open() => cluster_id.clone_into(&mut self.archive_id),
             ArchiveAction::Schedule(schedule) => self.schedule = Schedule { since_ms: at_ms, ..*schedule },
             ArchiveAction::Want(name) => self.want(name)?,

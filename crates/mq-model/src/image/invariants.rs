@@ -77,7 +77,9 @@ impl Image {
                     "a partition's id is its position in the topic",
                     &partition.quorum,
                 )?;
-                ensure(partition.quorum > previous, "the quorum ids of a topic ascend", &partition.quorum)?;
+                // A standby gives a new quorum to a partition that it copies again.
+                let floor = if self.has(crate::archive::STANDBY) { QuorumId(0) } else { previous };
+                ensure(partition.quorum > floor, "the quorum ids of a topic ascend", &partition.quorum)?;
                 let fits = partition.quorum.is_coordinator() == (topic.id == Topic::COORDINATORS_ID);
                 ensure(fits, "quorums 1 to 8 are those of the coordinators", &partition.quorum)?;
                 let assignment = &partition.assignment;

@@ -25,9 +25,14 @@ impl Image {
         self.coordinators_topic.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.quorum)
     }
 
-    /// The live topic of this name, or that of the coordinators. For what operators do with replicas, not for records.
+    /// The live topic of this name, a standby's, or that of the coordinators. For what operators do with replicas, not for
+    /// records.
     pub fn topic_or_coordinators(&self, name: &str) -> Option<&Arc<Topic>> {
-        if name == Topic::COORDINATORS_NAME { self.coordinators_topic.as_ref() } else { self.topic(name) }
+        if name == Topic::COORDINATORS_NAME {
+            return self.coordinators_topic.as_ref();
+        }
+        self.topic(name)
+            .or_else(|| self.topics.in_trash().find(|it| it.name == name && self.is_maintained(it)))
     }
 
     /// The companion of this topic, if it has had such records.
@@ -93,6 +98,11 @@ impl Image {
 
         let free_count = partitions_max.saturating_sub(self.partition_count());
         deleted_count * ROOM_PER_DELETED_COUNT <= crate::shares::room(held_count, free_count)
+    }
+
+    /// Whether this topic's logs are compacted, tiered and watched: it is live, or this cluster follows it as a standby.
+    pub fn is_maintained(&self, topic: &Topic) -> bool {
+        topic.deleted_at_ms.is_none() || (topic.is_closed() && self.catalog.standby().is_some())
     }
 
     /// Whether backups have this topic's records.

@@ -63,8 +63,9 @@ impl Topic {
 
     /// The position in `partitions` of the partition that this quorum replicates.
     pub fn partition(&self, quorum: QuorumId) -> Option<usize> {
-        // The quorum ids of a topic ascend: they come from a counter, and new partitions are added at the end.
-        self.partitions.binary_search_by_key(&quorum, |partition| partition.quorum).ok()
+        // The quorum ids of a topic ascend, except where a standby has copied a partition again.
+        let found = self.partitions.binary_search_by_key(&quorum, |partition| partition.quorum).ok();
+        found.or_else(|| self.partitions.iter().position(|partition| partition.quorum == quorum))
     }
 
     /// Whether this topic keeps the half messages or the scheduled records of another.

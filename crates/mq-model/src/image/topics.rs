@@ -3,7 +3,7 @@
 use super::{Assignment, PartitionInfo, QueueInfo, Topic};
 use imbl::ordmap::DiffItem::{Add, Remove, Update};
 use imbl::{OrdMap, OrdSet};
-use mq_types::{BrokerId, QuorumId, TopicId};
+use mq_types::{BrokerId, PartitionId, QuorumId, TopicId};
 use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 pub struct Topics {
     by_id: OrdMap<TopicId, Arc<Topic>>,
     stamps: OrdMap<TopicId, Stamp>,
-    by_quorum: OrdMap<QuorumId, TopicId>,
+    by_quorum: OrdMap<QuorumId, (TopicId, PartitionId)>,
     in_trash: OrdSet<TopicId>,
     /// Without the brokers that hold nothing.
     assigned: BTreeMap<BrokerId, AssignedCounts>,
@@ -77,8 +77,10 @@ impl Topics {
         changes.map(|(Add(id, _) | Remove(id, _) | Update { new: (id, _), .. })| *id).collect()
     }
 
-    pub(super) fn of_quorum(&self, quorum: QuorumId) -> Option<&Arc<Topic>> {
-        self.by_id.get(self.by_quorum.get(&quorum)?)
+    pub(super) fn of_quorum(&self, quorum: QuorumId) -> Option<(&Arc<Topic>, &PartitionInfo)> {
+        let (topic, partition) = self.by_quorum.get(&quorum)?;
+        let topic = self.by_id.get(topic)?;
+        Some((topic, topic.partitions.get(partition.0 as usize)?))
     }
 
     pub(super) fn partition_count(&self) -> usize {
@@ -104,7 +106,7 @@ impl Topics {
     pub fn insert(&mut self, topic: Arc<Topic>) -> Option<Arc<Topic>> {
         let replaced = self.remove(topic.id);
         for partition in &topic.partitions {
-            self.by_quorum.insert(partition.quorum, topic.id);
+            self.by_quorum.insert(partition.quorum, (topic.id, partition.id));
             count(&mut self.assigned, &partition.assignment, 1);
         }
         self.queue_partition_count += queue_partitions_of(&topic);

@@ -9,7 +9,7 @@ use bytesize::ByteSize;
 use mq_archive::Status;
 use mq_model::archive::Object;
 use mq_model::config::TopicConfig;
-use mq_model::image::{Catalog, Image, Topic};
+use mq_model::image::{Catalog, Image, Schedule, Topic};
 use mq_types::{FindingCode, QuorumId};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
@@ -20,14 +20,11 @@ use std::time::Duration;
 
 const SUBJECT: &str = "archive";
 
-/// A scheduled backup is overdue after two intervals and this time, in ms.
-const OVERDUE_SLACK_MS: u64 = 60_000;
-
 /// For how long no backup was taken, if that is longer than the schedule explains.
 fn overdue_ms(catalog: &Catalog) -> Option<u64> {
     let last_ms = catalog.last_backup().map_or(0, |last| last.taken_at_ms).max(catalog.schedule.since_ms);
     let age_ms = u64::try_from(wall_ms().saturating_sub(last_ms)).ok().filter(|_| catalog.is_scheduled())?;
-    (age_ms > catalog.schedule.every_ms.saturating_mul(2).saturating_add(OVERDUE_SLACK_MS)).then_some(age_ms)
+    (age_ms > Schedule::overdue_after_ms(catalog.schedule.every_ms)).then_some(age_ms)
 }
 
 pub(crate) fn findings(node: &Node) -> Vec<Finding> {
@@ -54,6 +51,7 @@ pub(crate) fn findings(node: &Node) -> Vec<Finding> {
     }
     all.extend(of_keeper(&stores.status.lock()));
     all.extend(of_catalog(&image));
+    all.extend(super::standby::finding(&image.catalog));
     all
 }
 
@@ -197,7 +195,7 @@ impl Collector for ArchiveMetrics {
                 status.is_contested.into(),
             ),
         ];
-        for (name, help, value) in gauges {
+        for (name, help, value) in gauges.into_iter().chain(super::standby::gauges(&image.catalog)) {
             encoder.encode_descriptor(name, help, None, MetricType::Gauge)?.encode_gauge(&value)?;
         }
         encode_counters(&stores, &mut encoder)

@@ -5,11 +5,11 @@ use crate::forward::{Caller, Router, calls};
 use crate::node::Node;
 use crate::peers::Peers;
 use futures::future::BoxFuture;
-use mq_archive::{Cluster, Deleted, Keeper, RemoteReader, Status};
+use mq_archive::{ArchiveError, Cluster, Deleted, Keeper, RemoteReader, Status};
 use mq_auth::Session;
 use mq_model::Now;
 use mq_model::api::{self, Error, Reply, Request};
-use mq_model::image::Image;
+use mq_model::image::{Gap, Image};
 use mq_types::QuorumId;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -33,18 +33,31 @@ struct Shell {
 
 /// Never ends.
 pub(crate) fn run(node: &Node) -> impl Future<Output = ()> + use<> {
-    let shell = Arc::new(Shell {
-        router: Arc::clone(&node.router),
-        peers: Arc::clone(&node.peers),
-        clock: Arc::clone(&node.clock),
-        started_at: Instant::now(),
-    });
+    let shell = Arc::new(Shell::of(node));
     async move {
         tokio::join!(shell.watch_store(), shell.tend_reads(), shell.keep());
     }
 }
 
+/// The offsets that the unfinished step of this standby has yet to load.
+///
+/// # Errors
+/// A partition has no leader.
+pub fn unapplied_offsets(node: &Node) -> BoxFuture<'static, Result<Vec<Gap>, ArchiveError>> {
+    let shell = Shell::of(node);
+    Box::pin(async move { mq_archive::unapplied(&shell).await })
+}
+
 impl Shell {
+    fn of(node: &Node) -> Shell {
+        Shell {
+            router: Arc::clone(&node.router),
+            peers: Arc::clone(&node.peers),
+            clock: Arc::clone(&node.clock),
+            started_at: Instant::now(),
+        }
+    }
+
     async fn until(&self, holds: impl Fn(&Image) -> bool) {
         let mut image = self.image();
         while !holds(&image) {

@@ -153,6 +153,16 @@ impl Stores {
         Ok(Archive { store, id: self.images.current().archive_id().to_owned() })
     }
 
+    /// The archive with this id, which may be another cluster's.
+    ///
+    /// # Errors
+    /// This broker has no store.
+    pub fn archive_with(&self, id: &str) -> Result<Archive, ArchiveError> {
+        let foreign = self.foreign.as_ref().filter(|_| id != self.images.current().archive_id());
+        let store = foreign.or(self.own.as_ref()).cloned().ok_or(ArchiveError::NoStore)?;
+        Ok(Archive { store, id: id.to_owned() })
+    }
+
     /// Whether the store is lost together with this broker's data.
     pub fn is_on_own_disk(&self) -> bool {
         self.own_disk.is_some()

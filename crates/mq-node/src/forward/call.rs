@@ -48,6 +48,11 @@ pub trait Request: Clone + Send + Sync + 'static {
         None
     }
 
+    /// Until when a leader may take to answer, without prolonging the search for one.
+    fn reply_deadline(&self) -> Option<Instant> {
+        self.deadline()
+    }
+
     /// How long a request that is not repeatable still waits for a leader that was replaced, and why its outcome is then
     /// unknown. `None`: until its deadline.
     fn wait_for_replaced(&self) -> Option<(Duration, &'static str)> {

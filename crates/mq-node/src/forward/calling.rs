@@ -96,8 +96,9 @@ impl Forwarding {
         session: &Session,
         request: C,
     ) -> Result<impl Future<Output = Result<C::Reply, Error>> + use<C>, Error> {
-        let deadline =
-            request.deadline().unwrap_or_else(|| Instant::now() + self.limits.request_timeout() + POLL_WAIT);
+        let deadline = request
+            .reply_deadline()
+            .unwrap_or_else(|| Instant::now() + self.limits.request_timeout() + POLL_WAIT);
         let line = self.line(broker).ok_or(NO_LEADER)?;
         let permit = timeout_at(deadline, line.windows.acquire(request.window())).await.map_err(|_| {
             let problem = format!("too many calls are waiting for the leader, broker {broker}");

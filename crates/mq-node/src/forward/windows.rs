@@ -52,7 +52,7 @@ pub enum Window {
     DirectReply(usize),
     /// Reads of records.
     Fetch,
-    /// Long polls and pulls.
+    /// Long polls, pulls, and the transfers of a restore.
     Poll,
     /// Heartbeats, joins and syncs of members.
     Heartbeat(u32),

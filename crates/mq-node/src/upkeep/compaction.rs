@@ -112,8 +112,9 @@ impl Compaction {
     /// Whether the topic is still a compacted one, and not in the trash. A pass may wait and run for hours, and must
     /// not go on removing records after an operator has taken a wrong `cleanup.policy` back.
     fn is_wanted(&self, order: &CompactionOrder) -> bool {
-        self.replicas.images.current().partition(order.quorum).is_some_and(|(topic, _)| {
-            topic.deleted_at_ms.is_none() && TopicConfig::of(topic).compaction.is_some()
+        let image = self.replicas.images.current();
+        image.partition(order.quorum).is_some_and(|(topic, _)| {
+            image.is_maintained(topic) && TopicConfig::of(topic).compaction.is_some()
         })
     }
 

@@ -8,9 +8,11 @@ use crate::fetch::ReplyTo;
 use crate::sometimes;
 use crate::world::World;
 use mq_model::api::Request;
+use mq_model::archive;
 use mq_types::QuorumId;
 
-pub(super) const CALL_TIMEOUT_US: u64 = 2_000_000;
+const CALL_TIMEOUT_US: u64 = 2_000_000;
+const TRANSFER_TIMEOUT_US: u64 = 6_000_000;
 /// A call looks for a leader for longer than its caller waits, so some take effect after they have failed.
 const SEARCHES_COUNT_MAX: u32 = 40;
 const SEARCH_US: u64 = 100_000;
@@ -26,6 +28,11 @@ pub(crate) struct LeaderCall {
 impl LeaderCall {
     pub(super) fn new(id: CallId, request: Request) -> LeaderCall {
         LeaderCall { id, request, searches_count: 0 }
+    }
+
+    pub(super) fn timeout_us(request: &Request) -> u64 {
+        let is_transfer = matches!(request, Request::Archive { request: archive::Request::Transfer(_), .. });
+        if is_transfer { TRANSFER_TIMEOUT_US } else { CALL_TIMEOUT_US }
     }
 }
 
@@ -69,6 +76,13 @@ impl World {
                 .filter(|to| *to == broker || self.network.call(broker, *to, now_us).is_some()),
         };
         if let Some(leader) = leader {
+            if let Request::Archive { request: archive::Request::Transfer(transfer), .. } = call.request {
+                let caller = (broker, incarnation, call.id);
+                let wake = Box::new(Wake::Transfer(quorum, transfer, caller));
+                let event =
+                    Event::Wake { broker: leader, incarnation: self.brokers[leader].incarnation, wake };
+                return self.context.schedule_after(0, event);
+            }
             let waiter = (call.id, ReplyTo::Task(broker, incarnation));
             self.brokers[leader].request_engine(quorum, call.request, waiter, &mut self.context);
         } else if call.searches_count < SEARCHES_COUNT_MAX {

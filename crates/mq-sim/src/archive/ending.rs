@@ -65,14 +65,19 @@ fn repeat(
         }
         world.run_until(world.context.now_us() + STEP_US)?;
     }
-    let statuses =
-        world.brokers.iter().filter_map(|broker| Some(broker.process.as_ref()?.archive.as_ref()?.status()));
-    let problems = statuses.flat_map(|it| [it.backup.problem, it.restore.problem, it.collector.problem]);
-    let problems = Vec::from_iter(problems.filter(|problem| !problem.is_empty()));
+    let problems = problems(world);
     Err(format!(
         "{what} although the faults are over: {problems:?}; not listed: {:?}",
         world.context.archive().judge.garbage()
     ))
+}
+
+/// Why the keeper's last attempts have failed.
+pub(super) fn problems(world: &World) -> Vec<String> {
+    let statuses =
+        world.brokers.iter().filter_map(|broker| Some(broker.process.as_ref()?.archive.as_ref()?.status()));
+    let problems = statuses.flat_map(|it| [it.backup.problem, it.restore.problem, it.collector.problem]);
+    problems.filter(|problem| !problem.is_empty()).collect()
 }
 
 fn reads_whole(world: &World, topic: &str) -> Result<bool, String> {

@@ -21,7 +21,6 @@ use crate::sometimes;
 use futures::TryStreamExt;
 use mq_archive::{Manifest, restored_frames};
 use mq_engine::{Completeness, PartitionView};
-use mq_model::api::Isolation;
 use mq_model::archive::Object;
 use mq_model::config::TopicConfig;
 use mq_model::image::{Backup, Image, Restore, Topic};
@@ -39,7 +38,7 @@ pub(crate) struct ArchiveJudge {
     /// The newest that any broker has had.
     pub(super) image: Arc<Image>,
     /// The last view of each partition's latest leader.
-    leaders: BTreeMap<QuorumId, PartitionView>,
+    pub(super) leaders: BTreeMap<QuorumId, PartitionView>,
     /// How many batches were committed when each attempt began.
     began: BTreeMap<u64, u64>,
     /// The keys and sizes of the objects that each kept backup lists.
@@ -148,7 +147,7 @@ impl ArchiveJudge {
         Ok(())
     }
 
-    fn expected(
+    pub(super) fn expected(
         &self,
         topic: &Topic,
         number: usize,
@@ -289,22 +288,7 @@ impl ArchiveJudge {
                 ));
             }
         }
-        let has_caught_up =
-            process.views.get(&quorum).is_some_and(|view| (view.log_start..view.high_watermark) == offsets);
-        let (mut next, mut found) = (offsets.start, Vec::new());
-        while has_caught_up
-            && process.image.partition(quorum).is_some()
-            && next < offsets.end
-            && let Ok(read) =
-                process.read_either_tier(quorum, next..offsets.end, 1 << 20, Isolation::Committed)
-            && read.next_offset > next
-        {
-            found.extend(read.batches.into_iter().filter(|batch| !batch.attributes().is_control()));
-            next = read.next_offset;
-        }
-        if !has_caught_up || next < offsets.end {
-            return Ok(false);
-        }
+        let Some(found) = process.read_committed(quorum, offsets.clone()) else { return Ok(false) };
         let compared = records::compare(
             &self.expected(topic, number, offsets.end, committed),
             &found,
@@ -315,7 +299,7 @@ impl ArchiveJudge {
     }
 }
 
-fn saved_offsets(manifest: &Manifest, quorum: QuorumId) -> Option<Range<Offset>> {
+pub(super) fn saved_offsets(manifest: &Manifest, quorum: QuorumId) -> Option<Range<Offset>> {
     let saved = manifest.partitions.get(&quorum)?;
     Some(Offset(saved.log_start)..Offset(saved.cut?.end_offset))
 }

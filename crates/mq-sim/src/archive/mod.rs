@@ -1,5 +1,6 @@
 //! Backups, restores and tiered topics. The procedures of `mq-archive` run as the `tasks` of each process, against a
 //! simulated `store`. An `operator` asks for them, the `judge` has the rules, and `ending` has the last checks of a run.
+//! `standby` runs a second cluster beside the first.
 
 mod calls;
 mod ending;
@@ -8,6 +9,7 @@ mod operator;
 mod options;
 mod records;
 mod shell;
+mod standby;
 mod store;
 mod tasks;
 mod tiers;
@@ -18,6 +20,7 @@ pub(crate) use judge::ArchiveJudge;
 pub(crate) use operator::RESTORED;
 pub(crate) use options::ArchiveOptions;
 pub(crate) use shell::Shell;
+pub(crate) use standby::live_with_standby;
 pub(crate) use store::{SimStore, StoreCall};
 pub(crate) use tasks::Wake;
 

@@ -141,6 +141,7 @@ impl World {
             topic: topic.name.clone(),
             new_name: RESTORED.to_owned(),
             skips_damage: !manifest.omissions.is_empty(),
+            standby: None,
         };
         judge.expect_restore(&restore, &manifest, topic, self.context.history.batches());
         self.tell_controller(ArchiveAction::BeginRestore(restore));

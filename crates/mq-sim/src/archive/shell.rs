@@ -1,9 +1,9 @@
 //! A process's part in the archive, as in `mq-node`: it looks for the archive, uploads, reads history, and runs the keeper
 //! while it leads the controller.
 
-use super::calls::{CALL_TIMEOUT_US, LeaderCall};
+use super::calls::LeaderCall;
 use super::store::{FOREIGN_CLAIM, LOGS, Operation};
-use super::tasks::{self, Host, HostState, Order, Tasks, Wake};
+use super::tasks::{self, Caller, Host, HostState, Order, Tasks, Wake};
 use crate::broker::{Broker, ExitReason};
 use crate::context::SimContext;
 use crate::event_queue::{CallId, Event};
@@ -11,12 +11,13 @@ use crate::fetch::PendingRead;
 use crate::random::Random;
 use crate::sometimes;
 use futures::channel::oneshot;
-use mq_archive::{Archive, ArchiveError, Cluster, Keeper, RemoteReader, Source, Status};
+use futures::future::BoxFuture;
+use mq_archive::{Archive, ArchiveError, Cluster, Keeper, RemoteReader, Source, Status, Transferrer};
 use mq_engine::Input;
 use mq_log::{ReadBatches, ReadError};
 use mq_model::Now;
 use mq_model::api::{self, Error, Isolation};
-use mq_model::archive::{ArchiveView, Inspection, Upload};
+use mq_model::archive::{ArchiveView, Inspection, Reply, Transfer, Upload};
 use mq_types::QuorumId;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -44,6 +45,7 @@ pub(crate) struct Shell {
 enum Done {
     Looked { is_seen: bool },
     Waited(Box<Upload>),
+    Served(Caller, Box<api::Outcome>),
     Reported(QuorumId, Box<Input>),
     Read(Box<PendingRead>, Result<ReadBatches, Error>),
 }
@@ -121,8 +123,27 @@ impl Shell {
         });
     }
 
+    fn transfer(&self, quorum: QuorumId, transfer: Transfer, caller: Caller) {
+        self.spawn(async move |host, own| {
+            let source = Archive { id: transfer.archive_id.clone(), ..own.clone() };
+            let submit = |request| host.call(request);
+            let outcome =
+                Transferrer { quorum, source: &source, own: Some(&own), submit: &submit }.run(transfer).await;
+            Done::Served(
+                caller,
+                Box::new(outcome.map(|done| api::Reply::Archive(Reply::Transferred(Box::new(done))))),
+            )
+        });
+    }
+
+    /// Calls a leader for a judge, at the next tick of the process.
+    pub(super) fn call(&self, request: api::Request) -> BoxFuture<'static, api::Outcome> {
+        self.host.order(|reply| Order::Call(Box::new(request), reply))
+    }
+
     pub(crate) fn wake(&mut self, wake: Wake) {
         match wake {
+            Wake::Transfer(quorum, transfer, caller) => self.transfer(quorum, *transfer, caller),
             Wake::Timer(reply) => _ = reply.send(()),
             Wake::Call(call, outcome) => {
                 if let Some(reply) = self.calls.remove(&call) {
@@ -142,7 +163,7 @@ impl Shell {
             self.host.0.lock().status = Status::default();
         } else if self.keeper.is_empty() {
             let (cluster, store) = (Arc::clone(&self.host), Some(Arc::clone(&self.archive.store)));
-            let keeper = Keeper { cluster, store, restore_store: None, collect_interval_ms };
+            let keeper = Keeper { cluster, restore_store: store.clone(), store, collect_interval_ms };
             self.keeper.push(Box::pin(async move { keeper.run().await }));
         }
         tasks::run(&mut self.keeper);
@@ -183,6 +204,13 @@ impl Broker {
                 if std::mem::replace(&mut self.shell().sees_archive, is_seen) != is_seen {
                     self.deliver_to_all(|| Input::ArchiveSeen { is_seen }, context);
                 }
+            }
+            Done::Served((broker, incarnation, call), outcome) => {
+                let wake = Box::new(Wake::Call(call, *outcome));
+                context.schedule_after(
+                    self.config.network.delay_us_max,
+                    Event::Wake { broker, incarnation, wake },
+                );
             }
             Done::Waited(order) => self.begin_upload(&order, context)?,
             Done::Reported(quorum, input) => self.deliver_to_quorum(quorum, *input, context),
@@ -234,7 +262,7 @@ impl Broker {
                 let (id, delay_us) = (CallId(shell.calls_count), world.call_delay_us());
                 shell.calls.insert(id, reply);
                 let timeout = Err(Error::OutcomeUnknown { why: "there was no answer in time" });
-                context.schedule_after(CALL_TIMEOUT_US, wake(Wake::Call(id, timeout)));
+                context.schedule_after(LeaderCall::timeout_us(&request), wake(Wake::Call(id, timeout)));
                 (
                     delay_us,
                     Event::LeaderCall { broker, incarnation, call: Box::new(LeaderCall::new(id, *request)) },

@@ -16,6 +16,8 @@ use std::sync::Arc;
 
 /// The id of every simulated cluster, and so of its archive.
 const ARCHIVE_ID: &str = "sim";
+/// The name under which a standby's store shows the primary's archive.
+pub(super) const PRIMARY_ID: &str = "primary";
 pub(super) const LOGS: &str = "sim/logs/";
 pub(super) const FOREIGN_CLAIM: &str = "sim/claims/000000000000c10e";
 /// How long after its failure an operation may take effect.
@@ -112,8 +114,42 @@ impl Objects {
     }
 }
 
+/// The primary's archive within the store of its standby.
+#[derive(Debug)]
+pub(super) struct PrimaryArchive {
+    pub(super) objects: Objects,
+    /// The manifests that the standby has read. The primary may have deleted them since.
+    pub(super) read_manifests: Objects,
+    pub(super) down_until_us: u64,
+}
+
+impl PrimaryArchive {
+    fn apply(&self, operation: Operation) -> Outcome {
+        let own = |key: &str| key.replacen(PRIMARY_ID, ARCHIVE_ID, 1);
+        match operation {
+            Operation::Put(key, _) | Operation::Delete(key) => panic!("S7: the standby changes {key}"),
+            Operation::Get(key, range) => {
+                if key.contains("/backups/") {
+                    let whole = self.objects.apply(Operation::Get(own(&key), None))?;
+                    self.read_manifests.apply(Operation::Put(own(&key), whole.bytes))?;
+                }
+                self.objects.apply(Operation::Get(own(&key), range))
+            }
+            Operation::List(prefix) => {
+                let shown = |it: Stored| Stored { key: it.key.replacen(ARCHIVE_ID, PRIMARY_ID, 1), ..it };
+                Ok(Answer {
+                    listed: self.objects.list(&own(&prefix)).into_iter().map(shown).collect(),
+                    ..Answer::default()
+                })
+            }
+        }
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct SimStore {
+    /// `None` unless the cluster is a standby.
+    pub(super) primary: Option<PrimaryArchive>,
     pub(super) objects: Objects,
     options: ArchiveOptions,
     random: Random,
@@ -125,7 +161,14 @@ impl SimStore {
     pub(super) fn new(seed: u64, options: ArchiveOptions) -> SimStore {
         let objects = Objects::default();
         at_once(objects.observed().create()).expect("an observer meets no faults");
-        SimStore { objects, options, random: Random::new(seed, "store"), down_until_us: 0, is_healed: false }
+        SimStore {
+            primary: None,
+            objects,
+            options,
+            random: Random::new(seed, "store"),
+            down_until_us: 0,
+            is_healed: false,
+        }
     }
 
     /// Ends all faults, and removes the claim of the clone.
@@ -142,11 +185,11 @@ impl SimStore {
     /// Also returns the operation if it is to take effect later.
     pub(super) fn serve(&mut self, operation: Operation, now_us: u64) -> (Outcome, Option<Operation>) {
         let failed = || Err(StoreError::Failed("the store has failed".to_owned()));
-        if now_us < self.down_until_us {
+        if now_us < self.primary_for(&operation).map_or(self.down_until_us, |primary| primary.down_until_us) {
             return (failed(), None);
         }
         if self.is_healed || !self.random.one_in(self.options.store_fails_one_in) {
-            return (self.objects.apply(operation), None);
+            return (self.apply(operation), None);
         }
         let outcome = match (self.random.below(4), operation) {
             (0, late @ (Operation::Put(..) | Operation::Delete(_))) => return (failed(), Some(late)),
@@ -155,11 +198,24 @@ impl SimStore {
                 self.objects
                     .apply(Operation::Put(key, bytes.slice(..self.random.below(bytes.len() as u64) as usize)))
             }
-            (0 | 1, get @ Operation::Get(..)) => self.objects.apply(get).map(|answer| self.corrupt(answer)),
-            (2, unanswered) => self.objects.apply(unanswered).and(failed()),
+            (0 | 1, get @ Operation::Get(..)) => self.apply(get).map(|answer| self.corrupt(answer)),
+            (2, unanswered) => self.apply(unanswered).and(failed()),
             _ => failed(),
         };
         (outcome, None)
+    }
+
+    fn primary_for(&self, operation: &Operation) -> Option<&PrimaryArchive> {
+        let (Operation::Put(key, _) | Operation::Get(key, _) | Operation::List(key) | Operation::Delete(key)) =
+            operation;
+        self.primary.as_ref().filter(|_| key.starts_with(PRIMARY_ID))
+    }
+
+    fn apply(&self, operation: Operation) -> Outcome {
+        match self.primary_for(&operation) {
+            Some(primary) => primary.apply(operation),
+            None => self.objects.apply(operation),
+        }
     }
 
     fn corrupt(&mut self, answer: Answer) -> Answer {

@@ -1,14 +1,16 @@
 //! Runs futures in virtual time. A task reaches the world by an [`Order`], and goes on after the [`Wake`] that answers it.
 
 use super::store::{self, StoreCall};
-use crate::event_queue::CallId;
+use crate::event_queue::{BrokerIndex, CallId, Incarnation};
 use futures::channel::oneshot;
 use futures::future::{BoxFuture, LocalBoxFuture};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use mq_archive::{Archive, Cluster, Status};
+use mq_model::archive::Transfer;
 use mq_model::image::Image;
 use mq_model::{Now, api, groups};
+use mq_types::QuorumId;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -26,7 +28,12 @@ pub(crate) enum Wake {
     Store(oneshot::Sender<store::Outcome>, store::Outcome),
     /// The first outcome of a call counts: its reply, or its timeout.
     Call(CallId, api::Outcome),
+    /// A keeper asks this process for a transfer.
+    Transfer(QuorumId, Box<Transfer>, Caller),
 }
+
+/// The process that waits for the outcome of a call.
+pub(super) type Caller = (BrokerIndex, Incarnation, CallId);
 
 impl Wake {
     /// The ends of transactions that a coordinator tells the keeper, perhaps before any client.
@@ -52,7 +59,7 @@ pub(super) struct HostState {
 }
 
 impl Host {
-    fn order<T: Send + 'static>(
+    pub(super) fn order<T: Send + 'static>(
         &self,
         order: impl FnOnce(oneshot::Sender<T>) -> Order,
     ) -> BoxFuture<'static, T> {

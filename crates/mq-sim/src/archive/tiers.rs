@@ -5,10 +5,24 @@ use crate::broker::Process;
 use mq_archive::{RemoteReader, Source};
 use mq_log::{ReadBatches, ReadError};
 use mq_model::api::Isolation;
-use mq_types::{Offset, QuorumId};
+use mq_types::{Batch, Offset, QuorumId};
 use std::ops::Range;
 
 impl Process {
+    /// The batches of a replica without markers and aborted ones; `None`: it has other offsets, or cannot read them all.
+    pub(super) fn read_committed(&self, quorum: QuorumId, offsets: Range<Offset>) -> Option<Vec<Batch>> {
+        let view = self.views.get(&quorum).filter(|view| (view.log_start..view.high_watermark) == offsets)?;
+        let (mut next, mut found) = (offsets.start, Vec::new());
+        while next < offsets.end {
+            self.image.partition(quorum)?;
+            let read =
+                self.read_either_tier(quorum, next..offsets.end, 1 << 20, Isolation::Committed).ok()?;
+            next = Some(read.next_offset).filter(|later| *later > next)?;
+            found.extend(read.batches.into_iter().filter(|batch| !batch.attributes().is_control()));
+        }
+        mq_engine::fetch::visible_batches(Isolation::Committed, view, found).ok()
+    }
+
     /// `isolation` counts only for objects: the caller filters what the log has.
     pub(crate) fn read_either_tier(
         &self,

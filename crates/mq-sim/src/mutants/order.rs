@@ -38,6 +38,8 @@ const OF_JOURNAL_DAMAGE: &[&str] = &["by_truncation", "despite_receipt", "journa
 /// Each hint is for the bugs whose name or file contains one of its texts.
 const HINTS: &[(Hint, &[&str])] = &[
     (Hint::Feature(Feature::Groups), &["mq-groups/", "/coordinator_driver"]),
+    (Hint::Feature(Feature::Compaction), &["standby_misses"]),
+    (Hint::Feature(Feature::Queues), &["standby_seals"]),
     (Hint::Feature(Feature::Decisions), &["/self_assigned", "/leases"]),
     (Hint::Feature(Feature::ClassicGroup), &["/classic"]),
     (Hint::Feature(Feature::MigratingGroup), &["/migration", "/mixed"]),
@@ -163,7 +165,13 @@ pub(super) fn scenario_for(bug: &str, planted_in: &[String]) -> Scenario {
     let is_of_queues =
         is_in("/queues/") || is_in("/queue_driver") || is_in("mq-queues/") && !is_in("/client/");
 
-    if is_in("archive/") || is_in("/backups") || bug.starts_with("eviction") || bug.ends_with("objects") {
+    if bug.contains("standby") {
+        Scenario::Standby
+    } else if is_in("archive/")
+        || is_in("/backups")
+        || bug.starts_with("eviction")
+        || bug.ends_with("objects")
+    {
         Scenario::Archive
     } else if is_in("mq-peer/src/condition") || bug.starts_with("unfit") {
         Scenario::Liveness

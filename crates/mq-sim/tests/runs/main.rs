@@ -120,7 +120,8 @@ fn scenarios_keep_their_names_on_the_command_line() {
             "decisions",
             "archive",
             "liveness",
-            "upgrades"
+            "upgrades",
+            "standby"
         ]
     );
 }

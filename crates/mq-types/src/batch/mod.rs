@@ -323,6 +323,13 @@ impl Batch {
         }
     }
 
+    /// Gives another cluster's producer an id that no producer of this cluster can have.
+    pub fn adopt_producer(&mut self) {
+        let adopted =
+            self.producer().map(|it| ProducerIdentity { id: it.id | ProducerIdentity::ADOPTED_BIT, ..it });
+        self.change_rest(|rest| ProducerIdentity::put(adopted, &mut &mut rest[43 - PREFIX_BYTES..]));
+    }
+
     fn change_rest(&mut self, change: impl FnOnce(&mut [u8])) {
         let rest = std::mem::take(&mut self.rest);
         let mut rest = rest.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..]));

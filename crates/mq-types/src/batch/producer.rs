@@ -20,6 +20,14 @@ pub struct ProducerIdentity {
 }
 
 impl ProducerIdentity {
+    /// No cluster gives out an id with this bit.
+    pub(super) const ADOPTED_BIT: i64 = 1 << 62;
+
+    /// See [`super::Batch::adopt_producer`].
+    pub fn is_adopted(self) -> bool {
+        self.id & ProducerIdentity::ADOPTED_BIT != 0
+    }
+
     /// The identity of the next batch, if this one has `record_count` records.
     #[must_use]
     pub fn after(self, record_count: u32) -> ProducerIdentity {

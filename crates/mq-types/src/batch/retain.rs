@@ -28,6 +28,13 @@ impl Batch {
         Batch::without_records(base_offset, span, Term(0), PADDING_TIMESTAMP)
     }
 
+    /// As many batches of padding as these offsets need.
+    pub fn paddings(offsets: std::ops::Range<Offset>) -> impl Iterator<Item = Batch> {
+        let bases = (offsets.start.0..offsets.end.0).step_by(Batch::SPAN_MAX_COUNT as usize);
+        let span = move |base: u64| (offsets.end.0 - base).min(Batch::SPAN_MAX_COUNT.into()) as u32;
+        bases.map(move |base| Batch::padding(Offset(base), span(base)))
+    }
+
     /// Whether [`Batch::padding`] has made this.
     pub fn is_padding(&self) -> bool {
         self.record_count() == 0 && self.base_timestamp_ms() == PADDING_TIMESTAMP

@@ -44,8 +44,7 @@ async fn create(
     no_wait: bool,
     dry_run: bool,
 ) -> anyhow::Result<Exit> {
-    let name = name
-        .unwrap_or_else(|| humantime::format_rfc3339_millis(SystemTime::now()).to_string().replace(':', ""));
+    let name = name.unwrap_or_else(present_time);
     session
         .call(
             session
@@ -53,19 +52,11 @@ async fn create(
                 .create_backup(v1::CreateBackupRequest { name: name.clone(), validate_only: dry_run }),
         )
         .await?;
-    let progress = async || {
-        let status = session.client.describe_backups().await?;
-        Ok(match status.backup.filter(|work| work.name == name) {
-            _ if status.names.contains(&name) => Progress::Done(format!("took backup {name}")),
-            Some(work) => progress_of(&work, "uploading", &format!("mqctl backup delete {name}")),
-            None => Progress::Failed(format!("backup {name} was deleted")),
-        })
-    };
     let complete = !dry_run && !no_wait;
     let mut problem = String::new();
     if complete {
-        follow(session, progress).await?;
-        problem = problem_of(session, &name).await?;
+        let way_out = format!("mqctl backup delete {name}");
+        problem = wait_for_backup(session, &name, &way_out).await?.unwrap_or_default().problem;
     } else {
         session.say(&format!("{} take backup {name}", if dry_run { "would" } else { "began to" }));
     }
@@ -79,12 +70,32 @@ async fn create(
     Ok(exit)
 }
 
-/// What is wrong with a backup that this cluster has just taken; empty: nothing.
-async fn problem_of(session: &Session, name: &str) -> anyhow::Result<String> {
+/// The time, as a part of a backup's name.
+pub(super) fn present_time() -> String {
+    humantime::format_rfc3339_millis(SystemTime::now()).to_string().replace(':', "")
+}
+
+/// Waits until the cluster has taken the backup with this name; `None`: it was deleted right afterwards.
+pub(super) async fn wait_for_backup(
+    session: &Session,
+    name: &str,
+    way_out: &str,
+) -> anyhow::Result<Option<v1::Backup>> {
+    let progress = async || {
+        let status = session.client.describe_backups().await?;
+        Ok(match status.backup.filter(|work| work.name == name) {
+            _ if status.names.iter().any(|taken| taken == name) => {
+                Progress::Done(format!("took backup {name}"))
+            }
+            Some(work) => progress_of(&work, "uploading", way_out),
+            None => Progress::Failed(format!("backup {name} was deleted")),
+        })
+    };
+    follow(session, progress).await?;
+
     let status = session.call(session.client.describe_backups()).await?;
     let all = session.call(session.client.list_backups()).await?;
-    let taken = all.into_iter().rfind(|backup| backup.archive_id == status.archive_id && backup.name == name);
-    Ok(taken.map(|backup| backup.problem).unwrap_or_default())
+    Ok(all.into_iter().rfind(|backup| backup.archive_id == status.archive_id && backup.name == name))
 }
 
 /// Returns whether the store is on the broker's disk.
@@ -148,8 +159,11 @@ async fn status(session: &Session) -> anyhow::Result<()> {
     lines.extend(status.backup.iter().map(|work| ("backup", work_text(work, "uploading"))));
     lines.extend(status.restore.iter().map(|work| ("restore", work_text(work, "restoring"))));
     lines.extend(status.problems.iter().map(|problem| ("problem", problem.clone())));
-    let lines = Vec::from_iter(lines.iter().map(|(name, text)| format!("{name:<13}{}", printable(text))));
-    session.output.print(&json::Status::from(status), |_| lines.join("\n"))
+    session.output.print(&json::Status::from(status), |_| status_text(&lines))
+}
+
+pub(super) fn status_text(lines: &[(&str, String)]) -> String {
+    Vec::from_iter(lines.iter().map(|(name, text)| format!("{name:<13}{}", printable(text)))).join("\n")
 }
 
 async fn delete(session: &Session, name: &str, yes: bool, dry_run: bool) -> anyhow::Result<()> {
@@ -167,7 +181,7 @@ async fn delete(session: &Session, name: &str, yes: bool, dry_run: bool) -> anyh
     session.output.print_json(&json::Changed { dry_run })
 }
 
-fn work_text(work: &v1::BackupWork, verb: &str) -> String {
+pub(super) fn work_text(work: &v1::BackupWork, verb: &str) -> String {
     match (work.problem.as_str(), work.total_bytes) {
         ("", 0) => verb.to_owned(),
         ("", total_bytes) => format!("{verb}: {} of {}", size(work.done_bytes), size(total_bytes)),

@@ -42,9 +42,7 @@ pub(super) async fn restore(session: &Session, args: Restore) -> anyhow::Result<
             wait_for(session, &restore_id, is_full, user_count).await?;
         }
         if complete && skip_damaged {
-            gaps = list_gaps(session).await?;
-            // Also with --quiet: nobody must miss that records are gone.
-            gaps.iter().for_each(|gap| print_message(&printable(&gap_text(gap))));
+            gaps = tell_gaps(session).await?;
         }
     }
     session.output.print_json(&json::Restored { backup: backup.into(), user_count, dry_run, complete, gaps })
@@ -115,6 +113,13 @@ pub(super) async fn gaps(session: &Session) -> anyhow::Result<()> {
             .column("LAST", |gap| or_dash(gap.last_offset))
             .text()
     })
+}
+
+/// Prints the gaps also with `--quiet`: nobody must miss that records are gone.
+pub(super) async fn tell_gaps(session: &Session) -> anyhow::Result<Vec<json::Gap>> {
+    let gaps = list_gaps(session).await?;
+    gaps.iter().for_each(|gap| print_message(&printable(&gap_text(gap))));
+    Ok(gaps)
 }
 
 async fn list_gaps(session: &Session) -> anyhow::Result<Vec<json::Gap>> {

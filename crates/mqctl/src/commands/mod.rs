@@ -45,6 +45,7 @@ mod queue_change;
 mod queue_explain;
 mod quota;
 mod search;
+mod standby;
 mod stats;
 mod store;
 mod topic;
@@ -89,6 +90,7 @@ pub async fn run(cli: Cli, output: Output) -> anyhow::Result<Exit> {
         Command::Group(command) => group(&open().await?, command).await?,
         Command::Queue(command) => queue(&open().await?, command).await?,
         Command::Backup(command) => return backup::run(&globals, output, command).await,
+        Command::Standby(command) => standby::run(&open().await?, command).await?,
         Command::Store(command) => store::run(&open().await?, command).await?,
         Command::Half(command) => half::run(&open().await?, command).await?,
         Command::Key(command) => key::run(&open().await?, command).await?,

@@ -37,11 +37,13 @@ pub(super) fn run_all(runs: &mut Runs) {
     exchanges(runs, amqp);
     benches(runs);
     cluster(runs, dir.path(), &kafka.to_string());
+    standby(runs, &dir.path().join("store"));
 
     runs.target = mqd.local_option();
     runs.ok(&["topic create last -p 1", &format!("produce last {LAST_VALUE}")]);
     backups(runs, mqd.live_files("damages the archive under a restore and a backup"));
     access(runs);
+    mirrored_acls(runs, dir.path(), kafka);
     drop(runtime);
     assert!(mqd.terminate().success(), "{}", mqd.log());
     runs.target = String::new();
@@ -292,6 +294,43 @@ fn backups(runs: &mut Runs, data_dir: &Path) {
         .and_then(|()| std::fs::write(archive.join("backups"), ""))
         .expect("the directory is writable");
     runs.ok(&["backup create --name two --no-wait", "backup status", "backup delete two --yes"]);
+}
+
+/// The broker mirrors itself, and skips the ACL for a role.
+fn mirrored_acls(runs: &mut Runs, dir: &Path, kafka: SocketAddr) {
+    let password = dir.join("password").display().to_string();
+    std::fs::write(&password, "a long password").expect("the scratch directory is writable");
+    let login = format!("--from-user root --from-password-file {password}");
+    runs.ok(&[
+        &format!("user alter root --new-password-file {password}"),
+        "acl allow role:reader write topic:t",
+        "topic create unused -p 1",
+        &format!("mirror --from kafka://{kafka} {login} unused --acls --dry-run"),
+    ]);
+}
+
+/// The second backup lacks its objects, so that the standby stays within a step.
+fn standby(runs: &mut Runs, store: &Path) {
+    let [primary, mut standby] = [(); 2].map(|()| {
+        let mut mqd = Mqd::fresh(&[("MQ__STORE__URL", &store.to_string_lossy())]);
+        mqd.wait_until_ready();
+        mqd
+    });
+    runs.target = primary.local_option();
+    runs.ok(&["topic create t -p 1", "backup create"]);
+    runs.target = standby.local_option();
+    runs.ok(&["topic create old -p 1", "standby start --replace --yes", "standby stop --dry-run"]);
+    assert!(standby.terminate().success());
+
+    runs.target = primary.local_option();
+    runs.ok(&["produce t a", "standby hand-over --yes"]);
+    for path in crate::archive::files(store, "/logs/") {
+        std::fs::remove_file(path).expect("the directory is writable");
+    }
+    standby.restart();
+    runs.target = standby.local_option();
+    runs.until("standby status", &["/applying/number"]);
+    runs.ok(&["standby promote --accept-incomplete", "standby status"]);
 }
 
 fn access(runs: &mut Runs) {

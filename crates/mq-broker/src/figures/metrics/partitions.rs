@@ -42,7 +42,7 @@ pub(super) fn encode(metrics: &BrokerMetrics, encoder: &mut DescriptorEncoder) -
     let views: HashMap<_, _> = metrics.views.all().into_iter().collect();
     let image = metrics.images.current();
     // A topic in the trash and a new topic may have the same name, and two series must not have the same labels.
-    let live = image.partitions().filter(|(topic, _)| topic.deleted_at_ms.is_none());
+    let live = image.partitions().filter(|(topic, _)| image.is_maintained(topic));
     let replicas = Vec::from_iter(live.filter_map(|(topic, partition)| {
         Some(LocalReplica { topic, partition, view: views.get(&partition.quorum)? })
     }));

@@ -8,7 +8,7 @@ use super::{Archive, LocalLog};
 use crate::segments::Segments;
 use crate::turn::Turn;
 use mq_model::api::{Error, RETRY_SOON_MS, RequestId};
-use mq_model::archive::{CutAt, LeftOut, Reply, Request, SavedPartition};
+use mq_model::archive::{CutAt, LeftOut, Reply, Request, STANDBY, SavedPartition};
 use mq_types::{Offset, Term};
 
 /// For how long a backup holds back retention and compaction, and a client's request to delete records, in ms.
@@ -102,7 +102,7 @@ impl Archive {
                 let listed = self.list.objects().find(|object| object.name == name).copied();
                 listed.into_iter().for_each(|object| self.uploader().distrust(object));
             }
-            Request::Load(_) | Request::Seal(_) => return Err(Error::MISROUTED),
+            _ => return Err(Error::MISROUTED),
         }
         Ok(Some(Reply::Done(())))
     }
@@ -173,7 +173,10 @@ impl Archive {
         if !is_covered || self.uploader().is_repairing() {
             return self.waiting(self.waiting_bytes(log, end, segments), turn);
         }
-        let hold = self.hold.take().expect("it was found just now");
+        let mut hold = self.hold.take().expect("it was found just now");
+        if turn.image.has(STANDBY) {
+            hold.saved.expired_below = self.list.expired_below.min(end).0;
+        }
         Ok(self.with_list(log, hold.saved))
     }
 

@@ -1,6 +1,7 @@
 //! The *object list* of a partition: replicated state that control entries change, and that is a part of its snapshots.
 
-use mq_model::archive::{Change, Listed, Object, Objects};
+use bytes::Bytes;
+use mq_model::archive::{Change, Listed, Object, Objects, Seal};
 use mq_model::store::archive::ObjectList as ListWire;
 use mq_types::{Offset, Term, planted};
 use prost::Message;
@@ -23,6 +24,14 @@ pub(crate) struct ObjectList {
     /// Whether a leader has found the topic tiered and all objects good. Brokers learn of configs at different times, so only
     /// this tells a replica that no leader is going to empty the list, and that it may evict.
     pub(crate) is_pinned: bool,
+    /// While the cluster has an archive, no replica removes a tombstone or a marker from this offset on.
+    pub(crate) expired_below: Offset,
+    /// A leader whose metadata has a lower revision may not know of a hand-over, and accepts no writes.
+    pub(crate) fenced_revision: u64,
+    /// The last step of a standby that has sealed the partition; `u64::MAX` after the promotion.
+    pub(crate) sealed_step: u64,
+    /// See [`Seal::group_offsets`].
+    pub(crate) group_offsets: Bytes,
     /// Whether the list has changed since the last snapshot.
     pub(crate) is_unsaved: bool,
 }
@@ -80,13 +89,26 @@ impl ObjectList {
                 self.trim(Offset(*log_start));
             }
             Change::Replace(Objects { objects }) => self.replace(objects),
-            Change::Seal(_) if self.is_sealed => {}
+            Change::Seal(seal) if !self.accepts(seal) => {}
+            Change::Seal(seal) if seal.step > 0 => {
+                self.sealed_step = seal.step;
+                // A copy, because the entry may share its buffer with batches.
+                self.group_offsets = Bytes::copy_from_slice(&seal.group_offsets);
+            }
             Change::Seal(seal) => {
                 self.replace(&seal.finals);
                 self.is_sealed = true;
             }
             Change::Pin(()) => self.is_pinned = true,
+            Change::Expire(offset) => self.expired_below = self.expired_below.max(Offset(*offset)),
+            Change::Fence(revision) => self.fenced_revision = self.fenced_revision.max(*revision),
+            Change::Promote(()) => self.sealed_step = u64::MAX,
         }
+    }
+
+    /// Whether a seal counts. A late one would replace newer queues.
+    pub(crate) fn accepts(&self, seal: &Seal) -> bool {
+        if seal.step == 0 { !self.is_sealed } else { seal.step > self.sealed_step }
     }
 
     fn add(&mut self, object: Object) {
@@ -125,32 +147,45 @@ impl ObjectList {
         self.is_unsaved |= self.was_replaced || !self.is_empty();
         self.was_replaced = false;
         self.evicted_below = self.evicted_below.min(next_offset);
+        self.expired_below = self.expired_below.min(next_offset);
         Object::truncate(Arc::make_mut(&mut self.finals), next_offset);
         Object::truncate(&mut self.partials, next_offset);
     }
 
     /// The bytes to append to a snapshot. A partition that has never had objects adds none.
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let ObjectList { dropped_at_ms, is_sealed, was_replaced, is_pinned, .. } = *self;
         let finals = if planted!("snapshot_without_objects") { Vec::new() } else { self.finals.to_vec() };
-        let (partials, evicted_below) = (self.partials.clone(), self.evicted_below.0);
-        ListWire { finals, partials, evicted_below, dropped_at_ms, is_sealed, was_replaced, is_pinned }
-            .encode_to_vec()
+        let wire = ListWire {
+            finals,
+            partials: self.partials.clone(),
+            evicted_below: self.evicted_below.0,
+            dropped_at_ms: self.dropped_at_ms,
+            is_sealed: self.is_sealed,
+            was_replaced: self.was_replaced,
+            is_pinned: self.is_pinned,
+            expired_below: self.expired_below.0,
+            fenced_revision: self.fenced_revision,
+            sealed_step: self.sealed_step,
+            group_offsets: self.group_offsets.clone(),
+        };
+        wire.encode_to_vec()
     }
 
     /// The list in a snapshot; `None` if this version cannot have written it.
     pub(crate) fn decode(snapshot: &[u8]) -> Option<ObjectList> {
-        let ListWire { finals, partials, evicted_below, dropped_at_ms, is_sealed, was_replaced, is_pinned } =
-            ListWire::decode(snapshot).ok()?;
-        let (finals, evicted_below) = (Arc::new(finals), Offset(evicted_below));
+        let wire = ListWire::decode(snapshot).ok()?;
         Some(ObjectList {
-            finals,
-            partials,
-            evicted_below,
-            dropped_at_ms,
-            is_sealed,
-            was_replaced,
-            is_pinned,
+            finals: Arc::new(wire.finals),
+            partials: wire.partials,
+            evicted_below: Offset(wire.evicted_below),
+            dropped_at_ms: wire.dropped_at_ms,
+            is_sealed: wire.is_sealed,
+            was_replaced: wire.was_replaced,
+            is_pinned: wire.is_pinned,
+            expired_below: Offset(wire.expired_below),
+            fenced_revision: wire.fenced_revision,
+            sealed_step: wire.sealed_step,
+            group_offsets: wire.group_offsets,
             is_unsaved: false,
         })
     }

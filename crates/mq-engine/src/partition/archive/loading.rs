@@ -1,13 +1,24 @@
 //! Loads a partition that is being restored. A request takes effect only at the offset that it names, so a restore can go
-//! on after any interruption, and a late request does nothing.
+//! on after any interruption, and a late request does nothing. The entries that fence a primary and promote a standby are
+//! built here too.
 
+use super::LocalLog;
 use crate::partition::Control;
 use crate::partition::acks::ProposalKind;
 use crate::replica::EntryBuilder;
-use mq_model::api::Error;
-use mq_model::archive::{Change, ListChange, Load, Request, Seal};
-use mq_types::batch::Batch;
-use mq_types::{Body, Offset};
+use crate::turn::Turn;
+use mq_model::api::{Error, RETRY_SOON_MS};
+use mq_model::archive::{Change, ListChange, Load, Position, Reply, Request, Seal};
+use mq_types::batch::{Batch, ProducerIdentity};
+use mq_types::{Body, Offset, planted};
+
+/// What has become of a request.
+pub(crate) enum Built {
+    /// Entries were added, and the reply waits for the last one.
+    Proposed(ProposalKind),
+    /// Nothing was added.
+    Answered(Reply),
+}
 
 /// `None`: the log ends elsewhere.
 fn push_batches(load: Load, builder: &mut EntryBuilder) -> Result<Option<ProposalKind>, Error> {
@@ -33,24 +44,82 @@ fn push_seal(seal: Seal, builder: &mut EntryBuilder) -> Option<ProposalKind> {
         return None;
     }
     let offset = Offset(seal.log_start.min(seal.end_offset));
-    for control in
-        [Control::SetLogStart { offset }, Control::Objects(ListChange { change: Some(Change::Seal(seal)) })]
-    {
-        builder.push_at(builder.last_appended_at_ms(), Body::Control(control.encode()));
-    }
-    Some(ProposalKind::Sealed)
+    builder.push_at(builder.last_appended_at_ms(), Body::Control(Control::SetLogStart { offset }.encode()));
+    push_change(Change::Seal(seal), builder);
+    Some(ProposalKind::ListChanged)
 }
 
-/// Adds the entries of one request. Returns what they are; `None`: the log ends elsewhere, and nothing was added.
+fn push_change(change: Change, builder: &mut EntryBuilder) {
+    let control = Control::Objects(ListChange { change: Some(change) });
+    builder.push_at(builder.last_appended_at_ms(), Body::Control(control.encode()));
+}
+
+/// Padding keeps the offsets of missing records from being used again, and makes all late loads fail.
+fn push_promotion(
+    end: Offset,
+    log: &LocalLog<'_>,
+    builder: &mut EntryBuilder,
+) -> Result<ProposalKind, Error> {
+    if log.high_watermark < builder.next_offset() {
+        return Err(Error::NoLeader { retry_after_ms: RETRY_SOON_MS }); // the batches in flight may open transactions
+    }
+    for batch in Batch::paddings(builder.next_offset()..end) {
+        builder.push_at(builder.last_appended_at_ms(), Body::Data(batch));
+    }
+    let open = log.transactions.open().keys().map(|&id| ProducerIdentity { id, epoch: 0, base_sequence: 0 });
+    for producer in open.filter(|producer| producer.is_adopted()) {
+        let is_commit = planted!("standby_commits_open_transactions");
+        builder.push(Body::Data(Batch::marker(producer, is_commit, builder.appended_at_ms())));
+    }
+    push_change(Change::Promote(()), builder);
+    Ok(ProposalKind::Promoted)
+}
+
+fn position(log: &LocalLog<'_>, next_offset: Offset) -> Position {
+    Position {
+        next_offset: next_offset.0,
+        high_watermark: log.high_watermark.0,
+        awaits_markers: log.high_watermark < next_offset || !log.transactions.open().is_empty(),
+        has_lost_state: !log.queues.is_complete(),
+    }
+}
+
+/// Whether a request is for [`build_load`].
+pub(crate) fn is_load(request: &Request) -> bool {
+    use Request::{Fence, Load, Position, Promote, Seal};
+    matches!(request, Load(_) | Seal(_) | Position(()) | Promote(_) | Fence(_))
+}
+
+/// Whether this broker's metadata allows the request.
+pub(crate) fn may_load(request: &Request, log: &LocalLog<'_>, turn: &Turn) -> bool {
+    match request {
+        Request::Fence(revision) => turn.image.revision.0 >= *revision,
+        _ => log.topic.is_some_and(|topic| topic.is_closed),
+    }
+}
+
+/// Adds the entries of one request.
 pub(crate) fn build_load(
     request: Request,
+    log: &LocalLog<'_>,
     builder: &mut EntryBuilder,
     is_disk_full: bool,
-) -> Result<Option<ProposalKind>, Error> {
-    match request {
-        Request::Load(_) if is_disk_full || !builder.has_majority_with_room() => Err(Error::DiskFull),
-        Request::Load(load) => push_batches(load, builder),
-        Request::Seal(seal) => Ok(push_seal(seal, builder)),
-        _ => Err(Error::MISROUTED),
-    }
+) -> Result<Built, Error> {
+    let kind = match request {
+        Request::Load(_) | Request::Promote(_) if is_disk_full || !builder.has_majority_with_room() => {
+            return Err(Error::DiskFull);
+        }
+        Request::Position(()) => {
+            return Ok(Built::Answered(Reply::Position(position(log, builder.next_offset()))));
+        }
+        Request::Load(load) => push_batches(load, builder)?,
+        Request::Seal(seal) => push_seal(seal, builder),
+        Request::Promote(end) => Some(push_promotion(Offset(end), log, builder)?),
+        Request::Fence(revision) => {
+            push_change(Change::Fence(revision), builder);
+            Some(ProposalKind::ListChanged)
+        }
+        _ => return Err(Error::MISROUTED),
+    };
+    Ok(kind.map_or(Built::Answered(Reply::NextOffset(builder.next_offset().0)), Built::Proposed))
 }

@@ -10,14 +10,14 @@ mod uploads;
 
 pub(super) use eviction::Eviction;
 pub(crate) use list::ObjectList;
-pub(super) use loading::build_load;
+pub(super) use loading::{Built, build_load, is_load, may_load};
 
 use super::TopicState;
 use super::producers::Transactions;
 use crate::replica::ReplicaStatus;
 use crate::segments::Segments;
 use crate::turn::Turn;
-use mq_model::api::{Error, RequestId};
+use mq_model::api::{Error, NO_LEADER_RETRY_MS, RequestId};
 use mq_model::archive::{ArchiveView, PINS, Reply, Request};
 use mq_queues::QueueState;
 use mq_types::Offset;
@@ -28,6 +28,8 @@ use std::sync::Arc;
 pub(crate) struct Compacting {
     /// Records below this offset may have been removed.
     pub(crate) clean_end: Offset,
+    /// This replica would let the tombstones below this offset go.
+    pub(crate) expired_below: Offset,
     /// Whether a pass is under way.
     pub(crate) is_rewriting: bool,
 }
@@ -90,6 +92,17 @@ impl Archive {
             Some(_) => self.backup_step(log, id, request, segments, turn),
             None => Err(turn.not_leader(status.leadership)),
         }
+    }
+
+    /// Refuses a write that the last backup before a switchover would lack.
+    pub(super) fn check_not_handed_over(&self, turn: &Turn) -> Result<(), Error> {
+        if mq_types::planted!("writes_continue_after_handing_over_to_standby") {
+            return Ok(());
+        }
+        if turn.image.revision.0 < self.list.fenced_revision {
+            return Err(Error::NoLeader { retry_after_ms: NO_LEADER_RETRY_MS });
+        }
+        turn.image.catalog.check_not_handed_over()
     }
 
     /// Whether the list may lack objects. It must then not be saved, or the collector would delete them.

@@ -7,6 +7,7 @@
 use super::{Archive, Compacting, LocalLog};
 use crate::segments::Segments;
 use crate::turn::Turn;
+use mq_model::archive::STANDBY;
 use mq_types::{Offset, planted};
 
 /// How a leader's objects relate to its log.
@@ -69,13 +70,19 @@ impl Archive {
     }
 
     /// The offset up to which this leader may let tombstones expire. While an object may have a value, its tombstone stays.
-    pub(crate) fn expiry_max(&self, turn: &Turn) -> Offset {
+    pub(crate) fn expiry_max(&self, log: &LocalLog<'_>, turn: &Turn) -> Offset {
         let is_safe = match &self.uploader {
             Some(uploader) => {
                 uploader.freshness == Freshness::Fresh || (self.list.is_empty() && uploader.is_idle())
             }
             None => !turn.image.catalog.is_open(),
         };
-        if is_safe { Offset::MAX } else { Offset(0) }
+        if !is_safe {
+            return Offset(0);
+        }
+        let is_recorded = self.uploader.is_some()
+            && turn.image.has(STANDBY)
+            && log.topic.is_some_and(|topic| topic.is_archived);
+        if is_recorded { self.list.expired_below } else { Offset::MAX }
     }
 }

@@ -12,7 +12,7 @@ use crate::segments::Segments;
 use crate::turn::Turn;
 use mq_controller::{ClusterCommand, Command};
 use mq_model::archive::{
-    Change, ListChange, Listed, OBJECTS_COUNT_MAX, Object, ObjectName, Objects, PINS, Upload,
+    Change, ListChange, Listed, OBJECTS_COUNT_MAX, Object, ObjectName, Objects, PINS, STANDBY, Upload,
 };
 use mq_model::controller::ArchiveAction;
 use mq_model::image::ReportedHealth;
@@ -139,6 +139,8 @@ enum Plan {
     Clear,
     /// Let the replicas evict for the list.
     Pin,
+    /// Record that the tombstones below this offset are about to expire.
+    Expire(Offset),
     Final(Range<Offset>),
     Partial(Range<Offset>),
     Again(Object),
@@ -181,7 +183,7 @@ impl Archive {
         let Some(topic) = log.topic.filter(|topic| topic.is_archived) else { return };
         let Some(mut uploader) = self.uploader.take() else { return };
         let is_scheduled = turn.image.catalog.is_scheduled() && topic.config.compaction.is_none();
-        let is_steady = !topic.in_trash && (topic.config.evicts() || is_scheduled);
+        let is_steady = topic.is_maintained && (topic.config.evicts() || is_scheduled);
         uploader.waiting_bytes =
             if is_steady { self.waiting_bytes(log, log.high_watermark, segments) } else { 0 };
         if topic.config.evicts() {
@@ -196,6 +198,9 @@ impl Archive {
                 Some(plan) => plan,
                 None if self.is_list_needless(log, turn) => Plan::Clear,
                 None if self.is_pin_due(log, turn) => Plan::Pin,
+                None if compacting.expired_below > self.list.expired_below && turn.image.has(STANDBY) => {
+                    Plan::Expire(compacting.expired_below)
+                }
                 None if is_wanted => self.plan_next(log, topic, uploader.early.end, segments, turn),
                 None => Plan::Rest,
             };
@@ -301,6 +306,10 @@ impl Archive {
             Plan::Clear => return uploader.replace_list(Vec::new()),
             Plan::Pin => {
                 uploader.phase = Phase::Proposing(Change::Pin(()));
+                return;
+            }
+            Plan::Expire(offset) => {
+                uploader.phase = Phase::Proposing(Change::Expire(offset.0));
                 return;
             }
             Plan::Final(offsets) => (offsets.clone(), true, turn.options.object_bytes),

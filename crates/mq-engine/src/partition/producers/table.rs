@@ -225,7 +225,9 @@ impl ProducerTable {
             self.transactions.apply(meta, part, identity);
         }
         let has_records = matches!(meta.transaction, None | Some(TransactionPart::Records));
-        if let Some(identity) = meta.producer.filter(|_| has_records) {
+        // An adopted producer never retries here, and the expiry of its high id would count for all lower ones.
+        let is_adopted = meta.transaction.and(meta.producer).is_some_and(ProducerIdentity::is_adopted);
+        if let Some(identity) = meta.producer.filter(|_| has_records && !is_adopted) {
             (self.clock_ms, self.appended_at_ms) = (self.clock_at(meta.appended_at_ms), meta.appended_at_ms);
             self.add(AppendedBatch { identity, record_count: meta.span, base_offset: meta.base_offset });
             self.expire();

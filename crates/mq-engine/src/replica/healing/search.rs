@@ -222,6 +222,6 @@ fn clean_end_min(hole: &Hole, context: &HealingTurn<'_>) -> Offset {
 }
 
 fn is_compacted(core: &Core) -> bool {
-    let topic = core.machine.partition().and_then(Partition::live_topic);
+    let topic = core.machine.partition().and_then(Partition::maintained_topic);
     topic.is_some_and(|topic| topic.config.compaction.is_some())
 }

@@ -119,7 +119,7 @@ fn a_user_who_would_fill_the_table_is_slowed_down_evenly_and_loses_no_key() {
 fn the_commit_of_an_atomic_call_waits_for_a_backup() {
     let mut groups = Groups::with_keys(1 << 20);
     groups.ok(claim_as(1, Some(1), true));
-    groups.ok(Action::Hold(HoldCommits { backup: 1, hold_ms: 5_000 }).on(""));
+    groups.ok(Action::Hold(HoldCommits { backup: 1, hold_ms: 5_000, fenced_revision: 0 }).on(""));
 
     let commit = groups.ask(settle(1, Settlement::Commit));
     assert_eq!(groups.outcome(commit), None);

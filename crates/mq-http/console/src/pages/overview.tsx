@@ -41,6 +41,23 @@ function Backups(): VNode | null {
   );
 }
 
+/** Nothing unless the cluster is a standby. */
+function Standby(): VNode | null {
+  const status = usePoll((options) => api.backup.describeStandby({}, options), []).data;
+  if (!status?.standby) return null;
+  const { lagMs, applied, promoting, work } = status;
+  const sound = <Badge tone="good">{promoting ? "being promoted" : "following"}</Badge>;
+  return (
+    <Tiles
+      tiles={{
+        Standby: work?.stuck ? <Badge tone="bad">has problems</Badge> : sound,
+        "Lag behind the primary": lagMs === undefined ? "first copy" : duration(lagMs),
+        "Applied backup": applied ? String(applied.number) : "none",
+      }}
+    />
+  );
+}
+
 export function Overview(): VNode {
   const brokers = usePoll((options) => api.cluster.describeCluster({}, options), []).data?.brokers;
   const health = usePoll((options) => api.cluster.checkHealth({}, options), []);
@@ -74,6 +91,7 @@ export function Overview(): VNode {
           "Dead letters": queues && link("queues", count(queues.total?.deadCount), "-dead_count"),
         }}
       />
+      {health.data && <Standby />}
       {health.data && <Backups />}
       <Plots titles={["Throughput", "Records written", "Commit latency", "Lag", "Queued records", "Free disk space"]} />
       <div class="pair">

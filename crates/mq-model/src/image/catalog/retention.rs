@@ -1,7 +1,17 @@
 //! When a backup is due, and which backups expire.
 
-use crate::image::{Backup, Catalog};
+use crate::image::{Backup, Catalog, Schedule};
 use mq_types::append_times::CLOCK_SKEW_MS_MAX;
+
+/// A scheduled backup is overdue after two intervals and this time, in ms.
+const OVERDUE_SLACK_MS: u64 = 60_000;
+
+impl Schedule {
+    /// The age of the last backup that this interval no longer explains.
+    pub fn overdue_after_ms(every_ms: u64) -> u64 {
+        every_ms.saturating_mul(2).saturating_add(OVERDUE_SLACK_MS)
+    }
+}
 
 impl Catalog {
     /// Whether the keeper should begin an attempt. Without a schedule, it saves lists every `lists_every_ms`.
@@ -76,7 +86,7 @@ impl Catalog {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::image::{Damage, Schedule};
+    use crate::image::Damage;
 
     /// One backup for each letter, a second apart: `s`cheduled, `n`amed, `i`ncomplete, `d`amaged, or only `l`ists.
     fn catalog(kinds: &str) -> Catalog {

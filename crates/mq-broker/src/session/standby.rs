@@ -1,0 +1,159 @@
+//! The calls that start and promote a standby, and that hand over to one.
+
+use super::backups::{BackupCalls, refused};
+use mq_archive::{ArchiveError, Found, Manifest, Purpose, Selection};
+use mq_model::api::{Error, invalid};
+use mq_model::archive::STANDBY;
+use mq_model::controller::ArchiveAction;
+use mq_model::image::{Backup, Gap, Promotion, Restore, Standby};
+use std::time::Duration;
+
+/// For how long a promotion looks for a newer backup. The store may have been lost together with the primary.
+const LOOK_TIME_MAX: Duration = Duration::from_secs(6);
+
+/// A standby that has begun, or could begin.
+pub struct BegunStandby {
+    /// The primary's newest backup.
+    pub backup: Found,
+    /// The topics of this cluster that go to the trash.
+    pub replaced_topics: Vec<String>,
+}
+
+/// A promotion that has begun, or could begin.
+pub struct BegunPromotion {
+    /// The backup whose state the cluster will have.
+    pub backup: Backup,
+    /// Why a newer backup may exist and is not applied.
+    pub problem: Option<ArchiveError>,
+}
+
+fn new_token() -> u64 {
+    uuid::Uuid::new_v4().as_u64_pair().1
+}
+
+impl BackupCalls<'_> {
+    /// Makes this cluster the standby of the one with this archive. If it is that already, nothing changes.
+    pub async fn start_standby(
+        self,
+        archive_id: String,
+        replaces_cluster: bool,
+        validate_only: bool,
+    ) -> Result<BegunStandby, Error> {
+        let all = self.list().await?;
+        let image = self.client.node().images.current();
+        image.require(STANDBY)?;
+        let selection = Selection { archive_id, ..Selection::default() };
+        let mut backup =
+            selection.choose_to_restore(all, Purpose::default(), image.archive_id()).map_err(refused)?;
+        let newest = mq_archive::newest_backup(&backup.archive, 0..=u64::MAX).await.map_err(refused)?;
+        let manifest = newest.ok_or_else(|| refused(ArchiveError::NoBackups))?;
+        (backup.summary, backup.flaw) = (manifest.summary(), None);
+        // Records that logins have guarded must not come out through a new cluster that has none yet.
+        if !manifest.image.access.users.is_empty() {
+            self.authorize_administrator()?;
+        }
+
+        let restore = Restore {
+            token: new_token(),
+            archive_id: backup.archive.id.clone(),
+            standby: Some(Box::new(Standby { replaces_cluster, ..Standby::default() })),
+            ..Restore::default()
+        };
+        mq_archive::plan_restore(&manifest, &restore, &image).map_err(refused)?;
+        let is_same = |other: &Restore| other.standby.is_some() && other.archive_id == restore.archive_id;
+        if !image.catalog.restore.as_ref().is_some_and(is_same) {
+            // The primary may tier a topic at any time, and the standby then needs an archive of its own.
+            self.change_with_archive(ArchiveAction::BeginRestore(restore), validate_only).await?;
+        }
+        let listed = image.names.iter().filter(|(_, id)| !image.is_unlisted(&image.topics[*id]));
+        Ok(BegunStandby { backup, replaced_topics: listed.map(|(name, _)| name.clone()).collect() })
+    }
+
+    /// Asks for the promotion of this standby, after it has applied the newest backup. That must have at least the number
+    /// `backup_min`.
+    pub async fn promote_standby(
+        self,
+        backup_min: u64,
+        accepts_incomplete: bool,
+        validate_only: bool,
+    ) -> Result<BegunPromotion, Error> {
+        if backup_min > 0 && accepts_incomplete {
+            return Err(invalid("accept_incomplete", "it cannot be combined with a required backup"));
+        }
+        let mut promotion = Promotion { token: new_token(), backup_number: 0, accepts_incomplete };
+        self.change(ArchiveAction::Promote(promotion), true).await?;
+        let (newer, problem) = match self.look_for_newer(&self.standby()?.0).await {
+            Ok(newer) => (newer, None),
+            Err(problem) => (None, Some(problem)),
+        };
+        let (_, standby) = self.standby()?;
+        if standby.has_users() || newer.as_ref().is_some_and(|newer| !newer.image.access.users.is_empty()) {
+            self.authorize_administrator()?;
+        }
+
+        let newer = newer.filter(|_| !standby.has_ended);
+        let mut backup = newer.map_or_else(|| standby.begun.backup.clone(), |newer| newer.backup);
+        if backup.number < backup_min.max(1) {
+            let wanted =
+                if backup_min == 0 { "any backup".to_owned() } else { format!("backup {backup_min}") };
+            let why = problem.map_or("the store does not have it".to_owned(), |problem| problem.to_string());
+            return Err(invalid("backup", format_args!("the standby has not applied {wanted}: {why}")));
+        }
+        match problem.as_ref().filter(|problem| problem.is_temporary()) {
+            None => promotion.backup_number = backup.number,
+            Some(problem) if standby.is_within_step() && !standby.has_ended && !accepts_incomplete => {
+                return Err(self.incomplete(&backup, problem).await);
+            }
+            Some(_) => {}
+        }
+
+        self.change(ArchiveAction::Promote(promotion), validate_only).await?;
+        // A step may have begun meanwhile. From now on, none begins with a later backup.
+        let catalog = self.catalog();
+        let begun =
+            catalog.restore.as_ref().map(|it| &it.backup).or(catalog.promoted.as_ref().map(|it| &it.backup));
+        if let Some(later) = begun.filter(|begun| begun.number > backup.number) {
+            backup.clone_from(later);
+        }
+        Ok(BegunPromotion { backup, problem })
+    }
+
+    /// Refuses writes from now on, and asks for a last backup with this name.
+    pub async fn hand_over(self, backup_name: String, validate_only: bool) -> Result<(), Error> {
+        self.check_room()?;
+        self.change_with_archive(ArchiveAction::HandOver(backup_name), validate_only).await
+    }
+
+    /// Accepts writes again after [`BackupCalls::hand_over`].
+    pub async fn cancel_hand_over(self, validate_only: bool) -> Result<(), Error> {
+        self.change(ArchiveAction::CancelHandOver(()), validate_only).await
+    }
+
+    fn standby(self) -> Result<(Restore, Standby), Error> {
+        let catalog = self.catalog();
+        let both = catalog.restore.clone().zip(catalog.standby().cloned());
+        both.ok_or_else(|| invalid("cluster", "it is not a standby"))
+    }
+
+    async fn look_for_newer(self, restore: &Restore) -> Result<Option<Manifest>, ArchiveError> {
+        let archive = self.stores().archive_with(&restore.archive_id)?;
+        let newest = mq_archive::newest_backup(&archive, restore.backup.number + 1..=u64::MAX);
+        let silent = |_| ArchiveError::StoreFailed { cause: "the store does not answer".to_owned() };
+        tokio::time::timeout(LOOK_TIME_MAX, newest).await.map_err(silent)?
+    }
+
+    /// The refusal to promote in the middle of a step.
+    async fn incomplete(self, backup: &Backup, problem: &ArchiveError) -> Error {
+        let missing = match mq_node::unapplied_offsets(self.client.node()).await {
+            Ok(gaps) if gaps.is_empty() => "some of its topics, queue states or group offsets".to_owned(),
+            Ok(gaps) => Backup::sum_up(&Vec::from_iter(gaps.iter().map(Gap::to_string))),
+            Err(error) => return refused(error),
+        };
+        let problem = format_args!(
+            "backup {} is only partly applied, and the store cannot be read ({problem}); missing are {missing}; \
+             restore access to the store, or add --accept-incomplete, which may split transactions",
+            backup.label()
+        );
+        invalid("backup", problem)
+    }
+}

@@ -1,0 +1,80 @@
+//! The calls of BackupService for a standby and its primary.
+
+use super::{restore_id, work};
+use crate::call::Call;
+use crate::services::describe::signed;
+use crate::services::group::messages::not_negative;
+use crate::status::Answer;
+use mq_broker::BackupsOverview;
+use mq_broker::image::Backup;
+use mq_proto::v1;
+
+fn message_of(backup: &Backup) -> v1::StandbyBackup {
+    let mut message = v1::StandbyBackup::default();
+    message.number = signed(backup.number);
+    message.name.clone_from(&backup.name);
+    message.taken_at_ms = backup.taken_at_ms;
+    message
+}
+
+pub(super) async fn start_standby(
+    call: &Call,
+    request: v1::StartStandbyRequest,
+) -> Answer<v1::StartStandbyResponse> {
+    let begun = call
+        .broker
+        .backups()
+        .start_standby(request.archive_id, request.replace, request.validate_only)
+        .await?;
+    let mut response = v1::StartStandbyResponse::default();
+    response.backup = Some((&begun.backup).into());
+    response.replaced_topics = begun.replaced_topics;
+    Ok(response)
+}
+
+pub(super) async fn describe_standby(
+    call: &Call,
+    _: v1::DescribeStandbyRequest,
+) -> Answer<v1::DescribeStandbyResponse> {
+    let BackupsOverview { catalog, status, .. } = call.broker.backups().overview().await?;
+    let mut response = v1::DescribeStandbyResponse::default();
+    response.handed_over = catalog.hand_over.is_some();
+    if let Some((restore, standby)) = catalog.restore.as_ref().zip(catalog.standby()) {
+        response.standby = true;
+        response.primary_archive_id.clone_from(&restore.archive_id);
+        response.applied = standby.applied().map(message_of);
+        response.lag_ms = standby.applied().map(|_| signed(standby.lag_ms(mq_broker::wall_ms())));
+        response.applying = standby.is_within_step().then(|| message_of(&standby.begun.backup));
+        response.work = Some(work(restore_id(restore.token), status.restore));
+        response.promoting = standby.promotion.is_some();
+    } else if let Some(promoted) = &catalog.promoted {
+        response.promoted = Some(message_of(&promoted.backup));
+        response.promoted_incomplete = promoted.is_incomplete;
+    }
+    Ok(response)
+}
+
+pub(super) async fn promote_standby(
+    call: &Call,
+    request: v1::PromoteStandbyRequest,
+) -> Answer<v1::PromoteStandbyResponse> {
+    let backup_min = not_negative("min_backup_number", request.min_backup_number)?;
+    let begun = call
+        .broker
+        .backups()
+        .promote_standby(backup_min, request.accept_incomplete, request.validate_only)
+        .await?;
+    let mut response = v1::PromoteStandbyResponse::default();
+    response.backup = Some(message_of(&begun.backup));
+    response.problem = begun.problem.map(|problem| problem.to_string()).unwrap_or_default();
+    Ok(response)
+}
+
+pub(super) async fn hand_over(call: &Call, request: v1::HandOverRequest) -> Answer<v1::HandOverResponse> {
+    if request.cancel {
+        call.broker.backups().cancel_hand_over(request.validate_only).await?;
+    } else {
+        call.broker.backups().hand_over(request.backup_name, request.validate_only).await?;
+    }
+    Ok(v1::HandOverResponse::default())
+}

@@ -1,0 +1,37 @@
+//! The examples of `mqctl standby`.
+
+pub(crate) const STANDBY: &str = "\
+Examples:
+  mqctl standby start
+  mqctl standby status
+  mqctl standby promote";
+
+pub(crate) const START: &str = "\
+Examples:
+  mqctl standby start --dry-run
+  mqctl standby start --no-wait
+  mqctl standby start --archive 6f9c2d1e --replace
+
+The primary must take scheduled backups into a store that this cluster can read.";
+
+pub(crate) const PROMOTE: &str = "\
+Examples:
+  mqctl standby promote --dry-run
+  mqctl standby promote
+  mqctl standby promote --min-backup 42
+
+Promotion does not stop the primary. Make sure that clients no longer write to it.";
+
+pub(crate) const HAND_OVER: &str = "\
+Examples:
+  mqctl standby hand-over --dry-run
+  mqctl standby hand-over
+  mqctl standby hand-over --cancel
+
+Run this on the primary. It prints the command that completes the switchover on the standby.";
+
+pub(crate) const STOP: &str = "\
+Examples:
+  mqctl standby stop --dry-run
+  mqctl standby stop
+  mqctl standby stop --yes -o json";
