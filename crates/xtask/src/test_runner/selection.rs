@@ -78,6 +78,7 @@ const LONG_TESTS: &[&str] = &[
     "mq-tests/release/baselines::json::the_json_of_mqctl",
     "mq-tests/release/baselines::metrics::",
     "mq-tests/release/fixtures::hosts::they_are_restored",
+    "mq-tests/release/fixtures::level_14::standby::the_primary",
     "mq-tests/release/fixtures::restoring::",
     "mq-tests/release/fixtures::the_comparison",
     "mq-tests/release/fixtures::the_director",
