@@ -73,6 +73,8 @@ pub(crate) async fn shake_hands(
     let Method::ConnectionOpen { virtual_host } = open else {
         return Err(COMMAND_INVALID.ends("expected 'connection.open'"));
     };
+    let refused = |error| Ending::Refused(NOT_ALLOWED.because(&error), id);
+    server.pool.broker.check_not_standby().map_err(refused)?;
     let host = VirtualHost::open(&server.exchanges, &broker, &virtual_host);
     host.check_exists().await.map_err(|error| match error.reason() {
         ErrorReason::InvalidRequest => {

@@ -71,6 +71,14 @@ pub(crate) struct Parts {
 }
 
 impl Broker {
+    /// For the ports that turn clients away from a standby when they connect.
+    ///
+    /// # Errors
+    /// This cluster is a standby.
+    pub fn check_not_standby(&self) -> Result<(), crate::api::Error> {
+        self.parts.node.images.current().catalog.check_not_standby()
+    }
+
     /// The broker's metrics.
     pub fn metrics(&self) -> &Metrics {
         &self.parts.node.metrics

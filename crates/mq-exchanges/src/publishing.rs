@@ -164,7 +164,9 @@ impl VirtualHost {
     /// The message is too large for a topic whose limit was lowered meanwhile. Other queues may get it.
     pub async fn publish_routed(&self, message: &Message, routed: &Routed) -> Result<Published, Refusal> {
         let queues = routed.queues.iter().map(String::as_str).collect();
-        self.publish_to(&self.image(), &Route { queues, is_delayed: routed.is_delayed }, message).await
+        let image = self.image();
+        image.catalog.check_not_standby()?;
+        self.publish_to(&image, &Route { queues, is_delayed: routed.is_delayed }, message).await
     }
 
     /// Checks and routes a message. `None`: this broker must catch up with the controller first.
@@ -174,6 +176,8 @@ impl VirtualHost {
         message: &Message,
         received_at: Instant,
     ) -> Result<Option<Route<'a>>, Refusal> {
+        // A standby has no queues, so every message would be confirmed and dropped as unroutable.
+        image.catalog.check_not_standby()?;
         if let Err(refusal) = self.check(message) {
             return Err(Box::pin(self.first_refusal(message, refusal)).await);
         }

@@ -61,6 +61,8 @@ async fn run(
     topic: &str,
     stopping: &CancellationToken,
 ) -> Result<Infallible, End> {
+    // Until a handshake has succeeded, a socket keeps its messages.
+    pool.broker.check_not_standby().map_err(End::Refused)?;
     let (mut input, mut output) = split(TcpStream::from_std(socket)?);
     let mut login = Login::new(&pool.broker, Arc::clone(connection));
     let closing = || async {

@@ -4,10 +4,14 @@ use super::{change, copy_directory, files, files_with, remarks, restart, wait_fo
 use crate::fixtures::brokers::{Clients, wait_until};
 use crate::fixtures::subjects::records::{batch, fetch_all, record, whole_segment};
 use crate::fixtures::subjects::transactions::Producer;
+use mq_amqp_wire::Properties;
 use mq_proto::v1::IsolationLevel::ReadCommitted;
 use mq_tests::cluster::Cluster;
-use mq_tests::process::scratch;
+use mq_tests::process::{free_address, scratch};
 use std::fs;
+use std::io::Read;
+use std::net::TcpStream;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 
 const COPIES_AGAIN: &str = "copies a partition again";
@@ -124,6 +128,28 @@ fn it_follows_every_kind_of_change_and_is_promoted_without_the_store() {
     assert!(!standby.ok("topic list").contains("gone") && !standby.ok("group list").contains("deleted"));
     assert!(standby.ok("topic describe t").contains("4321") && standby.ok("user list").contains("ann"));
     standby.ok("produce t fourth");
+}
+
+/// These protocols would not tell a client that its message has no queue.
+#[test]
+fn amqp_and_zeromq_clients_cannot_publish_into_a_standby() {
+    let dir = scratch();
+    let [_primary, mut standby] = pair(dir.path(), 1);
+    let zeromq = free_address();
+    standby.ok("standby stop --yes");
+    standby.set("MQ__ZEROMQ__LISTEN", &format!("{zeromq}=t"));
+    restart(&mut standby);
+    let mut connected = standby.amqp();
+    standby.ok("standby start");
+
+    let refusal = |act: &mut dyn FnMut()| {
+        *catch_unwind(AssertUnwindSafe(act)).unwrap_err().downcast::<String>().unwrap()
+    };
+    assert!(
+        refusal(&mut || connected.publish("", "t", &Properties::default(), "x")).contains("is a standby")
+    );
+    assert!(refusal(&mut || drop(standby.amqp())).contains("is a standby"));
+    assert_eq!(TcpStream::connect(zeromq).unwrap().read(&mut [0]).unwrap(), 0, "the handshake has begun");
 }
 
 #[test]
