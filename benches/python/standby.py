@@ -16,7 +16,13 @@ from pathlib import Path
 from typing import Any, TextIO
 
 import pika
-from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
+from confluent_kafka import (
+    Consumer,
+    KafkaError,
+    KafkaException,
+    Producer,
+    TopicPartition,
+)
 
 PARTITIONS_COUNT = 100
 TRANSACTION_RECORDS_COUNT = 10
