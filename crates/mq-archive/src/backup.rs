@@ -6,7 +6,7 @@ mod roster;
 pub(crate) use roster::{Failures, Roster};
 
 use crate::backup_point::{self, BackupPoint, backed_up};
-use crate::claims::{self, Claims};
+use crate::claims::Claims;
 use crate::cluster::{CALLS_COUNT_MAX, each, partition_name};
 use crate::leader::{Leader, Polled};
 use crate::{Archive, ArchiveError, Cluster, Manifest, Omission, damage, relist, saved};
@@ -137,7 +137,8 @@ impl<'a> Attempt<'a> {
     }
 
     async fn origin(&self) -> Result<Origin, ArchiveError> {
-        let is_contested = claims::is_contested(self.cluster, self.archive).await?;
+        let claims = self.archive.list_claims().await?;
+        let is_contested = self.cluster.image().catalog.is_contested(&claims);
         let catalog = &self.cluster.image().catalog;
         let adopted_through = catalog.adopted.iter().map(|backup| backup.number).max().unwrap_or(0);
         Ok(Origin { every_ms: catalog.schedule.every_ms, is_contested, adopted_through })

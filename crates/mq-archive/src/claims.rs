@@ -6,8 +6,6 @@
 use crate::cluster::{OPERATIONS_COUNT_MAX, each};
 use crate::{Archive, ArchiveError, Cluster};
 use mq_model::controller::{ArchiveAction, NewClaim};
-use mq_model::image::Catalog;
-use mq_types::planted;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The claims of one keeper. Its backups and its collector renew them side by side.
@@ -35,13 +33,13 @@ impl Claims {
         archive.check_identity().await?;
         let stored = archive.list_claims().await?;
         // Only the image after the change is certain, but a collection must not go on while that is awaited.
-        if has_foreign(&cluster.image().catalog, &stored) {
+        if cluster.image().catalog.has_foreign_claim(&stored) {
             self.doubts_count.fetch_add(1, Ordering::Relaxed);
         }
 
         let token = cluster.random();
         let image = cluster.change(ArchiveAction::Claim(NewClaim { token, stored: stored.clone() })).await?;
-        let is_contested = image.catalog.needs_claim || has_foreign(&image.catalog, &stored);
+        let is_contested = image.catalog.is_contested(&stored);
         cluster.report(&mut |status| status.is_contested = is_contested);
 
         archive.store.put(&archive.claim_key(token), vec![image.cluster_id.clone().into()]).await?;
@@ -61,17 +59,6 @@ impl Ownership<'_> {
         }
         Ok(())
     }
-}
-
-/// Whether another copy of the cluster seems to use the archive. Changes nothing.
-pub(crate) async fn is_contested(cluster: &dyn Cluster, archive: &Archive) -> Result<bool, ArchiveError> {
-    let stored = archive.list_claims().await?;
-    let catalog = &cluster.image().catalog;
-    Ok(catalog.needs_claim || has_foreign(catalog, &stored))
-}
-
-fn has_foreign(catalog: &Catalog, stored: &[u64]) -> bool {
-    stored.iter().any(|claim| !catalog.claims.contains(claim)) && !planted!("foreign_claim_ignored")
 }
 
 /// Deletes claims from the store.

@@ -98,7 +98,7 @@ impl Follower {
 /// Whether the standby itself has lost something since its last step. Partitions are woken for that only before a promotion.
 async fn has_losses(cluster: &dyn Cluster, standby: &Standby) -> Result<bool, ArchiveError> {
     let image = cluster.image();
-    let closed = Vec::from_iter(image.partitions().filter(|(topic, _)| topic.is_closed()).map(|(_, it)| it));
+    let closed = Vec::from_iter(image.closed_topics().flat_map(|topic| &topic.partitions));
     if closed.iter().any(|partition| has_lost_records(&image, partition)) {
         return Ok(true);
     }

@@ -213,8 +213,7 @@ impl<'a> BackupCalls<'a> {
 
     async fn is_contested(self) -> Result<bool, Error> {
         let stored = self.archive()?.list_claims().await.map_err(refused)?;
-        let catalog = self.catalog();
-        Ok(catalog.needs_claim || stored.iter().any(|claim| !catalog.claims.contains(claim)))
+        Ok(self.catalog().is_contested(&stored))
     }
 
     /// A request that is refused anyway must not open the archive.

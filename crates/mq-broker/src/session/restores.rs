@@ -48,6 +48,10 @@ pub struct LostStore {
     pub tiered_topics: Vec<String>,
 }
 
+pub(super) fn new_token() -> u64 {
+    uuid::Uuid::new_v4().as_u64_pair().1
+}
+
 impl BackupCalls<'_> {
     /// Begins to restore one topic, or the whole cluster.
     pub async fn restore(self, request: RestoreRequest) -> Result<BegunRestore, Error> {
@@ -95,7 +99,7 @@ impl BackupCalls<'_> {
             check_topic_name(&new_name).map_err(|error| invalid("new_name", error))?;
         }
         let restore = Restore {
-            token: uuid::Uuid::new_v4().as_u64_pair().1,
+            token: new_token(),
             archive_id: found.archive.id.clone(),
             backup: found.summary.backup.clone(),
             topic,

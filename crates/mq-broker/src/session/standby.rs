@@ -1,6 +1,7 @@
 //! The calls that start and promote a standby, and that hand over to one.
 
 use super::backups::{BackupCalls, refused};
+use super::restores::new_token;
 use mq_archive::{ArchiveError, Found, Manifest, Purpose, Selection};
 use mq_model::api::{Error, invalid};
 use mq_model::archive::STANDBY;
@@ -25,10 +26,6 @@ pub struct BegunPromotion {
     pub backup: Backup,
     /// Why a newer backup may exist and is not applied.
     pub problem: Option<ArchiveError>,
-}
-
-fn new_token() -> u64 {
-    uuid::Uuid::new_v4().as_u64_pair().1
 }
 
 impl BackupCalls<'_> {

@@ -16,10 +16,6 @@ use mq_types::TopicId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub(super) fn closed_topics(image: &Image) -> impl Iterator<Item = &Arc<Topic>> {
-    image.catalog.restore.iter().flat_map(|_| image.topics.in_trash()).filter(|topic| topic.is_closed())
-}
-
 pub(super) fn restore_with(image: &Image, token: u64) -> Result<&Restore, Rejection> {
     image
         .catalog
@@ -107,7 +103,7 @@ pub(crate) fn add_closed_queue(image: &mut Image, closed: &ClosedQueue) -> Resul
 pub(crate) fn finish_restore(image: &mut Image, finish: &FinishRestore, at_ms: i64) -> Result<(), Rejection> {
     let is_full = restore_with(image, finish.token)?.is_full();
     let saved = Image::decode(&finish.saved).map_err(|error| refused("backup", error))?;
-    let closed = Vec::from_iter(closed_topics(image).cloned());
+    let closed = Vec::from_iter(image.closed_topics().cloned());
     if let Some(taken) = closed.iter().find_map(|topic| image.topic(&topic.name)) {
         return Err(Rejection::NameTaken { name: taken.name.clone(), topic_id: taken.id });
     }
@@ -197,7 +193,7 @@ pub(crate) fn cancel_restore(image: &mut Image) -> Result<(), Rejection> {
     if image.catalog.restore.is_none() {
         return Err(refused("backup", "no restore is in progress"));
     }
-    for id in Vec::from_iter(closed_topics(image).map(|topic| topic.id)) {
+    for id in Vec::from_iter(image.closed_topics().map(|topic| topic.id)) {
         remove_topic(image, id);
     }
     let catalog = Arc::make_mut(&mut image.catalog);

@@ -2,8 +2,7 @@
 
 use super::allocation::{allocate_partitions, check_placement};
 use super::restore::{
-    add_closed_queue, add_closed_topic, begin_restore, closed_topics, finish_restore, refused, restore_with,
-    topic_id,
+    add_closed_queue, add_closed_topic, begin_restore, finish_restore, refused, restore_with, topic_id,
 };
 use super::topics::{delete_topic, remove_topic};
 use crate::rejection::Rejection;
@@ -173,7 +172,7 @@ pub(super) fn open(image: &mut Image, token: u64, at_ms: i64) -> Result<(), Reje
         forget_own(image, &Image::decode(&finish.saved).map_err(|error| refused("backup", error))?);
     }
 
-    let ids = Vec::from_iter(closed_topics(image).map(|topic| topic.id));
+    let ids = Vec::from_iter(image.closed_topics().map(|topic| topic.id));
     finish_restore(image, &finish, at_ms)?;
     // Retention goes on as on the primary. The pause after a restore would fill the disks of a busy cluster.
     for id in ids {

@@ -89,6 +89,17 @@ impl Catalog {
         own.is_ok_and(|at| self.backups[at].id() == id) || self.adopted.iter().any(|backup| backup.id() == id)
     }
 
+    /// Whether one of the claims in the store is unknown to this cluster.
+    pub fn has_foreign_claim(&self, stored: &[u64]) -> bool {
+        stored.iter().any(|claim| !self.claims.contains(claim))
+            && !mq_types::planted!("foreign_claim_ignored")
+    }
+
+    /// Whether another copy of the cluster seems to use the archive that has these claims.
+    pub fn is_contested(&self, stored: &[u64]) -> bool {
+        self.needs_claim || self.has_foreign_claim(stored)
+    }
+
     pub(super) fn is_being_restored(&self, backup: &Backup) -> bool {
         self.restore.as_ref().is_some_and(|restore| restore.backup == *backup)
     }

@@ -100,6 +100,11 @@ impl Image {
         deleted_count * ROOM_PER_DELETED_COUNT <= crate::shares::room(held_count, free_count)
     }
 
+    /// The topics that a restore or a standby is loading.
+    pub fn closed_topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
+        self.catalog.restore.iter().flat_map(|_| self.topics.in_trash()).filter(|topic| topic.is_closed())
+    }
+
     /// Whether this topic's logs are compacted, tiered and watched: it is live, or this cluster follows it as a standby.
     pub fn is_maintained(&self, topic: &Topic) -> bool {
         topic.deleted_at_ms.is_none() || (topic.is_closed() && self.catalog.standby().is_some())
