@@ -11,7 +11,7 @@ use mq_amqp_wire::{DecodeError, Properties, Value};
 use mq_broker::Receipt;
 use mq_broker::api::{Error, invalid};
 use mq_broker::auth::Meter;
-use mq_broker::image::{Exchange, Image};
+use mq_broker::image::{Exchange, Image, Restore};
 use mq_types::ErrorReason;
 use std::time::Instant;
 
@@ -189,11 +189,15 @@ impl VirtualHost {
             None => Route::default(),
         };
         // The queue may have been declared a moment ago, through another broker, and wait for this very reply.
-        if route.queues.is_empty()
-            && replies::addresses(image, message).is_empty()
-            && self.caught_up_at.lock().is_none_or(|at| at < received_at)
-        {
-            return Ok(None);
+        if route.queues.is_empty() && replies::addresses(image, message).is_empty() {
+            if self.caught_up_at.lock().is_none_or(|at| at < received_at) {
+                return Ok(None);
+            }
+            // The backup may have a queue for this message, which would be confirmed and dropped.
+            if image.catalog.restore.as_ref().is_some_and(Restore::is_full) {
+                return Err(PRECONDITION_FAILED
+                    .because("the cluster is being restored; publish again when that is complete"));
+            }
         }
         if exchange.is_none() {
             return Err(Refusal::not_found(self.named("exchange", &message.exchange)));
