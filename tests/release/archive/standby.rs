@@ -2,9 +2,11 @@
 
 use super::{change, copy_directory, files, files_with, remarks, restart, wait_for_finding};
 use crate::fixtures::brokers::{Clients, wait_until};
+use crate::fixtures::subjects::batches;
 use crate::fixtures::subjects::records::{batch, fetch_all, record, whole_segment};
 use crate::fixtures::subjects::transactions::Producer;
 use mq_amqp_wire::Properties;
+use mq_kafka_wire::{ErrorCode, Uuid, metadata};
 use mq_proto::v1::IsolationLevel::ReadCommitted;
 use mq_tests::cluster::Cluster;
 use mq_tests::process::{free_address, scratch};
@@ -63,6 +65,12 @@ fn assert_refuses_writes(brokers: &Cluster) {
     for line in lines {
         brokers.refused(&format!("{line} -X request.timeout.ms=1500"), "handed over");
     }
+}
+
+/// The test's AMQP client panics with the broker's reason.
+fn amqp_refusal(act: impl FnOnce()) -> String {
+    let panic = catch_unwind(AssertUnwindSafe(act)).expect_err("the broker refuses");
+    *panic.downcast().expect("the message is formatted")
 }
 
 fn archive_of(brokers: &Cluster) -> String {
@@ -142,14 +150,47 @@ fn amqp_and_zeromq_clients_cannot_publish_into_a_standby() {
     let mut connected = standby.amqp();
     standby.ok("standby start");
 
-    let refusal = |act: &mut dyn FnMut()| {
-        *catch_unwind(AssertUnwindSafe(act)).unwrap_err().downcast::<String>().unwrap()
-    };
     assert!(
-        refusal(&mut || connected.publish("", "t", &Properties::default(), "x")).contains("is a standby")
+        amqp_refusal(|| connected.publish("", "t", &Properties::default(), "x")).contains("is a standby")
     );
-    assert!(refusal(&mut || drop(standby.amqp())).contains("is a standby"));
+    assert!(amqp_refusal(|| drop(standby.amqp())).contains("is a standby"));
     assert_eq!(TcpStream::connect(zeromq).unwrap().read(&mut [0]).unwrap(), 0, "the handshake has begun");
+}
+
+#[test]
+fn an_amqp_message_is_not_dropped_as_unroutable_during_a_full_restore() {
+    let dir = scratch();
+    let [_primary, restored] = pair(dir.path(), 1);
+    for path in files_with(&dir.path().join("store"), "/logs/", "first") {
+        change(&path, |bytes| bytes[0] ^= 1);
+    }
+    run(&restored, &["standby stop --yes", "backup restore --no-wait"]);
+
+    let publish = || restored.amqp().publish("", "t", &Properties::default(), "x");
+    assert!(amqp_refusal(publish).contains("is being restored"));
+    restored.ok("backup restore --cancel");
+    publish();
+}
+
+#[test]
+fn a_kafka_producer_finds_a_leader_that_refuses_it_with_the_reason() {
+    let dir = scratch();
+    let [_primary, standby] = pair(dir.path(), 1);
+    let kafka = &mut standby.kafka();
+    let topic = metadata::MetadataRequestTopic { name: Some("t".to_owned()), ..Default::default() };
+    let request = metadata::Request { topics: Some(vec![topic]), ..Default::default() };
+    let described = kafka.call(12, &request, |response| response.topics[0].error_code).topics.remove(0);
+    assert_eq!(described.partitions[0].error_code, ErrorCode::NONE);
+
+    // Version 13 names the topic by its id.
+    let mut request = batches::request("t", batches::one("x", None).to_bytes());
+    for (version, topic_id) in [(12, Uuid::ZERO), (13, described.topic_id)] {
+        request.topic_data[0].topic_id = topic_id;
+        let (code, response) = kafka.try_call(version, &request, batches::code_of);
+        assert_eq!(code, ErrorCode::INVALID_REQUEST);
+        let message = response.responses[0].partition_responses[0].error_message.as_ref().unwrap();
+        assert!(message.contains("this is a standby"), "{message}");
+    }
 }
 
 #[test]
