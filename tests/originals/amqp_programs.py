@@ -72,7 +72,7 @@ class Case:
         self.arguments, self.ready, self.queues = {}, {}, {"get": self.fields.get("queue")}
         # The queues that have got several messages in one step.
         self.filled_at_once = set()
-        # The queues that each open channel has read, and those of the channels that have closed.
+        # The queues that each open channel has read, each with its consumer, and those of the channels that have closed.
         self.sources, self.abandoned = collections.defaultdict(set), set()
         self.has_exclusive = False
         self.has_requeued = False
@@ -89,9 +89,12 @@ class Case:
             self.queues[fields["consumer_tag"]] = fields["queue"]
             self.has_exclusive |= "exclusive" in fields
         if method in ("Basic.Consume", "Basic.Get"):
-            self.sources[channel].add(fields["queue"])
+            self.sources[channel].add((fields["queue"], fields.get("consumer_tag", "get")))
+        # For each queue, how many of its receivers this step has closed.
+        self.closed_receivers = collections.Counter()
         for closed in [channel] if method == "Channel.Close" else answer.get("closed", {}):
-            self.abandoned |= self.sources.pop(int(closed), set())
+            self.closed_receivers.update(queue for queue, _ in self.sources.pop(int(closed), set()))
+        self.abandoned.update(self.closed_receivers)
         self.has_requeued |= fields.get("requeue", False)
         added = collections.Counter()
         for queue, count in answer.get("ready", {}).items():
@@ -210,6 +213,16 @@ def is_requeue_beyond_length(case):
     )
 
 
+def is_requeue_in_steps(case):
+    """A closing channel had several receivers, and mq has kept one more message within a limit in bytes."""
+    of_original, of_mq = (case.ready | answer.get("ready", {}) for answer in (case.original, case.mq))
+    return any(
+        count > 1 and "x-max-length-bytes" in case.arguments[queue] and of_mq[queue] == of_original[queue] + 1
+        for queue, count in case.closed_receivers.items()
+        if of_original.get(queue)
+    )
+
+
 def is_poison_isolation(case):
     """After a close, mq has kept a message that the original has given up, or holds one back to deliver it alone."""
 
@@ -268,6 +281,7 @@ DIVERGING_RULES = {
     "classic-length": is_length_of_classic_queue,
     "quorum-exclusive": is_exclusive_consumer,
     "requeue-beyond-length": is_requeue_beyond_length,
+    "requeue-in-steps": is_requeue_in_steps,
     "poison-isolation": is_poison_isolation,
     "commit-after-delete": is_commit_after_delete,
     "shared-arguments": is_argument_of_other_type,
