@@ -231,7 +231,22 @@ def is_poison_isolation(case):
         return ready + sum(len(messages) for it, messages in received(answer).items() if case.queues[it] == queue), ready
 
     limited = [queue for queue in case.abandoned if "x-delivery-limit" in case.arguments.get(queue, {})]
-    return any(total_and_ready(case.mq, queue) > total_and_ready(case.original, queue) for queue in limited)
+    return any(
+        total_and_ready(case.mq, queue) > total_and_ready(case.original, queue) or has_overflowed_instead(case, queue) for queue in limited
+    )
+
+
+def has_overflowed_instead(case, queue):
+    """Both have the same dead letters, but one that mq has spared from the delivery limit did not fit into the queue."""
+
+    def reasons(answer):
+        messages = [message for messages in received(answer).values() for message in messages]
+        deaths = [(message["body"], death) for message in messages for death in message.get("headers", {}).get("x-death", [])]
+        return {body: death["reason"] for body, death in deaths if death["queue"] == queue}
+
+    of_original, of_mq = reasons(case.original), reasons(case.mq)
+    changes = {(of_original.get(body), of_mq.get(body)) for body, _ in of_original.items() ^ of_mq.items()}
+    return changes == {("delivery_limit", "maxlen")} and bool(case.arguments[queue].keys() & {"x-max-length", "x-max-length-bytes"})
 
 
 def is_commit_after_delete(case):
