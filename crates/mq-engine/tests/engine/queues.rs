@@ -430,3 +430,20 @@ fn an_orphan_is_ended_and_delivered_only_if_its_producer_has_not_gone_on() {
     queue.broker.call(end(after)).unwrap();
     assert_eq!(queue.pull_all(), [0, 1]);
 }
+
+#[test]
+fn settling_a_dead_or_parked_record_does_not_lower_the_ready_count() {
+    let mut queue = Queue::with(&[]);
+    queue.send(&[PLAIN]);
+    queue.send_with(DELIVER_AT_HEADER, queue.broker.now.wall_ms + 60_000);
+    queue.send(&[PLAIN; 3]);
+    let tokens = queue.pull(1);
+    queue.ack(Verdict::Reject, &tokens);
+    assert_eq!(queue.counts(), [3, 0, 1, 1]);
+
+    // Both requests are handled before the command of the first is applied.
+    queue.ask(Operation::Settle(Offsets { offsets: vec![0, 1] }));
+    let pull = queue.ask(Operation::Pull(Pull { records_max: 1, bytes_max: u64::MAX, ..Pull::default() }));
+    assert_eq!(queue.pulled(pull).unwrap().ready_count, 2);
+    assert_eq!(queue.counts(), [2, 1, 0, 0]);
+}

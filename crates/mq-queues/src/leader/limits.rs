@@ -59,7 +59,7 @@ impl Queue {
 
     /// How many offsets below `end` wait for a consumer. Those that no scan has seen may have no record.
     pub(super) fn ready_count(&self, backlog: &QueueBacklog, end: Offset) -> u64 {
-        let busy_count = backlog.parked_count() + backlog.dead_count() + self.taken.len() as u64;
+        let busy_count = backlog.parked_count() + backlog.dead_count() + self.taken.withheld_count();
         (backlog.count_below(end) + self.taken.returning_count).saturating_sub(busy_count)
     }
 

@@ -235,7 +235,10 @@ impl Queue {
                 }
             }
             match to {
-                Some(to) => self.index(offsets.clone(), to),
+                Some(to) => {
+                    self.taken.note_status(offsets.clone(), to.is_ready());
+                    self.index(offsets.clone(), to);
+                }
                 None => self.free(offsets.clone(), |_| {}),
             }
             self.has_more_to_pass_on |= to.as_ref().is_some_and(|to| to.death.is_some() || to.is_committed);
@@ -301,17 +304,21 @@ impl Queue {
             self.keeper.changed.insert(offset);
         }
 
-        let lookahead = &mut self.lookahead;
+        let (lookahead, mut is_ready) = (&mut self.lookahead, true);
         self.taken.hold(offset, hold, || {
             context.locks_left = context.locks_left.saturating_sub(1);
-            let Some(known) = lookahead.take(context.backlog(self.id).status(offset)?.priority_level, offset)
-            else {
+            let status = context.backlog(self.id).status(offset)?;
+            is_ready = status.is_ready();
+            let Some(known) = lookahead.take(status.priority_level, offset) else {
                 lookahead.tally.iter_mut().for_each(|tally| tally.take(offset));
                 return None;
             };
             lookahead.keys.iter_mut().for_each(|keys| keys.add_taken(known.key, offset));
             Some(known)
         });
+        if !is_ready {
+            self.taken.note_status(offset.alone(), false);
+        }
     }
 
     /// Proposes a change of a record that is not settled, and takes the record until the command is applied.

@@ -6,8 +6,8 @@ use crate::isolation::Company;
 use mq_model::invariants::{Check, RECOUNTED_MAX_COUNT};
 use mq_model::queues::{Change, Deferral, Token};
 use mq_types::{BrokerId, Index, Offset};
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 /// After a search for expired locks, the next one waits a ms for each so many locks. Otherwise locks that expire one by one
@@ -123,6 +123,8 @@ pub(super) struct TakenRecord {
 #[derive(Default)]
 pub(super) struct TakenRecords {
     records: BTreeMap<Offset, TakenRecord>,
+    /// The taken records whose status is parked or dead, such as a forwarded dead letter that is being settled.
+    unready: BTreeSet<Offset>,
     pub(super) locked_count: u64,
     pub(super) returning_count: u64,
     /// No lock expires before this time.
@@ -136,6 +138,20 @@ pub(super) struct TakenRecords {
 impl TakenRecords {
     pub(super) fn len(&self) -> usize {
         self.records.len()
+    }
+
+    /// How many taken records have a status that says ready.
+    pub(super) fn withheld_count(&self) -> u64 {
+        (self.records.len() - self.unready.len()) as u64
+    }
+
+    /// Notes the status of those of these records that are taken. A newly taken record counts as ready.
+    pub(super) fn note_status(&mut self, offsets: Range<Offset>, is_ready: bool) {
+        if is_ready {
+            self.unready.extract_if(offsets, |_| true).for_each(drop);
+        } else {
+            self.unready.extend(self.records.range(offsets).map(|(offset, _)| *offset));
+        }
     }
 
     pub(super) fn get(&self, offset: Offset) -> Option<&TakenRecord> {
@@ -185,6 +201,7 @@ impl TakenRecords {
         let mut records = std::mem::take(&mut self.records);
         for (offset, record) in records.extract_if(offsets, |_, _| true) {
             self.count(record.hold, -1);
+            self.unready.remove(&offset);
             freed(offset, record.known);
         }
         self.records = records;
@@ -213,6 +230,7 @@ impl TakenRecords {
     pub(super) fn assert_counts(&self, check: Check) {
         let counted = self.locked_count + self.returning_count;
         assert!(counted <= self.len() as u64, "each counted record is taken");
+        assert!(self.unready.len() <= self.len(), "only taken records are noted as parked or dead");
         if check == Check::Recount && self.len() <= RECOUNTED_MAX_COUNT {
             let is_returning =
                 |record: &&TakenRecord| matches!(record.outcome(), Some(Outcome::Ready { .. }));
