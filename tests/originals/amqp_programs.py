@@ -232,12 +232,12 @@ def is_poison_isolation(case):
 
     limited = [queue for queue in case.abandoned if "x-delivery-limit" in case.arguments.get(queue, {})]
     return any(
-        total_and_ready(case.mq, queue) > total_and_ready(case.original, queue) or has_overflowed_instead(case, queue) for queue in limited
+        total_and_ready(case.mq, queue) > total_and_ready(case.original, queue) or has_died_otherwise(case, queue) for queue in limited
     )
 
 
-def has_overflowed_instead(case, queue):
-    """Both have the same dead letters, but one that mq has spared from the delivery limit did not fit into the queue."""
+def has_died_otherwise(case, queue):
+    """Both have the same dead letters, but one that mq has spared from the delivery limit has overflowed or expired."""
 
     def reasons(answer):
         messages = [message for messages in received(answer).values() for message in messages]
@@ -246,7 +246,10 @@ def has_overflowed_instead(case, queue):
 
     of_original, of_mq = reasons(case.original), reasons(case.mq)
     changes = {(of_original.get(body), of_mq.get(body)) for body, _ in of_original.items() ^ of_mq.items()}
-    return changes == {("delivery_limit", "maxlen")} and bool(case.arguments[queue].keys() & {"x-max-length", "x-max-length-bytes"})
+    limits = {"x-max-length": "maxlen", "x-max-length-bytes": "maxlen"}
+    if case.arguments[queue].get("x-message-ttl") == 0:
+        limits["x-message-ttl"] = "expired"
+    return bool(changes) and changes <= {("delivery_limit", limits[name]) for name in limits.keys() & case.arguments[queue]}
 
 
 def is_commit_after_delete(case):
