@@ -66,6 +66,7 @@ impl Proxies {
                 server {{
                     listen {rocketmq} http2; listen {rocketmq_with_tls} http2 ssl;
                     ssl_certificate tls.crt; ssl_certificate_key tls.key;
+                    keepalive_requests 1000000000; # calls fail and are repeated when nginx ends their connection
                     location / {{ grpc_pass rocketmq; }}
                 }}
             }}"
