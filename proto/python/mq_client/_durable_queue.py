@@ -84,7 +84,7 @@ class Queue(Generic[T]):
                 item = self._pickling.loads(delivery.record.value)
             except Exception as error:  # noqa: BLE001 - bytes that are no pickle raise nearly anything
                 log.warning("offset %d of %s becomes a dead letter: %r", delivery.record.offset, self._topic, error)
-                warn_of_failed_acks(self._held.send(Decision("REJECT", reason=repr(error)), [delivery.lock_token]))
+                warn_of_failed_acks(self._held.send(self._client._brokers, Decision("REJECT", reason=repr(error)), [delivery.lock_token]))
                 continue
             self._held.add(delivery.lock_token, item)
             return cast(T, item)

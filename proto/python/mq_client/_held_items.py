@@ -71,7 +71,7 @@ class HeldItems(Background):
         if not tokens and not self._has_warned:
             self._has_warned = True
             log.warning("task_done() cannot tell which item is done, so none is settled until all are; call task_done(item)")
-        self._accept(tokens)
+        self._accept(self.owner, tokens)
 
     def _tokens_of(self, thread: threading.Thread | None) -> list[bytes]:
         return [token for token, held in self._held.items() if held.thread is thread]
@@ -102,17 +102,19 @@ class HeldItems(Background):
             del self._held[token]
         return tokens
 
-    def _accept(self, tokens: list[bytes]) -> None:
-        warn_of_failed_acks(self.send(ACCEPT, tokens))
+    def _accept(self, brokers: Brokers, tokens: list[bytes]) -> None:
+        warn_of_failed_acks(self.send(brokers, ACCEPT, tokens))
         with self.lock:
             self._done.difference_update(tokens)
 
-    def send(self, decision: Decision, tokens: list[bytes]) -> list[str]:
+    def send(self, brokers: Brokers, decision: Decision, tokens: list[bytes]) -> list[str]:
         """Returns why acknowledgements have failed for good."""
         calls = [_calls.acknowledge(self._group, [ack]) for ack in decision.acks(tokens)]
-        return [reason for call in calls for reason in self.owner.call(call, self._close_deadline - time.monotonic())]
+        return [reason for call in calls for reason in brokers.call(call, self._close_deadline - time.monotonic())]
 
     def _renew_while_held(self) -> None:
+        # An exception from a signal handler can leave grpcio's lock on the program's connection held for ever.
+        brokers = self.owner.for_background()
         is_last = False
         while not is_last:
             with suppress(Empty):
@@ -124,8 +126,9 @@ class HeldItems(Background):
                 self._is_renewing = not is_last
 
             try:
-                self._accept(done)
+                self._accept(brokers, done)
                 # An item may be done by now. If its lock is lost instead, `task_done` says so.
-                self.send(ABANDON if is_last else Decision("RENEW", self.lock_ms), held)
+                self.send(brokers, ABANDON if is_last else Decision("RENEW", self.lock_ms), held)
             except Exception as error:  # noqa: BLE001 - the next round tries again
                 log.warning("could not renew or release the locks of items: %s", error)
+        brokers.disconnect()

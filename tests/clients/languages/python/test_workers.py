@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
 import pytest
-from mq_client import AsyncClient, Error, Queue
+from mq_client import AsyncClient, Client, Error, Queue
 
 from observe import PATIENCE, unsettled, wait_until
 
@@ -168,3 +168,14 @@ def test_task_done_never_guesses_its_item(client, new_topic, in_pool):
             else:
                 items.task_done(*arguments)
             assert list(unsettled(client, topic, "workers")) == left
+
+
+def test_a_queue_releases_its_items_although_the_programs_connection_is_unusable(broker, client, new_topic):
+    topic = new_topic()
+    with Client(broker.address) as interrupted:
+        items = Queue(topic, interrupted, group="workers")
+        items.put("item")
+        items.get()
+        assert unsettled(client, topic, "workers", "LOCKED")
+        interrupted._brokers._channel(broker.address).close()
+    assert not unsettled(client, topic, "workers", "LOCKED")
