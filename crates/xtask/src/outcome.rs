@@ -89,7 +89,7 @@ pub fn summary(outcomes: &[(impl AsRef<str>, Outcome)]) -> String {
             Outcome::Skipped(_) => (&mut skipped, ""),
         };
         *count += 1;
-        writeln!(text, "{step:<12}{verdict}{outcome}").expect("a String takes any text");
+        writeln!(text, "{step:<11} {verdict}{outcome}").expect("a String takes any text");
     }
     text + &format!("steps: {passed} passed, {failed} failed, {skipped} skipped\n")
 }
