@@ -101,12 +101,15 @@ test("escaped JSON, AMQP's headers and binary values can be read", async ({ page
   await expect(page.locator(".facts").last().locator("dt, dd")).toHaveText(
     ["task cut", "amqp.exchange shop", "amqp.content_type text/plain"].flatMap((pair) => pair.split(" ")),
   );
+  await press(page, "Close");
   await press(page, "0/1");
   await press(page, "Number");
   await expect(page.locator(".value div").first()).toHaveText("big-endian, signed: -2");
+  await press(page, "Close");
   await press(page, "0/2");
   await press(page, "Protobuf");
   await expect(page.locator(".value div")).toHaveText(["1: 150", '2: "hi"', "3 {", "1: 1", "}"]);
+  await press(page, "Close");
   await press(page, "0/3");
   await expect(page.locator(".value div")).toHaveCount(1025);
   const [download] = await Promise.all([page.waitForEvent("download"), press(page, "Download")]);
