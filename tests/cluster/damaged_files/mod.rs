@@ -204,10 +204,11 @@ impl Scene {
     /// Checks all cells, also those after one that fails.
     fn check_all(&mut self, damaged_count: usize, kinds: &[Kind]) {
         let selected = std::env::var("MQ_CELLS").unwrap_or_default();
-        let mut failed = Vec::new();
+        let (mut failed, mut cells_count) = (Vec::new(), 0);
         for (kind, damage) in kinds.iter().flat_map(|kind| DAMAGES.map(|damage| (*kind, damage))) {
             let cell = format!("{kind:?}/{damage:?}");
             let is_selected = selected.split(',').any(|part| cell.contains(part));
+            cells_count += usize::from(is_selected);
             if is_selected
                 && catch_unwind(AssertUnwindSafe(|| self.check(damaged_count, kind, damage))).is_err()
             {
@@ -216,6 +217,10 @@ impl Scene {
             }
         }
         assert!(failed.is_empty(), "repeat with MQ_CELLS={}", failed.join(","));
+        if cells_count > 0 {
+            let brokers_count = self.cluster.hosts.len();
+            eprintln!("survived {cells_count} kinds of damage to {damaged_count} of {brokers_count} brokers");
+        }
     }
 }
 

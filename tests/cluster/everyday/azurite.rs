@@ -113,4 +113,5 @@ fn a_cluster_is_backed_up_to_azurite_and_restored_from_it() {
     mqctl(&new, "backup restore");
     assert!(mqctl(&new, read) == all);
     mqctl(&new, "bench consume t");
+    eprintln!("survived a restore of {RECORDS_COUNT} records from Azurite");
 }

@@ -154,4 +154,5 @@ async fn no_client_fails_in_a_renewal_a_ca_rotation_and_a_rolling_restart_withou
         assert_has(&scene.cluster.log(broker), "using the OIDC provider's cached keys");
     }
     scene.redeploy_programs().await;
+    eprintln!("survived a renewal, a CA rotation and a rolling restart without the OIDC provider");
 }
