@@ -167,7 +167,7 @@ fn main() -> ExitCode {
             let verdict = if on_new_cluster(check.run) { "ok" } else { "FAILED" };
             format!("{verdict:<7}{:>6.1} s", begun.elapsed().as_secs_f64())
         });
-        table += &format!("{:<20}{outcome}\n", format!("{}:{}", check.kind, check.name));
+        table += &format!("{:<22}{outcome}\n", format!("{}:{}", check.kind, check.name));
     }
     if table.is_empty() {
         eprintln!(
