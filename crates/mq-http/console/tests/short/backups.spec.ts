@@ -23,7 +23,8 @@ test("the overview shows the lag of a standby until it is promoted", async ({ pa
   cluster.mqctl("standby start");
 
   await page.goto(cluster.url);
-  await expect(page.locator("main")).toContainText(/following\s*Lag behind the primary\s*\d.*Applied backup\s*1/);
+  await expect(page.locator("main")).toContainText(/following\s*Lag behind the primary\s*\d/);
+  await expect(page.locator("main")).toContainText(`Applied backup${cluster.json("standby status").applied.number}`);
   await expectUsable(page);
   cluster.mqctl("standby promote");
   await expect(page.getByText("Lag behind the primary")).toBeHidden();
