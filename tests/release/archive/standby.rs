@@ -5,7 +5,7 @@ use crate::fixtures::brokers::{Clients, wait_until};
 use crate::fixtures::subjects::batches;
 use crate::fixtures::subjects::records::{batch, fetch_all, record, whole_segment};
 use crate::fixtures::subjects::transactions::Producer;
-use mq_amqp_wire::Properties;
+use mq_amqp_wire::{Method, Properties, Table};
 use mq_kafka_wire::{ErrorCode, Uuid, metadata};
 use mq_proto::v1::IsolationLevel::ReadCommitted;
 use mq_tests::cluster::Cluster;
@@ -166,6 +166,19 @@ fn an_amqp_message_is_not_dropped_as_unroutable_during_a_full_restore() {
     }
     run(&restored, &["standby stop --yes", "backup restore --no-wait"]);
 
+    // A new queue would make a message routable, which would then miss the queues in the backup.
+    for (durable, exclusive) in [(true, false), (false, false), (false, true)] {
+        let declare = Method::QueueDeclare {
+            queue: "early".to_owned(),
+            passive: false,
+            durable,
+            exclusive,
+            auto_delete: false,
+            no_wait: false,
+            arguments: Table::default(),
+        };
+        assert!(amqp_refusal(|| restored.amqp().ok(&declare)).contains("is being restored"));
+    }
     let publish = || restored.amqp().publish("", "t", &Properties::default(), "x");
     assert!(amqp_refusal(publish).contains("is being restored"));
     restored.ok("backup restore --cancel");
