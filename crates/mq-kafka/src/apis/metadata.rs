@@ -39,10 +39,15 @@ pub(super) async fn metadata(call: &Call, request: metadata::Request) -> metadat
     };
     let may_create = request.allow_auto_topic_creation && call.client.server.auto_create_topics;
     let (mut found, mut seen, mut created_count) = (Vec::new(), BTreeSet::new(), 0);
-    let followed = followed_topics(call, &image);
+    let followed = followed_topics(&image);
     for (name, id) in asked {
         let text = name.as_deref().unwrap_or_default();
-        let mut topic = followed.get(text).cloned().map_or_else(|| call.topic_by(text, id), Ok);
+        let mut topic = match followed.get(text) {
+            Some(topic) if call.broker.may(Operation::Describe, ResourceType::Topic, text) => {
+                Ok(Arc::clone(topic))
+            }
+            _ => call.topic_by(text, id),
+        };
         let is_unknown = code_of(&topic) == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
         let was_just_deleted = image.names.contains_key(text);
         if is_unknown && may_create && !was_just_deleted && !INTERNAL_TOPICS.contains(&text) {
@@ -90,13 +95,11 @@ pub(super) async fn metadata(call: &Call, request: metadata::Request) -> metadat
     }
 }
 
-/// The topics of a standby that the client may describe. Clients retry errors in metadata until their timeout, so these
-/// topics are described as usual, and the request that would use them is refused with the reason.
-fn followed_topics<'a>(call: &Call, image: &'a Image) -> BTreeMap<&'a str, Arc<Topic>> {
+/// The topics of a standby. Clients retry errors in metadata until their timeout, so these topics are described as usual,
+/// and the request that would use them is refused with the reason.
+fn followed_topics(image: &Image) -> BTreeMap<&str, &Arc<Topic>> {
     let all = image.catalog.standby().into_iter().flat_map(|_| image.closed_topics());
-    all.filter(|topic| call.broker.may(Operation::Describe, ResourceType::Topic, &topic.name))
-        .map(|topic| (topic.name.as_str(), Arc::clone(topic)))
-        .collect()
+    all.map(|topic| (topic.name.as_str(), topic)).collect()
 }
 
 fn cluster_operations(call: &Call, is_asked: bool) -> i32 {
