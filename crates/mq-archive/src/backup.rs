@@ -138,8 +138,8 @@ impl<'a> Attempt<'a> {
 
     async fn origin(&self) -> Result<Origin, ArchiveError> {
         let claims = self.archive.list_claims().await?;
-        let is_contested = self.cluster.image().catalog.is_contested(&claims);
         let catalog = &self.cluster.image().catalog;
+        let is_contested = catalog.is_contested(&claims);
         let adopted_through = catalog.adopted.iter().map(|backup| backup.number).max().unwrap_or(0);
         Ok(Origin { every_ms: catalog.schedule.every_ms, is_contested, adopted_through })
     }

@@ -60,7 +60,7 @@ pub async fn unapplied(cluster: &dyn Cluster) -> Result<Vec<Gap>, ArchiveError> 
 }
 
 fn closed_partitions(image: &Image) -> Vec<(Arc<Topic>, u32)> {
-    let closed = image.topics.in_trash().filter(|topic| topic.is_closed());
+    let closed = image.closed_topics();
     closed.flat_map(|topic| topic.partitions.iter().map(|it| (Arc::clone(topic), it.id.0))).collect()
 }
 
