@@ -1,6 +1,7 @@
 //! Broker 1 runs, leads, and has a fault that stays. Its clients must be able to go on, and health must name the fault.
 
 mod pauses;
+mod stuck;
 
 use crate::chaos::amqp_client::{Client, consume, publish};
 use mq_amqp_wire::{Method, Properties};

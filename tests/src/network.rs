@@ -78,15 +78,24 @@ impl Network {
 
     /// Drops the large packets that a host sends, and does not tell it: its MTU is larger than the router's.
     pub fn drop_large_packets(&self, host: usize) {
+        self.drop_packets_above(host, 1_300);
+    }
+
+    /// [`Network::drop_large_packets`] with this MTU of the router.
+    pub fn drop_packets_above(&self, host: usize, mtu_bytes: u32) {
         // The others would learn the MTU from the router's errors, and tell it in their next handshake.
         for other in &self.hosts {
             other
                 .shell("echo 2 > /proc/sys/net/ipv4/ip_no_pmtu_disc")
                 .expect("each namespace has this setting");
         }
+        // A virtual link reports each drop to the sender, which then uses up its retries within seconds.
+        self.hosts[host]
+            .shell("for limit in retries2 orphan_retries; do echo 120 > /proc/sys/net/ipv4/tcp_$limit; done")
+            .expect("each namespace has these settings");
         // Segments that are handed over together would pass a virtual link of any MTU.
         self.hosts[host].shell("ip link set eth0 gso_max_segs 1").expect("the link exists");
-        self.router.shell(&format!("ip link set host{host} mtu 1300")).expect("the link exists");
+        self.router.shell(&format!("ip link set host{host} mtu {mtu_bytes}")).expect("the link exists");
     }
 
     fn change_rule(&self, action: &str, from: usize, to: usize) {

@@ -50,7 +50,7 @@ pub(crate) async fn serve(server: Arc<Server>, slot: ConnectionSlot, socket: std
     let certificate = tls::certificate_of(&stream);
     let address = tls::socket_of(&stream).local_addr().ok();
     let listener = Listener { address, has_tls: matches!(stream, Stream::Right(_)) };
-    let mut socket = Socket::new(connection.fence.watch(stream), &server);
+    let mut socket = Socket::new(connection.fence.watch(&pool.broker, stream), &server);
     let handshake =
         Box::pin(shake_hands(&server, connection, certificate, &mut socket.input, &socket.outbox));
     let ending = match in_time(&server, connection, handshake).await {
@@ -75,6 +75,10 @@ pub(crate) async fn serve(server: Arc<Server>, slot: ConnectionSlot, socket: std
     };
     ending.warning().map(warn);
     match connection.close_reason() {
+        // The client may never get the reason, and then fails over only when the socket is dropped.
+        Some(_) if pool.broker.loses_large_packets() => {
+            _ = timeout(LINGER_TIME_MAX, socket.close(&ending)).await;
+        }
         Some(_) => socket.close(&ending).await,
         None => _ = connection.close.run_until_cancelled(socket.close(&ending)).await,
     }

@@ -119,6 +119,12 @@ impl Broker {
         self.parts.node.condition().withdrawal()
     }
 
+    /// Whether this broker seems to lose only large packets: it is cut off, although a peer accepts its TCP connections.
+    pub fn loses_large_packets(&self) -> bool {
+        let node = &self.parts.node;
+        node.condition().fault == Some(Fault::CutOff) && node.peers.was_just_accepted()
+    }
+
     /// A channel that changes when [`Broker::withdrawal`] may have.
     pub fn watch_condition(&self) -> watch::Receiver<Condition> {
         self.parts.node.watch_condition()

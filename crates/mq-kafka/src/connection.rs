@@ -49,7 +49,7 @@ pub(crate) async fn serve(
         let Some(Ok(Ok(accepted))) = server.stopping.run_until_cancelled(opened).await else { return };
         let (mut stream, ended) = match accepted {
             Accepted::NeedsTls(socket) => {
-                (connection.fence.watch(Stream::Left(socket)), Err(Fault::NeedsTls))
+                (connection.fence.watch(&pool.broker, Stream::Left(socket)), Err(Fault::NeedsTls))
             }
             Accepted::Allowed(mut stream) => {
                 let client = Arc::new(Client::new(Arc::clone(&server), listener, Arc::clone(connection)));
@@ -58,7 +58,7 @@ pub(crate) async fn serve(
                     mechanisms: server.mechanisms.get(listener),
                 };
                 let login = Login::begin(&pool.broker, connection, &mut stream, offer).await;
-                let stream = connection.fence.watch(stream);
+                let stream = connection.fence.watch(&pool.broker, stream);
                 let ended = serve_requests(&client, login, &stream).await;
                 (stream, ended)
             }

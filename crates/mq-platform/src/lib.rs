@@ -170,6 +170,11 @@ pub trait Platform: Sync {
     /// the nice value of POSIX applies to the whole process.
     fn lower_thread_priority(&self, niceness: i32) {}
 
+    /// Whether a TCP connection is known to have data that the other host has not acknowledged yet.
+    fn has_unacknowledged_data(&self, socket: BorrowedFd<'_>) -> bool {
+        false
+    }
+
     /// Closes a TCP connection when sent data stays unacknowledged for this long.
     fn set_unacknowledged_timeout(&self, socket: BorrowedFd<'_>, timeout: Duration) -> io::Result<()> {
         Ok(())

@@ -151,6 +151,10 @@ impl Platform for Linux {
     fn set_unacknowledged_timeout(&self, socket: BorrowedFd<'_>, timeout: Duration) -> io::Result<()> {
         socket2::SockRef::from(&socket).set_tcp_user_timeout(Some(timeout))
     }
+
+    fn has_unacknowledged_data(&self, socket: BorrowedFd<'_>) -> bool {
+        raw::send_queue_bytes(socket).is_ok_and(|bytes| bytes > 0)
+    }
 }
 
 /// The major and minor version of the running kernel.

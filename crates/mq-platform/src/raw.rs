@@ -56,6 +56,17 @@ pub(crate) fn disable_huge_pages(flags: libc::c_ulong) -> io::Result<()> {
     if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
+/// `ioctl` with `SIOCOUTQ`, which is another name of `TIOCOUTQ`.
+#[cfg(target_os = "linux")]
+pub(crate) fn send_queue_bytes(socket: std::os::fd::BorrowedFd<'_>) -> io::Result<libc::c_int> {
+    let fd = std::os::fd::AsRawFd::as_raw_fd(&socket);
+    let mut bytes: libc::c_int = 0;
+    // SAFETY: this request writes one `int` through the pointer, and `socket` keeps the descriptor open.
+    #[allow(unsafe_code)]
+    let result = unsafe { libc::ioctl(fd, libc::TIOCOUTQ, &raw mut bytes) };
+    if result == 0 { Ok(bytes) } else { Err(io::Error::last_os_error()) }
+}
+
 /// The option `purge_delay` of mimalloc, for which its crate has no binding.
 #[cfg(target_os = "linux")]
 pub(crate) mod purge_delay {

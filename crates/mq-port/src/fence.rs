@@ -10,7 +10,7 @@ use crate::pauses::{self, Pause};
 use crate::shared_stream::{SharedStream, StreamWatch};
 use mq_broker::api::{Error, RETRY_SOON_MS};
 use mq_broker::tls::Stream;
-use mq_broker::wall_ms;
+use mq_broker::{Broker, wall_ms};
 use parking_lot::Mutex;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -43,8 +43,8 @@ impl Fence {
     }
 
     /// Lets [`Fence::check`] see the connection's socket. Clone the result to read and write side by side.
-    pub fn watch(&self, stream: Stream) -> SharedStream {
-        let shared = SharedStream::new(stream);
+    pub fn watch(&self, broker: &Broker, stream: Stream) -> SharedStream {
+        let shared = SharedStream::new(broker, stream);
         self.stream.set(shared.watch()).expect("a connection has one stream");
         shared
     }

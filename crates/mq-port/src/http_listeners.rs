@@ -4,6 +4,7 @@ use crate::connection::Connection;
 use crate::http_client::HttpClient;
 use crate::listeners::{accepted, on_port};
 use crate::pool::Pool;
+use crate::shared_stream::SharedStream;
 use futures::stream::{self, BoxStream, StreamExt};
 use mq_broker::Session;
 use mq_broker::auth::ConnectionLogins;
@@ -17,7 +18,7 @@ use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio_util::either::Either;
 
 /// A connection on the port or on the socket.
-pub(crate) type Stream = Either<tls::Stream, UnixStream>;
+pub(crate) type Stream = Either<SharedStream, UnixStream>;
 
 /// A new connection. It belongs to no runtime yet.
 pub(crate) enum Incoming {
@@ -76,6 +77,10 @@ impl Incoming {
             },
         };
         let has_tls = matches!(stream, Either::Left(Either::Right(_)));
+        let stream = match stream {
+            Either::Left(stream) => Either::Left(SharedStream::new(&pool.broker, stream)),
+            Either::Right(local) => Either::Right(local),
+        };
         Ok((stream, HttpClient { connection, logins, has_tls }))
     }
 }

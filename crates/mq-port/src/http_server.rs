@@ -16,7 +16,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::service::TowerToHyperService;
 use mq_broker::memory::Permit;
-use mq_broker::tls::{self, Port};
+use mq_broker::tls::Port;
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::os::fd::AsFd;
@@ -199,8 +199,9 @@ impl Serving {
 fn detect_dead_host(stream: &Stream) {
     if let Stream::Left(stream) = stream {
         // If this fails, the ping timeout still applies.
-        _ = mq_broker::platform()
-            .set_unacknowledged_timeout(tls::socket_of(stream).as_fd(), UNACKNOWLEDGED_MAX);
+        _ = stream.with_socket(|socket| {
+            mq_broker::platform().set_unacknowledged_timeout(socket.as_fd(), UNACKNOWLEDGED_MAX)
+        });
     }
 }
 

@@ -9,6 +9,7 @@
 
 mod address_list;
 mod call_budget;
+mod closing;
 mod connection;
 mod fence;
 mod front_end;
@@ -31,6 +32,7 @@ mod state_budget;
 mod workers;
 
 pub use call_budget::{CallBudget, FollowLimit, FollowedPartitions};
+pub use closing::reset_if_stuck;
 pub use connection::Connection;
 pub use fence::Fence;
 pub use front_end::{FrontEnd, serve};

@@ -1,6 +1,8 @@
 //! A client's stream for a reader and a writer. Unlike the halves of `tokio::io::split`, it keeps the socket accessible.
 
+use crate::closing::reset_if_stuck;
 use futures::FutureExt;
+use mq_broker::Broker;
 use mq_broker::tls::{self, Stream};
 use parking_lot::Mutex;
 use std::io;
@@ -8,19 +10,36 @@ use std::pin::Pin;
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
+use tokio::net::TcpStream;
 use tokio::task::coop::unconstrained;
 
 /// A handle of a stream, which is closed with its last handle. One task may read at a time, and one may write.
 #[derive(Clone)]
-pub struct SharedStream(Arc<Mutex<Stream>>);
+pub struct SharedStream(Arc<Shared>);
 
 /// Observes a stream without keeping it open.
 #[derive(Debug)]
-pub(crate) struct StreamWatch(Weak<Mutex<Stream>>);
+pub(crate) struct StreamWatch(Weak<Shared>);
+
+struct Shared {
+    stream: Mutex<Stream>,
+    broker: Broker,
+}
+
+impl Drop for Shared {
+    fn drop(&mut self) {
+        reset_if_stuck(&self.broker, tls::socket_of(self.stream.get_mut()));
+    }
+}
 
 impl SharedStream {
-    pub(crate) fn new(stream: Stream) -> SharedStream {
-        SharedStream(Arc::new(Mutex::new(stream)))
+    /// The first handle of the stream of one of this broker's clients.
+    pub fn new(broker: &Broker, stream: Stream) -> SharedStream {
+        SharedStream(Arc::new(Shared { stream: Mutex::new(stream), broker: broker.clone() }))
+    }
+
+    pub(crate) fn with_socket<T>(&self, work: impl FnOnce(&TcpStream) -> T) -> T {
+        work(tls::socket_of(&self.0.stream.lock()))
     }
 
     pub(crate) fn watch(&self) -> StreamWatch {
@@ -31,8 +50,8 @@ impl SharedStream {
 impl StreamWatch {
     /// Whether the client has closed or reset the connection, even if some of its bytes are still unread.
     pub(crate) fn is_closed(&self) -> bool {
-        let Some(stream) = self.0.upgrade() else { return true };
-        let stream = stream.lock();
+        let Some(shared) = self.0.upgrade() else { return true };
+        let stream = shared.stream.lock();
         let readiness = unconstrained(tls::socket_of(&stream).ready(Interest::READABLE)).now_or_never();
         matches!(readiness, Some(Ok(ready)) if ready.is_read_closed())
     }
@@ -44,13 +63,13 @@ impl AsyncRead for SharedStream {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut *self.0.lock()).poll_read(context, buffer)
+        Pin::new(&mut *self.0.stream.lock()).poll_read(context, buffer)
     }
 }
 
 impl AsyncWrite for SharedStream {
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut *self.0.lock()).poll_write(context, bytes)
+        Pin::new(&mut *self.0.stream.lock()).poll_write(context, bytes)
     }
 
     fn poll_write_vectored(
@@ -58,18 +77,18 @@ impl AsyncWrite for SharedStream {
         context: &mut Context<'_>,
         bytes: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut *self.0.lock()).poll_write_vectored(context, bytes)
+        Pin::new(&mut *self.0.stream.lock()).poll_write_vectored(context, bytes)
     }
 
     fn is_write_vectored(&self) -> bool {
-        self.0.lock().is_write_vectored()
+        self.0.stream.lock().is_write_vectored()
     }
 
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut *self.0.lock()).poll_flush(context)
+        Pin::new(&mut *self.0.stream.lock()).poll_flush(context)
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut *self.0.lock()).poll_shutdown(context)
+        Pin::new(&mut *self.0.stream.lock()).poll_shutdown(context)
     }
 }

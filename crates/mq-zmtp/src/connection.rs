@@ -63,7 +63,7 @@ async fn run(
 ) -> Result<Infallible, End> {
     // Until a handshake has succeeded, a socket keeps its messages.
     pool.broker.check_not_standby().map_err(End::Refused)?;
-    let (mut input, mut output) = split(TcpStream::from_std(socket)?);
+    let (mut input, mut output) = split(&pool.broker, TcpStream::from_std(socket)?);
     let mut login = Login::new(&pool.broker, Arc::clone(connection));
     let closing = || async {
         stopping.run_until_cancelled(connection.close.cancelled()).await;

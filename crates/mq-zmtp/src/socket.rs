@@ -2,6 +2,7 @@
 
 use crate::frames::{BadFrame, COMMAND_BYTES_MAX, Decoder, Traffic, put_command};
 use bytes::BytesMut;
+use mq_broker::Broker;
 use mq_broker::api::{Error, SizeLimit, invalid};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -59,13 +60,20 @@ pub(crate) struct Input {
 pub(crate) struct Output {
     pub(crate) socket: OwnedWriteHalf,
     pub(crate) buffer: BytesMut,
+    broker: Broker,
 }
 
-pub(crate) fn split(socket: TcpStream) -> (Input, Output) {
+impl Drop for Output {
+    fn drop(&mut self) {
+        mq_port::reset_if_stuck(&self.broker, self.socket.as_ref());
+    }
+}
+
+pub(crate) fn split(broker: &Broker, socket: TcpStream) -> (Input, Output) {
     let (read, write) = socket.into_split();
     (
         Input { socket: read, buffer: BytesMut::new(), decoder: Decoder::default() },
-        Output { socket: write, buffer: BytesMut::new() },
+        Output { socket: write, buffer: BytesMut::new(), broker: broker.clone() },
     )
 }
 

@@ -9,6 +9,8 @@ use mq_peer::{Admission, Expulsion, Frame, HANDSHAKE_BYTES_MAX, Hello, Refusal};
 use mq_types::BrokerId;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Instant;
+use tokio::net::TcpStream;
 
 impl Peers {
     /// Opens a connection. Returns who is at `endpoint`, if both brokers let each other in.
@@ -25,7 +27,12 @@ impl Peers {
             to: to.map_or(0, |to| to.0),
         };
         let (answer, connection, certified): (wire::Answer, _, _) = in_time(self.silence_max, async {
-            let (mut connection, certified) = self.connect(&addresses).await?;
+            let socket = TcpStream::connect(&addresses[..]).await?;
+            // A probe may have reached this very broker.
+            if to.is_some() {
+                *self.accepted_at.lock() = Some(Instant::now());
+            }
+            let (mut connection, certified) = self.connect(socket, &addresses).await?;
             connection.writer.write(&Frame::new(greeting).encode()).await?;
             Ok((connection.reader.read(HANDSHAKE_BYTES_MAX).await?.head, connection, certified))
         })

@@ -22,7 +22,7 @@ use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 /// The pause between two attempts to connect.
-const REDIAL_BACKOFF: Backoff = Backoff { first_ms: 20, max_ms: 500 };
+pub(super) const REDIAL_BACKOFF: Backoff = Backoff { first_ms: 20, max_ms: 500 };
 /// How long results of forwarded calls are still read when another connection of the link has ended. A peer that stops
 /// sends its last results and closes all three at nearly the same moment.
 const LAST_RESULTS_WAIT: Duration = Duration::from_millis(50);

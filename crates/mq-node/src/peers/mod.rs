@@ -69,6 +69,8 @@ pub struct Peers {
     given_up: SetOnce<String>,
     /// Whether a peer has answered that it has had a majority.
     has_met_working_peer: AtomicBool,
+    /// When a peer last accepted a TCP connection.
+    accepted_at: Mutex<Option<Instant>>,
     /// What this broker says of itself in its pings; `None` while it starts.
     vitals: Mutex<Option<wire::Vitals>>,
     callers: Mutex<Callers>,
@@ -105,6 +107,7 @@ impl Peers {
             expelled: SetOnce::new(),
             given_up: SetOnce::new(),
             has_met_working_peer: AtomicBool::new(false),
+            accepted_at: Mutex::default(),
             vitals: Mutex::default(),
             callers: Mutex::default(),
             created_at: Instant::now(),
@@ -164,6 +167,12 @@ impl Peers {
     /// The state of the connections to each known broker, by ascending id.
     pub fn statuses(&self) -> Vec<PeerStatus> {
         self.links().iter().map(|link| link.status()).collect()
+    }
+
+    /// Whether a peer has accepted a TCP connection within the time that one failed attempt to connect takes.
+    pub fn was_just_accepted(&self) -> bool {
+        let attempt_max = self.silence_max + Duration::from_millis(link::REDIAL_BACKOFF.max_ms);
+        self.accepted_at.lock().is_some_and(|at| at.elapsed() < attempt_max)
     }
 
     /// What this broker knows of each other one that the metadata lists.

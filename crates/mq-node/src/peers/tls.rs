@@ -26,11 +26,12 @@ impl Certified {
 }
 
 impl Peers {
+    /// Makes the handshake of TLS, if there is one, on a socket that is connected to one of `addresses`.
     pub(super) async fn connect(
         &self,
+        socket: TcpStream,
         addresses: &[SocketAddr],
     ) -> Result<(Connection, Certified), PeerError> {
-        let socket = TcpStream::connect(addresses).await?;
         let Some(tls) = &self.security.tls else { return self.certify(Stream::Left(socket), None) };
         let trust = tls.trust();
         match tls.connect_to_peer(socket).await {

@@ -9,12 +9,14 @@ use bytes::BufMut;
 use futures::future::join_all;
 use mq_broker::auth::Credentials;
 use mq_broker::tls::{self, Accepted, Port, Stream};
-use mq_port::{CallBudget, Connection, ConnectionSlot, FollowedPartitions, Login, RequestPermit};
+use mq_port::{
+    CallBudget, Connection, ConnectionSlot, FollowedPartitions, Login, RequestPermit, SharedStream,
+};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader, ReadHalf, WriteHalf};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::timeout;
 
@@ -118,7 +120,8 @@ async fn serve_stream(
     });
     let _ends_tasks = client.ended.drop_guard_ref();
 
-    let (input, output) = tokio::io::split(stream);
+    let input = SharedStream::new(&pool.broker, stream);
+    let output = input.clone();
     let codec = OnceLock::new();
     let in_flight = Arc::new(Semaphore::new(REQUESTS_IN_FLIGHT_MAX_COUNT as usize));
     let reading = async {
@@ -177,7 +180,7 @@ async fn drain(client: &Client, in_flight: &Semaphore, end: &End) {
 async fn read_requests(
     client: &Arc<Client>,
     mut logins: Logins,
-    input: ReadHalf<Stream>,
+    input: SharedStream,
     codec: &OnceLock<Codec>,
     in_flight: &Arc<Semaphore>,
 ) -> Result<(), End> {
@@ -228,7 +231,7 @@ async fn read_requests(
 
 /// The next frame, and the memory that it is charged with.
 async fn read_frame(
-    input: &mut BufReader<ReadHalf<Stream>>,
+    input: &mut BufReader<SharedStream>,
     client: &Client,
 ) -> Result<(Frame, Option<RequestPermit>), End> {
     let budget = &client.server.pool.request_budget;
@@ -260,7 +263,7 @@ async fn read_frame(
 
 /// Writes frames in the codec of the client's first one. Frames that are ready together share one write.
 async fn write_frames(
-    mut output: WriteHalf<Stream>,
+    mut output: SharedStream,
     mut outgoing: mpsc::Receiver<Outgoing>,
     codec: &OnceLock<Codec>,
 ) -> Result<(), End> {
