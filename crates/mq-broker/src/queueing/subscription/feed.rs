@@ -180,9 +180,11 @@ impl Feed {
     pub(super) async fn get(&self, shared: &Shared) -> Result<Option<Locked>, Error> {
         let one = Credit { records: 1, bytes: PULL_BYTES_MAX }.pull(0, shared.state.lock().consumer.lock_ms);
         for _ in 0..GET_PULLS_MAX_COUNT {
-            let pulled = self.pull(shared, &one, false).await?;
-            if !pulled.is_inconclusive {
-                return Ok(Locked::new(&self.of, pulled));
+            match self.pull(shared, &one, false).await {
+                Ok(pulled) if !pulled.is_inconclusive => return Ok(Locked::new(&self.of, pulled)),
+                // After a lost reply, as at a leader change, the next pull makes the leader take its record back.
+                Ok(_) | Err(Error::OutcomeUnknown { .. }) => {}
+                Err(error) => return Err(error),
             }
         }
         let problem = "the queue's leader timed out checking for ready records".to_owned();
