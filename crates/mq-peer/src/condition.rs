@@ -23,8 +23,8 @@ const HUNG_DELAY_MS: u32 = 4_000;
 const SLOW_DELAY_MS: u32 = 200;
 /// A peer does better if its delay is shorter by this factor.
 const BETTER_FACTOR: u32 = 4;
-/// The delays of so many looks are kept.
-const DELAYS_COUNT: usize = 32;
+/// The delays of so many looks are kept. Their median ignores a stall of 3 s.
+const DELAYS_COUNT: usize = 26;
 /// A shorter outage does not count as flapping, in ms.
 const OUTAGE_MS_MIN: u32 = 500;
 /// How long a broker avoids leadership after its second outage. Each further one doubles that.
@@ -126,7 +126,7 @@ pub struct Monitor {
     /// in after each.
     hung_disk: Debounce<0, 5_000>,
     /// Held for long, because a broker that no longer leads writes less.
-    slow_disk: Debounce<2_000, 30_000>,
+    slow_disk: Debounce<1_000, 30_000>,
     /// Brokers notice the start or the end of another one at different times.
     broken_link: Debounce<2_000, 0>,
     outages: Outages,

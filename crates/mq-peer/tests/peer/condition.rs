@@ -93,6 +93,15 @@ fn a_broker_that_is_cut_off_lets_clients_back_in_only_for_a_partition_that_has_i
     }
 }
 
+/// The transfers then take several slow syncs, and clients must have failed over within 10 s.
+#[test]
+fn a_disk_that_takes_600_ms_for_each_sync_is_noticed_within_six_seconds() {
+    let mut monitor = Monitor::default();
+    let looks_ms = (1..=6_000 / LOOK_INTERVAL_MS).map(|look| look * LOOK_INTERVAL_MS);
+    let condition = looks_ms.fold(SOUND, |_, ms| pass(&mut monitor, LOOK_INTERVAL_MS, ms % 600, &fast()));
+    assert_eq!(condition, unfit(Fault::SlowDisk));
+}
+
 #[test]
 fn a_short_stall_is_no_fault_and_the_peers_hear_of_it() {
     let mut monitor = Monitor::default();
