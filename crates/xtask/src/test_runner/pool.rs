@@ -12,13 +12,15 @@ use std::{
 use anyhow::{Context, Result};
 use cargo_metadata::Metadata;
 
-use super::listing::Test;
+use super::listing::{Suite, Test};
 use crate::{cargo::test_command, outcome::skip_reason};
 
 /// A test that runs longer is taken to hang.
 pub(super) const TEST_TIMEOUT: Duration = Duration::from_secs(900);
 /// Tests of brokers mostly wait, so more of them run at a time than there are processors.
 const SLOTS_PER_CORE: usize = 3;
+/// Short tests put little load on their brokers, and would leave the processors idle for a quarter of the time.
+const SHORT_SLOTS_PER_CORE: usize = 6;
 /// All tests sync one disk, which more cores do not make faster.
 const SLOTS_COUNT_MAX: usize = 48;
 const POLL_INTERVAL: Duration = Duration::from_millis(8);
@@ -71,7 +73,9 @@ pub fn run(metadata: &Metadata, tests: &[Test], timeout: Duration) -> Result<Vec
     let mut failures: Vec<Failure> = Vec::new();
 
     let cores = thread::available_parallelism().map_or(1, usize::from);
-    let slots_max = (SLOTS_PER_CORE * cores).min(SLOTS_COUNT_MAX);
+    let are_short = tests.iter().all(|test| test.suite == Suite::Short);
+    let slots_per_core = if are_short { SHORT_SLOTS_PER_CORE } else { SLOTS_PER_CORE };
+    let slots_max = (slots_per_core * cores).min(SLOTS_COUNT_MAX);
     println!("running {} tests, up to {slots_max} at a time", tests.len());
     let begun = Instant::now();
     let mut reported_at = begun;
