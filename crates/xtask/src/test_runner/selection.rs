@@ -12,7 +12,7 @@ use super::listing::Test;
 pub(super) const GATE_ADDS: &str = "\
 This was the short suite. The gate, .ci/run, adds:
   - the long tests: 100 kills, clusters under faults, the data of every release, exhaustive bit flips, the fuzzers'
-    inputs and the unit tests of some front ends (`cargo xtask test --all` runs these without root);
+    inputs and the unit tests of some crates (`cargo xtask test --all` runs these without root);
   - failing disks and networks, real Kafka, RabbitMQ, RocketMQ and ZeroMQ clients, and the console in a browser;
   - the simulator, crash and power-cut searches, and the linters.";
 
@@ -20,13 +20,18 @@ This was the short suite. The gate, .ci/run, adds:
 const LONG_PACKAGES: [&str; 2] = ["mq-benches", "mq-fuzz"];
 
 /// Unit tests compile their whole crate a second time. These crates have few for their size, and the short suite
-/// tests them through their ports and programs.
-const LONG_UNIT_TESTS: [&str; 12] = [
+/// tests them through the engine, the ports and the programs.
+const LONG_UNIT_TESTS: [&str; 17] = [
     "mq-amqp",
+    "mq-archive",
+    "mq-auth",
+    "mq-groups",
     "mq-grpc",
     "mq-kafka",
     "mq-kafka-wire",
+    "mq-model",
     "mq-proto",
+    "mq-queues",
     "mq-rocketmq",
     "mq-sim",
     "mq-tests",
