@@ -41,6 +41,10 @@ impl ArchiveWorld {
         let is_slow = !self.store.is_healed && self.random.one_in(4);
         self.random.below(if is_slow { self.options.call_us_max } else { 1_000 })
     }
+
+    fn is_unreachable(&self, quorum: QuorumId) -> bool {
+        !self.store.is_healed && self.unreachable_quorum == Some(quorum)
+    }
 }
 
 impl World {
@@ -71,6 +75,7 @@ impl World {
         let (quorum, now_us) = (call.request.quorum(), self.context.now_us());
         let leader = match quorum {
             QuorumId::CONTROLLER => (self.brokers[broker].incarnation == incarnation).then_some(broker),
+            _ if self.context.archive().is_unreachable(quorum) => None,
             _ => self
                 .any_leader(quorum)
                 .filter(|to| *to == broker || self.network.call(broker, *to, now_us).is_some()),

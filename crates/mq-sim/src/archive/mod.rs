@@ -25,12 +25,14 @@ pub(crate) use store::{SimStore, StoreCall};
 pub(crate) use tasks::Wake;
 
 use crate::random::Random;
+use mq_types::QuorumId;
 
 /// What a run with an archive has beside its brokers.
 #[derive(Debug)]
 pub(crate) struct ArchiveWorld {
     options: ArchiveOptions,
     random: Random,
+    unreachable_quorum: Option<QuorumId>,
     pub(crate) store: SimStore,
     pub(crate) judge: ArchiveJudge,
 }
@@ -41,6 +43,7 @@ impl ArchiveWorld {
         ArchiveWorld {
             options,
             random: Random::new(seed, "operator"),
+            unreachable_quorum: None,
             judge: ArchiveJudge::new(store.objects.clone()),
             store,
         }

@@ -96,6 +96,10 @@ impl World {
             73..77 if self.config.moves && image.topic(RESTORED).is_some() => {
                 self.with_clients(|clients, io| clients.reassign(RESTORED.to_owned(), 0, io));
             }
+            77..85 if world.options.has_unreachable_quorum && world.unreachable_quorum.is_none() => {
+                let quorums = Vec::from_iter(image.partitions().map(|(_, partition)| partition.quorum));
+                world.unreachable_quorum = (!quorums.is_empty()).then(|| *world.random.pick(&quorums));
+            }
             _ => {}
         }
         Ok(())

@@ -16,6 +16,9 @@ pub(crate) struct ArchiveOptions {
     pub(super) has_outages: bool,
     /// Whether a clone of the cluster puts its claim into the store.
     pub(crate) has_clone: bool,
+    /// Whether the keeper loses contact with one quorum until the faults end. No other fault lasts long enough for a
+    /// backup to leave a quorum out.
+    pub(super) has_unreachable_quorum: bool,
 }
 
 impl ArchiveOptions {
@@ -29,6 +32,7 @@ impl ArchiveOptions {
             call_us_max: random.scaled(20_000..=800_000),
             has_outages: random.one_in(3),
             has_clone: random.one_in(6),
+            has_unreachable_quorum: random.one_in(4),
         }
     }
 
