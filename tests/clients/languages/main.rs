@@ -46,14 +46,21 @@ fn main() -> Result<(), Box<dyn Error>> {
     let builds: Vec<_> = languages.iter().map(|&language| std::thread::spawn(|| build(language))).collect();
     let builds: Vec<_> = builds.into_iter().map(std::thread::JoinHandle::join).collect();
 
+    // The steps mostly wait for elections and timeouts, so the languages run side by side.
+    let runs = Vec::from_iter(languages.iter().zip(builds).map(|(&language, build)| {
+        let thread = std::thread::Builder::new().name(language.name.to_owned());
+        thread.spawn(move || match build {
+            Ok(Build::Done) => [OK].into_iter().chain(run(language)).map(str::to_owned).collect(),
+            Ok(Build::Skipped(why)) => vec![why],
+            Err(_) => vec![FAILED.to_owned()],
+        })
+    }));
+
     let mut table = row(["", "build"].into_iter().chain(STEPS.iter().map(|step| step.name)));
     let mut has_failed = false;
-    for (language, build) in languages.into_iter().zip(builds) {
-        let cells = match &build {
-            Ok(Build::Done) => [vec![OK], run(language)].concat(),
-            Ok(Build::Skipped(why)) => vec![why.as_str()],
-            Err(_) => vec![FAILED],
-        };
+    for (language, run) in languages.into_iter().zip(runs) {
+        let cells = run?.join().expect("a failed step is caught");
+        let cells = Vec::from_iter(cells.iter().map(String::as_str));
         has_failed |= cells.contains(&FAILED);
         table += &row([language.name].into_iter().chain(cells));
     }
