@@ -22,7 +22,7 @@ use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 /// The pause between two attempts to connect.
-pub(super) const REDIAL_BACKOFF: Backoff = Backoff { first_ms: 20, max_ms: 500 };
+const REDIAL_BACKOFF: Backoff = Backoff { first_ms: 20, max_ms: 500 };
 /// How long results of forwarded calls are still read when another connection of the link has ended. A peer that stops
 /// sends its last results and closes all three at nearly the same moment.
 const LAST_RESULTS_WAIT: Duration = Duration::from_millis(50);
@@ -74,6 +74,11 @@ pub(super) struct Link {
     pub(super) inbound: Mutex<Option<Arc<Inbound>>>,
 }
 
+/// The longest time that one failed attempt to connect takes, including the pause after it.
+pub(super) fn attempt_max(silence_max: Duration) -> Duration {
+    silence_max + Duration::from_millis(REDIAL_BACKOFF.max_ms)
+}
+
 impl Link {
     pub(super) fn new(broker: BrokerId, endpoint: &str, memory: MemoryLimit) -> Link {
         let status = PeerStatus {
@@ -120,8 +125,7 @@ impl Link {
     /// Why this broker cannot connect, although the peer has been connected to it for a while.
     pub(super) fn lasting_problem(&self, silence_max: Duration) -> Option<String> {
         let opened_at: Instant = self.inbound.lock().as_ref()?.opened_at;
-        let redial_max = Duration::from_millis(REDIAL_BACKOFF.max_ms);
-        self.status.lock().problem.clone().filter(|_| opened_at.elapsed() > silence_max + redial_max)
+        self.status.lock().problem.clone().filter(|_| opened_at.elapsed() > attempt_max(silence_max))
     }
 
     /// Keeps the peer connected until it is forgotten.

@@ -171,8 +171,7 @@ impl Peers {
 
     /// Whether a peer has accepted a TCP connection within the time that one failed attempt to connect takes.
     pub fn was_just_accepted(&self) -> bool {
-        let attempt_max = self.silence_max + Duration::from_millis(link::REDIAL_BACKOFF.max_ms);
-        self.accepted_at.lock().is_some_and(|at| at.elapsed() < attempt_max)
+        self.accepted_at.lock().is_some_and(|at| at.elapsed() < link::attempt_max(self.silence_max))
     }
 
     /// What this broker knows of each other one that the metadata lists.
