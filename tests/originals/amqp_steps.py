@@ -417,6 +417,9 @@ class Program:
             return method, fields | {"delivery_tag": 1000}
         if not channel.held or (method == "Basic.Nack" and fields["requeue"] and self.holds_limited(channel)):
             return None
+        # Race: the place in a shared prefetch may become free before the message is back, and go to the next one.
+        if fields.get("requeue") and channel.has_shared_prefetch and channel.consumers:
+            return None
         index = self.random.randrange(len(channel.held))
         held = channel.held[index]
         if method == "Basic.Reject" or not held.ends_run or self.chance(0.65):
