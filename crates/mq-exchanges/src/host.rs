@@ -425,6 +425,8 @@ impl VirtualHost {
             found => found?.queue,
         };
         self.session.permissions().authorize_group_on(&queue.topic.name, Delete, &queue.group)?;
+        // The conditions are checked after the wait, since messages and consumers may arrive during it.
+        self.exchanges.broker.wait_for_dead_letters(self.session.session(), &queue).await;
         let counts = match self.counts(&queue).await {
             Err(error) if error.reason().is_gone() || !(if_unused || if_empty) => Counts::default(),
             counts => counts?,

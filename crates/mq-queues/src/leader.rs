@@ -17,6 +17,7 @@ mod key_order;
 mod limits;
 mod lookahead;
 mod pulls;
+mod purges;
 mod queue;
 mod scans;
 mod signatures;
@@ -38,6 +39,7 @@ use mq_model::queues::{
     Change, DISCARD_HISTORY, Operation, QueueCommands, Reply, Request, Summary, TTL_HISTORY, TtlChange,
 };
 use mq_types::{BrokerId, Index, Offset, Term};
+use purges::WaitingPurges;
 use queue::Queue;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -70,6 +72,7 @@ pub struct Leader {
     /// The newest redrive that is not applied yet. The discarded records that it brings back must stay in the log.
     redriving: Option<Index>,
     postponed: Vec<(RequestId, Request)>,
+    purges: WaitingPurges,
     /// The recalls that are not applied yet, each with its entry.
     recalling: BTreeMap<Offset, Index>,
     scanned: Vec<(Scan, Result<Scanned, String>)>,
@@ -90,7 +93,7 @@ impl Leader {
     /// Whether no request waits for a reply.
     pub fn is_quiet(&self) -> bool {
         let has_pulls = self.queues.values().any(|queue| !queue.pulls.is_empty());
-        self.postponed.is_empty() && self.answers.is_empty() && !has_pulls
+        self.postponed.is_empty() && self.purges.is_empty() && self.answers.is_empty() && !has_pulls
     }
 
     /// Asserts that the counts which the queues keep are those of what they count.
@@ -110,7 +113,7 @@ impl Leader {
 
     /// When the leader has something to do although nothing has come.
     pub fn alarm(&self, topic: Listing<'_>) -> Alarm {
-        if !self.has_followed(topic) {
+        if !self.has_followed(topic) || !self.purges.is_empty() {
             return Alarm::NOW;
         }
         let summaries = Alarm { monotonic_ms: self.summaries_due_ms.unwrap_or(u64::MAX), ..Alarm::NEVER };
@@ -206,7 +209,12 @@ impl Leader {
                 Err(error) => context.outputs.push(Output::Reply(id, Err(error))),
             }
         }
-        self.queues.values_mut().for_each(|queue| queue.run(context));
+        for queue in self.queues.values_mut() {
+            queue.run(context);
+            while let Some((id, reply)) = self.purges.finish_next(queue, context) {
+                answers.push(Answer { id, reply, is_repeatable: false });
+            }
+        }
         let commands = std::mem::take(&mut context.commands).finish();
         if commands.is_some() {
             self.last_entry = context.entry;
@@ -234,6 +242,7 @@ impl Leader {
             self.queues.extract_if(.., |id, _| !is_listed(id) || !context.state.backlogs.contains_key(id))
         {
             let error = Error::UnknownQueue { group: queue.name.clone(), topic: topic.name.clone() };
+            self.purges.refuse(queue.id, &error, context.outputs);
             queue.abandon(&error, context.outputs);
         }
         // A queue's id is above the revisions of all images that are older than the queue.
@@ -311,7 +320,7 @@ impl Leader {
                 self.redriving = Some(context.entry);
                 return Ok(Some(Reply::Changed(queue.redrive(which.offsets, context))));
             }
-            Operation::Purge(only_dead) => return Ok(Some(Reply::Changed(queue.purge(only_dead, context)))),
+            Operation::Purge(only_dead) => return Ok(self.purges.begin(id, queue, only_dead, context)),
             Operation::Restart(from) => {
                 queue.restart(Offset(from), context)?;
                 self.opening = Some(context.entry);
@@ -354,7 +363,7 @@ impl Leader {
     }
 
     /// Refuses all requests that wait.
-    pub fn abandon(self, refusal: &Error, outputs: &mut Vec<Output>) {
+    pub fn abandon(mut self, refusal: &Error, outputs: &mut Vec<Output>) {
         let unknown =
             Error::OutcomeUnknown { why: "this replica stopped leading before the change was committed" };
         for (_, Answer { id, is_repeatable, .. }) in self.answers {
@@ -362,7 +371,10 @@ impl Leader {
                 .push(Output::Reply(id, Err(if is_repeatable { refusal.clone() } else { unknown.clone() })));
         }
         self.postponed.into_iter().for_each(|(id, _)| outputs.push(Output::Reply(id, Err(refusal.clone()))));
-        self.queues.into_values().for_each(|queue| queue.abandon(refusal, outputs));
+        for queue in self.queues.into_values() {
+            self.purges.refuse(queue.id, refusal, outputs);
+            queue.abandon(refusal, outputs);
+        }
     }
 }
 

@@ -292,3 +292,44 @@ async fn discards_are_counted_by_cause_whichever_broker_makes_them() {
     assert_eq!(client.count("roomy").await, 3);
     discarded(&brokers, "", "unroutable", 1).await;
 }
+
+#[tokio::test]
+async fn messages_that_have_died_reach_their_target_although_their_queue_is_purged_or_deleted_at_once() {
+    let running = start().await;
+    let mut client = running.connect().await;
+    client.ok(&declare("dead", false, &[])).await;
+
+    let mut expected_count = 0;
+    for (round, ending) in ["delete", "delete over gRPC", "purge"].repeat(5).into_iter().enumerate() {
+        let queue = format!("work-{round}");
+        client.ok(&declare(&queue, false, &to("dead", &full("drop-head", 1)))).await;
+        (0..20).for_each(|_| client.publish(&queue, "job"));
+        expected_count += 19;
+        if round % 2 == 1 {
+            reject_next(&mut client, &queue).await;
+            expected_count += 1;
+        }
+
+        match ending {
+            "purge" => client.ok(&Method::QueuePurge { queue, no_wait: false }).await,
+            "delete" => {
+                client
+                    .ok(&Method::QueueDelete { queue, if_unused: false, if_empty: false, no_wait: false })
+                    .await;
+            }
+            _ => {
+                client.count(&queue).await;
+                let session = running.local();
+                session.queues().delete(&session.queues().find(&queue, "amqp").unwrap()).await.unwrap();
+            }
+        }
+        eventually(async || {
+            let count = client.count("dead").await;
+            require(
+                count == expected_count,
+                format!("{count} of {expected_count} after the {ending} of round {round}"),
+            )
+        })
+        .await;
+    }
+}

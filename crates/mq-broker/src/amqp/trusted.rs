@@ -108,7 +108,7 @@ impl TrustedBroker {
         self.queues.call_queue(&Caller::new(client.clone()), of, Operation::DESCRIBE_AS_USE).await?.try_into()
     }
 
-    /// Waits a little until a queue that is about to end has passed its dead letters on. Returns whether it has none left.
+    /// Waits while a queue that is about to end passes its dead letters on. Returns whether it has none left.
     pub async fn wait_for_dead_letters(&self, client: &Session, queue: &ResolvedQueue) -> bool {
         queue.wait_for_dead_letters(&self.queues, &Caller::new(client.clone())).await
     }

@@ -140,6 +140,7 @@ impl QueueCalls<'_> {
         let on_topic =
             if queue.group == DeclaredQueue::GROUP || queue.topic.is_companion() { Delete } else { Describe };
         self.authorize_queue((on_topic, &queue.topic.name), (Delete, &queue.group))?;
+        queue.wait_for_dead_letters(&self.client.parts.queues, &self.client.caller).await;
         self.change_queues(&queue.group, QueueAction::Delete(queue.id)).await
     }
 

@@ -11,6 +11,7 @@ mod headers;
 mod isolation;
 mod kept_locks;
 mod limits;
+mod purges;
 mod returns;
 mod rollbacks;
 mod sizes;

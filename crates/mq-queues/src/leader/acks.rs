@@ -331,9 +331,10 @@ impl Queue {
         count
     }
 
-    pub(super) fn purge(&mut self, only_dead: bool, context: &mut TurnContext<'_>) -> u64 {
+    /// Purges the records below `end`, and returns their number.
+    pub(super) fn purge(&mut self, end: Offset, only_dead: bool, context: &mut TurnContext<'_>) -> u64 {
         let (mut from, mut count) = (Offset(0), 0);
-        for (offset, taken) in self.taken.iter() {
+        for (offset, taken) in self.taken.iter().take_while(|(offset, _)| *offset < end) {
             match taken.hold {
                 Hold::Changing { outcome: Outcome::Ready { .. }, .. } => continue,
                 // The record may be about to be parked. It is not counted, since most such records are about to end.
@@ -347,7 +348,7 @@ impl Queue {
         }
         let ahead =
             if mq_types::planted!("purge_takes_later_records") { self.proposed_bound } else { Offset(0) };
-        count += self.command(Change::Purge(only_dead), from..context.offsets.end.max(ahead), context);
+        count += self.command(Change::Purge(only_dead), from..end.max(ahead), context);
         self.paused_until = context.entry;
         count
     }

@@ -11,6 +11,9 @@ use mq_model::queues::{Reply, Summary};
 use mq_types::{Index, Offset, QuorumId, Term};
 use std::ops::Range;
 
+/// How long a pull or a purge may wait beyond its time for records that are about to be known, in ms.
+pub(super) const PREPARATION_MS_MAX: u64 = 1_500;
+
 /// The limits of queues that a broker sets.
 #[derive(Clone, Copy)]
 pub struct Limits {

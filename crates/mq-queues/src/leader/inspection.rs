@@ -39,6 +39,7 @@ pub(super) fn summary_of(queue: &Queue, context: &TurnContext<'_>) -> Summary {
         dead_count: backlog.dead_count(),
         committed_count: backlog.committed_count(),
         wanted_filter: None,
+        expects_deaths: false,
         trimmed_count: backlog.trimmed_count,
         oldest_offset: backlog.first().min(end).0,
         oldest_appended_at_ms: oldest
@@ -94,6 +95,8 @@ pub(super) fn describe(queue: &mut Queue, is_use: bool, context: &TurnContext<'_
         obstacle: obstacle.unwrap_or_default(),
         wanted_filter: queue.filter.wishes.refused(context.now_ms()),
         discards: context.backlog(queue.id).discards.encode(DISCARDS_LISTED_MAX_COUNT),
+        expects_deaths: context.applied < queue.last_death
+            || queue.may_drop_below(context.offsets.end, context),
         ..summary
     }
 }

@@ -39,10 +39,9 @@ impl Queue {
     pub(super) fn expire_and_drop_head(&mut self, context: &mut TurnContext<'_>) {
         self.drops_from_ms.take_if(|from_ms| *from_ms <= context.now_ms());
         let wall_ms = Moment::now(context).wall_ms;
-        while context.locks_left > 0
+        while self.has_room_for_deaths(context)
             && self.drops_from_ms.is_none()
             && (self.credit.count() == 0 || self.lookahead.waits_for_keys())
-            && !(context.is_full && self.config.keeps_dead_letters)
         {
             let expired = self.lookahead.oldest().find(|head| head.known.expires_at_ms < wall_ms);
             let surplus = || {
@@ -55,6 +54,29 @@ impl Queue {
                 None => return,
             }
         }
+    }
+
+    fn has_room_for_deaths(&self, context: &TurnContext<'_>) -> bool {
+        context.locks_left > 0 && !(context.is_full && self.config.keeps_dead_letters)
+    }
+
+    /// Whether records below `end` may have expired or be surplus, and die as soon as scans and commits have caught up.
+    pub(super) fn may_drop_below(&self, end: Offset, context: &TurnContext<'_>) -> bool {
+        let lookahead = &self.lookahead;
+        let could_deliver = self.credit.count() > 0 && !lookahead.is_held_up_by_keys();
+        let is_stopped = self.scan_pause.is_some() || self.filter.stopped_at_ms.is_some();
+        if could_deliver || is_stopped || !self.has_room_for_deaths(context) {
+            return false;
+        }
+
+        let wall_ms = Moment::now(context).wall_ms;
+        let is_due = lookahead.oldest().any(|head| head.offset < end && head.known.expires_at_ms < wall_ms)
+            || self.is_too_long(lookahead.length().less(lookahead.length_from(end)));
+        let is_unknown = lookahead.has_unread_head(end)
+            || (self.drops_head() && lookahead.first_uncounted() < end && self.needs_counting(context));
+        let is_returning =
+            context.applied < self.last_return || self.sorting.iter().any(|(_, offset)| *offset < end);
+        is_due || is_unknown || is_returning
     }
 
     /// How many offsets below `end` wait for a consumer. Those that no scan has seen may have no record.

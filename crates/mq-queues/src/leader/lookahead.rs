@@ -252,6 +252,11 @@ impl Lookahead {
         lanes.map(|(_, lane)| lane.first_unread()).min().unwrap_or(Offset::MAX)
     }
 
+    /// Whether a lane begins with an unread record below `end`.
+    pub(super) fn has_unread_head(&self, end: Offset) -> bool {
+        self.lanes.values().any(|lane| lane.first_unread() < lane.first_known().min(end))
+    }
+
     /// The oldest offset of a lane.
     pub(super) fn first_of(&self, priority_level: u32) -> Offset {
         self.lanes

@@ -4,7 +4,7 @@
 //! delivered, although most locks are not logged.
 
 use super::consumers::{CreditAbove, Receivers};
-use super::context::TurnContext;
+use super::context::{PREPARATION_MS_MAX, TurnContext};
 use super::credit::Moment;
 use super::kept_locks::time_left_ms;
 use super::limits::Later;
@@ -22,8 +22,6 @@ use mq_model::queues::{
 };
 use mq_types::{BrokerId, Index, Offset};
 
-/// How long a pull may wait beyond its time for records that are about to be known, in ms.
-const PREPARATION_MS_MAX: u64 = 1_500;
 /// How many pulls without a consumer may wait. Their clients may have gone, so the oldest is answered to make room.
 const WAITING_PULLS_MAX_COUNT: usize = 4_096;
 /// The most records of one reply.

@@ -88,6 +88,8 @@ pub(super) struct Queue {
     pub(super) drops_from_ms: Option<u64>,
     /// The newest entry that makes delivered records ready again.
     pub(super) last_return: Index,
+    /// The newest entry that makes dead letters.
+    pub(super) last_death: Index,
     /// Nothing is delivered until this entry is applied, which changes what comes next.
     pub(super) paused_until: Index,
     pub(super) is_scanning: bool,
@@ -143,6 +145,7 @@ impl Queue {
             grace_ends_ms: if backlog.first() < inherited_bound { now_ms + GRACE_MS } else { 0 },
             drops_from_ms: (delivery_bound > Offset(0)).then_some(now_ms + DROP_GRACE_MS),
             last_return: Index(0),
+            last_death: Index(0),
             paused_until: Index(0),
             is_scanning: false,
             gap: Range::default(),
@@ -360,6 +363,7 @@ impl Queue {
         let at_ms = self.death_times.next(offset, context.now.wall_ms);
         let death = Death { cause: cause.into(), reason: reason.to_owned(), at_ms };
         self.change(offset, Change::DeadLetter(death), context);
+        self.last_death = context.entry;
     }
 
     /// When time alone may give the queue something to do.
