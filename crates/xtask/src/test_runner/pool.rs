@@ -20,7 +20,7 @@ pub(super) const TEST_TIMEOUT: Duration = Duration::from_secs(900);
 /// Tests of brokers mostly wait, so more of them run at a time than there are processors.
 const SLOTS_PER_CORE: usize = 3;
 /// Short tests put little load on their brokers, and would leave the processors idle for a quarter of the time.
-const SHORT_SLOTS_PER_CORE: usize = 9;
+const SHORT_SLOTS_PER_CORE: usize = 6;
 /// All tests sync one disk, which more cores do not make faster.
 const SLOTS_COUNT_MAX: usize = 48;
 const POLL_INTERVAL: Duration = Duration::from_millis(8);
