@@ -92,11 +92,15 @@ impl Owners {
             let resolved = ResolvedQueue::of(image.topics.get(&queue.topic())?, DeclaredQueue::GROUP).ok()?;
             Some((queue.owner?, resolved))
         });
-        for (owner, queue) in Vec::from_iter(due) {
-            // An absent broker passes nothing on.
-            if BrokerId(owner.broker) == self.broker.id() {
-                self.broker.wait_for_dead_letters(&session, &queue).await;
-            }
+        let due = Vec::from_iter(due);
+
+        // An absent broker passes nothing on.
+        let local = due.iter().filter(|(owner, _)| BrokerId(owner.broker) == self.broker.id());
+        let waits =
+            Vec::from_iter(local.map(|(_, queue)| self.broker.wait_for_dead_letters(&session, queue)));
+        futures::future::join_all(waits).await;
+
+        for (_, queue) in due {
             if self.broker.change(&session, "", &queue.group, QueueAction::Delete(queue.id)).await.is_err() {
                 return;
             }

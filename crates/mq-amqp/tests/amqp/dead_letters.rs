@@ -300,7 +300,7 @@ async fn messages_that_have_died_reach_their_target_although_their_queue_is_purg
     client.ok(&declare("dead", false, &[])).await;
 
     let mut expected_count = 0;
-    for (round, ending) in ["delete", "delete over gRPC", "purge"].repeat(5).into_iter().enumerate() {
+    for (round, ending) in ["delete", "native delete", "purge"].repeat(5).into_iter().enumerate() {
         let queue = format!("work-{round}");
         client.ok(&declare(&queue, false, &to("dead", &full("drop-head", 1)))).await;
         (0..20).for_each(|_| client.publish(&queue, "job"));

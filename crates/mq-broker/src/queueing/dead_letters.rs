@@ -2,7 +2,7 @@
 //!
 //! [`mq_queues::client::dead_letters`] says which of them are settled, and when.
 
-use super::maintenance::{DEAD_LETTERS_WAIT, Maintenance, find_queue};
+use super::maintenance::{Maintenance, find_queue};
 use super::{Oversize, QueuePartition, Queues, Receipt, ResolvedQueue, publish};
 use crate::amqp::{DeadLetter, DeadLetterExchange, ExchangeCalls, Names, without_unchecked_user_id};
 use crate::api::Error;
@@ -23,6 +23,10 @@ use mq_types::partitioner::partition_for_key;
 use mq_types::{Offset, TopicId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
+
+/// How long the refusal of a record waits for its dead letter to be stored.
+const REFUSAL_WAIT: Duration = Duration::from_secs(2);
 
 /// Where a queue's dead letters go.
 enum Destination<'a> {
@@ -265,7 +269,7 @@ pub(super) async fn dead_letter_refused(
     let queues = Arc::clone(queues);
     tokio::spawn(async move {
         let stored = futures::future::join_all(receipts.iter().map(Receipt::outcome));
-        let _ = tokio::time::timeout(DEAD_LETTERS_WAIT, stored).await;
+        let _ = tokio::time::timeout(REFUSAL_WAIT, stored).await;
         answer(true);
         for receipt in receipts {
             if receipt.outcome_of_dead_letter().await.is_err() {

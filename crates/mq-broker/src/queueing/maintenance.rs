@@ -19,14 +19,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout_at};
+use tokio::time::{Instant, MissedTickBehavior, interval};
 
 /// How often maintenance that is left over is tried again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// For how long the deletion of a queue waits for dead letters that do not move, for all of them, and how often it looks.
-pub(super) const DEAD_LETTERS_WAIT: Duration = Duration::from_secs(2);
-const DEAD_LETTERS_WAIT_MAX: Duration = Duration::from_secs(20);
-const DEAD_LETTERS_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How many bytes of records one step holds, and how many steps of all queues run at the same time.
 const STEP_BYTES: usize = 1 << 20;
 const STEPS_MAX_COUNT: usize = 32;
@@ -219,42 +215,8 @@ impl Maintenance {
     }
 }
 
-impl ResolvedQueue {
-    /// Waits while a queue that is about to end passes its dead letters on. Returns whether it has none left.
-    pub(crate) async fn wait_for_dead_letters(&self, queues: &Queues, caller: &Caller) -> bool {
-        if self.dead_letter_target(&queues.node.images.current()).is_none() {
-            return true;
-        }
-
-        let latest = Instant::now() + DEAD_LETTERS_WAIT_MAX;
-        for of in self.partitions() {
-            let (mut dead_count, mut deadline) = (0, latest.min(Instant::now() + DEAD_LETTERS_WAIT));
-            loop {
-                match timeout_at(deadline, queues.call_queue(caller, &of, Operation::DESCRIBE)).await {
-                    Ok(Ok(Reply::Described(summary))) if may_have_dead_letters(&summary) => {
-                        if std::mem::replace(&mut dead_count, summary.dead_count) > summary.dead_count {
-                            deadline = latest.min(Instant::now() + DEAD_LETTERS_WAIT);
-                        }
-                        sleep(DEAD_LETTERS_POLL_INTERVAL).await;
-                    }
-                    Ok(_) => break,
-                    Err(_) => {
-                        tracing::warn!(
-                            topic = self.topic.name,
-                            group = self.group,
-                            dead_count,
-                            "a queue that is to be deleted has not passed all of its dead letters on"
-                        );
-                        return false;
-                    }
-                }
-            }
-        }
-        true
-    }
-}
-
-fn may_have_dead_letters(summary: &Summary) -> bool {
+/// Whether a partition of a queue has dead letters, or records that are about to become some.
+pub(super) fn may_have_dead_letters(summary: &Summary) -> bool {
     summary.dead_count > 0 || summary.expects_deaths
 }
 

@@ -8,6 +8,7 @@
 
 mod dead_letter_route;
 mod dead_letters;
+mod deletion;
 mod discards;
 pub(crate) mod findings;
 mod lock_token;
