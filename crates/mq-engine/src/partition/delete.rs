@@ -130,7 +130,9 @@ impl Partition {
         {
             self.trim(trimmable_until, status, writes);
         }
-        self.producers.forget_aborted(segments.start().base_offset);
+        // Another replica may adopt this state and still have older segments. It reads them unless the state says otherwise.
+        let unread_below = self.log_start.max(self.archive.list.evicted_below);
+        self.producers.forget_aborted(segments.start().base_offset.min(unread_below));
         let is_old = |wall_ms| retention::should_roll(segments, &config, wall_ms);
         if !writes.is_rolling() && wall_ms.is_some_and(is_old) {
             writes.next_write().roll = true;

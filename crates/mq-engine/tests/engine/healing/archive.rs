@@ -4,11 +4,15 @@ use super::Scene;
 
 use crate::refill::restart_without_snapshot;
 use mq_engine::{Event, Input};
-use mq_model::api::{self, Request};
+use mq_model::api::{self, Acks, Produce, Request};
 use mq_model::archive::{self, ArchiveView, Load, Objects, TimedBatch};
 use mq_model::controller::{self, ArchiveAction};
+use mq_model::groups::{Marker, Producer};
 use mq_model::image::Restore;
-use mq_types::{Batch, BrokerId, Level, Levels, Offset};
+use mq_types::batch::{
+    BatchBuilder, NewRecord, ProducerIdentity, TransactionPart, ValidateOptions, validate_in,
+};
+use mq_types::{Batch, BrokerId, Compression, Level, Levels, Offset};
 
 impl Scene {
     /// A partition with ten records, in a cluster that has an archive.
@@ -103,6 +107,30 @@ impl Scene {
         scene.change_archive(ArchiveAction::FinishRestore(restore.finish(&saved)));
         scene.cluster.pass(1_000);
         scene
+    }
+
+    /// Appends a transactional record, and the marker that aborts it.
+    fn abort_one_record(&mut self) {
+        self.cluster.control(&controller::Request::AllocateProducerIds).expect("the controller has ids");
+        self.cluster.pass(1_000);
+        let mut builder = BatchBuilder::new();
+        builder.push(&NewRecord::default()).expect("it is small");
+        let identity = ProducerIdentity { id: 1, epoch: 0, base_sequence: 0 };
+        let records =
+            builder.finish_as(Some(identity), Compression::None).into_part(TransactionPart::Records);
+        let limits = ValidateOptions { size_bytes_max: 1 << 20, decompressed_bytes_max: 1 << 20 };
+        let batch = validate_in(Some(1), &records, &limits).expect("it is well-formed");
+
+        let quorum = self.quorum;
+        self.ask_leader(Request::Produce(Produce {
+            quorum,
+            batch,
+            acks: Acks::Majority,
+            expected_next_offset: None,
+        }));
+        let marker = Marker { producer: Producer { id: 1, epoch: 0 }, number: 1, is_commit: false };
+        self.ask_leader(Request::Mark { quorum, marker });
+        self.cluster.pass(500);
     }
 
     fn change_archive(&mut self, action: ArchiveAction) {
@@ -331,4 +359,25 @@ fn a_segment_of_deleted_records_stays_until_the_state_is_rebuilt_from_it() {
         let size_bytes = scene.cluster.brokers[at].views[&scene.quorum].size_bytes;
         assert!(size_bytes < 300, "the segment goes afterwards: {size_bytes}");
     }
+}
+
+#[test]
+fn a_replica_forgets_an_abort_only_if_the_state_that_it_hands_on_says_that_the_records_are_evicted() {
+    let mut scene = Scene::tiered(1 << 30);
+    let [leader, follower, _] = scene.roles();
+    let aborted_count =
+        |scene: &Scene| scene.cluster.brokers[follower].views[&scene.quorum].outcomes.aborted.len();
+    scene.abort_one_record();
+    scene.seal_segments(&[leader, follower], 1);
+    scene.evict(follower);
+    scene.cluster.pass(60_000);
+    assert_eq!(aborted_count(&scene), 0);
+
+    // The follower adopts the state of a replica that has evicted nothing.
+    restart_without_snapshot(&mut scene.cluster, &[follower], scene.quorum);
+    scene.cluster.pass(60_000);
+    scene.produce(12..13); // an idle replica publishes no new view
+
+    assert_eq!([leader, follower].map(|at| scene.archive(at).evicted_below.0), [0, 12]);
+    assert_eq!(aborted_count(&scene), 1);
 }
