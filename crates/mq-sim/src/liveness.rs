@@ -35,8 +35,8 @@ const TRANSACTIONS_US_MAX: u64 = 4_000_000;
 const QUEUES_US_MAX: u64 = 40_000_000;
 /// How many bytes of a log to read at once.
 const READ_BYTES: usize = 1 << 20;
-/// How often a wait gets its time anew while compaction advances.
-const COMPACTION_WAITS_MAX: usize = 10;
+/// How often a wait gets its time anew while compaction advances, unless the backlog needs more.
+const COMPACTION_WAITS: u64 = 10;
 
 /// The quorums that do not meet a condition yet, each with the reason.
 pub(crate) type Awaited = BTreeMap<QuorumId, String>;
@@ -271,7 +271,9 @@ fn wait_behind_compaction(
     what: &str,
     find_awaited: impl Fn(&World) -> Awaited,
 ) -> Result<(), String> {
-    for _ in 0..COMPACTION_WAITS_MAX {
+    // Each retention interval has a pass, and each pass compacts at least one record.
+    let backlog_us = compaction_backlog(world) * world.config.retention_interval_ms * 1_000;
+    for _ in 0..backlog_us.div_ceil(time_us).max(COMPACTION_WAITS) {
         let ends_before = clean_ends(world);
         let steps_count = time_us / STEP_US;
         let mut awaited_steps = BTreeMap::<QuorumId, u64>::new();
@@ -296,6 +298,17 @@ fn wait_behind_compaction(
         }
     }
     Err(overdue(what, &format!("{:?}", find_awaited(world))))
+}
+
+/// The largest number of records that a replica has yet to compact.
+fn compaction_backlog(world: &World) -> u64 {
+    let processes = world.brokers.iter().filter_map(|broker| broker.process.as_ref());
+    let backlogs = processes.flat_map(|process| {
+        process.healing.clean_ends.iter().filter_map(|(quorum, clean_end)| {
+            Some(process.views.get(quorum)?.high_watermark.0.saturating_sub(clean_end.0))
+        })
+    });
+    backlogs.max().unwrap_or(0)
 }
 
 /// The offset below which each replica is compacted.
