@@ -41,8 +41,13 @@ struct Commit {
 
 impl History {
     /// An empty history.
-    pub(crate) fn new(is_printed: bool, is_compacted: bool, needs_batches: bool) -> History {
-        let checker = Checker::new(Deadlines::default());
+    pub(crate) fn new(
+        deadlines: Deadlines,
+        is_printed: bool,
+        is_compacted: bool,
+        needs_batches: bool,
+    ) -> History {
+        let checker = Checker::new(deadlines);
         History {
             checker,
             violations: Vec::new(),

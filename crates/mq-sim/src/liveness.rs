@@ -8,6 +8,7 @@ use crate::history::running_hash;
 use crate::time::TICK_US;
 use crate::world::World;
 use crate::{keyed_calls, payload, redundancy, upgrade};
+use mq_checker::Deadlines;
 use mq_checker::history::{Fact, FinalContent, FinalLog, GroupFact, PlacedRecord, RunningHash};
 use mq_engine::PartitionView;
 use mq_log::ReadError;
@@ -22,8 +23,6 @@ use std::ops::Range;
 /// How often to check a condition, in microseconds.
 const STEP_US: u64 = 200_000;
 /// How long each condition may take to become true, in microseconds.
-const ACKNOWLEDGED_US_MAX: u64 = 10_000_000;
-const READ_US_MAX: u64 = 30_000_000;
 const REST_US_MAX: u64 = 20_000_000;
 const EQUAL_US_MAX: u64 = 30_000_000;
 const MEMBERS_US_MAX: u64 = 30_000_000;
@@ -48,12 +47,11 @@ pub(crate) fn check(world: &mut World) -> Result<(), String> {
     let (partitions, readers) = (world.clients.undeleted_partitions(), world.clients.readers());
     world.context.history.fact(healed_at_us, Fact::Healed { partitions, readers });
 
-    let until_us = healed_at_us + ACKNOWLEDGED_US_MAX;
+    let Deadlines { acknowledged_us_max, read_us_max } = world.config.deadlines();
+    let until_us = healed_at_us + acknowledged_us_max;
     wait(world, until_us, "some partitions do not acknowledge", all_acknowledge)?;
     upgrade::wait_for_last_level(world)?;
     world.clients.is_draining = true;
-    // A fetch from the store returns one of the tiny blocks.
-    let read_us_max = if world.config.archive.is_some() { 10 * READ_US_MAX } else { READ_US_MAX };
     wait(world, healed_at_us + read_us_max, "some consumers do not reach the end", all_is_read)?;
     if world.config.groups.members > 0 {
         settle_groups(world, "main")?;

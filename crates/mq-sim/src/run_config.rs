@@ -339,6 +339,16 @@ impl RunConfig {
         self.last_level() >= mq_types::Level::THIRD && self.faults.contains_key(&FaultKind::BitFlip)
     }
 
+    /// How soon producers and readers must have recovered after the faults.
+    pub(crate) fn deadlines(&self) -> mq_checker::Deadlines {
+        let mut deadlines = mq_checker::Deadlines::default();
+        if self.archive.is_some() {
+            // A fetch from the store returns one of the tiny blocks.
+            deadlines.read_us_max *= 10;
+        }
+        deadlines
+    }
+
     /// Whether wall clocks may jump or drift.
     pub(crate) fn has_wrong_clocks(&self) -> bool {
         self.faults.keys().any(|kind| kind.is_of(Scenario::Time))

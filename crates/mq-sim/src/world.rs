@@ -45,6 +45,7 @@ impl World {
             queue: EventQueue::default(),
             transcript: Transcript::new(detail),
             history: History::new(
+                config.deadlines(),
                 is_printed,
                 config.compaction.is_some(),
                 config.archive.is_some() || config.has_keyed_calls,
