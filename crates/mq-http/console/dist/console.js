@@ -9286,7 +9286,7 @@ function onSubmit(submit) {
 function ParamInput({ name, label, placeholder = label, isInstant, class: style }) {
   const [typed, setTyped] = s2();
   if (typed && typed.over !== param(name)) setTyped(void 0);
-  y2(() => {
+  d2(() => {
     if (!isInstant || !typed) return;
     const timer = setTimeout(() => setParams({ [name]: typed.text, skip: "" }), TYPING_PAUSE_MS);
     return () => clearTimeout(timer);
@@ -9506,7 +9506,7 @@ function close() {
 function Changes() {
   const shown = toast.value;
   y2(() => close, []);
-  y2(() => {
+  d2(() => {
     const timer = setTimeout(() => {
       toast.value = void 0;
     }, TOAST_MS);

@@ -3,7 +3,7 @@
 
 import { signal } from "@preact/signals";
 import type { ComponentChildren, VNode } from "preact";
-import { useEffect, useState } from "preact/hooks";
+import { useEffect, useLayoutEffect, useState } from "preact/hooks";
 import { failureOf } from "../api";
 import { visible } from "../format";
 import { refresh } from "../poll";
@@ -64,7 +64,7 @@ function close(): void {
 export function Changes(): VNode {
   const shown = toast.value;
   useEffect(() => close, []);
-  useEffect(() => {
+  useLayoutEffect(() => {
     const timer = setTimeout(() => {
       toast.value = undefined;
     }, TOAST_MS);

@@ -1,7 +1,7 @@
 // Inputs whose values are parameters of the URL.
 
 import type { VNode } from "preact";
-import { useEffect, useState } from "preact/hooks";
+import { useLayoutEffect, useState } from "preact/hooks";
 import { param, setParams } from "../router";
 
 const TYPING_PAUSE_MS = 150;
@@ -29,7 +29,8 @@ interface InputProps {
 export function ParamInput({ name, label, placeholder = label, isInstant, class: style }: InputProps): VNode {
   const [typed, setTyped] = useState<{ text: string; over: string }>();
   if (typed && typed.over !== param(name)) setTyped(undefined);
-  useEffect(() => {
+  // An ordinary effect would cancel the timer only after the next paint. It could fire first, and undo the last key.
+  useLayoutEffect(() => {
     if (!isInstant || !typed) return;
     const timer = setTimeout(() => setParams({ [name]: typed.text, skip: "" }), TYPING_PAUSE_MS);
     return () => clearTimeout(timer);

@@ -50,6 +50,23 @@ test("lists are filtered, sorted and paged", async ({ page, cluster }) => {
   await expect(page.locator("tbody a")).toHaveText(["t42"]);
 });
 
+test("a filter keeps a key that is typed just before the browser stalls", async ({ page, cluster }) => {
+  await cluster.start();
+  cluster.mqctl("topic create t1 t4");
+  await page.clock.install();
+  await page.goto(`${cluster.url}#/topics`);
+  await expect(page.locator("tbody a")).toHaveText(["t1", "t4"]);
+  await page.clock.pauseAt(Date.now() + 60_000);
+  const filter = page.getByLabel("Filter topics");
+  await filter.press("t");
+  await page.clock.runFor(100);
+  await filter.press("4");
+  await page.clock.fastForward(1_000);
+  await page.clock.resume();
+  await expect(filter).toHaveValue("t4");
+  await expect(page.locator("tbody a")).toHaveText(["t4"]);
+});
+
 test("queues and groups", async ({ page, cluster }) => {
   await cluster.start();
   cluster.mqctl("topic create t");
