@@ -6,6 +6,7 @@ use crate::api::Error;
 use futures::future::join_all;
 use mq_model::queues::{Operation, Summary};
 use mq_node::forward::Caller;
+use mq_types::Backoff;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -13,9 +14,8 @@ use tokio::time::{sleep, timeout};
 const WAIT_MAX: Duration = Duration::from_secs(15);
 /// How long dead letters may stand still. This outlasts an election at their target, and bounds the wait for a full one.
 const STALL_MAX: Duration = Duration::from_secs(6);
-/// The pause between two looks at a partition doubles from the first value to the second.
-const PAUSE_MIN: Duration = Duration::from_millis(5);
-const PAUSE_MAX: Duration = Duration::from_millis(200);
+/// The pause between two looks at a partition.
+const BACKOFF: Backoff = Backoff { first_ms: 5, max_ms: 200 };
 
 /// Why a partition may still have dead letters when the wait ends.
 #[derive(Debug, thiserror::Error)]
@@ -60,7 +60,7 @@ where
 {
     let polling = async {
         let mut last_count = None;
-        let mut pause = PAUSE_MIN;
+        let mut pause_ms = 0;
         // Only pauses count, since a call itself waits while the partition has no leader.
         let mut stalled_for = Duration::ZERO;
         loop {
@@ -75,13 +75,16 @@ where
                 last_count = count;
                 stalled_for = Duration::ZERO;
             }
-            if let Some(dead_count) = count.filter(|_| stalled_for >= STALL_MAX) {
+            if let Some(dead_count) = count
+                && stalled_for >= STALL_MAX
+            {
                 return Err(Unfinished::Stalled { dead_count });
             }
 
+            pause_ms = BACKOFF.next_ms(pause_ms);
+            let pause = Duration::from_millis(pause_ms);
             sleep(pause).await;
             stalled_for += pause;
-            pause = PAUSE_MAX.min(pause * 2);
         }
     };
     timeout(WAIT_MAX, polling).await.unwrap_or(Err(Unfinished::TimedOut))
