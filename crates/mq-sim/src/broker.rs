@@ -300,7 +300,14 @@ impl Broker {
     }
 
     pub(crate) fn write_exit_reason(&self, error: &PersistError) -> ExitReason {
-        self.exit_reason("a round failed on a sound disk", error)
+        match error {
+            PersistError::Io { action: "read", source, .. }
+                if !self.disk.has_stopped() && self.disk.is_planned_read_error(source) =>
+            {
+                ExitReason::DiskFailed
+            }
+            _ => self.exit_reason("a round failed on a sound disk", error),
+        }
     }
 
     /// Keeps an event for later if the process is paused, or if the event needs a disk that hangs.

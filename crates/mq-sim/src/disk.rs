@@ -165,7 +165,7 @@ impl BrokerDisk {
         newest.is_some_and(|newest| self.read_errors.iter().any(|reads| reads.contains(&newest)))
     }
 
-    /// Whether this is the error of a planned fault in any read so far. Recovery reads on to see whether an error repeats.
+    /// Whether this is the error of a planned fault in any read so far. The log reads on to see whether an error repeats.
     pub(crate) fn is_planned_read_error(&self, error: &io::Error) -> bool {
         error.raw_os_error().is_some() && self.read_errors.iter().any(|reads| reads.start < self.mem.reads())
     }
