@@ -94,7 +94,7 @@ spec:
             matchLabels: {app.kubernetes.io/name: mq}
       containers:
         - name: mqd
-          image: registry.example.com/mq:0.14.0
+          image: registry.example.com/mq:0.15.0
           env:
             - name: ID
               valueFrom:
