@@ -17,7 +17,7 @@ from ._brokers import Attempts, Brokers
 from ._consumer import AsyncConsumer
 from ._deliveries import resolve_in_loop
 from ._errors import Error, log, of_status
-from ._jobs import Jobs
+from ._fallback import JobsWithFallback
 from ._member import RecordMember
 from ._messages import Batch, Record, Records, Stored
 from ._outbox import Outbox
@@ -129,9 +129,10 @@ class AsyncClient:
         *,
         prefetch: int | None = None,
         lock: float | None = None,
+        hold_max: float | None = None,
         auto_accept: bool = True,
     ) -> AsyncWorker:
-        return AsyncWorker(Jobs(self._brokers, group, topics, prefetch, lock, auto_accept))
+        return AsyncWorker(JobsWithFallback(self._brokers, group, topics, prefetch, lock, hold_max, auto_accept))
 
     async def close(self) -> None:
         channels = self._brokers.close()

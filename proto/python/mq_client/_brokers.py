@@ -37,6 +37,8 @@ _CHANNEL_OPTIONS = [
     # gRPC would wait for up to two minutes before it tries a broker again.
     ("grpc.initial_reconnect_backoff_ms", 100),
     ("grpc.max_reconnect_backoff_ms", 1_000),
+    # A restarted broker may have a new address, which gRPC would look up only every 30 s.
+    ("grpc.dns_min_time_between_resolutions_ms", 1_000),
     # A connection carries a limited number of streams, so clients do not share one.
     ("grpc.use_local_subchannel_pool", 1),
 ]
@@ -148,6 +150,11 @@ class Brokers:
                 channel = self._api.secure_channel(broker, self._tls, _CHANNEL_OPTIONS)
             self._channels.setdefault(broker, channel)  # another thread may have been faster
         return self._channels[broker]
+
+    def reset(self, broker: str) -> None:
+        """Closes a blocking connection that no call uses, so that the next call makes a new one."""
+        self._methods.clear()
+        self._channels.pop(broker).close()
 
     def leave(self, broker: str) -> None:
         """Turns to the next broker, unless another call has done so."""

@@ -15,7 +15,7 @@ from ._brokers import Brokers
 from ._consumer import Consumer
 from ._deliveries import resolve
 from ._errors import Error, log
-from ._jobs import Jobs
+from ._fallback import JobsWithFallback
 from ._member import RecordMember
 from ._messages import Batch, Record, Records, Stored
 from ._outbox import Outbox
@@ -149,14 +149,17 @@ class Client:
         *,
         prefetch: int | None = None,
         lock: float | None = None,
+        hold_max: float | None = None,
         auto_accept: bool = True,
     ) -> Worker:
         """The jobs of a queue, each for one worker. If this one dies or is closed, its unsettled jobs go to the others.
 
         With `auto_accept`, asking for more jobs accepts the previous ones. The worker holds up to `prefetch` jobs; by default,
-        as many as its first read asks for. A lock lasts `lock` seconds, and is renewed in `run` or without `auto_accept`.
+        the broker adapts that to its speed. An attempt fails after `hold_max` seconds; by default, after the queue's lock.ms
+        if that is set. In a plain loop, `lock` means the same. In `run` or without `auto_accept`, it is how long the process
+        may be frozen.
         """
-        return Worker(Jobs(self._brokers, group, topics, prefetch, lock, auto_accept))
+        return Worker(JobsWithFallback(self._brokers, group, topics, prefetch, lock, hold_max, auto_accept))
 
     def close(self) -> None:
         """Closes the client with its consumers, workers and producers, which ends the loops of all threads."""

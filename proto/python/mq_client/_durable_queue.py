@@ -12,7 +12,7 @@ from . import _calls
 from ._client import Client
 from ._errors import Error, log, of_item
 from ._held_items import UNNAMED, HeldItems
-from ._jobs import Decision, Jobs, warn_of_failed_acks
+from ._jobs import Decision, warn_of_failed_acks
 from ._messages import message
 from ._pickling import Pickling
 
@@ -57,7 +57,8 @@ class Queue(Generic[T]):
     def _open_queue(self) -> None:
         """A stream creates its queue, and with a limit of 0 it locks nothing. With one message each way, it is a unary call."""
         start = {"group": self._group, "topics": [self._topic], "first_limit": 0}
-        self._client._brokers.call(_calls.Call(Jobs.METHOD, message("StreamingPullRequest")(start=start), lambda _: None))
+        request = message("StreamingPullRequest")(start=start)
+        self._client._brokers.call(_calls.Call(_calls.STREAMING_PULL, request, lambda _: None))
 
     def put(self, item: T, block: bool = True, timeout: float | None = None) -> None:
         """Returns when the item is durable. The queue is never full, so `block` and `timeout` have no effect."""
@@ -120,7 +121,7 @@ class Queue(Generic[T]):
             group=self._group, topics=[self._topic], max_records=1, max_wait_ms=int(wait * 1000), lock_ms=self._held.lock_ms
         )
         pull = _calls.Call("QueueService.Pull", request, lambda response: response.locked, wait)
-        pull.headers.append(Jobs.HEADER)
+        pull.headers.append(_calls.KEEP_LOCKS)
         try:
             locked = self._client._brokers.call(pull)
         except Error as error:

@@ -1,9 +1,10 @@
-"""The jobs that a worker holds: their locks, and their acknowledgements until the broker has confirmed them."""
+"""The jobs that a worker holds in its session, and their acknowledgements until the broker has confirmed them."""
 
 from __future__ import annotations
 
-import math
+import re
 import time
+import uuid
 from collections import defaultdict, deque
 from collections.abc import Iterable
 from typing import Any, NamedTuple
@@ -13,15 +14,12 @@ from ._arguments import deadline_after, milliseconds, positive, topic_names
 from ._background import CLOSE_WAIT, Steps
 from ._brokers import Brokers
 from ._errors import Error, log, of_item
+from ._hold_times import HoldTimes
 from ._messages import Record, message, origin
 from ._session import RETRY_PAUSE, Session
 
-_Request = message("StreamingPullRequest")
+_Request = message("WorkRequest")
 
-#: The default duration of a lock that is renewed, and of one that is not, in seconds.
-_RENEWED_LOCK = 60.0
-_FIXED_LOCK = 1800.0
-_RENEWALS_PER_LOCK = 3
 #: The prefetch that the broker uses instead of 0.
 _BROKER_PREFETCH = 100
 
@@ -49,15 +47,18 @@ _OUTCOMES = {"ACCEPT": "accepted", "RELEASE": "released for a retry", "REJECT": 
 class Job:
     """A record that is locked for this worker. Any thread may settle it, once."""
 
-    def __init__(self, named: Any, delivery: Any, jobs: Jobs) -> None:
-        self.topic: str = named.topic
-        self.partition: int = named.partition
+    def __init__(self, locked: Any, delivery: Any, jobs: Jobs) -> None:
+        self.topic: str = locked.topic_partition.topic
+        self.partition: int = locked.topic_partition.partition
         self.record: Record = delivery.record
         #: 1, plus the number of attempts that have failed.
         self.attempt: int = delivery.attempt
         self._token: bytes = delivery.lock_token
         self._jobs = jobs
+        self._stream_number: int = jobs._stream_number
         self._received_at = time.monotonic()
+        #: The job is returned if it has not begun by then, because its lock would otherwise expire and cost an attempt.
+        self._begin_by: float = self._received_at + locked.lock_ms / 1000 / 2
         self._decision: Decision | None = None
         self._is_decided_by_default = False
 
@@ -81,39 +82,64 @@ class Job:
 class Jobs(Session[Job]):
     """A job moves from `_waiting` to `_running` to `_decided`, and is forgotten when the broker has answered."""
 
-    METHOD = "QueueService.StreamingPull"
-    HEADER = ("mq-keep-locks", "true")
+    METHOD = "QueueService.Work"
 
     def __init__(
-        self, owner: Brokers, group: str, topics: str | Iterable[str], prefetch: int | None, lock: float | None, auto_accept: bool
+        self,
+        owner: Brokers,
+        group: str,
+        topics: str | Iterable[str],
+        prefetch: int | None,
+        lock: float | None,
+        hold_max: float | None,
+        auto_accept: bool,
     ) -> None:
         super().__init__(owner, auto_accept)
+        if hold_max == 0:
+            raise ValueError("hold_max is 0; expected a positive number of seconds, or None for the default")
         if prefetch == 0:
             log.warning("prefetch is 0, which stands for the broker's default of %d jobs", _BROKER_PREFETCH)
             prefetch = _BROKER_PREFETCH
-        self._start_message = message("StreamingPullStart")(group=group, topics=topic_names(topics))
-        #: 0 until the first read chooses it.
+        self._start_message = message("WorkStart")(group=group, topics=topic_names(topics), session_id=str(uuid.uuid4()))
+        self._stream_number = 0
+        #: 0: the broker chooses.
         self._prefetch = 0 if prefetch is None else positive("prefetch", prefetch)
+        #: How many jobs the program works on at once, and what the broker was last told. 0 until the first read.
+        self._concurrency = 0 if auto_accept else self._prefetch
+        self._sent_concurrency = 0
+        self._hold_max_ms = None if hold_max is None else milliseconds("hold_max", hold_max)
         self._lock_ms = None if lock is None else milliseconds("lock", lock)
         self._waiting: dict[bytes, Job] = {}
         self._running: dict[bytes, Job] = {}
         self._decided: dict[bytes, Decision] = {}
-        #: The running jobs from earlier streams, which the end of this one does not release.
-        self._inherited: set[bytes] = set()
-        #: The running jobs whose locks are lost.
-        self._lost: set[bytes] = set()
         #: Each token of `_decided` is in one of these two. The second has the correlation ids.
         self._unsent: list[bytes] = []
         self._sent: deque[tuple[int, list[bytes]]] = deque()
         self._last_id = 0
         self._send_at = 0.0
-        self._renew_at = math.inf
+        self._heartbeat_at = 0.0
         self._has_sent_stop = False
         self._has_stopped = False
+        self._has_sent_close = False
         self._has_warned_of_late_accept = False
         self._warns_of_stall = not auto_accept
         #: The first acknowledgement that has failed since the last `commit`.
         self._refusal: Error | None = None
+
+    @property
+    def _times(self) -> HoldTimes:
+        return HoldTimes.choose(self.is_automatic, self._lock_ms, self._hold_max_ms)
+
+    @property
+    def _running_max(self) -> int:
+        return self._prefetch or self._concurrency
+
+    def _ask_for(self, count: int) -> None:
+        """Raises the concurrency, up to `prefetch`. Without that argument, the first read sets it for good."""
+        count = min(count, self._running_max or count)
+        if count > self._concurrency:
+            self._concurrency = count
+            self.wake()
 
     def use_handlers(self, concurrency: int) -> None:
         with self.lock:
@@ -121,13 +147,12 @@ class Jobs(Session[Job]):
                 raise RuntimeError("run() needs a worker that has not been read from")
             if positive("concurrency", concurrency) > (self._prefetch or concurrency):
                 raise ValueError(f"concurrency is {concurrency}; expected at most prefetch, which is {self._prefetch}")
-            self._prefetch = self._prefetch or concurrency
+            self._ask_for(concurrency)
             self.is_automatic = False
 
     def take_one(self) -> Job | None:
-        self._prefetch = self._prefetch or 1
-        # The broker does not count inherited jobs towards the prefetch.
-        if not self._waiting or len(self._running) - len(self._lost) >= self._prefetch:
+        self._concurrency = self._concurrency or 1
+        if not self._waiting or len(self._running) >= self._running_max:
             return None
         token = next(iter(self._waiting))
         job = self._running[token] = self._waiting.pop(token)
@@ -135,7 +160,7 @@ class Jobs(Session[Job]):
 
     def poll(self, max_records: int, timeout: float | None, pauses: bool) -> Steps[list[Job]]:
         positive("max_records", max_records)
-        self._prefetch = self._prefetch or max_records
+        self._ask_for(max_records)
 
         def take() -> list[Job] | None:
             return [job for _, job in zip(range(max_records), iter(self.take_one, None))] or None
@@ -214,23 +239,27 @@ class Jobs(Session[Job]):
             self.wake()
         self._decided[token] = decision
         self._unsent.append(token)
-        self._inherited.discard(token)
-        self._lost.discard(token)
 
     def _return_waiting(self) -> None:
-        """Gives back the jobs that the program has not seen. At the end of the stream, each would use up an attempt."""
+        """Gives back the jobs that the program has not seen. No attempt is counted for them."""
         for token in self._waiting:
             self._acknowledge(token, _RETURN)
         self._waiting.clear()
 
     def _first_request(self) -> Any:
-        if self._lock_ms is None:
-            self._lock_ms = milliseconds("lock", _FIXED_LOCK if self.is_automatic else _RENEWED_LOCK)
-        self._start_message.lock_ms = self._lock_ms
-        self._start_message.max_outstanding_records = self._prefetch
-        if self.is_stopped:
-            self._start_message.first_limit = 0
-        return _Request(start=self._start_message)
+        self._stream_number += 1
+        self._sent_concurrency = self._concurrency
+        # In a plain loop, each job may take all of `lock`, and would lose a part of that time while it is prefetched.
+        records_max = self._running_max if self.is_automatic and self._lock_ms else self._prefetch
+        start = message("WorkStart")(
+            stream_number=self._stream_number,
+            held_lock_tokens=[*self._running, *(token for token, decision in self._decided.items() if decision != _RETURN)],
+            concurrency=0 if self.is_stopped else self._concurrency,
+            max_outstanding_records=records_max,
+            **self._times._asdict(),
+        )
+        start.MergeFrom(self._start_message)
+        return _Request(start=start)
 
     def _handle(self, response: Any) -> None:
         event = response.WhichOneof("event")
@@ -240,22 +269,21 @@ class Jobs(Session[Job]):
             self._acked(response.acked)
         elif event == "stopped":
             self._has_stopped = True
+        elif event == "reclaim":
+            self._return_waiting()
 
     def _locked(self, locked: Any) -> None:
         source = origin(locked.topic_partition)
         for delivery in locked.deliveries:
-            job = Job(locked.topic_partition, delivery, self)
+            job = Job(locked, delivery, self)
             job.record.MergeFromString(source)
             self._waiting[job._token] = job
-        self._lock_ms = self._lock_ms or locked.lock_ms
-        if not self.is_automatic:
-            self._renew_at = min(self._renew_at, time.monotonic() + locked.lock_ms / 1000 / _RENEWALS_PER_LOCK)
 
     def _acked(self, result: Any) -> None:
         errors = {token: of_item(failure.error) for failure in result.failures for token in failure.lock_tokens}
         while self._sent and self._sent[0][0] <= result.correlation_id:
             for token in self._sent.popleft()[1]:
-                error = errors.pop(token, None)
+                error = errors.get(token)
                 if error is not None and error.may_pass:
                     self._unsent.append(token)
                     self._send_at = time.monotonic() + max(RETRY_PAUSE, error.retry_after)
@@ -263,33 +291,29 @@ class Jobs(Session[Job]):
                     self._refusal = self._refusal or error
                     self._log(f"a job may run again: {error.message}")
 
-        for token, error in errors.items():  # the rest are renewals
-            if error.may_pass:
-                self._renew_at = min(self._renew_at, time.monotonic() + max(RETRY_PAUSE, error.retry_after))
-            elif token in self._running:
-                self._lost.add(token)
-                self._log(f"a job may run again: {error.message}")
-            elif self._waiting.pop(token, None) is not None:
-                self._acknowledge(token, _RETURN)
-
     def _send_due(self) -> None:
         if self.is_stopped:
             if not self._has_sent_stop:
                 self._has_sent_stop = True
                 self._send(_Request(stop={}))
             self._return_waiting()
-        if self.is_closing:
-            for token in list(self._inherited):
-                self._running.pop(token, None)
-                self._acknowledge(token, ABANDON)
+        elif self._sent_concurrency != self._concurrency:
+            self._sent_concurrency = self._concurrency
+            self._send(_Request(limit={"concurrency": self._concurrency}))
+        if self._waiting and self._is_due(next(iter(self._waiting.values()))._begin_by):
+            self._return_waiting()
 
         if self._unsent and self._is_due(self._send_at):
             self._send_decisions()
-        while self._is_due(self._renew_at):
-            self._renew()
+        while self._is_due(self._heartbeat_at):
+            self._send(_Request(heartbeat={}))
+            self._warn_of_stall()
+            self._heartbeat_at = time.monotonic() + self._times.heartbeat_interval
 
         if self.is_closing and self._has_stopped and not self._decided:
             self._has_ended = True
+            self._has_sent_close = True
+            self._send(_Request(close={}))
             self._half_close()
 
     def _send_decisions(self) -> None:
@@ -301,31 +325,28 @@ class Jobs(Session[Job]):
             for ack in decision.acks(tokens):
                 self._sent.append((self._send_ack(ack), list(ack.lock_tokens)))
 
-    def _renew(self) -> None:
-        assert self._lock_ms, "a job has been received"
-        now = time.monotonic()
-        lock = self._lock_ms / 1000
-        tokens = {*self._running, *self._waiting}
-        if self.is_automatic:
-            # An inherited lock would outlive a killed worker. So the rest of a long one is taken in short pieces.
-            tokens = {token for token in self._inherited if now < self._running[token]._received_at + lock}
-            lock = min(lock, _RENEWED_LOCK)
-
-        if self._warns_of_stall and sum(job._received_at + lock < now for job in self._running.values()) >= self._prefetch:
+    def _warn_of_stall(self) -> None:
+        patience = self._times.heartbeat_timeout_ms / 1000
+        long_ago = time.monotonic() - patience
+        if self._warns_of_stall and sum(job._received_at < long_ago for job in self._running.values()) >= self._running_max:
             self._warns_of_stall = False
             self._log(
-                f"all {self._prefetch} jobs that prefetch allows have been unsettled for {lock} s; the worker gets no more "
-                "until accept(), retry() or reject() is called, which is also needed after an exception"
+                f"all {self._running_max} jobs that prefetch allows have been unsettled for {patience} s; the worker gets no "
+                "more until accept(), retry() or reject() is called, which is also needed after an exception"
             )
-
-        for ack in Decision("RENEW", milliseconds("lock", lock)).acks(list(tokens - self._lost)):
-            self._send_ack(ack)
-        self._renew_at = time.monotonic() + lock / _RENEWALS_PER_LOCK if tokens else math.inf
 
     def _send_ack(self, ack: Any) -> int:
         self._last_id += 1
         self._send(_Request(ack={"correlation_id": self._last_id, "acks": [ack]}))
         return self._last_id
+
+    def _failed(self, broker: str, status: Any) -> Error:
+        error = super()._failed(broker, status)
+        # A channel that has failed to resolve a name waits for up to two minutes, and no option shortens that. The name of
+        # a container is unknown while it restarts, and the session would end long before the next lookup.
+        if error.reason == "UNAVAILABLE" and re.search("resolution|resolving", error.message):
+            self._brokers.reset(broker)
+        return error
 
     def _disconnected(self, error: Error | None) -> None:
         if self._has_ended:
@@ -334,15 +355,13 @@ class Jobs(Session[Job]):
         self._has_stopped = False
         self._sent.clear()
         self._unsent = list(self._decided)
-        self._inherited = set(self._running)
-        self._return_waiting()  # their locks may have ended with the stream
-        if self._running:
-            self._renew_at = 0.0
+        self._heartbeat_at = 0.0
+        self._return_waiting()  # the session may end before the next stream begins
         if error is not None and not error.may_pass:
             raise error
 
     def _unconfirmed(self) -> str:
-        count = len(self._decided) + len(self._inherited)
+        count = len(self._decided) + (0 if self._has_sent_close else len(self._running))
         return f"the acknowledgements of {count} jobs" if count else ""
 
 

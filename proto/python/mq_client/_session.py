@@ -23,13 +23,14 @@ Item = TypeVar("Item")
 #: The pause before a stream is opened again, which doubles up to the maximum, and before a request is repeated, in seconds.
 RETRY_PAUSE = 0.05
 _RECONNECT_PAUSE_MAX = 1.0
+#: The most that the pauses add up to until each broker was tried, in seconds. A worker's session waits for only 10 s.
+_RECONNECT_ROUND_MAX = 3.0
 
 
 class Session(Background, Generic[Item]):
     """One thread reads the stream, and another handles its events and the timers. The first read starts both."""
 
     METHOD: str
-    HEADER: tuple[str, str]
 
     def __init__(self, owner: Brokers, is_automatic: bool) -> None:
         super().__init__(owner)
@@ -231,17 +232,24 @@ class Session(Background, Generic[Item]):
             self._requests.put(None)
 
     def _headers(self) -> list[tuple[str, str]]:
-        return [self.HEADER]
+        return []
+
+    def _method(self) -> str:
+        return self.METHOD
+
+    def _failed(self, broker: str, status: Any) -> Error:
+        """Called without the lock."""
+        return self._brokers.failed(broker, status)
 
     def _receive(self, requests: SimpleQueue[Any]) -> None:
         broker = self._brokers.current
         error = None
         try:
-            method = self._brokers.method(broker, self.METHOD, is_stream=True)
+            method = self._brokers.method(broker, self._method(), is_stream=True)
             for response in method(iter(requests.get, None), metadata=[*self._brokers.metadata(), *self._headers()]):
                 self._events.put(partial(self._received, response))
         except grpc.RpcError as status:
-            error = self._brokers.failed(broker, status)
+            error = self._failed(broker, status)
         except Exception as failure:  # noqa: BLE001 - the function that gives the token may raise anything
             self._events.put(partial(self.fail, failure))
         self._events.put(partial(self._ended, broker, error))
@@ -257,7 +265,8 @@ class Session(Background, Generic[Item]):
         self._requests = None
         self._is_half_closed = False
         self._connect_at = time.monotonic() + self._reconnect_pause
-        self._reconnect_pause = min(self._reconnect_pause * 2, _RECONNECT_PAUSE_MAX)
+        pause_max = min(_RECONNECT_PAUSE_MAX, _RECONNECT_ROUND_MAX / len(self._brokers.addresses))
+        self._reconnect_pause = min(self._reconnect_pause * 2, pause_max)
 
         self._disconnected(error)
         if error is not None:

@@ -42,7 +42,7 @@ def test_a_plain_loop_accepts_a_job_from_before_a_restart(mq_broker, mq_client):
     with mq_client.work("workers", "jobs") as worker:
         next(worker)
         mq_broker.restart()
-        wait_until(lambda: worker._session._waiting)
+        wait_until(lambda: worker._session._stream_number > 1 and worker._session._is_open)
         assert next(worker).record.value == b"next"
     assert list(unsettled(mq_client, "jobs", "workers")) == [1]
 
@@ -121,16 +121,10 @@ def test_a_handler_that_does_not_run_its_job_accepts_nothing(client, new_topic):
     assert list(unsettled(client, topic, "workers")) == [0]
 
 
-def test_locks_are_renewed_and_commit_reports_a_lost_one(client, new_topic, monkeypatch):
-    monkeypatch.setattr("mq_client._jobs._RENEWALS_PER_LOCK", 36_000)
+def test_commit_reports_a_lost_lock(client, new_topic):
     topic = new_topic(count=1)
-    with client.work("workers", topic, lock=3600, auto_accept=False) as worker, client.work("workers", topic) as other:
+    with client.work("workers", topic, hold_max=1, auto_accept=False) as worker, client.work("workers", topic) as other:
         job = next(worker)
-        worker.stop()
-        # A renewal that extends a short lock would race with its expiry. One that shortens a long lock cannot.
-        with worker._session.lock:
-            worker._session._lock_ms = 1
-            monkeypatch.setattr("mq_client._jobs._RENEWALS_PER_LOCK", 1e-6)
         assert next(other).attempt == 2
 
         job.accept()
@@ -143,7 +137,7 @@ def test_a_job_in_progress_survives_a_restart_of_the_broker(mq_broker, mq_client
     mq_client.produce("jobs", "slow")
     with mq_client.work("workers", "jobs", lock=3600, auto_accept=False) as worker:
         slow = next(worker)
-        with worker._session.lock:  # a renewal could take a released job back before the other worker asks
+        with worker._session.lock:  # a new stream could take a released job back before the other worker asks
             mq_broker.restart()
             mq_client.produce("jobs", "next")
             assert next(mq_client.work("workers", "jobs")).record.value == b"next"
