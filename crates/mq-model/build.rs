@@ -72,7 +72,7 @@ const BOXED: [&str; 24] = [
 ];
 
 /// The types that are sorted, by their fields in the order of the file.
-const ORDERED: [&str; 19] = [
+const ORDERED: [&str; 20] = [
     "access.Resource",
     "access.Rule",
     "archive.ObjectName",
@@ -90,6 +90,7 @@ const ORDERED: [&str; 19] = [
     "queues.KeptLock",
     "queues.KeptLocks",
     "queues.QueueCommand.change",
+    "queues.Session",
     "queues.Token",
     "queues.TtlChange",
 ];

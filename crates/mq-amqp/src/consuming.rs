@@ -117,6 +117,7 @@ impl Channel {
             priority: priority(&queue, arguments),
             is_auto_ack: requested.no_ack,
             keeps_locks: false,
+            worker: None,
             shared_credit: (!requested.no_ack).then(|| self.shared_credit.clone()),
         };
         let holder = subscribe(client, queue, options, memory).await;

@@ -70,7 +70,7 @@ pub use mq_tls as tls;
 pub use produce::{Produce, QueuedBatch};
 pub use queueing::{
     Credit, DeadLetterRoute, DeadLetterTarget, LockOrigin, Locked, Oversize, QueueDefaults, QueuePartition,
-    Receipt, ResolvedQueue, SharedCredit, SubscribeOptions, Subscription,
+    Receipt, ResolvedQueue, SharedCredit, SubscribeOptions, Subscription, WorkerOptions,
 };
 pub use session::{
     AccessCalls, BackupCalls, BackupsOverview, BegunPromotion, BegunRestore, BegunStandby, BrokerSession,

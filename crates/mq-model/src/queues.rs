@@ -11,10 +11,10 @@ pub use crate::store::queues::reply::Reply;
 pub use crate::store::queues::request::Operation;
 pub use crate::store::queues::{
     Ack, Acknowledge, Cause, ConsumerId, ConsumerSummary, Death, Deferral, Delivery, Discard, DiscardCause,
-    DiscardHistory, DiscardRecords, Discards, Failures, IsolationOffer, Item, KeptLock, KeptLocks,
-    OffsetRange, Offsets, Peek, Peeked, Prefetch, PrefetchChange, Presence, ProvisionalRollback, Pull,
-    Pulled, QueueCommand, QueueCommands, Recall, Request, Resolve, Role, Selection, Status, Summary, Token,
-    Tokens, Totals, TtlChange, TtlPeriod, Verdict,
+    DiscardHistory, DiscardRecords, Discards, Failures, Item, KeptLock, KeptLocks, OffsetRange, Offsets,
+    Peek, Peeked, Prefetch, PrefetchChange, Presence, ProvisionalRollback, Pull, Pulled, QueueCommand,
+    QueueCommands, Recall, Request, Resolve, Role, Selection, Session, Status, Summary, Token, Tokens,
+    Totals, TtlChange, TtlPeriod, Verdict,
 };
 pub use dead_path::{DEAD_PATH_HEADER, DeadPath};
 pub use mq_queue_filter::{Condition, TEXT_BYTES_MAX as FILTER_BYTES_MAX};
@@ -67,6 +67,13 @@ pub const OWN_FAILURES: Feature =
 
 /// [`Pull::keeps_locks`] and [`Change::KeepLocks`].
 pub const KEPT_LOCKS: Feature = Feature { name: "a lock that outlasts a restart", level: Level::FOURTEENTH };
+
+/// [`KeptLock::session`]. Without it, a new leader frees the locks that a resumed session does not name only after a lease.
+pub const WORKER_SESSIONS: Feature = Feature { name: "the session of a kept lock", level: Level::FIFTEENTH };
+
+/// [`Operation::ReleaseLocks`].
+pub const LOCK_RELEASES: Feature =
+    Feature { name: "releasing the locks of a queue", level: Level::FIFTEENTH };
 
 /// A queue's sizes in bytes and its redeliveries, in the statistics that brokers exchange.
 pub const DETAILED_STATISTICS: Feature =

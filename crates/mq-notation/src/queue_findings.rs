@@ -28,7 +28,10 @@ fn of_partition(topic: &str, of: &QueuePartition) -> impl Iterator<Item = Health
         )
     });
     let waiting = Some(&of.obstacle).filter(|it| !it.is_empty()).map(|obstacle| {
-        let message = format!("{} not delivered: {obstacle}", counted(of.ready_count, "ready record"));
+        let message = match of.ready_count {
+            0 => obstacle.clone(),
+            count => format!("{} not delivered: {obstacle}", counted(count, "ready record")),
+        };
         finding(Severity::Warning, FindingCode::NotDelivered, message, of.oldest_appended_at)
     });
     let dead = (of.dead_count > 0).then(|| {

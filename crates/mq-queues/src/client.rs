@@ -9,6 +9,7 @@ pub mod credit;
 pub mod dead_letters;
 pub mod half;
 pub mod holder;
+mod pace;
 pub mod publisher;
 #[cfg(test)]
 mod tests;

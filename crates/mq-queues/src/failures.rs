@@ -1,111 +1,74 @@
 //! A consumer that crashes on one record fails all records that it holds, and one that exits fails those that it has only
-//! prefetched. If every failure counted, these records would reach the delivery limit without having been processed.
+//! prefetched. These records can reach the delivery limit without ever having been processed.
 //!
-//! So a record is given up when its *own* failures reach the limit. Other failures are *excused*, and bring the record
-//! closer to being delivered alone (`isolation`), where a poison record cannot escape the blame. The counts are
-//! replicated as [`Failures`], so a leader change neither costs a record attempts nor prolongs the life of a poison record.
-//!
-//! The attempt number that clients see, [`Status::attempts`], rises with every failure, as in Kafka and RabbitMQ. The
-//! number stops at the last attempt, which is repeated once for each excused failure.
+//! Every failure counts as an attempt, as in Kafka and RabbitMQ. At the limit, however, a record gets a *further attempt*
+//! for each failure that it has shared with others, up to a fixed number. The record is then a *suspect* (`isolation`). The
+//! attempt number that clients see, [`Status::attempts`], stops at the last attempt.
 
 use mq_model::queues::{Failures, Status};
 use mq_types::planted;
 
-/// Workers also exit for reasons of their own, so a record is suspected only after this many failures, as in Kafka.
-pub(crate) const SUSPECT_FAILURES_MIN_COUNT: u32 = 2;
-/// After this many shared failures a record is delivered alone, however high its delivery limit is.
-const SHARED_FAILURES_MAX_COUNT: u32 = 4;
-/// How many failures with [`Blame::Likely`] are excused. A poison record may never fail in any other way.
-const LIKELY_EXCUSED_MAX_COUNT: u32 = 2;
-/// How many failures with [`Blame::Possible`] are excused.
-const POSSIBLE_EXCUSED_MAX_COUNT: u32 = 4;
-/// How long a subscriber first pauses so that a record can be alone, in ms.
-const FIRST_ISOLATION_MS: u32 = 3_000;
-/// How many times longer each further pause for the same record is.
-const ISOLATION_GROWTH_FACTOR: u32 = 4;
-/// How far apart neighbouring partitions first repeat a delivery with [`Blame::Possible`], in ms.
-const STAGGER_MS: u32 = 500;
-/// Over how many such steps the partitions are spread at least.
-const STAGGER_STEPS_MIN_COUNT: u32 = 8;
+/// The most further attempts of a record that is first in line.
+const FURTHER_ATTEMPTS_MAX_COUNT: u32 = 4;
 
-/// Whether a record has caused the failure of its delivery.
+/// How a delivery has failed.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Blame {
+pub(crate) enum Failure {
     /// The consumer has released the record, or had no other record to fail on.
     Own,
-    /// The record was next in line, but may only have been prefetched by a worker that left for another reason.
-    Likely,
-    /// The record was sent alone from this partition, but its consumer may hold others from other brokers.
-    Possible { partition: u32 },
-    /// Any of several records may be the cause. If the consumer can pause, any pause so far was too short.
-    Shared { can_pause: bool },
+    /// Another record may be the cause. A record that `is_behind` an older one gets one more attempt, so that it outlives a
+    /// poison record from which it could not be separated.
+    Shared { is_behind: bool },
 }
 
-/// How a record comes again after a failure.
-pub(crate) struct Retry {
-    /// Whether the next delivery has the same attempt number.
-    pub(crate) repeats_attempt: bool,
-    /// The new [`Status::failures`].
-    pub(crate) failures: Option<Failures>,
-    /// How much later than usual the record comes, in ms.
-    pub(crate) stagger_ms: u32,
-}
-
-/// How many attempts follow the current one, if this many have failed before; `None`: there is no limit.
-pub(crate) fn attempts_left(failed_count: u32, attempts_max: Option<u32>) -> Option<u32> {
-    Some(attempts_max?.saturating_sub(failed_count).saturating_sub(1))
-}
-
-/// Whether a record has failed beside others so often that it must be delivered alone.
-pub(crate) fn is_suspect(failures: &Failures) -> bool {
-    failures.shared_count >= SHARED_FAILURES_MAX_COUNT
-}
-
-/// Counts a failed delivery of a record with this status. `None`: the record has reached the delivery limit.
-pub(crate) fn count_failure(status: &Status, blame: Blame, attempts_max: Option<u32>) -> Option<Retry> {
+fn counts(status: &Status) -> Failures {
     let all_own = Failures { own_count: status.attempts, ..Failures::default() };
-    let mut failures = status.failures.as_deref().copied().unwrap_or(all_own);
-    let left_count = attempts_left(status.attempts, attempts_max);
-    let repeats_attempt = left_count == Some(0);
-
-    let mut stagger_ms = 0;
-    match blame {
-        Blame::Shared { .. } if repeats_attempt && planted!("shared_failure_uses_last_attempt") => {
-            return None;
-        }
-        Blame::Shared { can_pause } if repeats_attempt || !planted!("shared_failure_uses_early_attempt") => {
-            failures.shared_count = failures.shared_count.saturating_add(1);
-            if can_pause {
-                failures.isolation_ms = failures.isolation_ms.saturating_mul(ISOLATION_GROWTH_FACTOR);
-            }
-        }
-        Blame::Likely if failures.doubtful_count < LIKELY_EXCUSED_MAX_COUNT => failures.doubtful_count += 1,
-        Blame::Possible { partition } if failures.doubtful_count < POSSIBLE_EXCUSED_MAX_COUNT => {
-            stagger_ms = staggered_ms(partition, failures.doubtful_count);
-            failures.doubtful_count += 1;
-        }
-        _ if attempts_left(failures.own_count, attempts_max) == Some(0) => return None,
-        _ => failures.own_count = failures.own_count.saturating_add(1),
-    }
-
-    let needs_isolation = match left_count {
-        None => false,
-        Some(0) => true,
-        Some(1) if status.attempts + 1 >= SUSPECT_FAILURES_MIN_COUNT => true,
-        Some(_) => is_suspect(&failures),
-    };
-    if needs_isolation && blame != Blame::Own {
-        failures.isolation_ms = failures.isolation_ms.max(FIRST_ISOLATION_MS);
-    }
-
-    let has_excused = failures.shared_count > 0 || failures.doubtful_count > 0;
-    assert!(has_excused || !repeats_attempt, "only an excused failure makes an attempt repeat");
-    Some(Retry { repeats_attempt, failures: has_excused.then_some(failures), stagger_ms })
+    status.failures.as_deref().copied().unwrap_or(all_own)
 }
 
-/// How long a record waits, so that the suspects of other partitions come at other times. The number of steps changes
-/// with each round, or some partitions would always coincide.
-fn staggered_ms(partition: u32, round: u32) -> u32 {
-    let step = 1 + partition % (STAGGER_STEPS_MIN_COUNT + round);
-    step * (STAGGER_MS << round)
+/// Whether one more failure than `failed_count` reaches the delivery limit.
+pub(crate) fn is_last_attempt(failed_count: u32, attempts_max: Option<u32>) -> bool {
+    attempts_max.is_some_and(|max| failed_count.saturating_add(1) >= max)
+}
+
+/// The number of the further attempt that a record is on; 0: the record is no suspect.
+pub(crate) fn further_attempt(status: &Status, attempts_max: Option<u32>) -> u32 {
+    let Failures { own_count, shared_count, doubtful_count, .. } = counts(status);
+    let failed_count = own_count.saturating_add(shared_count).saturating_add(doubtful_count);
+    if is_last_attempt(status.attempts, attempts_max) {
+        failed_count.saturating_sub(status.attempts)
+    } else {
+        0
+    }
+}
+
+/// Whether a record is given up if it fails once more in the way that it has failed before.
+pub(crate) fn is_final_delivery(status: &Status, attempts_max: Option<u32>) -> bool {
+    let own_count = counts(status).own_count;
+    (own_count > 0 && is_last_attempt(own_count, attempts_max))
+        || further_attempt(status, attempts_max) >= FURTHER_ATTEMPTS_MAX_COUNT
+}
+
+/// The counts of a record after one more failed delivery. `None`: the record is given up.
+pub(crate) fn count_failure(
+    status: &Status,
+    failure: Failure,
+    attempts_max: Option<u32>,
+) -> Option<Failures> {
+    let further_max = FURTHER_ATTEMPTS_MAX_COUNT + u32::from(failure == Failure::Shared { is_behind: true });
+    if further_attempt(status, attempts_max) >= further_max && !planted!("further_attempts_never_end") {
+        return None;
+    }
+
+    let is_last = is_last_attempt(status.attempts, attempts_max);
+    let mut counts = counts(status);
+    match failure {
+        Failure::Shared { .. } if is_last && planted!("shared_failure_uses_last_attempt") => return None,
+        Failure::Shared { .. } if is_last || !planted!("shared_failure_uses_early_attempt") => {
+            counts.shared_count = counts.shared_count.saturating_add(1);
+        }
+        _ if is_last_attempt(counts.own_count, attempts_max) => return None,
+        _ => counts.own_count = counts.own_count.saturating_add(1),
+    }
+    Some(counts)
 }

@@ -14,8 +14,10 @@ mod filter;
 mod inspection;
 mod kept_locks;
 mod key_order;
+mod leases;
 mod limits;
 mod lookahead;
+mod obstacles;
 mod pulls;
 mod purges;
 mod queue;
@@ -23,6 +25,7 @@ mod scans;
 mod signatures;
 pub(crate) mod taken;
 mod tally;
+mod wait_clock;
 mod waiting_pulls;
 mod wishes;
 
@@ -36,7 +39,8 @@ use mq_model::Alarm;
 use mq_model::api::{Error, NO_LEADER_RETRY_MS, RequestId};
 use mq_model::invariants::Check;
 use mq_model::queues::{
-    Change, DISCARD_HISTORY, Operation, QueueCommands, Reply, Request, Summary, TTL_HISTORY, TtlChange,
+    Change, DISCARD_HISTORY, LOCK_RELEASES, Operation, QueueCommands, Reply, Request, Summary, TTL_HISTORY,
+    TtlChange,
 };
 use mq_types::{BrokerId, Index, Offset, Term};
 use purges::WaitingPurges;
@@ -254,7 +258,7 @@ impl Leader {
                 (None, Some(_)) => {
                     let queue = Queue::new(listed, !opened_here.contains(&listed.id), context);
                     let queue = self.queues.entry(listed.id).or_insert(Box::new(queue));
-                    queue.restore_locks(context);
+                    leases::restore_locks(queue, context);
                     queue.paused_until = self.recalling.values().max().copied().unwrap_or_default();
                 }
                 (_, None) => {
@@ -316,6 +320,10 @@ impl Leader {
                 context.image.require(DISCARD_HISTORY)?;
                 return Ok(Some(Reply::Changed(queue.discard_dead(&which, context))));
             }
+            Operation::ReleaseLocks(which) => {
+                context.image.require(LOCK_RELEASES)?;
+                return Ok(Some(Reply::Changed(queue.release_locks(&which.offsets, context))));
+            }
             Operation::Redrive(which) => {
                 self.redriving = Some(context.entry);
                 return Ok(Some(Reply::Changed(queue.redrive(which.offsets, context))));
@@ -355,7 +363,7 @@ impl Leader {
             return;
         }
         self.summaries_due_ms = None;
-        let summaries = Vec::from_iter(self.queues.values().map(|queue| summary_of(queue, context)));
+        let summaries = Vec::from_iter(self.queues.values_mut().map(|queue| summary_of(queue, context)));
         if summaries != self.summaries || is_urgent {
             self.summaries.clone_from(&summaries);
             context.outputs.push(Output::Summaries(summaries));

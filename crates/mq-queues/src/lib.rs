@@ -12,8 +12,8 @@
 //! and changes by *commands* in the partition's log. Locks are only in the leader's memory, unless a pull asks to keep them.
 //!
 //! - `backlog` and `state` are what every replica keeps, and `command` is how the leader changes that.
-//! - `leader` has the rules. `leader/queue` expires locks and leases, `leader/pulls` delivers, and `leader/acks` settles.
-//! - `failures` decides which failed deliveries count towards the delivery limit, and `isolation` finds poison records.
+//! - `leader` has the rules. `leader/pulls` delivers, `leader/acks` settles, and `leader/leases` follows consumers and sessions.
+//! - `failures` decides when a record is given up, and `isolation` separates poison records from others.
 //! - Both shells read records ahead of their delivery by `scan`.
 //!
 //! Nothing here knows Raft. The engine proposes the commands, and confirms the leadership before a pull is served.
@@ -37,7 +37,7 @@ mod ttl;
 
 pub use backlog::Transition;
 pub use command::announce_copies;
-pub use isolation::PullSize;
+pub use isolation::ISOLATION_MS;
 pub use leader::Leader;
 pub use leader::context::{Limits, Output, PartitionTurn};
 pub use listing::{Listing, QueueOfTopic};

@@ -101,6 +101,8 @@ pub(crate) fn records_change(of: &QueuePartition, operation: &Operation) -> Opti
         Operation::Settle(it) => format!("cancel records of {}: offsets {}", queue(), list(&it.offsets)),
         Operation::Redrive(it) if it.offsets.is_empty() => format!("redrive {}: all dead letters", queue()),
         Operation::Redrive(it) => format!("redrive {}: offsets {}", queue(), list(&it.offsets)),
+        Operation::ReleaseLocks(it) if it.offsets.is_empty() => format!("release locks of {}: all", queue()),
+        Operation::ReleaseLocks(it) => format!("release locks of {}: offsets {}", queue(), list(&it.offsets)),
         Operation::Purge(true) => format!("purge {}: all dead letters", queue()),
         Operation::Purge(false) => format!("purge {}: all waiting records", queue()),
         Operation::Restart(offset) => format!("restart {} at offset {offset}", queue()),

@@ -25,7 +25,7 @@ pub use mq_queues::client::publisher::Oversize;
 pub use publisher::{Publisher, Receipt};
 pub(crate) use publisher::{check_key, publish, publish_run};
 pub use queue::{Locked, QueueDefaults, QueuePartition, ResolvedQueue};
-pub use subscription::{SharedCredit, SubscribeOptions, Subscription};
+pub use subscription::{SharedCredit, SubscribeOptions, Subscription, WorkerOptions};
 
 use crate::amqp::AttachedExchanges;
 use crate::api::Error;

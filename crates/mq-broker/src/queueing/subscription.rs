@@ -4,12 +4,14 @@
 
 mod feed;
 mod held_locks;
+mod options;
 mod shared_credit;
 
 pub(super) use held_locks::HeldLocks;
+pub use options::{SubscribeOptions, WorkerOptions};
 pub use shared_credit::SharedCredit;
 
-use super::{Credit, Locked, QueuePartition, ResolvedQueue};
+use super::{Credit, LockOrigin, Locked, QueuePartition, ResolvedQueue};
 use crate::BrokerSession;
 use crate::api::Error;
 use feed::Feed;
@@ -25,49 +27,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot, watch};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Duration, Instant, sleep_until, timeout_at};
 use tokio_util::sync::CancellationToken;
-
-/// How a consumer takes part in its queues.
-#[derive(Clone, Debug)]
-pub struct SubscribeOptions {
-    /// How much it may hold, in all partitions together.
-    pub credit: Credit,
-    /// The most records that [`Subscription::next`] returns at once. Few more than that wait for a client that is busy.
-    pub pull_records_max: u64,
-    /// How long its locks last. 0: as the queues' configs say.
-    pub lock_ms: u32,
-    /// Whether its locks outlast a stop of this broker. It must then be closed at [`Subscription::until_stop_is_expected`].
-    pub keeps_locks: bool,
-    /// A subscriber is sent records; a holder asks for each with [`Subscription::get`].
-    pub role: Role,
-    /// Who it is, for operators. Its user and address are added.
-    pub label: String,
-    /// Consumers of lower priority get only the records for which this one has no credit.
-    pub priority: i32,
-    /// Whether its records are accepted as soon as they are sent. Then its client can take any number, and `credit`
-    /// only limits how many are on their way.
-    pub is_auto_ack: bool,
-    /// A limit that it shares with other consumers.
-    pub shared_credit: Option<SharedCredit>,
-}
-
-/// A subscriber without credit.
-impl Default for SubscribeOptions {
-    fn default() -> SubscribeOptions {
-        SubscribeOptions {
-            credit: Credit::NONE,
-            pull_records_max: u64::MAX,
-            lock_ms: 0,
-            keeps_locks: false,
-            role: Role::Subscriber,
-            label: String::new(),
-            priority: 0,
-            is_auto_ack: false,
-            shared_credit: None,
-        }
-    }
-}
 
 /// A consumer. Dropping it closes it in the background.
 pub struct Subscription {
@@ -80,6 +41,8 @@ struct Shared {
     label: String,
     runtime: Handle,
     started_at: Instant,
+    /// See [`WorkerOptions::default_lock_ms`].
+    default_lock_ms: Option<u32>,
     state: Mutex<State>,
     /// Wakes all who wait for the state to change.
     changed: Notify,
@@ -98,6 +61,8 @@ struct State {
     /// By the queue's id and the partition.
     feeds: BTreeMap<(u64, u32), Arc<Feed>>,
     pulled: VecDeque<Locked>,
+    /// Whether a session outlives the consumer.
+    is_resumable: bool,
     /// `None` if memory is ample.
     lock_share: Option<LockShare>,
 }
@@ -106,6 +71,19 @@ impl State {
     /// Whether the client has taken all that was pulled, and the shared limit has room.
     fn can_take(&self) -> bool {
         self.pulled.is_empty() && !self.shared_credit.as_ref().is_some_and(SharedCredit::is_used_up)
+    }
+
+    /// Up to `count_max` of the pulled records, as far as they may go to the client now.
+    fn hand_out(&mut self, count_max: usize, now_ms: u64) -> Option<Locked> {
+        let first = self.pulled.front_mut()?;
+        let feed = self.feeds[&(first.from.queue.id, first.from.partition)].id;
+        let count = self.consumer.hand_out(feed, &first.deliveries, first.lock_ms, now_ms).min(count_max);
+        if count == first.deliveries.len() {
+            return self.pulled.pop_front();
+        }
+
+        let deliveries = Vec::from_iter(first.deliveries.drain(..count));
+        (count > 0).then(|| Locked { from: first.from.clone(), deliveries, ..*first })
     }
 
     fn count_locks(&mut self) {
@@ -126,29 +104,16 @@ impl Subscription {
         queues: &[ResolvedQueue],
         options: SubscribeOptions,
     ) -> Result<Subscription, Error> {
-        let SubscribeOptions {
-            credit,
-            pull_records_max,
-            lock_ms,
-            keeps_locks,
-            role,
-            label,
-            priority,
-            is_auto_ack,
-            shared_credit,
-        } = options;
-        let is_stop_expected = keeps_locks.then(|| session.parts.queues.is_stop_expected.subscribe());
+        let consumer = options.consumer();
+        let SubscribeOptions { role, label, shared_credit, worker, .. } = options;
+        let is_stop_expected =
+            consumer.keeps_locks.then(|| session.parts.queues.is_stop_expected.subscribe());
         if is_stop_expected.as_ref().is_some_and(|is_expected| *is_expected.borrow()) {
             return session.count_if_error(Err(NO_LEADER));
         }
 
-        let mut consumer = Consumer::new(role, credit);
-        consumer.keeps_locks = keeps_locks;
-        consumer.lock_ms = lock_ms;
-        consumer.pull_records_max = pull_records_max;
-        consumer.priority = priority;
-        consumer.is_auto_ack = is_auto_ack;
         let state = State {
+            is_resumable: consumer.session.is_some(),
             consumer,
             shared_credit: shared_credit.clone(),
             feeds: BTreeMap::new(),
@@ -162,6 +127,7 @@ impl Subscription {
             session,
             runtime: Handle::current(),
             started_at: Instant::now(),
+            default_lock_ms: worker.as_ref().map(|worker| worker.default_lock_ms),
             state: Mutex::new(state),
             changed: Notify::new(),
             cancelled: CancellationToken::new(),
@@ -174,6 +140,13 @@ impl Subscription {
         let feeds = Vec::from_iter(
             queues.iter().flat_map(ResolvedQueue::partitions).filter_map(|of| shared.add_feed(of)),
         );
+        for feed in &feeds {
+            if let Some(tokens) =
+                worker.as_ref().and_then(|worker| worker.held.get(&LockOrigin::of(&feed.of)))
+            {
+                shared.change(|state| state.consumer.adopt(feed.id, tokens));
+            }
+        }
         if role != Role::Holder {
             let announced = join_all(feeds.iter().map(|feed| feed.announce(&shared))).await;
             let mut errors = announced.into_iter().filter_map(Result::err);
@@ -190,7 +163,8 @@ impl Subscription {
     /// # Errors
     /// A queue is gone, the client may no longer read it, or the broker stops. No more records will come.
     pub async fn next(&self) -> Result<Locked, Error> {
-        let next = |state: &mut State| match state.pulled.pop_front() {
+        self.shared.until_isolation_ends().await;
+        let next = |state: &mut State| match state.hand_out(usize::MAX, self.shared.now_ms()) {
             Some(locked) => Some(Ok(locked)),
             None => state.consumer.failure.clone().filter(|_| !self.shared.cancelled.is_cancelled()).map(Err),
         };
@@ -213,14 +187,20 @@ impl Subscription {
     }
 
     /// Locks up to so many records of one partition for a holder, and waits for the first until `deadline`. Nothing is
-    /// locked while the call waits, so it may be dropped.
+    /// lost if the future is dropped.
     ///
     /// # Errors
     /// As for [`Subscription::next`].
     pub async fn take(&self, count: u64, deadline: Instant) -> Result<Option<Locked>, Error> {
         let shared = &self.shared;
         let credit = Credit { records: count, bytes: PULL_BYTES_MAX };
-        shared.state.lock().consumer.can_pause = true;
+        let hand_out = |state: &mut State| state.hand_out(count as usize, shared.now_ms());
+        if timeout_at(deadline, shared.until_isolation_ends()).await.is_err() {
+            return Ok(None);
+        }
+        if let Some(withheld) = shared.change(hand_out) {
+            return Ok(Some(withheld));
+        }
         loop {
             // Made before the feeds are looked at, so that no change is missed.
             let changed = shared.changed.notified();
@@ -228,7 +208,7 @@ impl Subscription {
             let mut feeds = shared.feeds();
             feeds.iter().for_each(|feed| feed.watch(shared, credit));
 
-            feeds.retain(|feed| feed.has_ready() && !shared.state.lock().consumer.is_paused(feed.id));
+            feeds.retain(|feed| feed.has_ready());
             if feeds.is_empty() {
                 if timeout_at(deadline, changed).await.is_err() {
                     return Ok(None);
@@ -236,12 +216,12 @@ impl Subscription {
                 continue;
             }
             match feeds[rand::random_range(0..feeds.len())].take(shared, credit).await {
-                Ok(None) => {}
-                Err(error) if error.reason().is_transient() => {}
-                taken => return taken,
+                Err(error) if !error.reason().is_transient() => return Err(error),
+                Ok(()) | Err(_) => {}
             }
-            if Instant::now() >= deadline {
-                return Ok(None);
+            let taken = shared.change(hand_out);
+            if taken.is_some() || Instant::now() >= deadline {
+                return Ok(taken);
             }
         }
     }
@@ -292,6 +272,36 @@ impl Subscription {
         }
     }
 
+    /// Changes [`WorkerOptions::concurrency`].
+    pub fn set_concurrency(&self, concurrency: u64) {
+        self.shared.change(|state| state.consumer.set_concurrency(concurrency, self.shared.now_ms()));
+        self.shared.revise_credit(None);
+    }
+
+    /// Adapts the prefetch of a worker, until it should return the records that it has not begun. The future can be dropped
+    /// at any time.
+    pub async fn until_surplus(&self) {
+        let shared = &self.shared;
+        loop {
+            let review_ms = shared.wait_for(|state| state.consumer.pace_review_ms()).await;
+            if shared.now_ms() < review_ms {
+                sleep_until(shared.instant(review_ms)).await;
+            }
+
+            let before = shared.state.lock().consumer.credit();
+            // Records that are sent after the request would overtake the returned ones.
+            let has_surplus =
+                shared.change(|state| state.consumer.review_pace(shared.now_ms()) && state.pulled.is_empty());
+            // A waiting pull still asks for the old credit. Small changes are not worth a request to each leader.
+            if shared.state.lock().consumer.credit().records.max(1) <= before.records / 2 {
+                shared.revise_credit(None);
+            }
+            if has_surplus {
+                return;
+            }
+        }
+    }
+
     /// Queues an ack, which is sent in the background, and again to the next leader. The future says when it is durable,
     /// and which locks were lost; it need not be awaited.
     pub fn acknowledge(
@@ -326,9 +336,14 @@ impl Subscription {
         self.cancel().await;
     }
 
+    /// Makes the consumer's session end with it.
+    pub fn end_session_at_close(&self) {
+        self.shared.state.lock().is_resumable = false;
+    }
+
     /// Ends the consumer. The records that it still holds are ready again before a successor gets any. They count as
-    /// failed, unless the broker stops or their leader was lost. See also [`SubscribeOptions::keeps_locks`]. Returns how
-    /// many subscribers are left.
+    /// failed, unless the broker stops or their leader was lost. See also [`SubscribeOptions::keeps_locks`] and
+    /// [`WorkerOptions::session_name`]. Returns how many subscribers are left.
     pub async fn close(&self) -> u32 {
         // In a task of its own, so that it is finished even if the caller goes away.
         let shared = Arc::clone(&self.shared);
@@ -350,6 +365,22 @@ impl Drop for Subscription {
 impl Shared {
     fn now_ms(&self) -> u64 {
         self.started_at.elapsed().as_millis() as u64
+    }
+
+    fn instant(&self, at_ms: u64) -> Instant {
+        self.started_at + Duration::from_millis(at_ms)
+    }
+
+    /// Waits until the client has answered the suspect that it holds alone, or the time for that is up.
+    async fn until_isolation_ends(&self) {
+        while self.state.lock().consumer.is_isolating() {
+            let Some(ends_ms) = self.change(|state| state.consumer.isolation_ends_ms(self.now_ms())) else {
+                return;
+            };
+            let answered = self.wait_for(|state| (!state.consumer.is_isolating()).then_some(()));
+            // Boxed, so that an idle consumer does not keep the memory for a timer.
+            _ = Box::pin(timeout_at(self.instant(ends_ms), answered)).await;
+        }
     }
 
     fn feeds(&self) -> Vec<Arc<Feed>> {
@@ -424,10 +455,15 @@ impl Shared {
         // would let a single consumer's successor overtake the records that are given back.
         self.flush().await;
         self.change(|state| {
-            state.consumer.role = if state.consumer.role == Role::Gone { Role::Gone } else { role };
-            if role == Role::Gone {
+            let consumer = &mut state.consumer;
+            consumer.is_detached |= role == Role::Gone && state.is_resumable;
+            if consumer.role != Role::Gone {
+                consumer.role = if consumer.is_detached { Role::Holder } else { role };
+            }
+            if consumer.role == Role::Gone {
                 // A worker that has gone by itself will not settle its records.
-                state.consumer.keeps_locks &= *self.session.parts.queues.is_stop_expected.borrow();
+                consumer.keeps_locks &=
+                    consumer.session.is_none() && *self.session.parts.queues.is_stop_expected.borrow();
             }
             if let Some(shared) = state.shared_credit.take_if(|_| role == Role::Gone) {
                 shared.leave(self.id, state.consumer.used_count());

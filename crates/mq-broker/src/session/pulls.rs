@@ -6,8 +6,7 @@ use crate::api::Error;
 use crate::queueing::{Credit, Locked, QueuePartition};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use mq_model::queues::{Delivery, PULL_WAIT_MS_MAX, Prefetch, Pull, Role};
-use mq_queues::PullSize;
+use mq_model::queues::{PULL_WAIT_MS_MAX, Prefetch, Pull, Role};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -76,24 +75,6 @@ impl QueueCalls<'_> {
         Ok(None)
     }
 
-    /// Gives back the records that have too few attempts left to share a pull with those of earlier partitions, which
-    /// their leader cannot know. They are delivered when their partition comes first.
-    async fn give_back_surplus(
-        self,
-        of: &QueuePartition,
-        deliveries: &mut Vec<Delivery>,
-        size: &mut PullSize,
-    ) {
-        // Parsing the configs is needless for records that have never been delivered.
-        let has_repeats = deliveries.iter().any(|it| it.is_redelivered);
-        let attempts_max = if has_repeats { of.queue.config().attempts_max } else { None };
-        let is_surplus = |it: &Delivery| !size.try_add(it, attempts_max);
-        if let Some(first) = deliveries.iter().position(is_surplus) {
-            let surplus = deliveries.drain(first..).map(|it| it.token).collect();
-            self.give_back(of, surplus).await;
-        }
-    }
-
     /// Locks what is ready in these partitions. One without a leader is passed over, unless `are_all` and none has one.
     async fn take(
         self,
@@ -105,9 +86,7 @@ impl QueueCalls<'_> {
         let (mut all, mut failures) = (Vec::new(), Vec::new());
         let client =
             if from.len() > 1 { &self.client.waiting_for_leaders(FAILURE_PAUSE) } else { self.client };
-        let mut size = PullSize::EMPTY;
         for of in from {
-            credit.records = credit.records.min(size.room());
             if credit.is_empty() {
                 break;
             }
@@ -115,8 +94,17 @@ impl QueueCalls<'_> {
             let is_whole_batch = from.len() == 1 || (all.is_empty() && credit.records == 1);
             let pull = Pull { is_whole_batch, keeps_locks: self.keeps_locks, ..credit.pull(0, lock_ms) };
             match client.queues().pull_for(of, pull, Role::Holder).await {
-                Ok(mut pulled) => {
-                    client.queues().give_back_surplus(of, &mut pulled.deliveries, &mut size).await;
+                Ok(pulled) if pulled.deliveries.first().is_some_and(|first| first.is_isolated) => {
+                    if all.is_empty() {
+                        return Ok(Vec::from_iter(Locked::new(of, pulled)));
+                    }
+                    // The leader cannot know of the other records. This one is delivered when its partition comes first.
+                    client
+                        .queues()
+                        .give_back(of, pulled.deliveries.iter().map(|it| it.token).collect())
+                        .await;
+                }
+                Ok(pulled) => {
                     let locked = Locked::new(of, pulled);
                     credit = locked.as_ref().map_or(credit, |it| {
                         credit.less(Credit {

@@ -17,8 +17,8 @@ use mq_model::config::QueueConfig;
 use mq_model::controller::{Configure, QueueAction};
 use mq_model::image::{DeclaredQueue, GroupConfigs, topic_of_companion};
 use mq_model::queues::{
-    Ack, Acknowledge, Delivery, Item, Operation, Peek, Peeked, Pull, Pulled, Reply, Role, Summary, Token,
-    Tokens, Verdict,
+    Ack, Acknowledge, Delivery, Item, LOCK_RELEASES, Operation, Peek, Peeked, Pull, Pulled, Reply, Role,
+    Summary, Token, Tokens, Verdict,
 };
 use mq_node::forward::Caller;
 use mq_types::Offset;
@@ -173,7 +173,7 @@ impl QueueCalls<'_> {
         Ok(peeked.items)
     }
 
-    /// Cancels, redrives or purges records, or restarts the queue. Returns how many records have changed.
+    /// Cancels, redrives or purges records, releases locks, or restarts the queue. Returns how many records have changed.
     ///
     /// # Errors
     /// As for [`QueueCalls::describe`], or the outcome is unknown.
@@ -191,6 +191,10 @@ impl QueueCalls<'_> {
             }
             _ => self.authorize_operator((Read, &of.queue.topic.name), (Alter, &of.queue.group))?,
         }
+        if matches!(change, Operation::ReleaseLocks(_)) {
+            self.client.count_if_error(self.client.node().images.current().require(LOCK_RELEASES))?;
+        }
+
         let action = records_change(of, &change)
             .ok_or(Error::Internal { what: "this request does not change a queue" })?;
         let audit = self.client.begin_audit(|_| Some(action));

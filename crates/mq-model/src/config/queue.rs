@@ -38,7 +38,8 @@ configs! {
         "The maximum total size of the values of a partition's ready records, in bytes; see overflow. Above 32,768 \
          records, the size is estimated. -1: no limit.";
     LOCK_MS = "lock.ms": Number { default: 30_000, smallest: 1, largest: i32::MAX as i64 },
-        "How long a consumer may hold a record without renewing its lock (the visibility timeout), in milliseconds.";
+        "How long a consumer may hold a record without renewing its lock (the visibility timeout), in milliseconds. \
+         Worker sessions use it only if it is set.";
     LOCKS_MAX = "locks.max": LIMIT,
         "Delivery pauses while consumers hold this many unacknowledged records of a partition. -1: no limit.";
     OVERFLOW = "overflow": Choice { choices: &["drop-head", "refuse"] },
@@ -85,6 +86,8 @@ impl QueueConfig {
 
     /// The name of the config with a queue's filter.
     pub const FILTER: &str = FILTER.name;
+    /// The name of the config with the duration of its locks.
+    pub const LOCK_MS: &str = LOCK_MS.name;
     /// The name of the config with the topic for its dead letters.
     pub const DEAD_LETTER_TOPIC: &str = DEAD_LETTER_TOPIC.name;
 

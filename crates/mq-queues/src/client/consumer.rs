@@ -5,19 +5,21 @@
 //! client may be as slow as its locks allow.
 
 mod acks;
-mod pause;
+mod worker;
 
 pub use acks::AckResult;
+pub use worker::session_named;
 
 use super::credit::{Credit, PULL_BYTES_MAX};
 use super::holder::Holder;
+use super::pace::Pace;
+use crate::isolation::Isolation;
 use acks::Acks;
 use mq_model::api::Error;
 use mq_model::queues::{
-    ConsumerId, IsolationOffer, PULL_WAIT_MS_MAX, Prefetch, Presence, Pull, Pulled, Role,
+    ConsumerId, Delivery, PULL_WAIT_MS_MAX, Prefetch, Presence, Pull, Pulled, Role, Session, Token,
 };
 use mq_types::planted;
-use pause::Pause;
 
 /// A consumer that has not asked for records for so long is stalled, in ms. It is shorter than the time between two
 /// renewals of a lease, so the first renewal says it.
@@ -52,9 +54,10 @@ pub struct Consumer<W> {
     pub is_auto_ack: bool,
     /// A limit on the records that it holds together with other consumers.
     pub shared_records_max: Option<u64>,
-    /// Whether the client can be kept waiting while records are ready. A client that asks once for each record would
-    /// conclude that the queue is empty.
-    pub can_pause: bool,
+    /// See [`Presence::session`].
+    pub session: Option<Session>,
+    /// See [`Presence::is_detached`].
+    pub is_detached: bool,
     /// Why the consumer must end.
     pub failure: Option<Error>,
     credit: Credit,
@@ -68,8 +71,13 @@ pub struct Consumer<W> {
     taking_count: usize,
     /// How many feeds hold locks, including those whose acks are in flight.
     holding_count: usize,
-    has_received: bool,
-    pause: Pause,
+    /// How many records were pulled, without those that were given back unsent.
+    received_count: u64,
+    isolation: Isolation,
+    /// The suspect that the client must answer before it gets another record.
+    isolated: Option<(FeedId, Token)>,
+    /// `None`: the client sets its own prefetch.
+    pace: Option<Pace>,
     feeds: Vec<Feed<W>>,
 }
 
@@ -98,7 +106,8 @@ impl<W> Consumer<W> {
             pull_records_max: u64::MAX,
             is_auto_ack: false,
             shared_records_max: None,
-            can_pause: role != Role::Holder,
+            session: None,
+            is_detached: false,
             failure: None,
             credit,
             revision: 0,
@@ -106,8 +115,10 @@ impl<W> Consumer<W> {
             used: Credit::NONE,
             taking_count: 0,
             holding_count: 0,
-            has_received: false,
-            pause: Pause::None,
+            received_count: 0,
+            isolation: Isolation::default(),
+            isolated: None,
+            pace: None,
             feeds: Vec::with_capacity(1), // most queues have one partition
         }
     }
@@ -161,17 +172,36 @@ impl<W> Consumer<W> {
             && self.taking_count < TAKING_MAX_COUNT
             && (self.feeds[feed.0].acks.returning_count == 0 || planted!("pull_overtakes_own_return"))
             && self.credit.less(self.used) != Credit::NONE
-            && !self.is_paused(feed)
+            && !self.is_isolating()
     }
 
-    /// Whether a feed must take no records, so that a suspected poison record can be alone.
-    pub fn is_paused(&self, feed: FeedId) -> bool {
-        !self.pause.admits(feed, self.is_idle(feed))
+    /// Whether the client gets no records because it holds a suspect.
+    pub fn is_isolating(&self) -> bool {
+        self.isolated.is_some()
     }
 
-    /// Whether the consumer holds nothing, and only this feed's pull can change that.
-    fn is_idle(&self, feed: FeedId) -> bool {
-        self.holding_count == 0 && self.taking_count == usize::from(self.feeds[feed.0].reserved.is_some())
+    /// How many of these pulled records go to the client now. The others wait for an ack, or until
+    /// [`Consumer::isolation_ends_ms`].
+    pub fn hand_out(&mut self, feed: FeedId, deliveries: &[Delivery], lock_ms: u32, now_ms: u64) -> usize {
+        if self.isolation_ends_ms(now_ms).is_some() {
+            return 0;
+        }
+        let Some(suspect) = deliveries.iter().position(|it| self.isolation.isolates(it, lock_ms, now_ms))
+        else {
+            return deliveries.len();
+        };
+        if suspect == 0 {
+            self.isolated = Some((feed, deliveries[0].token));
+        }
+        suspect.max(1)
+    }
+
+    /// Until when the consumer [is isolating](Consumer::is_isolating). Ends an isolation whose time is up.
+    pub fn isolation_ends_ms(&mut self, now_ms: u64) -> Option<u64> {
+        if self.isolation.has_ended(now_ms) {
+            self.isolated = None;
+        }
+        self.isolated.and(self.isolation.ends_ms)
     }
 
     /// A pull for records, if there is room. Its credit stays reserved until [`Consumer::free_reserved`].
@@ -216,58 +246,57 @@ impl<W> Consumer<W> {
         Pull { prefetch, ..Credit::NONE.pull(0, self.lock_ms) }
     }
 
-    /// How long a feed without room may wait, in ms: until its leader should hear of it, or a lock or a pause ends.
+    /// How long a feed without room may wait, in ms: until its leader should hear of it, or a lock ends.
     pub fn idle_ms_max(&self, feed: FeedId, now_ms: u64) -> u64 {
-        let ends = self.holder(feed).next_expiry_ms().into_iter().chain(self.pause.ends_ms(feed));
-        ends.map(|at_ms| at_ms.saturating_sub(now_ms)).fold(PULL_WAIT_MS_MAX.into(), u64::min)
+        let ends_ms = if self.pace.is_none() { self.holder(feed).next_expiry_ms() } else { None };
+        ends_ms.map_or(u64::MAX, |at_ms| at_ms.saturating_sub(now_ms)).min(PULL_WAIT_MS_MAX.into())
     }
 
     /// Forgets the locks that have expired. Returns whether the feed's leader must keep hearing of the consumer.
     pub fn needs_lease(&mut self, feed: FeedId, now_ms: u64) -> bool {
-        self.pause.expire(now_ms);
-        self.change_holder(feed, |holder| holder.expire(now_ms));
+        self.forget_expired(feed, now_ms);
         self.role != Role::Holder || !self.holder(feed).is_empty() || self.feeds[feed.0].is_unanswered
     }
 
     /// Completes a pull that is about to be sent. The reply to the one before must not be used any more.
     pub fn sending(&mut self, feed: FeedId, pull: &Pull, is_broker_stopping: bool) -> Pull {
         let has_lost_leader = self.failure.as_ref().is_some_and(|error| error.reason().is_transient());
-        let isolation = self.can_pause.then(|| self.offer_isolation(feed, pull));
+        let has_left = self.role == Role::Gone || self.is_detached;
+        // A client that leaves after it has finished one record may only have prefetched the next.
+        let has_other_records = self.holding_count > usize::from(!self.holder(feed).is_empty())
+            || (has_left && self.received_count > 1);
+
         let feed = &mut self.feeds[feed.0];
         feed.is_unanswered = true;
         feed.wants_records = pull.records_max > 0 || pull.wait_ms > 0;
         let presence = Presence {
             priority: self.priority,
-            is_interrupted: self.role == Role::Gone && (is_broker_stopping || has_lost_leader),
+            is_interrupted: has_left && (is_broker_stopping || has_lost_leader),
             is_finishing: self.is_finishing,
-            isolation,
+            has_other_records,
+            session: self.session,
+            is_detached: self.is_detached,
             ..feed.holder.presence(self.role)
         };
         Pull { presence: Some(presence), keeps_locks: self.keeps_locks, ..*pull }
     }
 
-    fn offer_isolation(&mut self, feed: FeedId, pull: &Pull) -> IsolationOffer {
-        let is_idle = pull.records_max > 0 && self.is_idle(feed);
-        self.pause.sending(feed, is_idle);
-
-        let has_other_partitions = self.feeds.len() > 1;
-        IsolationOffer {
-            // Unless the other feeds are paused, they may pull before the reply comes.
-            is_idle: is_idle && (!has_other_partitions || self.pause == Pause::Pulling(feed)),
-            waited_ms: self.pause.waited_ms(),
-            has_other_partitions,
-            is_new: !self.has_received,
+    fn forget_expired(&mut self, feed: FeedId, now_ms: u64) {
+        if self.pace.is_none() {
+            self.change_holder(feed, |holder| holder.expire(now_ms));
         }
     }
 
     /// Takes the reply to a feed's latest pull. Without this call, the next pull makes the leader take the records back.
     pub fn pulled(&mut self, feed: FeedId, pulled: &Pulled, now_ms: u64) {
-        self.change_holder(feed, |holder| {
-            holder.expire(now_ms);
-            holder.pulled(pulled, now_ms);
-        });
-        self.has_received |= !pulled.deliveries.is_empty();
-        self.pause.pulled(feed, pulled, now_ms);
+        self.forget_expired(feed, now_ms);
+        self.change_holder(feed, |holder| holder.pulled(pulled, now_ms));
+        self.received_count += pulled.deliveries.len() as u64;
+        if let Some(pace) = &mut self.pace
+            && !pulled.deliveries.is_empty()
+        {
+            pace.note_lock(pulled.lock_ms);
+        }
 
         let feed = &mut self.feeds[feed.0];
         feed.is_unanswered = pulled.is_unknown;
@@ -284,9 +313,5 @@ impl<W> Consumer<W> {
         change(holder);
         self.used.replace_part(before, holder.credit_used());
         self.holding_count += usize::from(!holder.is_empty());
-
-        if self.holding_count == 0 {
-            self.pause.emptied();
-        }
     }
 }

@@ -61,6 +61,17 @@ impl Holder {
         }
     }
 
+    /// Takes over locks whose sizes and deadlines only the leader knows.
+    pub fn adopt(&mut self, tokens: &[Token]) {
+        assert!(!self.has_pulled(), "the first pull names all locks that a session keeps");
+        for token in tokens {
+            let held = Held { size_bytes: 0, lock_ms: u32::MAX, expires_ms: u64::MAX, uses_credit: true };
+            if self.held.insert(*token, held).is_none() {
+                self.used.records += 1;
+            }
+        }
+    }
+
     /// An ack is about to be sent. Records that end give their credit back at once. Others do so when the ack is
     /// answered, so that they are ready again before the records behind them are asked for.
     pub fn acknowledging(&mut self, ack: &Ack, now_ms: u64) {

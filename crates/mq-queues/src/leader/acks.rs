@@ -4,20 +4,21 @@
 //! may be repeated, also at the next leader. Such an ack needs a token with a valid signature, and counts only for a record
 //! that may have been delivered.
 
+use super::consumers::Departure;
 use super::context::TurnContext;
-use super::kept_locks::time_left_ms;
 use super::queue::Queue;
 use super::taken::{Hold, Lock, Outcome, Owner, TakenRecord};
 use crate::backlog::END;
-use crate::failures::{Blame, attempts_left, count_failure};
-use crate::isolation::{Company, Ending};
+use crate::failures::{Failure, count_failure, further_attempt, is_last_attempt};
+use crate::isolation::Isolation;
 use mq_model::Feature;
 use mq_model::api::Error;
 use mq_model::queues::{
     Ack, Acknowledge, Cause, Change, DISCARD_HISTORY, Deferral, Discard, DiscardCause, DiscardRecords,
-    Discards, LEASE_MS, OWN_FAILURES, Status, Token, Tokens, Verdict,
+    Discards, OWN_FAILURES, Status, Token, Tokens, Verdict,
 };
 use mq_types::{Level, Offset};
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 /// [`Delivery::returns_count`]. An older replica would not count.
@@ -82,6 +83,7 @@ impl Queue {
                     let age_ms = context.now.wall_ms.saturating_sub(known.appended_at_ms);
                     self.totals.count_ack(age_ms.max(0).cast_unsigned());
                 }
+                self.isolation.has_success |= lock.is_some_and(|lock| lock.is_suspect);
                 self.change(offset, Change::Settle(()), context);
             }
             (Verdict::Reject, None) if status.is_some_and(|status| status.death.is_some()) => {}
@@ -101,7 +103,7 @@ impl Queue {
             (Verdict::Renew, None) => return false,
             (Verdict::Release, Some(_)) if !ack.is_implied => self.release(token, ack.delay_ms, context),
             (Verdict::Release, Some(lock)) if token.term == context.term.0 => {
-                self.fail_unanswered(lock, Ending::Departure, ack.delay_ms, context);
+                self.fail_unanswered(lock, ack.delay_ms, context);
             }
             (Verdict::Release | Verdict::Return, Some(_)) => self.give_back(offset, context),
             (Verdict::Unsent, Some(_)) => {
@@ -126,41 +128,39 @@ impl Queue {
         self.taken.get(Offset(token.offset))?.lock().filter(|lock| lock.token == token)
     }
 
-    /// Takes over a lock of an earlier leader, unless its delivery has ended or another one goes on.
+    /// Takes over a lock without an owner, or one of an earlier leader unless its delivery has ended or another has begun.
     pub(super) fn claim(&mut self, lock: Lock, context: &mut TurnContext<'_>) -> bool {
         let Token { attempts, term, .. } = lock.token;
         let offset = Offset(lock.token.offset);
         let status = context.backlog(self.id).status(offset);
-        let is_free = self.taken.get(offset).is_none()
-            || self.lock_of(lock.token).is_some_and(|it| matches!(it.owner, Owner::Anonymous(_)));
-        let is_valid = is_free
+        let is_unowned = self.lock_of(lock.token).is_some_and(|it| matches!(it.owner, Owner::Anonymous(_)));
+        let is_inherited = self.taken.get(offset).is_none()
+            && !self.claimed.contains(&offset)
             && context.is_genuine(self.id, lock.token)
             && term < context.term.0
             && offset < self.inherited_bound
             && status.is_some_and(|status| status.is_ready() && status.attempts == attempts);
+
+        let is_valid = is_unowned || is_inherited;
+        if is_inherited {
+            self.claimed.insert(offset.alone());
+        }
         if is_valid {
             self.hold(offset, Hold::Locked(lock), context);
         }
         is_valid
     }
 
-    /// Takes over the locks that earlier leaders have logged.
-    pub(super) fn restore_locks(&mut self, context: &mut TurnContext<'_>) {
-        for (offset, kept) in &context.backlog(self.id).kept_locks {
-            let mut left_ms = time_left_ms(kept, context.now.wall_ms);
-            if kept.has_consumer {
-                // A consumer that does not name the lock has failed, or has never received the record.
-                left_ms = left_ms.min(LEASE_MS);
-            }
-
-            let lock = Lock::new(kept.token, Owner::Anonymous(None), context.now_ms() + left_ms);
-            if left_ms > 0 && self.claim(Lock { is_kept: true, is_excused: true, ..lock }, context) {
-                self.keeper.changed.remove(offset);
-                self.keeper.orphans.push(kept.token);
-            } else {
-                self.keeper.changed.insert(*offset);
-            }
+    /// Ends the locks of these records, or all locks, for an operator. Returns their number.
+    pub(super) fn release_locks(&mut self, offsets: &[u64], context: &mut TurnContext<'_>) -> u64 {
+        let named = BTreeSet::from_iter(offsets);
+        let locked = self.taken.locks().map(|lock| lock.token.offset);
+        let released = Vec::from_iter(locked.filter(|offset| named.is_empty() || named.contains(offset)));
+        for offset in &released {
+            self.give_back(Offset(*offset), context);
+            self.paused_until = context.entry;
         }
+        released.len() as u64
     }
 
     /// Ends the delivery of a locked record without counting an attempt.
@@ -174,83 +174,82 @@ impl Queue {
     pub(super) fn expire_locks(&mut self, context: &mut TurnContext<'_>) {
         self.count_held();
         for lock in self.taken.expired(context.now_ms()) {
-            if lock.is_excused {
+            let detached_by = self.consumers.owner(lock.owner).and_then(|consumer| consumer.detached_by);
+            if lock.is_excused || detached_by == Some(Departure::Interruption) {
                 self.give_back(Offset(lock.token.offset), context);
             } else {
-                self.fail_unanswered(lock, Ending::Expiry, None, context);
+                self.fail_unanswered(lock, None, context);
             }
         }
     }
 
     /// Ends a delivery that the consumer has declared failed.
     fn release(&mut self, token: Token, delay_ms: Option<u32>, context: &mut TurnContext<'_>) {
-        // An ack may be sent again after a leader change. Repeats of the last attempt have the same number, so the token
-        // does not tell whether the earlier leader has counted this release already.
+        // An ack may be sent again after a leader change. Further attempts all have the same number, so the token does not
+        // tell whether the earlier leader has counted this release already.
         let status = context.backlog(self.id).status(Offset(token.offset));
-        let may_be_counted = token.term != context.term.0
-            && attempts_left(token.attempts, self.config.attempts_max) == Some(0)
-            && status.is_some_and(|status| status.failures.is_some());
-        let blame = if may_be_counted { Blame::Shared { can_pause: false } } else { Blame::Own };
-        self.fail(token, blame, delay_ms, context);
+        let is_suspect = status.is_some_and(|status| further_attempt(status, self.config.attempts_max) > 0);
+        if is_suspect && token.term != context.term.0 {
+            let deferral = Deferral { counts_return: true, ..self.deferral(token, delay_ms, context) };
+            return self.change(Offset(token.offset), Change::Defer(deferral), context);
+        }
+        self.fail(token, Failure::Own, delay_ms, context);
     }
 
-    /// Ends a delivery that has got no verdict, for which another record may be to blame.
+    /// Ends a delivery that has got no verdict, perhaps because of another record.
     pub(super) fn fail_unanswered(
         &mut self,
         lock: Lock,
-        ending: Ending,
         delay_ms: Option<u32>,
         context: &mut TurnContext<'_>,
     ) {
-        let blame = self.blame(lock, ending, context);
-        self.fail(lock.token, blame, delay_ms, context);
+        let offset = Offset(lock.token.offset);
+        let mut is_behind = false;
+        let is_alone = if let Some(consumer) = self.consumers.owner_mut(lock.owner) {
+            is_behind = consumer.held.first().is_some_and(|oldest| oldest.start < offset);
+            let shared_up_to_lock = std::mem::replace(&mut consumer.shared_up_to_lock, *context.last_lock);
+            consumer.held_count == 1 && !consumer.has_other_records && lock.token.number > shared_up_to_lock
+        } else {
+            // A share consumer, whose queue keeps no dead letters, merges the batches of several brokers.
+            lock.is_alone && (self.config.keeps_dead_letters || !context.is_topic_spread())
+        };
+
+        // Only the leader that has delivered a record knows what it was delivered with.
+        let is_own = (is_alone && lock.token.term == context.term.0)
+            || self.delivers_check_backs
+            || !context.image.has(OWN_FAILURES);
+        let failure = if is_own { Failure::Own } else { Failure::Shared { is_behind } };
+        self.fail(lock.token, failure, delay_ms, context);
     }
 
-    fn blame(&mut self, lock: Lock, ending: Ending, context: &TurnContext<'_>) -> Blame {
-        if self.delivers_check_backs || !context.image.has(OWN_FAILURES) {
-            return Blame::Own;
-        }
-        // Only the earlier leader knew what the record was delivered with.
-        if lock.token.term != context.term.0 {
-            return Blame::Shared { can_pause: false };
-        }
-        if let Some(consumer) = self.consumers.owner_mut(lock.owner) {
-            return consumer.witness.blame(lock.token, ending, &consumer.held, context.now_ms());
-        }
-
-        // A share consumer merges the batches of several brokers, none of which knows what the others have sent.
-        // An expiry does not reveal the protocol, so it gets this care wherever the record would be lost.
-        let may_be_merged = ending == Ending::Departure || !self.config.keeps_dead_letters;
-        match (lock.company, context.partition_of_spread_topic()) {
-            (Company::Isolated, Some(partition)) if may_be_merged => Blame::Possible { partition },
-            (Company::Isolated, _) => Blame::Own,
-            (Company::Alone, _) if !may_be_merged => Blame::Own,
-            (Company::Alone | Company::Others, _) => Blame::Shared { can_pause: false },
-        }
-    }
-
-    /// Counts the delivery of a locked record as failed. The record comes again after `delay_ms` or the queue's backoff.
-    fn fail(&mut self, token: Token, blame: Blame, delay_ms: Option<u32>, context: &mut TurnContext<'_>) {
+    /// Counts the delivery of a locked record as failed.
+    fn fail(&mut self, token: Token, failure: Failure, delay_ms: Option<u32>, context: &mut TurnContext<'_>) {
         let offset = Offset(token.offset);
         let status = context.backlog(self.id).status(offset).expect("a locked record is not settled");
-        let Some(retry) = count_failure(status, blame, self.config.attempts_max) else {
+        let is_last = is_last_attempt(status.attempts, self.config.attempts_max);
+        if is_last {
+            self.isolation = Isolation::default();
+        }
+        let Some(failures) = count_failure(status, failure, self.config.attempts_max) else {
             return self.dead_letter(offset, Cause::Exhausted, "", context);
         };
 
-        let attempts = token.attempts.saturating_add(1);
-        let delay_ms = delay_ms.map_or_else(|| self.config.backoff_ms(attempts), i64::from);
+        let has_shared = status.failures.is_some() || failures.shared_count > 0;
+        assert!(has_shared || !is_last, "only a shared failure earns a further attempt");
         let deferral = Deferral {
-            has_failed: !retry.repeats_attempt,
-            counts_return: retry.repeats_attempt,
-            failures: retry.failures,
-            ..self.deferral(offset, delay_ms.saturating_add(retry.stagger_ms.into()), context)
+            has_failed: !is_last,
+            counts_return: is_last,
+            failures: has_shared.then_some(failures),
+            ..self.deferral(token, delay_ms, context)
         };
         self.change(offset, Change::Defer(deferral), context);
     }
 
-    /// How a delivered record comes again after this delay.
-    fn deferral(&self, offset: Offset, delay_ms: i64, context: &TurnContext<'_>) -> Deferral {
-        let known = self.taken.get(offset).and_then(|taken| taken.known);
+    /// How a failed record comes again, after `delay_ms` or the queue's backoff.
+    fn deferral(&self, token: Token, delay_ms: Option<u32>, context: &TurnContext<'_>) -> Deferral {
+        let delay_ms =
+            delay_ms.map_or_else(|| self.config.backoff_ms(token.attempts.saturating_add(1)), i64::from);
+        let known = self.taken.get(Offset(token.offset)).and_then(|taken| taken.known);
         // Without its key, a parked record could be overtaken. One that is ready and unread holds up all later ones.
         let may_park = known.is_some() || !self.config.has_key_order;
         let due_ms = (delay_ms > 0 && may_park).then(|| context.now.wall_ms.saturating_add(delay_ms));

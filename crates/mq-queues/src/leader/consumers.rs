@@ -1,14 +1,22 @@
 //! The consumers of a queue that its leader has heard of within their leases, and how many records each could take.
 
 use super::taken::{HeldChange, Owner, TakenRecords};
-use crate::isolation::Witness;
 use mq_model::invariants::{Check, RECOUNTED_MAX_COUNT};
-use mq_model::queues::{ConsumerId, LEASE_MS, Prefetch, Role, Token};
+use mq_model::queues::{ConsumerId, LEASE_MS, Prefetch, Role, Session, Token};
 use mq_types::{BrokerId, Offset};
 use rangemap::RangeSet;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
+
+/// Why a consumer has lost its client.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Departure {
+    /// The client may have failed, so each of its records uses up an attempt.
+    OfClient,
+    /// A broker has stopped or failed, or the session continues with another consumer.
+    Interruption,
+}
 
 #[derive(Default)]
 pub(super) struct Consumer {
@@ -29,7 +37,13 @@ pub(super) struct Consumer {
     pub(super) held: RangeSet<Offset>,
     pub(super) held_count: u64,
     held_bytes: u64,
-    pub(super) witness: Witness,
+    /// See [`mq_model::queues::Presence::has_other_records`].
+    pub(super) has_other_records: bool,
+    /// The locks up to this number were granted before another one expired, whose record may still block the client.
+    pub(super) shared_up_to_lock: u64,
+    pub(super) session: Option<Session>,
+    /// Set while the consumer only keeps the locks of a session without a stream.
+    pub(super) detached_by: Option<Departure>,
 }
 
 impl Consumer {
@@ -77,6 +91,8 @@ impl CreditAbove {
 pub(super) struct Consumers {
     pub(super) all: BTreeMap<ConsumerId, Consumer>,
     slots: BTreeMap<u64, ConsumerId>,
+    /// The newest consumer of each session, by the id of the session.
+    sessions: BTreeMap<u64, ConsumerId>,
     last_slot: u64,
     pub(super) subscribers_count: u32,
     /// The highest priority first, and then the oldest.
@@ -119,10 +135,31 @@ impl Consumers {
             Consumer { consumer_slot: self.last_slot, role: Role::Holder, priority, ..Consumer::default() }
         });
         known.lease_ends_ms = now_ms + LEASE_MS;
+        if known.detached_by.take().is_some() {
+            self.finishing.remove(&id);
+        }
         if known.role != role {
             self.set_role(id, role);
         }
         self.all.get_mut(&id).expect("it was just added")
+    }
+
+    /// The newest consumer of a session.
+    pub(super) fn of_session(&self, session: Session) -> Option<ConsumerId> {
+        self.sessions.get(&session.id).copied()
+    }
+
+    pub(super) fn set_session(&mut self, id: ConsumerId, session: Session) {
+        self.sessions.insert(session.id, id);
+        self.change(id, |consumer| consumer.session = Some(session));
+    }
+
+    /// Begins the last lease of a consumer whose session has lost its stream.
+    pub(super) fn detach(&mut self, id: ConsumerId, departure: Departure, now_ms: u64) {
+        let consumer = self.renew_lease(id, Role::Holder, 0, now_ms);
+        assert!(consumer.session.is_some(), "only a session can be resumed");
+        consumer.detached_by = Some(departure);
+        self.finish(id);
     }
 
     fn set_role(&mut self, id: ConsumerId, role: Role) {
@@ -145,13 +182,17 @@ impl Consumers {
         assert_eq!(consumer.credit(), 0, "a consumer that has gone leaves no credit behind");
         self.slots.remove(&consumer.consumer_slot);
         self.finishing.remove(&id);
-    }
-
-    pub(super) fn in_slot(&self, consumer_slot: u64) -> Option<&Consumer> {
-        self.all.get(self.slots.get(&consumer_slot)?)
+        if let Some(session) = consumer.session.filter(|session| self.of_session(*session) == Some(id)) {
+            self.sessions.remove(&session.id);
+        }
     }
 
     /// The consumer that owns a lock; `None`: the lock is anonymous.
+    pub(super) fn owner(&self, owner: Owner) -> Option<&Consumer> {
+        let Owner::Consumer(consumer_slot) = owner else { return None };
+        self.all.get(self.slots.get(&consumer_slot)?)
+    }
+
     pub(super) fn owner_mut(&mut self, owner: Owner) -> Option<&mut Consumer> {
         let Owner::Consumer(consumer_slot) = owner else { return None };
         self.all.get_mut(self.slots.get(&consumer_slot)?)
@@ -208,6 +249,7 @@ impl Consumers {
     pub(super) fn assert_counts(&self, taken: &TakenRecords, check: Check) {
         assert_eq!(self.slots.len(), self.all.len(), "each consumer has one slot");
         assert!(self.subscribers.len() <= self.all.len(), "each subscriber is a consumer");
+        assert!(self.sessions.len() <= self.all.len(), "each session has a consumer");
         if check == Check::Counts || self.all.len().max(taken.len()) > RECOUNTED_MAX_COUNT {
             return;
         }
@@ -224,9 +266,14 @@ impl Consumers {
         self.total_credit
     }
 
+    pub(super) fn has_credit_above(&self, priority: i32) -> bool {
+        self.credit.last_key_value().is_some_and(|(highest, _)| *highest > priority)
+    }
+
     /// Ends the leases of the consumers that are connected to this broker.
     pub(super) fn end_leases(&mut self, broker: BrokerId) {
-        for (_, consumer) in self.all.iter_mut().filter(|(id, _)| id.broker == broker.0) {
+        let attached = self.all.iter_mut().filter(|(_, consumer)| consumer.detached_by.is_none());
+        for (_, consumer) in attached.filter(|(id, _)| id.broker == broker.0) {
             consumer.lease_ends_ms = 0;
             self.next_lease_end_ms = 0;
         }

@@ -108,10 +108,11 @@ impl<'a> TurnContext<'a> {
         &self.state.backlogs[&queue]
     }
 
-    /// The number of this partition, if other brokers may lead other partitions of its topic.
-    pub(super) fn partition_of_spread_topic(&self) -> Option<u32> {
-        let (topic, partition) = self.image.partition(self.quorum)?;
-        (topic.partitions.len() > 1 && self.image.brokers.len() > 1).then_some(partition.id.0)
+    /// Whether other brokers may lead other partitions of this partition's topic.
+    pub(super) fn is_topic_spread(&self) -> bool {
+        let has_others =
+            self.image.partition(self.quorum).is_some_and(|(topic, _)| topic.partitions.len() > 1);
+        has_others && self.image.brokers.len() > 1
     }
 
     pub(super) fn now_ms(&self) -> u64 {

@@ -44,7 +44,7 @@ impl Filter {
 
     /// Refuses a pull while its broker and this one know different filters.
     pub(super) fn check(&self, pull: &Pull) -> Result<(), Error> {
-        let leaves = pull.presence.as_ref().is_some_and(|presence| presence.role() == Role::Gone);
+        let leaves = pull.presence.as_ref().is_some_and(|it| it.role() == Role::Gone || it.is_detached);
         match pull.filter_hash == self.hash || leaves || planted!("leader_keeps_to_its_older_filter") {
             true => Ok(()),
             false => Err(Error::NoLeader { retry_after_ms: NO_LEADER_RETRY_MS }),

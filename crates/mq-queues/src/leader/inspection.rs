@@ -1,9 +1,9 @@
-//! What a leader tells about a queue: its counts and consumers, its records, and why it delivers nothing.
+//! What a leader tells about a queue: its counts, its consumers and its records.
 
-use super::LOCKS_MAX_COUNT;
 use super::context::TurnContext;
-use super::queue::{Queue, ScanPause};
-use super::taken::{Lock, Owner};
+use super::obstacles;
+use super::queue::Queue;
+use super::taken::Lock;
 use super::tally::Length;
 use mq_model::queues::{
     ConsumerSummary, DETAILED_STATISTICS, Item, PEEK_ITEMS_MAX, Peek, Peeked, Selection, Status, Summary,
@@ -18,10 +18,8 @@ const DISCARDS_LISTED_MAX_COUNT: usize = 20;
 /// The most taken records that a summary examines for the size of the locked ones.
 const SAMPLED_MAX_COUNT: usize = 256;
 
-const BACKLOG_FULL: &str = "too many records are parked or dead, so no new ones are tried; redrive or purge the dead ones, or \
-    raise limits.queue_state_bytes_max";
-
-pub(super) fn summary_of(queue: &Queue, context: &TurnContext<'_>) -> Summary {
+pub(super) fn summary_of(queue: &mut Queue, context: &TurnContext<'_>) -> Summary {
+    let obstacle = obstacles::for_health(queue, context).unwrap_or_default();
     let (backlog, end) = (context.backlog(queue.id), context.offsets.end);
     let oldest_taken = queue.taken.iter().find_map(|(_, taken)| taken.known);
     let oldest = queue.lookahead.oldest().map(|head| head.known).chain(oldest_taken);
@@ -47,7 +45,7 @@ pub(super) fn summary_of(queue: &Queue, context: &TurnContext<'_>) -> Summary {
             .chain(queue.filter.stopped_at_ms)
             .min(),
         consumers: Vec::new(),
-        obstacle: limit_reached(queue, context).unwrap_or_default(),
+        obstacle,
         inherited_committed_count: queue.inherited_committed_count,
         totals: queue.totals.clone(),
         discards: backlog.discards.encode(0),
@@ -90,84 +88,14 @@ pub(super) fn describe(queue: &mut Queue, is_use: bool, context: &TurnContext<'_
             is_waiting: queue.pulls.oldest_of(Some(*id)).is_some(),
         });
     let summary = Summary { consumers: consumers.collect(), ..summary_of(queue, context) };
-    let obstacle = (summary.ready_count > 0).then(|| obstacle_of(queue, context)).flatten();
     Summary {
-        obstacle: obstacle.unwrap_or_default(),
+        obstacle: obstacles::for_description(queue, context).unwrap_or_default(),
         wanted_filter: queue.filter.wishes.refused(context.now_ms()),
         discards: context.backlog(queue.id).discards.encode(DISCARDS_LISTED_MAX_COUNT),
         expects_deaths: context.applied < queue.last_death
             || queue.may_drop_below(context.offsets.end, context),
         ..summary
     }
-}
-
-/// Which of the broker's own limits keeps records from consumers that wait for them. Health reports this.
-fn limit_reached(queue: &Queue, context: &TurnContext<'_>) -> Option<String> {
-    let backlog = context.backlog(queue.id);
-    if queue.commits_when_due {
-        return Some(format!(
-            "later records are not scheduled, because of {}",
-            queue.scan_pause.as_ref()?.problem
-        ));
-    }
-    if queue.pulls.is_empty() || queue.ready_count(backlog, context.offsets.end) == 0 {
-        return None;
-    }
-    let has_unread = queue.lookahead.first_unread(None) < context.offsets.end;
-    if queue.is_backlog_full(backlog, context) {
-        Some(BACKLOG_FULL.to_owned())
-    } else if queue.config.has_key_order
-        && queue.lookahead.is_held_up_by_keys()
-        && queue.is_read_far_enough
-        && has_unread
-    {
-        Some(
-            "so many records wait for earlier ones with their keys (key.order) that later keys are not scanned; use more \
-             keys or more partitions"
-                .to_owned(),
-        )
-    } else {
-        None
-    }
-}
-
-/// Why ready records are not delivered.
-fn obstacle_of(queue: &mut Queue, context: &TurnContext<'_>) -> Option<String> {
-    let backlog = context.backlog(queue.id);
-    if queue.commits_when_due {
-        return limit_reached(queue, context);
-    }
-    Some(if queue.has_too_many_dead(backlog) {
-        "it has reached its limit of dead letters (dead.max); redrive or purge them".to_owned()
-    } else if queue.is_backlog_full(backlog, context) {
-        BACKLOG_FULL.to_owned()
-    } else if queue.is_unsorted(context) {
-        "the backlog is so long that later records wait behind it, whatever their priority; consume it, or raise \
-         limits.queue_state_bytes_max"
-            .to_owned()
-    } else if queue.is_at_lock_limit() {
-        "consumers hold as many records as locks.max allows; they must acknowledge some".to_owned()
-    } else if context.locks_left == 0 {
-        format!(
-            "consumers hold {LOCKS_MAX_COUNT} records of the partition; they must acknowledge some, and should ask for fewer"
-        )
-    } else if let Some(ScanPause { problem, .. }) = &queue.scan_pause {
-        format!("it cannot continue at {problem}; if this persists, cancel this record")
-    } else if queue.pulls.is_empty() && queue.consumers.subscribers_count > 0 {
-        "its consumers have reached their prefetch limit, or are reading slowly".to_owned()
-    } else if queue.pulls.is_empty() {
-        "no consumer asks for records".to_owned()
-    } else if queue.lookahead.known_count > 0 && queue.lookahead.head(context.offsets.end, |_| true).is_none()
-    {
-        queue
-            .config
-            .has_key_order
-            .then(|| "each record waits for an earlier one with its key (key.order)".to_owned())?
-    } else if queue.config.has_single_consumer {
-        "only one consumer gets records (single.consumer), and it is at its prefetch limit or is being replaced".to_owned()
-    } else {
-        return None;
-    })
 }
 
 pub(super) fn list_records(queue: &Queue, peek: &Peek, context: &TurnContext<'_>) -> Peeked {
@@ -185,10 +113,7 @@ pub(super) fn list_records(queue: &Queue, peek: &Peek, context: &TurnContext<'_>
         _ => vec![asked],
     };
     let runs = searched.into_iter().flat_map(|offsets| context.backlog(queue.id).within(offsets));
-    let label = |lock: &Lock| match lock.owner {
-        Owner::Consumer(consumer_slot) => queue.consumers.in_slot(consumer_slot).map(|it| it.label.clone()),
-        Owner::Anonymous(_) => None,
-    };
+    let label = |lock: &Lock| queue.consumers.owner(lock.owner).map(|it| it.label.clone());
     let selected = runs
         .flat_map(|(run, status)| select(queue, run, status, selection, context).map(move |at| (at, status)));
     let items = selected.take(peek.items_max.min(PEEK_ITEMS_MAX) as usize).map(|(offset, status)| {

@@ -4,9 +4,10 @@
 //! ends every consumer and moves every leader, so jobs in progress would run twice. A *kept* lock is logged whenever it
 //! changes, and a new leader restores it before it delivers anything.
 
+use super::consumers::Consumers;
 use super::context::TurnContext;
 use super::taken::{Owner, TakenRecord, TakenRecords};
-use mq_model::queues::{Change, KeptLock, KeptLocks, Token};
+use mq_model::queues::{Change, KeptLock, KeptLocks, Token, WORKER_SESSIONS};
 use mq_types::Offset;
 use std::collections::BTreeSet;
 
@@ -23,7 +24,13 @@ pub(super) struct LockKeeper {
 
 impl LockKeeper {
     /// Proposes the changes of this turn.
-    pub(super) fn log(&mut self, queue: u64, taken: &TakenRecords, context: &mut TurnContext<'_>) {
+    pub(super) fn log(
+        &mut self,
+        queue: u64,
+        taken: &TakenRecords,
+        consumers: &Consumers,
+        context: &mut TurnContext<'_>,
+    ) {
         let mut locks = Vec::new();
         for offset in std::iter::from_fn(|| self.changed.pop_first()).take(LOCKS_PER_TURN_MAX_COUNT) {
             let Some(lock) = taken.get(offset).and_then(TakenRecord::lock).filter(|lock| lock.is_kept) else {
@@ -32,11 +39,14 @@ impl LockKeeper {
             };
 
             let left_ms = u32::try_from(lock.expires_ms.saturating_sub(context.now_ms())).unwrap_or(u32::MAX);
+            let consumer = consumers.owner(lock.owner);
+            let session = consumer.and_then(|consumer| consumer.session);
             locks.push(KeptLock {
                 token: lock.token,
                 expires_at_ms: context.now.wall_ms.saturating_add(left_ms.into()),
                 left_ms,
-                has_consumer: matches!(lock.owner, Owner::Consumer(_)),
+                has_consumer: consumer.is_some(),
+                session: if context.image.has(WORKER_SESSIONS) { session } else { None },
             });
         }
         if !locks.is_empty() {

@@ -6,6 +6,7 @@ use super::lookahead::Head;
 use super::queue::Queue;
 use super::tally::Length;
 use crate::backlog::QueueBacklog;
+use crate::isolation::ISOLATION_MS;
 use mq_model::queues::Cause;
 use mq_types::Offset;
 
@@ -13,10 +14,29 @@ use mq_types::Offset;
 /// of a very long queue rather delivers some records that would have been dropped.
 const COUNTING_WAIT_OFFSETS_MAX: u64 = 65_536;
 
+/// For how long limits are suspended after the delivery of a suspect, in ms: for its isolation, and as long again to catch up.
+const SUSPENSION_MS: u64 = 2 * ISOLATION_MS;
+/// How far later suspects can prolong that, in ms. A consumer that fails all records must not disable the limits.
+const SUSPENSION_MAX_MS: u64 = 20_000;
+/// The credit that suspends the limits.
+const SUSPENSION_CREDIT: u64 = 1 << 20;
+
 /// The records that have come after a moment, so that they need not be summed up for each delivery.
 pub(super) type Later = Option<(Moment, Length)>;
 
 impl Queue {
+    /// Keeps records from overflowing or expiring while a consumer is slowed down by a suspect.
+    pub(super) fn suspend_limits(&mut self, now_ms: u64) {
+        let suspended_ms = self.limits_suspended_ms.get_or_insert(now_ms..now_ms);
+        suspended_ms.end = (now_ms + SUSPENSION_MS).min(suspended_ms.start + SUSPENSION_MAX_MS);
+    }
+
+    /// The credit that stands for the records which consumers would take if no suspect were isolated.
+    pub(super) fn credit_for_isolation(&mut self, now_ms: u64) -> u64 {
+        self.limits_suspended_ms.take_if(|suspended_ms| suspended_ms.end <= now_ms);
+        if self.limits_suspended_ms.is_some() { SUSPENSION_CREDIT } else { 0 }
+    }
+
     /// Why the next record should have died before there was credit for it.
     pub(super) fn missed_death(&self, head: &Head, later: &mut Later, now: Moment) -> Option<Cause> {
         let Head { offset, known, .. } = head;

@@ -6,19 +6,19 @@
 use super::consumers::{CreditAbove, Receivers};
 use super::context::{PREPARATION_MS_MAX, TurnContext};
 use super::credit::Moment;
-use super::kept_locks::time_left_ms;
+use super::leases;
 use super::limits::Later;
 use super::lookahead::{Head, Known};
 use super::queue::Queue;
 use super::taken::{Hold, Lock, Owner};
 use super::waiting_pulls::{Rank, WaitingPull};
 use crate::backlog::QueueBacklog;
-use crate::failures::is_suspect;
-use crate::isolation::{Admission, Company, Ending};
+use crate::failures::{further_attempt, is_final_delivery};
+use crate::isolation::may_share_batch;
 use mq_model::api::{Error, RequestId};
 use mq_model::queues::{
-    Change, ConsumerId, Delivery, KEPT_LOCKS, PULL_WAIT_MS_MAX, Prefetch, PrefetchChange, Presence, Pull,
-    Pulled, Reply, Role, Token,
+    Change, ConsumerId, Delivery, KEPT_LOCKS, PULL_WAIT_MS_MAX, PrefetchChange, Presence, Pull, Pulled,
+    Reply, Role, Token,
 };
 use mq_types::{BrokerId, Index, Offset};
 
@@ -35,25 +35,29 @@ impl Queue {
     pub(super) fn pull(
         &mut self,
         id: RequestId,
-        pull: Pull,
+        mut pull: Pull,
         context: &mut TurnContext<'_>,
     ) -> Result<Option<Reply>, Error> {
         self.filter.check(&pull)?;
-        let lock_ms = if pull.lock_ms == 0 { self.config.lock_ms } else { pull.lock_ms };
+        if pull.lock_ms == 0 {
+            pull.lock_ms = self.config.lock_ms;
+        }
+        pull.keeps_locks &= context.image.has(KEPT_LOCKS);
+
         let consumer = pull.presence.as_ref().map(|presence| presence.consumer);
         let role = pull.presence.as_ref().map(Presence::role);
-        let keeps_locks = pull.keeps_locks && context.image.has(KEPT_LOCKS);
-        let is_heard = pull
-            .presence
-            .map_or(Ok(true), |it| self.renew_lease(it, pull.prefetch, lock_ms, keeps_locks, context))?;
+        let has_session = pull.presence.as_ref().is_some_and(|presence| presence.session.is_some());
+        let is_heard = pull.presence.take().map_or(Ok(true), |it| leases::renew(self, it, &pull, context))?;
         self.used_at_ms = context.now_ms();
-        if role == Some(Role::Gone) {
+        // A session that ends must first make itself known, or its restored locks would wait for it.
+        if role == Some(Role::Gone) && (is_heard || !has_session) {
             return Ok(Some(Reply::Pulled(self.nothing(context))));
         }
         let known = consumer.and_then(|id| self.consumers.all.get(&id));
+        let is_detached = consumer.is_some() && known.is_none_or(|known| known.detached_by.is_some());
         let priority = known.map_or(0, |known| known.priority);
         let is_outdated = known.zip(pull.prefetch).is_some_and(|(known, own)| known.has_replaced(&own));
-        if !is_heard || is_outdated || (pull.records_max, pull.wait_ms) == (0, 0) {
+        if !is_heard || is_detached || is_outdated || (pull.records_max, pull.wait_ms) == (0, 0) {
             let pulled = Pulled { is_unknown: !is_heard, ..self.nothing(context) };
             context.reply(id, Reply::Pulled(pulled));
             return Ok(None);
@@ -80,9 +84,9 @@ impl Queue {
             records_max,
             anonymous_credit: if consumer.is_none() { credit } else { 0 },
             bytes_max: pull.bytes_max,
-            lock_ms,
+            lock_ms: pull.lock_ms,
             wants_secret: pull.secret != 0,
-            keeps_locks,
+            keeps_locks: pull.keeps_locks,
             is_whole_batch: pull.is_whole_batch,
             broker: pull.broker.filter(|_| consumer.is_none()).map(BrokerId),
             deadline_ms: context.now_ms() + u64::from(pull.wait_ms.min(PULL_WAIT_MS_MAX)),
@@ -90,99 +94,6 @@ impl Queue {
             last_return,
         });
         Ok(None)
-    }
-
-    /// Takes a consumer's sign of life. Returns false if it is late, or if the consumer must first name its locks.
-    fn renew_lease(
-        &mut self,
-        presence: Presence,
-        prefetch: Option<Prefetch>,
-        lock_ms: u32,
-        keeps_locks: bool,
-        context: &mut TurnContext<'_>,
-    ) -> Result<bool, Error> {
-        let (id, role) = (presence.consumer, presence.role());
-        let last_sequence = self.consumers.all.get(&id).map(|known| known.sequence);
-        if last_sequence.map_or(presence.held.is_none(), |last| presence.sequence <= last) {
-            return Ok(false);
-        }
-        if self.consumers.excludes(id, role) {
-            return Err(Error::QueueInUse { group: self.name.clone() });
-        }
-        self.end_pull(Some(id), context);
-        let consumer = self.consumers.renew_lease(id, role, presence.priority, context.now_ms());
-        let is_reply_lost = std::mem::replace(&mut consumer.sequence, presence.sequence) > presence.answered;
-        let (owner, last_locks) =
-            (Owner::Consumer(consumer.consumer_slot), std::mem::take(&mut consumer.last_locks));
-        consumer.witness.offer = presence.isolation;
-        if last_sequence.is_none() {
-            consumer.label = presence.label;
-        }
-        for token in last_locks.into_iter().filter(|_| is_reply_lost) {
-            if self.lock_of(token).is_some() {
-                self.put_back(Offset(token.offset), context.backlog(self.id), true);
-                self.credit.restore(1);
-            }
-        }
-        for token in presence.held.into_iter().flat_map(|held| held.tokens) {
-            let kept = context.backlog(self.id).kept_locks.get(&Offset(token.offset));
-            let kept_ms = kept.map_or(0, |kept| time_left_ms(kept, context.now.wall_ms));
-            let lock = Lock::new(token, owner, context.now_ms() + kept_ms.max(lock_ms.into()));
-            self.claim(Lock { is_kept: keeps_locks, ..lock }, context);
-        }
-        self.count_held();
-        prefetch.into_iter().for_each(|prefetch| self.consumers.set_prefetch(id, prefetch));
-        if last_sequence.is_none() && presence.answered > 0 {
-            self.credit.restore(self.consumers.all[&id].credit()); // it has had this credit at an earlier leader
-        }
-        if role == Role::Gone {
-            if keeps_locks {
-                self.orphan_locks(id, context);
-            }
-            // One that has left before this leader has heard of it may have done so for want of a leader.
-            self.remove_consumers(&[id], !presence.is_interrupted && last_sequence.is_some(), context);
-        } else if presence.is_finishing {
-            self.consumers.finish(id);
-        }
-        Ok(true)
-    }
-
-    /// Lets the locks of a consumer outlast it. The worker settles them through another broker.
-    fn orphan_locks(&mut self, consumer: ConsumerId, context: &mut TurnContext<'_>) {
-        for offset in self.consumers.all[&consumer].held.clone().into_iter().flat_map(Offset::each) {
-            let lock = self.taken.get(offset).and_then(|taken| taken.lock());
-            let lock = *lock.expect("a consumer's offsets are those of its locks");
-            let orphan = Lock { owner: Owner::Anonymous(None), is_kept: true, is_excused: true, ..lock };
-            self.hold(offset, Hold::Locked(orphan), context);
-            self.keeper.orphans.push(lock.token);
-        }
-    }
-
-    /// Removes consumers. Their records are ready again before later ones are delivered.
-    pub(super) fn remove_consumers(
-        &mut self,
-        consumers: &[ConsumerId],
-        have_failed: bool,
-        context: &mut TurnContext<'_>,
-    ) {
-        if consumers.is_empty() {
-            return;
-        }
-        consumers.iter().for_each(|consumer| self.end_pull(Some(*consumer), context));
-        self.count_held();
-        let mut held = Vec::from_iter(consumers.iter().flat_map(|id| self.consumers.all[id].held.clone()));
-        held.sort_unstable_by_key(|run| run.start);
-        for offset in held.into_iter().flat_map(Offset::each) {
-            let lock = self.taken.get(offset).and_then(|taken| taken.lock());
-            let lock = *lock.expect("a consumer's offsets are those of its locks");
-            if have_failed {
-                self.fail_unanswered(lock, Ending::Departure, Some(0), context);
-            } else {
-                self.give_back(offset, context);
-            }
-            self.paused_until = context.entry;
-        }
-        consumers.iter().for_each(|id| self.consumers.remove(*id));
     }
 
     /// Answers the oldest pull of this consumer, or of none, without records.
@@ -194,6 +105,10 @@ impl Queue {
 
     fn answer(&mut self, rank: Rank, pulled: Pulled, context: &mut TurnContext<'_>) {
         let pull = self.pulls.remove(rank);
+        if pulled.deliveries.is_empty() && !pulled.has_more && (pull.consumer.is_none() || pull.is_of_holder)
+        {
+            self.waiting.note_empty_poll(context.now_ms());
+        }
         match pull.consumer {
             Some(consumer) => self.consumers.set_asked(consumer, 0),
             None if pull.records_max == 0 && pulled.has_more => {
@@ -335,13 +250,13 @@ impl Queue {
         let consumer = pull.consumer.and_then(|id| self.consumers.all.get(&id));
         let owner = consumer.map_or(Owner::Anonymous(pull.broker), |it| Owner::Consumer(it.consumer_slot));
         let expires_ms = context.now_ms() + u64::from(pull.lock_ms);
-        let locked = |delivery: &Delivery, company: Company| {
-            let lock = Lock::new(delivery.token, owner, expires_ms);
-            Hold::Locked(Lock { size_bytes: delivery.size_bytes, company, is_kept: pull.keeps_locks, ..lock })
+        let locked = |delivery: &Delivery| Lock {
+            size_bytes: delivery.size_bytes,
+            is_suspect: delivery.further_attempt > 0,
+            is_kept: pull.keeps_locks,
+            ..Lock::new(delivery.token, owner, expires_ms)
         };
 
-        let attempts_max = if self.delivers_check_backs { None } else { self.config.attempts_max };
-        let mut admission = Admission::new(attempts_max, consumer.map(|it| &it.witness));
         let (mut deliveries, mut total_bytes) = (Vec::new(), 0);
         let mut later = None;
         let mut next = Some(self.next_to_deliver(&mut later, context)?);
@@ -350,14 +265,17 @@ impl Queue {
                 deliveries.is_empty() || total_bytes + u64::from(head.known.size_bytes) <= pull.bytes_max;
             fits && (deliveries.len() as u64) < share.min(pull.records_max.into())
         }) {
-            let (mut delivery, isolation_ms) = self.next_delivery(offset, known, context);
-            if !admission.try_add(&delivery, isolation_ms) {
+            let mut delivery = self.next_delivery(offset, known, pull, context);
+            if deliveries.first().is_some_and(|first| !may_share_batch(first, &delivery)) {
                 break;
+            }
+            if delivery.further_attempt > 0 {
+                self.suspend_limits(context.now_ms());
             }
 
             *context.last_lock = delivery.token.number;
             delivery.token = context.sign(self.id, delivery.token, pull.wants_secret);
-            self.hold(offset, locked(&delivery, Company::Others), context);
+            self.hold(offset, Hold::Locked(locked(&delivery)), context);
             self.credit.use_one();
             self.totals.delivered += 1;
             self.totals.redelivered += u64::from(delivery.is_redelivered);
@@ -366,37 +284,34 @@ impl Queue {
             next = self.next_to_deliver(&mut later, context);
         }
 
-        if let ([only], Owner::Anonymous(_)) = (deliveries.as_slice(), owner) {
-            let offset = Offset(only.token.offset);
-            if admission.size.is_single() {
-                self.hold(offset, locked(only, Company::Isolated), context);
-            } else if pull.is_whole_batch {
-                self.hold(offset, locked(only, Company::Alone), context);
-            }
+        if let [only] = deliveries.as_slice()
+            && (only.is_isolated || pull.is_whole_batch)
+        {
+            self.hold(
+                Offset(only.token.offset),
+                Hold::Locked(Lock { is_alone: true, ..locked(only) }),
+                context,
+            );
         }
 
-        let pulled = Pulled {
-            deliveries,
-            lock_ms: pull.lock_ms,
-            has_more: next.is_some(),
-            isolation_ms: admission.isolation_ms,
-            ..self.nothing(context)
-        };
+        let pulled =
+            Pulled { deliveries, lock_ms: pull.lock_ms, has_more: next.is_some(), ..self.nothing(context) };
         if let Some(consumer) = self.consumers.owner_mut(owner) {
             consumer.last_locks.extend(pulled.deliveries.iter().map(|delivery| delivery.token));
-            consumer.witness.delivered(&pulled, context.now_ms());
         }
         Some(pulled)
     }
 
-    /// The delivery of a record with the next lock, still unsigned, and how long a subscriber should pause for the record.
-    fn next_delivery(&self, offset: Offset, known: Known, context: &TurnContext<'_>) -> (Delivery, u32) {
+    /// The delivery of a record with the next lock, still unsigned.
+    fn next_delivery(
+        &mut self,
+        offset: Offset,
+        known: Known,
+        pull: &WaitingPull,
+        context: &TurnContext<'_>,
+    ) -> Delivery {
         let status = if known.was_delivered { context.backlog(self.id).status(offset) } else { None };
-        let failures = status.and_then(|status| status.failures.as_deref());
-        let isolation_ms = match failures {
-            Some(failures) if self.config.attempts_max.is_some() => failures.isolation_ms,
-            _ => 0,
-        };
+        let attempts_max = if self.delivers_check_backs { None } else { self.config.attempts_max };
 
         let term = context.term.0;
         let number = *context.last_lock + 1;
@@ -406,9 +321,15 @@ impl Queue {
             size_bytes: known.size_bytes,
             is_redelivered: known.was_delivered || offset < self.inherited_bound,
             returns_count: status.map_or(0, |status| status.returns_count),
-            is_suspect: failures.is_some_and(is_suspect),
+            further_attempt: status.map_or(0, |status| further_attempt(status, attempts_max)),
+            is_isolated: false,
         };
-        (delivery, isolation_ms)
+
+        // A final delivery is always alone, as in Kafka, because a client may release a whole batch for one bad record.
+        let is_isolated = pull.consumer.is_none()
+            && (status.is_some_and(|status| is_final_delivery(status, attempts_max))
+                || self.isolation.isolates(&delivery, pull.lock_ms, context.now_ms()));
+        Delivery { is_isolated, ..delivery }
     }
 
     /// The record to deliver next. Records before it that should have died before there was credit do so now.
@@ -505,6 +426,7 @@ impl Queue {
         if self.lookahead.waits_for_keys() && self.lookahead.first_unread(None) >= now.end {
             self.credit.set(0, now);
         }
+        let count = count + self.credit_for_isolation(now_ms);
         self.credit.set(count, now);
     }
 }

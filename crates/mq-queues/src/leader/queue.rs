@@ -7,11 +7,14 @@ use super::death_times::DeathTimes;
 use super::decisions::finish_rollbacks;
 use super::filter::{Filter, UNUSED_MS_MIN};
 use super::kept_locks::LockKeeper;
+use super::leases;
 use super::lookahead::{Known, Lookahead};
 use super::taken::{Hold, Outcome, TakenRecords};
+use super::wait_clock::WaitClock;
 use super::waiting_pulls::WaitingPulls;
 use crate::QueueOfTopic;
 use crate::backlog::{ALL, END, QueueBacklog, Transition};
+use crate::isolation::Isolation;
 use crate::ttl::TtlRecorder;
 use mq_model::Alarm;
 use mq_model::api::Error;
@@ -80,8 +83,16 @@ pub(super) struct Queue {
     pub(super) consumers: Consumers,
     pub(super) pulls: WaitingPulls,
     pub(super) credit: FreeCredit,
+    /// The isolation of suspects in batch pulls. Each failure at the delivery limit restarts it.
+    pub(super) isolation: Isolation,
+    /// The time during which nothing overflows or expires, because suspects were delivered.
+    pub(super) limits_suspended_ms: Option<Range<u64>>,
+    pub(super) waiting: WaitClock,
     /// Records below this offset may have been delivered by an earlier leader, or before a restart.
     pub(super) inherited_bound: Offset,
+    /// The records whose locks this leader has taken over. A request that was overtaken by the end of such a lock must not
+    /// revive it for a consumer that has forgotten it.
+    pub(super) claimed: RangeSet<Offset>,
     /// The highest delivery bound that was proposed.
     pub(super) proposed_bound: Offset,
     pub(super) grace_ends_ms: u64,
@@ -140,7 +151,11 @@ impl Queue {
             consumers: Consumers::default(),
             pulls: WaitingPulls::default(),
             credit: FreeCredit::default(),
+            isolation: Isolation::default(),
+            limits_suspended_ms: None,
+            waiting: WaitClock::default(),
             inherited_bound,
+            claimed: RangeSet::new(),
             proposed_bound: backlog.delivery_bound,
             grace_ends_ms: if backlog.first() < inherited_bound { now_ms + GRACE_MS } else { 0 },
             drops_from_ms: (delivery_bound > Offset(0)).then_some(now_ms + DROP_GRACE_MS),
@@ -374,7 +389,14 @@ impl Queue {
             return Alarm::NOW;
         }
         let wish_ends_ms = self.filter.wishes.next_expiry_ms();
-        let timeouts = [self.drops_from_ms, self.abandoned_at_ms(), self.taken.next_expiry_ms, wish_ends_ms];
+        let timeouts = [
+            self.drops_from_ms,
+            self.abandoned_at_ms(),
+            self.taken.next_expiry_ms,
+            wish_ends_ms,
+            self.limits_suspended_ms.as_ref().map(|suspended_ms| suspended_ms.end),
+            self.waiting.alarm_ms(),
+        ];
         let expiries = self.lookahead.oldest().map(|head| head.known.expires_at_ms.saturating_add(1));
         Alarm {
             monotonic_ms: timeouts.into_iter().flatten().min().unwrap_or(u64::MAX),
@@ -388,9 +410,8 @@ impl Queue {
         if self.filter.expire_wishes(now_ms) {
             self.rebuild(context.backlog(self.id));
         }
-        let expired = self.consumers.expired(now_ms);
-        // Brokers renew the leases, so it is the broker that has failed.
-        self.remove_consumers(&expired, mq_types::planted!("broker_failure_counts_an_attempt"), context);
+        self.waiting.expire(now_ms);
+        leases::expire(self, context);
         self.expire_locks(context);
         self.keeper.prune_orphans(&self.taken);
         self.wake_due(context);
@@ -407,7 +428,7 @@ impl Queue {
         self.count_credit(context);
         self.expire_and_drop_head(context);
         self.scan_ahead(context);
-        self.keeper.log(self.id, &self.taken, context);
+        self.keeper.log(self.id, &self.taken, &self.consumers, context);
         context.backlog(self.id).assert_counts(Check::ALWAYS);
         self.assert_counts(Check::ALWAYS);
     }

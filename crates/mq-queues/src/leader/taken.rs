@@ -2,7 +2,6 @@
 //! that a command on its way will change.
 
 use super::lookahead::Known;
-use crate::isolation::Company;
 use mq_model::invariants::{Check, RECOUNTED_MAX_COUNT};
 use mq_model::queues::{Change, Deferral, Token};
 use mq_types::{BrokerId, Index, Offset};
@@ -33,8 +32,9 @@ pub(super) struct Lock {
     pub(super) size_bytes: u32,
     /// Whether an anonymous owner's broker has gone down, so that the client may never have got the record, or cannot acknowledge it.
     pub(super) is_excused: bool,
-    /// Only meaningful with an anonymous owner.
-    pub(super) company: Company,
+    /// Whether an anonymous owner's batch had no other record.
+    pub(super) is_alone: bool,
+    pub(super) is_suspect: bool,
     /// Whether the lock is logged, see `kept_locks`.
     pub(super) is_kept: bool,
 }
@@ -47,7 +47,8 @@ impl Lock {
             expires_ms,
             size_bytes: 0,
             is_excused: false,
-            company: Company::Others,
+            is_alone: false,
+            is_suspect: false,
             is_kept: false,
         }
     }

@@ -3,8 +3,9 @@
 use super::{LockShare, Shared, State};
 use crate::api::Error;
 use crate::queueing::{Credit, Locked, QueuePartition, ResolvedQueue};
+use mq_model::config::QueueConfig;
 use mq_model::queues::{
-    Ack, LEASE_MS, Operation, PREFETCH_CHANGES, PrefetchChange, Presence, Pull, Pulled, Role,
+    Ack, LEASE_MS, Operation, PREFETCH_CHANGES, PrefetchChange, Presence, Pull, Pulled, Role, Verdict,
 };
 use mq_node::{NO_LEADER, RETRY_PAUSE};
 use mq_queues::client::consumer::{AckResult, FeedId};
@@ -215,11 +216,22 @@ impl Feed {
     }
 
     /// Locks what is ready now.
-    pub(super) async fn take(&self, shared: &Shared, credit: Credit) -> Result<Option<Locked>, Error> {
+    pub(super) async fn take(&self, shared: &Shared, credit: Credit) -> Result<(), Error> {
         let pull = credit.pull(0, shared.state.lock().consumer.lock_ms);
-        let pulled = self.pull(shared, &pull, false).await;
+        let pulled = self.pull(shared, &pull, true).await;
         self.has_ready.store(pulled.as_ref().is_ok_and(|pulled| pulled.has_more), Ordering::Release);
-        Ok(Locked::new(&self.of, pulled?))
+        pulled.map(drop)
+    }
+
+    /// How long a worker's locks last; `None`: the consumer is no worker, or the queue's `lock.ms` applies.
+    fn hold_ms(&self, shared: &Shared) -> Option<u32> {
+        let default_ms = shared.default_lock_ms?;
+        if let own_ms @ 1.. = shared.state.lock().consumer.lock_ms {
+            return Some(own_ms);
+        }
+        let image = shared.session.node().images.current();
+        let info = image.topics.get(&self.of.queue.topic.id)?.queues.get(&self.of.queue.group)?;
+        (!info.configs.contains_key(QueueConfig::LOCK_MS)).then_some(default_ms)
     }
 
     /// With `queues_records`, the records go to those who call [`Subscription::next`](super::Subscription::next). If the
@@ -231,8 +243,10 @@ impl Feed {
             // In a block, or an idle consumer's task would keep the memory for one more copy of its pull.
             let reply = {
                 let is_stopping = shared.session.parts.queues.interrupts_consumers();
-                let pull = shared.state.lock().consumer.sending(self.id, pull, is_stopping);
-                let role = pull.presence.as_ref().map_or(Role::Holder, Presence::role);
+                let mut pull = shared.state.lock().consumer.sending(self.id, pull, is_stopping);
+                pull.lock_ms = self.hold_ms(shared).unwrap_or(pull.lock_ms);
+                let attached = pull.presence.as_ref().filter(|presence| !presence.is_detached);
+                let role = attached.map_or(Role::Gone, Presence::role);
                 shared.session.queues().pull_for(&self.of, pull, role)
             };
             let pulled = timeout(PULL_TIME_MAX, reply).await;
@@ -273,8 +287,12 @@ impl Feed {
     pub(super) fn acknowledge(
         self: &Arc<Self>,
         shared: &Arc<Shared>,
-        ack: Ack,
+        mut ack: Ack,
     ) -> oneshot::Receiver<AckResult> {
+        if ack.verdict() == Verdict::Renew {
+            ack.delay_ms = ack.delay_ms.or_else(|| self.hold_ms(shared));
+        }
+
         let (sender, result) = oneshot::channel();
         if shared.change(|state| state.consumer.acknowledge(self.id, ack, sender, shared.now_ms())) {
             shared.runtime.spawn(Arc::clone(self).send_acks(Arc::clone(shared)));

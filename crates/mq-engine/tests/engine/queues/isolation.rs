@@ -1,8 +1,9 @@
-//! A poison record does not take the records that are delivered with it to the delivery limit.
+//! Records that reach the delivery limit together get further attempts, at little cost to other records.
 
 use super::credit::{offsets, prefetch};
 use super::{PLAIN, Queue};
 use mq_model::queues::{Ack, Cause, ConsumerId, Delivery, Offsets, Operation, Pull, Role, Token, Verdict};
+use mq_queues::ISOLATION_MS;
 use mq_queues::client::consumer::{Consumer, FeedId};
 use mq_queues::client::credit::Credit;
 use mq_types::Level;
@@ -50,6 +51,9 @@ struct Worker {
     feeds: Vec<FeedId>,
     /// The prefetched records, each with its partition.
     held: VecDeque<(usize, Token)>,
+    /// The records that the broker has pulled, and not handed out.
+    withheld: VecDeque<(usize, Delivery)>,
+    lock_ms: u32,
     starts_count: u64,
     now_ms: u64,
 }
@@ -67,6 +71,8 @@ impl Worker {
             consumer,
             feeds: Vec::new(),
             held: VecDeque::new(),
+            withheld: VecDeque::new(),
+            lock_ms: lock_ms.parse().expect("it is a number"),
             starts_count: 0,
             now_ms: 0,
         };
@@ -75,12 +81,15 @@ impl Worker {
     }
 
     fn restart(&mut self) {
+        while let Some((partition, delivery)) = self.withheld.pop_front() {
+            self.acknowledge(partition, Verdict::Unsent, delivery.token);
+        }
         self.consumer.role = Role::Gone;
         (0..self.feeds.len()).for_each(|partition| self.send(partition, &Pull::default()));
         self.held.clear();
 
         self.starts_count += 1;
-        assert!(self.starts_count < 20, "the worker crashes forever");
+        assert!(self.starts_count < 30, "the worker crashes forever");
         let id = ConsumerId { number: self.starts_count, broker: 1 };
         self.consumer = Consumer::new(Role::Subscriber, Credit::UNLIMITED);
         self.feeds =
@@ -98,12 +107,26 @@ impl Worker {
         let pulled = self.partitions[partition].pulled(id).expect("it does not wait");
         self.consumer.pulled(feed, &pulled, self.now_ms);
         self.consumer.free_reserved(feed, self.now_ms);
-        self.held.extend(pulled.deliveries.iter().map(|delivery| (partition, delivery.token)));
+        self.withheld.extend(pulled.deliveries.into_iter().map(|delivery| (partition, delivery)));
     }
 
-    /// A feed needs up to three pulls: to learn of records, to learn of a suspect, and to get it.
+    fn hand_out(&mut self) {
+        self.consumer.isolation_ends_ms(self.now_ms);
+        while let Some(&(partition, delivery)) = self.withheld.front()
+            && self.consumer.hand_out(self.feeds[partition], &[delivery], self.lock_ms, self.now_ms) == 1
+        {
+            self.withheld.pop_front();
+            self.held.push_back((partition, delivery.token));
+        }
+    }
+
+    /// A feed needs several pulls: to learn of records, for suspects, and for other records.
     fn fill_prefetch(&mut self) {
-        for partition in (0..self.feeds.len()).cycle().take(3 * self.feeds.len()) {
+        for partition in (0..self.feeds.len()).cycle().take(4 * self.feeds.len()) {
+            // All feeds pull before the client takes anything, as when their replies arrive together.
+            if partition == 0 {
+                self.hand_out();
+            }
             self.consumer.needs_lease(self.feeds[partition], self.now_ms);
             let pull = self.consumer.pull_records(self.feeds[partition], |count| count);
             self.send(partition, &pull.unwrap_or_default());
@@ -116,12 +139,16 @@ impl Worker {
         self.fill_prefetch();
     }
 
-    fn accept(&mut self, partition: usize, token: Token) {
+    fn acknowledge(&mut self, partition: usize, verdict: Verdict, token: Token) {
         let feed = self.feeds[partition];
-        self.consumer.acknowledge(feed, Ack::new(Verdict::Accept, vec![token]), (), self.now_ms);
+        self.consumer.acknowledge(feed, Ack::new(verdict, vec![token]), (), self.now_ms);
         self.consumer.next_acks(feed, self.now_ms);
-        self.partitions[partition].ack(Verdict::Accept, &[token]);
+        self.partitions[partition].ack(verdict, &[token]);
         assert!(self.consumer.acks_answered(feed, Ok(Vec::new()), false, self.now_ms).is_some());
+    }
+
+    fn accept(&mut self, partition: usize, token: Token) {
+        self.acknowledge(partition, Verdict::Accept, token);
         self.fill_prefetch();
     }
 
@@ -137,9 +164,9 @@ impl Worker {
 }
 
 #[test]
-fn pulls_shrink_until_the_poison_record_fails_alone() {
+fn a_released_batch_is_split_only_for_its_last_attempt() {
     for (attempts_max, expected) in
-        [("2", &[100, 1][..]), ("3", &[100, 100, 1]), ("5", &[100, 100, 64, 8, 1])]
+        [("2", &[100, 1][..]), ("3", &[100, 100, 1]), ("5", &[100, 100, 100, 100, 1])]
     {
         let mut queue = Queue::with(&[("attempts.max", attempts_max), ("backoff.ms", "0")]);
         queue.send(&[PLAIN; 100]);
@@ -211,7 +238,9 @@ fn a_record_that_subscribers_have_only_prefetched_keeps_all_its_attempts() {
 
         for _ in 0..4 {
             assert_eq!(worker.partitions[0].dead(), [], "after {accepted_counts:?}");
-            worker.restart();
+            let (partition, token) = worker.held.pop_back().unwrap();
+            worker.acknowledge(partition, Verdict::Release, token);
+            worker.pass(ISOLATION_MS);
         }
         assert_eq!(worker.partitions[0].dead().len(), 1, "after {accepted_counts:?}");
     }
@@ -225,7 +254,8 @@ fn failures_survive_in_the_log_and_in_a_snapshot_but_not_a_redrive() {
         let first = queue.pull(1);
         queue.ack(Verdict::Accept, &first);
         queue.send(&[PLAIN; 2]);
-        assert_eq!([(); 3].map(|()| queue.hang(true).len()), [2, 2, 1]);
+        assert_eq!([(); 3].map(|()| queue.hang(true).len()), [2, 2, 2]);
+        assert_eq!(queue.hang(true).len(), 1);
         if has_snapshot {
             queue.delete_before(1);
         }
@@ -257,6 +287,7 @@ fn a_release_that_is_sent_again_to_the_next_leader_counts_once() {
     let mut queue = Queue::with_short_locks(Level::FOURTEENTH, "2", "keep");
     queue.send(&[PLAIN; 2]);
     queue.hang(true);
+    queue.hang(true);
     let tokens = queue.pull(1);
     queue.ack(Verdict::Release, &tokens);
 
@@ -285,12 +316,14 @@ fn a_new_delivery_limit_ignores_earlier_failures_in_a_batch() {
     assert_eq!(queue.releases_left(), 2);
 }
 
-/// Runs a worker that takes this long for each record, and crashes if it has the poison record by then.
+/// Runs a worker that takes this long for each record. An instant one crashes as soon as it has the poison record, and a slow
+/// one when it gets to that.
 fn loses_only_the_poison_record(partitions_count: usize, attempts_max: &str, work_ms: u64) {
     let mut worker = Worker::new(partitions_count, attempts_max, "600000");
     while !worker.held.is_empty() {
         worker.pass(work_ms);
-        if worker.held.iter().any(|(partition, token)| (*partition, token.offset) == (0, POISON)) {
+        let mut begun = worker.held.iter().take(if work_ms == 0 { usize::MAX } else { 1 });
+        if begun.any(|(partition, token)| (*partition, token.offset) == (0, POISON)) {
             worker.restart();
         } else if let Some((partition, token)) = worker.held.pop_front() {
             worker.accept(partition, token);
@@ -312,10 +345,8 @@ fn a_subscriber_of_several_partitions_loses_only_the_poison_record() {
 }
 
 #[test]
-fn a_slow_subscriber_loses_only_the_poison_record() {
-    [1, 2]
-        .into_iter()
-        .for_each(|partitions_count| loses_only_the_poison_record(partitions_count, "3", 4_000));
+fn a_subscriber_that_is_slower_than_the_isolation_loses_only_the_poison_record() {
+    loses_only_the_poison_record(1, "3", 2 * ISOLATION_MS);
 }
 
 #[test]
@@ -331,14 +362,73 @@ fn workers_that_exit_after_one_record_lose_none() {
 }
 
 #[test]
-fn a_paused_subscriber_holds_up_no_other_and_gets_its_prefetch_in_the_end() {
-    let mut worker = Worker::new(1, "1", "600000");
-    worker.restart();
-    worker.pass(2_900);
+fn nothing_is_withheld_before_the_delivery_limit() {
+    let mut worker = Worker::new(2, "20", "600000");
+    for _ in 0..20 {
+        assert_eq!(worker.held.len(), 12);
+        worker.restart();
+    }
     assert_eq!(worker.held.len(), 1);
-    assert_eq!(worker.partitions[0].pull_all(), [1]);
-    worker.pass(100);
-    assert_eq!(worker.held.len(), 5);
+
+    let mut queue = Queue::with_short_locks(Level::FIFTEENTH, "8", "keep");
+    queue.send(&[PLAIN; 100]);
+    (0..8).for_each(|_| assert_eq!(queue.hang(true).len(), 100));
+}
+
+#[test]
+fn isolation_holds_up_one_subscriber_for_a_time_that_does_not_grow() {
+    let mut worker = Worker::new(1, "1", "600000");
+    for _ in 0..4 {
+        worker.restart();
+        worker.partitions[0].send(&[PLAIN]);
+        worker.pass(ISOLATION_MS - 100);
+        assert_eq!(worker.held.len(), 1);
+        assert!(worker.partitions[0].summary().obstacle.contains("poison"));
+        assert_eq!(worker.partitions[0].pull_all().len(), 1);
+        worker.pass(100);
+        assert_eq!(worker.held.len(), 6);
+    }
+}
+
+#[test]
+fn a_success_clears_the_other_suspects() {
+    let mut worker = Worker::new(2, "1", "600000");
+    worker.restart();
+    let (partition, token) = worker.held.pop_front().unwrap();
+    worker.accept(partition, token);
+    assert_eq!(worker.held.len(), 11);
+
+    let mut queue = Queue::with_short_locks(Level::FIFTEENTH, "1", "keep");
+    queue.send(&[PLAIN; 6]);
+    queue.hang(true);
+    let first = queue.pull(9);
+    queue.ack(Verdict::Accept, &first);
+    assert_eq!(queue.pull_all(), [1, 2, 3, 4, 5]);
+}
+
+#[test]
+fn no_record_overflows_expires_or_is_refused_during_an_isolation() {
+    let refusing = [("length.max", "1"), ("overflow", "refuse")];
+    for limit in [&[("length.max", "1")][..], &[("length.max.bytes", "10")], &[("ttl.ms", "200")], &refusing]
+    {
+        let mut queue = Queue::with_short_locks(Level::FIFTEENTH, "1", "keep");
+        queue.send(&[PLAIN; 2]);
+        queue.hang(true);
+        queue.configure(&[("lock.ms", "600000")]);
+        let mut holder = queue.subscribe(1, prefetch(2), 0);
+        let suspects = queue.take(&mut holder, 2);
+
+        queue.configure(limit);
+        (0..3).for_each(|_| queue.send(&[PLAIN]));
+        queue.broker.pass(ISOLATION_MS);
+        queue.ack(Verdict::Accept, &suspects);
+        assert_eq!(offsets(&queue.take(&mut holder, 3)), [2, 3, 4], "{limit:?}");
+
+        queue.broker.pass(2 * ISOLATION_MS);
+        (0..3).for_each(|_| drop(queue.append(super::batch(&[PLAIN]))));
+        queue.broker.pass(500);
+        assert!(queue.pull_all().len() <= 1, "{limit:?} applies again");
+    }
 }
 
 #[test]
@@ -354,8 +444,7 @@ fn records_whose_locks_always_expire_still_reach_the_limit() {
 fn a_consumer_that_cannot_pause_loses_only_its_oldest_record() {
     let mut queue = Queue::with(&[("attempts.max", "2")]);
     queue.send(&[PLAIN; 3]);
-    // The first two failures are excused, since the consumer may not have begun the record.
-    for number in 1..=4 {
+    for number in 1..=2 + 4 {
         let mut holder = queue.subscribe(number, prefetch(100), 0);
         assert_eq!(queue.take(&mut holder, 100).len(), 3);
         queue.wait(&mut holder, Role::Gone);

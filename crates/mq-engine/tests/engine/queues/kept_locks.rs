@@ -20,7 +20,7 @@ impl Queue {
     }
 
     /// Locks records for a consumer whose broker then stops.
-    fn orphans(&mut self, count: u32) -> Vec<Token> {
+    pub(super) fn orphans(&mut self, count: u32) -> Vec<Token> {
         let mut holder = self.subscribe(1, prefetch(9), 0);
         let tokens = self.pull_kept(Some(&mut holder), count);
         let presence = Some(Presence { is_interrupted: true, ..holder.presence(Role::Gone) });

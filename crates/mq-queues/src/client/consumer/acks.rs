@@ -46,11 +46,30 @@ impl<W> Consumer<W> {
     /// Queues an ack. Returns whether the feed needs a new sender.
     pub fn acknowledge(&mut self, feed: FeedId, ack: Ack, waiter: W, now_ms: u64) -> bool {
         self.change_holder(feed, |holder| holder.acknowledging(&ack, now_ms));
+        self.note_verdict(feed, &ack);
         let needs_sender = !self.is_acknowledging(feed);
         let acks = &mut self.feeds[feed.0].acks;
         acks.returning_count += usize::from(acks.makes_ready(&ack));
         acks.waiting.get_or_insert_default().push((ack, waiter));
         needs_sender
+    }
+
+    /// Follows the client's progress.
+    fn note_verdict(&mut self, feed: FeedId, ack: &Ack) {
+        let count = ack.tokens.len() as u64;
+        match (ack.verdict(), &mut self.pace) {
+            (Verdict::Renew, _) => return,
+            (Verdict::Unsent, _) => self.received_count = self.received_count.saturating_sub(count),
+            (Verdict::Return, _) | (_, None) => {}
+            (Verdict::Accept | Verdict::Release | Verdict::Reject, Some(pace)) => {
+                pace.note_answers(count);
+                self.credit.records = pace.limit();
+            }
+        }
+
+        if self.isolated.take_if(|(own, token)| *own == feed && ack.tokens.contains(token)).is_some() {
+            self.isolation.has_success |= ack.verdict() == Verdict::Accept;
+        }
     }
 
     /// The acks to send, or to send again. An empty list need not be sent, but must be answered.

@@ -1,0 +1,46 @@
+//! What a consumer does for a worker that leaves its locks and its prefetch to the broker.
+
+use super::{Consumer, FeedId};
+use crate::client::credit::Credit;
+use crate::client::pace::Pace;
+use mq_model::queues::{Session, Token};
+use std::hash::Hasher;
+
+/// The session that a worker calls by this text. All brokers derive the same id.
+#[expect(deprecated, reason = "its successor may change between versions of Rust")]
+pub fn session_named(name: &str, stream_number: u32) -> Session {
+    let mut hasher = std::hash::SipHasher::new();
+    hasher.write(name.as_bytes());
+    Session { id: hasher.finish(), stream_number }
+}
+
+impl<W> Consumer<W> {
+    /// Takes over locks from the session's earlier consumers. They use credit until they are acknowledged.
+    pub fn adopt(&mut self, feed: FeedId, tokens: &[Token]) {
+        self.received_count += tokens.len() as u64;
+        self.change_holder(feed, |holder| holder.adopt(tokens));
+    }
+
+    /// Makes the credit follow the worker's speed, up to the credit that the consumer had before the first call. Records then
+    /// use credit until they are acknowledged: a worker that hangs would let each further record expire too.
+    pub fn set_concurrency(&mut self, concurrency: u64, now_ms: u64) {
+        let pace = self.pace.get_or_insert(Pace::new(concurrency, self.credit.records));
+        pace.concurrency = concurrency;
+        let records = pace.limit();
+        self.revise_credit(Credit { records, ..self.credit }, now_ms);
+    }
+
+    /// When [`Consumer::review_pace`] is due.
+    pub fn pace_review_ms(&self) -> Option<u64> {
+        self.pace.as_ref()?.period_ends_ms(self.used.records)
+    }
+
+    /// Lowers the credit of a worker that has slowed down. Returns whether it should return its prefetched records.
+    pub fn review_pace(&mut self, now_ms: u64) -> bool {
+        let Some(pace) = &mut self.pace else { return false };
+        let held_count = self.feeds.iter().map(|feed| feed.holder.credit_used().records).sum();
+        let has_surplus = pace.end_period(held_count, now_ms);
+        self.credit.records = pace.limit();
+        has_surplus
+    }
+}
