@@ -27,6 +27,11 @@ impl<T> PacedRequests<T> {
         self.requests.next().await.transpose().map_err(unreadable)
     }
 
+    /// Until when the quota keeps the next request unread.
+    pub(super) fn paused_until(&self) -> Option<Instant> {
+        self.paused_until
+    }
+
     /// Counts the last request towards the quota.
     pub(super) fn charge(&mut self, broker: &BrokerSession) {
         let pause = broker.count_request();

@@ -5,11 +5,14 @@ mod discards;
 pub(super) mod messages;
 mod pull;
 mod results;
+mod start;
 mod stream;
+mod streaming_pull;
 
 use self::acks::Acks;
 use self::pull::pull;
-use self::stream::streaming_pull;
+use self::stream::work;
+use self::streaming_pull::streaming_pull;
 use super::admin::page_size;
 use super::group::budget::{RESPONSE_ESTIMATE_BYTES, SMALL_BYTES, within_budget};
 use super::group::messages::{client_id, not_negative};
@@ -42,11 +45,13 @@ pub(crate) struct Queue;
 service! {
     impl QueueService for Queue, StreamingPullStream of v1::StreamingPullResponse;
     streaming_pull(Streaming<v1::StreamingPullRequest>, client_id) -> Responses<v1::StreamingPullResponse>;
+    work(Streaming<v1::WorkRequest>, client_id) -> Responses<v1::WorkResponse>;
     pull(v1::PullRequest, time_left) -> v1::PullResponse;
     acknowledge(v1::AcknowledgeRequest) -> v1::AcknowledgeResponse;
     peek(v1::PeekRequest) -> v1::PeekResponse;
     cancel(v1::CancelRequest) -> v1::CancelResponse;
     redrive(v1::RedriveRequest) -> v1::RedriveResponse;
+    release_locks(v1::ReleaseLocksRequest) -> v1::ReleaseLocksResponse;
     purge(v1::PurgeRequest) -> v1::PurgeResponse;
     list_queues(v1::ListQueuesRequest) -> v1::ListQueuesResponse;
     describe_queue(v1::DescribeQueueRequest) -> v1::DescribeQueueResponse;
@@ -89,20 +94,25 @@ async fn cancel(call: &Call, request: v1::CancelRequest) -> Answer<v1::CancelRes
     if offsets.is_empty() {
         return Err(invalid("offsets", "none is named; Purge settles all records").into());
     }
-    let cancel = Operation::Settle(parse_offsets(offsets)?);
+    let cancel = Operation::Settle(parse_offsets(Some(partition), offsets)?);
     Ok(v1::CancelResponse { record_count: change(call, &topic, &group, Some(partition), cancel).await? })
 }
 
 async fn redrive(call: &Call, request: v1::RedriveRequest) -> Answer<v1::RedriveResponse> {
     let _admitted = call.shared.waiting.admit(&request, request.offsets.len())?;
     let v1::RedriveRequest { topic, group, partition, offsets } = request;
-    if partition.is_none() && !offsets.is_empty() {
-        return Err(
-            invalid("partition", "it is missing; specify the partition that the offsets belong to").into()
-        );
-    }
-    let redrive = Operation::Redrive(parse_offsets(offsets)?);
+    let redrive = Operation::Redrive(parse_offsets(partition, offsets)?);
     Ok(v1::RedriveResponse { record_count: change(call, &topic, &group, partition, redrive).await? })
+}
+
+async fn release_locks(call: &Call, request: v1::ReleaseLocksRequest) -> Answer<v1::ReleaseLocksResponse> {
+    let _admitted = call.shared.waiting.admit(&request, request.offsets.len())?;
+    let v1::ReleaseLocksRequest { topic, group, partition, offsets, .. } = request;
+    let release = Operation::ReleaseLocks(parse_offsets(partition, offsets)?);
+
+    let mut response = v1::ReleaseLocksResponse::default();
+    response.record_count = change(call, &topic, &group, partition, release).await?;
+    Ok(response)
 }
 
 async fn purge(call: &Call, request: v1::PurgeRequest) -> Answer<v1::PurgeResponse> {
@@ -194,7 +204,10 @@ fn page_key(queue: &ResolvedQueue) -> String {
     format!("{} {}", queue.topic.name, queue.group)
 }
 
-fn parse_offsets(given: Vec<i64>) -> Result<Offsets, Error> {
+fn parse_offsets(partition: Option<i32>, given: Vec<i64>) -> Result<Offsets, Error> {
+    if partition.is_none() && !given.is_empty() {
+        return Err(invalid("partition", "it is missing; specify the partition that the offsets belong to"));
+    }
     if given.len() > OFFSETS_MAX_COUNT {
         let problem = format!("{} are named; expected {OFFSETS_MAX_COUNT} at most", given.len());
         return Err(invalid("offsets", problem));

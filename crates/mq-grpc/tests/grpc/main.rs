@@ -35,3 +35,4 @@ mod stop;
 mod stop_check;
 mod timestamps;
 mod users;
+mod work;

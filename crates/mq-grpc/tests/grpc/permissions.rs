@@ -157,12 +157,12 @@ fn queue_request(method: &str, lock_token: &Bytes) -> Option<Vec<u8>> {
     Some(match method {
         "Pull" => request!(PullRequest { group: "g", topics: topics(), max_wait_ms: 0 }),
         "Acknowledge" => request!(AcknowledgeRequest { group: "g", acks: vec![renew] }),
-        "StreamingPull" => {
+        "StreamingPull" | "Work" => {
             request!(StreamingPullRequest { action: v1::streaming_pull_request::Action::Start(start) })
         }
         "Cancel" => request!(CancelRequest { topic: "t", group: "g", offsets: vec![9] }),
-        "Peek" | "Redrive" | "Purge" | "DescribeQueue" | "ExplainQueue" | "ConfigureQueue"
-        | "DeleteQueue" => {
+        "Peek" | "Redrive" | "ReleaseLocks" | "Purge" | "DescribeQueue" | "ExplainQueue"
+        | "ConfigureQueue" | "DeleteQueue" => {
             request!(DescribeQueueRequest { topic: "t", group: "g" })
         }
         "Recall" => request!(RecallRequest { topic_partition: partition_of("t", 0) }),

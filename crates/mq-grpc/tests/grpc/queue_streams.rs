@@ -89,7 +89,7 @@ impl Worker {
     }
 }
 
-async fn wait_for(running: &Connected, is_so: impl Fn(v1::QueuePartition) -> bool) {
+pub(crate) async fn wait_for(running: &Connected, is_so: impl Fn(v1::QueuePartition) -> bool) {
     eventually(async || require(is_so(running.describe_queue("t").await), "the queue is in another state"))
         .await;
 }

@@ -1,4 +1,4 @@
-//! Pull, and what it shares with StreamingPull: opening the queues that a worker names.
+//! Pull, and what it shares with the streaming calls: opening the queues that a worker names.
 
 use super::messages::{held_bytes, locked_records};
 use crate::call::Call;

@@ -1,4 +1,4 @@
-//! The acks of a StreamingPull stream, from their arrival until their result is sent.
+//! The acks of a worker's stream, from their arrival until their result is sent.
 //!
 //! One result answers all acks that were carried out since the last one. So only failures take memory while a client is
 //! slow to receive, and its acks go on.

@@ -1,38 +1,39 @@
-//! StreamingPull: the broker subscribes to queues on behalf of its client, and pushes what the subscription locks.
+//! Work: the broker subscribes to queues on behalf of its client, and pushes what the subscription locks.
 //!
 //! Each stream has one task, in which reading records, taking acks and sending go on side by side, so that none can
-//! hold up another. However the task ends, the subscription is dropped, which releases its records unless the
-//! client has asked to keep its locks and the broker stops.
+//! hold up another. However the task ends, the subscription is dropped, which releases its records unless they
+//! belong to a session, or the client has asked to keep its locks and the broker stops.
 
 use super::messages::{held_bytes, locked_records};
-use super::pull::{open_queues, record_count};
+use super::pull::open_queues;
 use super::results::Results;
+use super::start::{Method, options};
 use crate::call::Call;
 use crate::services::group::messages::not_negative;
 use crate::services::paced_requests::PacedRequests;
 use crate::services::response_stream::{Responses, client_gone, stream_with_permits};
-use crate::status::{Answer, counted, stopping};
+use crate::status::{Answer, Failure, counted, stopping};
 use futures::future::{BoxFuture, OptionFuture};
+use futures::{StreamExt, TryStreamExt};
 use mq_broker::api::{Error, invalid};
 use mq_broker::auth::Meter;
 use mq_broker::queues::{Ack, Token, Verdict};
-use mq_broker::{Credit, Locked, QueuePartition, SubscribeOptions, Subscription};
+use mq_broker::{Credit, Locked, QueuePartition, Subscription};
 use mq_port::{FollowedPartitions, ResponsePermit};
 use mq_proto::v1;
-use mq_proto::v1::streaming_pull_request::Action;
-use mq_proto::v1::streaming_pull_response::Event;
+use mq_proto::v1::work_request::Action;
+use mq_proto::v1::work_response::Event;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep_until, timeout};
-use tonic::Streaming;
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
+use tonic::{Status, Streaming};
 
-/// The most records that one stream may hold.
-const OUTSTANDING_MAX_COUNT: u64 = 65_536;
 /// How long the last acks and their results may take when the broker stops.
 const STOPPING_PATIENCE: Duration = Duration::from_millis(500);
 
-type Response = (v1::StreamingPullResponse, ResponsePermit);
+type Response = (Event, ResponsePermit);
+type Requests = PacedRequests<v1::WorkRequest>;
 
 /// Records that were taken from the subscription and are not sent yet. Dropping this gives them back without an attempt.
 struct InHand {
@@ -52,9 +53,10 @@ impl Drop for InHand {
 
 struct Stream {
     call: Call,
+    method: Method,
     group: String,
     subscription: Arc<Subscription>,
-    requests: PacedRequests<v1::StreamingPullRequest>,
+    requests: Requests,
     responses: mpsc::Sender<Response>,
     results: Results,
     /// Waits for the quota and for memory, and reads the records of the next response.
@@ -67,6 +69,9 @@ struct Stream {
     credit_max: Credit,
     /// Whether the limit is 0.
     is_paused: bool,
+    /// Zero: the client sends no heartbeats.
+    heartbeat_timeout: Duration,
+    heard_at: Instant,
     _followed: FollowedPartitions,
 }
 
@@ -80,23 +85,38 @@ enum Phase {
     Ending,
 }
 
-/// Serves one stream until the client ends it, one of its queues is deleted, or the broker stops.
-pub(super) async fn streaming_pull(
+pub(super) async fn work(
     call: &Call,
-    requests: Streaming<v1::StreamingPullRequest>,
+    requests: Streaming<v1::WorkRequest>,
     client_id: String,
-) -> Answer<Responses<v1::StreamingPullResponse>> {
-    let requests = PacedRequests::new(requests);
-    Ok(stream_with_permits(call, |responses| serve(call.clone(), requests, client_id, responses)))
+) -> Answer<Responses<v1::WorkResponse>> {
+    let response = |event| {
+        let mut response = v1::WorkResponse::default();
+        response.event = Some(event);
+        response
+    };
+    Ok(responses(call, Method::Work, PacedRequests::new(requests), client_id).map_ok(response).boxed())
+}
+
+/// Serves one stream until the client ends it, one of its queues is deleted, or the broker stops.
+pub(super) fn responses(
+    call: &Call,
+    method: Method,
+    requests: Requests,
+    client_id: String,
+) -> Responses<Event> {
+    stream_with_permits(call, |responses| serve(call.clone(), method, requests, client_id, responses))
 }
 
 async fn serve(
     call: Call,
-    requests: PacedRequests<v1::StreamingPullRequest>,
+    method: Method,
+    requests: Requests,
     client_id: String,
     responses: mpsc::Sender<Response>,
 ) -> Answer<()> {
-    let mut stream = call.until_stopping(Stream::open(call.clone(), requests, client_id, responses)).await?;
+    let mut stream =
+        call.until_stopping(Stream::open(call.clone(), method, requests, client_id, responses)).await?;
     let stop = &call.shared.stopping;
     let subscription = Arc::clone(&stream.subscription);
     tokio::select! {
@@ -116,24 +136,33 @@ async fn serve(
 impl Stream {
     async fn open(
         call: Call,
-        mut requests: PacedRequests<v1::StreamingPullRequest>,
+        method: Method,
+        mut requests: Requests,
         client_id: String,
         responses: mpsc::Sender<Response>,
     ) -> Answer<Stream> {
         let Some(Action::Start(start)) = requests.message().await?.and_then(|request| request.action) else {
-            return Err(invalid("action", "the first message of StreamingPull must be `start`").into());
+            return Err(invalid("action", format!("the first message of {method:?} must be `start`")).into());
         };
-        let _held = call.shared.waiting.admit(&start, start.topics.len())?;
-        let mut options = options(&start, client_id)?;
-        options.keeps_locks = call.flags.keeps_locks;
+        let _held = call.shared.waiting.admit(&start, start.topics.len() + start.held_lock_tokens.len())?;
+        let heartbeat_timeout =
+            Duration::from_millis(not_negative("heartbeat_timeout_ms", start.heartbeat_timeout_ms)?);
+        let mut options = options(method, &start)?;
+        options.label = client_id;
         let credit_max = options.credit;
-        options.credit = limited(credit_max, "first_limit", start.first_limit.unwrap_or(i32::MAX))?;
-        let is_paused = options.credit.records == 0;
+        if method == Method::StreamingPull {
+            options.keeps_locks = call.flags.keeps_locks;
+            options.credit = limited(credit_max, "first_limit", start.concurrency.unwrap_or(i32::MAX))?;
+        }
+
         let filter = start.filter.as_deref().map(|filter| (filter, Duration::MAX));
         let (queues, followed) = open_queues(&call, &start.group, start.topics, filter).await?;
+        let mut started = v1::WorkStarted::default();
+        started.queue_lock_ms =
+            queues.iter().map(|queue| queue.config().lock_ms).min().unwrap_or(0).cast_signed();
         let subscription = call.broker.queues().subscribe(queues, options).await.map_err(counted)?;
-        let started = Event::Started(v1::StreamingPullStarted { takes_limits: true, takes_filters: true });
         Ok(Stream {
+            method,
             group: start.group,
             subscription: Arc::new(subscription),
             requests,
@@ -141,10 +170,12 @@ impl Stream {
             results: Results::default(),
             reading: None,
             in_hand: None,
-            unsent: Some(without_records(&call, started)),
+            unsent: Some(without_records(&call, Event::Started(started))),
             phase: Phase::Delivering,
             credit_max,
-            is_paused,
+            is_paused: start.concurrency == Some(0),
+            heartbeat_timeout,
+            heard_at: Instant::now(),
             _followed: followed,
             call,
         })
@@ -166,6 +197,7 @@ impl Stream {
         }
         let wants_records = self.phase == Phase::Delivering && self.is_idle();
         let (has_room, has_result) = (self.results.has_room(), self.results.has_unsent());
+        let takes_requests = self.phase != Phase::Ending && has_room;
         let is_hoarding = self.results.holds_shared_memory();
         let waited_ms = self.call.shared.limits.responses_unread_ms_max;
         let unread_until =
@@ -174,13 +206,14 @@ impl Stream {
             slot = self.responses.clone().reserve_owned(), if has_result || self.unsent.is_some() => {
                 let slot = slot.map_err(|_| client_gone())?;
                 let response = self.next_response();
-                if let (Some(Event::Locked(_)), Some(in_hand)) = (&response.0.event, &mut self.in_hand) {
+                if let (Event::Locked(_), Some(in_hand)) = (&response.0, &mut self.in_hand) {
                     in_hand.tokens.clear();
                 }
                 slot.send(response);
             }
-            request = self.requests.message(), if self.phase != Phase::Ending && has_room => {
+            request = next_request(&mut self.requests, self.heard_at, self.heartbeat_timeout), if takes_requests => {
                 self.handle(request?).await?;
+                self.heard_at = Instant::now();
             }
             () = self.results.collect() => {}
             locked = self.subscription.next(), if wants_records => {
@@ -192,6 +225,9 @@ impl Stream {
                 if self.is_paused {
                     self.take_back_unsent();
                 }
+            }
+            () = self.subscription.until_surplus(), if wants_records && self.method == Method::Work => {
+                self.unsent = Some(without_records(&self.call, Event::Reclaim(v1::WorkReclaim::default())));
             }
             Some(response) = OptionFuture::from(self.reading.as_mut()) => {
                 (self.reading, self.unsent) = (None, response);
@@ -210,13 +246,13 @@ impl Stream {
 
     /// Results go before records, which may never run out, but not before `started`.
     fn next_response(&mut self) -> Response {
-        let started = self.unsent.take_if(|(response, _)| matches!(response.event, Some(Event::Started(_))));
+        let started = self.unsent.take_if(|(event, _)| matches!(event, Event::Started(_)));
         let result = || Some(without_records(&self.call, Event::Acked(self.results.take_unsent()?)));
         started.or_else(result).or_else(|| self.unsent.take()).expect("a response waits")
     }
 
     /// Handles a request of the client, or the end of its requests.
-    async fn handle(&mut self, request: Option<v1::StreamingPullRequest>) -> Result<(), Error> {
+    async fn handle(&mut self, request: Option<v1::WorkRequest>) -> Result<(), Error> {
         let Some(request) = request else {
             self.end();
             return Ok(());
@@ -232,17 +268,29 @@ impl Stream {
                 Ok(())
             }
             Some(Action::Limit(limit)) => {
-                let credit =
-                    limited(self.credit_max, "max_outstanding_records", limit.max_outstanding_records)?;
-                self.subscription.set_credit(credit);
-                self.is_paused = credit.records == 0;
+                match self.method {
+                    Method::Work => {
+                        self.subscription.set_concurrency(not_negative("concurrency", limit.concurrency)?)
+                    }
+                    Method::StreamingPull => {
+                        let credit = limited(self.credit_max, "max_outstanding_records", limit.concurrency)?;
+                        self.subscription.set_credit(credit);
+                    }
+                }
+                self.is_paused = limit.concurrency == 0;
                 if self.is_paused {
                     self.take_back_unsent();
                 }
                 Ok(())
             }
+            Some(Action::Close(_)) => {
+                self.subscription.end_session_at_close();
+                self.end();
+                Ok(())
+            }
+            Some(Action::Heartbeat(_)) => Ok(()),
             Some(Action::Start(_)) => Err(invalid("action", "`start` comes once")),
-            None => Err(Error::Unimplemented { what: "this action of StreamingPull".to_owned() }),
+            _ => Err(Error::Unimplemented { what: format!("this action of {:?}", self.method) }),
         }
     }
 
@@ -254,7 +302,7 @@ impl Stream {
 
     /// A client that pauses may return what it has prefetched. Records that were sent after that would overtake them.
     fn take_back_unsent(&mut self) {
-        self.unsent.take_if(|(response, _)| matches!(response.event, Some(Event::Locked(_))));
+        self.unsent.take_if(|(event, _)| matches!(event, Event::Locked(_)));
         self.reading = None;
         self.in_hand = None;
     }
@@ -265,18 +313,24 @@ fn limited(credit_max: Credit, field: &'static str, limit: i32) -> Result<Credit
     Ok(Credit { records: limit.min(credit_max.records), ..credit_max })
 }
 
-fn options(start: &v1::StreamingPullStart, label: String) -> Result<SubscribeOptions, Error> {
-    let records = record_count("max_outstanding_records", start.max_outstanding_records)?;
-    if records > OUTSTANDING_MAX_COUNT {
-        let problem = format!("it is {records}; expected {OUTSTANDING_MAX_COUNT} at most");
-        return Err(invalid("max_outstanding_records", problem));
+/// The next request. Fails if a client that has promised heartbeats stays silent.
+async fn next_request(
+    requests: &mut Requests,
+    heard_at: Instant,
+    heartbeat_timeout: Duration,
+) -> Answer<Option<v1::WorkRequest>> {
+    if heartbeat_timeout.is_zero() {
+        return requests.message().await;
     }
-    let bytes = match not_negative("max_outstanding_bytes", start.max_outstanding_bytes)? {
-        0 => Credit::UNLIMITED.bytes,
-        bytes => bytes,
-    };
-    let lock_ms = not_negative("lock_ms", start.lock_ms)?;
-    Ok(SubscribeOptions { credit: Credit { records, bytes }, lock_ms, label, ..SubscribeOptions::default() })
+    // Requests that a quota keeps unread are no silence.
+    let silent_from = requests.paused_until().map_or(heard_at, |until| until.max(heard_at));
+    timeout_at(silent_from + heartbeat_timeout, requests.message()).await.unwrap_or_else(|_| {
+        let timeout_ms = heartbeat_timeout.as_millis();
+        let problem = format!(
+            "the worker has sent nothing for {timeout_ms} ms (heartbeat_timeout_ms); open a new stream"
+        );
+        Err(Failure::Status(Status::unavailable(problem)))
+    })
 }
 
 /// The response with these records; `None` if none of them could be read.
@@ -285,11 +339,11 @@ async fn read(call: Call, subscription: Arc<Subscription>, locked: Locked) -> Op
     let mut permit = call.budget.acquire(held_bytes(&locked)).await;
     let records = locked_records(&locked, permit.while_reading(subscription.read(&locked)).await);
     let has_records = !records.deliveries.is_empty();
-    has_records.then_some((v1::StreamingPullResponse { event: Some(Event::Locked(records)) }, permit))
+    has_records.then_some((Event::Locked(records), permit))
 }
 
 /// Events never wait for the memory that other streams need for records.
 fn without_records(call: &Call, event: Event) -> Response {
     let permit = call.budget.try_acquire(0).expect("an empty permit is always free");
-    (v1::StreamingPullResponse { event: Some(event) }, permit)
+    (event, permit)
 }
