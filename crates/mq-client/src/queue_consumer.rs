@@ -1,10 +1,11 @@
-//! Takes records from queues over one StreamingPull stream, and acknowledges them.
+//! Takes records from queues in a session of the `Work` call, and acknowledges them.
 //!
-//! The application's calls and a `task` share the consumer's `state`. The task reconnects, renews locks, and tells the
-//! broker how many records the application's `pace` calls for.
+//! The application's calls and a `task` share the consumer's `state`. The task resumes the session when its `stream`
+//! breaks. The broker keeps the locks and adapts the prefetch.
 
 mod acks;
-mod pace;
+mod batch_size;
+mod fallback;
 mod state;
 mod stream;
 mod taken;
@@ -13,14 +14,10 @@ mod task;
 use std::time::Duration;
 
 use bytes::Bytes;
-use mq_proto::v1::{Ack, AckAction, AckResult, LockedRecords, StreamingPullStart};
+use mq_proto::v1::{Ack, AckAction, AckResult, LockedRecords};
 use tokio::time::{Instant, timeout};
 
-use self::{
-    state::{State, milliseconds},
-    stream::Stream,
-    task::Task,
-};
+use self::{state::State, stream::Stream, task::Task};
 use crate::{client::Client, error::ClientError};
 
 /// How long a closing consumer tries to reach a broker only to return records, whose locks expire otherwise.
@@ -29,17 +26,20 @@ const RETURN_WAIT: Duration = Duration::from_secs(3);
 /// The options of a queue consumer.
 #[derive(Clone, Debug)]
 pub struct QueueOptions {
-    /// The most records that the consumer holds at once; at most 65,536. Within that, it prefetches what the
-    /// application works off in a second, and gives back what has waited for three.
+    /// The most records that the consumer holds at once; at most 65,536. Within that, the broker prefetches what the
+    /// application processes in about a second. Records that have waited for three seconds are returned.
     pub records_max: u32,
     /// The most bytes of records that the consumer holds at once. A single record may be larger.
     pub bytes_max: u64,
     /// The most bytes of records that the application is handed at once. A single record may be larger.
     pub batch_bytes_max: Option<usize>,
-    /// For how long a record stays locked unless it is renewed; zero: the queue's `lock.ms`.
+    /// For how long a record stays locked after the application has dropped its token; zero: the queue's `lock.ms`.
+    ///
+    /// The broker also ends the stream of a process that is frozen for this long, but at least 3 s; zero: 30 s.
     pub lock: Duration,
-    /// For how long the lock of a record is renewed after the application has taken it. Then the application counts as
-    /// hung, and the attempt fails. Zero: the application renews its locks itself.
+    /// For how long a record stays locked after the application has taken it, or `lock` if that is set and longer. Then
+    /// the application counts as hung, and the attempt fails. Zero: a lock lasts for `lock`, and the application renews
+    /// it with [`QueueConsumer::acknowledge`].
     pub hold_max: Duration,
     /// How long the consumer tries to open a stream, at first and after its connection was lost.
     pub reconnect_timeout: Duration,
@@ -62,9 +62,9 @@ impl Default for QueueOptions {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Locks {
-    /// In the partition's log, so that records in progress stay locked when the consumer's broker restarts.
+    /// In the partition's log, so that records in progress stay locked when the consumer's stream is interrupted.
     Durable,
-    /// In memory, which saves a write for each batch. Records in progress come again when the consumer's broker restarts.
+    /// In memory, which saves a write for each batch. Records in progress come again when the stream is interrupted.
     InMemory,
 }
 
@@ -79,15 +79,15 @@ pub enum QueueEvent {
 
 /// A worker on queues, whose group gets each record at least once. See the [example](crate#working-on-a-queue).
 ///
-/// The consumer renews the lock of a record for as long as the application keeps its `lock_token`, or a clone of it,
-/// up to [`QueueOptions::hold_max`]. It does so on a thread of the library, so the application may block. A record whose
-/// token is dropped without an ack comes again when its lock expires.
+/// A record stays locked for as long as the application keeps its `lock_token`, or a clone of it, up to
+/// [`QueueOptions::hold_max`]. The stream runs on a thread of the library, so the application may block. A record whose
+/// token is dropped without an ack comes again after [`QueueOptions::lock`].
 ///
-/// When its broker shuts down, the consumer continues on another one and keeps the records that the application has
-/// taken, from level 14 of the cluster on. If it is dropped after that, those records wait until their locks expire.
+/// When its stream is interrupted, the consumer resumes its session on any broker. It keeps the records that the
+/// application has taken, and no attempt is counted for the others. If the session is not resumed within 10 s, for example
+/// because the process was killed, all its records come again. Dropping the consumer ends the session in the background.
 ///
-/// When its broker fails, the consumer continues on another one. The records that it held then come again, to it or to
-/// another worker, unless their acks are there first. The same happens to those of a consumer that is dropped.
+/// Brokers before 0.15 have no sessions. They keep the locks only through a clean shutdown, from cluster level 14 on.
 #[derive(Debug)]
 pub struct QueueConsumer {
     client: Client,
@@ -116,17 +116,8 @@ impl Client {
         options: QueueOptions,
         locks: Locks,
     ) -> Result<QueueConsumer, ClientError> {
-        let start = StreamingPullStart {
-            group: group.to_owned(),
-            topics: topics.into_iter().map(|topic| topic.as_ref().to_owned()).collect(),
-            // 0 would mean the broker's default, or no limit.
-            max_outstanding_records: i32::try_from(options.records_max.max(1)).unwrap_or(i32::MAX),
-            max_outstanding_bytes: i64::try_from(options.bytes_max.max(1)).unwrap_or(i64::MAX),
-            lock_ms: milliseconds(options.lock),
-            first_limit: None,
-            filter: None,
-        };
-        let stream = Stream::new(self.clone(), start, locks, options.reconnect_timeout);
+        let topics = topics.into_iter().map(|topic| topic.as_ref().to_owned()).collect();
+        let stream = Stream::new(self.clone(), group, topics, &options, locks);
         let task = Task::spawn(stream, State::new(options));
         task.wait_for(|state| state.has_started().then_some(())).await?;
         Ok(QueueConsumer { client: self.clone(), task, failure: None })
@@ -181,7 +172,7 @@ impl QueueConsumer {
         let returned =
             self.task.wait_for(|state| (state.is_drained() && !state.acks.is_returning()).then_some(()));
         let _ = timeout(RETURN_WAIT, returned).await;
-        let _ = timeout(self.client.options().request_timeout, self.task.end()).await;
+        self.task.end().await;
         flushed
     }
 

@@ -3,6 +3,7 @@
 
 use std::collections::{HashSet, VecDeque};
 
+use bytes::Bytes;
 use mq_proto::v1::{Ack, AckAction, AckResult, StreamingAck};
 
 /// The most lock tokens that a broker takes in one request.
@@ -69,9 +70,14 @@ impl Acks {
         self.unanswered.iter().any(|it| it.number.is_none() && it.ack.action() == AckAction::Return)
     }
 
-    /// Whether any ack other than the consumer's own renewals is unanswered.
     pub(super) fn is_pending(&self) -> bool {
-        !self.is_flushed() || self.is_returning()
+        !self.unanswered.is_empty()
+    }
+
+    /// The tokens whose locks must last until their acks have arrived.
+    pub(super) fn held_tokens(&self) -> impl Iterator<Item = &Bytes> {
+        let acks = self.unanswered.iter().map(|it| &it.ack);
+        acks.filter(|ack| ack.action() != AckAction::Return).flat_map(|ack| &ack.lock_tokens)
     }
 
     /// Hands the unsent acks to `send`, until it returns false.
@@ -107,9 +113,8 @@ impl Acks {
         self.result.take()
     }
 
-    /// The application's acks and the returns go to the next call: lock tokens are valid on every broker.
+    /// The unanswered acks go to the next call: lock tokens are valid on every broker.
     pub(super) fn call_ended(&mut self) {
-        self.unanswered.retain(|it| it.number.is_some() || it.ack.action() == AckAction::Return);
         self.sent_count = 0;
     }
 }

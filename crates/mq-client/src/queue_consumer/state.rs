@@ -7,8 +7,8 @@ use std::{
 
 use bytes::Bytes;
 use mq_proto::v1::{
-    Ack, AckAction, AckResult, Delivery, LockedRecords, StreamingPullLimit, StreamingPullStop,
-    TopicPartition, streaming_pull_request::Action, streaming_pull_response::Event,
+    Ack, AckAction, AckResult, Delivery, LockedRecords, StreamingPullStop, TopicPartition, WorkLimit,
+    work_request::Action, work_response::Event,
 };
 use prost::Message;
 use tokio::time::Instant;
@@ -16,12 +16,15 @@ use tokio::time::Instant;
 use super::{
     QueueEvent, QueueOptions, ack,
     acks::{Acks, Author},
-    pace::Pace,
+    batch_size::BatchSize,
     taken::{Lock, TakenRecords},
 };
 
-/// For how long prefetched records wait for the application before they go back to the other workers.
+/// For how long prefetched records wait for the application before they go back to the other workers. The broker
+/// reclaims only those beyond the concurrency, because it assumes that the others are in progress.
 const PATIENCE: Duration = Duration::from_secs(3);
+/// The most tokens that a broker accepts when a session is resumed.
+const HELD_TOKENS_MAX_COUNT: usize = 65_536;
 /// The bounds of the time between two looks at the locks.
 const TICK_INTERVAL_MIN: Duration = Duration::from_millis(5);
 const TICK_INTERVAL_MAX: Duration = Duration::from_millis(500);
@@ -29,15 +32,17 @@ const TICK_INTERVAL_MAX: Duration = Duration::from_millis(500);
 #[derive(Debug)]
 pub(super) struct State {
     options: QueueOptions,
-    pace: Pace,
+    batch_size: BatchSize,
     patience: Duration,
     pub(super) acks: Acks,
     wants_records: bool,
     is_closing: bool,
     call: Call,
-    /// Records that the application took from earlier calls. They stay locked if their broker has shut down, and take no
-    /// room in the present call.
-    carried: TakenRecords,
+    /// The oldest brokers always fill `records_max`.
+    pub(super) takes_limits: bool,
+    taken: TakenRecords,
+    /// The queues' `lock.ms`; `None`: the broker is older than 0.15.
+    queue_lock: Option<Duration>,
     shortest_lock: Option<Duration>,
 }
 
@@ -45,17 +50,15 @@ pub(super) struct State {
 #[derive(Debug, Default)]
 struct Call {
     has_started: bool,
-    /// An older broker always fills `records_max`.
-    takes_limits: bool,
-    sent_records_max: Option<usize>,
+    sent_concurrency: i32,
     is_stop_sent: bool,
     has_stopped: bool,
     /// Records were given back. Until they are ready again, all that arrive follow them, so that none overtakes them.
     is_paused: bool,
-    /// Acks of an earlier call are not answered yet. They would fail if this call locked their records first.
+    /// Acks of an earlier call are not answered yet. If their locks have ended, this call could lock their
+    /// records first, and they would fail.
     is_resending: bool,
     prefetched: VecDeque<Prefetched>,
-    taken: TakenRecords,
 }
 
 /// Records of one partition that the application has not taken yet.
@@ -71,13 +74,15 @@ impl State {
     pub(super) fn new(options: QueueOptions) -> State {
         State {
             options,
-            pace: Pace::default(),
+            batch_size: BatchSize::default(),
             patience: PATIENCE,
             acks: Acks::default(),
             wants_records: true,
             is_closing: false,
             call: Call::default(),
-            carried: TakenRecords::default(),
+            takes_limits: true,
+            taken: TakenRecords::default(),
+            queue_lock: None,
             shortest_lock: None,
         }
     }
@@ -88,7 +93,7 @@ impl State {
 
     /// The application asks for its next event. Results go before records, which may never run out.
     pub(super) fn next_event(&mut self, now: Instant) -> Option<QueueEvent> {
-        self.pace.asks(now);
+        self.batch_size.asks(now);
         self.call.is_paused = self.call.is_paused && self.acks.is_returning();
         let result = self.acks.take_result().map(QueueEvent::Acknowledged);
         result.or_else(|| self.take(now).map(QueueEvent::Records))
@@ -96,7 +101,7 @@ impl State {
 
     fn take(&mut self, now: Instant) -> Option<LockedRecords> {
         let first = self.call.prefetched.front_mut().filter(|_| !self.acks.is_full())?;
-        let mut count = first.deliveries.len().min(self.pace.wanted_count());
+        let mut count = first.deliveries.len().min(self.batch_size.count());
         if let Some(bytes_max) = self.options.batch_bytes_max {
             let mut size_bytes = 0;
             let fitting = first.deliveries.iter().take(count).take_while(|delivery| {
@@ -107,26 +112,27 @@ impl State {
         }
         let mut deliveries = Vec::from_iter(first.deliveries.drain(..count));
         for delivery in &mut deliveries {
-            delivery.lock_token = self.call.taken.add(&delivery.lock_token, first.lock, now);
+            delivery.lock_token = self.taken.add(&delivery.lock_token, first.lock, now);
         }
         let topic_partition = first.topic_partition.clone();
         let lock_ms = milliseconds(first.lock.duration);
         self.call.prefetched.pop_front_if(|first| first.deliveries.is_empty());
-        self.pace.took(count, now);
+        self.batch_size.took(count, now);
         Some(LockedRecords { topic_partition, deliveries, lock_ms })
     }
 
     /// Takes an ack of the application, and returns its number.
-    pub(super) fn acknowledge(&mut self, ack: Ack, now: Instant) -> i64 {
-        for taken in [&mut self.call.taken, &mut self.carried] {
-            let tokens = ack.lock_tokens.iter();
+    pub(super) fn acknowledge(&mut self, mut ack: Ack, now: Instant) -> i64 {
+        if ack.action() == AckAction::Renew {
+            // The consumer has to know when the lock ends.
+            ack.delay_ms = ack.delay_ms.or(self.queue_lock.map(milliseconds));
+        }
+        for token in &ack.lock_tokens {
             match ack.action() {
-                AckAction::Renew => {
-                    tokens.for_each(|token| taken.extend(token, ack.delay_ms.map(duration), now));
-                }
+                AckAction::Renew => self.taken.extend(token, ack.delay_ms.map(duration), now),
                 // The broker refuses it.
                 AckAction::Unspecified => {}
-                _ => tokens.for_each(|token| taken.remove(token)),
+                _ => _ = self.taken.remove(token),
             }
         }
         self.acks.add(Author::Application, ack)
@@ -141,10 +147,6 @@ impl State {
         self.stop();
         self.is_closing = true;
         self.give_back();
-
-        // The end of the present call would not release these.
-        let carried = std::mem::take(&mut self.carried);
-        self.acks.add(Author::Consumer, ack(AckAction::Return, carried.into_tokens()));
     }
 
     /// Whether the call can end without costing a record an attempt, except those that the application has kept.
@@ -158,11 +160,17 @@ impl State {
         self.acks.add(Author::Consumer, ack(AckAction::Return, deliveries.map(|it| it.lock_token)));
     }
 
+    /// Gives back the prefetched records, and takes no others until the application asks again.
+    fn pause(&mut self) {
+        self.call.is_paused |= self.takes_limits && !self.call.prefetched.is_empty();
+        self.give_back();
+    }
+
     pub(super) fn receive(&mut self, event: Event, now: Instant) {
         match event {
             Event::Started(started) => {
                 self.call.has_started = true;
-                self.call.takes_limits = started.takes_limits;
+                self.queue_lock = (started.queue_lock_ms > 0).then(|| duration(started.queue_lock_ms));
             }
             Event::Locked(locked) => self.prefetch(locked, now),
             Event::Stopped(_) => self.call.has_stopped = true,
@@ -171,13 +179,21 @@ impl State {
                 self.acks.answer(result);
                 self.call.is_resending = self.call.is_resending && self.acks.is_pending();
             }
+            Event::Reclaim(_) if !self.batch_size.is_asking() => self.pause(),
+            _ => {}
         }
     }
 
     fn prefetch(&mut self, locked: LockedRecords, now: Instant) {
         let LockedRecords { topic_partition, deliveries, lock_ms } = locked;
         let lock = Lock { duration: duration(lock_ms), expires_at: now + duration(lock_ms) };
-        self.shortest_lock = Some(lock.duration.min(self.shortest_lock.unwrap_or(Duration::MAX)));
+        let shortest_lock = lock.duration.min(self.dropped_max());
+        self.shortest_lock = Some(shortest_lock.min(self.shortest_lock.unwrap_or(Duration::MAX)));
+        if self.options.lock.is_zero() && self.options.hold_max.is_zero() {
+            // `started` has the shortest lock.ms, which is too short for the application's renewals in other queues.
+            self.queue_lock = self.queue_lock.map(|known| known.max(lock.duration));
+        }
+
         if !deliveries.is_empty() {
             let deliveries = deliveries.into();
             self.call.prefetched.push_back(Prefetched { topic_partition, deliveries, lock, arrived_at: now });
@@ -187,37 +203,49 @@ impl State {
         }
     }
 
-    /// Locks can be lost in spite of renewals, for example while the process is suspended. Others get those records.
+    /// Forgets the records whose renewals have failed. They take up room at the broker until they are answered.
     fn forget_lost(&mut self, result: &AckResult) {
         let lost: HashSet<_> = result.failures.iter().flat_map(|failure| &failure.lock_tokens).collect();
         if lost.is_empty() {
             return;
         }
-        for token in &lost {
-            self.call.taken.remove(token);
-            self.carried.remove(token);
+        let taken = lost.iter().copied().filter(|token| self.taken.remove(token));
+        self.acks.add(Author::Consumer, ack(AckAction::Return, taken.cloned()));
+
+        if self.call.prefetched.iter().flat_map(|it| &it.deliveries).any(|it| lost.contains(&it.lock_token)) {
+            self.pause();
         }
-        self.call.prefetched.retain_mut(|prefetched| {
-            prefetched.deliveries.retain(|delivery| !lost.contains(&delivery.lock_token));
-            !prefetched.deliveries.is_empty()
-        });
     }
 
-    /// The limit for a call that is about to be opened.
-    pub(super) fn first_limit(&mut self) -> i32 {
+    /// Returns the concurrency with which the new call starts.
+    pub(super) fn call_opened(&mut self) -> i32 {
         self.call.is_resending = self.acks.is_pending();
-        if self.has_carried_over() { 0 } else { 1 }
+        self.call.sent_concurrency = if self.wants_records { self.concurrency() } else { 0 };
+        self.call.sent_concurrency
     }
 
-    /// Whether earlier calls have left locks to renew or acks to send.
-    pub(super) fn has_carried_over(&self) -> bool {
-        self.carried.count() > 0 || self.acks.is_pending()
+    /// The locks that a new call takes over.
+    pub(super) fn held_tokens(&self) -> Vec<Bytes> {
+        let mut seen = HashSet::new();
+        let tokens = self.taken.tokens().chain(self.acks.held_tokens()).filter(|token| seen.insert(*token));
+        tokens.take(HELD_TOKENS_MAX_COUNT).cloned().collect()
+    }
+
+    /// Whether there are locks to keep or acks to send.
+    pub(super) fn has_unfinished_work(&self) -> bool {
+        self.taken.count() > 0 || self.acks.is_pending()
     }
 
     pub(super) fn call_ended(&mut self) {
+        // Resuming the session would release these too, but either broker may be older than 0.15.
         self.give_back();
-        self.carried.append(std::mem::take(&mut self.call).taken);
+        self.call = Call::default();
         self.acks.call_ended();
+    }
+
+    /// For how long a record stays locked after its token was dropped.
+    fn dropped_max(&self) -> Duration {
+        if self.options.lock.is_zero() { self.queue_lock.unwrap_or(Duration::MAX) } else { self.options.lock }
     }
 
     /// How often [`State::tick`] must be called.
@@ -225,31 +253,30 @@ impl State {
         (self.shortest_lock.unwrap_or(Duration::MAX) / 6).clamp(TICK_INTERVAL_MIN, TICK_INTERVAL_MAX)
     }
 
-    /// Gives back the records that have waited too long, and renews the locks that are due.
+    /// Gives back the records that have waited too long, and corrects the locks that would end at the wrong time.
     pub(super) fn tick(&mut self, now: Instant) {
-        // An older broker would send the same records again at once.
-        let patience = match self.call.takes_limits {
-            true => self.patience,
-            false => self.patience.max(self.options.hold_max),
-        };
+        if !self.call.has_started {
+            return;
+        }
+
+        // A broker without limits would send the same records again at once.
+        let patience =
+            if self.takes_limits { self.patience } else { self.patience.max(self.options.hold_max) };
         if self.call.prefetched.front().is_some_and(|first| now.duration_since(first.arrived_at) > patience) {
-            if self.pace.is_asking() {
+            if self.batch_size.is_asking() {
                 // The application asks without waiting. If it comes back less often than this, it would never get any.
                 self.patience = self.patience.saturating_mul(2);
             }
-            self.pace.forget_rate();
-            self.call.is_paused = self.call.takes_limits;
-            self.give_back();
+            self.pause();
         }
+
         let mut due = BTreeMap::<Duration, Vec<Bytes>>::new();
         // A clone of the application's token would look like the application holding it.
         let mut renew = |token: &[u8], lock| due.entry(lock).or_default().push(Bytes::copy_from_slice(token));
-        self.call.taken.renew(self.options.hold_max, now, &mut renew);
-        if self.call.has_started {
-            self.carried.renew(self.options.hold_max, now, &mut renew);
-        }
+        self.taken.adjust_locks(self.options.hold_max, self.dropped_max(), now, &mut renew);
         for Prefetched { deliveries, lock, .. } in &mut self.call.prefetched {
-            if lock.renew_if_due(now) {
+            if lock.is_due(now) {
+                lock.expires_at = now + lock.duration;
                 deliveries.iter().for_each(|delivery| renew(&delivery.lock_token, lock.duration));
             }
         }
@@ -257,13 +284,22 @@ impl State {
             let renewal = Ack { delay_ms: Some(milliseconds(lock)), ..ack(AckAction::Renew, tokens) };
             self.acks.add(Author::Consumer, renewal);
         }
+
+        // In a session, a record takes up room until it is answered, even after its lock has ended.
+        let expired = self.taken.remove_expired(now);
+        if self.queue_lock.is_some() {
+            self.acks.add(Author::Consumer, ack(AckAction::Release, expired));
+        }
     }
 
-    /// How many records the broker may have locked for the consumer.
-    fn limit(&self) -> usize {
-        let wanted_count = self.call.taken.count().saturating_add(self.pace.wanted_count());
-        let wants_none = self.call.is_paused || self.call.is_resending;
-        if wants_none { 0 } else { wanted_count.min(self.options.records_max.max(1) as usize) }
+    /// How many records the application has or waits for. The broker adds the prefetch.
+    fn concurrency(&self) -> i32 {
+        if self.call.is_paused || self.call.is_resending {
+            return 0;
+        }
+        let awaited_count = if self.batch_size.is_asking() { self.batch_size.count() } else { 0 };
+        let count = self.taken.count().saturating_add(awaited_count).min(self.options.records_max as usize);
+        i32::try_from(count.max(1)).unwrap_or(i32::MAX)
     }
 
     /// Hands `send` what the present call has not got yet, until it returns false. The stop and the limit go first,
@@ -272,13 +308,13 @@ impl State {
         if !self.wants_records && !self.call.is_stop_sent {
             self.call.is_stop_sent = send(Action::Stop(StreamingPullStop {}));
         }
-        let limit = self.limit();
-        if self.call.takes_limits && self.call.sent_records_max != Some(limit) {
-            let max_outstanding_records = i32::try_from(limit).unwrap_or(i32::MAX);
-            if !send(Action::Limit(StreamingPullLimit { max_outstanding_records })) {
+        let mut limit = WorkLimit::default();
+        limit.concurrency = self.concurrency();
+        if self.call.has_started && self.takes_limits && self.call.sent_concurrency != limit.concurrency {
+            if !send(Action::Limit(limit)) {
                 return;
             }
-            self.call.sent_records_max = Some(limit);
+            self.call.sent_concurrency = limit.concurrency;
         }
         self.acks.send(|ack| send(Action::Ack(ack)));
     }

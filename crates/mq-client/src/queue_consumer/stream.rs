@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use mq_proto::v1::{
-    ErrorReason, StreamingPullRequest, StreamingPullResponse, StreamingPullStart,
-    streaming_pull_request::Action, streaming_pull_response::Event,
+    ErrorReason, StreamingPullResponse, WorkClose, WorkHeartbeat, WorkRequest, WorkResponse, WorkStart,
+    work_request::Action, work_response::Event,
 };
-use tokio::time::{Instant, sleep_until};
-use tonic::{Request, metadata::MetadataValue};
+use tokio::time::{Instant, sleep_until, timeout};
 
-use super::Locks;
+use super::{Locks, QueueOptions, fallback, state::milliseconds};
 use crate::{
     call::{Call, drain},
     client::Client,
@@ -18,33 +18,63 @@ use crate::{
     reader::RETRY_PAUSE,
 };
 
+/// The default of a queue's `lock.ms`.
+const DEFAULT_LOCK: Duration = Duration::from_secs(30);
+/// With a shorter timeout, a busy machine would interrupt healthy streams.
+const HEARTBEAT_TIMEOUT_MIN: Duration = Duration::from_secs(3);
+
+#[derive(Debug)]
+enum AnyCall {
+    Work(Call<WorkRequest, WorkResponse>),
+    Fallback(Call<WorkRequest, StreamingPullResponse>),
+}
+
 #[derive(Debug)]
 pub(super) struct Stream {
     client: Client,
-    start: StreamingPullStart,
+    start: WorkStart,
+    options: QueueOptions,
     locks: Locks,
-    reconnect_timeout: Duration,
-    call: Option<Call<StreamingPullRequest, StreamingPullResponse>>,
+    call: Option<AnyCall>,
+    /// False for a broker that is older than the action `limit`.
+    pub(super) takes_limits: bool,
     /// Since when the consumer has been trying to start a call.
     starting_since: Option<Instant>,
     retry_at: Instant,
+    heartbeat_at: Instant,
 }
 
 impl Stream {
     pub(super) fn new(
         client: Client,
-        start: StreamingPullStart,
+        group: &str,
+        topics: Vec<String>,
+        options: &QueueOptions,
         locks: Locks,
-        reconnect_timeout: Duration,
     ) -> Stream {
+        let mut start = WorkStart::default();
+        start.group = group.to_owned();
+        start.topics = topics;
+        // 0 would mean the broker's default, or no limit.
+        start.max_outstanding_records = i32::try_from(options.records_max.max(1)).unwrap_or(i32::MAX);
+        start.max_outstanding_bytes = i64::try_from(options.bytes_max.max(1)).unwrap_or(i64::MAX);
+        start.hold_ms = milliseconds(options.hold_max.max(options.lock));
+        start.default_hold_ms = milliseconds(DEFAULT_LOCK);
+        start.heartbeat_timeout_ms = milliseconds(heartbeat_timeout(options));
+        if locks == Locks::Durable {
+            start.session_id = uuid::Uuid::new_v4().to_string();
+        }
+
         Stream {
             client,
             start,
+            options: options.clone(),
             locks,
-            reconnect_timeout,
             call: None,
+            takes_limits: true,
             starting_since: None,
             retry_at: Instant::now(),
+            heartbeat_at: Instant::now(),
         }
     }
 
@@ -52,58 +82,88 @@ impl Stream {
         self.call.is_some()
     }
 
-    /// Sets how many records the next call may lock before it has sent a limit.
-    pub(super) fn set_first_limit(&mut self, records_max: i32) {
-        self.start.first_limit = Some(records_max);
+    /// Sends the first action of a call. That waits until the call is open, because a broker that wakes up to a call that
+    /// was given up would lock records for nobody.
+    pub(super) fn start(&mut self, concurrency: i32, held_lock_tokens: Vec<Bytes>) {
+        self.start.stream_number = self.start.stream_number.saturating_add(1);
+        let mut start = self.start.clone();
+        start.concurrency = Some(concurrency);
+        if self.locks == Locks::Durable {
+            start.held_lock_tokens = held_lock_tokens;
+        }
+        self.send(Action::Start(start));
     }
 
     /// Sends an action. False if there is no call, or too many actions wait.
     pub(super) fn send(&self, action: Action) -> bool {
-        let slot = self.call.as_ref().and_then(|call| call.actions.try_reserve().ok());
-        slot.map(|slot| slot.send(StreamingPullRequest { action: Some(action) })).is_some()
+        let Some(AnyCall::Work(Call { actions, .. }) | AnyCall::Fallback(Call { actions, .. })) = &self.call
+        else {
+            return false;
+        };
+        actions.try_send(request(action)).is_ok()
+    }
+
+    pub(super) fn send_heartbeat_if_due(&mut self, now: Instant) {
+        if now >= self.heartbeat_at && self.send(Action::Heartbeat(WorkHeartbeat::default())) {
+            self.heartbeat_at = now + heartbeat_timeout(&self.options).min(DEFAULT_LOCK) / 4;
+        }
     }
 
     /// Takes one step: opens a call, receives a response, or gives up the call. The future can be dropped at any time.
     pub(super) async fn receive(&mut self) -> Result<Option<Event>, ClientError> {
-        let Some(call) = &mut self.call else { return self.connect().await };
-        let broker = call.broker.clone();
-        let response = match call.receive(&self.client.brokers).await {
-            Ok(Some(response)) => response,
+        let brokers = &self.client.brokers;
+        let (broker, received) = match &mut self.call {
+            None => return self.connect().await,
+            Some(AnyCall::Work(call)) => {
+                (call.broker.clone(), call.receive(brokers).await.map(|it| it?.event))
+            }
+            Some(AnyCall::Fallback(call)) => {
+                let received = call.receive(brokers).await;
+                (call.broker.clone(), received.map(|it| fallback::event(it?, &mut self.takes_limits)))
+            }
+        };
+        let event = match received {
+            Ok(Some(event)) => event,
             Ok(None) => return Ok(None),
             Err(error) => return self.failed(&broker, error),
         };
-        if let Some(error) = passing_failure(&response) {
+        if let Some(error) = passing_failure(&event) {
             return self.failed(&broker, error);
         }
         self.starting_since = None;
-        Ok(response.event)
+        Ok(Some(event))
     }
 
-    /// Half-closes the call, and waits until the broker has released its records, or falls silent.
-    pub(super) async fn end(&mut self) {
-        let Some(Call { broker, actions, mut responses, .. }) = self.call.take() else { return };
-        drop(actions);
-        drain(&self.client.brokers, &broker, &mut responses).await;
+    /// Closes the session, and waits until the broker has released its records, or falls silent.
+    pub(super) async fn end(self) {
+        match self.call {
+            Some(AnyCall::Work(call)) => close(&self.client, call).await,
+            Some(AnyCall::Fallback(call)) => close(&self.client, call).await,
+            None => {}
+        }
     }
 
     async fn connect(&mut self) -> Result<Option<Event>, ClientError> {
         self.starting_since.get_or_insert_with(Instant::now);
         sleep_until(self.retry_at).await;
-        let broker = self.client.brokers.best();
-        let locks = self.locks;
-        let begin = move |broker: Connection, actions| async move {
-            let mut request = Request::new(actions);
-            if locks == Locks::Durable {
-                request.metadata_mut().insert("mq-keep-locks", MetadataValue::from_static("true"));
+        let brokers = &self.client.brokers;
+        let broker = brokers.best();
+
+        // Each call tries Work first, because the broker may have been upgraded.
+        let work = |broker: Connection, actions| async move { broker.queue().work(actions).await };
+        let opened = match Call::open(brokers, &broker, work).await {
+            Err(error) if error.is_unknown_call() || error.reason() == ErrorReason::Unimplemented => {
+                let lock_ms = milliseconds(self.options.lock);
+                let begin = |broker, actions| fallback::begin(broker, actions, self.locks, lock_ms);
+                Call::open(brokers, &broker, begin).await.map(AnyCall::Fallback)
             }
-            broker.queue().streaming_pull(request).await
+            opened => opened.map(AnyCall::Work),
         };
-        match Call::open(&self.client.brokers, &broker, begin).await {
+        match opened {
             Ok(call) => self.call = Some(call),
             Err(error) => return self.failed(&broker, error),
         }
-        // Sent only now: a broker that wakes up to a call that was given up would lock records for nobody.
-        self.send(Action::Start(self.start.clone()));
+        self.takes_limits = true;
         Ok(None)
     }
 
@@ -116,7 +176,8 @@ impl Stream {
         self.retry_at = Instant::now() + pause;
         let may_retry = error.may_pass() || error.reason() == ErrorReason::ResponsesNotRead;
         if may_retry
-            && self.starting_since.map_or(Duration::ZERO, |since| since.elapsed()) < self.reconnect_timeout
+            && self.starting_since.map_or(Duration::ZERO, |since| since.elapsed())
+                < self.options.reconnect_timeout
         {
             return Ok(None);
         }
@@ -125,10 +186,27 @@ impl Stream {
     }
 }
 
+async fn close<Response>(client: &Client, call: Call<WorkRequest, Response>) {
+    let Call { broker, actions, mut responses, .. } = call;
+    let half_closed = async move { actions.send(request(Action::Close(WorkClose::default()))).await.is_ok() };
+    let ended = futures::future::join(half_closed, drain(&client.brokers, &broker, &mut responses));
+    let _ = timeout(client.options().request_timeout, ended).await;
+}
+
+fn request(action: Action) -> WorkRequest {
+    let mut request = WorkRequest::default();
+    request.action = Some(action);
+    request
+}
+
+fn heartbeat_timeout(options: &QueueOptions) -> Duration {
+    if options.lock.is_zero() { DEFAULT_LOCK } else { options.lock.max(HEARTBEAT_TIMEOUT_MIN) }
+}
+
 /// The error of an ack that may succeed if it is sent again. A broker reports that only when it stops, or has not
 /// reached the partition's leader for long, so the next attempt is better made on another one.
-fn passing_failure(response: &StreamingPullResponse) -> Option<ClientError> {
-    let Some(Event::Acked(result)) = &response.event else { return None };
+fn passing_failure(event: &Event) -> Option<ClientError> {
+    let Event::Acked(result) = event else { return None };
     let errors = result.failures.iter().filter_map(|failure| failure.error.clone());
     errors.map(ClientError::from).find(ClientError::may_pass)
 }

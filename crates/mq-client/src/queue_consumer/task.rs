@@ -8,7 +8,7 @@ use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use tokio::{
     runtime::{Builder, Runtime},
     sync::Notify,
-    task::JoinSet,
+    task::JoinHandle,
     time::{Instant, sleep_until},
 };
 
@@ -21,11 +21,11 @@ static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
     built.expect("the system has room for a thread")
 });
 
-/// Dropping this ends the task, and with it the stream.
+/// Dropping this ends the task, which first closes the session if it has a stream.
 #[derive(Debug)]
 pub(super) struct Task {
     shared: Arc<Shared>,
-    running: JoinSet<()>,
+    running: JoinHandle<()>,
 }
 
 #[derive(Debug)]
@@ -56,8 +56,7 @@ impl Task {
     pub(super) fn spawn(stream: Stream, state: State) -> Task {
         let inner = Mutex::new(Inner { state, error: None, is_awaited: false, must_end: false });
         let shared = Arc::new(Shared { inner, wake_task: Notify::new(), wake_application: Notify::new() });
-        let mut running = JoinSet::new();
-        running.spawn_on(run(stream, Arc::clone(&shared)), RUNTIME.handle());
+        let running = RUNTIME.spawn(run(stream, Arc::clone(&shared)));
         Task { shared, running }
     }
 
@@ -87,12 +86,21 @@ impl Task {
         }
     }
 
-    /// Half-closes the call, and waits until the broker has released its records.
+    /// Closes the session, and waits until the broker has released its records.
     pub(super) async fn end(&mut self) {
         self.shared.lock().must_end = true;
         if self.change(|state| state.has_started()) {
-            self.running.join_next().await;
+            let _ = (&mut self.running).await;
         }
+    }
+}
+
+impl Drop for Task {
+    fn drop(&mut self) {
+        let mut inner = self.shared.lock();
+        inner.state.close();
+        inner.must_end = true;
+        self.shared.wake_task.notify_one();
     }
 }
 
@@ -103,18 +111,16 @@ async fn run(mut stream: Stream, shared: Arc<Shared>) {
         let is_open = stream.is_open();
         let (tick_at, may_receive) = {
             let mut inner = shared.lock();
-            if inner.must_end {
-                break;
-            }
-            if !is_open {
-                stream.set_first_limit(inner.state.first_limit());
-            }
             let now = Instant::now();
             if now >= ticked_at + inner.state.tick_interval() {
                 inner.state.tick(now);
+                stream.send_heartbeat_if_due(now);
                 ticked_at = now;
             }
             inner.state.send_due(|action| stream.send(action));
+            if inner.must_end {
+                break;
+            }
             (ticked_at + inner.state.tick_interval(), is_open || inner.is_awaited || must_resume)
         };
         // An attempt to connect is not interrupted, or a busy application could keep it from ever succeeding.
@@ -127,8 +133,14 @@ async fn run(mut stream: Stream, shared: Arc<Shared>) {
         if !stream.is_open() {
             inner.state.call_ended();
             inner.is_awaited = false;
-            must_resume = received.is_ok() && inner.state.has_carried_over();
+            must_resume = received.is_ok() && inner.state.has_unfinished_work();
+        } else if !is_open {
+            if inner.must_end && !must_resume {
+                return;
+            }
+            stream.start(inner.state.call_opened(), inner.state.held_tokens());
         }
+        inner.state.takes_limits = stream.takes_limits;
         match received {
             Ok(Some(event)) => inner.state.receive(event, Instant::now()),
             Ok(None) if stream.is_open() => continue,

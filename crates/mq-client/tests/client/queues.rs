@@ -4,10 +4,20 @@ use std::{net::TcpListener, time::Duration};
 
 use mq_client::{
     Client, Locks, QueueConsumer, QueueOptions,
-    v1::{ConfigureQueueRequest, Delivery},
+    v1::{
+        ConfigureQueueRequest, Delivery, PeekRequest, RecordState, StreamingPullRequest,
+        StreamingPullResponse,
+        queue_service_client::QueueServiceClient,
+        queue_service_server::{QueueService, QueueServiceServer},
+    },
 };
-use mq_testkit::Running;
-use tokio::time::timeout;
+use mq_testkit::{Running, within};
+use tokio::{io::copy_bidirectional, net::TcpStream, sync::mpsc, task::JoinSet, time::timeout};
+use tokio_stream::StreamExt;
+use tonic::{
+    Request, Response, Status, Streaming,
+    transport::{Server, server::TcpIncoming},
+};
 
 use crate::broker::{Connected, send, start};
 
@@ -100,4 +110,140 @@ async fn only_a_durable_lock_outlasts_the_restart_of_its_broker() {
         let next = take(&mut worker, 1).await.swap_remove(0);
         assert_eq!(next.record.map(|record| record.offset), Some(next_offset), "{locks:?}");
     }
+}
+
+/// A client whose connections pass through a proxy. Each message to the sender cuts them all.
+async fn proxied(running: &Connected) -> (Client, mpsc::Sender<()>) {
+    let (listener, address) = mq_testkit::listen().await;
+    let target = running.client.endpoint();
+    let (cut, mut cuts) = mpsc::channel(1);
+    tokio::spawn(async move {
+        let mut relays = JoinSet::new();
+        loop {
+            tokio::select! {
+                Ok((mut client, _)) = listener.accept() => {
+                    let mut broker = TcpStream::connect(&target).await.expect("it listens");
+                    relays.spawn(async move { copy_bidirectional(&mut client, &mut broker).await });
+                }
+                Some(()) = cuts.recv() => relays.shutdown().await,
+            }
+        }
+    });
+    let client = Client::connect([address.to_string()], Default::default()).await.expect("it listens");
+    assert_eq!(client.endpoint(), address.to_string());
+    (client, cut)
+}
+
+async fn locked_count(client: &Client) -> usize {
+    let state = RecordState::Locked.into();
+    let request = PeekRequest { topic: "t".into(), group: "g".into(), state, ..Default::default() };
+    client.peek(request, usize::MAX).await.expect("the queue exists").len()
+}
+
+#[tokio::test]
+async fn a_cut_connection_repeats_no_job_and_costs_prefetched_records_no_attempt() {
+    const BEYOND_GRACE_PERIOD: Duration = Duration::from_secs(12);
+    let running = start_with(5).await;
+    let (client, cut) = proxied(&running).await;
+    let options = QueueOptions { batch_bytes_max: Some(1), ..QueueOptions::default() };
+    let mut busy = client.queue_consumer("g", ["t"], options).await.expect("it starts");
+    let jobs = take(&mut busy, 2).await;
+    assert!(locked_count(&running.client).await > 2, "records are prefetched");
+
+    cut.send(()).await.expect("the proxy runs");
+    let mut other = worker(&running.client, Duration::ZERO).await;
+    let rest = take(&mut other, 3).await;
+    let mut seen = Vec::from_iter(rest.iter().map(|it| (it.record.as_ref().unwrap().offset, it.attempt)));
+    seen.sort_unstable();
+    assert_eq!(seen, [(2, 1), (3, 1), (4, 1)]);
+
+    timeout(BEYOND_GRACE_PERIOD, other.next()).await.expect_err("the jobs stay locked");
+    busy.accept(jobs.into_iter().map(|job| job.lock_token));
+    busy.close().await.expect("the locks are held");
+}
+
+#[tokio::test]
+async fn a_cut_connection_ends_the_locks_that_are_kept_in_memory() {
+    let running = start_with(1).await;
+    let (client, cut) = proxied(&running).await;
+    let starting = client.queue_consumer_with_locks("g", ["t"], QueueOptions::default(), Locks::InMemory);
+    let mut worker = starting.await.expect("it starts");
+    let _held = take(&mut worker, 1).await;
+
+    cut.send(()).await.expect("the proxy runs");
+    assert_eq!(take(&mut worker, 1).await[0].attempt, 2);
+}
+
+#[tokio::test]
+async fn a_dropped_consumer_releases_its_records_before_the_grace_period_ends() {
+    let running = start_with(1).await;
+    let mut dropped = worker(&running.client, Duration::ZERO).await;
+    let _held = take(&mut dropped, 1).await;
+    let mut other = worker(&running.client, Duration::ZERO).await;
+
+    drop(dropped);
+    let again = timeout(Duration::from_secs(8), take(&mut other, 1)).await.expect("the session is closed");
+    assert_eq!(again[0].attempt, 2);
+}
+
+#[tokio::test]
+async fn an_expired_lock_frees_the_only_room() {
+    const SHORT: Duration = Duration::from_secs(1);
+    for (lock, hold_max, keeps_token) in
+        [(SHORT, Duration::MAX, false), (SHORT, Duration::ZERO, true), (Duration::ZERO, SHORT, true)]
+    {
+        let running = start_with(1).await;
+        let options = QueueOptions { records_max: 1, lock, hold_max, ..QueueOptions::default() };
+        let mut worker = running.client.queue_consumer("g", ["t"], options).await.expect("it starts");
+        let _held = keeps_token.then_some(take(&mut worker, 1).await);
+        assert!(within(take(&mut worker, 1)).await[0].attempt > 1, "{lock:?} {hold_max:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_worker_that_acknowledges_nothing_gets_exactly_records_max() {
+    let running = start_with(120).await;
+    let mut worker = worker(&running.client, Duration::ZERO).await;
+    let _held = take(&mut worker, 100).await;
+    timeout(Duration::from_millis(200), worker.next()).await.expect_err("there is no room");
+    assert_eq!(locked_count(&running.client).await, 100);
+}
+
+/// Relays `StreamingPull` to a broker, and lacks `Work` like a broker before 0.15.
+struct WithoutWork {
+    broker_url: String,
+}
+
+#[tonic::async_trait]
+impl QueueService for WithoutWork {
+    type StreamingPullStream = Streaming<StreamingPullResponse>;
+
+    async fn streaming_pull(
+        &self,
+        call: Request<Streaming<StreamingPullRequest>>,
+    ) -> Result<Response<Self::StreamingPullStream>, Status> {
+        assert!(call.metadata().contains_key("mq-keep-locks"));
+        let mut broker = QueueServiceClient::connect(self.broker_url.clone()).await.expect("it listens");
+        broker.streaming_pull(call.into_inner().map_while(Result::ok)).await
+    }
+}
+
+#[tokio::test]
+async fn with_an_older_broker_the_locks_are_short_and_renewed() {
+    let running = start_with(20).await;
+    let (listener, address) = mq_testkit::listen().await;
+    let older = WithoutWork { broker_url: format!("http://{}", running.client.endpoint()) };
+    let server = Server::builder().add_service(QueueServiceServer::new(older));
+    tokio::spawn(server.serve_with_incoming(TcpIncoming::from(listener)));
+    let client = Client::connect([address.to_string()], Default::default()).await.expect("it listens");
+
+    let mut worker = worker(&client, Duration::from_secs(4)).await;
+    let mut held = within(worker.next()).await.expect("the stream works");
+    assert_eq!(held.lock_ms, 4_000);
+    held.deliveries.extend(take(&mut worker, 19).await);
+
+    timeout(Duration::from_secs(5), worker.next()).await.expect_err("the records stay locked");
+    worker.accept(held.deliveries.into_iter().map(|delivery| delivery.lock_token));
+    worker.close().await.expect("the locks are held");
+    assert_eq!(locked_count(&running.client).await, 0);
 }

@@ -1,16 +1,19 @@
 //! What a consumer asks for, renews and gives back, in virtual time.
 
-use mq_proto::v1::{AckFailure, StreamingPullStarted};
+use mq_proto::v1::{AckFailure, WorkReclaim, WorkStarted};
 
 use super::*;
 
 const LOCK: Duration = Duration::from_secs(30);
+const HOLD: Duration = Duration::from_secs(30 * 60);
 const SECOND: Duration = Duration::from_secs(1);
 
 /// A consumer, and what its broker has heard.
 struct Run {
     state: State,
     now: Instant,
+    /// For how long the broker locks records.
+    lock: Duration,
     token_count: u64,
     limit: Option<i32>,
     acks: Vec<Ack>,
@@ -18,17 +21,34 @@ struct Run {
 }
 
 impl Run {
-    fn start(takes_limits: bool) -> Run {
-        let mut state = State::new(QueueOptions { records_max: 8_192, ..QueueOptions::default() });
+    fn start() -> Run {
+        let state = State::new(QueueOptions { records_max: 8_192, ..QueueOptions::default() });
         let now = Instant::now();
-        state.receive(Event::Started(StreamingPullStarted { takes_limits, ..Default::default() }), now);
-        Run { state, now, token_count: 0, limit: None, acks: Vec::new(), correlation_id: 0 }
+        let mut run =
+            Run { state, now, lock: HOLD, token_count: 0, limit: None, acks: Vec::new(), correlation_id: 0 };
+        run.open();
+        run
+    }
+
+    /// With a broker before 0.15.
+    fn start_fallback(takes_limits: bool) -> Run {
+        let mut run = Run { lock: LOCK, limit: None, ..Run::start() };
+        run.state.takes_limits = takes_limits;
+        run.state.receive(Event::Started(WorkStarted::default()), run.now);
+        run
+    }
+
+    fn open(&mut self) {
+        self.limit = Some(self.state.call_opened());
+        let mut started = WorkStarted::default();
+        started.queue_lock_ms = milliseconds(LOCK);
+        self.state.receive(Event::Started(started), self.now);
     }
 
     fn send(&mut self) {
         self.state.send_due(|action| {
             match action {
-                Action::Limit(limit) => self.limit = Some(limit.max_outstanding_records),
+                Action::Limit(limit) => self.limit = Some(limit.concurrency),
                 Action::Ack(ack) => {
                     self.correlation_id = ack.correlation_id;
                     self.acks.extend(ack.acks);
@@ -53,7 +73,7 @@ impl Run {
             self.token_count += 1;
             Delivery { lock_token: self.token_count.to_string().into(), ..Delivery::default() }
         }));
-        let locked = LockedRecords { topic_partition: None, deliveries, lock_ms: milliseconds(LOCK) };
+        let locked = LockedRecords { topic_partition: None, deliveries, lock_ms: milliseconds(self.lock) };
         self.state.receive(Event::Locked(locked), self.now);
     }
 
@@ -103,27 +123,27 @@ impl Run {
 
 #[test]
 fn a_fast_application_has_the_whole_prefetch_after_four_round_trips() {
-    let batches = Run::start(true).batches(5, |count| Duration::from_micros(1) * count);
+    let batches = Run::start().batches(5, |count| Duration::from_micros(1) * count);
     assert!(batches[0] == 1 && batches[4] == 8_192, "{batches:?}");
 }
 
 #[test]
-fn a_slow_application_gets_a_second_of_work() {
-    assert_eq!(Run::start(true).batches(4, |count| Duration::from_micros(125_000) * count)[1..], [8, 8, 8]);
-    let mut run = Run::start(true);
+fn a_slow_application_gets_half_a_second_of_work_at_once() {
+    assert_eq!(Run::start().batches(4, |count| Duration::from_micros(125_000) * count)[1..], [4, 4, 4]);
+    let mut run = Run::start();
     assert_eq!(run.batches(4, |count| 60 * SECOND * count), [1, 2, 2, 2]);
     run.send();
-    assert_eq!(run.limit, Some(0), "nothing is prefetched while it works");
+    assert_eq!(run.limit, Some(1), "the prefetch is left to the broker");
 }
 
 #[test]
 fn an_application_that_needs_long_for_any_batch_gets_large_ones() {
-    assert_eq!(Run::start(true).batches(6, |_| 5 * SECOND), [1, 2, 4, 8, 16, 32]);
+    assert_eq!(Run::start().batches(6, |_| 5 * SECOND), [1, 2, 4, 8, 16, 32]);
 }
 
 #[test]
 fn an_application_that_collects_records_before_it_acknowledges_is_never_starved() {
-    let mut run = Run::start(true);
+    let mut run = Run::start();
     let mut held = Vec::new();
     for _ in 0..5 {
         assert!(run.take().is_empty());
@@ -135,38 +155,57 @@ fn an_application_that_collects_records_before_it_acknowledges_is_never_starved(
 }
 
 #[test]
-fn only_what_the_application_holds_is_renewed_and_not_for_ever() {
-    let mut run = Run::start(true);
-    run.deliver(3);
-    let (kept, accepted) = (run.take(), run.take());
-    run.state.acknowledge(ack(AckAction::Accept, [accepted[0].clone()]), run.now);
-    drop((accepted, run.take()));
-    run.pass(LOCK / 2);
-    assert_eq!(run.sent(AckAction::Renew), ["1"]);
-    assert_eq!(run.state.call.taken.count(), 2, "the dropped record takes room while it is locked");
-    run.pass(QueueOptions::default().hold_max);
-    assert_eq!(run.sent(AckAction::Renew), kept);
+fn a_held_record_needs_no_renewal_and_a_dropped_one_expires_early_and_frees_its_room() {
+    let mut run = Run::start();
+    run.deliver(2);
+    let kept = run.take();
+    drop(run.take());
     run.pass(LOCK);
-    assert!(run.sent(AckAction::Renew).is_empty());
-    assert_eq!(run.state.call.taken.count(), 0);
+    assert_eq!(run.acks, [Ack { delay_ms: Some(30_000), ..ack(AckAction::Renew, ["2".into()]) }]);
+
+    run.acks.clear();
+    run.pass(2 * SECOND);
+    assert_eq!(run.sent(AckAction::Release), ["2"]);
+
+    run.pass(HOLD);
+    assert_eq!(run.acks, [ack(AckAction::Release, kept)]);
+    assert_eq!(run.state.taken.count(), 0);
+}
+
+#[test]
+fn the_time_in_the_prefetch_is_not_deducted_from_the_hold_time() {
+    let mut run = Run::start();
+    run.deliver(1);
+    run.pass(2 * SECOND);
+    let held = run.take();
+    run.pass(HOLD);
+    assert_eq!(run.acks, [Ack { delay_ms: Some(1_202_000), ..ack(AckAction::Renew, held) }]);
 }
 
 #[test]
 fn a_longer_lock_that_the_application_has_asked_for_is_not_cut_short() {
-    let mut run = Run::start(true);
+    let mut run = Run::start();
     run.deliver(1);
-    let held = run.take();
-    run.state.acknowledge(Ack { delay_ms: Some(600_000), ..ack(AckAction::Renew, held.clone()) }, run.now);
-    assert_eq!(run.sent(AckAction::Renew), held);
-    run.pass(500 * SECOND);
-    assert!(run.sent(AckAction::Renew).is_empty());
-    run.pass(90 * SECOND);
-    assert_eq!(run.sent(AckAction::Renew), held);
+    drop(run.take());
+    run.state.acknowledge(Ack { delay_ms: Some(600_000), ..ack(AckAction::Renew, ["1".into()]) }, run.now);
+    assert_eq!(run.sent(AckAction::Renew), ["1"]);
+    run.pass(600 * SECOND);
+    assert!(run.acks.is_empty());
+}
+
+#[test]
+fn the_broker_reclaims_only_what_the_application_has_not_taken() {
+    let mut run = Run::start();
+    run.deliver(3);
+    let _held = run.take();
+    run.state.receive(Event::Reclaim(WorkReclaim::default()), run.now);
+    assert_eq!(run.sent(AckAction::Return), ["2", "3"]);
+    assert_eq!(run.limit, Some(0));
 }
 
 #[test]
 fn records_that_wait_too_long_go_back_and_no_later_one_overtakes_them() {
-    let mut run = Run::start(true);
+    let mut run = Run::start();
     run.deliver(3);
     let _held = run.take();
     run.pass(PATIENCE + SECOND);
@@ -184,7 +223,7 @@ fn records_that_wait_too_long_go_back_and_no_later_one_overtakes_them() {
 
 #[test]
 fn an_application_that_seldom_asks_and_never_waits_gets_records_in_the_end() {
-    let mut run = Run::start(true);
+    let mut run = Run::start();
     assert!((0..5).any(|_| {
         run.deliver(1);
         run.pass(20 * SECOND);
@@ -195,7 +234,7 @@ fn an_application_that_seldom_asks_and_never_waits_gets_records_in_the_end() {
 
 #[test]
 fn an_older_broker_gets_no_limit_and_its_surplus_is_renewed() {
-    let mut run = Run::start(false);
+    let mut run = Run::start_fallback(false);
     run.deliver(3);
     let _held = run.take();
     run.pass(LOCK / 2);
@@ -205,7 +244,7 @@ fn an_older_broker_gets_no_limit_and_its_surplus_is_renewed() {
 
 #[test]
 fn the_application_hears_only_of_its_own_acks_and_gets_no_record_whose_lock_is_lost() {
-    let mut run = Run::start(false);
+    let mut run = Run::start_fallback(false);
     run.deliver(3);
     let held = run.take();
     run.pass(LOCK / 2);
@@ -214,20 +253,19 @@ fn the_application_hears_only_of_its_own_acks_and_gets_no_record_whose_lock_is_l
     run.answer(&["1", "2", "1"]);
     let failures = vec![AckFailure { lock_tokens: vec!["1".into()], error: None }];
     assert_eq!(run.state.acks.take_result(), Some(AckResult { correlation_id: 1, failures }));
-    assert_eq!(run.take(), ["3"]);
+    assert!(run.take().is_empty());
+    assert_eq!(run.sent(AckAction::Return), ["2", "3"]);
 }
 
 #[test]
 fn a_new_call_gets_no_records_until_the_acks_of_the_last_one_are_answered() {
-    let mut run = Run::start(true);
+    let mut run = Run::start();
     run.deliver(1);
     let held = run.take();
-    assert_eq!(run.state.first_limit(), 1);
     run.state.call_ended();
     run.state.acknowledge(ack(AckAction::Accept, held), run.now);
-    assert_eq!(run.state.first_limit(), 0);
-    run.state
-        .receive(Event::Started(StreamingPullStarted { takes_limits: true, ..Default::default() }), run.now);
+    assert_eq!(run.state.held_tokens(), ["1"]);
+    run.open();
     assert!(run.take().is_empty());
     assert_eq!(run.limit, Some(0));
     run.answer(&[]);
@@ -236,18 +274,20 @@ fn a_new_call_gets_no_records_until_the_acks_of_the_last_one_are_answered() {
 }
 
 #[test]
-fn a_new_call_renews_what_the_application_holds_and_returns_the_rest() {
-    let mut run = Run::start(true);
+fn after_an_upgrade_a_new_call_keeps_what_the_application_holds_and_returns_the_rest() {
+    let mut run = Run::start_fallback(true);
     run.deliver(3);
     let held = run.take();
     run.state.call_ended();
-    assert!(run.state.has_carried_over());
+    assert_eq!(run.state.held_tokens(), held);
 
-    run.state.receive(Event::Started(StreamingPullStarted::default()), run.now);
+    run.open();
     run.pass(LOCK / 2);
     assert_eq!(run.sent(AckAction::Return), ["2", "3"]);
     assert_eq!(run.sent(AckAction::Renew), held);
 
     run.answer(&["1"]);
-    assert!(!run.state.has_carried_over());
+    assert_eq!(run.sent(AckAction::Return), held, "a lost lock takes up room until it is answered");
+    run.answer(&["1"]);
+    assert!(!run.state.has_unfinished_work());
 }
