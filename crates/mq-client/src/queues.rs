@@ -6,7 +6,7 @@ use crate::{admin::PAGE_SIZE, client::Client, error::ClientError};
 
 impl Client {
     /// Locks records until they are acknowledged or their locks expire. A [`QueueConsumer`](crate::QueueConsumer) is
-    /// faster, and its records come again at once if it dies.
+    /// faster, and its records come again within seconds if it dies.
     pub async fn pull(&self, request: v1::PullRequest) -> Result<Vec<v1::LockedRecords>, ClientError> {
         Ok(self.call(request, rpc!(queue.pull)).await?.locked)
     }
@@ -47,6 +47,11 @@ impl Client {
     /// Makes dead letters ready again, and returns their number.
     pub async fn redrive(&self, request: v1::RedriveRequest) -> Result<i64, ClientError> {
         Ok(self.call(request, rpc!(queue.redrive)).await?.record_count)
+    }
+
+    /// Ends locks without counting an attempt, and returns their number. Needs cluster level 15.
+    pub async fn release_locks(&self, request: v1::ReleaseLocksRequest) -> Result<i64, ClientError> {
+        Ok(self.call(request, rpc!(queue.release_locks)).await?.record_count)
     }
 
     /// Settles all records that are ready or parked, or all dead letters, and returns their number.

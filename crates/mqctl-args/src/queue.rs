@@ -30,6 +30,9 @@ pub enum Queue {
     /// Requeue dead letters, and recently discarded records that are still in the log
     #[command(after_help = examples::REDRIVE)]
     Redrive(QueueRedrive),
+    /// Release locks so that their records are redelivered, without counting an attempt
+    #[command(after_help = examples::RELEASE)]
+    Release(QueueRelease),
     /// Use your permissions and quota to forward a queue's dead letters
     #[command(after_help = examples::TAKE_OVER)]
     TakeOver(OneQueue),
@@ -128,6 +131,19 @@ pub struct QueueRedrive {
     /// Only the records at these offsets; needs -p if the topic has several partitions
     #[arg(long = "offset", value_name = "N", value_delimiter = ',', value_parser = clap::value_parser!(i64).range(0..))]
     pub offsets: Vec<i64>,
+}
+
+/// `queue release`.
+#[derive(Debug, Args)]
+pub struct QueueRelease {
+    #[command(flatten)]
+    pub records: QueueRedrive,
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    pub yes: bool,
+    /// Only show what would be done
+    #[arg(long, conflicts_with = "offsets")]
+    pub dry_run: bool,
 }
 
 /// `queue cancel`.

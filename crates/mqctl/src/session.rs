@@ -154,6 +154,10 @@ impl Session {
             return ErrorWithHint { error, hint: "mqctl cluster health shows the cause".to_owned() }.into();
         }
         let ClientError::Refused(failure) = &error else { return error.into() };
+        if failure.reason == ErrorReason::Unimplemented && failure.message.is_empty() {
+            let hint = "the broker is too old for this command; upgrade it".to_owned();
+            return ErrorWithHint { error, hint }.into();
+        }
         let topic = failure.metadata.get("topic").cloned().unwrap_or_default();
         self.explain(error, &topic).await
     }

@@ -49,6 +49,15 @@ Examples:
 Redriving resets the records' attempt counts. To list dead letters, run mqctl queue peek --state dead.
 To list recently discarded records, run mqctl explain queue.";
 
+pub(crate) const RELEASE: &str = "\
+Examples:
+  mqctl queue release jobs workers -p 2 --offset 17,18
+  mqctl queue release jobs workers --dry-run
+  mqctl queue release jobs workers --yes -o json
+
+Without --offset, all locks are released after confirmation. A consumer that is still processing a record is not \
+interrupted, so the record may be processed twice. To list locks, run mqctl queue peek --state locked.";
+
 pub(crate) const TAKE_OVER: &str = "\
 Examples:
   mqctl queue take-over jobs

@@ -172,6 +172,7 @@ async fn queue(session: &Session, command: Queue) -> anyhow::Result<()> {
         Queue::Peek(args) => queue::peek(session, args).await,
         Queue::Alter(args) => queue_change::alter(session, args).await,
         Queue::Redrive(args) => queue_change::redrive(session, args).await,
+        Queue::Release(args) => queue_change::release(session, args).await,
         Queue::TakeOver(args) => queue_change::take_over(session, args).await,
         Queue::Cancel(args) => queue_change::cancel(session, args).await,
         Queue::Recall(args) => queue_change::recall(session, args).await,

@@ -1,8 +1,9 @@
-//! `mqctl queue alter`, `redrive`, `take-over`, `cancel`, `purge` and `delete`.
+//! `mqctl queue alter`, `redrive`, `release`, `take-over`, `cancel`, `purge` and `delete`.
 
 use anyhow::bail;
 use mq_client::v1::{
-    CancelRequest, ConfigureQueueRequest, PurgeRequest, RecallRequest, RedriveRequest, TopicPartition,
+    CancelRequest, ConfigureQueueRequest, PurgeRequest, RecallRequest, RedriveRequest, ReleaseLocksRequest,
+    TopicPartition,
 };
 
 use super::{
@@ -12,11 +13,12 @@ use super::{
 use crate::{
     cli::queue::{
         OneQueue, OnlyPartition, QueueAlter, QueueCancel, QueueDelete, QueuePurge, QueueRecall, QueueRedrive,
+        QueueRelease,
     },
     exit::usage,
     json::{
         Config,
-        queue::{Altered, Change, Counts, Summary, TakenOver, config},
+        queue::{Altered, Change, Counts, Description, Summary, TakenOver, config},
     },
     output::counted,
     session::Session,
@@ -58,6 +60,36 @@ pub(super) async fn redrive(session: &Session, args: QueueRedrive) -> anyhow::Re
     let request = RedriveRequest { topic, group, partition, offsets: args.offsets };
     let count = session.call(session.client.redrive(request)).await?;
     report(session, &queue, false, count, &format!("made {} ready again", counted(count, "dead letter")))
+}
+
+/// `queue release`.
+pub(super) async fn release(session: &Session, args: QueueRelease) -> anyhow::Result<()> {
+    let QueueRelease { records: QueueRedrive { queue, only, offsets }, yes, dry_run } = args;
+    let found = find(session, &queue).await?;
+    let queue = &found.summary;
+    let mut request = ReleaseLocksRequest::default();
+    request.topic.clone_from(&queue.topic);
+    request.group.clone_from(&queue.group);
+
+    if offsets.is_empty() {
+        let expected = counts_to_confirm(&found, only.partition, "nothing was released")?.locked_count;
+        let locks = counted(expected, "lock");
+        if dry_run {
+            return report(session, queue, true, expected, &format!("would release {locks}"));
+        }
+        let question = format!(
+            "Records in progress may be processed twice. Release {locks} in the queue of {} on {}?",
+            queue.group, queue.topic
+        );
+        session.confirm(&question, yes, "nothing was released")?;
+        request.partition = only.partition;
+    } else {
+        request.partition = Some(partition_of_offsets(queue, only)?);
+        request.offsets = offsets;
+    }
+
+    let count = session.call(session.client.release_locks(request)).await?;
+    report(session, queue, false, count, &format!("released {}", counted(count, "lock")))
 }
 
 /// `queue take-over`.
@@ -116,15 +148,7 @@ pub(super) async fn purge(session: &Session, args: QueuePurge) -> anyhow::Result
         args;
     let found = find(session, &queue).await?;
     let queue = &found.summary;
-    let chosen = || found.partitions.iter().filter(|of| partition.is_none_or(|only| only == of.partition));
-    if chosen().next().is_none() {
-        bail!("{} has only {}", queue.topic, counted(queue.partition_count, "partition"));
-    }
-    // Otherwise the user would agree to fewer records than are purged.
-    if let Some((number, error)) = chosen().find_map(|of| Some((of.partition, of.error.as_ref()?))) {
-        bail!("nothing was purged, because the records of partition {number} cannot be counted: {error}");
-    }
-    let counts = Counts::of(chosen());
+    let counts = counts_to_confirm(&found, partition, "nothing was purged")?;
     let (expected, noun) = match dead {
         true => (counts.dead_count, "dead letter"),
         false => (counts.ready_count + counts.parked_count, "record"),
@@ -154,6 +178,18 @@ pub(super) async fn delete(session: &Session, args: QueueDelete) -> anyhow::Resu
     session.confirm(&format!("Delete {what} permanently?"), args.yes, "nothing was deleted")?;
     session.call(session.client.delete_queue(&queue.topic, &queue.group)).await?;
     report(session, &queue, false, count, &format!("deleted {what}"))
+}
+
+/// The counts of one partition or of all. Fails if any is unknown, since the user would agree to too few records.
+fn counts_to_confirm(found: &Description, partition: Option<i32>, not_done: &str) -> anyhow::Result<Counts> {
+    let chosen = || found.partitions.iter().filter(|of| partition.is_none_or(|only| only == of.partition));
+    if chosen().next().is_none() {
+        bail!("{} has only {}", found.summary.topic, counted(found.summary.partition_count, "partition"));
+    }
+    if let Some((number, error)) = chosen().find_map(|of| Some((of.partition, of.error.as_ref()?))) {
+        bail!("{not_done}, because the records of partition {number} cannot be counted: {error}");
+    }
+    Ok(Counts::of(chosen()))
 }
 
 fn partition_of_offsets(queue: &Summary, only: OnlyPartition) -> anyhow::Result<i32> {

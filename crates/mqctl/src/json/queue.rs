@@ -131,7 +131,7 @@ pub struct TakenOver<'a> {
     pub dead_letter_route: Option<DeadLetterRoute>,
 }
 
-/// `queue redrive`, `cancel`, `purge` and `delete`.
+/// `queue redrive`, `release`, `cancel`, `purge` and `delete`.
 #[derive(Debug, Serialize)]
 pub struct Change<'a> {
     pub topic: &'a str,

@@ -2,7 +2,7 @@
 
 use mq_client::{
     Client, QueueOptions,
-    v1::{Ack, AckAction},
+    v1::{Ack, AckAction, PullRequest},
 };
 use mq_testkit::within;
 use serde_json::json;
@@ -95,6 +95,36 @@ async fn dead_letters_are_explained_listed_redriven_and_purged() {
     assert!(
         mqctl.fails(1, "queue describe t g").await.ends_with("mqctl queue list t shows those that exist")
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn released_records_are_ready_and_have_used_no_attempt() {
+    let (mqctl, _broker) = broker_after(&["topic create t -p 2", "produce t -p 1 a b c"]).await;
+    let pull = PullRequest {
+        group: "g".into(),
+        topics: vec!["t".into()],
+        max_wait_ms: Some(20_000),
+        lock_ms: 600_000,
+        ..Default::default()
+    };
+    assert_eq!(client(&mqctl).await.pull(pull).await.unwrap()[0].deliveries.len(), 3);
+
+    assert!(mqctl.fails(2, "queue release t g").await.contains("--yes"));
+    assert!(mqctl.fails(2, "queue release t g --offset 0").await.contains("use -p to specify"));
+    assert!(mqctl.fails(1, "queue release t g -p 2 --yes").await.contains("only 2 partitions"));
+    mqctl.fails(2, "queue release t g -p 1 --offset 0 --dry-run").await;
+    for (options, said) in [
+        ("--dry-run", "would release 3 locks"),
+        ("-p 0 --yes", "released 0 locks"),
+        ("-p 1 --offset 1,9", "released 1 lock"),
+    ] {
+        assert_eq!(mqctl.says(&format!("queue release t g {options}")).await, said);
+    }
+
+    let released = mqctl.json("queue release t g --yes").await;
+    assert_eq!(released, json!({"topic": "t", "group": "g", "dry_run": false, "record_count": 2}));
+    let peeked = mqctl.ok("queue peek t g").await;
+    assert_eq!(rows(&peeked)[1..], ["1 0 ready 0 - a", "1 1 ready 0 - b", "1 2 ready 0 - c"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -157,7 +157,7 @@ fn queues(runs: &mut Runs, runtime: &tokio::runtime::Runtime, client: &Client) {
     );
     runs.until("queue describe jobs q", &["/partitions/0/consumers/0", "/oldest_appended_at_ms"]);
     runs.until("queue list", &["/0/oldest_appended_at_ms"]);
-    runs.ok(&["queue peek jobs q", "queue cancel jobs q --offset 1"]);
+    runs.ok(&["queue peek jobs q", "queue cancel jobs q --offset 1", "queue release jobs q --yes"]);
     runtime.block_on(worker.close()).expect("it stops");
     runs.ok(&[
         "queue redrive jobs q",
