@@ -1,4 +1,4 @@
-// The records of a queue by their state, shown without taking them; redrive, cancel and purge.
+// The records of a queue by their state, shown without taking them; redrive, release, cancel and purge.
 
 import type { CallOptions } from "@connectrpc/connect";
 import type { VNode } from "preact";
@@ -117,6 +117,22 @@ function redrive(queue: QueueName, row?: Row): void {
   });
 }
 
+function release(queue: QueueName, row?: Row): void {
+  propose({
+    title: row ? `Release the lock of ${placeOf(row)}` : "Release all locks",
+    action: "Release",
+    text:
+      "A released record is redelivered without counting an attempt. " +
+      "Its worker is not interrupted, so it may be processed twice.",
+    confirmName: row ? undefined : queue.topic,
+    lacksDryRun: true,
+    command: () =>
+      mqctl("queue release", queue.topic, queue.group, flag("-p", row?.partition), flag("--offset", row?.offset)),
+    run: () => api.queue.releaseLocks({ ...queue, partition: row?.partition, offsets: row && [row.offset] }),
+    done: ({ recordCount }) => `Released ${counted(recordCount, "lock")}.`,
+  });
+}
+
 function drop(queue: QueueName, row: Row): void {
   propose({
     title: `Drop ${placeOf(row)}`,
@@ -149,6 +165,7 @@ export function QueueRecords({ queue, partitions }: { queue: QueueName; partitio
   const [opened, setOpened] = useState<Row>();
   const state = Object.hasOwn(STATES, param("state")) ? (param("state") as State) : firstState;
   const [isDead, hasAny] = [state === "dead", sumOf(partitions, state) !== 0n];
+  const isLocked = state === "locked";
   return (
     <Card>
       <div class="bar">
@@ -159,7 +176,8 @@ export function QueueRecords({ queue, partitions }: { queue: QueueName; partitio
           options={Object.entries(STATES).map(([name, { label }]) => [name, label])}
         />
         <div class="actions">
-          {hasAny && state !== "locked" && <Action label="Purge" onClick={() => purge(queue, isDead)} />}
+          {hasAny && !isLocked && <Action label="Purge" onClick={() => purge(queue, isDead)} />}
+          {hasAny && isLocked && <Action label="Release all" onClick={() => release(queue)} />}
           {hasAny && isDead && <Action label="Redrive all" isPrimary onClick={() => redrive(queue)} />}
         </div>
       </div>
@@ -190,6 +208,7 @@ export function QueueRecords({ queue, partitions }: { queue: QueueName; partitio
             cell: (it) => (
               <>
                 {isDead && <Action label="Redrive" subject={placeOf(it)} onClick={() => redrive(queue, it)} />}
+                {isLocked && <Action label="Release" subject={placeOf(it)} onClick={() => release(queue, it)} />}
                 {isDelayed(it) && (
                   <Action
                     label="Recall"
