@@ -130,9 +130,10 @@ impl Broker {
     /// Starts a process with the data that the disk holds.
     pub(crate) fn start(&mut self, context: &mut SimContext) -> Result<(), ExitReason> {
         assert!(self.process.is_none(), "broker {} already has a process", broker_id(self.index));
+        let first_read = self.disk.mem().reads();
         self.disk.open_reserve().map_err(|error| match self.disk.is_full(&error) {
             true => ExitReason::DiskFailed,
-            false => self.exit_reason("the ballast could not be opened", &error),
+            false => self.exit_reason("the ballast could not be opened", &error, first_read),
         })?;
         self.shard_rule = ShardRule::at(context.newest_image.level.max(self.config.level));
         let log_options =
@@ -141,11 +142,7 @@ impl Broker {
         let opened = opened.map_err(|error| match &error {
             // `mq-node` does not start on a full disk either; whatever supervises it tries again.
             OpenError::Io { source, .. } if self.disk.is_full(source) => ExitReason::DiskFailed,
-            OpenError::Io { action: "read", source, .. } if self.disk.is_planned_read_error(source) => {
-                sometimes!("a process ended because a read failed");
-                ExitReason::DiskFailed
-            }
-            _ => self.exit_reason("the log could not be opened", &error),
+            _ => self.exit_reason("the log could not be opened", &error, first_read),
         })?;
         self.check_recovery(&opened).map_err(ExitReason::Violation)?;
         if self.clock_note.is_none() {
@@ -285,13 +282,19 @@ impl Broker {
     }
 
     /// Why the process ends after an operation failed. Without a planned fault, the failure is a bug.
-    fn exit_reason(&self, what: &str, error: &dyn std::error::Error) -> ExitReason {
+    /// `first_read`: the disk's count of reads when the operation began.
+    fn exit_reason(
+        &self,
+        what: &str,
+        error: &(dyn std::error::Error + 'static),
+        first_read: u64,
+    ) -> ExitReason {
         if self.disk.has_stopped() {
             ExitReason::Stopped
         } else if self.disk.has_failed() {
             sometimes!("a disk failed a write or a sync");
             ExitReason::DiskFailed
-        } else if self.disk.has_failed_read() {
+        } else if self.disk.is_planned_read_error(error, first_read) {
             sometimes!("a process ended because a read failed");
             ExitReason::DiskFailed
         } else {
@@ -299,15 +302,8 @@ impl Broker {
         }
     }
 
-    pub(crate) fn write_exit_reason(&self, error: &PersistError) -> ExitReason {
-        match error {
-            PersistError::Io { action: "read", source, .. }
-                if !self.disk.has_stopped() && self.disk.is_planned_read_error(source) =>
-            {
-                ExitReason::DiskFailed
-            }
-            _ => self.exit_reason("a round failed on a sound disk", error),
-        }
+    pub(crate) fn write_exit_reason(&self, error: &PersistError, first_read: u64) -> ExitReason {
+        self.exit_reason("a round failed on a sound disk", error, first_read)
     }
 
     /// Keeps an event for later if the process is paused, or if the event needs a disk that hangs.
@@ -372,9 +368,10 @@ impl Broker {
         let mut has_files_to_delete = false;
         for shard in &mut process.shards {
             shard.tick();
+            let first_read = self.disk.mem().reads();
             match shard.idle(now_ms, &mut self.disk) {
                 Ok(has_noted) => has_files_to_delete |= has_noted,
-                Err(error) => return Err(self.write_exit_reason(&error)),
+                Err(error) => return Err(self.write_exit_reason(&error, first_read)),
             }
         }
         if has_files_to_delete {
@@ -414,9 +411,10 @@ impl Broker {
             let operation = self.disk.crash_operation();
             self.disk.plan_stop(operation);
         }
+        let first_read = self.disk.mem().reads();
         let done = match running.end_round((now_ms, now_us), &mut self.disk, &mut context.history) {
             Ok(done) => done,
-            Err(error) => return Err(self.write_exit_reason(&error)),
+            Err(error) => return Err(self.write_exit_reason(&error, first_read)),
         };
         for quorum in done.created() {
             let reader = running.writer.reader(quorum).expect("this round has created the replica");

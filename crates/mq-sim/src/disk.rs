@@ -9,9 +9,12 @@ use crate::sometimes;
 use mq_log::MemDisk;
 use mq_log::disk::{Crash, Fault};
 use mq_writer::{DiskReserve, DiskSpace};
+use std::error::Error;
 use std::io;
 use std::ops::Range;
 
+/// The error number of a read that a planned fault has failed.
+const EIO: i32 = 5;
 /// How many times slower a slow disk is.
 const SLOW_TIMES: u64 = 100;
 /// Records are refused when less than this is free, in bytes, so that votes, trims and deletions still find room.
@@ -159,15 +162,14 @@ impl BrokerDisk {
         self.error_at.is_some_and(|at| self.mem.operations() > at)
     }
 
-    /// Whether a planned fault has failed the latest read.
-    pub(crate) fn has_failed_read(&self) -> bool {
-        let newest = self.mem.reads().checked_sub(1);
-        newest.is_some_and(|newest| self.read_errors.iter().any(|reads| reads.contains(&newest)))
-    }
-
-    /// Whether this is the error of a planned fault in any read so far. The log reads on to see whether an error repeats.
-    pub(crate) fn is_planned_read_error(&self, error: &io::Error) -> bool {
-        error.raw_os_error().is_some() && self.read_errors.iter().any(|reads| reads.start < self.mem.reads())
+    /// Whether a planned fault has caused this error of an operation that began at the read `first_read`. The fault need
+    /// not have hit the latest read: the log reads on to see whether an error repeats.
+    pub(crate) fn is_planned_read_error(&self, error: &(dyn Error + 'static), first_read: u64) -> bool {
+        let causes = std::iter::successors(Some(error), |&error| error.source());
+        let mut codes = causes.filter_map(|cause| cause.downcast_ref::<io::Error>()?.raw_os_error());
+        let was_hit =
+            |planned: &Range<u64>| planned.start.max(first_read) < planned.end.min(self.mem.reads());
+        codes.any(|code| code == EIO) && self.read_errors.iter().any(was_hit)
     }
 
     /// Ends the process, or cuts the machine's power, which loses unsynced data. Clears the planned faults.

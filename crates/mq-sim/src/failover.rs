@@ -83,8 +83,12 @@ impl Broker {
                     )));
                 }
                 sometimes!("a broker stopped gracefully");
+                let first_read = self.disk.mem().reads();
                 let closed = process.shards.drain(..).try_for_each(|shard| shard.writer.close().map(drop));
-                Err(closed.map_or_else(|error| self.write_exit_reason(&error), |()| ExitReason::Stopped))
+                Err(closed.map_or_else(
+                    |error| self.write_exit_reason(&error, first_read),
+                    |()| ExitReason::Stopped,
+                ))
             }
             Some(StopPhase::Answering { until_us }) if now_us >= until_us => Err(ExitReason::Stopped),
             _ => Ok(()),
