@@ -37,8 +37,6 @@ _CHANNEL_OPTIONS = [
     # gRPC would wait for up to two minutes before it tries a broker again.
     ("grpc.initial_reconnect_backoff_ms", 100),
     ("grpc.max_reconnect_backoff_ms", 1_000),
-    # A restarted broker may have a new address, which gRPC would look up only every 30 s.
-    ("grpc.dns_min_time_between_resolutions_ms", 1_000),
     # A connection carries a limited number of streams, so clients do not share one.
     ("grpc.use_local_subchannel_pool", 1),
 ]

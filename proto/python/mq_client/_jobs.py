@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import time
 import uuid
 from collections import defaultdict, deque
@@ -13,7 +12,7 @@ from . import _calls
 from ._arguments import deadline_after, milliseconds, positive, topic_names
 from ._background import CLOSE_WAIT, Steps
 from ._brokers import Brokers
-from ._errors import Error, log, of_item
+from ._errors import Error, log, of_item, of_status
 from ._hold_times import HoldTimes
 from ._messages import Record, message, origin
 from ._session import RETRY_PAUSE, Session
@@ -341,10 +340,10 @@ class Jobs(Session[Job]):
         return self._last_id
 
     def _failed(self, broker: str, status: Any) -> Error:
-        error = super()._failed(broker, status)
-        # A channel that has failed to resolve a name waits for up to two minutes, and no option shortens that. The name of
-        # a container is unknown while it restarts, and the session would end long before the next lookup.
-        if error.reason == "UNAVAILABLE" and re.search("resolution|resolving", error.message):
+        error = of_status(broker, status)
+        # A restarted container may have a new address. After failed lookups, a channel waits for up to two minutes before the
+        # next one, and the session would end long before that.
+        if error.reason == "UNAVAILABLE":
             self._brokers.reset(broker)
         return error
 
