@@ -1,59 +1,88 @@
 // Prints the topic hello as a worker on a queue.
-import { Metadata } from "@grpc/grpc-js";
+import { randomUUID } from "node:crypto";
 import { Brokers, shutdownSignal } from "./brokers.js";
 
 const brokers = new Brokers(process.argv[2]);
 const stopping = shutdownSignal();
+// The broker keeps the locks of this session, also while the worker reconnects.
+const session = { sessionId: randomUUID(), streamNumber: 0 };
+let stream;
+let hasStopped = false;
+let waiting = [];
+let running;
 // The acks without a result, which the next stream repeats.
 let unconfirmed = [];
 let lastId = 0;
+
+stopping.onabort = () => stream?.write({ stop: {} });
 await brokers.retry(work);
 brokers.close();
 
 async function work() {
-  if (stopping.aborted && unconfirmed.length === 0) return;
-  // With this header, the job in progress stays locked when the broker restarts.
-  const headers = new Metadata();
-  headers.set("mq-keep-locks", "true");
-  const stream = brokers.service("QueueService").streamingPull(headers);
+  const heldLockTokens = unconfirmed.flatMap(({ acks }) => acks[0].lockTokens);
+  if (running) heldLockTokens.push(running.lockToken);
+  if (stopping.aborted && heldLockTokens.length === 0) return;
 
-  // One job at a time, which may take 30 minutes. If this program dies, the job comes again at once.
-  stream.write({ start: { group: "workers", topics: ["hello"], maxOutstandingRecords: 1, lockMs: 30 * 60_000 } });
-  repeatAcks(stream);
-  const stop = () => stream.write({ stop: {} });
-  stopping.onabort = stop;
-  if (stopping.aborted) stop();
+  stream = brokers.service("QueueService").work();
+  session.streamNumber++;
+  stream.write({ start: { group: "workers", topics: ["hello"], maxOutstandingRecords: 1, ...session, heldLockTokens } });
+  repeatAcks();
+  if (stopping.aborted) stream.write({ stop: {} });
 
-  let hasStopped = false;
-  for await (const { acked, locked, stopped } of stream) {
-    if (acked) confirm(stream, acked);
-    for (const { record, lockToken } of locked?.deliveries ?? []) {
-      acknowledge(stream, [{ lockTokens: [lockToken], action: await run(record) }]);
+  try {
+    for await (const { acked, locked, reclaim, stopped } of stream) {
+      if (acked) confirm(acked);
+      if (locked) waiting.push(...locked.deliveries);
+      if (reclaim) returnWaiting();
+      if (stopped) hasStopped = true;
+      advance();
     }
-    hasStopped ||= Boolean(stopped);
-    if (hasStopped && unconfirmed.length === 0) stream.end();
+  } finally {
+    stream = undefined;
+    hasStopped = false;
+    waiting = []; // the broker takes back the jobs that the next stream does not name
+  }
+}
+
+function advance() {
+  if (stopping.aborted) returnWaiting();
+  if (running) return;
+
+  running = waiting.shift();
+  if (running) {
+    // The job is not awaited, so that the worker can reconnect in the meantime.
+    run(running.record).then((action) => {
+      acknowledge([{ lockTokens: [running.lockToken], action }]);
+      running = undefined;
+      advance();
+    });
+  } else if (hasStopped && unconfirmed.length === 0) {
+    stream.end({ close: {} });
   }
 }
 
 async function run({ offset, value }) {
-  if (stopping.aborted) return "ACK_ACTION_RETURN";
   await new Promise((done) => process.stdout.write(`${offset} ${value}\n`, done)); // console.log does not wait
   return "ACK_ACTION_ACCEPT";
 }
 
-function acknowledge(stream, acks) {
+function returnWaiting() {
+  for (const { lockToken } of waiting.splice(0)) acknowledge([{ lockTokens: [lockToken], action: "ACK_ACTION_RETURN" }]);
+}
+
+function acknowledge(acks) {
   const ack = { correlationId: ++lastId, acks };
   unconfirmed.push(ack);
-  stream.write({ ack });
+  stream?.write({ ack });
 }
 
-function repeatAcks(stream) {
-  for (const { acks } of unconfirmed.splice(0)) acknowledge(stream, acks);
+function repeatAcks() {
+  for (const { acks } of unconfirmed.splice(0)) acknowledge(acks);
 }
 
-function confirm(stream, { correlationId, failures }) {
+function confirm({ correlationId, failures }) {
   for (const { error } of failures) {
-    if (error.retriable || error.reason === "ERROR_REASON_OUTCOME_UNKNOWN") return repeatAcks(stream);
+    if (error.retriable || error.reason === "ERROR_REASON_OUTCOME_UNKNOWN") return repeatAcks();
     console.error(`a job may run again: ${error.message}`);
   }
   unconfirmed = unconfirmed.filter((ack) => ack.correlationId > correlationId);

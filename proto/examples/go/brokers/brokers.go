@@ -81,8 +81,8 @@ func (cluster *Cluster) connect() (err error) {
 	if cluster.conn == nil {
 		cluster.conn, err = grpc.NewClient(cluster.addresses[cluster.current],
 			grpc.WithTransportCredentials(insecure.NewCredentials()),
-			// Pings detect a broker that hangs.
-			grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second}),
+			// Pings detect a broker that hangs, in time for a worker to resume its session elsewhere.
+			grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}),
 			grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)))
 	}
 	return err

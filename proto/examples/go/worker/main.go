@@ -3,6 +3,7 @@ package main
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
 	"io"
 	"log"
@@ -20,9 +21,16 @@ import (
 
 type worker struct {
 	stopping context.Context
-	// A stream allows one Send at a time, and a signal sends from another goroutine.
-	sending sync.Mutex
-	stream  mq.QueueService_StreamingPullClient
+	// The broker keeps the locks of this session, also while the worker reconnects.
+	sessionID    string
+	streamNumber int32
+
+	// Guards the fields below, and Send, which allows one caller at a time.
+	mutex      sync.Mutex
+	stream     mq.QueueService_WorkClient
+	hasStopped bool
+	waiting    []*mq.Delivery
+	running    *mq.Delivery
 	// The acks without a result, which the next stream repeats.
 	unconfirmed []*mq.StreamingAck
 	lastID      int64
@@ -34,36 +42,29 @@ func main() {
 	cluster := brokers.New(os.Args[1])
 	defer cluster.Close()
 
-	w := &worker{stopping: stopping}
+	w := &worker{stopping: stopping, sessionID: rand.Text()}
 	if err := cluster.Retry(context.Background(), w.work); err != nil {
 		log.Fatal(err)
 	}
 }
 
 func (w *worker) work(conn *grpc.ClientConn) (metadata.MD, error) {
-	if w.stopping.Err() != nil && len(w.unconfirmed) == 0 {
+	if w.stopping.Err() != nil && len(w.heldTokens()) == 0 {
 		return nil, nil
 	}
-	// With this header, the job in progress stays locked when the broker restarts.
-	ctx := metadata.AppendToOutgoingContext(context.Background(), "mq-keep-locks", "true")
-	stream, err := mq.NewQueueServiceClient(conn).StreamingPull(ctx)
+	stream, err := mq.NewQueueServiceClient(conn).Work(context.Background())
 	if err != nil {
 		return nil, err
 	}
-	w.stream = stream
-
-	// One job at a time, which may take 30 minutes. If this program dies, the job comes again at once.
-	start := &mq.StreamingPullStart{Group: "workers", Topics: []string{"hello"}, MaxOutstandingRecords: 1, LockMs: 30 * 60_000}
-	stream.Send(&mq.StreamingPullRequest{Action: &mq.StreamingPullRequest_Start{Start: start}})
-	w.repeatAcks()
+	w.attach(stream, w.heldTokens())
+	defer w.detach()
 	unregister := context.AfterFunc(w.stopping, func() {
-		w.sending.Lock()
-		defer w.sending.Unlock()
-		stream.Send(&mq.StreamingPullRequest{Action: &mq.StreamingPullRequest_Stop{Stop: &mq.StreamingPullStop{}}})
+		w.mutex.Lock()
+		defer w.mutex.Unlock()
+		stream.Send(&mq.WorkRequest{Action: &mq.WorkRequest_Stop{Stop: &mq.StreamingPullStop{}}})
 	})
 	defer unregister()
 
-	hasStopped := false
 	for {
 		response, err := stream.Recv() // also reports why a Send has failed
 		if err == io.EOF {
@@ -71,37 +72,102 @@ func (w *worker) work(conn *grpc.ClientConn) (metadata.MD, error) {
 		} else if err != nil {
 			return stream.Trailer(), err
 		}
-		if result := response.GetAcked(); result != nil {
-			w.confirm(result)
-		}
-		for _, delivery := range response.GetLocked().GetDeliveries() {
-			w.acknowledge(&mq.Ack{LockTokens: [][]byte{delivery.LockToken}, Action: w.run(delivery.Record)})
-		}
-		hasStopped = hasStopped || response.GetStopped() != nil
-		if hasStopped && len(w.unconfirmed) == 0 {
-			w.sending.Lock()
-			stream.CloseSend()
-			w.sending.Unlock()
-		}
+		w.handle(response)
 	}
 }
 
-func (w *worker) run(job *mq.Record) mq.AckAction {
-	if w.stopping.Err() != nil {
-		return mq.AckAction_ACK_ACTION_RETURN
-	}
+func run(job *mq.Record) mq.AckAction {
 	fmt.Println(job.Offset, string(job.Value))
 	return mq.AckAction_ACK_ACTION_ACCEPT
+}
+
+func (w *worker) heldTokens() (tokens [][]byte) {
+	w.mutex.Lock()
+	defer w.mutex.Unlock()
+	for _, ack := range w.unconfirmed {
+		tokens = append(tokens, ack.Acks[0].LockTokens...)
+	}
+	if w.running != nil {
+		tokens = append(tokens, w.running.LockToken)
+	}
+	return tokens
+}
+
+func (w *worker) attach(stream mq.QueueService_WorkClient, held [][]byte) {
+	w.mutex.Lock()
+	defer w.mutex.Unlock()
+	w.stream = stream
+	w.streamNumber++
+	stream.Send(&mq.WorkRequest{Action: &mq.WorkRequest_Start{Start: &mq.WorkStart{
+		Group: "workers", Topics: []string{"hello"}, MaxOutstandingRecords: 1,
+		SessionId: w.sessionID, StreamNumber: w.streamNumber, HeldLockTokens: held,
+	}}})
+	w.repeatAcks()
+}
+
+func (w *worker) detach() {
+	w.mutex.Lock()
+	defer w.mutex.Unlock()
+	w.hasStopped = false
+	w.waiting = nil // the broker takes back the jobs that the next stream does not name
+}
+
+func (w *worker) handle(response *mq.WorkResponse) {
+	w.mutex.Lock()
+	defer w.mutex.Unlock()
+	switch event := response.Event.(type) {
+	case *mq.WorkResponse_Locked:
+		w.waiting = append(w.waiting, event.Locked.Deliveries...)
+	case *mq.WorkResponse_Acked:
+		w.confirm(event.Acked)
+	case *mq.WorkResponse_Reclaim:
+		w.returnWaiting()
+	case *mq.WorkResponse_Stopped:
+		w.hasStopped = true
+	}
+	w.advance()
+}
+
+// serve has its own goroutine, so that the worker can reconnect during a long job.
+func (w *worker) serve(delivery *mq.Delivery) {
+	action := run(delivery.Record)
+
+	w.mutex.Lock()
+	defer w.mutex.Unlock()
+	w.acknowledge(&mq.Ack{LockTokens: [][]byte{delivery.LockToken}, Action: action})
+	w.running = nil
+	w.advance()
+}
+
+// advance and the methods below it are called with the mutex held.
+func (w *worker) advance() {
+	if w.stopping.Err() != nil {
+		w.returnWaiting()
+	}
+	if w.running != nil {
+		return
+	}
+	if len(w.waiting) > 0 {
+		w.running = w.waiting[0]
+		w.waiting = w.waiting[1:]
+		go w.serve(w.running)
+	} else if w.hasStopped && len(w.unconfirmed) == 0 {
+		w.stream.Send(&mq.WorkRequest{Action: &mq.WorkRequest_Close{Close: &mq.WorkClose{}}})
+	}
+}
+
+func (w *worker) returnWaiting() {
+	for _, delivery := range w.waiting {
+		w.acknowledge(&mq.Ack{LockTokens: [][]byte{delivery.LockToken}, Action: mq.AckAction_ACK_ACTION_RETURN})
+	}
+	w.waiting = nil
 }
 
 func (w *worker) acknowledge(acks ...*mq.Ack) {
 	w.lastID++
 	ack := &mq.StreamingAck{CorrelationId: w.lastID, Acks: acks}
 	w.unconfirmed = append(w.unconfirmed, ack)
-
-	w.sending.Lock()
-	defer w.sending.Unlock()
-	w.stream.Send(&mq.StreamingPullRequest{Action: &mq.StreamingPullRequest_Ack{Ack: ack}})
+	w.stream.Send(&mq.WorkRequest{Action: &mq.WorkRequest_Ack{Ack: ack}})
 }
 
 func (w *worker) repeatAcks() {

@@ -71,7 +71,8 @@ final class Brokers implements AutoCloseable {
   private Channel connect() {
     if (channel == null) {
       var builder = ManagedChannelBuilder.forTarget(addresses[current]).usePlaintext();
-      builder.keepAliveTime(10, TimeUnit.SECONDS); // pings detect a broker that hangs
+      // Pings detect a broker that hangs, in time for a worker to resume its session elsewhere.
+      builder.keepAliveTime(10, TimeUnit.SECONDS).keepAliveTimeout(5, TimeUnit.SECONDS);
       channel = builder.maxInboundMessageSize(Integer.MAX_VALUE).build();
     }
     return channel;

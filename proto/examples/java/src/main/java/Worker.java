@@ -1,74 +1,139 @@
+import com.google.protobuf.ByteString;
 import io.grpc.*;
 import io.grpc.stub.*;
 import java.util.*;
+import java.util.concurrent.*;
 import mq.v1.*;
 
 /** Prints the topic hello as a worker on a queue. */
-public class Worker {
+public class Worker implements StreamObserver<WorkResponse> {
+  // The broker keeps the locks of this session, also while the worker reconnects.
+  private final String sessionId = UUID.randomUUID().toString();
+  private int streamNumber;
+  private StreamObserver<WorkRequest> stream;
+  private final BlockingQueue<StatusException> streamEnds = new LinkedBlockingQueue<>();
+  private boolean hasSentStop;
+  private boolean hasStopped;
+  private final Deque<Delivery> waiting = new ArrayDeque<>();
+  private Delivery running;
   // The acks without a result, by correlation id. The next stream repeats them.
   private final NavigableMap<Long, Ack> unconfirmed = new TreeMap<>();
   private long lastId;
-  private BlockingClientCall<StreamingPullRequest, StreamingPullResponse> stream;
 
   public static void main(String[] args) throws Exception {
     Shutdown.install();
     var worker = new Worker();
     try (var brokers = new Brokers(args[0])) {
-      brokers.retry(worker::work, () -> Shutdown.isRequested() && worker.unconfirmed.isEmpty());
+      brokers.retry(worker::work, () -> Shutdown.isRequested() && worker.heldTokens().isEmpty());
     }
   }
 
   void work(Channel channel) throws Exception {
-    // With this header, the job in progress stays locked when the broker restarts.
-    var headers = new Metadata();
-    headers.put(Metadata.Key.of("mq-keep-locks", Metadata.ASCII_STRING_MARSHALLER), "true");
-    var queues = QueueServiceGrpc.newBlockingV2Stub(channel);
-    stream = queues.withInterceptors(MetadataUtils.newAttachHeadersInterceptor(headers)).streamingPull();
-
-    // One job at a time, which may take 30 minutes. If this program dies, the job comes again at once.
-    var start = StreamingPullStart.newBuilder().setGroup("workers").addTopics("hello");
-    send(StreamingPullRequest.newBuilder().setStart(start.setMaxOutstandingRecords(1).setLockMs(30 * 60_000)));
-    repeatAcks();
-    for (var response = Shutdown.read(stream); response != null; response = Shutdown.read(stream)) {
-      handle(response);
+    open(channel);
+    StatusException end;
+    while ((end = streamEnds.poll(200, TimeUnit.MILLISECONDS)) == null) {
+      stopIfRequested();
     }
-
-    send(StreamingPullRequest.newBuilder().setStop(StreamingPullStop.newBuilder()));
-    var hasStopped = false;
-    while (!hasStopped || !unconfirmed.isEmpty()) {
-      var response = stream.read();
-      handle(response);
-      hasStopped |= response.hasStopped();
-    }
-    stream.halfClose();
-    while (stream.hasNext()) {
-      stream.read();
-    }
-  }
-
-  void handle(StreamingPullResponse response) throws InterruptedException {
-    if (response.hasAcked()) {
-      confirm(response.getAcked());
-    }
-    for (var delivery : response.getLocked().getDeliveriesList()) {
-      acknowledge(Ack.newBuilder().addLockTokens(delivery.getLockToken()).setAction(run(delivery.getRecord())).build());
+    if (!end.getStatus().isOk()) {
+      throw end;
     }
   }
 
   AckAction run(mq.v1.Record job) {
-    if (Shutdown.isRequested()) {
-      return AckAction.ACK_ACTION_RETURN;
-    }
     System.out.println(job.getOffset() + " " + job.getValue().toStringUtf8());
     return AckAction.ACK_ACTION_ACCEPT;
   }
 
-  void acknowledge(Ack ack) throws InterruptedException {
-    unconfirmed.put(++lastId, ack);
-    send(StreamingPullRequest.newBuilder().setAck(StreamingAck.newBuilder().setCorrelationId(lastId).addAcks(ack)));
+  synchronized void open(Channel channel) {
+    var start = WorkStart.newBuilder().setGroup("workers").addTopics("hello").setMaxOutstandingRecords(1);
+    start.setSessionId(sessionId).setStreamNumber(++streamNumber).addAllHeldLockTokens(heldTokens());
+    stream = QueueServiceGrpc.newStub(channel).work(this);
+    hasSentStop = false;
+    send(WorkRequest.newBuilder().setStart(start));
+    repeatAcks();
   }
 
-  void repeatAcks() throws InterruptedException {
+  synchronized List<ByteString> heldTokens() {
+    var tokens = new ArrayList<ByteString>();
+    unconfirmed.values().forEach(ack -> tokens.addAll(ack.getLockTokensList()));
+    if (running != null) {
+      tokens.add(running.getLockToken());
+    }
+    return tokens;
+  }
+
+  @Override
+  public synchronized void onNext(WorkResponse response) {
+    switch (response.getEventCase()) {
+      case LOCKED -> waiting.addAll(response.getLocked().getDeliveriesList());
+      case ACKED -> confirm(response.getAcked());
+      case RECLAIM -> returnWaiting();
+      case STOPPED -> hasStopped = true;
+      default -> {}
+    }
+    advance();
+  }
+
+  @Override
+  public synchronized void onError(Throwable error) {
+    hasStopped = false;
+    waiting.clear(); // the broker takes back the jobs that the next stream does not name
+    streamEnds.add(Status.fromThrowable(error).asException(Status.trailersFromThrowable(error)));
+  }
+
+  @Override
+  public void onCompleted() {
+    streamEnds.add(Status.OK.asException());
+  }
+
+  synchronized void stopIfRequested() {
+    if (Shutdown.isRequested()) {
+      if (!hasSentStop) {
+        hasSentStop = true;
+        send(WorkRequest.newBuilder().setStop(StreamingPullStop.newBuilder()));
+      }
+      returnWaiting();
+    }
+  }
+
+  void advance() {
+    stopIfRequested();
+    if (running != null) {
+      return;
+    }
+    running = waiting.poll();
+    if (running != null) {
+      // The job runs in another thread, so that the worker can reconnect in the meantime.
+      var job = running.getRecord();
+      CompletableFuture.supplyAsync(() -> run(job)).whenCompleteAsync(this::finish);
+    } else if (hasStopped && unconfirmed.isEmpty()) {
+      send(WorkRequest.newBuilder().setClose(WorkClose.newBuilder()));
+    }
+  }
+
+  synchronized void finish(AckAction action, Throwable failure) {
+    if (failure != null) {
+      failure.printStackTrace();
+      action = AckAction.ACK_ACTION_RELEASE;
+    }
+    acknowledge(Ack.newBuilder().addLockTokens(running.getLockToken()).setAction(action).build());
+    running = null;
+    advance();
+  }
+
+  void returnWaiting() {
+    for (var delivery : waiting) {
+      acknowledge(Ack.newBuilder().addLockTokens(delivery.getLockToken()).setAction(AckAction.ACK_ACTION_RETURN).build());
+    }
+    waiting.clear();
+  }
+
+  void acknowledge(Ack ack) {
+    unconfirmed.put(++lastId, ack);
+    send(WorkRequest.newBuilder().setAck(StreamingAck.newBuilder().setCorrelationId(lastId).addAcks(ack)));
+  }
+
+  void repeatAcks() {
     var repeated = List.copyOf(unconfirmed.values());
     unconfirmed.clear();
     for (var ack : repeated) {
@@ -76,7 +141,7 @@ public class Worker {
     }
   }
 
-  void confirm(AckResult result) throws InterruptedException {
+  void confirm(AckResult result) {
     for (var failure : result.getFailuresList()) {
       var error = failure.getError();
       if (error.getRetriable() || error.getReason() == ErrorReason.ERROR_REASON_OUTCOME_UNKNOWN) {
@@ -88,11 +153,7 @@ public class Worker {
     unconfirmed.headMap(result.getCorrelationId(), true).clear();
   }
 
-  void send(StreamingPullRequest.Builder request) throws InterruptedException {
-    try {
-      stream.write(request.build());
-    } catch (StatusException expected) {
-      // Reading reports the same error, after the jobs that are still locked for this worker.
-    }
+  void send(WorkRequest.Builder request) {
+    stream.onNext(request.build()); // a stream that has ended discards the request
   }
 }
