@@ -110,9 +110,14 @@ impl Driver {
 
     /// Waits until the group's queue has settled the records of partition 0 before this offset.
     pub(crate) fn wait_until_settled(&mut self, group: &str, offset: i64) {
+        self.wait_for_queue(group, |queue| queue.oldest_offset == offset);
+    }
+
+    /// Waits until partition 0 of the group's queue meets the condition.
+    pub(crate) fn wait_for_queue(&mut self, group: &str, condition: impl Fn(&v1::QueuePartition) -> bool) {
         self.cluster.wait_for(|_| {
             match self.runtime.block_on(self.client.describe_queue(self.topic, group)) {
-                Ok(queue) if queue.partitions[0].oldest_offset == offset => Ok(()),
+                Ok(queue) if condition(&queue.partitions[0]) => Ok(()),
                 other => Err(format!("the queue is {other:?}")),
             }
         });

@@ -65,19 +65,26 @@ pub(crate) fn backlog(driver: &mut Driver) {
     assert_eq!((printed.len(), BTreeSet::from_iter(&printed).len()), (RECORD_COUNT, RECORD_COUNT));
 }
 
-/// A job takes longer than the queue's lock lasts, and each job still runs once. Every example asks for a lock of
-/// minutes, so no renewal has to be on time.
+/// The worker's broker restarts during a job that outlasts a session's grace period. The job stays locked, and each job runs
+/// once.
 pub(crate) fn jobs(driver: &mut Driver) {
     const JOB_COUNT: i64 = 5;
+    const BEYOND_GRACE_PERIOD: Duration = Duration::from_secs(12);
     driver.replace_topic(TOPIC, 1);
-    driver.configure_queue(WORKERS, "lock.ms", "100");
     for _ in 0..JOB_COUNT {
         driver.append(0, ProducerRecord::value("j".repeat(200_000)));
     }
 
     let worker = start(driver, "worker");
     let mut printed = vec![worker.next_line()];
+    // The test's reader takes one more line, so it is the third job that blocks.
+    driver.wait_until_settled(WORKERS, 2);
     hold_up(Duration::from_millis(500));
+    driver.cluster.stop(0);
+    driver.cluster.start_all();
+    hold_up(BEYOND_GRACE_PERIOD);
+    driver.wait_for_queue(WORKERS, |queue| queue.locked_count > 0);
+
     printed.extend((1..JOB_COUNT).map(|_| worker.next_line()));
     driver.wait_until_settled(WORKERS, JOB_COUNT);
     printed.extend(worker.lines_until_pause());
