@@ -16,6 +16,10 @@ pub(crate) const QUEUES: [&str; 2] = ["ordered", "urgent"];
 pub(crate) const SHARED_KEYS_COUNT: u16 = 6;
 /// The prefetch of a worker that has credit for all jobs of a run.
 pub(crate) const GREEDY_CREDIT: u64 = 1_000_000;
+/// The highest priority of a worker whose client reads.
+pub(crate) const HIGHEST_WORKER_PRIORITY: i32 = 1;
+/// How long the locks of a session last, in ms. A session that falls silent ends well before them.
+pub(crate) const HOLD_MS: u32 = 30_000;
 
 /// The options of the queues of a run.
 #[derive(Clone, Copy, Debug)]
@@ -41,6 +45,8 @@ pub(crate) struct JobOptions {
     pub(crate) reports_discards: bool,
     /// The operator gives the second queue a time to live once the jobs below this offset are stored, and keeps changing it.
     pub(crate) ttl_from: Option<u64>,
+    /// Whether most consumers have sessions, and the operator releases locks.
+    pub(crate) has_sessions: bool,
     /// Most runs have one.
     pub(crate) habit: Option<Habit>,
 }
@@ -103,6 +109,7 @@ impl JobOptions {
             has_stalled_worker: false,
             reports_discards: false,
             ttl_from: None,
+            has_sessions: false,
             habit: None,
         };
         options.queues[1].ready_records_max = random.one_in(4).then(|| random.scaled(1..=50) - 1);
@@ -142,6 +149,7 @@ impl JobOptions {
                 options.ttl_from = Some(random.between(10..=100));
             }
         }
+        options.has_sessions = random.one_in(3);
         options
     }
 

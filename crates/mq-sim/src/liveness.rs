@@ -136,7 +136,10 @@ fn settle_groups(world: &mut World, topic: &str) -> Result<(), String> {
 /// Waits until the queues have drained. Records with one key are delivered one at a time, and each may have to be read from
 /// the store. So in a run with a store, the time begins anew if every backlog has shrunk.
 fn wait_for_queues(world: &mut World) -> Result<(), String> {
-    let mut until_us = world.context.now_us() + QUEUES_US_MAX;
+    // A session whose broker has failed keeps its jobs for two leases.
+    let has_sessions = world.config.jobs.is_some_and(|jobs| jobs.has_sessions);
+    let sessions_us = if has_sessions { 2 * mq_model::queues::LEASE_MS * 1_000 } else { 0 };
+    let mut until_us = world.context.now_us() + sessions_us + QUEUES_US_MAX;
     let mut before = world.clients.queue_backlogs();
     loop {
         step(world)?;

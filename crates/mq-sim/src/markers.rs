@@ -6,12 +6,13 @@ use crate::run_config::Scenario;
 use std::cell::RefCell;
 
 /// All markers. A long run should hit each of them, as far as its scenario has the features.
-pub const ALL: [&str; 139] = [
+pub const ALL: [&str; 143] = [
     "a bit of a journal flipped",
     "a bit of a state file flipped",
     "a broker crashed while a round was on its disk",
     "a broker crashed while it healed a segment",
     "a broker crashed while it recovered",
+    "a broker isolated a suspect",
     "a broker stopped gracefully",
     "a broker was drained",
     "a broker was removed",
@@ -95,6 +96,8 @@ pub const ALL: [&str; 139] = [
     "a scan failed",
     "a segment was compacted",
     "a segment was rolled",
+    "a session was resumed with a job",
+    "a session was resumed without one of its jobs",
     "a sleeping leader was replaced",
     "a static member waited for its predecessor",
     "a thread was held up between two effects",
@@ -107,6 +110,7 @@ pub const ALL: [&str; 139] = [
     "an atomic call was aborted after it had written",
     "an open transaction held readers back",
     "an operator chose a leader",
+    "an operator released locks",
     "an outbox was full",
     "archive and decisions: a backup with half messages was judged",
     "archive and decisions: a filter scanned records in the store",

@@ -6,7 +6,7 @@
 //! | Q2 | A job that has ended does not come back. So a leader answers no pull that arrives after it was replaced. |
 //! | Q3 | A job has one valid lock, and only that lock's acks count. None counts for a job that was never delivered, or without its secret. |
 //! | Q4 | With key order, a job is delivered only after all earlier ones of its key have ended. An accept that waits for its commit has ended nothing. |
-//! | Q5 | Attempts never fall, and count only deliveries that a worker has failed: never a broker that is down. A job that was released as often as its limit allows does not come back. |
+//! | Q5 | Attempts never fall, and count only deliveries that a worker has failed: never a broker that is down, a released lock, or a job that a resumed session does not name. A job that was released as often as its limit allows does not come back. |
 //! | Q6 | A delivery that is not called redelivered is the first. |
 //! | Q7 | Nothing is delivered before its time. |
 //! | Q8 | What is delivered is at its location, and is no copy taken for a job of its own. |
@@ -20,8 +20,13 @@
 //! | Q16 | No batch is refused while a consumer has credit, or before a new leader can have heard of the consumers. |
 //! | Q17 | A worker is told that its job is accepted only if a leader has said so. |
 //! | Q18 | A worker that has given a job back gets no other while it still has the lock. |
-//! | Q19 | No failure that another job of the same reply may have caused counts towards the delivery limit. |
+//! | Q19 | A job is given up only when its own failures reach the limit, or after four further attempts. |
 //! | Q20 | A queue's time to live does not apply to the jobs that were stored before it was set. |
+//! | Q21 | A broker withholds jobs from a worker for at most 2 s in 30 s. No worker finds a queue empty whose job has been ready for 2 s. |
+//! | Q22 | No lock outlives its session, which ends one lease after its stream is detached or its leader has changed. |
+//! | Q23 | A session that is resumed in time keeps the jobs that it names, also at a new leader and against its stale streams. |
+//! | Q24 | A lock ends at once if an operator releases it, or a resumed session does not name it. |
+//! | Q25 | No job is isolated before its last attempt, or gets more than five further attempts. |
 //!
 //! A replica from which corruption has hidden entries delivers settled jobs again. Once one has led, only Q9 is judged.
 
@@ -32,7 +37,10 @@ mod deaths;
 mod deliveries;
 mod refusals;
 mod reports;
+mod sessions;
 mod states;
+mod tenure;
+mod waits;
 
 use crate::broker::broker_id;
 use crate::event_queue::{BrokerIndex, Incarnation};
@@ -45,10 +53,13 @@ use mq_log::{MemDisk, Reader};
 use mq_model::Now;
 use mq_model::api::{self, Outcome, RequestId};
 use mq_model::image::Image;
-use mq_model::queues::{ConsumerId, OWN_FAILURES, Operation, Reply, Role, Verdict};
+use mq_model::queues::{
+    ConsumerId, OWN_FAILURES, Operation, Pull, Pulled, Reply, Role, Selection, Verdict, WORKER_SESSIONS,
+};
 use mq_types::{Level, QuorumId};
 pub(crate) use reports::Report;
 use std::collections::{BTreeMap, BTreeSet};
+use tenure::Tenure;
 
 /// One turn of an engine with the partition of the jobs.
 pub(crate) struct Scene<'a> {
@@ -69,6 +80,8 @@ struct Pending {
     high_watermark: u64,
     /// The newest term in which a leader had served by then.
     newest_term: u64,
+    /// Whether the leader may end this pull because of other news about its consumer.
+    may_be_cut_short: bool,
 }
 
 #[derive(Debug)]
@@ -88,6 +101,9 @@ pub(crate) struct QueueJudge {
     excuses_failures: bool,
     /// Whether the cluster has had that feature from its start. Otherwise any failure may have counted.
     has_always_excused: bool,
+    /// Whether the cluster has had [`WORKER_SESSIONS`] from its start.
+    has_always_logged_sessions: bool,
+    has_ranked_workers: bool,
     /// Whether all leaders sign their tokens, so that one without a secret is made up.
     signs_tokens: bool,
     has_wrong_clocks: bool,
@@ -119,6 +135,8 @@ pub(crate) struct QueueJudge {
     summarized_at_us: BTreeMap<u64, u64>,
     /// Since when the leader of each term has served, by its monotonic clock.
     serves_since_ms: BTreeMap<u64, u64>,
+    /// By term.
+    tenures: BTreeMap<u64, Tenure>,
     newest_term: u64,
     has_incomplete_leader: bool,
     pub(crate) violation: Option<String>,
@@ -133,6 +151,8 @@ impl QueueJudge {
             ttl_from: options.ttl_from,
             excuses_failures: false,
             has_always_excused: config.level >= OWN_FAILURES.level,
+            has_always_logged_sessions: config.level >= WORKER_SESSIONS.level,
+            has_ranked_workers: options.has_ranked_workers,
             signs_tokens: config.level >= Level::NINTH,
             has_wrong_clocks: config.has_wrong_clocks(),
             are_clocks_believed: config.are_clocks_believed(),
@@ -152,6 +172,7 @@ impl QueueJudge {
             wall_ms_by_term: BTreeMap::new(),
             summarized_at_us: BTreeMap::new(),
             serves_since_ms: BTreeMap::new(),
+            tenures: BTreeMap::new(),
             newest_term: 0,
             has_incomplete_leader: false,
             violation: None,
@@ -172,12 +193,20 @@ impl QueueJudge {
     pub(crate) fn before_turn(&mut self, scene: &Scene<'_>, inputs: &[Input]) {
         for input in inputs {
             match input {
-                Input::PeerDown { broker } => _ = self.down_at_us.insert(broker.0, scene.now_us),
+                Input::PeerDown { broker } => {
+                    self.down_at_us.insert(broker.0, scene.now_us);
+                    self.note_cut_short(|presence| presence.consumer.broker == broker.0);
+                }
+                // Jobs that cannot be read wait for the disk.
+                Input::Scanned { outcome: Err(_), .. } => {
+                    self.tenures.values_mut().for_each(|tenure| tenure.ready_since_ms.clear())
+                }
                 Input::Request { id, request } if Some(request.quorum()) == self.quorum => {
                     let Some(asked) = self.arrived(request, scene) else { continue };
                     let high_watermark = scene.view.map_or(0, |view| view.high_watermark.0);
                     let (at_us, now, newest_term) = (scene.now_us, scene.now, self.newest_term);
-                    let pending = Pending { asked, at_us, now, high_watermark, newest_term };
+                    let pending =
+                        Pending { asked, at_us, now, high_watermark, newest_term, may_be_cut_short: false };
                     self.pending.insert((scene.process, *id), pending);
                 }
                 _ => {}
@@ -209,6 +238,18 @@ impl QueueJudge {
             self.note_returns(queue, acks, Moment { at_us: scene.now_us, now: scene.now, term });
         }
         self.accounts[queue].arrived(&operation);
+        if let Operation::SetPrefetch(change) = &operation {
+            self.note_cut_short(|presence| presence.consumer == change.consumer);
+        }
+        if let Operation::Pull(pull) = &operation
+            && let Some(presence) = &pull.presence
+        {
+            self.accounts[queue].session_arrived(presence, scene.now_us);
+            self.note_cut_short(|other| {
+                other.consumer == presence.consumer
+                    || other.session.zip(presence.session).is_some_and(|(other, own)| other.id == own.id)
+            });
+        }
         if let Operation::Pull(pull) = &operation
             && let Some(presence) = &pull.presence
             && (presence.role() == Role::Gone || presence.answered + 1 < presence.sequence)
@@ -249,6 +290,7 @@ impl QueueJudge {
         let steady =
             scene.view.zip(view).filter(|(old, new)| old.serving && new.serving && old.term == new.term);
         let moment = Moment { at_us: scene.now_us, now: scene.now, term: steady.map(|(old, _)| old.term.0) };
+        self.follow_tenure(scene, effects, moment);
         for effect in effects {
             let judged = match effect {
                 Effect::Reply { id, outcome } => {
@@ -277,6 +319,9 @@ impl QueueJudge {
         for ((_, request), pending) in self.pending.range(of_process) {
             let Asked::Queue(queue, operation) = &pending.asked else { continue };
             self.accounts[*queue].may_reach(operation, end);
+            if let Operation::ReleaseLocks(which) = operation {
+                self.accounts[*queue].may_unlock(&which.offsets, scene.now_us);
+            }
             if let Operation::Acknowledge(acks) = operation
                 && !effects.iter().any(|effect| matches!(effect, Effect::Reply { id, .. } if id == request))
             {
@@ -314,18 +359,10 @@ impl QueueJudge {
                 Err(format!("Q2: a pull is answered at {moment:?}, after term {}", pending.newest_term))
             }
             (Operation::Pull(pull), Reply::Pulled(pulled)) => {
-                self.heard(queue, (pull, pulled), pending, moment);
-                pulled.deliveries.iter().try_for_each(|delivery| {
-                    self.read(delivery, scene)?;
-                    self.check_expiry(queue, delivery, moment)?;
-                    self.check_receiver(queue, delivery.token, pull, moment)?;
-                    self.check_given_back(queue, delivery.token, pull, moment)?;
-                    self.check_returned(queue, delivery.token, pending.at_us)?;
-                    let consumer = pull.presence.as_ref().map(|presence| presence.consumer);
-                    self.delivered(queue, delivery, &pulled.deliveries, (consumer, pending.at_us), moment)
-                })
+                self.pulled(queue, (pull, pulled), pending, moment, scene)
             }
             (Operation::Acknowledge(acks), Reply::Acknowledged(lost)) => {
+                self.note_committed_locks(pending.at_us, moment);
                 acks.acks.iter().try_for_each(|ack| {
                     let mut tokens = ack.tokens.iter();
                     tokens.try_for_each(|token| {
@@ -334,14 +371,24 @@ impl QueueJudge {
                 })
             }
             (Operation::Peek(peek), Reply::Peeked(peeked)) => {
-                let spared = peeked.items.iter().try_for_each(|item| self.check_spared(queue, item, moment));
-                let ordered = spared.and_then(|()| self.check_order_of_deaths(queue, &peeked.items));
+                let listed = peeked.items.iter().try_for_each(|item| {
+                    if peek.selection() == Selection::Ready {
+                        self.check_wait(queue, item, moment)?;
+                    }
+                    self.check_lock_ended(queue, item, moment)?;
+                    self.check_spared(queue, item, moment)
+                });
+                let ordered = listed.and_then(|()| self.check_order_of_deaths(queue, &peeked.items));
                 ordered.and_then(|()| self.peeked(queue, peek, &peeked.items, pending.at_us))
             }
             (Operation::CountDiscards(discards), _) => {
                 let report =
                     DiscardReport { arrived_at_us: pending.at_us, answered: moment, count: discards.count };
                 self.accounts[queue].reported_discards.push(report);
+                Ok(())
+            }
+            (Operation::ReleaseLocks(which), _) => {
+                self.note_unlocked(queue, &which.offsets, pending.at_us, moment);
                 Ok(())
             }
             (_, Reply::Changed(_)) => {
@@ -351,6 +398,30 @@ impl QueueJudge {
             _ => Ok(()),
         };
         judged.map_err(|what| format!("{what} in queue {:?}", QUEUES[queue]))
+    }
+
+    fn pulled(
+        &mut self,
+        queue: usize,
+        (pull, pulled): (&Pull, &Pulled),
+        pending: &Pending,
+        moment: Moment,
+        scene: &Scene<'_>,
+    ) -> Result<(), String> {
+        self.heard(queue, (pull, pulled), pending, moment);
+        self.note_empty_pull(queue, (pull, pulled), pending, moment);
+        if let Some(presence) = pull.presence.as_ref().filter(|_| !pulled.is_unknown) {
+            self.session_heard(queue, presence, pending.at_us, moment);
+        }
+
+        pulled.deliveries.iter().try_for_each(|delivery| {
+            self.read(delivery, scene)?;
+            self.check_expiry(queue, delivery, moment)?;
+            self.check_receiver(queue, delivery.token, pull, moment)?;
+            self.check_given_back(queue, delivery.token, pull, moment)?;
+            self.check_returned(queue, delivery.token, pending.at_us)?;
+            self.delivered(queue, delivery, (pull, pulled), pending.at_us, moment)
+        })
     }
 
     /// Whether the leader of this term has had a job from its append on. One that gives up its locks begins anew.

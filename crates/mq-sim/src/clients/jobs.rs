@@ -19,7 +19,7 @@ use mq_model::queues::{Ack, Operation, Selection, TTL_HISTORY};
 use mq_types::{Level, QuorumId, TopicId};
 use operator::Operator;
 use std::sync::Arc;
-use worker::Worker;
+use worker::{StalePull, Worker};
 
 /// How often the users of queues act, in microseconds.
 const TURN_US: u64 = 100_000;
@@ -51,6 +51,7 @@ pub(crate) struct Jobs {
     workers: Vec<Worker>,
     /// Acks to be sent late, or again, each with its queue.
     stragglers: Vec<(usize, Ack)>,
+    stale_pulls: Vec<StalePull>,
     /// What workers have seen and the judge has not, each with its queue.
     pub(crate) reports: Vec<(usize, Report)>,
     operator: Operator,
@@ -101,6 +102,7 @@ impl Jobs {
             has_set_ttl: false,
             workers: Vec::new(),
             stragglers: Vec::new(),
+            stale_pulls: Vec::new(),
             reports: Vec::new(),
             operator: Operator::default(),
             outbox: Vec::new(),

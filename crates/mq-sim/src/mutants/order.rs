@@ -40,7 +40,7 @@ const HINTS: &[(Hint, &[&str])] = &[
     (Hint::Feature(Feature::Groups), &["mq-groups/", "/coordinator_driver"]),
     (Hint::Feature(Feature::Compaction), &["standby_misses"]),
     (Hint::Feature(Feature::Queues), &["standby_seals"]),
-    (Hint::Feature(Feature::Decisions), &["/self_assigned", "/leases"]),
+    (Hint::Feature(Feature::Decisions), &["/self_assigned", "/membership/leases"]),
     (Hint::Feature(Feature::ClassicGroup), &["/classic"]),
     (Hint::Feature(Feature::MigratingGroup), &["/migration", "/mixed"]),
     (
@@ -82,7 +82,13 @@ const HINTS: &[(Hint, &[&str])] = &[
     (Hint::Jobs(|jobs| jobs.habit == Some(Habit::PutOff)), &["mq-queues/src/scan.rs", "before_its_copy"]),
     (Hint::Jobs(|jobs| jobs.habit == Some(Habit::RejectBackwards)), &["/death_times"]),
     (Hint::Jobs(|jobs| jobs.habit == Some(Habit::Finish)), &["/leader/consumers", "reported_discards"]),
-    (Hint::Jobs(|jobs| jobs.habit == Some(Habit::Crash)), &["shared_failure"]),
+    (
+        Hint::Jobs(|jobs| jobs.habit == Some(Habit::Crash)),
+        &["shared_failure", "isolation_", "further_attempts"],
+    ),
+    (Hint::Jobs(|jobs| jobs.queues[1].attempts_max == 3), &["further_attempts", "early_attempt"]),
+    (Hint::Jobs(|jobs| jobs.queues[1].attempts_max == 1), &["isolation_", "uses_last_attempt"]),
+    (Hint::Jobs(|jobs| jobs.has_sessions), &["outlives_session", "unnamed_locks", "ends_with_stream"]),
     (Hint::Jobs(|jobs| jobs.ttl_from.is_some()), &["new_ttl"]),
     (Hint::Jobs(|jobs| jobs.bound_ahead_count < 3), &["mark_committed"]),
     (Hint::Jobs(|jobs| jobs.has_purges), &["purge_takes_later"]),
@@ -127,7 +133,7 @@ const HINTS: &[(Hint, &[&str])] = &[
     (Hint::Run(|run| run.damages_only_journals), OF_JOURNAL_DAMAGE),
     (
         Hint::Run(|run| run.faults.len() < 10),
-        &["lapsed_hold", "filter_judges", "is_wished", "draft_outlives"],
+        &["lapsed_hold", "filter_judges", "is_wished", "draft_outlives", "outlives_session"],
     ),
     (Hint::Run(|run| !run.trims), TRIMS_TOO_EARLY),
     (Hint::Run(|run| !run.trims), &["implausible_time"]),

@@ -3,10 +3,11 @@
 use super::QueueJudge;
 use super::consumers::Greedy;
 use super::deaths::Rejection;
+use super::sessions::SessionHistory;
 use crate::job::{QueueOptions, SHARED_KEYS_COUNT};
 use crate::time::US_PER_MS_MIN;
 use mq_model::Now;
-use mq_model::queues::{Cause, ConsumerId, LEASE_MS, Operation, Token, Verdict};
+use mq_model::queues::{Cause, ConsumerId, LEASE_MS, Operation, Session, Token, Verdict};
 use std::collections::BTreeMap;
 
 /// For how long a consumer certainly keeps its lease after a pull, in microseconds.
@@ -43,8 +44,18 @@ pub(super) struct DiscardReport {
 #[derive(Debug)]
 pub(super) struct Grant {
     pub(super) consumer: Option<ConsumerId>,
+    pub(super) session: Option<Session>,
+    /// The number of its consumer's pull.
+    pub(super) sequence: u64,
     pub(super) pulled_at_us: u64,
     pub(super) at_us: u64,
+    pub(super) lock_ms: u64,
+    /// Until when its session certainly lasts without an interruption.
+    pub(super) leased_until_us: u64,
+    /// Whether its session's lock is certainly in the log.
+    pub(super) is_committed: bool,
+    /// By when its leader had ended the lock for an operator, or because a resumed session did not name it.
+    pub(super) revoked_at_us: Option<u64>,
     /// Whether an ack has arrived that releases or rejects the job.
     pub(super) has_failed: bool,
     /// How many acks with its token have arrived, without those that renew.
@@ -75,6 +86,8 @@ pub(super) struct Fate {
     is_cancel_asked: bool,
     is_redrive_asked: bool,
     is_reject_asked: bool,
+    /// When an operator may last have released its lock.
+    unlocked_at_us: u64,
     /// Whether it has had its last attempt.
     pub(super) may_be_exhausted: bool,
     pub(super) settled: Option<Moment>,
@@ -96,6 +109,11 @@ pub(super) struct Account {
     pub(super) purged_below: u64,
     dead_purged_below: u64,
     redriven_below: u64,
+    /// When an operator may last have released all locks.
+    unlocked_at_us: u64,
+    pub(super) sessions: BTreeMap<u64, SessionHistory>,
+    /// When the latest isolation of each consumer began.
+    pub(super) isolated_since_ms: BTreeMap<ConsumerId, u64>,
     /// For each key, the delivery with the highest offset.
     pub(super) furthest: BTreeMap<u16, Token>,
     pub(super) greedy: BTreeMap<ConsumerId, Greedy>,
@@ -119,6 +137,9 @@ impl Account {
             purged_below: 0,
             dead_purged_below: 0,
             redriven_below: 0,
+            unlocked_at_us: 0,
+            sessions: BTreeMap::new(),
+            isolated_since_ms: BTreeMap::new(),
             furthest,
             greedy,
             last_delivery: None,
@@ -156,6 +177,21 @@ impl Account {
             }
             _ => {}
         }
+    }
+
+    /// An operator's request to release locks waits at a replica.
+    pub(super) fn may_unlock(&mut self, offsets: &[u64], now_us: u64) {
+        if offsets.is_empty() {
+            self.unlocked_at_us = now_us;
+        }
+        for offset in offsets {
+            self.fate(*offset).unlocked_at_us = now_us;
+        }
+    }
+
+    /// Whether an operator may have released a job's lock since this time.
+    pub(super) fn may_be_unlocked(&self, offset: u64, since_us: u64) -> bool {
+        self.unlocked_at_us.max(self.fates[&offset].unlocked_at_us) >= since_us
     }
 
     /// A request waits at a replica whose committed records end here.
@@ -239,15 +275,23 @@ impl QueueJudge {
         acks_max: u32,
         moment: Moment,
     ) -> Option<Lock> {
-        let fate = self.accounts[queue].fates.get(&offset)?;
+        let account = &self.accounts[queue];
+        let fate = account.fates.get(&offset)?;
         let lock =
             fate.lock.filter(|it| Some(it.term) == moment.term && moment.now.monotonic_ms < it.until_ms)?;
-        let Grant { consumer, pulled_at_us, acks_count, .. } = *fate.grants.get(&lock.token)?;
+        let grant = fate.grants.get(&lock.token)?;
+        let Grant { consumer, pulled_at_us, acks_count, .. } = *grant;
         let may_be_dismissed = consumer.is_some_and(|consumer| {
+            if grant.session.is_some() {
+                return !account.is_kept_by_session(lock.token, grant, moment.at_us);
+            }
             self.upset_at_us.get(&consumer).max(self.down_at_us.get(&consumer.broker)) >= Some(&pulled_at_us)
                 || moment.at_us >= pulled_at_us + LEASE_US_MIN
         });
-        let has_ended = acks_count > acks_max || may_be_dismissed || self.abandoned_at_us >= lock.from_us;
+        let has_ended = acks_count > acks_max
+            || may_be_dismissed
+            || self.abandoned_at_us >= lock.from_us
+            || account.may_be_unlocked(offset, lock.from_us);
         (!has_ended && !self.may_be_removed(queue, offset)).then_some(lock)
     }
 }

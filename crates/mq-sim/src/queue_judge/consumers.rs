@@ -86,8 +86,13 @@ impl QueueJudge {
         }
         let consumer = pull.presence.as_ref().map(|presence| presence.consumer);
         let account = &self.accounts[queue];
+        let is_of_same_session = |held: Token| {
+            let own = pull.presence.as_ref().and_then(|presence| presence.session);
+            own.is_some_and(|own| account.sessions[&own.id].tokens.contains(&held))
+        };
         if let Some((other, held)) = account.last_delivery.filter(|_| account.options.has_single_consumer)
             && Some(other) != consumer
+            && !is_of_same_session(held)
             && held.term == token.term
             && self.valid_lock(queue, held.offset, 0, moment).is_some_and(|lock| lock.token == held)
         {

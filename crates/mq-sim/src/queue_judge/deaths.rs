@@ -6,6 +6,9 @@ use crate::job::QUEUES;
 use crate::sometimes;
 use mq_model::queues::{Cause, Death, Delivery, DiscardCause, Item, Summary, Token};
 
+/// How many further attempts shared failures earn. A job that has failed behind an older one gets one more.
+const FURTHER_ATTEMPTS_COUNT: u32 = 4;
+
 /// A rejection by the holder of a valid lock.
 #[derive(Debug)]
 pub(super) struct Rejection {
@@ -46,7 +49,7 @@ impl QueueJudge {
     pub(super) fn check_cause(&self, queue: usize, item: &Item) -> Result<(), String> {
         match item.death.as_ref().map(Death::cause) {
             Some(Cause::Exhausted) if !self.may_have_reached_limit(queue, item.offset) => {
-                Err(format!("Q19: {item:?} has had fewer failures of its own than the limit allows"))
+                Err(format!("Q19: {item:?} has used up neither its own failures nor its further attempts"))
             }
             Some(Cause::Expired) if !self.may_have_died_of(Cause::Expired, queue, item.offset) => {
                 Err(format!("Q20: {item:?} had no time to live when it was stored"))
@@ -55,18 +58,38 @@ impl QueueJudge {
         }
     }
 
-    /// Whether enough deliveries were released, or may have been the only one of their reply that was left.
+    /// Checks that a job is treated as a suspect only at its limit, and only a few times.
+    pub(super) fn check_suspicion(&self, queue: usize, delivery: &Delivery) -> Result<(), String> {
+        let is_last_attempt = delivery.token.attempts + 1 >= self.accounts[queue].options.attempts_max;
+        if !is_last_attempt && (delivery.is_isolated || delivery.further_attempt > 0) {
+            return Err(format!("Q25: {delivery:?} is isolated before its last attempt"));
+        }
+        if delivery.further_attempt > FURTHER_ATTEMPTS_COUNT + 1 {
+            return Err(format!("Q25: {delivery:?} has too many further attempts"));
+        }
+        Ok(())
+    }
+
+    /// Whether the job has had all further attempts, or enough deliveries that were released or may have been the only one
+    /// of their reply that was left.
     fn may_have_reached_limit(&self, queue: usize, offset: u64) -> bool {
         let account = &self.accounts[queue];
         let may_have_ended = |other: &Token| {
             let grant = account.fates.get(&other.offset).and_then(|fate| fate.grants.get(other));
-            grant.is_none_or(|grant| grant.acks_count > 0) || self.may_be_withdrawn(queue, other.offset)
+            // A session may be resumed with any of its jobs.
+            grant.is_none_or(|grant| {
+                grant.acks_count > 0
+                    || grant.session.is_some()
+                    || account.may_be_unlocked(other.offset, grant.at_us)
+            }) || self.may_be_withdrawn(queue, other.offset)
         };
         let grants = account.fates.get(&offset).into_iter().flat_map(|fate| fate.grants.values());
-        let counted = grants.filter(|grant| {
+        let counted = grants.clone().filter(|grant| {
             !self.has_always_excused || grant.has_failed || grant.delivered_with.iter().all(may_have_ended)
         });
-        counted.count() >= account.options.attempts_max as usize
+        let attempts_max = account.options.attempts_max;
+        counted.count() >= attempts_max as usize
+            || grants.count() >= (attempts_max + FURTHER_ATTEMPTS_COUNT) as usize
     }
 
     /// Compares a leader's totals with the jobs that were produced to it and are gone without an ack.

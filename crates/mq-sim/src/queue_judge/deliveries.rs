@@ -1,13 +1,13 @@
 //! Judges what leaders deliver, and what they list.
 
-use super::account::{Grant, Lock, Moment};
+use super::account::{Grant, LEASE_US_MIN, Lock, Moment};
 use super::{QueueJudge, Scene};
 use crate::job::Job;
 use crate::queue_reads::read_record;
 use crate::sometimes;
 use crate::time::US_PER_MS_MIN;
 use mq_log::ReadError;
-use mq_model::queues::{ConsumerId, Delivery, Item, Peek, Selection, Token};
+use mq_model::queues::{Delivery, Item, Peek, Pull, Pulled, Selection, Token};
 
 /// How many of the earlier jobs of a key are looked at. Each of those has looked at the ones before it.
 const EARLIER_JOBS_COUNT: usize = 3;
@@ -40,8 +40,8 @@ impl QueueJudge {
         &mut self,
         queue: usize,
         delivery: &Delivery,
-        reply: &[Delivery],
-        (consumer, pulled_at_us): (Option<ConsumerId>, u64),
+        (pull, pulled): (&Pull, &Pulled),
+        pulled_at_us: u64,
         moment: Moment,
     ) -> Result<(), String> {
         let (token, offset) = (delivery.token, delivery.token.offset);
@@ -49,17 +49,29 @@ impl QueueJudge {
         self.accounts[queue].fate(offset);
         self.check_history(queue, token, pulled_at_us, moment.at_us)?;
         self.check_key_order(queue, token)?;
+        self.check_suspicion(queue, delivery)?;
+        self.check_session_keeps(queue, token, moment.at_us)?;
         if let Some(lock) = self.valid_lock(queue, offset, 0, moment) {
             return Err(format!("Q3: {token:?} is delivered during {lock:?}"));
         }
         let options = self.accounts[queue].options;
         let fate = self.accounts[queue].fate(offset);
         let is_last_attempt = token.attempts + 1 >= options.attempts_max;
-        let delivered_with = reply.iter().map(|it| it.token).filter(|other| *other != token).collect();
+        let delivered_with =
+            pulled.deliveries.iter().map(|it| it.token).filter(|other| *other != token).collect();
+        let presence = pull.presence.as_ref();
+        let session = presence.and_then(|presence| presence.session);
+        let lock_ms = if pull.lock_ms == 0 { options.lock_ms } else { pull.lock_ms.into() };
         let grant = Grant {
-            consumer,
+            consumer: presence.map(|presence| presence.consumer),
+            session,
+            sequence: presence.map_or(0, |presence| presence.sequence),
             pulled_at_us,
             at_us: moment.at_us,
+            lock_ms,
+            leased_until_us: pulled_at_us + LEASE_US_MIN,
+            is_committed: false,
+            revoked_at_us: None,
             has_failed: false,
             acks_count: 0,
             delivered_with,
@@ -67,11 +79,19 @@ impl QueueJudge {
         if fate.grants.insert(token, grant).is_some() {
             return Err(format!("Q3: {token:?} is given twice"));
         }
-        let until_ms = moment.now.monotonic_ms + options.lock_ms;
+        let until_ms = moment.now.monotonic_ms + lock_ms;
         fate.lock = Some(Lock { token, term: token.term, from_us: moment.at_us, until_ms });
         fate.may_be_exhausted |= is_last_attempt;
         if fate.attempts.is_none_or(|(attempts, _)| attempts < token.attempts) {
             fate.attempts = Some((token.attempts, moment));
+        }
+
+        if let Some(session) = session {
+            self.accounts[queue].sessions.entry(session.id).or_default().tokens.push(token);
+        }
+        if let Some(tenure) = self.tenure_mut(moment) {
+            tenure.ready_since_ms.remove(&(queue, offset));
+            tenure.uncommitted_locks.extend(session.map(|_| (queue, token)));
         }
         Ok(())
     }
@@ -97,16 +117,23 @@ impl QueueJudge {
         {
             return Err(format!("Q5: {token:?} has fewer attempts than {before:?}"));
         }
-        let may_have_failed = |grant: &Grant| {
+        let may_have_failed = |earlier: Token, grant: &Grant| {
+            let until_us = self.revoked_at_us(earlier, grant, token.term).unwrap_or(now_us);
+            // A new leader computes the time that a session's lock has left from its wall clock.
+            let may_be_shortened = grant.session.is_some()
+                && self.has_wrong_clocks
+                && (earlier.term < token.term || self.abandoned_at_us >= grant.at_us);
             grant.has_failed
                 || grant.consumer.is_some_and(|consumer| self.gone.get(&consumer) == Some(&true))
-                || now_us >= grant.at_us + account.options.lock_ms * US_PER_MS_MIN
+                || account.may_have_failed_with_session(grant, until_us)
+                || until_us >= grant.at_us + grant.lock_ms * US_PER_MS_MIN
+                || may_be_shortened
         };
         let is_explained = token.attempts == 0
             || fate
                 .grants
                 .iter()
-                .any(|(it, grant)| it.attempts + 1 == token.attempts && may_have_failed(grant));
+                .any(|(it, grant)| it.attempts + 1 == token.attempts && may_have_failed(*it, grant));
         if !is_explained || token.attempts >= account.options.attempts_max {
             return Err(format!("Q5: {token:?} has too many attempts after {:?}", fate.grants.keys()));
         }

@@ -14,6 +14,11 @@ pub(crate) enum Report {
         sequence: u64,
         token: Token,
     },
+    /// Its broker hands it no job because of a suspect.
+    Withheld {
+        consumer: ConsumerId,
+        at_ms: u64,
+    },
     /// It was told that its job is accepted.
     Accepted(Token),
 }
@@ -25,6 +30,7 @@ impl QueueJudge {
             Report::GivenBack { consumer, sequence, token } => {
                 self.accounts[queue].given_back.insert(consumer, (token, sequence));
             }
+            Report::Withheld { consumer, at_ms } => self.check_withheld(queue, consumer, at_ms),
             Report::Accepted(token) => {
                 if self.accounts[queue].fate(token.offset).settled.is_none() && !self.has_incomplete_leader {
                     self.violation.get_or_insert(format!("Q17: {token:?} is called accepted, but is not"));

@@ -1,5 +1,5 @@
-//! The operator of the queues: peeks, cancels, redrives, purges and deletes records. It also does the work of a broker
-//! that copies the records which hold back the log.
+//! The operator of the queues: peeks, cancels, redrives, purges, releases locks and deletes records. It also does the
+//! work of a broker that copies the records which hold back the log.
 
 use super::{DELAY_MS_MAX, JobCall, Jobs};
 use crate::client_api::ClientRequest;
@@ -7,7 +7,8 @@ use crate::job::Habit;
 use crate::sometimes;
 use crate::time::EPOCH_WALL_MS;
 use mq_model::queues::{
-    DiscardCause, Discards, Item, Offsets, Operation, PEEK_ITEMS_MAX, Peek, Reply, Selection, Summary,
+    DiscardCause, Discards, Item, LOCK_RELEASES, Offsets, Operation, PEEK_ITEMS_MAX, Peek, Reply, Selection,
+    Summary,
 };
 use mq_types::Offset;
 
@@ -78,6 +79,9 @@ impl Jobs {
                     Discards { cause: DiscardCause::NoRoute.into(), count: self.random.between(1..=3) };
                 self.ask(queue, Operation::CountDiscards(discards), JobCall::Ignored);
             }
+            // The judge learns from these how long jobs wait, and how long locks last.
+            330..420 => self.peek(1, Selection::Ready, false),
+            420..540 if self.options.has_sessions => self.peek(queue, Selection::Locked, false),
             _ => {}
         }
     }
@@ -90,6 +94,10 @@ impl Jobs {
             0 if self.operator.backlog(queue) == 0 => self.peek(queue, Selection::All, true),
             1 if has_wrong_clocks => self.peek(queue, Selection::Parked, false),
             2 => self.describe(queue, true),
+            3 if self.options.has_sessions => {
+                let peek = Peek { from: 0, items_max: PEEK_ITEMS_MAX, selection: Selection::Locked.into() };
+                self.ask(queue, Operation::Peek(peek), JobCall::Ignored);
+            }
             _ => {}
         }
     }
@@ -129,6 +137,10 @@ impl Jobs {
         match selection {
             Selection::All if self.random.one_in(2) => {
                 self.ask(queue, Operation::Settle(one), JobCall::Ignored);
+            }
+            Selection::Locked if self.level >= LOCK_RELEASES.level && self.random.one_in(20) => {
+                let which = if self.random.one_in(4) { Offsets::default() } else { one };
+                self.ask(queue, Operation::ReleaseLocks(which), JobCall::Ignored);
             }
             Selection::Dead => {
                 sometimes!("a dead letter was redriven");

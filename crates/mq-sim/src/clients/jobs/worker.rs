@@ -1,14 +1,18 @@
 //! Workers pull jobs and acknowledge them, through a broker's [`Consumer`]. They fail jobs, forget them, stall, leave, die,
 //! lose replies, change their prefetch, guess tokens, and send acks late and twice.
 
+mod session;
+
+pub(super) use session::StalePull;
+
 use super::{DELAY_MS_MAX, JobCall, Jobs, WORKERS_COUNT};
-use crate::job::{GREEDY_CREDIT, Habit, QUEUES};
+use crate::job::{GREEDY_CREDIT, HIGHEST_WORKER_PRIORITY, Habit, QUEUES};
 use crate::queue_judge::Report;
 use crate::sometimes;
 use mq_model::api::Error;
 use mq_model::queues::{
-    Ack, Acknowledge, ConsumerId, KEPT_LOCKS, LOCK_SECRETS, Operation, PREFETCH_CHANGES, PrefetchChange,
-    Pull, Reply, Role, Token, Verdict,
+    Ack, Acknowledge, ConsumerId, Delivery, KEPT_LOCKS, LOCK_SECRETS, Operation, PREFETCH_CHANGES,
+    PrefetchChange, Pull, Reply, Role, Session, Token, Verdict,
 };
 use mq_queues::client::consumer::{Consumer, FeedId, STALL_MS};
 use mq_queues::client::credit::Credit;
@@ -32,6 +36,11 @@ const FINISHES_ONE_IN: u64 = 4;
 const FINISH_US: u64 = 300_000;
 /// Where workers have the habit, they crash on each job whose offset is a multiple of this.
 const POISON_ONE_IN: u64 = 37;
+/// Those workers keep one in so many suspects for longer than an isolation may last.
+const SLOW_SUSPECTS_ONE_IN: u64 = 3;
+const SLOW_SUSPECT_US: u64 = 3_000_000;
+/// The longest job of a worker with a session, in microseconds.
+const LONG_JOB_US_MAX: u64 = 15_000_000;
 
 #[derive(Debug)]
 pub(super) struct Worker {
@@ -50,6 +59,9 @@ pub(super) struct Worker {
     is_acknowledging: bool,
     renews_at_us: u64,
     wakes_at_us: u64,
+    /// The jobs that its broker has pulled and not handed out, and the duration of their locks.
+    withheld: Vec<Delivery>,
+    lock_ms: u32,
     /// The acks that it will send, and when.
     plans: Vec<(u64, Ack)>,
     /// The tokens of the acks that `consumer` has not answered. A reply could not say which of two acks with the same token
@@ -72,7 +84,7 @@ impl Worker {
                 ..consumer.credit().pull(0, 0)
             });
         }
-        let (now_ms, can_take) = (now_us / 1_000, !self.is_stalled);
+        let (now_ms, can_take) = (now_us / 1_000, !self.is_stalled && self.withheld.is_empty());
         let is_due = has_heard_news || consumer.is_finishing || now_us >= self.renews_at_us;
         let pull = can_take.then(|| consumer.pull_records(*feed, |wanted_count| wanted_count)).flatten();
         let pull = pull.or_else(|| {
@@ -102,16 +114,21 @@ impl Jobs {
             let worker = &self.workers[slot];
             let has_ended =
                 worker.consumer.failure.is_some() || (worker.consumer.is_finishing && !worker.holds_any());
+            let has_session = worker.consumer.session.is_some();
+            let is_busy = worker.holds_any();
             match self.random.below(UPSET_TURNS) {
-                _ if has_ended => self.replace(slot, brokers, true),
+                _ if has_ended => self.replace(slot, brokers, true, now_us),
                 _ if is_healed => self.work(slot, now_us),
                 _ if now_us < self.workers[slot].wakes_at_us => {}
                 0 => self.workers[slot].wakes_at_us = now_us + self.random.scaled(500_000..=STALL_US_MAX),
-                upset @ (1 | 2) => self.replace(slot, brokers, upset == 1),
+                upset @ (1 | 2) => self.replace(slot, brokers, upset == 1, now_us),
                 3..8 => self.change_prefetch(slot, now_us),
+                8..11 if has_session => self.cut_stream(slot, brokers, now_us),
+                11..35 if has_session && is_busy => self.cut_stream(slot, brokers, now_us),
                 _ => self.work(slot, now_us),
             }
         }
+        self.send_stale_pulls(now_us);
         if !self.stragglers.is_empty() && self.random.one_in(10) {
             let (queue, ack) =
                 self.stragglers.swap_remove(self.random.below(self.stragglers.len() as u64) as usize);
@@ -125,6 +142,21 @@ impl Jobs {
     }
 
     fn hire(&mut self, slot: usize, brokers: usize) -> Worker {
+        let mut worker = self.connect(slot, brokers);
+        let credit_count = worker.consumer.credit().records;
+        // Each crash would keep its jobs for a lease, so that few would reach their limit.
+        let may_have_session = self.options.has_sessions
+            && !worker.is_anonymous
+            && credit_count != GREEDY_CREDIT
+            && !self.options.has_habit(worker.queue, Habit::Crash);
+        if may_have_session && !self.random.one_in(4) {
+            worker.join(Session { id: worker.id.number, stream_number: 1 }, credit_count);
+        }
+        worker
+    }
+
+    /// A new consumer on any broker.
+    fn connect(&mut self, slot: usize, brokers: usize) -> Worker {
         self.last_worker += 1;
         let id =
             ConsumerId { number: self.last_worker, broker: self.random.between(1..=brokers as u64) as u32 };
@@ -135,8 +167,8 @@ impl Jobs {
         let mut consumer = Consumer::new(Role::Subscriber, credit(records));
         consumer.keeps_locks = self.keeps_locks && self.level >= KEPT_LOCKS.level && !self.random.one_in(4);
         consumer.priority = match self.options.has_ranked_workers {
-            _ if is_stalled => 2,
-            true => self.random.below(3) as i32 - 1,
+            _ if is_stalled => HIGHEST_WORKER_PRIORITY + 1,
+            true => HIGHEST_WORKER_PRIORITY - self.random.below(3) as i32,
             false => 0,
         };
         let has_backoff = self.options.queues[queue].backoff_ms > 0;
@@ -153,6 +185,8 @@ impl Jobs {
             renews_at_us: 0,
             // The judge knows no worker that has credit first, and stalls later.
             wakes_at_us: if is_stalled { STALL_MS * 1_000 } else { 0 },
+            withheld: Vec::new(),
+            lock_ms: 0,
             plans: Vec::new(),
             acknowledged: BTreeSet::new(),
         }
@@ -170,29 +204,46 @@ impl Jobs {
         }
         let records = self.draw_credit(queue);
         let consumer = &mut self.workers[slot].consumer;
-        consumer.revise_credit(credit(records), now_us / 1_000);
+        if consumer.session.is_some() {
+            consumer.set_concurrency(records, now_us / 1_000);
+        } else {
+            consumer.revise_credit(credit(records), now_us / 1_000);
+        }
         let change = PrefetchChange { consumer: id, prefetch: consumer.prefetch() };
         if self.level >= PREFETCH_CHANGES.level {
             self.ask(queue, Operation::SetPrefetch(change), JobCall::Ignored);
         }
     }
 
-    fn replace(&mut self, slot: usize, brokers: usize, says_goodbye: bool) {
+    fn replace(&mut self, slot: usize, brokers: usize, says_goodbye: bool, now_us: u64) {
         let successor = self.hire(slot, brokers);
-        let Worker { queue, mut consumer, feed, is_anonymous, plans, .. } =
-            std::mem::replace(&mut self.workers[slot], successor);
-        plans.into_iter().for_each(|(_, ack)| self.keep_straggler(queue, ack));
-        if says_goodbye && !is_anonymous {
+        let mut worker = std::mem::replace(&mut self.workers[slot], successor);
+        let Worker { queue, feed, .. } = worker;
+        worker.plans.drain(..).for_each(|(_, ack)| self.keep_straggler(queue, ack));
+        if !says_goodbye || worker.is_anonymous {
+            return;
+        }
+
+        if !worker.withheld.is_empty() {
+            let unsent = Ack::new(Verdict::Unsent, worker.withheld.iter().map(|it| it.token).collect());
+            worker.consumer.acknowledge(feed, unsent.clone(), unsent.clone(), now_us / 1_000);
+            self.ask(queue, Operation::Acknowledge(Acknowledge { acks: vec![unsent] }), JobCall::Ignored);
+        }
+
+        let is_interrupted = self.random.one_in(2);
+        let consumer = &mut worker.consumer;
+        let goodbye = if consumer.session.is_some() && self.random.one_in(2) {
+            worker.detach(is_interrupted)
+        } else {
             consumer.role = Role::Gone;
             // Locks outlast only a consumer whose broker stops. Its remaining acks come as stragglers.
-            let is_interrupted = self.random.one_in(2);
-            consumer.keeps_locks &= is_interrupted;
+            consumer.keeps_locks &= is_interrupted && consumer.session.is_none();
             if consumer.keeps_locks && !consumer.holder(feed).is_empty() {
                 sometimes!("a consumer left its kept locks behind");
             }
-            let goodbye = consumer.sending(feed, &Pull::default(), is_interrupted);
-            self.ask(queue, Operation::Pull(goodbye), JobCall::Ignored);
-        }
+            consumer.sending(feed, &Pull::default(), is_interrupted)
+        };
+        self.ask(queue, Operation::Pull(goodbye), JobCall::Ignored);
     }
 
     fn keep_straggler(&mut self, queue: usize, ack: Ack) {
@@ -203,8 +254,12 @@ impl Jobs {
 
     fn work(&mut self, slot: usize, now_us: u64) {
         self.send_acks(slot, now_us);
+        self.hand_out(slot, now_us);
         let worker = &mut self.workers[slot];
-        if worker.is_pulling {
+        if worker.consumer.pace_review_ms().is_some_and(|at_ms| at_ms <= now_us / 1_000) {
+            worker.consumer.review_pace(now_us / 1_000);
+        }
+        if worker.is_pulling || worker.consumer.failure.is_some() {
             return;
         }
         let Some(mut pull) = worker.next_pull(self.random.one_in(10), now_us) else { return };
@@ -216,10 +271,12 @@ impl Jobs {
         }
         pull.bytes_max = PULL_BYTES_MAX;
         pull.wait_ms = if self.random.one_in(8) { 0 } else { self.random.below(WAIT_MS_MAX) as u32 };
-        if self.level >= LOCK_SECRETS.level {
-            pull.secret = self.random.between(1..=1 << 40);
-        }
+        pull.secret = self.draw_secret();
         self.ask(queue, Operation::Pull(pull), call);
+    }
+
+    fn draw_secret(&mut self) -> u64 {
+        if self.level >= LOCK_SECRETS.level { self.random.between(1..=1 << 40) } else { 0 }
     }
 
     /// Hands the acks that are due to the consumer, and sends what it says.
@@ -268,8 +325,37 @@ impl Jobs {
         if !pulled.is_unknown {
             worker.renews_at_us += worker.consumer.idle_ms_max(worker.feed, now_ms) * 1_000;
         }
+        if worker.is_anonymous {
+            self.receive(slot, pulled.deliveries, now_us);
+        } else if !pulled.deliveries.is_empty() {
+            worker.lock_ms = pulled.lock_ms;
+            worker.withheld.extend(pulled.deliveries);
+            self.hand_out(slot, now_us);
+        }
+    }
+
+    /// Gives a worker the pulled jobs that its broker does not withhold.
+    fn hand_out(&mut self, slot: usize, now_us: u64) {
+        let at_ms = now_us / 1_000;
+        while self.workers[slot].consumer.failure.is_none() {
+            let worker = &mut self.workers[slot];
+            let count = worker.consumer.hand_out(worker.feed, &worker.withheld, worker.lock_ms, at_ms);
+            if count == 0 {
+                if worker.consumer.is_isolating() || !worker.withheld.is_empty() {
+                    self.reports.push((worker.queue, Report::Withheld { consumer: worker.id, at_ms }));
+                }
+                return;
+            }
+
+            let deliveries = worker.withheld.drain(..count).collect();
+            self.receive(slot, deliveries, now_us);
+        }
+    }
+
+    fn receive(&mut self, slot: usize, deliveries: Vec<Delivery>, now_us: u64) {
+        let worker = &mut self.workers[slot];
         let queue = worker.queue;
-        let has_poison = pulled.deliveries.iter().any(|it| it.token.offset.is_multiple_of(POISON_ONE_IN));
+        let has_poison = deliveries.iter().any(|it| it.token.offset.is_multiple_of(POISON_ONE_IN));
         if has_poison && self.options.has_habit(queue, Habit::Crash) {
             worker.plans.clear();
             worker.consumer.failure = Some(Error::Internal { what: "the worker has crashed" });
@@ -277,7 +363,7 @@ impl Jobs {
         }
         if self.options.has_habit(queue, Habit::Finish)
             && !worker.is_anonymous
-            && !pulled.deliveries.is_empty()
+            && !deliveries.is_empty()
             && self.random.one_in(FINISHES_ONE_IN)
         {
             worker.consumer.role = Role::Holder;
@@ -285,17 +371,19 @@ impl Jobs {
         }
         let begins_at_us = now_us + if worker.consumer.is_finishing { FINISH_US } else { 0 };
         if self.options.has_habit(queue, Habit::RejectBackwards)
-            && pulled.deliveries.len() > 1
+            && deliveries.len() > 1
             && self.random.one_in(3)
         {
-            let tokens = pulled.deliveries.iter().rev().map(|delivery| delivery.token).collect();
+            let tokens = deliveries.iter().rev().map(|delivery| delivery.token).collect();
             worker.plans.push((now_us, Ack::new(Verdict::Reject, tokens)));
-            return self
-                .reports
-                .extend(pulled.deliveries.into_iter().map(|it| (queue, Report::Received(it))));
+            return self.reports.extend(deliveries.into_iter().map(|it| (queue, Report::Received(it))));
         }
-        for delivery in pulled.deliveries {
-            let plans = self.plan(queue, delivery.token, begins_at_us);
+        for delivery in deliveries {
+            let is_slow = delivery.further_attempt > 0
+                && self.options.has_habit(queue, Habit::Crash)
+                && self.random.one_in(SLOW_SUSPECTS_ONE_IN);
+            let plans =
+                self.plan(slot, delivery.token, begins_at_us + if is_slow { SLOW_SUSPECT_US } else { 0 });
             if plans.first().is_none_or(|first| first.1.verdict() != Verdict::Unsent) {
                 self.reports.push((queue, Report::Received(delivery)));
             }
@@ -321,7 +409,8 @@ impl Jobs {
     }
 
     /// Decides what becomes of a job.
-    fn plan(&mut self, queue: usize, token: Token, now_us: u64) -> Vec<(u64, Ack)> {
+    fn plan(&mut self, slot: usize, token: Token, now_us: u64) -> Vec<(u64, Ack)> {
+        let queue = self.workers[slot].queue;
         let ack = |verdict| Ack::new(verdict, vec![token]);
         let (random, lock_us) = (&mut self.random, self.options.queues[queue].lock_ms * 1_000);
         let done_us = now_us + random.scaled(1_000..=200_000);
@@ -347,6 +436,10 @@ impl Jobs {
             4 => vec![(done_us, Ack { reason: "it is bad".to_owned(), ..ack(Verdict::Reject) })],
             5 => vec![(done_us, ack(Verdict::Return))],
             6 => vec![(now_us, ack(Verdict::Unsent))],
+            // A session needs no renewals, and its jobs use credit until they are acknowledged.
+            7..10 if self.workers[slot].consumer.session.is_some() => {
+                vec![(now_us + random.scaled(500_000..=LONG_JOB_US_MAX), ack(Verdict::Accept))]
+            }
             7 | 8 => {
                 vec![(now_us + lock_us / 2, ack(Verdict::Renew)), (now_us + lock_us, ack(Verdict::Accept))]
             }
