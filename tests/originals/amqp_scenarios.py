@@ -5,8 +5,11 @@ An address is `AMQP_HOST:PORT+HTTP_HOST:PORT`.
 
 import contextlib
 import itertools
+import math
 import socket
 import time
+from random import Random
+from typing import Any
 
 from pika import frame, spec
 
@@ -15,7 +18,9 @@ from application import (
     Application,
     DeliveredLessError,
     StalledError,
+    Step,
     publish_step,
+    restart_steps,
     work_step,
 )
 from policies_programs import change_policy
@@ -62,6 +67,38 @@ def scenario(random):
         if kind in ("publish", "policy") and definition.get("message-ttl", HOUR_MS) < HOUR_MS:
             steps.append(outlive_ttl)
     return [*steps, work(is_last=True)]
+
+
+def restart_scenario(random: Random) -> list[Step]:
+    """Every message fits into the prefetch, so one that overflows or expires has been withheld."""
+    is_quorum = random.random() < 0.8
+    arguments: dict[str, Any] = {"x-queue-type": "quorum" if is_quorum else "classic"}
+    if is_quorum and random.random() < 0.6:
+        arguments["x-delivery-limit"] = random.choice([0, 1, 2, 5, 10])
+    attempts_max = arguments.get("x-delivery-limit", DEFAULT_DELIVERY_LIMIT) + 1
+    held_count = random.choice([1, 2, 2, 5, 40])
+    arrivals_count = random.choice([1, 3, 8])
+
+    # The policy is set after the held messages are published, so that its TTL applies only to later ones.
+    definition: dict[str, Any] = {}
+    if random.random() < 0.5:
+        definition["message-ttl"] = random.choice([SHORT_TTL_MS, 1000])
+    if random.random() < 0.5:
+        definition["max-length"] = held_count + random.choice([0, 2])
+        definition["overflow"] = random.choice(["drop-head", "reject-publish"])
+
+    prefetches = [0, held_count + arrivals_count, 100] + ["get"] * (not definition and held_count <= 5)
+    holder = {"prefetch": random.choice(prefetches), "acks": "each"}
+    workers_count = random.choice([1, 2, 4])
+    jobs_count = random.choice([4, 20, 60])
+    concurrent = {"prefetch": math.ceil((held_count + jobs_count) / workers_count), "acks": "each"}
+    return [
+        ["declare", {"arguments": arguments, "has_dead_letters": random.random() < 0.4}],
+        ["publish", {"count": held_count, "faults": []}],
+        ["policy", {"definition": definition}],
+        *restart_steps(random, attempts_max, held_count, arrivals_count, holder),
+        ["work_concurrently", {"workers_count": workers_count, "arrivals_count": jobs_count, "settings": concurrent}],
+    ]
 
 
 def policy_definition(random, is_quorum):

@@ -1,4 +1,4 @@
-"""Runs seeded scenarios with failing consumers on an original and on mq, and checks that mq never delivers less.
+"""Runs seeded scenarios with failing consumers on an original and on mq, and checks that mq delivers neither less nor later.
 
     deliveries.py amqp|share --seeds A..B [--original ADDRESS] [--mq ADDRESS[,...]] [--results FILE]
 
@@ -6,10 +6,13 @@ differential.py compares every answer, so its programs must avoid races. Here on
 the application must have handled each message on mq at least as often as on the original. Messages that were only
 prefetched, and duplicates after a success, are not counted.
 
+The workers must also not have waited more than 3 s for any of these deliveries. A busy machine can cause
+that too, so late scenarios are repeated after the others, fewer at a time, and fail if they are late every time.
+
 `--results` keeps the original's results, so that later runs of the same scenarios need no `--original`.
 
-PROTOCOL_scenarios.py has `scenario(random)`, which returns steps as JSON values, and `Run(addresses)`, a subclass of
-`application.Application` with a method for each kind of step.
+PROTOCOL_scenarios.py has `scenario(random)` and `restart_scenario(random)`, which return steps as JSON values, and
+`Run(addresses)`, a subclass of `application.Application` with a method for each kind of step.
 """
 
 import argparse
@@ -17,6 +20,7 @@ import collections
 import concurrent.futures
 import contextlib
 import importlib
+import itertools
 import json
 import pathlib
 import random
@@ -25,10 +29,14 @@ import traceback
 
 sys.dont_write_bytecode = True
 
-from application import DeliveredLessError, StalledError
+from application import DeliveredLateError, DeliveredLessError, StalledError, Step
 from differential import seed_range, text
 
 RUNS_MAX_COUNT = 4
+LATE = "delivers late"
+STALLED = "stalls"
+# `--jobs` is divided by these for the first run of all seeds, and for each repeat of the late and stalled ones.
+JOBS_DIVISORS = [1, 3, 8]
 
 
 class Comparison:
@@ -48,34 +56,58 @@ class Comparison:
 
     def compare(self, seed):
         """Returns the verdict, a report unless the seed has passed, and counts of messages for the summary."""
-        steps = self.scenarios.scenario(random.Random(seed))
-        listing = "".join(f"  {index:2} {text(step)}\n" for index, step in enumerate(steps))
+        generate = self.scenarios.restart_scenario if seed % 3 == 2 else self.scenarios.scenario
+        steps = generate(random.Random(seed))
+        listing = list_steps(steps)
         try:
             if self.options.original and text(steps) not in self.results:
                 self.results[text(steps)] = self.run(self.options.original, steps)
             if text(steps) not in self.results:
                 return "cannot run", "  the original has no result for this scenario yet; give --original", {}
             expected = self.results[text(steps)]
+            listing += f"  on the original:{expected[-1]['history']}\n"
             results = self.run(self.options.mq, steps, expected) if self.options.mq else expected
         except DeliveredLessError as error:
             return "delivers less", f"{listing}  {error}", {}
+        except DeliveredLateError as error:
+            return LATE, f"{listing}  {error}", {}
+        except StalledError as error:
+            return STALLED, f"  {error}", {}
         except Exception:  # noqa: BLE001 - the report needs the seed of any failure.
             return "cannot run", listing + traceback.format_exc(), {}
         return "passes", None, count_accepted(expected[-1], results[-1])
 
     def judge(self):
         options, verdicts, total = self.options, collections.defaultdict(list), collections.Counter()
-        with concurrent.futures.ThreadPoolExecutor(options.jobs) as pool:
-            for seed, (verdict, report, counts) in zip(options.seeds, pool.map(self.compare, options.seeds), strict=True):
-                verdicts[verdict].append(seed)
-                total.update(counts)
-                if report:
-                    print(f"seed {seed} {verdict}:\n{report}\n  again: --seeds {seed}..{seed + 1}\n", flush=True)
+        seeds = options.seeds
+        for divisor in JOBS_DIVISORS:
+            with concurrent.futures.ThreadPoolExecutor(max(1, options.jobs // divisor)) as pool:
+                runs = {pool.submit(self.compare, seed): seed for seed in seeds}
+                for run in concurrent.futures.as_completed(runs):
+                    seed = runs[run]
+                    verdict, report, counts = run.result()
+                    verdicts[verdict].append(seed)
+                    total.update(counts)
+                    if report:
+                        print(f"seed {seed} {verdict}:\n{report}\n  again: --seeds {seed}..{seed + 1}\n", flush=True)
+            if not verdicts.keys() & {LATE, STALLED} or divisor == JOBS_DIVISORS[-1]:
+                break
+            seeds = sorted(verdicts.pop(LATE, []) + verdicts.pop(STALLED, []))
+            print(f"repeating the late or stalled seeds {seeds}", flush=True)
         if options.results and options.original:
             options.results.write_text(text(self.results), encoding="utf-8")
         passed = verdicts.pop("passes", [])
         print(f"{len(passed)} of {len(options.seeds)} scenarios pass {dict(verdicts)}; accepted messages: {dict(total)}")
         return bool(passed) and not verdicts
+
+
+def list_steps(steps: list[Step]) -> str:
+    lines = []
+    for step, group in itertools.groupby(enumerate(steps), key=lambda it: it[1]):
+        indexes = [index for index, _ in group]
+        repeats = f", {len(indexes)} times" if len(indexes) > 1 else ""
+        lines.append(f"  {indexes[0]:2} {text(step)}{repeats}\n")
+    return "".join(lines)
 
 
 def count_accepted(original, mq):

@@ -9,6 +9,8 @@ import collections
 import contextlib
 import time
 import uuid
+from random import Random
+from typing import Any
 
 from kafka.protocol import admin
 from kafka.protocol.producer import ProduceRequest
@@ -18,7 +20,9 @@ from application import (
     SILENCE_MAX_S,
     Application,
     StalledError,
+    Step,
     publish_step,
+    restart_steps,
     work_step,
 )
 from kafka_connection import PASSING_CODES, Cluster, codes
@@ -72,6 +76,24 @@ def scenario(random):
     return [["configure", {"configs": configs}], ["create", topic], *start, *(make() for make in makers), work(is_last=True)]
 
 
+def restart_scenario(random: Random) -> list[Step]:
+    """Share groups have neither length limits nor TTLs."""
+    configs: dict[str, Any] = {RESET: "earliest"}
+    if random.random() < 0.6:
+        configs[LIMIT] = random.choice([2, 3, 7, 10])
+    held_count = random.choice([1, 2, 2, 5, 40])
+    settings = {"records_max": random.choice([10, 500]), "is_strict": random.random() < 0.5, "acks": "batch"}
+    concurrent = {"workers_count": random.choice([1, 2, 4]), "arrivals_count": random.choice([4, 20, 60]), "settings": settings}
+    return [
+        ["configure", {"configs": configs}],
+        ["create", {"partitions_count": random.choice([1, 1, 2, 3]), "batch_size": random.choice([5, 100])}],
+        ["publish", {"count": held_count, "faults": []}],
+        ["subscribe", {}],
+        *restart_steps(random, configs.get(LIMIT, DEFAULT_DELIVERY_LIMIT), held_count, random.choice([1, 3, 8]), settings),
+        ["work_concurrently", concurrent],
+    ]
+
+
 def new_member_id():
     return base64.urlsafe_b64encode(uuid.uuid4().bytes).decode().rstrip("=")
 
@@ -116,9 +138,15 @@ class Worker:
         self.fetched_at = None
 
     def receive(self, wait_s):
-        """One batch from all leaders, as in the Java client."""
+        """A batch from one leader, in turns. Kafka runs as a single broker, so merged batches would fail together only on mq."""
         self.fetched_at = time.monotonic()
-        return [it for session in self.sessions for it in session.fetch(wait_ms=int(wait_s * 1000), **self.limits)]
+        wait_ms = int(wait_s * 1000 / len(self.sessions))
+        for _ in self.sessions:
+            self.run.fetches_count += 1
+            session = self.sessions[self.run.fetches_count % len(self.sessions)]
+            if batch := list(session.fetch(wait_ms=wait_ms, **self.limits)):
+                return batch
+        return []
 
     def settle(self, receipt, verdict):
         session, partition, offset = receipt
@@ -139,7 +167,8 @@ class Worker:
             return []
         for session in self.sessions:
             with contextlib.closing(session):
-                if how == "close":
+                # A session exists from its first fetch.
+                if how == "close" and session.epoch > 0:
                     session.epoch = LAST_EPOCH
                     checked(session.request(ACKNOWLEDGE, []))
         return []
@@ -150,6 +179,7 @@ class Run(Application):
         super().__init__()
         self.cluster = Cluster(addresses, SILENCE_MAX_S)
         self.hung_workers = []
+        self.fetches_count = 0
         self.idle_session = None
         self.lock_s = 30
         self.attempts_max = DEFAULT_DELIVERY_LIMIT
