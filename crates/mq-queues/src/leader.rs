@@ -32,7 +32,7 @@ mod wishes;
 use super::state::Transitions;
 use super::{QueueState, Scan, Scanned};
 use crate::listing::{Listing, QueueOfTopic};
-use context::{Output, PartitionTurn, TurnContext};
+use context::{LOCKS_MAX_COUNT, Output, PartitionTurn, TurnContext};
 use decisions::{resolve, roll_back_provisionally};
 use inspection::{describe, list_records, summary_of};
 use mq_model::Alarm;
@@ -48,8 +48,6 @@ use queue::Queue;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-/// How many records of a partition may be locked, or wait for a command. With that many, nothing is delivered.
-pub(super) const LOCKS_MAX_COUNT: usize = 262_144;
 /// How often the shell is told how the queues stand, in ms.
 const SUMMARY_INTERVAL_MS: u64 = 500;
 
@@ -299,13 +297,7 @@ impl Leader {
                 self.postponed.push((id, request));
                 return Ok(None);
             }
-            return Err(match context.image.revision.0 < request.queue {
-                true => Error::NoLeader { retry_after_ms: NO_LEADER_RETRY_MS },
-                false => Error::UnknownQueue {
-                    group: format!("with id {}", request.queue),
-                    topic: topic.name.clone(),
-                },
-            });
+            return Err(unlisted(request.queue, topic, context));
         };
         let unknown = || Error::Unimplemented { what: "this request about a queue".to_owned() };
         let at_once = match request.operation.ok_or_else(unknown)? {
@@ -384,6 +376,14 @@ impl Leader {
             queue.abandon(refusal, outputs);
         }
     }
+}
+
+/// The error for a queue that this leader's image does not list, perhaps because the image is behind.
+fn unlisted(queue: u64, topic: Listing<'_>, context: &TurnContext<'_>) -> Error {
+    if context.image.revision.0 < queue {
+        return Error::NoLeader { retry_after_ms: NO_LEADER_RETRY_MS };
+    }
+    Error::UnknownQueue { group: format!("with id {queue}"), topic: topic.name.clone() }
 }
 
 /// The offset at which a queue without a backlog in this partition begins.

@@ -11,6 +11,8 @@ use mq_model::queues::{Reply, Summary};
 use mq_types::{Index, Offset, QuorumId, Term};
 use std::ops::Range;
 
+/// How many records of a partition may be locked, or wait for a command. With that many, nothing is delivered.
+pub(super) const LOCKS_MAX_COUNT: usize = 262_144;
 /// How long a pull or a purge may wait beyond its time for records that are about to be known, in ms.
 pub(super) const PREPARATION_MS_MAX: u64 = 1_500;
 

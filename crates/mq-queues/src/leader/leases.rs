@@ -136,7 +136,7 @@ pub(super) fn expire(queue: &mut Queue, context: &mut TurnContext<'_>) {
                 remove(queue, id, departure, context);
             }
             None if planted!("broker_failure_counts_an_attempt") => {
-                detach(queue, id, Departure::OfClient, context)
+                detach(queue, id, Departure::OfClient, context);
             }
             // Brokers renew the leases, so it is the broker that has failed.
             None => detach(queue, id, Departure::Interruption, context),

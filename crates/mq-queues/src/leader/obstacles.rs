@@ -1,7 +1,6 @@
 //! Why records are not delivered, in words for operators.
 
-use super::LOCKS_MAX_COUNT;
-use super::context::TurnContext;
+use super::context::{LOCKS_MAX_COUNT, TurnContext};
 use super::queue::{Queue, ScanPause};
 use mq_model::queues::LEASE_MS;
 use mq_types::Offset;
