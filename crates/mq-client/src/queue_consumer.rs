@@ -35,11 +35,11 @@ pub struct QueueOptions {
     pub batch_bytes_max: Option<usize>,
     /// For how long a record stays locked after the application has dropped its token; zero: the queue's `lock.ms`.
     ///
-    /// The broker also ends the stream of a process that is frozen for this long, but at least 3 s; zero: 30 s.
+    /// The broker also ends the stream of a process that is frozen for this long, but at least 3 s.
     pub lock: Duration,
     /// For how long a record stays locked after the application has taken it, or `lock` if that is set and longer. Then
-    /// the application counts as hung, and the attempt fails. Zero: a lock lasts for `lock`, and the application renews
-    /// it with [`QueueConsumer::acknowledge`].
+    /// the application counts as hung, and the attempt fails. Zero: the application renews its locks itself, and the
+    /// consumer has no session.
     pub hold_max: Duration,
     /// How long the consumer tries to open a stream, at first and after its connection was lost.
     pub reconnect_timeout: Duration,

@@ -1,4 +1,4 @@
-//! Translates `Work` to `StreamingPull`, for brokers before 0.15.
+//! Translates `Work` to `StreamingPull`, for brokers before 0.15 and for applications that renew their locks themselves.
 
 use mq_proto::v1::{
     StreamingPullLimit, StreamingPullRequest, StreamingPullResponse, StreamingPullStart, WorkRequest,

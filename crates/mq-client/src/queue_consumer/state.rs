@@ -23,8 +23,6 @@ use super::{
 /// For how long prefetched records wait for the application before they go back to the other workers. The broker
 /// reclaims only those beyond the concurrency, because it assumes that the others are in progress.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// The most tokens that a broker accepts when a session is resumed.
-const HELD_TOKENS_MAX_COUNT: usize = 65_536;
 /// The bounds of the time between two looks at the locks.
 const TICK_INTERVAL_MIN: Duration = Duration::from_millis(5);
 const TICK_INTERVAL_MAX: Duration = Duration::from_millis(500);
@@ -41,7 +39,9 @@ pub(super) struct State {
     /// The oldest brokers always fill `records_max`.
     pub(super) takes_limits: bool,
     taken: TakenRecords,
-    /// The queues' `lock.ms`; `None`: the broker is older than 0.15.
+    /// Copies of the tokens that were taken when the last call ended.
+    carried: Vec<Bytes>,
+    /// The queues' `lock.ms`; `None`: the call is a StreamingPull.
     queue_lock: Option<Duration>,
     shortest_lock: Option<Duration>,
 }
@@ -82,6 +82,7 @@ impl State {
             call: Call::default(),
             takes_limits: true,
             taken: TakenRecords::default(),
+            carried: Vec::new(),
             queue_lock: None,
             shortest_lock: None,
         }
@@ -147,6 +148,12 @@ impl State {
         self.stop();
         self.is_closing = true;
         self.give_back();
+
+        // Without a session, the end of the present call would not release these.
+        if self.queue_lock.is_none() {
+            let carried = self.carried.drain(..).filter(|token| self.taken.remove(token));
+            self.acks.add(Author::Consumer, ack(AckAction::Return, carried));
+        }
     }
 
     /// Whether the call can end without costing a record an attempt, except those that the application has kept.
@@ -189,10 +196,6 @@ impl State {
         let lock = Lock { duration: duration(lock_ms), expires_at: now + duration(lock_ms) };
         let shortest_lock = lock.duration.min(self.dropped_max());
         self.shortest_lock = Some(shortest_lock.min(self.shortest_lock.unwrap_or(Duration::MAX)));
-        if self.options.lock.is_zero() && self.options.hold_max.is_zero() {
-            // `started` has the shortest lock.ms, which is too short for the application's renewals in other queues.
-            self.queue_lock = self.queue_lock.map(|known| known.max(lock.duration));
-        }
 
         if !deliveries.is_empty() {
             let deliveries = deliveries.into();
@@ -228,7 +231,7 @@ impl State {
     pub(super) fn held_tokens(&self) -> Vec<Bytes> {
         let mut seen = HashSet::new();
         let tokens = self.taken.tokens().chain(self.acks.held_tokens()).filter(|token| seen.insert(*token));
-        tokens.take(HELD_TOKENS_MAX_COUNT).cloned().collect()
+        tokens.cloned().collect()
     }
 
     /// Whether there are locks to keep or acks to send.
@@ -239,6 +242,7 @@ impl State {
     pub(super) fn call_ended(&mut self) {
         // Resuming the session would release these too, but either broker may be older than 0.15.
         self.give_back();
+        self.carried = self.taken.tokens().map(|token| Bytes::copy_from_slice(token)).collect();
         self.call = Call::default();
         self.acks.call_ended();
     }
@@ -320,7 +324,7 @@ impl State {
     }
 }
 
-fn duration(ms: i32) -> Duration {
+pub(super) fn duration(ms: i32) -> Duration {
     Duration::from_millis(u64::try_from(ms).unwrap_or(0))
 }
 

@@ -9,7 +9,10 @@ use mq_proto::v1::{
 };
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::{Locks, QueueOptions, fallback, state::milliseconds};
+use super::{
+    Locks, QueueOptions, fallback,
+    state::{duration, milliseconds},
+};
 use crate::{
     call::{Call, drain},
     client::Client,
@@ -18,8 +21,8 @@ use crate::{
     reader::RETRY_PAUSE,
 };
 
-/// The default of a queue's `lock.ms`.
-const DEFAULT_LOCK: Duration = Duration::from_secs(30);
+/// Heartbeats also keep proxies from closing an idle stream.
+const HEARTBEAT_INTERVAL_MAX: Duration = Duration::from_secs(10);
 /// With a shorter timeout, a busy machine would interrupt healthy streams.
 const HEARTBEAT_TIMEOUT_MIN: Duration = Duration::from_secs(3);
 
@@ -42,6 +45,7 @@ pub(super) struct Stream {
     starting_since: Option<Instant>,
     retry_at: Instant,
     heartbeat_at: Instant,
+    heartbeat_timeout: Duration,
 }
 
 impl Stream {
@@ -59,8 +63,6 @@ impl Stream {
         start.max_outstanding_records = i32::try_from(options.records_max.max(1)).unwrap_or(i32::MAX);
         start.max_outstanding_bytes = i64::try_from(options.bytes_max.max(1)).unwrap_or(i64::MAX);
         start.hold_ms = milliseconds(options.hold_max.max(options.lock));
-        start.default_hold_ms = milliseconds(DEFAULT_LOCK);
-        start.heartbeat_timeout_ms = milliseconds(heartbeat_timeout(options));
         if locks == Locks::Durable {
             start.session_id = uuid::Uuid::new_v4().to_string();
         }
@@ -75,6 +77,7 @@ impl Stream {
             starting_since: None,
             retry_at: Instant::now(),
             heartbeat_at: Instant::now(),
+            heartbeat_timeout: HEARTBEAT_INTERVAL_MAX * 4,
         }
     }
 
@@ -88,6 +91,7 @@ impl Stream {
         self.start.stream_number = self.start.stream_number.saturating_add(1);
         let mut start = self.start.clone();
         start.concurrency = Some(concurrency);
+        start.heartbeat_timeout_ms = milliseconds(self.heartbeat_timeout);
         if self.locks == Locks::Durable {
             start.held_lock_tokens = held_lock_tokens;
         }
@@ -104,8 +108,10 @@ impl Stream {
     }
 
     pub(super) fn send_heartbeat_if_due(&mut self, now: Instant) {
-        if now >= self.heartbeat_at && self.send(Action::Heartbeat(WorkHeartbeat::default())) {
-            self.heartbeat_at = now + heartbeat_timeout(&self.options).min(DEFAULT_LOCK) / 4;
+        let mut heartbeat = WorkHeartbeat::default();
+        heartbeat.timeout_ms = Some(milliseconds(self.heartbeat_timeout));
+        if now >= self.heartbeat_at && self.send(Action::Heartbeat(heartbeat)) {
+            self.heartbeat_at = now + HEARTBEAT_INTERVAL_MAX.min(self.heartbeat_timeout / 4);
         }
     }
 
@@ -130,6 +136,13 @@ impl Stream {
         if let Some(error) = passing_failure(&event) {
             return self.failed(&broker, error);
         }
+        if let Event::Started(started) = &event {
+            let lock =
+                if self.options.lock.is_zero() { duration(started.queue_lock_ms) } else { self.options.lock };
+            self.heartbeat_timeout = lock.max(HEARTBEAT_TIMEOUT_MIN);
+            self.heartbeat_at = Instant::now();
+            self.send_heartbeat_if_due(self.heartbeat_at);
+        }
         self.starting_since = None;
         Ok(Some(event))
     }
@@ -146,19 +159,8 @@ impl Stream {
     async fn connect(&mut self) -> Result<Option<Event>, ClientError> {
         self.starting_since.get_or_insert_with(Instant::now);
         sleep_until(self.retry_at).await;
-        let brokers = &self.client.brokers;
-        let broker = brokers.best();
-
-        // Each call tries Work first, because the broker may have been upgraded.
-        let work = |broker: Connection, actions| async move { broker.queue().work(actions).await };
-        let opened = match Call::open(brokers, &broker, work).await {
-            Err(error) if error.is_unknown_call() || error.reason() == ErrorReason::Unimplemented => {
-                let lock_ms = milliseconds(self.options.lock);
-                let begin = |broker, actions| fallback::begin(broker, actions, self.locks, lock_ms);
-                Call::open(brokers, &broker, begin).await.map(AnyCall::Fallback)
-            }
-            opened => opened.map(AnyCall::Work),
-        };
+        let broker = self.client.brokers.best();
+        let opened = open(&self.client, &broker, &self.options, self.locks).await;
         match opened {
             Ok(call) => self.call = Some(call),
             Err(error) => return self.failed(&broker, error),
@@ -186,6 +188,27 @@ impl Stream {
     }
 }
 
+/// Tries Work first each time, because the broker may have been upgraded.
+async fn open(
+    client: &Client,
+    broker: &Connection,
+    options: &QueueOptions,
+    locks: Locks,
+) -> Result<AnyCall, ClientError> {
+    // An application that manages its locks itself may do so with unary calls, of which a session would not learn.
+    if !options.hold_max.is_zero() {
+        let work = |broker: Connection, actions| async move { broker.queue().work(actions).await };
+        match Call::open(&client.brokers, broker, work).await {
+            Err(error) if error.is_unknown_call() || error.reason() == ErrorReason::Unimplemented => {}
+            opened => return opened.map(AnyCall::Work),
+        }
+    }
+
+    let lock_ms = milliseconds(options.lock);
+    let begin = |broker, actions| fallback::begin(broker, actions, locks, lock_ms);
+    Call::open(&client.brokers, broker, begin).await.map(AnyCall::Fallback)
+}
+
 async fn close<Response>(client: &Client, call: Call<WorkRequest, Response>) {
     let Call { broker, actions, mut responses, .. } = call;
     let half_closed = async move { actions.send(request(Action::Close(WorkClose::default()))).await.is_ok() };
@@ -197,10 +220,6 @@ fn request(action: Action) -> WorkRequest {
     let mut request = WorkRequest::default();
     request.action = Some(action);
     request
-}
-
-fn heartbeat_timeout(options: &QueueOptions) -> Duration {
-    if options.lock.is_zero() { DEFAULT_LOCK } else { options.lock.max(HEARTBEAT_TIMEOUT_MIN) }
 }
 
 /// The error of an ack that may succeed if it is sent again. A broker reports that only when it stops, or has not

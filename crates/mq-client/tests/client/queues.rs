@@ -5,8 +5,8 @@ use std::{net::TcpListener, time::Duration};
 use mq_client::{
     Client, Locks, QueueConsumer, QueueOptions,
     v1::{
-        ConfigureQueueRequest, Delivery, PeekRequest, RecordState, StreamingPullRequest,
-        StreamingPullResponse,
+        Ack, AckAction, AcknowledgeRequest, ConfigureQueueRequest, Delivery, PeekRequest, RecordState,
+        StreamingPullRequest, StreamingPullResponse,
         queue_service_client::QueueServiceClient,
         queue_service_server::{QueueService, QueueServiceServer},
     },
@@ -184,6 +184,20 @@ async fn a_dropped_consumer_releases_its_records_before_the_grace_period_ends() 
     drop(dropped);
     let again = timeout(Duration::from_secs(8), take(&mut other, 1)).await.expect("the session is closed");
     assert_eq!(again[0].attempt, 2);
+}
+
+#[tokio::test]
+async fn an_application_may_renew_its_lock_with_a_unary_call() {
+    let running = start_with(1).await;
+    let options =
+        QueueOptions { lock: Duration::from_secs(4), hold_max: Duration::ZERO, ..QueueOptions::default() };
+    let mut worker = running.client.queue_consumer("g", ["t"], options).await.expect("it starts");
+    let lock_tokens = vec![take(&mut worker, 1).await.remove(0).lock_token];
+    let renew =
+        Ack { lock_tokens, action: AckAction::Renew.into(), delay_ms: Some(600_000), ..Ack::default() };
+    let request = AcknowledgeRequest { group: "g".into(), acks: vec![renew] };
+    assert_eq!(running.client.acknowledge(request).await.expect("it is valid"), []);
+    assert!(timeout(Duration::from_secs(6), worker.next()).await.is_err(), "the record has come again");
 }
 
 #[tokio::test]

@@ -163,8 +163,11 @@ async fn the_prefetch_grows_with_the_answers_and_is_reclaimed_when_they_stop() {
 #[tokio::test]
 async fn a_silent_worker_loses_its_stream_and_an_operator_can_release_its_lock() {
     let running = with_records(1).await;
-    let mut worker = Worker::open(&running, |start| start.heartbeat_timeout_ms = 2_000).await.unwrap();
+    let mut worker = Worker::open(&running, |start| start.heartbeat_timeout_ms = 3_600_000).await.unwrap();
     worker.locked().await;
+    let mut heartbeat = v1::WorkHeartbeat::default();
+    heartbeat.timeout_ms = Some(100);
+    worker.send(Action::Heartbeat(heartbeat)).await;
     assert_eq!(within(worker.responses.message()).await.unwrap_err().code(), tonic::Code::Unavailable);
 
     let mut request = v1::ReleaseLocksRequest::default();

@@ -270,7 +270,7 @@ impl Stream {
             Some(Action::Limit(limit)) => {
                 match self.method {
                     Method::Work => {
-                        self.subscription.set_concurrency(not_negative("concurrency", limit.concurrency)?)
+                        self.subscription.set_concurrency(not_negative("concurrency", limit.concurrency)?);
                     }
                     Method::StreamingPull => {
                         let credit = limited(self.credit_max, "max_outstanding_records", limit.concurrency)?;
@@ -288,7 +288,12 @@ impl Stream {
                 self.end();
                 Ok(())
             }
-            Some(Action::Heartbeat(_)) => Ok(()),
+            Some(Action::Heartbeat(heartbeat)) => {
+                if let Some(timeout_ms) = heartbeat.timeout_ms {
+                    self.heartbeat_timeout = Duration::from_millis(not_negative("timeout_ms", timeout_ms)?);
+                }
+                Ok(())
+            }
             Some(Action::Start(_)) => Err(invalid("action", "`start` comes once")),
             _ => Err(Error::Unimplemented { what: format!("this action of {:?}", self.method) }),
         }
