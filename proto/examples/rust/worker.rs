@@ -1,6 +1,4 @@
 //! Prints records of the topic `hello`, and accepts each. Those that it does not get to accept go to another worker.
-use std::time::Duration;
-
 use mq_client::{Client, QueueOptions};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -8,9 +6,8 @@ use tokio::signal::unix::{SignalKind, signal};
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let brokers = std::env::args().nth(1).unwrap_or_default();
     let client = Client::connect(brokers.split_terminator(','), Default::default()).await?;
-    // The client renews the locks, so they only have to outlast a pause of this process or a broker's restart.
-    let options = QueueOptions { lock: Duration::from_secs(120), ..Default::default() };
-    let mut worker = client.queue_consumer("workers", ["hello"], options).await?;
+    // Records stay locked for up to 30 minutes (`hold_max`), even if the connection breaks or a broker restarts.
+    let mut worker = client.queue_consumer("workers", ["hello"], QueueOptions::default()).await?;
 
     let mut terminate = signal(SignalKind::terminate())?;
     loop {
