@@ -362,7 +362,7 @@ async fn a_last_attempt_is_not_pulled_with_records_of_other_partitions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn records_of_different_partitions_that_fail_together_are_separated_and_keep_their_attempts() {
+async fn records_of_different_partitions_that_fail_together_are_separated_at_the_delivery_limit() {
     let broker = start().await;
     create(&broker, "jobs", 2).await;
     let jobs = queue(&broker, "jobs", &[("attempts.max", "6"), ("backoff.ms", "0")]).await;
@@ -371,7 +371,7 @@ async fn records_of_different_partitions_that_fail_together_are_separated_and_ke
 
     let session = client(&broker);
     let partitions = Vec::from_iter(jobs.queue.partitions());
-    for expected_count in [2; 4].into_iter().chain([1; 12]) {
+    for expected_count in [2; 6].into_iter().chain([1; 8]) {
         let batch = session.queues().pull(&partitions, Credit::UNLIMITED, LONG, 0).await.unwrap();
         assert_eq!(batch.len(), expected_count);
         for locked in batch {

@@ -319,10 +319,6 @@ async fn configs_reach_a_group_that_runs_and_a_lock_that_is_not_renewed_expires(
     assert_eq!(other.take(1).await, [(0, 2)]);
     assert_eq!(slow.acknowledge(0, &[RENEW]).await, ErrorCode::INVALID_RECORD_STATE);
     assert_eq!(other.acknowledge(0, &[RELEASE]).await, ErrorCode::NONE);
-
-    // For all that the leader knows, a record of the other partition has made the first lock expire.
-    assert_eq!(other.take(1).await, [(0, 2)], "that failure is excused");
-    assert_eq!(other.acknowledge(0, &[RELEASE]).await, ErrorCode::NONE);
     assert_eq!(position(&mut other.client).await, (1, 0), "its attempts are used up");
 }
 
