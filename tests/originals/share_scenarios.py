@@ -138,15 +138,10 @@ class Worker:
         self.fetched_at = None
 
     def receive(self, wait_s):
-        """A batch from one leader, in turns. Kafka runs as a single broker, so merged batches would fail together only on mq."""
+        """One batch from all leaders, as in the Java client."""
         self.fetched_at = time.monotonic()
         wait_ms = int(wait_s * 1000 / len(self.sessions))
-        for _ in self.sessions:
-            self.run.fetches_count += 1
-            session = self.sessions[self.run.fetches_count % len(self.sessions)]
-            if batch := list(session.fetch(wait_ms=wait_ms, **self.limits)):
-                return batch
-        return []
+        return [it for session in self.sessions for it in session.fetch(wait_ms=wait_ms, **self.limits)]
 
     def settle(self, receipt, verdict):
         session, partition, offset = receipt
@@ -179,7 +174,6 @@ class Run(Application):
         super().__init__()
         self.cluster = Cluster(addresses, SILENCE_MAX_S)
         self.hung_workers = []
-        self.fetches_count = 0
         self.idle_session = None
         self.lock_s = 30
         self.attempts_max = DEFAULT_DELIVERY_LIMIT

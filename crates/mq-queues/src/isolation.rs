@@ -13,6 +13,9 @@ pub const ISOLATION_MS: u64 = 2_000;
 const REST_MS: u64 = 30_000;
 /// Isolation takes at most this fraction of a lock, since the locks of the suspects that wait are already running.
 const LOCK_DIVISOR: u64 = 4;
+/// How far apart the turns of brokers are, in ms, and how many turns there are.
+const TURN_MS: u64 = 250;
+const TURNS_COUNT: usize = 8;
 
 /// The latest period of isolation.
 #[derive(Clone, Copy, Debug, Default)]
@@ -39,6 +42,20 @@ impl Isolation {
 
     pub(crate) fn has_ended(&self, now_ms: u64) -> bool {
         self.ends_ms.is_none_or(|ends_ms| now_ms >= ends_ms) && !planted!("isolation_never_ends")
+    }
+}
+
+/// A share consumer merges the batches of several brokers, whose suspects would fail together again. So each broker resumes
+/// at another time. That time counts from the next pull, since the consumer may take long to restart.
+#[derive(Default)]
+pub(crate) struct Turn {
+    begins_ms: Option<u64>,
+}
+
+impl Turn {
+    /// `position`: that of the pull's broker among all brokers.
+    pub(crate) fn has_come(&mut self, position: usize, now_ms: u64) -> bool {
+        now_ms >= *self.begins_ms.get_or_insert(now_ms + (position % TURNS_COUNT) as u64 * TURN_MS)
     }
 }
 

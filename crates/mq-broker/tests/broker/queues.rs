@@ -422,6 +422,25 @@ async fn a_holder_that_polls_gets_the_suspects_of_all_partitions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_broker_that_is_not_the_first_lets_a_share_consumer_get_the_suspects_of_others_first() {
+    let cluster = start_three().await;
+    let broker = &cluster[2];
+    create(broker, "jobs", 2).await;
+    let jobs =
+        queue(broker, "jobs", &[("attempts.max", "1"), ("backoff.ms", "0"), ("dead.letters", "discard")])
+            .await;
+    produce(broker, "jobs", 0, &["bystander"]).await;
+    let (token, _) = pull(broker, &jobs, 1).await.remove(0);
+
+    let session = client(broker);
+    session.queues().release_left_behind(&jobs, vec![token]).await;
+    let at_once =
+        session.queues().pull(std::slice::from_ref(&jobs), Credit::UNLIMITED, Duration::ZERO, 0).await;
+    assert!(at_once.unwrap().is_empty());
+    assert_eq!(pull(broker, &jobs, 1).await[0].1, "bystander");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_last_attempt_that_a_share_consumer_of_several_brokers_leaves_behind_is_repeated() {
     let cluster = start_three().await;
     let session = client(&cluster[1]);

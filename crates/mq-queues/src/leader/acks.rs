@@ -10,7 +10,7 @@ use super::queue::Queue;
 use super::taken::{Hold, Lock, Outcome, Owner, TakenRecord};
 use crate::backlog::END;
 use crate::failures::{Failure, count_failure, further_attempt, is_last_attempt};
-use crate::isolation::Isolation;
+use crate::isolation::{Isolation, Turn};
 use mq_model::Feature;
 use mq_model::api::Error;
 use mq_model::queues::{
@@ -211,7 +211,11 @@ impl Queue {
             consumer.held_count == 1 && !consumer.has_other_records && lock.token.number > shared_up_to_lock
         } else {
             // A share consumer, whose queue keeps no dead letters, merges the batches of several brokers.
-            lock.is_alone && (self.config.keeps_dead_letters || !context.is_topic_spread())
+            let may_be_merged = !self.config.keeps_dead_letters && context.is_topic_spread();
+            if may_be_merged && is_last_attempt(lock.token.attempts, self.config.attempts_max) {
+                self.turn = Some(Turn::default());
+            }
+            lock.is_alone && !may_be_merged
         };
 
         // Only the leader that has delivered a record knows what it was delivered with.

@@ -13,6 +13,8 @@ use std::ops::Range;
 
 /// How many records of a partition may be locked, or wait for a command. With that many, nothing is delivered.
 pub(super) const LOCKS_MAX_COUNT: usize = 262_144;
+/// How many runs of recalled records a partition keeps. A queue that begins before them has as many runs.
+pub(super) const RECALLED_RUNS_MAX_COUNT: usize = 500_000;
 /// How long a pull or a purge may wait beyond its time for records that are about to be known, in ms.
 pub(super) const PREPARATION_MS_MAX: u64 = 1_500;
 

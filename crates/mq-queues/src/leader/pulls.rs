@@ -238,13 +238,20 @@ impl Queue {
                 && self.lookahead.known_count > 0)
     }
 
+    fn awaits_turn(&mut self, pull: &WaitingPull, context: &TurnContext<'_>) -> bool {
+        let Some(broker) = pull.broker else { return false };
+        let position = || context.image.brokers.keys().filter(|other| **other < broker).count();
+        self.turn.take_if(|turn| turn.has_come(position(), context.now_ms()));
+        self.turn.is_some()
+    }
+
     /// Locks up to `share` records for a pull. `None`: there is none for it.
     fn deliver(&mut self, pull: &WaitingPull, share: u64, context: &mut TurnContext<'_>) -> Option<Pulled> {
         let sorting_from = self.sorting.front().map_or(Offset::MAX, |(_, offset)| *offset);
         if self.sorts(context) && self.lookahead.first_unread(Some(0)).min(sorting_from) < pull.arrival_end {
             return None; // a record of higher priority may be among those that have no level yet
         }
-        if self.awaits_counting(pull.arrival_end, context) {
+        if self.awaits_counting(pull.arrival_end, context) || self.awaits_turn(pull, context) {
             return None;
         }
         let consumer = pull.consumer.and_then(|id| self.consumers.all.get(&id));

@@ -4,8 +4,8 @@ use super::consumers::Consumers;
 use super::context::{Output, TurnContext};
 use super::credit::FreeCredit;
 use super::death_times::DeathTimes;
-use super::decisions::finish_rollbacks;
 use super::filter::{Filter, UNUSED_MS_MIN};
+use super::halves::finish_rollbacks;
 use super::kept_locks::LockKeeper;
 use super::leases;
 use super::lookahead::{Known, Lookahead};
@@ -14,7 +14,7 @@ use super::wait_clock::WaitClock;
 use super::waiting_pulls::WaitingPulls;
 use crate::QueueOfTopic;
 use crate::backlog::{ALL, END, QueueBacklog, Transition};
-use crate::isolation::Isolation;
+use crate::isolation::{Isolation, Turn};
 use crate::ttl::TtlRecorder;
 use mq_model::Alarm;
 use mq_model::api::Error;
@@ -85,6 +85,8 @@ pub(super) struct Queue {
     pub(super) credit: FreeCredit,
     /// The isolation of suspects in batch pulls. Each failure at the delivery limit restarts it.
     pub(super) isolation: Isolation,
+    /// What batch pulls wait for after a merged batch has failed at the delivery limit.
+    pub(super) turn: Option<Turn>,
     /// The time during which nothing overflows or expires, because suspects were delivered.
     pub(super) limits_suspended_ms: Option<Range<u64>>,
     pub(super) waiting: WaitClock,
@@ -152,6 +154,7 @@ impl Queue {
             pulls: WaitingPulls::default(),
             credit: FreeCredit::default(),
             isolation: Isolation::default(),
+            turn: None,
             limits_suspended_ms: None,
             waiting: WaitClock::default(),
             inherited_bound,
