@@ -199,7 +199,7 @@ impl QueueJudge {
                 }
                 // Jobs that cannot be read wait for the disk.
                 Input::Scanned { outcome: Err(_), .. } => {
-                    self.tenures.values_mut().for_each(|tenure| tenure.ready_since_ms.clear())
+                    self.tenures.values_mut().for_each(|tenure| tenure.ready_since_ms.clear());
                 }
                 Input::Request { id, request } if Some(request.quorum()) == self.quorum => {
                     let Some(asked) = self.arrived(request, scene) else { continue };

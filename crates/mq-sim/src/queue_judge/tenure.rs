@@ -39,7 +39,7 @@ impl QueueJudge {
             Effect::Queues { quorum, summaries } if Some(*quorum) == self.quorum => Some(summaries),
             _ => None,
         });
-        let has_abandoned = summaries.clone().any(|summaries| summaries.is_empty());
+        let has_abandoned = summaries.clone().any(Vec::is_empty);
         let is_queue_reply = |effect: &Effect| matches!(effect, Effect::Reply { id, outcome: Ok(Reply::Queue(_)) } if self.pending.contains_key(&(scene.process, *id)));
         let has_run = summaries.next().is_some() || effects.iter().any(is_queue_reply);
         let Some(term) = moment.term.filter(|_| !has_abandoned) else {
