@@ -138,10 +138,18 @@ class Worker:
         self.fetched_at = None
 
     def receive(self, wait_s):
-        """One batch from all leaders, as in the Java client."""
+        """One batch from all leaders, as in the Java client, or from one of them in turns."""
         self.fetched_at = time.monotonic()
         wait_ms = int(wait_s * 1000 / len(self.sessions))
-        return [it for session in self.sessions for it in session.fetch(wait_ms=wait_ms, **self.limits)]
+        if self.run.merges_batches:
+            return [it for session in self.sessions for it in session.fetch(wait_ms=wait_ms, **self.limits)]
+
+        for _ in self.sessions:
+            self.run.fetches_count += 1
+            session = self.sessions[self.run.fetches_count % len(self.sessions)]
+            if batch := list(session.fetch(wait_ms=wait_ms, **self.limits)):
+                return batch
+        return []
 
     def settle(self, receipt, verdict):
         session, partition, offset = receipt
@@ -174,6 +182,8 @@ class Run(Application):
         super().__init__()
         self.cluster = Cluster(addresses, SILENCE_MAX_S)
         self.hung_workers = []
+        self.merges_batches = True
+        self.fetches_count = 0
         self.idle_session = None
         self.lock_s = 30
         self.attempts_max = DEFAULT_DELIVERY_LIMIT
@@ -266,6 +276,13 @@ class Run(Application):
         batch.close()
         data = [{"name": self.name, "partition_data": [{"index": partition, "records": bytes(batch.buffer())}]}]
         checked(self.cluster.call(lambda: address, ProduceRequest, 9, acks=-1, timeout_ms=TIMEOUT_MS, topic_data=data))
+
+    def work(self, lifetime, **fields):
+        """A worker that keeps exiting would leave the last leader's records unread each time, which no fixed number of further
+        attempts makes up for. Kafka runs as a single broker and is spared that, so such a worker does not merge batches.
+        """
+        self.merges_batches = lifetime is None
+        super().work(lifetime=lifetime, **fields)
 
     def start_worker(self, **settings):
         return Worker(self, **settings)
