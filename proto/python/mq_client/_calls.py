@@ -53,9 +53,10 @@ def check_topic(topic: str) -> Call[None]:
     return Call("AdminService.DescribeConfigs", request, lambda _: None)
 
 
-def partition_count(topic: str) -> Call[int]:
+def describe_topic(topic: str) -> Call[Any]:
+    """Returns the message mq.v1.Topic."""
     request = message("DescribeTopicRequest")(topic=topic)
-    return Call("AdminService.DescribeTopic", request, lambda response: response.topic.partition_count)
+    return Call("AdminService.DescribeTopic", request, lambda response: response.topic)
 
 
 def init_producer() -> Call[Any]:

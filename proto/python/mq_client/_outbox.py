@@ -59,6 +59,8 @@ class _PartitionLane(_Lane):
         self.batch_bytes_max = _BATCH_BYTES_MAX
         #: The message mq.v1.ProducerIdentity of the next request; None: a new id is needed.
         self.identity: Any = None
+        #: The id that the topic had when `identity` was given out.
+        self.topic_id = b""
         #: The last `send` before the lane gave up, and why it did. Some of those records may not be routed yet.
         self.abandoned: tuple[int, Exception] | None = None
 
@@ -67,6 +69,7 @@ class _TopicLane(_Lane):
     def __init__(self, topic: str) -> None:
         super().__init__(topic)
         self.partitions: dict[int, _PartitionLane] = {}
+        self.topic_id = b""
         self.partition_count = 0
         self.counted_at = -math.inf
         self.lingers_until = 0.0
@@ -199,11 +202,24 @@ class Outbox(Background):
         while not self.is_closing and lane.entries[0][0] > self._flushed_number and time.monotonic() < lane.lingers_until:
             yield lane.lingers_until
 
+    def _describe(self, lane: _TopicLane) -> None:
+        described = self._call(_calls.describe_topic(lane.topic))
+        lane.topic_id = described.topic_id
+        lane.partition_count = described.partition_count
+        lane.counted_at = time.monotonic()
+
+    def _has_moved(self, lane: _PartitionLane) -> bool:
+        """Whether the name leads to another topic than before, as it does after the promotion of a standby."""
+        topic = self._topics[lane.topic]
+        if topic.topic_id == lane.topic_id:
+            with suppress(Error):  # the caller has a better error to report
+                self._describe(topic)
+        return topic.topic_id != lane.topic_id
+
     def _route(self, lane: _TopicLane) -> None:
         self.run(self._while_lingering(lane))
         if time.monotonic() - lane.counted_at > _PARTITION_COUNT_AGE_MAX:
-            lane.partition_count = self._call(_calls.partition_count(lane.topic))
-            lane.counted_at = time.monotonic()
+            self._describe(lane)
 
         entries = lane.entries[:]
         routed = defaultdict(list)
@@ -231,12 +247,17 @@ class Outbox(Background):
         del records[max(bisect_left(sizes, lane.batch_bytes_max), 1) :]
 
         is_new = lane.identity is None
+        if is_new:
+            lane.topic_id = self._topics[lane.topic].topic_id
         identity = lane.identity or self._call(_calls.init_producer())
         # After a failure, the partition could take other records with this sequence for a repeat, and drop them.
         lane.identity = None
         try:
             offset = self._call(_calls.append(lane.topic, lane.partition, records, identity))
         except Error as error:
+            if error.outcome_unknown and error.reason in _STALE_IDENTITY_REASONS and self._has_moved(lane):
+                log.warning("%s has a new id; %d records are sent again, and may be stored twice", lane.topic, len(records))
+                return
             if error.may_pass or error.outcome_unknown:
                 raise  # the records behind these fail too, since they could overtake them
             if error.reason == "BATCH_TOO_LARGE" and len(records) > 1:

@@ -12,7 +12,7 @@ import pytest
 from mq_client import AsyncClient, Client, Error, Record
 from mq_client._brokers import Brokers
 
-from observe import PATIENCE, stored
+from observe import PATIENCE, call, stored
 
 
 def values(client, topic):
@@ -75,6 +75,28 @@ def test_a_record_after_an_abandoned_one_is_not_taken_for_its_repeat(client, new
     assert producer.send(topic, "b").exception().outcome_unknown
     producer.send(topic, "c").result()
     assert values(client, topic) == [b"a", b"b", b"c"]
+
+
+@pytest.mark.parametrize("has_moved", [False, True])
+def test_records_in_doubt_get_a_new_producer_id_only_in_another_topic(client, new_topic, monkeypatch, has_moved):
+    topic = new_topic()
+    producer = client.producer()
+    producer.send(topic, "a").result()
+    if has_moved:  # as after a promotion, the name has a new id, and the partition knows no producer
+        call(client, "AdminService.DeleteTopic", topic=topic)
+        client.create_topic(topic, 1)
+
+    errors = [Error("UNAVAILABLE", "lost", True, True), Error("OUT_OF_ORDER_SEQUENCE", "0 is next")]
+    attempt = Brokers.attempt
+
+    def refusing(brokers, attempted, *arguments):
+        if attempted.method == "ProducerService.Produce" and errors:
+            raise errors.pop(0)
+        return attempt(brokers, attempted, *arguments)
+
+    monkeypatch.setattr(Brokers, "attempt", refusing)
+    assert (producer.send(topic, "b").exception() is None) == has_moved
+    assert values(client, topic) == [b"b" if has_moved else b"a"]
 
 
 def test_a_record_that_is_too_large_fails_alone_and_flush_says_so_once(client, new_topic):
