@@ -1,0 +1,1 @@
+"""The parts of the disaster recovery drill, which standby.py runs."""
