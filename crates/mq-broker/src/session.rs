@@ -215,6 +215,11 @@ impl BrokerSession {
         self.node().images.current().revision
     }
 
+    /// See [`Image::inherited_end`].
+    pub fn inherited_end(&self, partition: &mq_node::ResolvedPartition) -> mq_types::Offset {
+        self.node().images.current().inherited_end(partition.quorum)
+    }
+
     /// Checks that the cluster's level has a feature.
     ///
     /// # Errors

@@ -147,7 +147,7 @@ fn change_cluster(image: &mut Image, command: &ClusterCommand, at_ms: i64) -> Re
             image.greetings.insert(*broker);
             Ok(Reply::Done)
         }
-        ClusterCommand::AllocateProducerIds { count } => Ok(allocate_producer_ids(image, *count)),
+        ClusterCommand::AllocateProducerIds { count } => Ok(allocate_producer_ids(image, *count, at_ms)),
         ClusterCommand::RaiseLevel { level } => raise_level(image, *level),
         ClusterCommand::ChangeArchive(change) => change_archive(image, change, at_ms),
         ClusterCommand::ChangeQueues(change) => change_queues(image, change),

@@ -424,7 +424,8 @@ fn start_and_membership(partition: &PartitionInfo, own: &ReplicaInfo) -> (TrimPo
     if own.begins_empty && !mq_types::planted!("added_replica_begins_as_voter") {
         return (TrimPoint::ZERO, Membership::default());
     }
-    let prev_term = partition.assignment.recovery_term(own.replica).unwrap_or(TrimPoint::INITIAL.prev_term);
+    let assignment = &partition.assignment;
+    let prev_term = assignment.recovery_term(own.replica).unwrap_or(assignment.initial_term());
     (TrimPoint { prev_term, ..TrimPoint::INITIAL }, first_membership(partition.replica_ids()))
 }
 

@@ -7,6 +7,7 @@ mod broker;
 mod catalog;
 mod companion;
 mod cuts;
+pub mod identifiers;
 mod invariants;
 mod queue;
 mod special_topics;

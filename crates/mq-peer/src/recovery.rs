@@ -8,13 +8,15 @@
 
 use crate::wire::{SurvivingReplica, Survivor};
 use mq_controller::Controller;
-use mq_model::image::{Assignment, Cut, Image, ReplicaInfo, ReportedHealth, Topic};
+use mq_model::image::identifiers::{UNIQUE_IDENTIFIERS, producer_id_after, term_after_recovery};
+use mq_model::image::{Assignment, Cut, Image, PartitionInfo, ReplicaInfo, ReportedHealth, Topic};
 use mq_types::persist::{Membership, RecoveredReplica, ReplicaHealth};
 use mq_types::{BrokerId, DirectoryId, Index, Offset, QuorumId, ReplicaId, Term};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// How many producer ids the new cluster skips. The surviving metadata may be too old to know all that were given out.
+/// How many producer ids a cluster skips below the level of [`UNIQUE_IDENTIFIERS`], where survivors of older versions must
+/// compute the same plan. The surviving metadata may be too old to know all ids that were given out.
 const SKIPPED_PRODUCER_IDS_COUNT: i64 = 1 << 40;
 /// How far the new metadata's revision lies beyond the survivors' logs. A coordinator assigns nothing by metadata that
 /// is older than what an earlier leader has seen, and the brokers that are gone may have had newer metadata.
@@ -120,7 +122,11 @@ impl RecoveryPlan {
         let copies = copies_of(&survivors, QuorumId::CONTROLLER);
         let image = best(&copies).and_then(|(survivor, _)| Image::decode(&survivor.image).ok());
         let image = image.filter(|image| !image.cluster_id.is_empty()).ok_or(PlanError::NoMetadata)?;
-        let next_producer_id = image.next_producer_id.saturating_add(SKIPPED_PRODUCER_IDS_COUNT);
+        let next_producer_id = if image.has(UNIQUE_IDENTIFIERS) {
+            producer_id_after(&image, crc32fast::hash(cluster_id.as_bytes()).into())
+        } else {
+            image.next_producer_id.saturating_add(SKIPPED_PRODUCER_IDS_COUNT)
+        };
         let image = Image { cluster_id, next_producer_id, ..image };
         let mut plan = RecoveryPlan {
             image,
@@ -137,7 +143,9 @@ impl RecoveryPlan {
         for topic in topics.iter_mut().chain(&mut coordinators).map(Arc::make_mut) {
             for partition in &mut topic.partitions {
                 let name = format!("{}/{}", topic.name, partition.id);
-                partition.assignment = plan.assign_partition(&survivors, partition.quorum, name);
+                let new = plan.assign_partition(&survivors, partition.quorum, name);
+                let old = std::mem::replace(&mut partition.assignment, new);
+                plan.raise_term(&survivors, partition, &old);
             }
         }
         (plan.image.topics, plan.image.coordinators_topic) = (topics.into_iter().collect(), coordinators);
@@ -214,6 +222,20 @@ impl RecoveryPlan {
         let membership = Membership { conf_index, voters, learners, ..Membership::default() };
         self.members.insert(quorum, (term, membership));
         Assignment { replicas: copies.iter().map(accepted).collect(), ..Assignment::default() }
+    }
+
+    /// The brokers that are gone may have led in later terms, and clients have those as leader epochs and fencing tokens.
+    fn raise_term(&mut self, survivors: &[&Survivor], partition: &mut PartitionInfo, old: &Assignment) {
+        if !self.image.has(UNIQUE_IDENTIFIERS) {
+            return;
+        }
+        let seen = next_term(&copies_of(survivors, partition.quorum));
+        let base_term = term_after_recovery(seen.max(old.known_term()));
+        partition.assignment.base_term = base_term;
+        partition.assignment.inherited_end = old.inherited_end;
+        if let Some((term, _)) = self.members.get_mut(&partition.quorum) {
+            *term = base_term;
+        }
     }
 
     /// Coordinators that the surviving metadata is too old to know will be created again, with the same quorum ids. The

@@ -49,7 +49,7 @@ impl CutCheck {
         let CutCheck::Epoch(epoch) = self else { return Ok(()) };
         if (1..read_epoch).contains(epoch) && from > bounds.log_start {
             let term = Term(epoch.cast_unsigned().into());
-            let passed = bounds.log_start.as_i64()..from.as_i64();
+            let passed = bounds.log_start.max(broker.inherited_end(partition)).as_i64()..from.as_i64();
             if let Some(cut) = Box::pin(first_unread(broker, partition, passed, term)).await? {
                 return broker.count_if_error(Err(log_cut(from, cut, Some(bounds))));
             }

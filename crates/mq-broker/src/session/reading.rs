@@ -175,11 +175,9 @@ impl BrokerSession {
         Ok(found)
     }
 
-    /// The last place at which a repair or a recovery has truncated the partition's log.
-    pub fn last_cut(&self, partition: &ResolvedPartition) -> Option<mq_model::image::Cut> {
-        let image = self.node().images.current();
-        let end = image.cuts.partition_point(|cut| cut.quorum <= partition.quorum.0);
-        image.cuts[..end].last().copied().filter(|cut| cut.quorum == partition.quorum.0)
+    /// The last offset from which a repair, a recovery or a restore has given the partition's offsets to other records.
+    pub fn last_cut(&self, partition: &ResolvedPartition) -> Option<mq_types::Offset> {
+        self.node().images.current().last_divergence(partition.quorum)
     }
 
     fn may_read(&self, partition: &ResolvedPartition) -> bool {

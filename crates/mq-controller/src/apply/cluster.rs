@@ -8,6 +8,7 @@ use super::allocation::{allocate_replica, check_registered};
 use super::queues::note_raised_ttls;
 use crate::Rejection;
 use mq_model::controller::Reply;
+use mq_model::image::identifiers::first_producer_id;
 use mq_model::image::{BrokerConfigs, BrokerInfo, Drain, Image, ReplicaInfo, ReportedHealth};
 use mq_model::queues::TTL_HISTORY;
 use mq_types::{BrokerId, DirectoryId, Level, ReplicaId};
@@ -19,8 +20,9 @@ fn check_level(broker: BrokerId, info: &BrokerInfo, level: Level) -> Result<(), 
 }
 
 /// No id is given out twice: the batches of one producer would be acknowledged as retries of the other's.
-pub(crate) fn allocate_producer_ids(image: &mut Image, count: u32) -> Reply {
-    let ids = image.next_producer_id..image.next_producer_id.saturating_add(count.into());
+pub(crate) fn allocate_producer_ids(image: &mut Image, count: u32, at_ms: i64) -> Reply {
+    let first = first_producer_id(image, at_ms);
+    let ids = first..first.saturating_add(count.into());
     image.next_producer_id = ids.end;
     Reply::ProducerIds(ids)
 }

@@ -9,13 +9,10 @@ use super::cluster::advance_removals;
 use super::replicas::reassign;
 use crate::rejection::Rejection;
 use mq_model::controller::{Move, RecoverPartition, Reply};
+use mq_model::image::identifiers::term_after_recovery;
 use mq_model::image::{Cut, Image};
-use mq_types::{BrokerId, QuorumId, ReplicaId};
+use mq_types::{BrokerId, QuorumId, ReplicaId, Term};
 use std::sync::Arc;
-
-/// How far the new term lies above the highest known one. The replicas that are gone may have had later terms, and
-/// brokers and clients follow only leaders of a higher term than they have seen.
-const SKIPPED_TERMS_COUNT: u64 = 100_000;
 
 /// How many replicas that were given up a partition remembers. Beyond that, the oldest are forgotten.
 const GIVEN_UP_MAX_COUNT: usize = 256;
@@ -46,8 +43,7 @@ pub(crate) fn recover_partition(image: &mut Image, command: &RecoverPartition) -
     recovery.given_up.extend(to_delete.iter().map(|id| id.0));
     recovery.given_up.drain(..recovery.given_up.len().saturating_sub(GIVEN_UP_MAX_COUNT));
     recovery.replica = left.replica.0;
-    recovery.term =
-        recovery.term.max(command.seen_term).max(old.announced_term.0).saturating_add(SKIPPED_TERMS_COUNT);
+    recovery.term = term_after_recovery(old.known_term().max(Term(command.seen_term))).0;
     image.replicas_to_delete.extend((!to_delete.is_empty()).then_some((quorum, to_delete)));
 
     reassign(image, topic_id, partition, |assignment| {

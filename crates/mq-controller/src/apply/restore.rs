@@ -11,8 +11,9 @@ use crate::rejection::Rejection;
 use mq_model::api::invalid;
 use mq_model::config::topic_defaults::CHANGED_DEFAULTS;
 use mq_model::controller::{ClosedQueue, ClosedTopic, FinishRestore, NewGaps};
-use mq_model::image::{DeclaredQueue, Image, QueueInfo, Restore, Restored, Topic};
-use mq_types::TopicId;
+use mq_model::image::identifiers::{UNIQUE_IDENTIFIERS, term_at};
+use mq_model::image::{DeclaredQueue, Image, PartitionInfo, QueueInfo, Restore, Restored, Topic};
+use mq_types::{Term, TopicId, planted};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -68,7 +69,8 @@ pub(crate) fn add_closed_topic(image: &mut Image, closed: &ClosedTopic, at_ms: i
     let ClosedTopic { name, configs, replication_factor, charged_to, stored_below, ends, .. } =
         closed.clone();
     let replication_factor = replication_factor.max(placement[0].len() as u32);
-    let partitions = allocate_partitions(image, 0, replication_factor, &placement);
+    let mut partitions = allocate_partitions(image, 0, replication_factor, &placement);
+    raise_terms(image, &mut partitions, Term(closed.base_term), at_ms);
     let restored = Some(Arc::new(Restored { stored_below, opened_at_ms: None, ends }));
     let queues = BTreeMap::new();
     let deleted_at_ms = Some(at_ms);
@@ -86,6 +88,15 @@ pub(crate) fn add_closed_topic(image: &mut Image, closed: &ClosedTopic, at_ms: i
         isolated_for: closed.isolated_for.clone().map(Arc::from),
     }));
     Ok(())
+}
+
+/// Lets the new partitions of a closed topic begin above the terms of their originals, and at least in `term_min`.
+pub(super) fn raise_terms(image: &Image, new: &mut [PartitionInfo], term_min: Term, at_ms: i64) {
+    if image.has(UNIQUE_IDENTIFIERS) && !planted!("standby_reuses_terms") {
+        for partition in new {
+            partition.assignment.base_term = term_min.max(term_at(at_ms));
+        }
+    }
 }
 
 pub(crate) fn add_closed_queue(image: &mut Image, closed: &ClosedQueue) -> Result<(), Rejection> {
@@ -116,6 +127,7 @@ pub(crate) fn finish_restore(image: &mut Image, finish: &FinishRestore, at_ms: i
             topic.deleted_at_ms = None;
             topic.restored.iter_mut().for_each(|restored| Arc::make_mut(restored).opened_at_ms = Some(at_ms));
         });
+        note_inherited_ends(image, &topic);
         declare_again(image, &saved, &topic);
     }
     if is_full {
@@ -125,6 +137,17 @@ pub(crate) fn finish_restore(image: &mut Image, finish: &FinishRestore, at_ms: i
     catalog.restore = None;
     catalog.finished_restore = finish.token;
     Ok(())
+}
+
+/// Clients that have read the original come with its leader epochs, and must be told where the two logs diverge.
+fn note_inherited_ends(image: &mut Image, closed: &Topic) {
+    if image.has(UNIQUE_IDENTIFIERS) {
+        image.topics.change(closed.id, |topic| {
+            for partition in &mut topic.partitions {
+                partition.assignment.inherited_end = closed.restored_end(partition.id.0);
+            }
+        });
+    }
 }
 
 /// Makes a topic the AMQP queue that it was, with its bindings to the exchanges that exist.
@@ -166,6 +189,9 @@ fn add_saved_hosts(image: &mut Image, saved: &Image) {
 
 /// Adds all that belongs to no topic. What this cluster has stays, so its administrator is not locked out.
 fn add_saved(image: &mut Image, saved: &Image) {
+    if image.has(UNIQUE_IDENTIFIERS) && !planted!("standby_reuses_producer_ids") {
+        image.next_producer_id = image.next_producer_id.max(saved.next_producer_id);
+    }
     for (name, old) in &saved.topology.hosts {
         change_host(image, name, |host| {
             for (name, exchange) in old.exchanges.iter() {

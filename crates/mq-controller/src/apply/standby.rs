@@ -2,7 +2,8 @@
 
 use super::allocation::{allocate_partitions, check_placement};
 use super::restore::{
-    add_closed_queue, add_closed_topic, begin_restore, finish_restore, refused, restore_with, topic_id,
+    add_closed_queue, add_closed_topic, begin_restore, finish_restore, raise_terms, refused, restore_with,
+    topic_id,
 };
 use super::topics::{delete_topic, remove_topic};
 use crate::rejection::Rejection;
@@ -12,7 +13,7 @@ use mq_model::controller::{
 };
 use mq_model::image::{Image, Promoted, Promotion, QueueInfo, Restore, Restored, Standby, Step};
 use mq_model::wire::placement_from_wire;
-use mq_types::QuorumId;
+use mq_types::{QuorumId, Term};
 use std::sync::Arc;
 
 fn standby_with(image: &Image, token: u64) -> Result<&Standby, Rejection> {
@@ -69,7 +70,7 @@ pub(super) fn change_step(image: &mut Image, change: &StepChange, at_ms: i64) ->
         StepAction::Begin(begin) => begin_step(image, begin),
         StepAction::Topic(topic) => follow_topic(image, topic, at_ms)?,
         StepAction::Queue(queue) => follow_queue(image, queue)?,
-        StepAction::Recopy(recopy) => replace_partition(image, recopy)?,
+        StepAction::Recopy(recopy) => replace_partition(image, recopy, at_ms)?,
         // A late command may have replaced a partition that was loaded.
         StepAction::Finish(next_quorum) if *next_quorum != image.next_quorum => return Err(overtaken()),
         StepAction::Finish(_) => {
@@ -124,7 +125,9 @@ fn follow_topic(image: &mut Image, followed: &FollowedTopic, at_ms: i64) -> Resu
         check_placement(image, &placement)?;
     }
 
-    let added = allocate_partitions(image, old.partitions.len() as u32, old.replication_factor, &placement);
+    let mut added =
+        allocate_partitions(image, old.partitions.len() as u32, old.replication_factor, &placement);
+    raise_terms(image, &mut added, Term(closed.base_term), at_ms);
     image.topics.change(id, |topic| {
         topic.partitions.extend(added);
         topic.configs.clone_from(&closed.configs);
@@ -146,7 +149,7 @@ fn follow_queue(image: &mut Image, closed: &ClosedQueue) -> Result<(), Rejection
     Ok(())
 }
 
-fn replace_partition(image: &mut Image, recopy: &Recopy) -> Result<(), Rejection> {
+fn replace_partition(image: &mut Image, recopy: &Recopy, at_ms: i64) -> Result<(), Rejection> {
     let found = image.partition(QuorumId(recopy.quorum)).filter(|(topic, _)| topic.is_closed());
     let Some((id, old)) = found.map(|(topic, partition)| (topic.id, partition.clone())) else {
         return Ok(());
@@ -154,8 +157,9 @@ fn replace_partition(image: &mut Image, recopy: &Recopy) -> Result<(), Rejection
     let placement = placement_from_wire(recopy.placement.clone());
     check_placement(image, &placement)?;
 
-    let new = allocate_partitions(image, old.id.0, old.replication_factor, &placement[..1]).remove(0);
-    image.topics.change(id, |topic| topic.partitions[old.id.0 as usize] = new);
+    let mut new = allocate_partitions(image, old.id.0, old.replication_factor, &placement[..1]);
+    raise_terms(image, &mut new, old.assignment.base_term, at_ms);
+    image.topics.change(id, |topic| topic.partitions[old.id.0 as usize] = new.remove(0));
     image.replicas_to_delete.entry(old.quorum).or_default().extend(old.assignment.ids());
     super::cluster::advance_removals(image);
     Ok(())

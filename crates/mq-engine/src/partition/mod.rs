@@ -336,7 +336,7 @@ impl StateMachine for Partition {
         };
         let Context { status, turn, .. } = context;
         if meta.kind == mq_types::EntryKind::NoOp {
-            self.producers.note_election(meta.term, turn.now.monotonic_ms);
+            self.producers.note_election(status.quorum, meta.term, turn);
             self.check_queues(status.serving, turn); // a new leader takes no batch before it knows their lengths
         }
         while let Some(pending) = self.pending_requests.settled_by(meta) {

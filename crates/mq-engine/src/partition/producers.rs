@@ -16,17 +16,16 @@ use crate::turn::Turn;
 use mq_controller::Command;
 use mq_model::Feature;
 use mq_model::api::Error;
+use mq_model::image::Assignment;
 use mq_types::batch::{Offer, ValidatedBatch};
 use mq_types::persist::{RecoveredReplica, TrimPoint};
-use mq_types::{EntryKind, EntryMeta, Level, Offset, Term};
+use mq_types::{EntryKind, EntryMeta, Level, Offset, QuorumId, Term};
 use sequences::{Resume, SequencesInFlight};
 
 /// A leader of level 1 takes all records before a producer's last one for stored, also those that it has resumed after.
 pub const RESUMING_PRODUCERS: Feature =
     Feature { name: "resuming a producer whose state has expired", level: Level::SECOND };
 
-/// The term of a partition's first leader.
-const FIRST_TERM: Term = Term(TrimPoint::INITIAL.prev_term.0 + 1);
 /// How many entries recovery must have to read before a snapshot is worth its syncs, and how many for each producer.
 const BACKLOG_ENTRIES_MIN: usize = 128;
 const BACKLOG_ENTRIES_PER_PRODUCER_MIN: usize = 4;
@@ -163,9 +162,12 @@ impl Producers {
     }
 
     /// The leader of this term has committed its first entry.
-    pub(super) fn note_election(&mut self, term: Term, now_ms: u64) {
-        if term > FIRST_TERM {
-            self.leader_is_new_until_ms = now_ms + Offer::EARLIER_BATCH_MS_MAX;
+    pub(super) fn note_election(&mut self, quorum: QuorumId, term: Term, turn: &Turn) {
+        let initial =
+            turn.image.assignment(quorum).map_or(TrimPoint::INITIAL.prev_term, Assignment::initial_term);
+        // A partition's first leader has no predecessor.
+        if term.0 > initial.0 + 1 {
+            self.leader_is_new_until_ms = turn.now.monotonic_ms + Offer::EARLIER_BATCH_MS_MAX;
         }
     }
 

@@ -150,6 +150,7 @@ async fn end_of_epoch(
     if leader_epoch(end.term) <= epoch {
         return Ok(if leader_epoch(end.term) == epoch { high } else { -1 });
     }
+    low = low.max(broker.inherited_end(&partition).as_i64().min(high));
     // From the end, in growing steps: a consumer of the newest records must not depend on the store.
     let mut step = 1_i64;
     while low < high {

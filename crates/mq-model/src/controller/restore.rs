@@ -2,6 +2,7 @@
 
 use super::{ClosedQueue, ClosedTopic, FinishRestore};
 use crate::config::TopicConfig;
+use crate::image::identifiers::{producer_id_after, term_after_restore};
 use crate::image::{Image, QueueInfo, Restore, Topic};
 use crate::wire::placement_from_wire;
 use mq_types::{BrokerId, TopicId};
@@ -44,6 +45,7 @@ impl Restore {
 
     /// The topic to create for a saved one.
     pub fn closed_topic(&self, saved: &Topic, partitions: &[RestoredPartition]) -> ClosedTopic {
+        let known_term = saved.partitions.iter().map(|partition| partition.assignment.known_term()).max();
         ClosedTopic {
             token: self.token,
             topic_id: self.new_id(saved.id).0.to_vec(),
@@ -61,6 +63,7 @@ impl Restore {
                 .filter(|_| !self.is_renaming())
                 .cloned()
                 .map(Box::new),
+            base_term: term_after_restore(known_term.unwrap_or_default()).0,
         }
     }
 
@@ -82,6 +85,7 @@ impl Restore {
     pub fn finish(&self, saved: &Image) -> FinishRestore {
         let mut kept = Image { topology: Arc::clone(&saved.topology), ..Image::default() };
         if self.is_full() {
+            kept.next_producer_id = producer_id_after(saved, self.token);
             kept.access = Arc::clone(&saved.access);
             kept.group_configs = saved.group_configs.clone();
             kept.broker_configs = Arc::new(

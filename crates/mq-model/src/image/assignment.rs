@@ -25,6 +25,11 @@ pub struct Assignment {
     pub revivals: u64,
     /// `None`: no operator has ever given up a majority of the quorum while the cluster ran.
     pub recovery: Option<Arc<Recovery>>,
+    /// The term in which a restore or `mqd recover` has started the quorum; 0: neither has. Terms are leader epochs and
+    /// fencing tokens, so it lies above those of the old cluster. It never changes while replicas are being created from it.
+    pub base_term: Term,
+    /// The offset at which the restored records end. See [`super::Image::inherited_end`].
+    pub inherited_end: mq_types::Offset,
 }
 
 /// What the image stores about a replica.
@@ -83,6 +88,17 @@ impl Assignment {
     /// The term in which a recovery has made this replica the only voter; `None`: it has not.
     pub fn recovery_term(&self, replica: ReplicaId) -> Option<Term> {
         self.recovery.as_ref().filter(|it| it.replica == replica.0).map(|it| Term(it.term))
+    }
+
+    /// The term in which the initial replicas begin. The first leader has the next one.
+    pub fn initial_term(&self) -> Term {
+        self.base_term.max(mq_types::persist::TrimPoint::INITIAL.prev_term)
+    }
+
+    /// The highest term that the image knows of. Only ordinary elections have raised the quorum's term since.
+    pub fn known_term(&self) -> Term {
+        let recovered = Term(self.recovery.as_ref().map_or(0, |recovery| recovery.term));
+        self.base_term.max(self.announced_term).max(recovered)
     }
 
     /// The data directory for which this replica was accepted, even if it is being removed; `None`: the replica is not

@@ -41,9 +41,34 @@ impl Image {
 
     /// The lowest offset at which one log was cut after this revision.
     pub fn cut_after(&self, quorum: QuorumId, revision: Index) -> Option<Offset> {
+        self.cuts_of(quorum).find(|cut| cut.revision > revision.0).map(|cut| Offset(cut.next_offset))
+    }
+
+    fn cuts_of(&self, quorum: QuorumId) -> impl Iterator<Item = &Cut> {
         let from_quorum = &self.cuts[self.cuts.partition_point(|cut| cut.quorum < quorum.0)..];
-        let mut of_quorum = from_quorum.iter().take_while(|cut| cut.quorum == quorum.0);
-        of_quorum.find(|cut| cut.revision > revision.0).map(|cut| Offset(cut.next_offset))
+        from_quorum.iter().take_while(move |cut| cut.quorum == quorum.0)
+    }
+
+    /// Bytes that tell the record at this offset from those that had the offset before a cut; empty: none had. A handle
+    /// that includes them in its signature cannot be applied to another record.
+    pub fn lineage(&self, quorum: QuorumId, offset: Offset) -> Vec<u8> {
+        let last = self.cuts_of(quorum).take_while(|cut| cut.next_offset <= offset.0).last();
+        // Two recoveries from the same copy of the data have the same revision, but different cluster ids.
+        last.map_or_else(Vec::new, |cut| [&cut.revision.to_le_bytes(), self.cluster_id.as_bytes()].concat())
+    }
+
+    /// The offset below which a restored partition has the records of the original. They have other leader epochs here, so
+    /// a later epoch below this offset is no sign of a truncation.
+    pub fn inherited_end(&self, quorum: QuorumId) -> Offset {
+        let end = self.assignment(quorum).map_or(Offset(0), |assignment| assignment.inherited_end);
+        self.cut_after(quorum, Index(0)).map_or(end, |cut| cut.min(end))
+    }
+
+    /// Where the log was last cut, or else where its restored records end; `None`: no offset has had two records.
+    pub fn last_divergence(&self, quorum: QuorumId) -> Option<Offset> {
+        let restored = self.assignment(quorum).filter(|assignment| assignment.base_term.0 > 0);
+        let cut = self.cuts_of(quorum).last().map(|cut| Offset(cut.next_offset));
+        cut.or(restored.map(|assignment| assignment.inherited_end))
     }
 
     /// The logs that were cut after this revision, each with the lowest offset at which that happened.

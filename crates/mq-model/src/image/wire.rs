@@ -169,6 +169,8 @@ impl PartitionWire {
             removing: assignment.removing.iter().map(replica).collect(),
             announced_term: assignment.announced_term.0,
             recovery: assignment.recovery.as_deref().cloned(),
+            base_term: assignment.base_term.0,
+            inherited_end: assignment.inherited_end.0,
         }
     }
 }
@@ -185,6 +187,8 @@ impl TryFrom<PartitionWire> for Assignment {
             revivals: wire.revivals,
             announced_term: Term(wire.announced_term),
             recovery: wire.recovery.map(Into::into),
+            base_term: Term(wire.base_term),
+            inherited_end: mq_types::Offset(wire.inherited_end),
         })
     }
 }

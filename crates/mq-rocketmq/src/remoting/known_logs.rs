@@ -115,7 +115,7 @@ impl KnownLogs {
     ) -> Option<Divergence> {
         let known = self.logs.lock().get(&key(partition)).map(|known| known.version_at(position));
         let Some(LogVersion { topic, cuts_seen }) = known else {
-            let cut = Offset(broker.last_cut(partition)?.next_offset);
+            let cut = broker.last_cut(partition)?;
             return (cut < position).then_some(Divergence::Possible(cut));
         };
         if topic != partition.topic.id {

@@ -235,7 +235,7 @@ impl Pull {
         let Pull { call, cursor: Cursor { partition, next: asked, .. }, .. } = self;
         let cuts_seen = CutsSeen::now(&call.broker);
         let bounds = call.broker.bounds(partition).await?;
-        let end = call.broker.last_cut(partition).map_or(bounds.last_stable, |cut| Offset(cut.next_offset));
+        let end = call.broker.last_cut(partition).unwrap_or(bounds.last_stable);
         let next = to.unwrap_or(self.cursor.offset().min(end)).max(bounds.log_start);
         self.consumer.logs.note_redirect(partition, next, cuts_seen);
         // Clients ask for offset 0 when they mean the first record.
