@@ -10,14 +10,15 @@ use mq_auth::Meter;
 use mq_model::access::Operation::Write;
 use mq_model::config::TopicConfig;
 use mq_model::controller::{AddCompanion, QueueAction};
-use mq_model::image::{Companion, Topic};
+use mq_model::image::identifiers::UNIQUE_IDENTIFIERS;
+use mq_model::image::{Companion, Image, Topic};
 use mq_model::queues::{Operation, PROVISIONAL_ROLLBACKS, ProvisionalRollback, Resolve};
 use mq_node::{ResolvedPartition, record_bytes, wall_ms};
 use mq_queues::client::copies::with_new_record;
 use mq_queues::client::half;
 use mq_queues::client::publisher::{Batches, Oversize};
 use mq_types::batch::Record;
-use mq_types::{Index, Offset, QuorumId, TopicId};
+use mq_types::{Index, Offset, QuorumId, Term, TopicId};
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -25,6 +26,9 @@ use std::time::Duration;
 
 /// When the first check-back is due, unless the producer says.
 const FIRST_CHECK_AFTER: Duration = Duration::from_secs(6);
+
+/// Tells a fingerprint in a short handle from a revision.
+const FINGERPRINT_BIT: u32 = 1 << 31;
 
 /// Names a half message or a scheduled record. Clients have it as text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,7 +43,8 @@ pub struct HalfHandle {
 /// A half message's handle for clients that keep only two numbers of it, and not its topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShortHandle {
-    /// The companion's quorum in the upper half, and the handle's revision in the lower one.
+    /// The companion's quorum in the upper half, and a fingerprint of the message's place in the lower one. Below level 15,
+    /// the lower half is the handle's revision.
     pub log: i64,
     /// The offset in the companion.
     pub offset: u64,
@@ -92,6 +97,32 @@ impl FromStr for HalfHandle {
         };
         parse().ok_or_else(|| invalid("handle", "this is not the handle of a half message"))
     }
+}
+
+/// Stands for the topic id and the revision in a short handle. Another cluster uses the same quorums and offsets for other
+/// messages, and so does this one after a cut.
+fn fingerprint(image: &Image, topic: TopicId, quorum: QuorumId, offset: Offset) -> u32 {
+    crc32fast::hash(&[&topic.0[..], &image.lineage(quorum, offset)].concat()) | FINGERPRINT_BIT
+}
+
+/// `None`: by this image, the handle is not that of a half message.
+fn lengthened(image: &Image, short: ShortHandle) -> Option<(Arc<Topic>, HalfHandle)> {
+    let (quorum, offset) = (QuorumId(short.log.cast_unsigned() >> 32), Offset(short.offset));
+    let (companion, partition) = image.partition(quorum)?;
+    let is_of_halves = Companion::named(&companion.name) == Some(Companion::Halves);
+    let topic = image.accompanied_by(companion).filter(|_| is_of_halves)?;
+
+    let lower_half = short.log as u32;
+    let mut revision = image.revision;
+    if lower_half != fingerprint(image, topic.id, quorum, offset) {
+        // A handle from before level 15 is valid only in the cluster that has made it.
+        revision = Index(lower_half.into());
+        let is_original = partition.assignment.base_term == Term(0);
+        if lower_half & FINGERPRINT_BIT != 0 || revision > image.revision || !is_original {
+            return None;
+        }
+    }
+    Some((Arc::clone(topic), HalfHandle { topic: topic.id, offset, revision }))
 }
 
 /// The calls of one session about half messages.
@@ -205,28 +236,38 @@ impl HalfCalls<'_> {
     }
 
     async fn lengthen(self, short: ShortHandle) -> Result<(Arc<Topic>, HalfHandle), Error> {
-        let revision = Index((short.log as u32).into());
-        self.catch_up_with(revision).await?;
+        let (client, node) = (self.client, self.client.node());
+        let mut found = lengthened(&node.images.current(), short);
+        if found.is_none() {
+            // The broker that has made the handle may have newer metadata.
+            client.count_if_error(node.router.confirmed_image(&client.caller).await)?;
+            found = lengthened(&node.images.current(), short);
+        }
 
-        let image = self.client.node().images.current();
-        let companion = image.partition(QuorumId(short.log.cast_unsigned() >> 32)).map(|(topic, _)| topic);
-        let companion = companion.filter(|it| Companion::named(&it.name) == Some(Companion::Halves));
-        let topic = companion.and_then(|it| image.accompanied_by(it)).ok_or_else(no_such_half)?;
-        self.client.permissions().authorize_topic_id(Write, topic.id)?;
-        let handle = HalfHandle { topic: topic.id, offset: Offset(short.offset), revision };
-        Ok((Arc::clone(topic), handle))
+        let (topic, handle) = found.ok_or_else(no_such_half)?;
+        client.permissions().authorize_topic_id(Write, topic.id)?;
+        Ok((topic, handle))
     }
 
     /// The short form of a half message's handle.
     ///
     /// # Errors
-    /// The topic is gone, or the cluster has had billions of partitions or changes.
+    /// The topic or the message is gone, or the cluster has had billions of partitions or changes.
     pub fn shorten(self, handle: HalfHandle) -> Result<ShortHandle, Error> {
         let of = self.queue_of(handle.topic, Companion::Halves).ok_or_else(no_such_half)?;
+        let (image, quorum) = (self.client.node().images.current(), of.resolved().quorum);
+        if image.cut_after(quorum, handle.revision).is_some_and(|cut| cut <= handle.offset) {
+            return Err(no_such_half());
+        }
+
         let too_long = |_| Error::Internal { what: "the handle of a half message has no short form" };
-        let quorum = i32::try_from(of.resolved().quorum.0).map_err(too_long)?;
-        let revision = u32::try_from(handle.revision.0).map_err(too_long)?;
-        Ok(ShortHandle { log: i64::from(quorum) << 32 | i64::from(revision), offset: handle.offset.0 })
+        let upper_half = i32::try_from(quorum.0).map_err(too_long)?;
+        let lower_half = if image.has(UNIQUE_IDENTIFIERS) {
+            fingerprint(&image, handle.topic, quorum, handle.offset)
+        } else {
+            u32::try_from(handle.revision.0).map_err(too_long)?
+        };
+        Ok(ShortHandle { log: i64::from(upper_half) << 32 | i64::from(lower_half), offset: handle.offset.0 })
     }
 
     /// Takes a scheduled record back. Returns false if it is gone already: appended, or taken back before.

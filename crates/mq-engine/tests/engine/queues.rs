@@ -396,6 +396,24 @@ fn a_purge_leaves_locked_records_and_takes_one_that_is_being_parked() {
 }
 
 #[test]
+fn a_late_ack_from_before_a_cut_settles_no_record_beyond_it() {
+    let mut queue = Queue::with(&[]);
+    queue.send(&[PLAIN; 2]);
+    let old = queue.pull(2);
+    let cut = mq_model::image::Cut::new(QUORUM, mq_types::Offset(1));
+    queue.broker.control(controller::Request::RecordCuts(vec![cut])).unwrap();
+
+    let mut queue = queue.restarted();
+    assert_eq!([0, 1].map(|at| queue.ack(Verdict::Accept, &old[at..=at])), [0, 1]);
+    let new = queue.pull(2);
+    assert_eq!((new.len(), new[0].offset), (1, 1));
+
+    let mut queue = queue.restarted();
+    assert_eq!(queue.ack(Verdict::Accept, &new), 0);
+    assert_eq!(queue.pull_all(), []);
+}
+
+#[test]
 fn open_and_aborted_transactions_and_markers_are_not_delivered() {
     let mut queue = Queue::with(&[("key.order", "true")]);
     queue.broker.control(controller::Request::AllocateProducerIds).unwrap();

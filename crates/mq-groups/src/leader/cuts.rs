@@ -61,7 +61,11 @@ fn remove_readers(
                 subscription.is_none_or(|it| it.topics.iter().any(|topic| cut_topics.contains(topic)))
             })
     };
-    let Some(group) = draft.group(name).ok().filter(|group| reads_cut_log(group)) else { return };
+    // A coordinator whose own log was cut would give out the lost epochs again, with other assignments.
+    let has_lost_epochs = draft.image.coordinator_of(name).is_some_and(|quorum| cuts.contains_key(&quorum));
+    let Some(group) = draft.group(name).ok().filter(|group| has_lost_epochs || reads_cut_log(group)) else {
+        return;
+    };
     // Such members would not notice their removal, and would go on without their locks. Their brokers send them back.
     if group.info.is_self_assigned {
         return;

@@ -3,8 +3,9 @@
 
 use super::context::TurnContext;
 use mq_model::Feature;
+use mq_model::image::identifiers::UNIQUE_IDENTIFIERS;
 use mq_model::queues::Token;
-use mq_types::{Level, planted};
+use mq_types::{Level, Offset, planted};
 use std::hash::Hasher;
 
 /// Below this level, a token may be from a leader of an older version, which has not signed it.
@@ -32,6 +33,10 @@ impl TurnContext<'_> {
         let mut hasher = std::hash::SipHasher::new_with_keys(key as u64, (key >> 64) as u64);
         for field in [self.quorum.0, queue, token.term, token.number, token.offset, token.attempts.into()] {
             hasher.write(&field.to_le_bytes());
+        }
+        // After a cut, a late ack for a lost record would otherwise settle the new record with its offset.
+        if self.image.has(UNIQUE_IDENTIFIERS) {
+            hasher.write(&self.image.lineage(self.quorum, Offset(token.offset)));
         }
         hasher.finish().max(1) // 0 stands for no secret
     }

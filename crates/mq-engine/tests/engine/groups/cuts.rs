@@ -56,6 +56,15 @@ fn a_member_cannot_commit_a_position_from_before_a_cut() {
 }
 
 #[test]
+fn a_member_must_join_again_after_a_cut_of_its_coordinator() {
+    let mut groups = Groups::single().with_x();
+    let cuts = QuorumId::COORDINATORS.map(|quorum| Cut::new(QuorumId(quorum), Offset(0))).collect();
+    groups.cluster.control(&controller::Request::RecordCuts(cuts)).expect("the level allows it");
+    groups.cluster.settle();
+    assert_eq!(groups.refusal(commit("x", 2, &[(0, 3)])), ErrorReason::UnknownMember);
+}
+
+#[test]
 fn a_classic_consumer_must_join_again_after_a_cut() {
     let mut groups = Groups::single();
     groups.ask(classic::enter("x"));
