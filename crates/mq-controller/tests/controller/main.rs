@@ -11,6 +11,7 @@ mod coordinators;
 mod cuts;
 mod formats;
 mod group_configs;
+mod identifiers;
 mod images;
 mod log;
 mod machine;

@@ -5,3 +5,4 @@ mod condition;
 mod frames;
 mod inquiry;
 mod outbox;
+mod recovery;
