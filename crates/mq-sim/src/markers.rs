@@ -6,7 +6,7 @@ use crate::run_config::Scenario;
 use std::cell::RefCell;
 
 /// All markers. A long run should hit each of them, as far as its scenario has the features.
-pub const ALL: [&str; 143] = [
+pub const ALL: [&str; 144] = [
     "a bit of a journal flipped",
     "a bit of a state file flipped",
     "a broker crashed while a round was on its disk",
@@ -135,6 +135,7 @@ pub const ALL: [&str; 143] = [
     "late offsets met a coordinator that had forgotten their marker",
     "several logs shared a block of the journal",
     "standby: a partition was copied again",
+    "standby: a producer of the primary continued",
     "standby: a step was judged",
     "standby: a switchover was judged",
     "standby: a tiered partition had evicted records",

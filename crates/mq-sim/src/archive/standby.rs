@@ -2,6 +2,7 @@
 //! the standby often cannot reach. The run ends with a failover or a switchover, and `judge` has the rules.
 
 mod judge;
+mod survivors;
 
 use super::ending::problems;
 use super::store::{Objects, PRIMARY_ID, PrimaryArchive, at_once};
@@ -52,6 +53,7 @@ pub(crate) fn live_with_standby(primary: &mut World, is_printed: bool) -> Result
     pair.standby.heal();
     pair.until("the promoted cluster cannot be read", Pair::check_promoted)?;
     pair.standby.context.archive().judge.check_objects()?;
+    pair.continue_clients()?;
 
     let hash = pair.standby.context.transcript.hash();
     pair.primary.context.step(&[102, hash], || "the standby has ended".to_owned());

@@ -33,6 +33,7 @@ use mq_checker::history::{self, Fact};
 use mq_model::api::{Error, Reply};
 use mq_model::image::Image;
 use mq_types::QuorumId;
+pub(crate) use producer::Sequences;
 use producer::{ProduceAttempt, Producer};
 use publishers::PublisherCall;
 pub(crate) use publishers::{Publishers, Route};

@@ -39,6 +39,17 @@ pub(super) struct Producer {
     /// Whether an idempotent producer goes by Kafka's rule, and the partitions in which its next batch must resume.
     resumes: bool,
     skipped: BTreeSet<QuorumId>,
+    /// What the producer had reached under each of its earlier ids.
+    retired: Vec<Sequences>,
+}
+
+/// All that an idempotent producer takes along to another cluster.
+#[derive(Clone, Debug)]
+pub(crate) struct Sequences {
+    pub(crate) producer_id: i64,
+    pub(crate) epoch: i16,
+    /// The next sequence number of each partition.
+    pub(crate) next: BTreeMap<QuorumId, u64>,
 }
 
 /// An attempt to produce a batch.
@@ -72,7 +83,17 @@ impl Producer {
             acknowledged: VecDeque::new(),
             resumes: false,
             skipped: BTreeSet::new(),
+            retired: Vec::new(),
         }
+    }
+
+    /// `None`: the producer is not idempotent, or has no id yet.
+    fn sequences(&self) -> Option<Sequences> {
+        Some(Sequences {
+            producer_id: self.producer_id?,
+            epoch: self.id.epoch as i16,
+            next: self.next.clone(),
+        })
     }
 
     /// The first attempt of a new batch.
@@ -116,6 +137,14 @@ impl Producer {
 }
 
 impl Clients {
+    /// Every id that an idempotent producer has had, with its last sequences, by ascending id.
+    pub(crate) fn producer_sequences(&self) -> Vec<Sequences> {
+        let of_each = self.producers.iter().flat_map(|it| it.retired.iter().cloned().chain(it.sequences()));
+        let mut all = Vec::from_iter(of_each);
+        all.sort_by_key(|sequences| sequences.producer_id);
+        all
+    }
+
     /// Sends a batch, if the window allows.
     pub(crate) fn produce(&mut self, number: usize, io: &mut ClientIo<'_>) {
         let load = self.config.load;

@@ -69,6 +69,7 @@ impl Producer {
     /// Takes the response to a request for producer ids.
     pub(crate) fn id_answered(&mut self, answer: &ClientResponse) {
         if let ClientResponse::Engine(Ok(Reply::Controller(controller::Reply::ProducerIds(ids)))) = answer {
+            self.retired.extend(self.sequences());
             self.producer_id = Some(ids.start);
             self.begin_as(history::Producer { id: self.id.id + HISTORY_ID_STEP, epoch: 0, ..self.id });
             self.resumes = (self.id.id + self.id.id / HISTORY_ID_STEP).is_multiple_of(2);
