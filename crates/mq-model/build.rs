@@ -72,10 +72,11 @@ const BOXED: [&str; 24] = [
 ];
 
 /// The types that are sorted, by their fields in the order of the file.
-const ORDERED: [&str; 20] = [
+const ORDERED: [&str; 21] = [
     "access.Resource",
     "access.Rule",
     "archive.ObjectName",
+    "archive.Pack",
     "controller.Gap",
     "groups.KeyId",
     "groups.PermittedTopics",

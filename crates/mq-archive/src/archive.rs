@@ -4,6 +4,7 @@
 //! <archive id>/identity
 //! <archive id>/claims/<token>
 //! <archive id>/logs/<quorum>/<term>-<number>-<salt>
+//! <archive id>/logs/packs/<backup>-<token>-<size>
 //! <archive id>/backups/<number>-<token>
 //! <archive id>/lists/<number>-<token>
 //! ```
@@ -12,10 +13,10 @@
 
 use crate::ArchiveError;
 use crate::cluster::{OPERATIONS_COUNT_MAX, each};
-use mq_model::archive::{ObjectId, ObjectName};
+use mq_model::archive::{Object, ObjectId, ObjectName, Pack};
 use mq_model::image::BackupId;
 use mq_types::QuorumId;
-use mq_types::store::{Store, StoreError};
+use mq_types::store::{Store, StoreError, Stored};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -24,6 +25,35 @@ const IDENTITY: &str =
 
 /// The objects that a listing has found, with their sizes in bytes.
 pub(crate) type Listing = BTreeMap<ObjectId, u64>;
+
+/// The objects and packs that a listing of the whole archive has found, with their sizes in bytes.
+#[derive(Default)]
+pub(crate) struct Inventory {
+    pub(crate) objects: Listing,
+    pub(crate) packs: BTreeMap<Pack, u64>,
+}
+
+impl Inventory {
+    /// Whether the key that holds a listed object exists, and has the right size.
+    pub(crate) fn has(&self, quorum: QuorumId, object: &Object) -> bool {
+        match object.pack {
+            Some(pack) => self.packs.get(&pack) == Some(&pack.size_bytes.into()),
+            None => self.objects.get(&object.id(quorum)) == Some(&object.size_bytes),
+        }
+    }
+
+    /// Removes the key that holds a listed object.
+    pub(crate) fn remove(&mut self, quorum: QuorumId, object: &Object) {
+        match object.pack {
+            Some(pack) => self.packs.remove(&pack),
+            None => self.objects.remove(&object.id(quorum)),
+        };
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.objects.is_empty() && self.packs.is_empty()
+    }
+}
 
 /// The archive of one cluster.
 #[derive(Clone)]
@@ -73,12 +103,24 @@ impl Archive {
         format!("{}/{name}", self.id)
     }
 
-    /// The key of a partition's object.
+    /// The key of a partition's object that is in no pack.
     pub fn object_key(&self, quorum: QuorumId, ObjectName { term, number, salt }: ObjectName) -> String {
         format!("{}/logs/{quorum}/{term}-{number}-{salt:016x}", self.id)
     }
 
-    /// Whether a key is that of an object with records.
+    pub(crate) fn pack_key(&self, Pack { backup, token, size_bytes }: Pack) -> String {
+        format!("{}/logs/packs/{backup:010}-{token:016x}-{size_bytes}", self.id)
+    }
+
+    /// The key that holds a listed object, which is its own or its pack's, and the size of all that is under that key.
+    pub fn holder_of(&self, quorum: QuorumId, object: &Object) -> Stored {
+        match object.pack {
+            Some(pack) => Stored { key: self.pack_key(pack), size_bytes: pack.size_bytes.into() },
+            None => Stored { key: self.object_key(quorum, object.name), size_bytes: object.size_bytes },
+        }
+    }
+
+    /// Whether a key is that of an object or a pack with records.
     pub fn is_object_key(key: &str) -> bool {
         key.split('/').nth(1) == Some("logs")
     }
@@ -92,10 +134,19 @@ impl Archive {
         format!("{}/claims/{token:016x}", self.id)
     }
 
-    pub(crate) async fn list_all_objects(&self) -> Result<Listing, ArchiveError> {
-        self.list_objects_in("logs".to_owned()).await
+    pub(crate) async fn list_all_objects(&self) -> Result<Inventory, ArchiveError> {
+        let mut inventory = Inventory::default();
+        for Stored { key, size_bytes } in self.store.list(&self.key("logs")).await? {
+            if let Some(id) = self.parse_object_key(&key) {
+                inventory.objects.insert(id, size_bytes);
+            } else if let Some(pack) = self.parse_pack_key(&key) {
+                inventory.packs.insert(pack, size_bytes);
+            }
+        }
+        Ok(inventory)
     }
 
+    /// The objects of some partitions that are in no pack. These include all final objects.
     pub(crate) async fn list_objects_of(&self, quorums: Vec<QuorumId>) -> Result<Listing, ArchiveError> {
         let list = |quorum| self.list_objects_in(format!("logs/{quorum}"));
         let listings = each(quorums, OPERATIONS_COUNT_MAX, list).await?;
@@ -119,6 +170,16 @@ impl Archive {
 
         let name = ObjectName { term, number, salt };
         (self.object_key(quorum, name) == key).then_some(ObjectId { quorum, name })
+    }
+
+    fn parse_pack_key(&self, key: &str) -> Option<Pack> {
+        let mut parts = key.rsplit(['/', '-']);
+        let size_bytes = parts.next()?.parse().ok()?;
+        let token = u64::from_str_radix(parts.next()?, 16).ok()?;
+        let backup = parts.next()?.parse().ok()?;
+
+        let pack = Pack { backup, token, size_bytes };
+        (self.pack_key(pack) == key).then_some(pack)
     }
 
     /// The manifests of backups and of saved lists.

@@ -3,7 +3,7 @@
 //! Any broker that meets damage adds it to the catalog. The record stays until the object reads whole again, or until neither
 //! its partition nor a kept backup lists it.
 
-use crate::archive::Listing;
+use crate::archive::Inventory;
 use crate::cluster::{CALLS_COUNT_MAX, each, partition_name};
 use crate::leader::Polled;
 use crate::{Archive, ArchiveError, Cluster, Manifest};
@@ -18,11 +18,10 @@ const RECHECKS_COUNT_MAX: usize = 2;
 const DISTRUSTED_COUNT_MAX: usize = 256;
 
 /// The objects of a manifest that a listing lacks, or shows with another size.
-pub(crate) fn missing(archive: &Archive, manifest: &Manifest, stored: &Listing) -> Vec<Damage> {
-    let lacked =
-        manifest.objects().filter(|(quorum, it)| stored.get(&it.id(*quorum)) != Some(&it.size_bytes));
+pub(crate) fn missing(archive: &Archive, manifest: &Manifest, stored: &Inventory) -> Vec<Damage> {
+    let lacked = manifest.objects().filter(|(quorum, object)| !stored.has(*quorum, object));
     let damage = lacked.map(|(quorum, object)| {
-        let key = archive.object_key(quorum, object.name);
+        let key = archive.holder_of(quorum, object).key;
         Damage::new(quorum, *object, &format!("{key} is missing in the store, or has another size"))
     });
     damage.collect()
@@ -33,7 +32,7 @@ pub(crate) fn error_of(archive: &Archive, manifest: &Manifest, missing: &[Damage
     let first = missing.first().expect("an object is missing");
     ArchiveError::ObjectsMissing {
         count: missing.len(),
-        key: archive.object_key(first.quorum(), first.object.name),
+        key: archive.holder_of(first.quorum(), &first.object).key,
         partition: partition_name(&manifest.image, first.quorum()),
         offsets: first.object.offsets(),
     }
@@ -76,7 +75,7 @@ pub(crate) async fn scrub(
     archive: &Archive,
     catalog: &Catalog,
     manifests: &[BackupId],
-    stored: &Listing,
+    stored: &Inventory,
 ) -> Result<Option<Manifest>, ArchiveError> {
     let stored_manifests = BTreeSet::from_iter(manifests);
     let now = cluster.image();
@@ -109,7 +108,7 @@ async fn scrub_objects(
     cluster: &dyn Cluster,
     archive: &Archive,
     manifest: &Manifest,
-    stored: &Listing,
+    stored: &Inventory,
 ) -> Result<Option<ArchiveError>, ArchiveError> {
     let mut found = missing(archive, manifest, stored);
     let mut problem = (!found.is_empty()).then(|| error_of(archive, manifest, &found));

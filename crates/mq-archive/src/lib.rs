@@ -40,7 +40,7 @@ pub use keeper::Keeper;
 pub use manifest::Manifest;
 pub use mem_store::MemStore;
 pub use mq_model::store::backup::{Omission, Summary};
-pub use object::{Built, Frame, Inspected, ObjectWriter, build};
+pub use object::{Built, Frame, Inspected, ObjectWriter, PackOrder, Packer, build};
 pub use remote_reader::{ReadFailure, ReaderId, RemoteReader, Source};
 pub use restore::{RestorePlan, plan_restore};
 pub use saved::restored_frames;

@@ -10,7 +10,7 @@
 use crate::object::despite_bad_downloads;
 use crate::{Archive, ArchiveError};
 use bytes::{Buf, BufMut, Bytes};
-use mq_model::archive::{Object, SavedPartition};
+use mq_model::archive::{Object, PACKS, SavedPartition};
 use mq_model::groups::SavedGroup;
 use mq_model::image::{Backup, BackupId, Image, Topic};
 use mq_model::store::backup::{Content, Omission, Origin, Summary};
@@ -68,9 +68,12 @@ impl Manifest {
 
     /// The figures of the backup.
     pub fn summary(&self) -> Summary {
+        // The level may have been raised between the choice of the image and the uploads.
+        let has_packs = self.objects().any(|(_, object)| object.pack.is_some());
+        let level = if has_packs { self.image.level.max(PACKS.level) } else { self.image.level };
         Summary {
             backup: self.backup.clone(),
-            level: self.image.level.0,
+            level: level.0,
             topics_count: self.topics().count() as u32,
             partitions_count: self.topics().map(|topic| topic.partitions.len() as u32).sum(),
             groups_count: self.groups.len() as u32,

@@ -13,9 +13,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub struct MemStore {
     objects: Mutex<BTreeMap<String, Bytes>>,
     downloaded_bytes: AtomicU64,
+    gets_count: AtomicU64,
 }
 
 impl MemStore {
+    /// How many reads there have been.
+    pub fn gets_count(&self) -> u64 {
+        self.gets_count.load(Ordering::Relaxed)
+    }
+
     /// The bytes that all reads together have returned.
     pub fn downloaded_bytes(&self) -> u64 {
         self.downloaded_bytes.load(Ordering::Relaxed)
@@ -30,6 +36,7 @@ impl Store for MemStore {
     }
 
     fn get(&self, key: &str, bytes: Option<Range<u64>>) -> Pending<Bytes> {
+        self.gets_count.fetch_add(1, Ordering::Relaxed);
         let Some(whole) = self.objects.lock().get(key).cloned() else {
             return Box::pin(ready(Err(StoreError::Missing(key.to_owned()))));
         };

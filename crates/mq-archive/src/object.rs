@@ -8,10 +8,14 @@
 //! trailer = size of the index u32, version u32, CRC-32 of the index and these two u32, "mqob"
 //! ```
 
+mod pack;
+mod packer;
+mod presence;
 mod transfer;
 mod writer;
 
 pub(crate) use mq_model::store::backup::Block;
+pub use packer::{PackOrder, Packer};
 pub use transfer::Inspected;
 pub(crate) use transfer::despite_bad_downloads;
 pub use writer::{Built, ObjectWriter, build};
@@ -29,6 +33,9 @@ const VERSION: u32 = 1;
 const MAGIC: &[u8; 4] = b"mqob";
 const TRAILER_BYTES: usize = 16;
 const FRAME_HEADER_BYTES: usize = 9;
+
+/// An object up to this size may be packed, and a restore downloads it with one request. It is the size of a full block.
+pub(crate) const SMALL_BYTES_MAX: u64 = 4 << 20;
 
 /// A batch in an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -87,8 +94,18 @@ impl Index {
         let index = Index::open(bytes, key)?;
 
         // Only the list has these fields, and it may have shortened the object.
-        let Object { name, size_bytes, index_bytes, end_offset, reached_ms, .. } = *listed;
-        let described = Object { name, size_bytes, index_bytes, end_offset, reached_ms, ..index.object };
+        let Object { name, size_bytes, index_bytes, end_offset, reached_ms, pack, pack_position, .. } =
+            *listed;
+        let described = Object {
+            name,
+            size_bytes,
+            index_bytes,
+            end_offset,
+            reached_ms,
+            pack,
+            pack_position,
+            ..index.object
+        };
         if described != *listed || end_offset > index.object.end_offset {
             return Err(ArchiveError::corrupt(key));
         }
@@ -135,6 +152,12 @@ pub(crate) fn block_frames(
         }
     }
     Ok(frames)
+}
+
+/// A range of an object that was downloaded whole. It is empty if the download ends earlier, which no checksum accepts.
+pub(crate) fn part_of(whole: &Bytes, range: Range<u64>) -> Bytes {
+    let part = whole.get(range.start as usize..range.end as usize);
+    part.map(|part| whole.slice_ref(part)).unwrap_or_default()
 }
 
 pub(crate) fn index_range(object: &Object) -> Range<u64> {

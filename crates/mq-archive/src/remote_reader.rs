@@ -330,11 +330,8 @@ impl<'a> Source<'a> {
 
     /// Begins to download a block, or with `None` the index.
     fn download(self, object: Object, block: Option<Block>) -> Download {
-        let key = self.archive.object_key(self.quorum, object.name);
-        let bytes = self
-            .archive
-            .store
-            .get(&key, Some(block.map_or(index_range(&object), |block| block_range(&block))));
+        let range = block.map_or(index_range(&object), |block| block_range(&block));
+        let (key, bytes) = self.archive.get(self.quorum, &object, range);
         let decoded = async move {
             let mut part = Part::default();
             match block {

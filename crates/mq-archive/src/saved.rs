@@ -1,7 +1,10 @@
 //! Which objects and batches of a saved partition belong to its backup.
 
-use crate::object::{Block, Frame, despite_bad_downloads};
+use crate::object::{
+    Block, Frame, Index, SMALL_BYTES_MAX, block_frames, block_range, despite_bad_downloads, part_of,
+};
 use crate::{Archive, ArchiveError};
+use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt};
 use mq_model::archive::{LeftOut, Object, SavedPartition};
 use mq_types::outcomes::{AbortedRange, Outcomes};
@@ -116,27 +119,57 @@ struct PlannedBlock {
     object: Object,
     offsets: Range<u64>,
     block: Result<Block, ArchiveError>,
+    /// The whole object, if it was downloaded together with its index.
+    whole: Option<Bytes>,
 }
 
 impl Source {
+    /// A small object is downloaded whole, which saves a request for each of its blocks.
+    async fn open(&self, object: Object) -> Result<(Index, Option<Bytes>), ArchiveError> {
+        if object.size_bytes > SMALL_BYTES_MAX {
+            return Ok((self.archive.index(self.quorum, object).await?, None));
+        }
+        let (index, whole) = self.archive.index_and_bytes(self.quorum, object).await?;
+        Ok((index, Some(whole)))
+    }
+
     async fn blocks(self: Arc<Self>, object: Object, offsets: Range<u64>) -> Vec<PlannedBlock> {
-        let index = match despite_bad_downloads(|| self.archive.index(self.quorum, object)).await {
-            Ok(index) => index,
-            Err(error) => return vec![PlannedBlock { object, offsets, block: Err(error) }],
+        let (index, whole) = match despite_bad_downloads(|| self.open(object)).await {
+            Ok(opened) => opened,
+            Err(error) => return vec![PlannedBlock { object, offsets, block: Err(error), whole: None }],
         };
         let mut wanted = Vec::new();
         for (span, block) in index.spans() {
             let offsets = span.start.max(offsets.start)..span.end.min(offsets.end);
             if !offsets.is_empty() {
-                wanted.push(PlannedBlock { object, offsets, block: Ok(block) });
+                wanted.push(PlannedBlock { object, offsets, block: Ok(block), whole: whole.clone() });
             }
         }
         wanted
     }
 
-    async fn download(self: Arc<Self>, PlannedBlock { object, offsets, block }: PlannedBlock) -> Piece {
+    async fn frames(
+        &self,
+        object: Object,
+        block: Block,
+        whole: Option<Bytes>,
+    ) -> Result<Vec<Frame>, ArchiveError> {
+        // A block that is corrupt in the whole object may have been damaged on the way, so it is downloaded again.
+        if let Some(whole) = whole {
+            let key = self.archive.holder_of(self.quorum, &object).key;
+            if let Ok(frames) = block_frames(&block, &object, part_of(&whole, block_range(&block)), &key) {
+                return Ok(frames);
+            }
+        }
+        despite_bad_downloads(|| self.archive.block(self.quorum, object, block)).await
+    }
+
+    async fn download(
+        self: Arc<Self>,
+        PlannedBlock { object, offsets, block, whole }: PlannedBlock,
+    ) -> Piece {
         let mut frames = match block {
-            Ok(block) => despite_bad_downloads(|| self.archive.block(self.quorum, object, block)).await,
+            Ok(block) => self.frames(object, block, whole).await,
             Err(error) => Err(error),
         };
         if let Ok(frames) = &mut frames {

@@ -3,6 +3,7 @@
 mod advice;
 mod faults;
 mod last_copy;
+mod packs;
 mod small_disks;
 mod standby;
 mod stores;

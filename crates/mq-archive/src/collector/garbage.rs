@@ -5,12 +5,15 @@
 //!
 //! 1. its name is below the horizon's floor, or its partition was purged before the horizon, and
 //! 2. neither the horizon nor any other backup lists it that is kept and older, or is adopted.
+//!
+//! A pack is garbage if all its objects are.
 
 use crate::Manifest;
-use crate::archive::Listing;
+use crate::archive::Inventory;
+use mq_model::archive::{ObjectId, Pack};
 use mq_model::image::{Backup, BackupId, Catalog, Image};
-use mq_types::planted;
-use std::collections::BTreeSet;
+use mq_types::{Offset, QuorumId, planted};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The stored manifests of expired backups, and of attempts that can no longer be committed.
 pub(super) fn manifests(catalog: &Catalog, stored: &[BackupId]) -> Vec<BackupId> {
@@ -19,30 +22,60 @@ pub(super) fn manifests(catalog: &Catalog, stored: &[BackupId]) -> Vec<BackupId>
     stored.iter().copied().filter(is_unneeded).collect()
 }
 
-/// The stored objects that meet the first condition, and that the horizon does not list.
-pub(super) fn candidates(mut stored: Listing, horizon: &Manifest, image: &Image) -> Listing {
-    // A log that an operator has truncated may have gone back to an earlier list, and to earlier terms.
-    let truncated = image.cuts_after(horizon.image.revision);
-    stored.retain(|id, _| match horizon.partitions.get(&id.quorum) {
-        Some(saved) => id.name < saved.floor && !truncated.contains_key(&id.quorum),
-        None => id.quorum.0 < horizon.image.next_quorum || planted!("new_quorum_taken_for_purged"),
-    });
+/// The floors of the horizon's lists.
+pub(super) struct Floors<'a> {
+    horizon: &'a Manifest,
+    /// A log that an operator has truncated may have gone back to an earlier list, and to earlier terms.
+    truncated: BTreeMap<QuorumId, Offset>,
+}
+
+impl<'a> Floors<'a> {
+    pub(super) fn new(horizon: &'a Manifest, image: &Image) -> Floors<'a> {
+        Floors { horizon, truncated: image.cuts_after(horizon.image.revision) }
+    }
+
+    /// Whether an object meets the first condition.
+    pub(super) fn has_passed(&self, id: ObjectId) -> bool {
+        match self.horizon.partitions.get(&id.quorum) {
+            Some(saved) => id.name < saved.floor && !self.truncated.contains_key(&id.quorum),
+            None => id.quorum.0 < self.horizon.image.next_quorum || planted!("new_quorum_taken_for_purged"),
+        }
+    }
+}
+
+/// The stored objects that meet the first condition, and the packs that may, unless the horizon lists them.
+pub(super) fn candidates(mut stored: Inventory, floors: &Floors<'_>) -> Inventory {
+    let horizon = floors.horizon;
+    stored.objects.retain(|id, _| floors.has_passed(*id));
+    // Only its table of contents shows that a pack is garbage. Reading those of later backups would be in vain.
+    stored.packs.retain(|pack, _| pack.backup < horizon.backup.number);
     spare_listed(&mut stored, horizon);
     stored
 }
 
-pub(super) fn spare_listed(victims: &mut Listing, kept: &Manifest) {
+pub(super) fn spare_listed(victims: &mut Inventory, kept: &Manifest) {
     for (quorum, object) in kept.objects() {
-        victims.remove(&object.id(quorum));
+        victims.remove(quorum, object);
     }
 }
 
+pub(super) fn is_truncated(pack: Pack, stored_bytes: u64) -> bool {
+    stored_bytes < pack.size_bytes.into()
+}
+
+/// A pack that was truncated after its upload is damaged, and a list that is later than the horizon may have it.
+pub(super) fn spare_truncated_packs(victims: &mut Inventory, kept: &Manifest) {
+    let listed = BTreeSet::from_iter(kept.objects().filter_map(|(_, object)| object.pack));
+    victims.packs.retain(|pack, size_bytes| !(is_truncated(*pack, *size_bytes) && listed.contains(pack)));
+}
+
 /// By the rule, no list that is later than the horizon has a victim.
-pub(super) fn assert_none_listed(victims: &Listing, kept: &Manifest) {
+pub(super) fn assert_none_listed(victims: &Inventory, kept: &Manifest) {
     for (quorum, object) in kept.objects() {
         let id = object.id(quorum);
+        let is_in_victim = object.pack.is_some_and(|pack| victims.packs.contains_key(&pack));
         assert!(
-            !victims.contains_key(&id),
+            !victims.objects.contains_key(&id) && !is_in_victim,
             "backup {} lists {id:?}, which was taken for garbage",
             kept.backup.number
         );
@@ -52,8 +85,7 @@ pub(super) fn assert_none_listed(victims: &Listing, kept: &Manifest) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use mq_model::archive::{Object, ObjectId, ObjectName, SavedPartition};
-    use mq_types::QuorumId;
+    use mq_model::archive::{Object, ObjectName, SavedPartition};
 
     const LIVE: u64 = 1_024;
     const LEFT_OUT: u64 = 1_025;
@@ -64,8 +96,11 @@ mod tests {
         ObjectName { term, number, salt: 7 }
     }
 
-    fn listing(quorum: u64, name: ObjectName) -> Listing {
-        [(ObjectId { quorum: QuorumId(quorum), name }, 1)].into()
+    fn listing(quorum: u64, name: ObjectName) -> Inventory {
+        Inventory {
+            objects: [(ObjectId { quorum: QuorumId(quorum), name }, 1)].into(),
+            ..Inventory::default()
+        }
     }
 
     fn manifest(listed: ObjectName) -> Manifest {
@@ -91,9 +126,9 @@ mod tests {
             ("of a purged partition", PURGED, name(9, 9), true),
             ("of a partition that is newer than the horizon", NEW, name(1, 0), false),
         ] {
-            let mut victims = candidates(listing(quorum, name), &horizon, &horizon.image);
+            let mut victims = candidates(listing(quorum, name), &Floors::new(&horizon, &horizon.image));
             spare_listed(&mut victims, &named);
-            assert_eq!(victims.len(), usize::from(is_garbage), "{what}");
+            assert_eq!(victims.objects.len(), usize::from(is_garbage), "{what}");
         }
     }
 

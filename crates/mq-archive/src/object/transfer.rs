@@ -2,7 +2,7 @@
 
 use super::{
     Block, Built, Frame, Index, ObjectWriter, TRAILER_BYTES, block_frames, block_range, check_block,
-    index_range,
+    index_range, part_of,
 };
 use crate::cluster::OPERATIONS_COUNT_MAX;
 use crate::{Archive, ArchiveError};
@@ -10,6 +10,7 @@ use bytes::{Buf, Bytes};
 use futures::stream::{self, StreamExt};
 use mq_model::archive::{Object, ObjectId};
 use mq_model::image::Damage;
+use mq_types::store::Pending;
 use mq_types::{QuorumId, planted};
 use std::ops::Range;
 
@@ -54,10 +55,30 @@ impl Archive {
     ) -> Result<Object, ArchiveError> {
         let Built { object, parts } = built;
         self.store.put_slowly(&self.object_key(quorum, object.name), parts, duration_ms).await?;
+        self.read_back(quorum, object).await?;
+        Ok(object)
+    }
+
+    /// Checks that the right store has an object to its end.
+    pub(super) async fn read_back(&self, quorum: QuorumId, object: Object) -> Result<(), ArchiveError> {
         if !planted!("upload_not_read_back") {
             futures::future::try_join(self.index(quorum, object), self.check_identity()).await?;
         }
-        Ok(object)
+        Ok(())
+    }
+
+    /// Begins to download a range of a listed object, wherever that is stored. Also returns the key, for error messages.
+    pub(crate) fn get(
+        &self,
+        quorum: QuorumId,
+        object: &Object,
+        range: Range<u64>,
+    ) -> (String, Pending<Bytes>) {
+        let key = self.holder_of(quorum, object).key;
+        let position = u64::from(object.pack_position);
+        let in_holder = position.saturating_add(range.start)..position.saturating_add(range.end);
+        let bytes = self.store.get(&key, Some(in_holder));
+        (key, bytes)
     }
 
     /// Reads the index of each object, which shows that the store has the object to its end.
@@ -90,8 +111,19 @@ impl Archive {
     }
 
     pub(crate) async fn index(&self, quorum: QuorumId, object: Object) -> Result<Index, ArchiveError> {
-        let key = self.object_key(quorum, object.name);
-        Index::of(&object, &self.store.get(&key, Some(index_range(&object))).await?, &key)
+        let (key, bytes) = self.get(quorum, &object, index_range(&object));
+        Index::of(&object, &bytes.await?, &key)
+    }
+
+    /// Downloads a whole object, and verifies only its index.
+    pub(crate) async fn index_and_bytes(
+        &self,
+        quorum: QuorumId,
+        object: Object,
+    ) -> Result<(Index, Bytes), ArchiveError> {
+        let (key, bytes) = self.get(quorum, &object, 0..object.size_bytes);
+        let bytes = bytes.await?;
+        Ok((Index::of(&object, &part_of(&bytes, index_range(&object)), &key)?, bytes))
     }
 
     /// Begins to download a block.
@@ -101,22 +133,18 @@ impl Archive {
         object: Object,
         block: Block,
     ) -> impl Future<Output = Result<Vec<Frame>, ArchiveError>> + use<> {
-        let key = self.object_key(quorum, object.name);
-        let bytes = self.store.get(&key, Some(block_range(&block)));
+        let (key, bytes) = self.get(quorum, &object, block_range(&block));
         async move { block_frames(&block, &object, bytes.await?, &key) }
     }
 
-    /// Downloads a whole object, and verifies it.
+    /// Downloads a whole object, and verifies it. The result belongs to no pack.
     pub(crate) async fn download(&self, quorum: QuorumId, object: Object) -> Result<Built, ArchiveError> {
-        let key = self.object_key(quorum, object.name);
-        let bytes = self.store.get(&key, Some(0..object.size_bytes)).await?;
-        let part =
-            |range: Range<u64>| bytes.get(range.start as usize..range.end as usize).unwrap_or_default();
-
-        for block in Index::of(&object, part(index_range(&object)), &key)?.blocks {
-            check_block(&block, part(block_range(&block)), &key)?;
+        let key = self.holder_of(quorum, &object).key;
+        let (index, bytes) = self.index_and_bytes(quorum, object).await?;
+        for block in index.blocks {
+            check_block(&block, &part_of(&bytes, block_range(&block)), &key)?;
         }
-        Ok(Built { object, parts: vec![bytes] })
+        Ok(Built { object: Object { pack: None, pack_position: 0, ..object }, parts: vec![bytes] })
     }
 
     /// Makes an object of the blocks that are intact in a damaged one. Also returns the offsets of the other blocks.
@@ -135,10 +163,9 @@ impl Archive {
             Err(error) => return Err(error),
         };
 
-        let key = self.object_key(quorum, object.name);
         let mut lost = Vec::new();
         for (offsets, block) in Vec::from_iter(index.spans()) {
-            match despite_bad_downloads(|| self.checked_block(&key, block)).await {
+            match despite_bad_downloads(|| self.checked_block(quorum, object, block)).await {
                 Ok(bytes) => writer.add_block(block, bytes),
                 Err(error) if error.is_damage() => {
                     lost.push(offsets.start..offsets.end.min(object.end_offset));
@@ -149,9 +176,15 @@ impl Archive {
         Ok((writer.finish(object.name), lost))
     }
 
-    async fn checked_block(&self, key: &str, block: Block) -> Result<Bytes, ArchiveError> {
-        let bytes = self.store.get(key, Some(block_range(&block))).await?;
-        check_block(&block, &bytes, key)?;
+    async fn checked_block(
+        &self,
+        quorum: QuorumId,
+        object: Object,
+        block: Block,
+    ) -> Result<Bytes, ArchiveError> {
+        let (key, bytes) = self.get(quorum, &object, block_range(&block));
+        let bytes = bytes.await?;
+        check_block(&block, &bytes, &key)?;
         Ok(bytes)
     }
 
@@ -168,6 +201,6 @@ impl Archive {
         let encoded_bytes = trailer.try_get_u32().map_err(|_| ArchiveError::corrupt(&key))?;
         let index_bytes = encoded_bytes.saturating_add(TRAILER_BYTES as u32);
         let index = Index::open(&last(index_bytes).await?, &key)?;
-        Ok(Object { name: id.name, size_bytes, index_bytes, ..index.object })
+        Ok(Object { name: id.name, size_bytes, index_bytes, pack: None, pack_position: 0, ..index.object })
     }
 }

@@ -39,8 +39,15 @@ impl ObjectWriter {
 
     /// Begins an object with the offsets and the times of another one.
     pub(super) fn like(listed: Object) -> ObjectWriter {
-        let object =
-            Object { name: ObjectName::default(), size_bytes: 0, index_bytes: 0, reached_ms: 0, ..listed };
+        let object = Object {
+            name: ObjectName::default(),
+            size_bytes: 0,
+            index_bytes: 0,
+            reached_ms: 0,
+            pack: None,
+            pack_position: 0,
+            ..listed
+        };
         let index = Index { object, blocks: Vec::new() };
         ObjectWriter { index, parts: Vec::new(), position: 0, block: BytesMut::new() }
     }

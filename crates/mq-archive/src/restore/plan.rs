@@ -34,14 +34,20 @@ impl RestorePlan {
         quorums.retain(|quorum| saved::needed(&manifest.partitions[quorum]).next().is_some());
         let stored = archive.list_objects_of(quorums.clone()).await?;
 
+        let mut packed = Vec::new();
         for quorum in quorums {
-            let mut needed = saved::needed(&manifest.partitions[&quorum]);
-            if let Some(lacked) = needed.find(|it| stored.get(&it.id(quorum)) != Some(&it.size_bytes)) {
+            let needed = || saved::needed(&manifest.partitions[&quorum]);
+            packed.extend(needed().filter(|it| it.pack.is_some()).map(|object| (quorum, *object)));
+            let mut unpacked = needed().filter(|it| it.pack.is_none());
+            if let Some(lacked) = unpacked.find(|it| stored.get(&it.id(quorum)) != Some(&it.size_bytes)) {
                 let cause = ArchiveError::Missing { key: archive.object_key(quorum, lacked.name) };
                 return Err(ArchiveError::RestoreMetDamage { cause: cause.into() });
             }
         }
-        Ok(())
+        archive.check_stored(packed).await.map_err(|error| match error {
+            cause if cause.is_damage() => ArchiveError::RestoreMetDamage { cause: cause.into() },
+            error => error,
+        })
     }
 
     /// Whether the cluster needs an archive of its own.

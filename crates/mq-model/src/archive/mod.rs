@@ -11,8 +11,8 @@ pub use crate::store::archive::reply::Reply;
 pub use crate::store::archive::request::Request;
 pub use crate::store::archive::transferred::Problem as TransferProblem;
 pub use crate::store::archive::{
-    CutAt, LeftOut, ListChange, Listed, Load, Object, ObjectName, Objects, Position, SavedPartition, Seal,
-    TimedBatch, Transfer, Transferred,
+    CutAt, LeftOut, ListChange, Listed, Load, Object, ObjectName, Objects, Pack, Position, SavedPartition,
+    Seal, TimedBatch, Transfer, Transferred,
 };
 pub use object::{ArchiveView, Inspection, ObjectId, Upload};
 
@@ -31,6 +31,9 @@ pub const STANDBY: Feature = Feature { name: "a standby cluster", level: Level::
 /// Below its level, all records of a restore pass through the controller's leader.
 pub const TRANSFERS: Feature =
     Feature { name: "restoring on the partition leaders", level: Level::FOURTEENTH };
+
+/// Below its level, each object has its own key in the store.
+pub const PACKS: Feature = Feature { name: "uploading objects in packs", level: Level::FIFTEENTH };
 
 /// The size at which an object is full, in bytes.
 pub const OBJECT_BYTES_DEFAULT: u64 = 64 << 20;

@@ -63,6 +63,8 @@ pub struct Upload {
     pub size_bytes_max: u64,
     /// See [`Object::is_final`].
     pub is_final: bool,
+    /// The number of the backup whose packs the object may join; `None`: the object gets its own key.
+    pub packed_for_backup: Option<u64>,
     /// Which batches are flagged as aborted.
     pub outcomes: Outcomes,
 }

@@ -5,7 +5,7 @@ use crate::memory::{Budget, MemoryPool, Purpose};
 use crate::replicas::views::Views;
 use crate::routing::Images;
 use crate::shards::inbox::Inboxes;
-use mq_archive::{Archive, ArchiveError, RemoteReader, Status};
+use mq_archive::{Archive, ArchiveError, Packer, RemoteReader, Status};
 use mq_engine::{Input, PartitionView};
 use mq_model::archive::ObjectId;
 use mq_model::image::Damage;
@@ -79,6 +79,7 @@ pub struct Stores {
     pub(super) unreported: Mutex<BTreeMap<ObjectId, Damage>>,
     pub(super) inspections: Semaphore,
     pub(super) upload_room: Budget,
+    pub(super) packer: Packer,
     pub(super) uploaded_bytes: Counter,
     pub(super) failed_uploads: Counter,
     pub(super) deleted_objects: Counter,
@@ -134,6 +135,7 @@ impl Stores {
             unreported: Mutex::default(),
             inspections: Semaphore::new(INSPECTIONS_COUNT_MAX),
             upload_room: memory.budget(Purpose::Uploads, UPLOADS_BYTES_MAX),
+            packer: Packer::default(),
             uploaded_bytes: Counter::default(),
             failed_uploads: Counter::default(),
             deleted_objects: Counter::default(),

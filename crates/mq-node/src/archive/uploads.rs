@@ -2,7 +2,7 @@
 
 use crate::local::Local;
 use crate::memory::Permit;
-use mq_archive::ArchiveError;
+use mq_archive::{ArchiveError, PackOrder};
 use mq_engine::Input;
 use mq_log::ReadError;
 use mq_model::archive::{Object, Upload};
@@ -11,6 +11,8 @@ use std::time::Duration;
 
 /// What the smallest object takes of the memory for uploads. So this also bounds their number.
 const OBJECT_BYTES_MIN: u64 = 4 << 20;
+/// The same for an object that may be packed. Many of these must wait at once to share one request.
+const PACKED_BYTES_MIN: u64 = 64 << 10;
 
 /// The pause after a failure. The upload keeps its memory meanwhile, so a store that refuses is not swamped.
 const FAILURE_PAUSE: Duration = Duration::from_secs(1);
@@ -38,7 +40,7 @@ pub(crate) async fn upload(local: Arc<Local>, order: Box<Upload>) {
 
 async fn copy(local: &Local, order: Upload, room: &mut Permit) -> Result<Object, ArchiveError> {
     let archive = local.stores.archive()?;
-    let quorum = order.quorum;
+    let Upload { quorum, packed_for_backup, .. } = order;
     let corrupt_ranges = Arc::clone(&local.corrupt_ranges);
     let reader = local.replicas.views.reader_of(quorum, order.replica);
     let built = mq_store::run_blocking(move || {
@@ -50,6 +52,14 @@ async fn copy(local: &Local, order: Upload, room: &mut Permit) -> Result<Object,
         built
     });
     let built = built.await?.map_err(|error| ArchiveError::LogUnreadable { cause: error.to_string() })??;
+
+    if let Some(backup) = packed_for_backup {
+        room.shrink(built.object.size_bytes.max(PACKED_BYTES_MIN) as usize);
+        let order = PackOrder { archive: &archive, quorum, backup, token: rand::random() };
+        let sleep = |ms| tokio::time::sleep(Duration::from_millis(ms));
+        return local.stores.packer.upload(order, built, sleep).await;
+    }
+
     room.shrink(room_bytes(built.object.size_bytes));
     let duration_ms = spread_ms(&built.object, crate::clock::wall_ms());
     archive.upload(quorum, built, duration_ms).await

@@ -13,7 +13,7 @@
 //! | A9 | A partition reads whole again after all its replicas have lost their lists. |
 
 use super::records;
-use super::store::{LOGS, Objects, at_once};
+use super::store::{LOGS, Objects, PACKS, at_once};
 use crate::broker::Process;
 use crate::clients::{Books, COMPANION, LEDGER};
 use crate::committed_batches::CommittedBatches;
@@ -24,6 +24,7 @@ use mq_engine::{Completeness, PartitionView};
 use mq_model::archive::Object;
 use mq_model::config::TopicConfig;
 use mq_model::image::{Backup, Image, Restore, Topic};
+use mq_types::store::Stored;
 use mq_types::{Batch, Offset, QuorumId, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -42,7 +43,7 @@ pub(crate) struct ArchiveJudge {
     /// How many batches were committed when each attempt began.
     began: BTreeMap<u64, u64>,
     /// The keys and sizes of the objects that each kept backup lists.
-    kept: BTreeMap<u64, Vec<(String, u64)>>,
+    kept: BTreeMap<u64, Vec<Stored>>,
     /// The partitions of each topic whose restore was asked for.
     restored: BTreeMap<TopicId, Vec<Contents>>,
 }
@@ -98,13 +99,14 @@ impl ArchiveJudge {
     pub(super) fn check_objects(&self) -> Result<(), String> {
         let archive = &self.objects.observed();
         let live = self.leaders.iter().filter(|(quorum, _)| self.image.partition(**quorum).is_some());
-        let of_leaders = Vec::from_iter(live.flat_map(|(quorum, view)| {
-            view.archive.finals.iter().map(|it| (archive.object_key(*quorum, it.name), it.size_bytes))
-        }));
+        let of_leaders =
+            Vec::from_iter(live.flat_map(|(quorum, view)| {
+                view.archive.finals.iter().map(|it| archive.holder_of(*quorum, it))
+            }));
         let lists = self.kept.iter().map(|(number, list)| (Some(number), list)).chain([(None, &of_leaders)]);
         for (backup, list) in lists {
-            if let Some((key, _)) =
-                list.iter().find(|(key, size_bytes)| self.objects.size_bytes(key) != Some(*size_bytes))
+            if let Some(Stored { key, .. }) =
+                list.iter().find(|it| self.objects.size_bytes(&it.key) != Some(it.size_bytes))
             {
                 return Err(format!(
                     "A1: {key} is listed (backup: {backup:?}), and is missing or has another size"
@@ -114,11 +116,15 @@ impl ArchiveJudge {
         Ok(())
     }
 
-    /// An object that the newest backup does not list.
+    /// An object that the newest backup does not list, or any pack: that may hold unlisted objects, and the schedule has ended.
     pub(super) fn garbage(&self) -> Option<String> {
         let listed =
-            BTreeSet::from_iter(self.kept.values().next_back().into_iter().flatten().map(|(key, _)| key));
-        self.objects.list(LOGS).into_iter().map(|it| it.key).find(|key| !listed.contains(key))
+            BTreeSet::from_iter(self.kept.values().next_back().into_iter().flatten().map(|it| &it.key));
+        self.objects
+            .list(LOGS)
+            .into_iter()
+            .map(|it| it.key)
+            .find(|key| !listed.contains(key) || key.starts_with(PACKS))
     }
 
     /// Judges the backups that are new in the catalog.
@@ -132,9 +138,10 @@ impl ArchiveJudge {
         for backup in Vec::from_iter(catalog.backups.iter().filter(|it| !self.kept.contains_key(&it.number)))
         {
             let manifest = self.manifest(backup)?;
-            let listed = manifest.partitions.iter().flat_map(|(quorum, saved)| {
-                saved.objects.iter().map(|it| (archive.object_key(*quorum, it.name), it.size_bytes))
-            });
+            let listed = manifest
+                .partitions
+                .iter()
+                .flat_map(|(quorum, saved)| saved.objects.iter().map(|it| archive.holder_of(*quorum, it)));
             self.kept.insert(backup.number, listed.collect());
             if !backup.has_only_lists {
                 sometimes!("archive: a backup was judged");

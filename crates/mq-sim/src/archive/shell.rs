@@ -12,7 +12,9 @@ use crate::random::Random;
 use crate::sometimes;
 use futures::channel::oneshot;
 use futures::future::BoxFuture;
-use mq_archive::{Archive, ArchiveError, Cluster, Keeper, RemoteReader, Source, Status, Transferrer};
+use mq_archive::{
+    Archive, ArchiveError, Cluster, Keeper, PackOrder, Packer, RemoteReader, Source, Status, Transferrer,
+};
 use mq_engine::Input;
 use mq_log::{ReadBatches, ReadError};
 use mq_model::Now;
@@ -33,6 +35,7 @@ pub(crate) struct Shell {
     archive: Archive,
     pub(super) observed: Archive,
     remote: Rc<RemoteReader>,
+    packer: Rc<Packer>,
     tasks: Tasks<Done>,
     /// Empty unless the process leads the controller.
     keeper: Tasks<()>,
@@ -65,6 +68,7 @@ impl Shell {
             observed: world.store.objects.observed(),
             host,
             remote: Rc::default(),
+            packer: Rc::default(),
             tasks: Tasks::new(),
             keeper: Tasks::new(),
             calls: BTreeMap::new(),
@@ -220,7 +224,7 @@ impl Broker {
     }
 
     fn begin_upload(&mut self, order: &Upload, context: &mut SimContext) -> Result<(), ExitReason> {
-        let Upload { quorum, replica, name, .. } = *order;
+        let Upload { quorum, replica, name, packed_for_backup, .. } = *order;
         let reader =
             self.process.as_ref().and_then(|it| it.readers.get(&quorum)).filter(|it| it.replica() == replica);
         let built = reader.ok_or(ReadError::Deleted).and_then(|reader| mq_archive::build(reader, order));
@@ -229,9 +233,17 @@ impl Broker {
         }
         let built =
             built.unwrap_or_else(|error| Err(ArchiveError::LogUnreadable { cause: error.to_string() }));
+        let packer = Rc::clone(&self.shell().packer);
         self.shell().spawn(async move |host, archive| {
-            let outcome =
-                async { archive.upload(quorum, built?, 0).await }.await.map_err(|error| error.to_string());
+            let upload = async {
+                let Some(backup) = packed_for_backup else { return archive.upload(quorum, built?, 0).await };
+                let order = PackOrder { archive: &archive, quorum, backup, token: host.random() };
+                packer.upload(order, built?, |ms| host.sleep(ms)).await
+            };
+            let outcome = upload.await.map_err(|error| error.to_string());
+            if outcome.as_ref().is_ok_and(|object| object.pack.is_some()) {
+                sometimes!("archive: an object was uploaded in a pack");
+            }
             if outcome.is_err() {
                 host.sleep(UPLOAD_WAIT_MS_MAX).await;
             }

@@ -19,6 +19,7 @@ const ARCHIVE_ID: &str = "sim";
 /// The name under which a standby's store shows the primary's archive.
 pub(super) const PRIMARY_ID: &str = "primary";
 pub(super) const LOGS: &str = "sim/logs/";
+pub(super) const PACKS: &str = "sim/logs/packs/";
 pub(super) const FOREIGN_CLAIM: &str = "sim/claims/000000000000c10e";
 /// How long after its failure an operation may take effect.
 pub(super) const LATE_US_MAX: u64 = 10_000_000;

@@ -6,6 +6,7 @@ mod eviction;
 mod list;
 mod loading;
 mod outdated;
+mod packing;
 mod uploads;
 
 pub(super) use eviction::Eviction;

@@ -4,7 +4,7 @@
 //! a backup's requests cause uploads.
 
 use super::outdated::Freshness;
-use super::{Archive, Compacting, LocalLog};
+use super::{Archive, Compacting, LocalLog, packing};
 use crate::Effect;
 use crate::partition::{Control, TopicState};
 use crate::replica::{EntryBuilder, ReplicaStatus};
@@ -193,7 +193,7 @@ impl Archive {
         if uploader.is_idle() {
             let is_asked =
                 turn.now.monotonic_ms < uploader.wanted_until_ms && turn.image.catalog.expects_backup();
-            let is_wanted = is_steady || is_asked;
+            let is_wanted = is_steady || is_asked || packing::is_unpacking_due(&self.list, log, turn);
             let plan = match self.plan_repair(log, &mut uploader, segments, turn) {
                 Some(plan) => plan,
                 None if self.is_list_needless(log, turn) => Plan::Clear,
@@ -229,7 +229,7 @@ impl Archive {
 
         while let Some((_, &object)) = uploader.distrusted.first_key_value() {
             if self.list.objects().any(|listed| *listed == object) {
-                if !is_tiered {
+                if !is_tiered && !packing::is_repaired_alone(&object, log) {
                     return Some(Plan::Clear);
                 }
                 let wanted_from = object.offsets().start.max(log.log_start);
@@ -273,6 +273,7 @@ impl Archive {
         let is_due = segments.bytes_within(&unlisted) >= turn.options.object_bytes
             || unlisted.start < early_end
             || list.partials.len() >= PARTIALS_COUNT_MAX
+            || packing::is_unpacking_due(list, log, turn)
             || (topic.config.evicts() && (turn.admission.disk_full || covers_segment()));
         let uncovered = list.end().max(unlisted.start)..self.cut_to_upload().unwrap_or_default();
         if list.finals.len() >= OBJECTS_COUNT_MAX {
@@ -326,6 +327,7 @@ impl Archive {
                 log_start: log.log_start,
                 size_bytes_max,
                 is_final,
+                packed_for_backup: packing::backup(log, turn).filter(|_| matches!(plan, Plan::Partial(_))),
                 outcomes: log.transactions.outcomes.clone(),
             };
             turn.push(Effect::Upload(Box::new(upload)));
