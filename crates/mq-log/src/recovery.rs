@@ -23,13 +23,14 @@
 //! Then, for the whole directory:
 //!
 //!  8. `write_state` writes all state records into a new set of state files, and syncs it. From now on this set counts.
-//!  9. `remove_old_state` removes the old state files and journals, and `clean_up` removes what no record lists.
+//!  9. `clean_up` removes the journals, the old state files, and what no record lists.
 //!     Whatever is damaged, or no crash explains (`leftovers`), goes to the quarantine instead.
 //! 10. `assemble` builds one store for each shard.
 //!
 //! A crash during recovery does no harm: no record lists a new segment before step 8 is done, and the old state files
 //! stay until then.
 
+mod clean_up;
 pub(crate) mod header_recovery;
 mod leftovers;
 pub(crate) mod log_recovery;
@@ -41,12 +42,14 @@ pub(crate) mod torn_end;
 pub(crate) mod torn_write;
 pub(crate) mod walk_start;
 
+use crate::Options;
 use crate::disk::Disk;
-use crate::format::paths::{self, ReplicaFile};
+use crate::format::paths;
 use crate::format::salts::Salts;
 use crate::format::state_record::{StateBlock, StateFileSet};
 use crate::journal::{JournalDamage, JournalUse, Redo};
 use crate::log::closed_log::OpenLogs;
+use crate::quarantine::KeptFile;
 use crate::read::memory_tail::TailBudget;
 use crate::recovery::replica_recovery::{ReopenedReplica, recover};
 use crate::recovery::state_recovery::{FoundState, Purpose};
@@ -55,7 +58,6 @@ use crate::shard_store::{Replica, ShardStore};
 use crate::state_log::{StateIoError, StateLog};
 use crate::write::cached_tail::CachedTail;
 use crate::write::sync_plan::syncs_at_once;
-use crate::{Options, deletion};
 use mq_types::persist::{RecoveredReplica, ReplicaHealth};
 use mq_types::{Index, QuorumId, ReplicaId, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -78,6 +80,10 @@ pub struct OpenedShard<D: Disk> {
     pub recovered: Vec<RecoveredReplica>,
     /// The damaged journals of the whole directory. Only the first shard has them, since the shards may have changed.
     pub damaged_journals: Vec<JournalDamage>,
+    /// The lost logs to which a journal that was put back has restored entries. Only the first shard has them.
+    pub restored_logs: BTreeSet<QuorumId>,
+    /// The files that this recovery has moved to the quarantine. Only the first shard has them.
+    pub kept_files: Vec<KeptFile>,
 }
 
 /// Why a data directory could not be opened. Nothing was served from it.
@@ -179,10 +185,12 @@ pub fn open<D: Disk>(disk: D, options: Options) -> Result<Vec<OpenedShard<D>>, O
     let mut state = read_for_start(&disk, &present, Purpose::Recovery)?;
     let redo = Redo::read(&disk, &mut state, Purpose::Recovery)?;
     let damaged_journals = redo.damage.clone();
+    let restored_logs = redo.restored.clone();
     redo.apply(&disk)?;
 
     let mut shards = open_state(disk, options, &present, state, &BTreeMap::new())?;
     shards[0].damaged_journals = damaged_journals;
+    shards[0].restored_logs = restored_logs;
     Ok(shards)
 }
 
@@ -216,10 +224,10 @@ pub(crate) fn open_state<D: Disk>(
     let set = state.highest_set_number + 1;
     let generation = state.highest_generation + 1;
     let state_logs = write_state(&disk, &replicas, &options, set, generation)?;
-    remove_old_state(&disk, &state)?;
-    clean_up(&disk, present, &replicas)?;
+    let kept_files = clean_up::run(&disk, &state, present, &replicas)?;
 
     let mut shards = assemble(disk, &options, state_logs, replicas, set);
+    shards[0].kept_files = kept_files;
     if has_receipts {
         shards.iter_mut().for_each(|shard| shard.store.allow_receipts());
     }
@@ -313,102 +321,6 @@ fn write_state<D: Disk>(
     Ok(logs)
 }
 
-/// Recovery step 9: removes the old state files. Those that are corrupt in both copies go to the quarantine.
-fn remove_old_state<D: Disk>(disk: &D, state: &FoundState) -> Result<(), OpenError> {
-    for path in &state.files {
-        if state.bad_files.contains(path) {
-            quarantine_file(disk, path)?;
-        } else {
-            disk.unlink(path).map_err(io_failed("remove", path))?;
-        }
-    }
-    // The removals must be durable. An old set that reappeared after a crash could stand in for a newer one that has
-    // become corrupt.
-    for directory in &state.directories {
-        sync(disk, directory)?;
-    }
-    Ok(())
-}
-
-/// Recovery step 9: removes the files and directories that no record lists. Interrupted rounds leave them behind, and
-/// so do replicas that were deleted or whose creation was interrupted.
-fn clean_up<D: Disk>(
-    disk: &D,
-    present: &BTreeSet<(QuorumId, ReplicaId)>,
-    replicas: &Reopened<D>,
-) -> Result<(), OpenError> {
-    let mut has_changed = false;
-    for &(quorum, replica) in present {
-        let dir = paths::replica_dir(quorum, replica);
-        match replicas.get(&(quorum, replica)) {
-            Some(reopened) if reopened.state.health != ReplicaHealth::Deleted => {
-                remove_unlisted(disk, &dir, reopened)?;
-            }
-            Some(reopened) if reopened.state.is_quarantined => {
-                crate::quarantine::keep_replica(disk, quorum, replica)
-                    .map_err(io_failed("move to the quarantine", &dir))?;
-            }
-            Some(_) => {
-                let new_path = paths::deleting_dir(quorum, replica);
-                disk.rename(&dir, &new_path).map_err(io_failed("move to deleting/", &dir))?;
-                has_changed = true;
-            }
-            None if !leftovers::is_unused_replica(disk, &dir).map_err(io_failed("read", &dir))? => {
-                quarantine_file(disk, &dir)?;
-            }
-            // Deleted at once. A move would fail if `deleting/` still had a directory of this name with files in it.
-            None => {
-                deletion::delete_directory(disk, &dir).map_err(io_failed("remove", &dir))?;
-                has_changed = true;
-            }
-        }
-    }
-    if has_changed {
-        sync(disk, Path::new(paths::DELETING))?;
-        sync(disk, Path::new(paths::QUORUMS))?;
-    }
-    Ok(())
-}
-
-/// Removes the files that no record lists. If a repair has cut the replica, its quarantine exists, and the files are
-/// moved there instead.
-fn remove_unlisted<D: Disk>(disk: &D, dir: &Path, reopened: &ReopenedReplica<D>) -> Result<(), OpenError> {
-    let ReopenedReplica { state, unlisted_files: unlisted, .. } = reopened;
-    if unlisted.is_empty() {
-        return Ok(());
-    }
-    let quarantine = &paths::quarantine_dir(state.quorum, state.replica);
-    let is_kept = match disk.list(quarantine) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => false,
-        other => other.map_err(io_failed("list", quarantine)).map(|_| true)?,
-    };
-    for entry in unlisted {
-        let path = dir.join(&entry.name);
-        let is_evidence = match ReplicaFile::parse(&entry.name) {
-            // A log that has lost the first frame of its newest segment goes on without that file.
-            Some(ReplicaFile::Segment { .. }) => state.lost_tail_term.is_some(),
-            Some(ReplicaFile::Index { .. } | ReplicaFile::Snapshot { .. }) => false,
-            None => true,
-        };
-        match is_kept {
-            _ if is_evidence => quarantine_file(disk, &path)?,
-            true => disk
-                .rename(&path, &quarantine.join(&entry.name))
-                .map_err(io_failed("move to the quarantine", &path))?,
-            false => disk.unlink(&path).map_err(io_failed("remove", &path))?,
-        }
-    }
-    if is_kept {
-        sync(disk, quarantine)?;
-        sync(disk, dir)?;
-    }
-    Ok(())
-}
-
-fn quarantine_file<D: Disk>(disk: &D, path: &Path) -> Result<(), OpenError> {
-    crate::quarantine::keep(disk, path).map_err(io_failed("move to the quarantine", path))
-}
-
 /// Recovery step 10: builds one store for each shard.
 fn assemble<D: Disk>(
     disk: D,
@@ -443,6 +355,8 @@ fn assemble<D: Disk>(
             },
             recovered: Vec::new(),
             damaged_journals: Vec::new(),
+            restored_logs: BTreeSet::new(),
+            kept_files: Vec::new(),
         })
         .collect();
     for reopened in replicas.into_values() {

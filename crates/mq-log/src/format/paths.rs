@@ -12,8 +12,9 @@
 //! quarantine/<quorum>-<replica>/                   what a repair has cut off, kept for examination
 //! quarantine/<quorum>-<replica>.kept<number>/      a whole replica that had diverged, or was given up
 //! quarantine/state-<shard>-<generation>.a  .b      state files that were corrupt in both copies
-//! quarantine/state-<shard>-<name of a journal>     a journal that could not be replayed whole
+//! quarantine/state-<shard>-<name of a journal>     a journal that could not be replayed whole, or was put back
 //! quarantine/quorums-<quorum>-<replica>…           a file or directory that no state record explains
+//! quarantine/quorums-<quorum>-<replica>-<index>.snap.missing      an empty file: a start did not find this snapshot
 //! converting                                       exists while a directory of format 1 is converted
 //! ```
 

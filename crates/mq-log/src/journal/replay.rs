@@ -5,7 +5,9 @@
 //!   segment has the good bytes, those stay.
 //! * If blocks that may have been acknowledged have left no table, any user of the journal may have had entries there. The
 //!   end of its log is uncertain, unless a later append shows it.
-//! * A journal that has lost anything goes to the quarantine.
+//! * A journal that has lost anything goes to the quarantine, and so does one with frames for a missing segment.
+//! * A journal from before an earlier start gives its frames only to lost logs, because all others may have been written
+//!   since. It goes to the quarantine too, unless that start has replayed it and was then interrupted.
 
 use super::JournalDamage;
 use super::block::{Append, Ring, SegmentId};
@@ -21,7 +23,7 @@ use crate::write::sync_plan::SyncPlan;
 use crate::{Disk, DiskFile};
 use mq_types::persist::ReplicaHealth;
 use mq_types::{QuorumId, ShardId, planted};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 
@@ -33,6 +35,8 @@ pub(crate) struct Redo {
     /// By the paths of their segments, in the order of their positions.
     patches: BTreeMap<PathBuf, Vec<Patch>>,
     pub(crate) damage: Vec<JournalDamage>,
+    /// The lost logs that get frames from a journal that was put back.
+    pub(crate) restored: BTreeSet<QuorumId>,
 }
 
 impl Redo {
@@ -60,6 +64,12 @@ impl Redo {
             let mut parts =
                 read_journal(disk, &path, name, expected, purpose).map_err(io_failed("read", &path))?;
 
+            if name.set < state.set {
+                if redo.add_outdated(disk, state, name, parts)? {
+                    state.bad_files.push(path);
+                }
+                continue;
+            }
             if open.is_some() {
                 missing.remove(&shard);
             } else {
@@ -68,7 +78,7 @@ impl Redo {
                 if name.set > state.set || has_appends_and_damage(&parts) {
                     state.bad_files.push(path.clone());
                 }
-                parts.retain(|(_, part)| name.set >= state.set && matches!(part, Part::Append(..)));
+                parts.retain(|(_, part)| matches!(part, Part::Append(..)));
             }
             if shard.0 == 0 || !planted!("only_first_journal_replayed") {
                 redo.add_journal(disk, state, (shard, path), parts)?;
@@ -115,11 +125,11 @@ impl Redo {
         let mut redo = Redo::default();
         for ((quorum, replica, wanted), mut patches) in appends {
             patches.sort_by_key(|patch| patch.position);
-            let dir = paths::replica_dir(quorum, replica);
-            let segment = names(&dir).find(|name| {
-                matches!(ReplicaFile::parse(name), Some(ReplicaFile::Segment { number, .. }) if number == wanted)
-            });
-            redo.patches.extend(segment.map(|name| (dir.join(name), patches)));
+            let is_wanted = |name: &String| matches!(ReplicaFile::parse(name), Some(ReplicaFile::Segment { number, .. }) if number == wanted);
+            // A repair moves a segment to the quarantine if all its frames were in a missing journal.
+            let dirs = [paths::replica_dir(quorum, replica), paths::quarantine_dir(quorum, replica)];
+            let segment = dirs.iter().find_map(|dir| Some(dir.join(names(dir).find(is_wanted)?)));
+            redo.patches.extend(segment.map(|path| (path, patches)));
         }
         redo
     }
@@ -133,12 +143,14 @@ impl Redo {
     ) -> Result<(), OpenError> {
         let mut losses = Losses::new();
         let mut damaged_at = None;
+        let mut segments = BTreeSet::new();
         for (position, part) in parts {
             let Part::Append(append, frames) = part else {
                 losses.extend(uncertain_users(state, shard));
                 damaged_at.get_or_insert(position);
                 continue;
             };
+            segments.insert(append.segment);
             let is_whole = self.add(disk, state, &append, frames)?;
             if !is_whole || losses.contains_key(&append.segment.quorum) {
                 losses.insert(append.segment.quorum, JournalLoss::BeforeEnd);
@@ -146,11 +158,54 @@ impl Redo {
             }
         }
 
+        // A missing segment may be put back, and then needs its frames.
+        for segment in Vec::from_iter(segments.into_iter().filter_map(|id| active_path(state, id))) {
+            if header_recovery::open(disk, &segment)?.is_none() {
+                state.bad_files.push(path.clone());
+                break;
+            }
+        }
         if damaged_at.is_some() {
             state.bad_files.push(path.clone());
             self.note_damage(state, path, damaged_at, losses);
         }
         Ok(())
+    }
+
+    /// Takes a journal of an older set of state files. Returns whether it may hold the only copy of any frames.
+    fn add_outdated<D: Disk>(
+        &mut self,
+        disk: &D,
+        state: &mut FoundState,
+        name: JournalName,
+        parts: Vec<(u64, Part)>,
+    ) -> Result<bool, OpenError> {
+        // Recovery removes a journal before the state files of its set.
+        let mut is_kept = !state.set_numbers.contains(&name.set) || has_appends_and_damage(&parts);
+        for (_, part) in parts {
+            let Part::Append(append, frames) = part else { continue };
+            let Some(path) = listed_path(state, append.segment) else {
+                // The segment was trimmed, truncated or deleted, unless a repair has dropped it for lack of these frames.
+                let SegmentId { quorum, replica, .. } = append.segment;
+                is_kept = is_kept || disk.list(&paths::quarantine_dir(quorum, replica)).is_ok();
+                continue;
+            };
+            let Some(file) = header_recovery::open(disk, &path)? else {
+                is_kept = true;
+                continue;
+            };
+            let stored = bad_blocks::read_past(&file, append.position, frames.len());
+            let stored = stored.map_err(io_failed("read", &path))?;
+            let is_missing = stored != frames;
+            is_kept |= is_missing;
+
+            let overwrites_nothing = stored.iter().zip(&frames).all(|(old, new)| *old == 0 || old == new);
+            if ends_lost_log(state, append.segment) && append.matches(&frames) && overwrites_nothing {
+                self.restored.extend(is_missing.then_some(append.segment.quorum));
+                self.add(disk, state, &append, frames)?;
+            }
+        }
+        Ok(is_kept)
     }
 
     /// Returns false if the frames are needed, and corrupt.
@@ -261,6 +316,23 @@ fn active_path(state: &FoundState, id: SegmentId) -> Option<PathBuf> {
     let dir = paths::replica_dir(id.quorum, id.replica);
     (is_active && record.health != ReplicaHealth::Deleted)
         .then(|| segment::segment_path(&dir, active.first_index, active.number))
+}
+
+/// The file of a segment, if the record of a replica that is not deleted lists it.
+fn listed_path(state: &FoundState, id: SegmentId) -> Option<PathBuf> {
+    let record = state.replicas.get(&(id.quorum, id.replica))?;
+    let listed = record.segments.iter().rfind(|listed| listed.number == id.number)?;
+    let dir = paths::replica_dir(id.quorum, id.replica);
+    (record.health != ReplicaHealth::Deleted)
+        .then(|| segment::segment_path(&dir, listed.first_index, listed.number))
+}
+
+/// Whether this is the active segment of a lost replica, to which nothing is written any more.
+fn ends_lost_log(state: &FoundState, id: SegmentId) -> bool {
+    state.replicas.get(&(id.quorum, id.replica)).is_some_and(|record| {
+        matches!(record.health, ReplicaHealth::Lost(_))
+            && record.segments.last().is_some_and(|active| active.number == id.number)
+    })
 }
 
 /// The bytes that a segment has in the place of an append. Recovery will find it if the segment is missing.

@@ -3,9 +3,11 @@
 use crate::disk::{DIRECT_BLOCK_BYTES, DirEntry, Disk, DiskFile};
 use crate::format::frame::{ChecksumSeed, FrameHeader};
 use crate::format::paths::ReplicaFile;
-use crate::format::segment_header::SegmentHeader;
+use crate::format::segment_header::{self, SegmentHeader};
 use crate::format::state_record::ReplicaState;
+use crate::read::walk::{Step, Walker};
 use crate::recovery::{OpenError, io_failed, torn_end};
+use mq_types::persist::RecoveredReplica;
 use std::io;
 use std::path::Path;
 
@@ -31,6 +33,26 @@ pub(super) fn has_newer_segment<D: Disk>(
         }
     }
     Ok(false)
+}
+
+/// Whether an unlisted segment begins with a committed entry that the log has neither kept nor trimmed. Only a repair drops
+/// such a segment: a truncation drops no committed entry, and compaction and healing keep all terms.
+pub(super) fn has_other_history<F: DiskFile>(file: &F, log: &RecoveredReplica) -> io::Result<bool> {
+    let Ok(header) = SegmentHeader::read(file)? else { return Ok(false) };
+    let first_index = header.prev_index.next();
+    if first_index <= log.start.prev_index {
+        return Ok(false);
+    }
+
+    let frames_at = segment_header::size_bytes(header.term_history.runs().len());
+    let seed = ChecksumSeed::of_salt(&header.salt);
+    let mut walker = Walker::new(file.clone(), seed, frames_at, file.len_bytes()?, None);
+    let Step::Frame(first) = walker.step()? else { return Ok(false) };
+    if first_index <= log.last_index && log.term_history.term(first_index) == Some(first.header.term) {
+        return Ok(false);
+    }
+
+    Ok(has_frame(file, &|frame| frame.commit >= first_index)? == Some(true))
 }
 
 /// Whether a directory holds no more than the creation of a replica writes.

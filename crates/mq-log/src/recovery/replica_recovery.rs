@@ -1,6 +1,5 @@
 //! Recovery of one replica: steps 3 to 7 of the list in `recovery`.
 
-use crate::Options;
 use crate::disk::{DirEntry, Disk};
 use crate::format::frame::FrameHeader;
 use crate::format::paths::{self, ReplicaFile};
@@ -21,6 +20,7 @@ use crate::repair::cut::CutPoint;
 use crate::shard_store::severity;
 use crate::write::sync_plan::SyncPlan;
 use crate::write::write_plan::NewSegment;
+use crate::{Options, quarantine};
 use mq_types::persist::{
     LostReason, ProducerReplay, RecoveredEntry, RecoveredReplica, ReplicaHealth, Snapshot, TrimPoint, Vote,
 };
@@ -267,6 +267,7 @@ pub(crate) fn recover<D: Disk>(
         examined;
     let (log, unlisted_files) = match state.health {
         ReplicaHealth::Sound | ReplicaHealth::Damaged => {
+            note_missing_snapshot(disk, &dir, &state, &found_log.files)?;
             // A corrupt snapshot is dropped, unless nothing else would tell the next recovery that there was one.
             let snapshot_index = snapshot.as_ref().map(|snapshot| snapshot.index);
             let has_lost_snapshot =
@@ -302,6 +303,22 @@ pub(crate) fn recover<D: Disk>(
         cut.shorten(&mut for_engine);
     }
     Ok(ReopenedReplica { state, for_engine: Some(for_engine), log, durable_log, unlisted_files, recorded })
+}
+
+/// The replica continues without its snapshot, which may be put back later and hold the only copy of its state.
+fn note_missing_snapshot<D: Disk>(
+    disk: &D,
+    dir: &Path,
+    state: &ReplicaState,
+    files: &[DirEntry],
+) -> Result<(), OpenError> {
+    let Some(index) = state.snapshot_index else { return Ok(()) };
+    let name = ReplicaFile::Snapshot { index }.name();
+    if files.iter().any(|file| file.name == name) {
+        return Ok(());
+    }
+    let path = dir.join(name);
+    quarantine::note_missing(disk, &path).map_err(io_failed("note the absence of", &path))
 }
 
 fn is_trimmed_without_records(ReplicaState { quorum, start, .. }: &ReplicaState) -> bool {

@@ -32,7 +32,7 @@ pub(crate) struct FoundState {
     pub(crate) receipts: BTreeMap<ShardId, FoundReceipts>,
     /// The paths of all state files and journals.
     pub(crate) files: Vec<PathBuf>,
-    /// The state files that are corrupt in both copies, and of which a repair has read the rest; and unreadable journals.
+    /// Those of them that go to the quarantine, because they may hold something that recovery could not use.
     pub(crate) bad_files: Vec<PathBuf>,
     /// The directories of the state files.
     pub(crate) directories: Vec<PathBuf>,
@@ -44,6 +44,8 @@ pub(crate) struct FoundState {
     pub(crate) highest_generation: u64,
     /// The highest number of any set.
     pub(crate) highest_set_number: u64,
+    /// The numbers of all sets of which a state file is left.
+    pub(crate) set_numbers: BTreeSet<u64>,
     /// The number of the set that counts; 0 if there is none.
     pub(crate) set: u64,
     /// The number of shards in the set that counts; 0 if there is none.
@@ -110,6 +112,12 @@ impl Candidate {
         }
     }
 
+    fn has_records(&self) -> bool {
+        self.content
+            .as_ref()
+            .is_ok_and(|content| content.blocks.iter().any(|block| !block.records.is_empty()))
+    }
+
     /// The set that the first block names, even if later blocks cannot be read.
     fn file_set(&self) -> Option<StateFileSet> {
         match &self.content {
@@ -142,8 +150,13 @@ pub(crate) fn read<D: Disk>(
     apply_receipts(&mut candidates, set.as_deref().unwrap_or_default(), &mut found);
     match set {
         Some(set) => collect(&candidates, &set, &mut found)?,
-        // Without replicas nothing can have been promised: the first open of the directory was interrupted.
-        None if replicas_present == 0 => {}
+        // Without replicas nothing can have been promised: the first open of the directory was interrupted. If there are
+        // records, however, the replicas were moved away with a part of the state files, and may be put back.
+        None if replicas_present == 0 => {
+            if candidates.iter().any(Candidate::has_records) {
+                found.bad_files.clone_from(&found.files);
+            }
+        }
         None => {
             let unknown = candidates.iter().rev().find_map(Candidate::unknown_state);
             return Err(unknown.unwrap_or_else(|| OpenError::StateMissing {
@@ -297,6 +310,7 @@ fn read_file<D: Disk>(disk: &D, path: &Path, purpose: Purpose) -> Result<(Vec<u8
 fn newest_complete_set(candidates: &[Candidate], found: &mut FoundState) -> Option<Vec<usize>> {
     let mut sets: Vec<StateFileSet> = candidates.iter().filter_map(Candidate::file_set).collect();
     sets.sort_by_key(|file_set| std::cmp::Reverse(file_set.number));
+    found.set_numbers = sets.iter().map(|file_set| file_set.number).collect();
     found.highest_set_number = sets.first().map_or(0, |file_set| file_set.number);
     let (file_set, set) =
         sets.iter().find_map(|file_set| Some((file_set, complete_set(candidates, file_set)?)))?;

@@ -16,6 +16,7 @@ fn open_and_check(disk: &MemDisk, known: &Known, context: &str) -> u64 {
     let shards = mq_log::open(disk.clone(), options()).unwrap_or_else(|error| panic!("{context}: {error}"));
     let operations = disk.operations() - before;
     known.settle(&shards).unwrap_or_else(|error| panic!("{context}: {error}"));
+    assert_eq!(shards[0].kept_files, [], "{context}: a crash has put files into the quarantine");
     let first = replicas(&shards);
     drop(shards);
     // Everything that the first recovery reported must be durable by now.

@@ -151,6 +151,9 @@ fn open_shards(disk: &MemDisk) -> Result<Vec<OpenedShard<MemDisk>>, String> {
 fn open_and_check(disk: &MemDisk, known: &Known) -> Result<Vec<RecoveredReplica>, String> {
     let shards = open_shards(disk)?;
     known.settle(&shards)?;
+    if let Ok(kept) = disk.names(std::path::Path::new("quarantine")) {
+        return Err(format!("a crash has put {kept:?} into the quarantine"));
+    }
     Ok(recovered(&shards))
 }
 

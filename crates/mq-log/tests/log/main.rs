@@ -28,6 +28,7 @@ mod lost_ends;
 mod many_logs;
 mod memory_tail;
 mod properties;
+mod put_back;
 mod read_cost;
 mod reader;
 mod recovery;

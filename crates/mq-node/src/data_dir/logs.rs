@@ -6,6 +6,7 @@ use crate::options::StartError;
 use crate::upkeep::space::Space;
 use mq_engine::ClockNote;
 use mq_log::format_1::{self, ConvertError, Progress};
+use mq_log::quarantine::KeptFile;
 use mq_log::{OpenError, OpenedShard, OsDisk};
 use std::io;
 use std::time::{Duration, Instant};
@@ -69,7 +70,23 @@ fn report_damage(shard: &OpenedShard<OsDisk>) {
         tracing::warn!(
             replicas = damage.quorums.len(),
             "{damage}, so replicas on this broker may lack acknowledged records; whatever remains of the file is now in \
-             quarantine/. Check the disk, and run `mqctl cluster health`"
+             quarantine/. If the file was only moved, stop the broker and put it back before any repair. Otherwise check \
+             the disk, and run `mqctl cluster health`"
+        );
+    }
+    if !shard.restored_logs.is_empty() {
+        tracing::warn!(
+            replicas = shard.restored_logs.len(),
+            "a journal that was put back has restored records to lost replicas, which remain lost until they are repaired \
+             or replaced. Run `mqctl cluster health`"
+        );
+    }
+    for KeptFile { from, to } in &shard.kept_files {
+        tracing::warn!(
+            "{} may hold data that exists nowhere else, and was moved to {}. See \"Files that were put back\" in the \
+             troubleshooting guide",
+            from.display(),
+            to.display()
         );
     }
     for replica in shard.recovered.iter().filter(|replica| replica.lost_tail_term.is_some()) {
