@@ -126,12 +126,18 @@ impl Ord for Scheduled {
     }
 }
 
+/// More events than this in one virtual second are a livelock: the run would never reach its next deadline.
+const EVENTS_PER_SECOND_MAX_COUNT: u64 = 500_000;
+const SECOND_US: u64 = 1_000_000;
+
 /// The queue, and the virtual clock that it drives.
 #[derive(Debug, Default)]
 pub(crate) struct EventQueue {
     now_us: u64,
     sequence: u64,
     events: BinaryHeap<Scheduled>,
+    /// How many events were taken in the current virtual second.
+    taken_count: u64,
 }
 
 impl EventQueue {
@@ -160,11 +166,48 @@ impl EventQueue {
     /// instead.
     pub(crate) fn next(&mut self, until_us: u64) -> Option<Event> {
         if self.events.peek().is_none_or(|next| next.time_us > until_us) {
-            self.now_us = self.now_us.max(until_us);
+            self.advance(self.now_us.max(until_us));
             return None;
         }
         let next = self.events.pop()?;
-        self.now_us = next.time_us;
+        self.advance(next.time_us);
+        self.taken_count += 1;
         Some(next.event)
+    }
+
+    fn advance(&mut self, time_us: u64) {
+        if time_us / SECOND_US != self.now_us / SECOND_US {
+            self.taken_count = 0;
+        }
+        self.now_us = time_us;
+    }
+
+    /// Fails if events cause each other so fast that virtual time all but stands still. `event` was taken last.
+    pub(crate) fn check_progress(&self, event: &Event) -> Result<(), String> {
+        if self.taken_count <= EVENTS_PER_SECOND_MAX_COUNT {
+            return Ok(());
+        }
+        let second = self.now_us / SECOND_US;
+        Err(format!(
+            "livelock: second {second} has over {EVENTS_PER_SECOND_MAX_COUNT} events, such as {event:?}"
+        ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_too_many_events_within_one_second_are_a_livelock() {
+        for (delay_us, is_livelock) in [(0, true), (3, false)] {
+            let mut queue = EventQueue::default();
+            let outcome = (0..=EVENTS_PER_SECOND_MAX_COUNT).try_for_each(|_| {
+                queue.schedule_after(delay_us, Event::Look);
+                let event = queue.next(u64::MAX).expect("it was scheduled");
+                queue.check_progress(&event)
+            });
+            assert_eq!(outcome.is_err(), is_livelock);
+        }
     }
 }

@@ -96,6 +96,7 @@ impl World {
     /// Processes events until the given time, or until a violation.
     pub(crate) fn run_until(&mut self, until_us: u64) -> Result<(), String> {
         while let Some(event) = self.context.queue.next(until_us) {
+            self.context.queue.check_progress(&event)?;
             self.context.stats.events += 1;
             self.context.step(&trace::event_numbers(&event), || trace::event_text(&event));
             self.happen(event)?;
