@@ -234,6 +234,11 @@ impl Subscription {
         }
     }
 
+    /// Whether the consumer still holds any of the locks that it has taken over from earlier ones of its session.
+    pub fn has_adopted_locks(&self) -> bool {
+        self.shared.state.lock().consumer.has_adopted_locks()
+    }
+
     /// Why the consumer has ended, if it has.
     pub fn failure(&self) -> Option<Error> {
         self.shared.state.lock().consumer.failure.clone()

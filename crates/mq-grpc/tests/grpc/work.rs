@@ -90,6 +90,27 @@ async fn a_session_moves_to_another_broker_with_the_jobs_that_it_names() {
 }
 
 #[tokio::test]
+async fn the_named_locks_of_a_session_take_memory_until_they_are_acknowledged() {
+    let running = with_records(1).await;
+    let mut first = Worker::open(&running, |_| {}).await.unwrap();
+    let held = first.locked().await.deliveries;
+    let is_charged = || running.memory().usage()["coordination"] > 100_000;
+    assert!(!is_charged());
+
+    let resume = |start: &mut v1::WorkStart| {
+        start.stream_number = 1;
+        start.held_lock_tokens = vec![held[0].lock_token.clone(); 1_000];
+    };
+    let mut second = Worker::open(&running, resume).await.unwrap();
+    assert!(is_charged());
+
+    second.acknowledge(AckAction::Accept, &held).await;
+    assert!(matches!(second.next().await, Ok(Event::Acked(_))));
+    assert!(!is_charged());
+    running.stop().await;
+}
+
+#[tokio::test]
 async fn only_close_or_the_lack_of_a_session_ends_locks_with_the_stream() {
     for (has_session, closes, locked_count) in [(true, false, 1), (true, true, 0), (false, false, 0)] {
         let running = with_records(1).await;
@@ -181,11 +202,12 @@ async fn a_silent_worker_loses_its_stream_and_an_operator_can_release_its_lock()
 #[tokio::test]
 async fn invalid_options_are_refused() {
     let running = with_records(1).await;
-    let changes: [fn(&mut v1::WorkStart); 7] = [
+    let changes: [fn(&mut v1::WorkStart); 8] = [
         |start| start.session_id = "worker".into(),
         |start| start.concurrency = Some(-1),
         |start| start.concurrency = Some(65_537),
         |start| start.stream_number = -1,
+        |start| start.held_lock_tokens = vec![Default::default(); 131_073],
         |start| start.hold_ms = -1,
         |start| start.default_hold_ms = -1,
         |start| start.heartbeat_timeout_ms = -1,

@@ -19,6 +19,8 @@ pub struct Holder {
     held: BTreeMap<Token, Held>,
     /// The records and bytes of `held` that use up the consumer's credit.
     used: Credit,
+    /// How many of `held` were adopted.
+    adopted_count: usize,
     /// No lock expires before this time.
     next_expiry_ms: Option<u64>,
     /// The locks are not searched for expired ones before this time.
@@ -31,6 +33,7 @@ struct Held {
     lock_ms: u32,
     expires_ms: u64,
     uses_credit: bool,
+    is_adopted: bool,
 }
 
 impl Holder {
@@ -55,7 +58,9 @@ impl Holder {
         let (lock_ms, expires_ms) = (pulled.lock_ms, now_ms + u64::from(pulled.lock_ms));
         for delivery in &pulled.deliveries {
             let size_bytes = delivery.size_bytes;
-            self.held.insert(delivery.token, Held { size_bytes, lock_ms, expires_ms, uses_credit: true });
+            let held = Held { size_bytes, lock_ms, expires_ms, uses_credit: true, is_adopted: false };
+            let replaced = self.held.insert(delivery.token, held);
+            self.adopted_count -= usize::from(replaced.is_some_and(|held| held.is_adopted));
             self.used.replace_part(Credit::NONE, Credit { records: 1, bytes: size_bytes.into() });
             self.expire_by(expires_ms);
         }
@@ -65,9 +70,16 @@ impl Holder {
     pub fn adopt(&mut self, tokens: &[Token]) {
         assert!(!self.has_pulled(), "the first pull names all locks that a session keeps");
         for token in tokens {
-            let held = Held { size_bytes: 0, lock_ms: u32::MAX, expires_ms: u64::MAX, uses_credit: true };
+            let held = Held {
+                size_bytes: 0,
+                lock_ms: u32::MAX,
+                expires_ms: u64::MAX,
+                uses_credit: true,
+                is_adopted: true,
+            };
             if self.held.insert(*token, held).is_none() {
                 self.used.records += 1;
+                self.adopted_count += 1;
             }
         }
     }
@@ -98,6 +110,7 @@ impl Holder {
         for token in tokens {
             if let Some(mut held) = self.held.remove(token) {
                 give_back(&mut self.used, &mut held);
+                self.adopted_count -= usize::from(held.is_adopted);
             }
         }
     }
@@ -124,6 +137,7 @@ impl Holder {
         self.next_search_ms = now_ms + self.held.len() as u64 / LOCKS_SEARCHED_PER_MS_COUNT;
         for (_, mut held) in self.held.extract_if(.., |_, held| held.expires_ms <= now_ms) {
             give_back(&mut self.used, &mut held);
+            self.adopted_count -= usize::from(held.is_adopted);
         }
         self.next_expiry_ms = self.held.values().map(|held| held.expires_ms).min();
     }
@@ -141,6 +155,11 @@ impl Holder {
     /// Whether the consumer holds no lock.
     pub fn is_empty(&self) -> bool {
         self.held.is_empty()
+    }
+
+    /// Whether any of the locks that were [adopted](Holder::adopt) is still held.
+    pub fn has_adopted_locks(&self) -> bool {
+        self.adopted_count > 0
     }
 
     /// Whether a leader may have heard of the consumer.

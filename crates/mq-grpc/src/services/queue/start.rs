@@ -10,6 +10,8 @@ use std::ops::RangeInclusive;
 
 /// The most records that one stream may hold.
 const OUTSTANDING_MAX_COUNT: u64 = 65_536;
+/// The most locks that a stream may take over. Records whose acks have had no result no longer count as outstanding.
+const HELD_TOKENS_MAX_COUNT: usize = 2 * OUTSTANDING_MAX_COUNT as usize;
 /// The hold time if neither the worker nor the queue has one, in ms.
 const HOLD_DEFAULT_MS: u32 = 30 * 60_000;
 /// A shorter id is unlikely to be random, and two workers with one id would take each other's locks.
@@ -56,6 +58,12 @@ fn worker_options(start: &v1::WorkStart) -> Result<WorkerOptions, Error> {
             "it has {id_bytes} bytes; expected a random text of {least} to {most} bytes, such as a UUID"
         );
         return Err(invalid("session_id", problem));
+    }
+
+    let held_count = start.held_lock_tokens.len();
+    if held_count > HELD_TOKENS_MAX_COUNT {
+        let problem = format!("it has {held_count} tokens; expected {HELD_TOKENS_MAX_COUNT} at most");
+        return Err(invalid("held_lock_tokens", problem));
     }
 
     let mut held = BTreeMap::<_, Vec<_>>::new();

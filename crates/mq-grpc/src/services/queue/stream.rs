@@ -17,6 +17,7 @@ use futures::future::{BoxFuture, OptionFuture};
 use futures::{StreamExt, TryStreamExt};
 use mq_broker::api::{Error, invalid};
 use mq_broker::auth::Meter;
+use mq_broker::memory::Permit;
 use mq_broker::queues::{Ack, Token, Verdict};
 use mq_broker::{Credit, Locked, QueuePartition, Subscription};
 use mq_port::{FollowedPartitions, ResponsePermit};
@@ -72,6 +73,8 @@ struct Stream {
     /// Zero: the client sends no heartbeats.
     heartbeat_timeout: Duration,
     heard_at: Instant,
+    /// The memory of `start`, for as long as the subscription holds any lock that it has named.
+    start_memory: Option<Permit>,
     _followed: FollowedPartitions,
 }
 
@@ -144,7 +147,8 @@ impl Stream {
         let Some(Action::Start(start)) = requests.message().await?.and_then(|request| request.action) else {
             return Err(invalid("action", format!("the first message of {method:?} must be `start`")).into());
         };
-        let _held = call.shared.waiting.admit(&start, start.topics.len() + start.held_lock_tokens.len())?;
+        let start_memory =
+            call.shared.waiting.admit(&start, start.topics.len() + start.held_lock_tokens.len())?;
         let heartbeat_timeout =
             Duration::from_millis(not_negative("heartbeat_timeout_ms", start.heartbeat_timeout_ms)?);
         let mut options = options(method, &start)?;
@@ -176,6 +180,7 @@ impl Stream {
             is_paused: start.concurrency == Some(0),
             heartbeat_timeout,
             heard_at: Instant::now(),
+            start_memory: Some(start_memory),
             _followed: followed,
             call,
         })
@@ -191,6 +196,7 @@ impl Stream {
 
     /// Waits for one thing to happen, and handles it.
     async fn step(&mut self) -> Answer<()> {
+        self.start_memory.take_if(|_| !self.subscription.has_adopted_locks());
         if self.phase == Phase::Stopping && self.is_idle() {
             self.unsent = Some(without_records(&self.call, Event::Stopped(v1::StreamingPullStopped {})));
             self.phase = Phase::Stopped;

@@ -21,6 +21,11 @@ impl<W> Consumer<W> {
         self.change_holder(feed, |holder| holder.adopt(tokens));
     }
 
+    /// Whether any of the locks that were [adopted](Consumer::adopt) is still held.
+    pub fn has_adopted_locks(&self) -> bool {
+        self.feeds.iter().any(|feed| feed.holder.has_adopted_locks())
+    }
+
     /// Makes the credit follow the worker's speed, up to the credit that the consumer had before the first call. Records then
     /// use credit until they are acknowledged: a worker that hangs would let each further record expire too.
     pub fn set_concurrency(&mut self, concurrency: u64, now_ms: u64) {
