@@ -13,9 +13,9 @@ pub const ISOLATION_MS: u64 = 2_000;
 const REST_MS: u64 = 30_000;
 /// Isolation takes at most this fraction of a lock, since the locks of the suspects that wait are already running.
 const LOCK_DIVISOR: u64 = 4;
-/// How far apart the turns of brokers are, in ms, and how many turns there are.
-const TURN_MS: u64 = 250;
-const TURNS_COUNT: usize = 8;
+/// How far apart brokers resume, in ms, and at how many different times.
+const STAGGER_STEP_MS: u64 = 250;
+const STAGGER_STEPS_COUNT: usize = 8;
 
 /// The latest period of isolation.
 #[derive(Clone, Copy, Debug, Default)]
@@ -48,14 +48,15 @@ impl Isolation {
 /// A share consumer merges the batches of several brokers, whose suspects would fail together again. So each broker resumes
 /// at another time. That time counts from the next pull, since the consumer may take long to restart.
 #[derive(Default)]
-pub(crate) struct Turn {
-    begins_ms: Option<u64>,
+pub(crate) struct Stagger {
+    ends_ms: Option<u64>,
 }
 
-impl Turn {
+impl Stagger {
     /// `position`: that of the pull's broker among all brokers.
-    pub(crate) fn has_come(&mut self, position: usize, now_ms: u64) -> bool {
-        now_ms >= *self.begins_ms.get_or_insert(now_ms + (position % TURNS_COUNT) as u64 * TURN_MS)
+    pub(crate) fn has_ended(&mut self, position: usize, now_ms: u64) -> bool {
+        let length_ms = (position % STAGGER_STEPS_COUNT) as u64 * STAGGER_STEP_MS;
+        now_ms >= *self.ends_ms.get_or_insert(now_ms + length_ms)
     }
 }
 

@@ -27,6 +27,7 @@ pub mod planted;
 pub mod printable;
 pub mod queue_header;
 pub mod shard_rule;
+pub mod sip_hash;
 pub mod store;
 pub mod term_history;
 pub mod text;

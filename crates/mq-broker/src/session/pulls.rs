@@ -6,7 +6,7 @@ use crate::api::Error;
 use crate::queueing::{Credit, Locked, QueuePartition};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use mq_model::queues::{PULL_WAIT_MS_MAX, Prefetch, Pull, Role};
+use mq_model::queues::{PULL_WAIT_MS_MAX, Prefetch, Pull};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -54,7 +54,7 @@ impl QueueCalls<'_> {
         let prefetch = Prefetch { records: credit.records, bytes: credit.bytes, ..Prefetch::default() };
         let ask = Pull { prefetch: Some(prefetch), ..Credit::NONE.pull(wait_ms, 0) };
         let asking = from.iter().map(|of| {
-            let asked = self.pull_for(of, ask.clone(), Role::Holder);
+            let asked = self.pull_for(of, ask.clone());
             async move { (of, asked.await) }
         });
         let mut asking = FuturesUnordered::from_iter(Vec::from_iter(asking));
@@ -93,7 +93,7 @@ impl QueueCalls<'_> {
 
             let is_whole_batch = from.len() == 1 || (all.is_empty() && credit.records == 1);
             let pull = Pull { is_whole_batch, keeps_locks: self.keeps_locks, ..credit.pull(0, lock_ms) };
-            match client.queues().pull_for(of, pull, Role::Holder).await {
+            match client.queues().pull_for(of, pull).await {
                 Ok(pulled) if pulled.deliveries.first().is_some_and(|first| first.is_isolated) => {
                     if all.is_empty() {
                         return Ok(Vec::from_iter(Locked::new(of, pulled)));

@@ -17,7 +17,7 @@ use mq_model::config::QueueConfig;
 use mq_model::controller::{Configure, QueueAction};
 use mq_model::image::{DeclaredQueue, GroupConfigs, topic_of_companion};
 use mq_model::queues::{
-    Ack, Acknowledge, Delivery, Item, LOCK_RELEASES, Operation, Peek, Peeked, Pull, Pulled, Reply, Role,
+    Ack, Acknowledge, Delivery, Item, LOCK_RELEASES, Operation, Peek, Peeked, Presence, Pull, Pulled, Reply,
     Summary, Token, Tokens, Verdict,
 };
 use mq_node::forward::Caller;
@@ -313,9 +313,8 @@ impl QueueCalls<'_> {
         self,
         from: &QueuePartition,
         pull: Pull,
-        role: Role,
     ) -> impl Future<Output = Result<Pulled, Error>> {
-        if role != Role::Gone
+        if !pull.presence.as_ref().is_some_and(Presence::has_left)
             && let Err(error) = self.authorize_on(from, Read, Read)
         {
             return std::future::ready(Err(error)).left_future();

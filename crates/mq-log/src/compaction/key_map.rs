@@ -4,7 +4,7 @@
 //! other. So the hash is SipHash with secrets that are drawn for each pass: a client cannot search for collisions.
 
 use mq_types::Offset;
-use std::hash::Hasher;
+use mq_types::sip_hash::sip_hash;
 
 /// The two halves of a hash, and the offset plus one. All zeros: the slot is free.
 type Slot = [u64; 3];
@@ -44,18 +44,11 @@ impl KeyMap {
     /// The slot that the key has or would get, and the key's hash.
     fn find(&self, key: &[u8]) -> (usize, [u64; 2]) {
         let key = if mq_types::planted!("keys_collide") { &key[key.len().min(1)..] } else { key };
-        let hash = self.secrets.map(|secret| sip_hash(u128::from_le_bytes(secret), key));
+        let hash = self.secrets.map(|secret| sip_hash(u128::from_le_bytes(secret), [key]));
         let mut at = (hash[0] % self.slots.len() as u64) as usize;
         while self.slots[at][2] != 0 && self.slots[at][..2] != hash {
             at = (at + 1) % self.slots.len();
         }
         (at, hash)
     }
-}
-
-#[expect(deprecated, reason = "its successor takes no secret, and names no algorithm")]
-fn sip_hash(secret: u128, bytes: &[u8]) -> u64 {
-    let mut hasher = std::hash::SipHasher::new_with_keys((secret >> 64) as u64, secret as u64);
-    hasher.write(bytes);
-    hasher.finish()
 }

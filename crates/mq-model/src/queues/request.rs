@@ -1,6 +1,6 @@
 //! Requests to the leader of a partition about one of its queues. They are their own format between brokers.
 
-use super::{Ack, Offsets, Operation, Request, Token, Verdict};
+use super::{Ack, Offsets, Operation, Presence, Request, Role, Token, Verdict};
 use mq_types::Offset;
 
 /// For how long a leader keeps a consumer and its locks after its last pull has arrived, in ms.
@@ -46,6 +46,13 @@ impl Request {
     /// Whether the leader may hold the request for seconds.
     pub fn is_pull(&self) -> bool {
         matches!(self.operation, Some(Operation::Pull(_)))
+    }
+}
+
+impl Presence {
+    /// Whether the consumer has ended, or its client has lost the stream. Either way it takes no more records.
+    pub fn has_left(&self) -> bool {
+        self.role() == Role::Gone || self.is_detached
     }
 }
 

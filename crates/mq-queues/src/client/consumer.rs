@@ -248,7 +248,8 @@ impl<W> Consumer<W> {
 
     /// How long a feed without room may wait, in ms: until its leader should hear of it, or a lock ends.
     pub fn idle_ms_max(&self, feed: FeedId, now_ms: u64) -> u64 {
-        let ends_ms = if self.pace.is_none() { self.holder(feed).next_expiry_ms() } else { None };
+        let ends_ms =
+            if self.expired_locks_keep_credit() { None } else { self.holder(feed).next_expiry_ms() };
         ends_ms.map_or(u64::MAX, |at_ms| at_ms.saturating_sub(now_ms)).min(PULL_WAIT_MS_MAX.into())
     }
 
@@ -261,28 +262,32 @@ impl<W> Consumer<W> {
     /// Completes a pull that is about to be sent. The reply to the one before must not be used any more.
     pub fn sending(&mut self, feed: FeedId, pull: &Pull, is_broker_stopping: bool) -> Pull {
         let has_lost_leader = self.failure.as_ref().is_some_and(|error| error.reason().is_transient());
-        let has_left = self.role == Role::Gone || self.is_detached;
-        // A client that leaves after it has finished one record may only have prefetched the next.
-        let has_other_records = self.holding_count > usize::from(!self.holder(feed).is_empty())
-            || (has_left && self.received_count > 1);
+        let has_other_feeds = self.holding_count > usize::from(!self.holder(feed).is_empty());
 
         let feed = &mut self.feeds[feed.0];
         feed.is_unanswered = true;
         feed.wants_records = pull.records_max > 0 || pull.wait_ms > 0;
-        let presence = Presence {
+        let mut presence = Presence {
             priority: self.priority,
-            is_interrupted: has_left && (is_broker_stopping || has_lost_leader),
             is_finishing: self.is_finishing,
-            has_other_records,
             session: self.session,
             is_detached: self.is_detached,
             ..feed.holder.presence(self.role)
         };
+
+        presence.is_interrupted = presence.has_left() && (is_broker_stopping || has_lost_leader);
+        // A client that leaves after it has finished one record may only have prefetched the next.
+        presence.has_other_records = has_other_feeds || (presence.has_left() && self.received_count > 1);
         Pull { presence: Some(presence), keeps_locks: self.keeps_locks, ..*pull }
     }
 
+    /// A worker's records use credit until they are acknowledged: one that hangs would let each further record expire too.
+    fn expired_locks_keep_credit(&self) -> bool {
+        self.pace.is_some()
+    }
+
     fn forget_expired(&mut self, feed: FeedId, now_ms: u64) {
-        if self.pace.is_none() {
+        if !self.expired_locks_keep_credit() {
             self.change_holder(feed, |holder| holder.expire(now_ms));
         }
     }

@@ -10,7 +10,7 @@ use super::queue::Queue;
 use super::taken::{Hold, Lock, Outcome, Owner, TakenRecord};
 use crate::backlog::END;
 use crate::failures::{Failure, count_failure, further_attempt, is_last_attempt};
-use crate::isolation::{Isolation, Turn};
+use crate::isolation::{Isolation, Stagger};
 use mq_model::Feature;
 use mq_model::api::Error;
 use mq_model::queues::{
@@ -213,7 +213,7 @@ impl Queue {
             // A share consumer, whose queue keeps no dead letters, merges the batches of several brokers.
             let may_be_merged = !self.config.keeps_dead_letters && context.is_topic_spread();
             if may_be_merged && is_last_attempt(lock.token.attempts, self.config.attempts_max) {
-                self.turn = Some(Turn::default());
+                self.stagger = Some(Stagger::default());
             }
             lock.is_alone && !may_be_merged
         };

@@ -8,7 +8,7 @@ use super::lookahead::Lookahead;
 use super::wishes::Wishes;
 use crate::QueueOfTopic;
 use mq_model::api::{Error, NO_LEADER_RETRY_MS};
-use mq_model::queues::{Pull, Role};
+use mq_model::queues::{Presence, Pull};
 use mq_queue_filter::Condition;
 use mq_types::{Offset, planted};
 use std::collections::BTreeMap;
@@ -44,8 +44,8 @@ impl Filter {
 
     /// Refuses a pull while its broker and this one know different filters.
     pub(super) fn check(&self, pull: &Pull) -> Result<(), Error> {
-        let leaves = pull.presence.as_ref().is_some_and(|it| it.role() == Role::Gone || it.is_detached);
-        match pull.filter_hash == self.hash || leaves || planted!("leader_keeps_to_its_older_filter") {
+        let has_left = pull.presence.as_ref().is_some_and(Presence::has_left);
+        match pull.filter_hash == self.hash || has_left || planted!("leader_keeps_to_its_older_filter") {
             true => Ok(()),
             false => Err(Error::NoLeader { retry_after_ms: NO_LEADER_RETRY_MS }),
         }

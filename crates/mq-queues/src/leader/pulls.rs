@@ -238,11 +238,11 @@ impl Queue {
                 && self.lookahead.known_count > 0)
     }
 
-    fn awaits_turn(&mut self, pull: &WaitingPull, context: &TurnContext<'_>) -> bool {
+    fn awaits_stagger(&mut self, pull: &WaitingPull, context: &TurnContext<'_>) -> bool {
         let Some(broker) = pull.broker else { return false };
         let position = || context.image.brokers.keys().filter(|other| **other < broker).count();
-        self.turn.take_if(|turn| turn.has_come(position(), context.now_ms()));
-        self.turn.is_some()
+        self.stagger.take_if(|stagger| stagger.has_ended(position(), context.now_ms()));
+        self.stagger.is_some()
     }
 
     /// Locks up to `share` records for a pull. `None`: there is none for it.
@@ -251,7 +251,7 @@ impl Queue {
         if self.sorts(context) && self.lookahead.first_unread(Some(0)).min(sorting_from) < pull.arrival_end {
             return None; // a record of higher priority may be among those that have no level yet
         }
-        if self.awaits_counting(pull.arrival_end, context) || self.awaits_turn(pull, context) {
+        if self.awaits_counting(pull.arrival_end, context) || self.awaits_stagger(pull, context) {
             return None;
         }
         let consumer = pull.consumer.and_then(|id| self.consumers.all.get(&id));

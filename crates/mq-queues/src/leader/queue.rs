@@ -14,7 +14,7 @@ use super::wait_clock::WaitClock;
 use super::waiting_pulls::WaitingPulls;
 use crate::QueueOfTopic;
 use crate::backlog::{ALL, END, QueueBacklog, Transition};
-use crate::isolation::{Isolation, Turn};
+use crate::isolation::{Isolation, Stagger};
 use crate::ttl::TtlRecorder;
 use mq_model::Alarm;
 use mq_model::api::Error;
@@ -86,14 +86,14 @@ pub(super) struct Queue {
     /// The isolation of suspects in batch pulls. Each failure at the delivery limit restarts it.
     pub(super) isolation: Isolation,
     /// What batch pulls wait for after a merged batch has failed at the delivery limit.
-    pub(super) turn: Option<Turn>,
+    pub(super) stagger: Option<Stagger>,
     /// The time during which nothing overflows or expires, because suspects were delivered.
     pub(super) limits_suspended_ms: Option<Range<u64>>,
     pub(super) waiting: WaitClock,
     /// Records below this offset may have been delivered by an earlier leader, or before a restart.
     pub(super) inherited_bound: Offset,
-    /// The records whose locks this leader has taken over. A request that was overtaken by the end of such a lock must not
-    /// revive it for a consumer that has forgotten it.
+    /// The unsettled records whose locks this leader has taken over. A request that was overtaken by the end of such a lock
+    /// must not revive it for a consumer that has forgotten it.
     pub(super) claimed: RangeSet<Offset>,
     /// The highest delivery bound that was proposed.
     pub(super) proposed_bound: Offset,
@@ -154,7 +154,7 @@ impl Queue {
             pulls: WaitingPulls::default(),
             credit: FreeCredit::default(),
             isolation: Isolation::default(),
-            turn: None,
+            stagger: None,
             limits_suspended_ms: None,
             waiting: WaitClock::default(),
             inherited_bound,
@@ -260,7 +260,12 @@ impl Queue {
                     self.taken.note_status(offsets.clone(), to.is_ready());
                     self.index(offsets.clone(), to);
                 }
-                None => self.free(offsets.clone(), |_| {}),
+                None => {
+                    self.free(offsets.clone(), |_| {});
+                    if !self.claimed.is_empty() {
+                        self.claimed.remove(offsets.clone());
+                    }
+                }
             }
             self.has_more_to_pass_on |= to.as_ref().is_some_and(|to| to.death.is_some() || to.is_committed);
             self.filter.stopped_at_ms = None;

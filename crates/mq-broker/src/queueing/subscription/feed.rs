@@ -4,9 +4,7 @@ use super::{LockShare, Shared, State};
 use crate::api::Error;
 use crate::queueing::{Credit, Locked, QueuePartition, ResolvedQueue};
 use mq_model::config::QueueConfig;
-use mq_model::queues::{
-    Ack, LEASE_MS, Operation, PREFETCH_CHANGES, PrefetchChange, Presence, Pull, Pulled, Role, Verdict,
-};
+use mq_model::queues::{Ack, LEASE_MS, Operation, PREFETCH_CHANGES, PrefetchChange, Pull, Pulled, Verdict};
 use mq_node::{NO_LEADER, RETRY_PAUSE};
 use mq_queues::client::consumer::{AckResult, FeedId};
 use mq_queues::client::credit::PULL_BYTES_MAX;
@@ -245,9 +243,7 @@ impl Feed {
                 let is_stopping = shared.session.parts.queues.interrupts_consumers();
                 let mut pull = shared.state.lock().consumer.sending(self.id, pull, is_stopping);
                 pull.lock_ms = self.hold_ms(shared).unwrap_or(pull.lock_ms);
-                let attached = pull.presence.as_ref().filter(|presence| !presence.is_detached);
-                let role = attached.map_or(Role::Gone, Presence::role);
-                shared.session.queues().pull_for(&self.of, pull, role)
+                shared.session.queues().pull_for(&self.of, pull)
             };
             let pulled = timeout(PULL_TIME_MAX, reply).await;
             let mut pulled = pulled.unwrap_or(Err(NO_LEADER))?;

@@ -4,14 +4,11 @@ use super::{Consumer, FeedId};
 use crate::client::credit::Credit;
 use crate::client::pace::Pace;
 use mq_model::queues::{Session, Token};
-use std::hash::Hasher;
+use mq_types::sip_hash::sip_hash;
 
 /// The session that a worker calls by this text. All brokers derive the same id.
-#[expect(deprecated, reason = "its successor may change between versions of Rust")]
 pub fn session_named(name: &str, stream_number: u32) -> Session {
-    let mut hasher = std::hash::SipHasher::new();
-    hasher.write(name.as_bytes());
-    Session { id: hasher.finish(), stream_number }
+    Session { id: sip_hash(0, [name]), stream_number }
 }
 
 impl<W> Consumer<W> {
@@ -26,8 +23,7 @@ impl<W> Consumer<W> {
         self.feeds.iter().any(|feed| feed.holder.has_adopted_locks())
     }
 
-    /// Makes the credit follow the worker's speed, up to the credit that the consumer had before the first call. Records then
-    /// use credit until they are acknowledged: a worker that hangs would let each further record expire too.
+    /// Makes the credit follow the worker's speed, up to the credit that the consumer had before the first call.
     pub fn set_concurrency(&mut self, concurrency: u64, now_ms: u64) {
         let pace = self.pace.get_or_insert(Pace::new(concurrency, self.credit.records));
         pace.concurrency = concurrency;
