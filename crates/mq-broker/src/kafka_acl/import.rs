@@ -4,7 +4,7 @@
 //! mq would read it more generously than Kafka does.
 
 use super::{ALLOW, Acl, LITERAL, OPERATIONS, PREFIXED, RESOURCE_TYPES, WILDCARD, from_kafka, to_rule};
-use mq_model::access::{Access, Change, Operation, Resource, ResourceType, Rule, Rules};
+use mq_model::access::{Access, Change, Operation, Origin, Resource, ResourceType, Rule, Rules};
 use mq_model::image::Image;
 use std::collections::BTreeSet;
 
@@ -17,6 +17,9 @@ pub struct Import {
     pub existing_count: usize,
     /// The index of each ACL that is not imported, with the reason.
     pub skipped: Vec<(usize, String)>,
+    /// The cluster's rules with Kafka's semantics that are not in the list. An import never removes them, because they may
+    /// come from another Kafka cluster or from Kafka's tools.
+    pub unmatched: Vec<Rule>,
 }
 
 impl Import {
@@ -29,6 +32,10 @@ impl Import {
                 Err(reason) => import.skipped.push((index, reason)),
             }
         }
+
+        let listed = BTreeSet::from_iter(rules.iter().map(|(_, rule)| rule));
+        let imported = image.access.rules.iter().filter(|rule| rule.origin() == Origin::Kafka);
+        import.unmatched = imported.filter(|rule| !listed.contains(rule)).cloned().collect();
 
         let skipped = import.skipped.iter().map(|(index, _)| &acls[*index]);
         let lost_denials = Vec::from_iter(skipped.filter(|acl| acl.permission_type != ALLOW));

@@ -136,6 +136,7 @@ async fn import_kafka_acls(
     let mut response = v1::ImportKafkaAclsResponse::default();
     response.added_count = import.added.len() as i64;
     response.existing_count = import.existing_count as i64;
+    response.unmatched = import.unmatched.iter().map(messages::kafka_acl_message).collect();
     for (index, reason) in import.skipped {
         let mut skipped = v1::SkippedKafkaAcl::default();
         skipped.acl = Some(request.acls[index].clone());

@@ -6,7 +6,7 @@ use mq_broker::access::{
     Access, BUILT_IN_ROLES, Mode, Operation, Quota, Resource, ResourceType, Rule, built_in_rules,
 };
 use mq_broker::api::{Error, invalid};
-use mq_broker::kafka_acl::Acl;
+use mq_broker::kafka_acl::{Acl, to_acl};
 use mq_proto::v1;
 
 const MODES: [(v1::Mode, Mode); 3] =
@@ -99,6 +99,19 @@ pub(super) fn kafka_acl(given: &v1::KafkaAcl) -> Acl {
         operation: code(given.operation),
         permission_type: code(given.permission_type),
     }
+}
+
+pub(super) fn kafka_acl_message(rule: &Rule) -> v1::KafkaAcl {
+    let acl = to_acl(rule);
+    let mut message = v1::KafkaAcl::default();
+    message.resource_type = acl.resource_type.into();
+    message.resource_name = acl.resource_name;
+    message.pattern_type = acl.resource_pattern_type.into();
+    message.principal = acl.principal;
+    message.host = acl.host;
+    message.operation = acl.operation.into();
+    message.permission_type = acl.permission_type.into();
+    message
 }
 
 pub(super) fn quota(given: v1::Quota) -> Result<Quota, Error> {
