@@ -1,9 +1,8 @@
 //! The arguments of `mqctl mirror`.
 
-use std::path::PathBuf;
+use std::{num::NonZeroU64, path::PathBuf, str::FromStr};
 
-use std::str::FromStr;
-
+use bytesize::ByteSize;
 use clap::{Args, ValueEnum, ValueHint};
 
 use crate::endpoint::endpoint;
@@ -39,6 +38,13 @@ pub struct Mirror {
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     #[arg(conflicts_with_all = ["from_user", "from_password_file", "from_mechanism"])]
     pub from_token_file: Option<PathBuf>,
+    /// Send this SASL extension with the token, such as logicalCluster=ID or identityPoolId=ID for Confluent Cloud; may be
+    /// repeated
+    #[arg(long, value_name = "KEY=VALUE", conflicts_with = "from_user")]
+    pub from_token_extension: Vec<TokenExtension>,
+    /// Fetch at most this many bytes per second from all of Kafka's brokers together, e.g. 10MiB [default: no limit]
+    #[arg(long = "rate-limit", value_name = "SIZE", value_parser = bytes_per_second)]
+    pub bytes_per_second_max: Option<NonZeroU64>,
     /// Topics to copy [default: all but Kafka's internal ones]
     #[arg(value_name = "TOPIC")]
     pub topics: Vec<String>,
@@ -48,8 +54,13 @@ pub struct Mirror {
     /// Continue if Kafka has deleted records, or may have compacted away tombstones, before they were copied
     #[arg(long)]
     pub skip_deleted: bool,
-    /// Also copy all of Kafka's ACLs, after the records; requires an administrator in mq
-    #[arg(long, conflicts_with_all = ["follow", "verify", "rollback"])]
+    /// Also copy later changes of topic configs, unless mq could then delete or reject more records; exit with 1 if
+    /// configs still differ
+    #[arg(long, conflicts_with = "rollback")]
+    pub configs: bool,
+    /// Also copy all of Kafka's ACLs, after the records; with --follow or --verify, only compare them; requires an
+    /// administrator in mq
+    #[arg(long, conflicts_with = "rollback")]
     pub acls: bool,
     /// Only show what would be created and copied
     #[arg(long)]
@@ -67,6 +78,40 @@ pub struct Mirror {
     pub rollback_from: Option<Bootstrap>,
     #[command(flatten)]
     pub output: OutputArgs,
+}
+
+fn bytes_per_second(text: &str) -> Result<NonZeroU64, &'static str> {
+    let size = text.parse::<ByteSize>().ok().and_then(|size| NonZeroU64::new(size.0));
+    size.ok_or("write a size above 0, such as 10MiB")
+}
+
+/// A SASL extension that accompanies an OAUTHBEARER token.
+#[derive(Clone, Debug)]
+pub struct TokenExtension {
+    /// Only letters.
+    pub key: String,
+    /// Only printable ASCII characters, so it cannot contain the separator of the SASL message.
+    pub value: String,
+}
+
+impl FromStr for TokenExtension {
+    type Err = &'static str;
+
+    /// Kafka answers an extension that violates RFC 7628 with a generic error, so the syntax is checked here.
+    fn from_str(text: &str) -> Result<TokenExtension, Self::Err> {
+        let (key, value) =
+            text.split_once('=').ok_or("write KEY=VALUE, and repeat the option for each extension")?;
+        if key.is_empty() || !key.bytes().all(|byte| byte.is_ascii_alphabetic()) {
+            return Err("a key consists only of letters, as in identityPoolId");
+        }
+        if key == "auth" {
+            return Err("the key auth is reserved for the token; see --from-token-file");
+        }
+        if value.is_empty() || !value.bytes().all(|byte| byte.is_ascii_graphic() || byte == b' ') {
+            return Err("a value consists of one or more printable ASCII characters");
+        }
+        Ok(TokenExtension { key: key.to_owned(), value: value.to_owned() })
+    }
 }
 
 /// The addresses at which a cluster is first asked for its brokers: `kafka://HOST:PORT,HOST:PORT`.

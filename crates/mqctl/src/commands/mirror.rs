@@ -25,6 +25,13 @@ pub(super) async fn run(session: &Session, args: &Mirror) -> anyhow::Result<Exit
                 rollback.pending_groups.join(", ")
             ));
         }
+        if !rollback.denied_groups.is_empty() {
+            print_message(&format!(
+                "warning: Kafka does not show the offsets of these groups, so they get no safe offsets there: {}; allow \
+                 the Kafka user to describe them, and repeat this command before you start MirrorMaker",
+                rollback.denied_groups.join(", ")
+            ));
+        }
         return Ok(Exit::Ok);
     }
 
@@ -33,7 +40,15 @@ pub(super) async fn run(session: &Session, args: &Mirror) -> anyhow::Result<Exit
     session.output.print(&summary, |_| tables(&summary, args.verify))?;
 
     if let Some(acls) = &summary.acls {
-        print_acls(session, acls, args.dry_run);
+        print_acls(session, acls, args);
+    } else if args.verify && !args.acls {
+        session.say("not compared: groups, and ACLs (see --acls)");
+    }
+    if summary.throttled_ms > 0 {
+        session.say(&format!(
+            "Kafka's quotas throttled the mirror for {} ms; see --rate-limit",
+            summary.throttled_ms
+        ));
     }
     if args.dry_run {
         session.say("nothing was copied: --dry-run");
@@ -46,24 +61,37 @@ pub(super) async fn run(session: &Session, args: &Mirror) -> anyhow::Result<Exit
     print_problems(&summary.problems);
 
     let is_cut_short = outcome.is_interrupted && !args.follow;
-    let lacks_acls = !args.dry_run && summary.acls.is_some_and(|acls| !acls.skipped.is_empty());
+    let is_incomplete = is_cut_short || !missing.is_empty() || has_differences(args, &summary);
     match first_error(outcome) {
         Some(error) => Err(error.context(Incomplete)),
-        None => Ok(if is_cut_short || lacks_acls || !missing.is_empty() { Exit::Error } else { Exit::Ok }),
+        None => Ok(if is_incomplete { Exit::Error } else { Exit::Ok }),
     }
 }
 
-/// Skipped ACLs are printed despite `--quiet`.
-fn print_acls(session: &Session, acls: &json::Acls, dry_run: bool) {
-    let verb = if dry_run { "would add" } else { "added" };
-    session.say(&format!(
-        "{verb} {}; mq already had {}",
-        counted(acls.added_count, "ACL"),
-        acls.existing_count
-    ));
-    for json::SkippedAcl { acl, reason } in &acls.skipped {
-        print_message(&format!("not copied: the ACL {acl}: {reason}"));
+/// Whether the ACLs or configs that the run was asked to copy or verify are not the same on both sides.
+fn has_differences(args: &Mirror, summary: &json::Mirror) -> bool {
+    if args.dry_run || args.follow {
+        return false;
     }
+    let acls_differ = summary.acls.as_ref().is_some_and(|acls| {
+        !acls.skipped.is_empty() || (args.verify && (acls.added_count > 0 || !acls.only_in_mq.is_empty()))
+    });
+    let configs_differ =
+        |topic: &json::Topic| !topic.configs_differing.is_empty() || topic.configs_error.is_some();
+    acls_differ || (args.configs && summary.topics.iter().any(configs_differ))
+}
+
+/// Differences are printed despite `--quiet`.
+fn print_acls(session: &Session, acls: &json::Acls, args: &Mirror) {
+    let is_comparison = args.verify || args.follow;
+    if is_comparison {
+        session.say(&format!("both sides have {}", counted(acls.existing_count, "ACL")));
+    } else {
+        let verb = if args.dry_run { "would add" } else { "added" };
+        let added = counted(acls.added_count, "ACL");
+        session.say(&format!("{verb} {added}; mq already had {}", acls.existing_count));
+    }
+    mirror::acl_differences(acls, is_comparison).iter().for_each(|line| print_message(line));
 }
 
 fn rollback_steps(args: &Mirror, rollback: &json::Rollback) -> String {
@@ -113,7 +141,7 @@ fn first_error(outcome: Outcome) -> Option<anyhow::Error> {
     let mut topics = outcome.topics.into_iter();
     let of_topic =
         topics.find_map(|topic| topic.error.or(topic.partitions.into_iter().find_map(|one| one.error)));
-    of_topic.or(outcome.groups_error).or(outcome.acls.and_then(Result::err))
+    of_topic.or(outcome.group_errors.into_iter().next()).or(outcome.acls.and_then(Result::err))
 }
 
 /// What a run that has come to its end could not copy. After the last run, clients must not move over without it.
@@ -142,7 +170,13 @@ fn what_is_missing(outcome: &Outcome) -> Vec<String> {
 }
 
 fn summary(dry_run: bool, outcome: &Outcome) -> json::Mirror {
-    let mut summary = json::Mirror { dry_run, not_copied: outcome.not_copied.clone(), ..Default::default() };
+    let mut summary = json::Mirror {
+        dry_run,
+        denied_groups: outcome.denied_groups.clone(),
+        throttled_ms: outcome.throttled_total.as_millis() as u64,
+        not_copied: outcome.not_copied.clone(),
+        ..Default::default()
+    };
     let mut note_problem = |topic: Option<&String>, partition, error: Option<&anyhow::Error>| {
         if let Some(error) = error {
             summary.failure.get_or_insert_with(|| failure(error));
@@ -174,7 +208,7 @@ fn summary(dry_run: bool, outcome: &Outcome) -> json::Mirror {
             summary.groups.extend_from_slice(&partition.groups);
         }
     }
-    note_problem(None, None, outcome.groups_error.as_ref());
+    outcome.group_errors.iter().for_each(|error| note_problem(None, None, Some(error)));
     match &outcome.acls {
         Some(Ok(acls)) => summary.acls = Some(acls.clone()),
         Some(Err(error)) => note_problem(None, None, Some(error)),

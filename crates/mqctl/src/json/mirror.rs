@@ -11,6 +11,10 @@ pub struct Mirror {
     pub topics: Vec<Topic>,
     pub partitions: Vec<Partition>,
     pub groups: Vec<GroupOffset>,
+    /// The groups that Kafka lists, but whose offsets it denies to the user.
+    pub denied_groups: Vec<String>,
+    /// The sum of the times for which each of Kafka's brokers has throttled the mirror.
+    pub throttled_ms: u64,
     /// With `--acls`, unless a problem has prevented the copy.
     pub acls: Option<Acls>,
     /// For people: what stays behind in Kafka, besides the configs that are left out.
@@ -21,7 +25,7 @@ pub struct Mirror {
     pub failure: Option<Failure>,
 }
 
-/// Why a partition, a topic, the ACLs, or the groups of all topics were not copied or not verified.
+/// Why a partition, a topic, a group, all groups or the ACLs were not copied or not verified.
 #[derive(Debug, Serialize)]
 pub struct Problem {
     pub topic: Option<String>,
@@ -30,13 +34,19 @@ pub struct Problem {
     pub failure: Failure,
 }
 
-/// A topic. Configs are changed or left out only by the run that creates it.
+/// A topic.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Topic {
     pub name: String,
     pub created: bool,
     pub configs_changed: Vec<String>,
     pub configs_left_out: Vec<String>,
+    /// The configs that `--configs` has changed in mq, or would change in a dry run.
+    pub configs_updated: Vec<String>,
+    /// The configs that have other values in mq than in Kafka, although mq supports Kafka's.
+    pub configs_differing: Vec<String>,
+    /// Why the configs could not be compared or updated.
+    pub configs_error: Option<String>,
 }
 
 /// A partition, which is copied up to `kafka_offset` in Kafka and `mq_offset` in mq.
@@ -79,12 +89,14 @@ pub enum GroupOutcome {
     Forbidden,
 }
 
-/// What became of Kafka's ACLs.
+/// What became of Kafka's ACLs. A run that only compares them counts those that mq lacks as added.
 #[derive(Clone, Debug, Serialize)]
 pub struct Acls {
     pub added_count: i64,
     pub existing_count: i64,
     pub skipped: Vec<SkippedAcl>,
+    /// The ACLs with Kafka's semantics that mq has and Kafka does not, for example because they were deleted there.
+    pub only_in_mq: Vec<String>,
 }
 
 /// An ACL that was not copied.
@@ -104,6 +116,8 @@ pub struct Rollback {
     pub new_groups: Vec<String>,
     /// The groups with an offset in a partition that Kafka does not have yet.
     pub pending_groups: Vec<String>,
+    /// The groups that get no offset from `groups_file`, because Kafka does not say whether they have one.
+    pub denied_groups: Vec<String>,
     pub included_topics: Vec<String>,
     /// The topics of mq whose records are not copied back.
     pub other_topics: Vec<String>,

@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use mq_kafka_wire::{ErrorCode, sasl_authenticate, sasl_handshake};
 use mq_tls::Connector;
-use mqctl_args::mirror::Mechanism;
+use mqctl_args::mirror::{Mechanism, TokenExtension};
 
 use super::{
     KafkaError,
@@ -26,9 +26,15 @@ pub(crate) enum Login {
         user: String,
         password: String,
     },
-    Token(String),
+    Token {
+        token: String,
+        extensions: Vec<TokenExtension>,
+    },
     /// The file is read for each connection, so that tokens can be renewed.
-    TokenFile(PathBuf),
+    TokenFile {
+        path: PathBuf,
+        extensions: Vec<TokenExtension>,
+    },
 }
 
 /// A SASL exchange on a connection.
@@ -60,11 +66,11 @@ impl Login {
                     exchange.send(format!("\0{user}\0{password}")).await?;
                 }
             },
-            Login::Token(token) => exchange.bearer(token).await?,
-            Login::TokenFile(path) => {
+            Login::Token { token, extensions } => exchange.bearer(token, extensions).await?,
+            Login::TokenFile { path, extensions } => {
                 // The file may be in the middle of being replaced.
                 let token = read_secret(path).map_err(|error| KafkaError::Retriable(format!("{error:#}")))?;
-                exchange.bearer(&token).await?;
+                exchange.bearer(&token, extensions).await?;
             }
         }
         Ok(u64::try_from(exchange.lifetime_ms).ok().filter(|ms| *ms > 0).map(Duration::from_millis))
@@ -112,9 +118,13 @@ impl Exchange<'_> {
     }
 
     /// RFC 7628. The server accepts with an empty answer, and refuses with a JSON object.
-    async fn bearer(&mut self, token: &str) -> Result<(), KafkaError> {
+    async fn bearer(&mut self, token: &str, extensions: &[TokenExtension]) -> Result<(), KafkaError> {
         self.choose("OAUTHBEARER").await?;
-        match self.send(format!("n,,\x01auth=Bearer {}\x01\x01", token.trim())).await? {
+        let mut message = format!("n,,\x01auth=Bearer {}\x01", token.trim());
+        for TokenExtension { key, value } in extensions {
+            message += &format!("{key}={value}\x01");
+        }
+        match self.send(message + "\x01").await? {
             answer if answer.is_empty() => Ok(()),
             refusal => Err(self.refused(&refusal)),
         }

@@ -7,31 +7,37 @@ mod chunk;
 mod connection;
 mod groups;
 mod login;
+mod pacing;
 mod partitions;
 mod scram;
+mod topics;
 
 use std::{
-    cell::RefCell,
-    collections::{BTreeMap, BTreeSet},
+    cell::{Cell, RefCell},
+    collections::BTreeMap,
+    num::NonZeroU64,
     rc::Rc,
     time::Duration,
 };
 
-use mq_kafka_wire::{ErrorCode, Request, Uuid, describe_configs, metadata};
+use mq_kafka_wire::{ErrorCode, Request, describe_configs, metadata};
 use mq_types::Backoff;
 use tokio::time::Instant;
 
 pub use self::chunk::Chunk;
-use self::connection::Connection;
 pub(crate) use self::{
     acls::acl_text,
     groups::{Commit, Groups},
     login::{Login, Security},
     partitions::Bound,
+    topics::{Selection, Topic},
+};
+use self::{
+    connection::Connection,
+    pacing::{Quotas, RateLimit, Throttling},
 };
 use crate::cli::mirror::Bootstrap;
 use crate::coalescer::Coalescer;
-use crate::suggest::nearest;
 
 /// For how long a call is repeated after its first failure. Kafka takes less to replace a leader that has died.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -57,16 +63,8 @@ pub(crate) enum KafkaError {
     Failed(String),
 }
 
-/// A topic in Kafka.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Topic {
-    pub(crate) name: String,
-    /// Zero before Kafka 2.8.
-    pub(crate) id: Uuid,
-    pub(crate) partition_count: i32,
-}
-
 /// A config of a topic, with the value in force.
+#[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Config {
     pub(crate) key: String,
     pub(crate) value: String,
@@ -78,10 +76,18 @@ pub(crate) struct Config {
 pub(crate) struct Kafka {
     bootstrap: Vec<String>,
     security: Security,
+    selection: RefCell<Selection>,
     /// Topics and partitions are sorted.
     metadata: RefCell<metadata::Response>,
+    is_offsets_topic_denied: Cell<bool>,
+    /// When Kafka last refused to show the offsets of each of these groups.
+    groups_denied_at: RefCell<BTreeMap<String, Instant>>,
+    pub(crate) quotas: Quotas,
+    rate_limit: Option<RateLimit>,
     refreshes: Coalescer<(), (), Result<(), KafkaError>>,
     group_listings: Coalescer<(), (), Result<Rc<Groups>, KafkaError>>,
+    /// The names of topics, by the address of the broker that is asked.
+    config_listings: Coalescer<String, String, Result<Vec<Config>, KafkaError>>,
     waiting: partitions::Waiting,
     /// Connections without a request, by address.
     idle: RefCell<BTreeMap<String, Vec<Connection>>>,
@@ -89,13 +95,24 @@ pub(crate) struct Kafka {
 
 impl Kafka {
     /// Asks the first address that answers for the cluster's metadata.
-    pub(crate) async fn connect(bootstrap: &Bootstrap, security: Security) -> Result<Kafka, KafkaError> {
+    pub(crate) async fn connect(
+        bootstrap: &Bootstrap,
+        security: Security,
+        selection: Selection,
+        bytes_per_second_max: Option<NonZeroU64>,
+    ) -> Result<Kafka, KafkaError> {
         let kafka = Kafka {
             bootstrap: bootstrap.addresses().to_vec(),
             security,
+            selection: RefCell::new(selection),
             metadata: RefCell::default(),
+            is_offsets_topic_denied: Cell::default(),
+            groups_denied_at: RefCell::default(),
+            quotas: Quotas::default(),
+            rate_limit: bytes_per_second_max.map(RateLimit::new),
             refreshes: Coalescer::default(),
             group_listings: Coalescer::default(),
+            config_listings: Coalescer::default(),
             waiting: partitions::Waiting::default(),
             idle: RefCell::default(),
         };
@@ -108,68 +125,47 @@ impl Kafka {
         self.metadata.borrow().cluster_id.clone().unwrap_or_default()
     }
 
-    /// The names of Kafka's internal topics.
-    pub(crate) fn internal_topics(&self) -> Vec<String> {
-        let metadata = self.metadata.borrow();
-        metadata
-            .topics
-            .iter()
-            .filter(|topic| topic.is_internal)
-            .filter_map(|topic| topic.name.clone())
-            .collect()
-    }
-
     /// Whether Kafka may know the client as a user, from whom its ACLs hide topics and groups.
     pub(crate) fn is_secured(&self) -> bool {
         self.security.login.is_some() || self.security.tls.is_some()
     }
 
-    /// Fails for the first name that is not in the latest metadata.
-    pub(crate) fn check_topics_exist(&self, names: &[String]) -> Result<(), KafkaError> {
-        let metadata = self.metadata.borrow();
-        let Some(missing) = names.iter().find(|name| find_topic(&metadata, name).is_none()) else {
-            return Ok(());
-        };
-        let all = metadata.topics.iter().filter_map(|topic| topic.name.as_deref());
-        let hint = nearest(missing, all).map(|near| format!("; did you mean {near:?}?")).unwrap_or_default();
-        Err(KafkaError::Failed(format!("Kafka shows no topic {missing:?}{hint}")))
-    }
-
-    /// The named topics in the latest metadata, sorted. Without names, all but Kafka's internal ones.
-    pub(crate) fn topics(&self, names: &[String]) -> Vec<Topic> {
-        let names = BTreeSet::from_iter(names);
-        let mut topics = Vec::new();
-        for topic in &self.metadata.borrow().topics {
-            let name = topic.name.clone().unwrap_or_default();
-            if names.contains(&name) || (names.is_empty() && !topic.is_internal) {
-                topics.push(Topic {
-                    name,
-                    id: topic.topic_id,
-                    partition_count: topic.partitions.len() as i32,
-                });
-            }
-        }
-        topics
-    }
-
-    /// The configs of a topic.
+    /// The configs of a topic, in the order of Kafka's response.
     pub(crate) async fn configs(&self, topic: &Topic) -> Result<Vec<Config>, KafkaError> {
-        let resource = describe_configs::DescribeConfigsResource {
-            resource_type: RESOURCE_TOPIC,
-            resource_name: topic.name.clone(),
-            configuration_keys: None,
-        };
-        let request = describe_configs::Request { resources: vec![resource], ..Default::default() };
         self.retry(async || {
-            let result = only(self.call(&self.leader(topic, 0)?, 4, &request).await?.results)?;
-            check(result.error_code, &format!("the configs of {}", topic.name))?;
-            let configs = result.configs.into_iter().filter_map(|config| {
-                let is_own = config.config_source == CONFIG_SOURCE_TOPIC;
-                Some(Config { key: config.name, value: config.value?, is_own })
-            });
-            Ok(configs.collect::<Vec<Config>>())
+            self.check_topic(topic)?;
+            // Any broker can answer, so a partition without a leader does not hold up the others.
+            let leader = (0..topic.partition_count).find_map(|partition| self.leader(topic, partition).ok());
+            let broker = only(leader.into_iter().chain(self.brokers()))?;
+            let send = async |names: Vec<String>| self.describe_configs(&broker, &names).await;
+            self.config_listings.ask(broker.clone(), topic.name.clone(), send).await
         })
         .await
+    }
+
+    /// The answer for each topic. An error of one topic concerns only its own.
+    async fn describe_configs(&self, broker: &str, names: &[String]) -> Vec<Result<Vec<Config>, KafkaError>> {
+        let resources = names.iter().map(|name| describe_configs::DescribeConfigsResource {
+            resource_type: RESOURCE_TOPIC,
+            resource_name: name.clone(),
+            configuration_keys: None,
+        });
+        let request = describe_configs::Request { resources: resources.collect(), ..Default::default() };
+        let results = match self.call(broker, 4, &request).await {
+            Ok(response) => response.results,
+            Err(error) => return vec![Err(error); names.len()],
+        };
+
+        let answer = |name: &String| {
+            let result = only(results.iter().filter(|result| result.resource_name == *name))?;
+            check(result.error_code, &format!("the configs of {name}"))?;
+            let configs = result.configs.iter().filter_map(|config| {
+                let is_own = config.config_source == CONFIG_SOURCE_TOPIC;
+                Some(Config { key: config.name.clone(), value: config.value.clone()?, is_own })
+            });
+            Ok(configs.collect())
+        };
+        names.iter().map(answer).collect()
     }
 
     /// Repeats `attempt` with fresh metadata while its errors are retriable, for [`PATIENCE`] at most.
@@ -191,63 +187,14 @@ impl Kafka {
         }
     }
 
-    /// Updates the metadata.
-    pub(crate) async fn refresh(&self) -> Result<(), KafkaError> {
-        self.refreshes.ask((), (), async |callers| vec![self.read_metadata().await; callers.len()]).await
-    }
-
-    async fn read_metadata(&self) -> Result<(), KafkaError> {
-        let request =
-            metadata::Request { topics: None, allow_auto_topic_creation: false, ..Default::default() };
-        let mut problems = Vec::new();
-        for address in self.bootstrap.iter().cloned().chain(self.brokers()) {
-            match self.call(&address, 12, &request).await {
-                Ok(mut metadata) => {
-                    metadata.topics.sort_by(|one, other| one.name.cmp(&other.name));
-                    for topic in &mut metadata.topics {
-                        topic.partitions.sort_by_key(|partition| partition.partition_index);
-                    }
-                    *self.metadata.borrow_mut() = metadata;
-                    return Ok(());
-                }
-                Err(error @ KafkaError::LoginFailed(_)) => return Err(error),
-                Err(error) => problems.push(error.to_string()),
-            }
-        }
-        Err(KafkaError::Retriable(problems.join("; ")))
-    }
-
-    fn brokers(&self) -> Vec<String> {
-        self.metadata.borrow().brokers.iter().map(address_of).collect()
-    }
-
-    /// The address of a partition's leader.
-    fn leader(&self, topic: &Topic, partition: i32) -> Result<String, KafkaError> {
-        let metadata = self.metadata.borrow();
-        let known = find_topic(&metadata, &topic.name);
-        if let Some(known) = known {
-            check(known.error_code, &topic.name)?;
-            if known.topic_id != topic.id {
-                return Err(KafkaError::Failed(format!(
-                    "{} was deleted and created again in Kafka",
-                    topic.name
-                )));
-            }
-        }
-        let leader = known
-            .and_then(|known| known.partitions.get(partition as usize))
-            .and_then(|known| metadata.brokers.iter().find(|broker| broker.node_id == known.leader_id));
-        leader.map(address_of).ok_or_else(|| {
-            KafkaError::Retriable(format!("Kafka has no leader of {}/{partition}", topic.name))
-        })
-    }
-
-    async fn call<R: Request>(
+    /// Every request after the login passes through here, and so honors the broker's throttle time.
+    async fn call<R: Request<Response: Throttling>>(
         &self,
         address: &str,
         version_max: i16,
         request: &R,
     ) -> Result<R::Response, KafkaError> {
+        self.quotas.wait_for(address).await;
         let idle = self.idle.borrow_mut().get_mut(address).and_then(Vec::pop);
         let mut connection = match idle.filter(Connection::is_fresh) {
             Some(connection) => connection,
@@ -255,7 +202,8 @@ impl Kafka {
         };
         let response = connection.call(version_max, request).await;
         let mut idle = self.idle.borrow_mut();
-        if response.is_ok() {
+        if let Ok(response) = &response {
+            self.quotas.note_throttle_time(address, response.throttle_time());
             idle.entry(address.to_owned()).or_default().push(connection);
         } else {
             idle.remove(address); // the other connections are probably broken too, and each would cost an attempt
@@ -264,20 +212,7 @@ impl Kafka {
     }
 }
 
-fn find_topic<'a>(
-    metadata: &'a metadata::Response,
-    name: &str,
-) -> Option<&'a metadata::MetadataResponseTopic> {
-    let at = metadata.topics.binary_search_by(|topic| topic.name.as_deref().cmp(&Some(name))).ok()?;
-    Some(&metadata.topics[at])
-}
-
-fn address_of(broker: &metadata::MetadataResponseBroker) -> String {
-    let (host, port) = (&broker.host, broker.port);
-    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
-}
-
-/// The item of a response to a request for one. A broker that throttles a fetch answers without any.
+/// The item of a response to a request for one.
 fn only<T>(items: impl IntoIterator<Item = T>) -> Result<T, KafkaError> {
     items.into_iter().next().ok_or_else(|| KafkaError::Retriable("Kafka's response is empty".to_owned()))
 }
@@ -301,6 +236,10 @@ fn check(code: ErrorCode, subject: &str) -> Result<(), KafkaError> {
         | ErrorCode::COORDINATOR_LOAD_IN_PROGRESS
         | ErrorCode::COORDINATOR_NOT_AVAILABLE
         | ErrorCode::NOT_COORDINATOR => Err(KafkaError::Retriable(problem())),
+        ErrorCode::TOPIC_AUTHORIZATION_FAILED => Err(KafkaError::Failed(format!(
+            "{}; the Kafka user needs Read and DescribeConfigs on the topic",
+            problem()
+        ))),
         _ => Err(KafkaError::Failed(problem())),
     }
 }

@@ -1,15 +1,17 @@
 //! Reads the offsets and records of partitions. Concurrent calls for the partitions of one leader share their requests.
 
-use std::{collections::BTreeMap, ops::Range};
+use std::{collections::BTreeMap, ops::Range, time::Duration};
 
 use mq_kafka_wire::{ErrorCode, Uuid, fetch, list_offsets, offset_for_leader_epoch as epochs};
+use tokio::time::Instant;
 
 use super::{Chunk, Kafka, KafkaError, Topic, check, only};
 use crate::coalescer::Coalescer;
 
-/// The size of a fetch for one partition, and for all together. Kafka sends a larger batch too if it is the first.
-const PARTITION_FETCH_BYTES: i32 = 4 << 20;
-const FETCH_BYTES: i32 = 16 << 20;
+/// The most that a fetch asks of one partition. Kafka sends a larger batch too if it is the first.
+const PARTITION_FETCH_BYTES_MAX: u64 = 4 << 20;
+/// For how long a fetch is repeated while a quota discards its records. A batch may be too large ever to pass.
+const THROTTLED_PATIENCE: Duration = Duration::from_secs(300);
 // The timestamps that stand for the ends of a partition.
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
@@ -42,6 +44,18 @@ struct Question<T> {
 
 /// The items of a response, by topic and partition.
 type Found<A> = BTreeMap<(String, i32), (ErrorCode, A)>;
+
+struct Fetched {
+    found: Found<fetch::PartitionData>,
+    is_throttled: bool,
+}
+
+impl Fetched {
+    fn size_bytes(&self) -> u64 {
+        let records = self.found.values().filter_map(|(_, partition)| partition.records.as_ref());
+        records.flat_map(|records| &records.0).map(|batches| batches.len() as u64).sum()
+    }
+}
 
 impl Kafka {
     /// The offset at one end of a partition.
@@ -153,15 +167,53 @@ impl Kafka {
         Ok(found)
     }
 
+    /// Fetches within the rate limit, and repeats a fetch whose records a quota has discarded. Throttling is no failure,
+    /// so it neither refreshes the metadata nor uses up the patience of [`Kafka::retry`].
     async fn fetch(
         &self,
         leader: &str,
         questions: &[Question<i64>],
     ) -> Result<Found<fetch::PartitionData>, KafkaError> {
+        let begun = Instant::now();
+        while begun.elapsed() < THROTTLED_PATIENCE {
+            // The rate limit is reserved after the throttle time, or the fetches that wait would begin in one burst.
+            self.quotas.wait_for(leader).await;
+            let mut size_bytes = self.quotas.fetch_bytes(leader);
+            if let Some(limit) = &self.rate_limit {
+                size_bytes = limit.reserve(size_bytes).await;
+            }
+
+            let fetched = self.fetch_once(leader, questions, size_bytes).await;
+            let received_bytes = fetched.as_ref().map_or(0, Fetched::size_bytes);
+            if let Some(limit) = &self.rate_limit {
+                limit.settle(size_bytes, received_bytes);
+            }
+
+            let Fetched { found, is_throttled } = fetched?;
+            let has_error = found.values().any(|(code, _)| *code != ErrorCode::NONE);
+            let is_discarded = is_throttled && received_bytes == 0 && !has_error;
+            self.quotas.note_fetch(leader, is_discarded);
+            if !is_discarded {
+                return Ok(found);
+            }
+        }
+        Err(KafkaError::Retriable(format!(
+            "Kafka at {leader} has throttled every fetch for {} s; raise the consumer_byte_rate quota of the Kafka user",
+            THROTTLED_PATIENCE.as_secs()
+        )))
+    }
+
+    async fn fetch_once(
+        &self,
+        leader: &str,
+        questions: &[Question<i64>],
+        size_bytes: u64,
+    ) -> Result<Fetched, KafkaError> {
+        let partition_bytes = size_bytes.div_ceil(questions.len() as u64).min(PARTITION_FETCH_BYTES_MAX);
         let topics = by_topic(questions, |question| fetch::FetchPartition {
             partition: question.partition,
             fetch_offset: question.about,
-            partition_max_bytes: PARTITION_FETCH_BYTES.min(FETCH_BYTES / questions.len() as i32),
+            partition_max_bytes: partition_bytes as i32,
             ..Default::default()
         });
         let topics = topics.map(|(topic, partitions)| fetch::FetchTopic {
@@ -172,7 +224,7 @@ impl Kafka {
         let request = fetch::Request {
             max_wait_ms: 500,
             min_bytes: 1,
-            max_bytes: FETCH_BYTES,
+            max_bytes: size_bytes as i32,
             isolation_level: READ_COMMITTED,
             topics: topics.collect(),
             ..Default::default()
@@ -192,7 +244,7 @@ impl Kafka {
                 found.insert((name.clone(), item.partition_index), (item.error_code, item));
             }
         }
-        Ok(found)
+        Ok(Fetched { found, is_throttled: response.throttle_time_ms > 0 })
     }
 }
 

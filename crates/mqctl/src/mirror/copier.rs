@@ -1,6 +1,6 @@
 //! Copies one topic. Each partition makes its own passes, so its failure or its backlog holds up no other.
 
-use std::rc::Rc;
+use std::{convert::Infallible, rc::Rc, time::Duration};
 
 use anyhow::{Context, anyhow, ensure};
 use futures::{StreamExt, stream};
@@ -12,12 +12,12 @@ use super::{
     GROUP, Partition,
     progress::{Lag, Progress},
     source::connect,
-    topic::prepare,
+    topic::{ConfigWatch, Prepared, prepare},
 };
 use crate::{
     cli::mirror::Mirror,
     json::mirror::{GroupOutcome, Topic as Summary},
-    kafka::{Groups, Kafka, KafkaError, Topic},
+    kafka::{Groups, Kafka, KafkaError, Selection, Topic},
     output::counted,
     session::Session,
 };
@@ -26,6 +26,9 @@ use crate::{
 const READERS_MAX_COUNT: usize = 32;
 /// How many topics are created or looked up at a time.
 const PREPARATIONS_MAX_COUNT: usize = 16;
+/// The pause between two readings of a topic's configs. It grows with the number of topics, to bound the load on Kafka.
+const CONFIGS_PAUSE_MIN: Duration = Duration::from_secs(10);
+const CONFIGS_PAUSE_PER_TOPIC: Duration = Duration::from_millis(50);
 /// What it means for applications if records do not keep their offsets.
 const RENUMBERING: &str = "Committed offsets of groups are translated, but applications that store offsets themselves \
                            (Kafka Streams, Flink, Spark, Bytewax, Quix Streams) will skip records or lose state";
@@ -72,11 +75,15 @@ pub(super) struct Copier<'a> {
     accepts_gaps: bool,
     readers: Semaphore,
     preparations: Semaphore,
+    configs_pause: Duration,
 }
 
 impl<'a> Copier<'a> {
     pub(super) async fn connect(session: &'a Session, args: &'a Mirror) -> anyhow::Result<Copier<'a>> {
-        let kafka = connect(session, args).await?;
+        let names = args.topics.iter().cloned().collect();
+        let selection = if args.topics.is_empty() { Selection::All } else { Selection::Named(names) };
+        let kafka = connect(session, args, selection).await?;
+        let configs_pause = CONFIGS_PAUSE_MIN.max(CONFIGS_PAUSE_PER_TOPIC * kafka.topics().len() as u32);
         // Without a name, all topics would be described.
         let level = session.client.describe_cluster(&[GROUP]).await?.level;
         let accepts_gaps = Level(level.unsigned_abs()) >= Level::FOURTEENTH;
@@ -96,6 +103,7 @@ impl<'a> Copier<'a> {
             accepts_gaps,
             readers: Semaphore::new(READERS_MAX_COUNT),
             preparations: Semaphore::new(PREPARATIONS_MAX_COUNT),
+            configs_pause,
         })
     }
 
@@ -103,39 +111,85 @@ impl<'a> Copier<'a> {
     pub(super) async fn copy_topic(&self, copy: &mut TopicCopy) {
         let name = copy.source.name.clone();
         let unknown_lag = self.progress.new_lag();
-        while let Err(error) = Box::pin(self.prepare(copy)).await {
-            if !self.is_retried(&name, copy.error.insert(error.context(name.clone()))) {
+        let config_watch = loop {
+            let error = match Box::pin(self.prepare(copy)).await {
+                Ok(config_watch) => break config_watch,
+                Err(error) => error.context(name.clone()),
+            };
+            if !self.is_retried(&name, copy.error.insert(error)) {
                 return;
             }
             self.next_pass().await;
-        }
+        };
         copy.error = None;
         drop(unknown_lag);
 
-        stream::iter(&mut copy.partitions).for_each_concurrent(None, |one| self.copy_partition(one)).await;
+        let TopicCopy { source, summary, partitions, .. } = copy;
+        tokio::select! {
+            () = stream::iter(partitions).for_each_concurrent(None, |one| self.copy_partition(one)) => {}
+            never = self.follow_configs(source, config_watch, summary), if self.args.follow => match never {},
+        }
     }
 
-    async fn prepare(&self, copy: &mut TopicCopy) -> anyhow::Result<()> {
+    async fn prepare(&self, copy: &mut TopicCopy) -> anyhow::Result<ConfigWatch> {
         let _permit = self.preparations.acquire().await?;
-        let is_read_only = self.args.dry_run || self.args.verify;
-        let (summary, partitions) =
-            prepare(self.session, &self.kafka, &copy.source, is_read_only, self.accepts_gaps).await?;
+        let Prepared { summary, partitions, config_watch } =
+            prepare(&self.session.client, &self.kafka, &copy.source, self.args, self.accepts_gaps).await?;
         ensure!(!(self.args.verify && summary.created), "mq has no such topic");
 
-        let name = &summary.name;
         if summary.created {
-            let created = if is_read_only { "would create" } else { "created" };
-            self.progress
-                .say(&format!("{created} {name} with {}", counted(copy.source.partition_count, "partition")));
+            let created = if self.args.dry_run { "would create" } else { "created" };
+            let partitions = counted(copy.source.partition_count, "partition");
+            self.progress.say(&format!("{created} {} with {partitions}", summary.name));
         }
-        for (how, configs) in [("changed", &summary.configs_changed), ("left out", &summary.configs_left_out)]
-        {
-            if !configs.is_empty() {
+        self.report_configs(&summary, &Summary::default());
+        copy.summary = summary;
+        copy.partitions = partitions;
+        Ok(config_watch)
+    }
+
+    async fn follow_configs(
+        &self,
+        topic: &Topic,
+        mut watch: ConfigWatch,
+        summary: &mut Summary,
+    ) -> Infallible {
+        loop {
+            tokio::time::sleep(self.configs_pause).await;
+            // The topics of one pass share a request.
+            self.next_pass().await;
+            let configs = Box::pin(self.kafka.configs(topic)).await;
+            let earlier = summary.clone();
+            Box::pin(watch.update(&self.session.client, configs, summary)).await;
+            self.report_configs(summary, &earlier);
+        }
+    }
+
+    /// Prints what has changed since the `earlier` summary. Differences can cost records, so `--quiet` does not hide them.
+    fn report_configs(&self, summary: &Summary, earlier: &Summary) {
+        let name = &summary.name;
+        let updated = if self.args.dry_run { "to update" } else { "updated" };
+        for (how, configs, said) in [
+            ("changed", &summary.configs_changed, &earlier.configs_changed),
+            ("left out", &summary.configs_left_out, &earlier.configs_left_out),
+            (updated, &summary.configs_updated, &earlier.configs_updated),
+        ] {
+            if !configs.is_empty() && configs != said {
                 self.progress.say(&format!("{name}: configs {how}: {}", configs.join(", ")));
             }
         }
-        (copy.summary, copy.partitions) = (summary, partitions);
-        Ok(())
+
+        if !summary.configs_differing.is_empty() && summary.configs_differing != earlier.configs_differing {
+            let differences = summary.configs_differing.join("; ");
+            let flag = if self.args.configs && !self.args.verify { "" } else { "mirror with --configs, or " };
+            self.progress.warn(&format!(
+                "warning: {name}: configs differ: {differences}; to use Kafka's values, {flag}run: mqctl topic alter {name} \
+                 --set KEY=VALUE"
+            ));
+        }
+        if let Some(error) = &summary.configs_error {
+            self.progress.warn_once(&format!("warning: {name}: {error}"));
+        }
     }
 
     async fn copy_partition(&self, partition: &mut Partition) {

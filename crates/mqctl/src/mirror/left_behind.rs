@@ -22,7 +22,12 @@ pub(super) fn left_in_kafka(kafka: &Kafka, args: &Mirror, groups: &Groups) -> Ve
     let internal = kafka.internal_topics();
     lines.extend(named("the internal topics", internal.iter().filter(|name| !args.topics.contains(name))));
     lines.extend(named("the progress of the share groups", &groups.share_groups));
+    lines.extend(denied_groups(groups));
     lines
+}
+
+pub(super) fn denied_groups(groups: &Groups) -> Option<String> {
+    named("the offsets, which this login may not describe, of the groups", &groups.denied)
 }
 
 /// One line for each kind of thing that these copies lack.

@@ -63,7 +63,7 @@ impl Partition {
     /// Kafka keeps a tombstone for `delete.retention.ms` after it has removed the key's value. The mirror may have read
     /// that value at any time since the copy was last complete.
     pub(super) fn missed_tombstones(&self, chunk: &Chunk, now_ms: i64) -> Option<String> {
-        let (retention_ms, position) = (self.tombstone_retention_ms?, self.target.position());
+        let (retention_ms, position) = (self.tombstone_retention_ms.get()?, self.target.position());
         let behind_ms = now_ms - self.target.complete_at_ms()?;
         let (first, last) = (position.kafka_offset, chunk.next_offset - 1);
         let cleaned_count = chunk.next_offset - first - chunk.records.len() as i64 - chunk.skipped_count;

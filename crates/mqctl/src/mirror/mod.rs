@@ -5,6 +5,7 @@
 
 mod acls;
 mod checkpoint;
+mod config_changes;
 mod configs;
 mod copier;
 mod destination;
@@ -20,13 +21,14 @@ mod target;
 mod topic;
 mod verify;
 
+pub(crate) use self::{
+    acls::differences as acl_differences,
+    partition::Partition,
+    rollback::write_rollback,
+    run::{Outcome, run},
+};
 pub use self::{
     checkpoint::{GROUP, Position},
     destination::Destination,
     target::{AnnouncedBatch, Target},
-};
-pub(crate) use self::{
-    partition::Partition,
-    rollback::write_rollback,
-    run::{Outcome, run},
 };

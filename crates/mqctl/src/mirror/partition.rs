@@ -1,5 +1,7 @@
 //! The steps with which one partition is copied.
 
+use std::{cell::Cell, rc::Rc};
+
 use anyhow::{anyhow, bail, ensure};
 
 use super::Target;
@@ -19,7 +21,7 @@ pub(crate) struct Partition {
     /// When `end_offset` was asked for, in ms since 1970.
     end_at_ms: i64,
     /// Kafka's `delete.retention.ms`; `None`: the topic is not compacted.
-    pub(super) tombstone_retention_ms: Option<i64>,
+    pub(super) tombstone_retention_ms: Rc<Cell<Option<i64>>>,
     /// Whether this run has read `end_offset` from Kafka.
     is_end_known: bool,
     /// Whether an open transaction keeps later records from being read.
@@ -47,7 +49,7 @@ impl Partition {
         topic: Topic,
         index: i32,
         target: Target,
-        tombstone_retention_ms: Option<i64>,
+        tombstone_retention_ms: Rc<Cell<Option<i64>>>,
         is_new: bool,
     ) -> Partition {
         Partition {
@@ -108,7 +110,7 @@ impl Partition {
     fn note_if_complete(&mut self) {
         let is_complete =
             self.target.is_empty() || self.offsets_left() == 0 || self.target.complete_at_ms().is_none();
-        if is_complete && self.tombstone_retention_ms.is_some() {
+        if is_complete && self.tombstone_retention_ms.get().is_some() {
             self.target.set_complete_at(self.end_at_ms);
         }
     }

@@ -11,6 +11,7 @@ use std::{
 use tokio::time::Instant;
 
 use crate::{
+    kafka::Kafka,
     output::{Spinner, counted, print_message},
     session::Session,
 };
@@ -75,11 +76,15 @@ impl<'a> Progress<'a> {
         self.copied_count.set(self.copied_count.get() + count);
     }
 
-    pub(super) async fn keep_showing(&self, is_verifying: bool) -> Infallible {
+    pub(super) async fn keep_showing(&self, is_verifying: bool, kafka: &Kafka) -> Infallible {
         let mut shown = String::new();
         loop {
             tokio::time::sleep(if self.spinner.is_some() { SPINNER_INTERVAL } else { LINE_INTERVAL }).await;
-            let line = self.status_line(is_verifying);
+            let mut line = self.status_line(is_verifying);
+            let throttled_seconds = kafka.quotas.throttled_total().as_secs();
+            if throttled_seconds > 0 {
+                line += &format!("; Kafka's quotas have throttled the mirror for {throttled_seconds} s");
+            }
             match &self.spinner {
                 Some(spinner) => spinner.show(&line),
                 None if line != shown => self.session.say(&line),
@@ -109,7 +114,7 @@ impl<'a> Progress<'a> {
 
     pub(super) fn say(&self, message: &str) {
         if !self.session.quiet {
-            self.print(message);
+            self.warn(message);
         }
     }
 
@@ -119,10 +124,9 @@ impl<'a> Progress<'a> {
         }
     }
 
-    /// Warnings and problems are printed despite `--quiet`.
     pub(super) fn warn_once(&self, message: &str) {
         if self.said.borrow_mut().insert(message.to_owned()) {
-            self.print(message);
+            self.warn(message);
         }
     }
 
@@ -131,11 +135,12 @@ impl<'a> Progress<'a> {
         let key = format!("{consequence} {subject}");
         if problems_at.get(&key).is_none_or(|at| at.elapsed() >= PROBLEM_INTERVAL) {
             problems_at.insert(key, Instant::now());
-            self.print(&format!("{consequence}: {error:#}"));
+            self.warn(&format!("{consequence}: {error:#}"));
         }
     }
 
-    fn print(&self, message: &str) {
+    /// Warnings and problems are printed despite `--quiet`.
+    pub(super) fn warn(&self, message: &str) {
         match &self.spinner {
             Some(spinner) => spinner.print_above(message),
             None => print_message(message),

@@ -21,7 +21,7 @@ use super::{GROUP, Position, checkpoint::Checkpoint, source::connect};
 use crate::{
     cli::mirror::{Bootstrap, Mirror},
     json::mirror::Rollback,
-    kafka::{Bound, Kafka, Topic},
+    kafka::{Bound, Kafka, Selection, Topic},
     session::Session,
 };
 
@@ -39,6 +39,8 @@ struct MissingOffsets {
     new_groups: BTreeSet<String>,
     /// Kafka accepts no offset for a partition that it does not have.
     pending_groups: BTreeSet<String>,
+    /// Kafka may have offsets of these groups, which a reset would overwrite.
+    unknown_groups: BTreeSet<String>,
 }
 
 /// Changes nothing in either cluster.
@@ -48,12 +50,13 @@ pub(crate) async fn write_rollback(
     directory: &Path,
     mq: &Bootstrap,
 ) -> anyhow::Result<Rollback> {
-    let source = connect(session, args).await?;
+    let source = connect(session, args, Selection::Named(BTreeSet::new())).await?;
     let cutover = find_cutover(&session.client, &source.cluster_id(), &args.topics).await?;
     let topics = BTreeSet::from_iter(cutover.keys().chain(&args.topics).cloned());
     ensure!(!topics.is_empty(), "mq has no topic that was mirrored from this Kafka cluster");
 
-    for topic in source.topics(&args.topics).iter().filter(|topic| topics.contains(&topic.name)) {
+    source.select(Selection::Named(topics.clone())).await?;
+    for topic in &source.topics() {
         let name = &topic.name;
         ensure!(
             cutover.contains_key(name) || is_unused(&source, topic).await?,
@@ -103,6 +106,7 @@ pub(crate) async fn write_rollback(
         groups_file: write("groups.csv", &missing.csv)?,
         new_groups: missing.new_groups.into_iter().collect(),
         pending_groups: missing.pending_groups.into_iter().collect(),
+        denied_groups: missing.unknown_groups.into_iter().collect(),
         included_topics: topics.into_iter().collect(),
         other_topics: others.into_iter().collect(),
     })
@@ -141,7 +145,7 @@ async fn find_missing_offsets(
 ) -> anyhow::Result<MissingOffsets> {
     let in_kafka = kafka.groups().await.context("could not read Kafka's groups")?;
     let partition_counts =
-        BTreeMap::from_iter(kafka.topics(&[]).into_iter().map(|topic| (topic.name, topic.partition_count)));
+        BTreeMap::from_iter(kafka.topics().into_iter().map(|topic| (topic.name, topic.partition_count)));
     let listed = client.list_groups(v1::ListGroupsRequest::default()).await?;
 
     let mut missing = MissingOffsets::default();
@@ -151,6 +155,10 @@ async fn find_missing_offsets(
             let v1::TopicPartition { topic, partition, .. } = committed.topic_partition.unwrap_or_default();
             let commits = in_kafka.commits.get(&(topic.clone(), partition));
             if !topics.contains(&topic) || commits.is_some_and(|commits| commits.contains_key(&group)) {
+                continue;
+            }
+            if in_kafka.is_unknown(&group) {
+                missing.unknown_groups.insert(group.clone());
                 continue;
             }
             if partition_counts.get(&topic).is_none_or(|count| partition >= *count) {

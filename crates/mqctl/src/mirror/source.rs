@@ -7,13 +7,13 @@ use mq_tls::{CA_FILE, Connector};
 use crate::{
     cli::mirror::Mirror,
     exit::usage,
-    kafka::{Kafka, KafkaError, Login, Security},
+    kafka::{Kafka, KafkaError, Login, Security, Selection},
     session::Session,
     target::{from_password, is_loopback, variable},
     text_input::read_secret,
 };
 
-pub(crate) async fn connect(session: &Session, args: &Mirror) -> anyhow::Result<Kafka> {
+pub(crate) async fn connect(session: &Session, args: &Mirror, selection: Selection) -> anyhow::Result<Kafka> {
     let security = Security { tls: tls(args)?, login: login(args)? };
     if security.tls.is_none()
         && security.login.as_ref().is_some_and(Login::reveals_secret)
@@ -21,7 +21,7 @@ pub(crate) async fn connect(session: &Session, args: &Mirror) -> anyhow::Result<
     {
         session.say("Kafka's password or token is sent without TLS, so others may read it; see --from-ca");
     }
-    match Kafka::connect(&args.from, security).await {
+    match Kafka::connect(&args.from, security, selection, args.bytes_per_second_max).await {
         Err(error @ KafkaError::LoginFailed(_)) => Err(error.into()),
         connected => connected.context(
             "--from needs a listener of Kafka, and --from-ca, --from-cert-dir or --from-user if that has TLS or SASL",
@@ -36,15 +36,20 @@ fn tls(args: &Mirror) -> anyhow::Result<Option<Connector>> {
 }
 
 fn login(args: &Mirror) -> anyhow::Result<Option<Login>> {
+    let extensions = args.from_token_extension.clone();
     if let Some(path) = &args.from_token_file {
         read_secret(path)?;
-        return Ok(Some(Login::TokenFile(path.clone())));
+        return Ok(Some(Login::TokenFile { path: path.clone(), extensions }));
     }
     let Some(user) = args.from_user.clone() else {
         if args.from_password_file.is_some() || args.from_mechanism.is_some() {
             return Err(usage("--from-password-file and --from-mechanism need --from-user"));
         }
-        return Ok(variable("MQ_FROM_TOKEN").map(Login::Token));
+        let token = variable("MQ_FROM_TOKEN");
+        if token.is_none() && !extensions.is_empty() {
+            return Err(usage("--from-token-extension needs --from-token-file or MQ_FROM_TOKEN"));
+        }
+        return Ok(token.map(|token| Login::Token { token, extensions }));
     };
     let password = from_password(args.from_password_file.as_deref(), &user, "Kafka")?;
     Ok(Some(Login::Password { mechanism: args.from_mechanism.unwrap_or_default(), user, password }))

@@ -1,36 +1,87 @@
-//! Creates the topic in mq that takes the copy of one in Kafka, or checks the one that is there.
+//! Creates the topic in mq that takes the copy of one in Kafka, or checks the one that is there, and watches its configs.
 
-use std::rc::Rc;
+use std::{cell::Cell, collections::BTreeMap, rc::Rc};
 
-use anyhow::ensure;
-use mq_client::v1::{self, ErrorReason};
+use anyhow::{Context, ensure};
+use mq_client::{
+    Client,
+    v1::{self, ErrorReason},
+};
 use mq_kafka_wire::Uuid;
 use mq_types::TopicId;
 
 use super::{
     Destination, Partition, Target,
+    config_changes::{OnChange, reconcile},
     configs::{self, LOG_APPEND_TIME, TIMESTAMP_TYPE},
 };
 use crate::{
+    cli::mirror::Mirror,
     json::mirror::Topic as Summary,
-    kafka::{Kafka, KafkaError, Topic},
-    session::Session,
+    kafka::{Config, Kafka, KafkaError, Topic},
 };
 
-/// Returns the partitions of a topic. A dry run changes nothing.
+/// A topic whose records can be copied.
+pub(super) struct Prepared {
+    pub(super) summary: Summary,
+    pub(super) partitions: Vec<Partition>,
+    pub(super) config_watch: ConfigWatch,
+}
+
+/// Notices changes of a topic's configs in Kafka.
+pub(super) struct ConfigWatch {
+    on_change: OnChange,
+    /// Kafka's configs at the last successful comparison. mq is asked again only when they change.
+    compared: Option<Vec<Config>>,
+    /// Shared with the partitions, since a topic can become compacted while it is copied.
+    tombstone_retention_ms: Rc<Cell<Option<i64>>>,
+}
+
+impl ConfigWatch {
+    /// Brings the summary up to date. A failure is only noted there, because the records can be copied regardless.
+    pub(super) async fn update(
+        &mut self,
+        client: &Client,
+        configs: Result<Vec<Config>, KafkaError>,
+        summary: &mut Summary,
+    ) {
+        let outcome = async {
+            let configs = configs?;
+            if self.compared.as_ref() != Some(&configs) {
+                // Tombstones that Kafka has removed stay lost when compaction is turned off.
+                if let Some(retention_ms) = configs::tombstone_retention_ms(&configs, &BTreeMap::new()) {
+                    self.tombstone_retention_ms.set(Some(retention_ms));
+                }
+                // A comparison that is cancelled or fails midway leaves the earlier findings in place.
+                let mut compared = summary.clone();
+                Box::pin(reconcile(client, &configs, self.on_change, &mut compared)).await?;
+                *summary = compared;
+                self.compared = Some(configs);
+            }
+            anyhow::Ok(())
+        };
+        let outcome = outcome.await.context("could not compare the configs");
+        summary.configs_error = outcome.err().map(|error| format!("{error:#}"));
+    }
+}
+
+/// A dry run and a verification change nothing.
 pub(super) async fn prepare(
-    Session { client, .. }: &Session,
+    client: &Client,
     kafka: &Kafka,
     topic: &Topic,
-    dry_run: bool,
+    args: &Mirror,
     accepts_gaps: bool,
-) -> anyhow::Result<(Summary, Vec<Partition>)> {
+) -> anyhow::Result<Prepared> {
+    kafka.check_topic(topic)?;
+    let dry_run = args.dry_run || args.verify;
     let name = &topic.name;
     let mut summary = Summary { name: name.clone(), ..Summary::default() };
     let (configs, copy) = match client.describe_topic(name).await {
         Err(error) if error.reason() == ErrorReason::UnknownTopic => {
             summary.created = true;
-            let configs = kafka.configs(topic).await?;
+            // With mq's default configs, the copy could lose records that Kafka keeps.
+            let configs = kafka.configs(topic).await.context("could not read the configs for a new topic")?;
             let request = v1::CreateTopicRequest {
                 topic: name.clone(),
                 partition_count: topic.partition_count,
@@ -38,12 +89,12 @@ pub(super) async fn prepare(
                 configs: configs::choose(client, &configs, &mut summary).await?,
                 validate_only: dry_run,
             };
-            (configs, client.create_topic(request).await?)
+            (Ok(configs), client.create_topic(request).await?)
         }
         // Whoever creates the copy by hand needs no right to describe Kafka's configs.
         described => match kafka.configs(topic).await {
-            Err(KafkaError::Failed(_)) => (Vec::new(), described?),
-            configs => (configs?, described?),
+            refused @ Err(KafkaError::Failed(_)) => (refused, described?),
+            configs => (Ok(configs?), described?),
         },
     };
     ensure!(
@@ -52,7 +103,10 @@ pub(super) async fn prepare(
          {TIMESTAMP_TYPE}"
     );
 
-    let tombstone_retention_ms = configs::tombstone_retention_ms(&configs, &copy);
+    let tombstone_retention_ms = Rc::new(Cell::new(configs::tombstone_retention_ms(
+        configs.as_deref().unwrap_or_default(),
+        &copy.configs,
+    )));
     let present_count = copy.partition_count;
     let destination = Rc::new(Destination::new(client.clone(), copy, accepts_gaps));
     let topic_id = if topic.id == Uuid::ZERO { String::new() } else { TopicId(topic.id.0).to_string() };
@@ -64,10 +118,24 @@ pub(super) async fn prepare(
 
     let partitions = (0..topic.partition_count).map(|index| {
         let is_new = summary.created || index >= present_count;
-        Partition::new(topic.clone(), index, target(index), tombstone_retention_ms, is_new)
+        Partition::new(topic.clone(), index, target(index), Rc::clone(&tombstone_retention_ms), is_new)
     });
     let partitions = partitions.collect();
-    Ok((summary, partitions))
+
+    // A topic of the same name that somebody else has filled is not the mirror's to alter.
+    let may_alter = args.configs && !args.verify && (summary.created || target(0).resume().await.is_ok());
+    let on_change = match (may_alter, dry_run) {
+        (false, _) => OnChange::Report,
+        (true, true) => OnChange::Preview,
+        (true, false) => OnChange::Copy,
+    };
+    let mut config_watch = ConfigWatch { on_change, compared: None, tombstone_retention_ms };
+    if summary.created {
+        config_watch.compared = configs.ok();
+    } else {
+        config_watch.update(client, configs, &mut summary).await;
+    }
+    Ok(Prepared { summary, partitions, config_watch })
 }
 
 /// Follows Kafka's number of partitions, but only in a topic that the mirror has written before.

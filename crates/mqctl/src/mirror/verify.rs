@@ -61,7 +61,7 @@ impl Partition {
 
         let start = kafka.offset(&self.topic, self.index, Bound::LogStart).await?;
         let (mut original, mut copy) = (Side::new("Kafka", start), Side::new("mq", start));
-        let keys = self.tombstone_retention_ms.map(|_| RandomState::new());
+        let keys = self.tombstone_retention_ms.get().map(|_| RandomState::new());
         let mut equal_count = 0;
         loop {
             while original.unread.is_empty() && original.next_offset < end {

@@ -1,13 +1,17 @@
 //! A Kafka broker with one partition, `t/0`, for the logs that mq's own brokers never have: transactions, and gaps
 //! wherever a test wants them. It serves the versions of Kafka 2.8.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Mutex, MutexGuard},
+    time::{Duration, Instant},
+};
 
 use bytes::{Bytes, BytesMut};
 use mq_kafka_wire::{
     ErrorCode, Frame, Records, Request, RequestHeader, Uuid, api_versions, describe_acls, describe_configs,
     fetch, list_groups, list_offsets, metadata, offset_fetch, offset_for_leader_epoch as epochs,
-    read_request, write_response,
+    read_request, sasl_authenticate, sasl_handshake, write_response,
 };
 use mq_types::{
     Batch, Compression, Offset, Term,
@@ -69,6 +73,43 @@ pub(crate) struct State {
     /// Whether connections are closed instead of answered.
     pub(crate) is_down: bool,
     pub(crate) acls: describe_acls::Response,
+    /// The error of each of these groups as a whole, and of its offset in the topic.
+    pub(crate) group_errors: Vec<(&'static str, ErrorCode, ErrorCode)>,
+    /// The error of the topic in the metadata.
+    pub(crate) topic_error: ErrorCode,
+    pub(crate) configs_error: ErrorCode,
+    /// The configs that the topic inherits from the cluster.
+    pub(crate) default_configs: Vec<(&'static str, &'static str)>,
+    /// The throttle time of every response that has one.
+    pub(crate) throttle_time_ms: i32,
+    /// A quota discards the records of a fetch that asks for more than this.
+    pub(crate) quota_bytes: Option<i32>,
+    pub(crate) seen: Seen,
+}
+
+/// What the mirror has sent.
+#[derive(Default)]
+pub(crate) struct Seen {
+    /// The topics in requests for metadata and for the offsets of groups; `*` stands for all.
+    pub(crate) topics: BTreeSet<String>,
+    /// The key and the arrival of each request, except those that open a connection.
+    pub(crate) requests: Vec<(i16, Instant)>,
+    pub(crate) fetch_bytes: Vec<i32>,
+    pub(crate) logins: Vec<Bytes>,
+}
+
+impl Seen {
+    /// The shortest time between two requests.
+    pub(crate) fn pause_min(&self) -> Option<Duration> {
+        self.requests.windows(2).map(|pair| pair[1].1 - pair[0].1).min()
+    }
+
+    fn add_topics(&mut self, names: Option<impl Iterator<Item = String>>) {
+        match names {
+            Some(names) => self.topics.extend(names),
+            None => self.topics.extend(["*".to_owned()]),
+        }
+    }
 }
 
 pub(crate) struct Kafka {
@@ -120,13 +161,28 @@ fn respond<R: Request>(header: &RequestHeader, rest: Bytes, answer: impl FnOnce(
 impl State {
     fn answer(&mut self, mut frame: Bytes, port: u16) -> Frame {
         let header = RequestHeader::read(&mut frame).expect("the header is well-formed");
+        if ![api_versions::KEY, sasl_handshake::KEY, sasl_authenticate::KEY].contains(&header.key) {
+            self.seen.requests.push((header.key, Instant::now()));
+        }
+        let throttle_time_ms = self.throttle_time_ms;
         match header.key {
             api_versions::KEY => respond(&header, frame, |_: api_versions::Request| versions()),
-            metadata::KEY => respond(&header, frame, |_: metadata::Request| self.metadata(port)),
+            sasl_handshake::KEY => respond(&header, frame, |_: sasl_handshake::Request| Default::default()),
+            sasl_authenticate::KEY => respond(&header, frame, |request: sasl_authenticate::Request| {
+                self.seen.logins.push(request.auth_bytes);
+                Default::default()
+            }),
+            metadata::KEY => respond(&header, frame, |request: metadata::Request| {
+                self.seen
+                    .add_topics(request.topics.map(|topics| topics.into_iter().filter_map(|it| it.name)));
+                self.metadata(port)
+            }),
             describe_configs::KEY => {
                 respond(&header, frame, |_: describe_configs::Request| self.describe_configs())
             }
-            describe_acls::KEY => respond(&header, frame, |_: describe_acls::Request| self.acls.clone()),
+            describe_acls::KEY => respond(&header, frame, |_: describe_acls::Request| {
+                describe_acls::Response { throttle_time_ms, ..self.acls.clone() }
+            }),
             list_offsets::KEY => {
                 respond(&header, frame, |request: list_offsets::Request| self.list_offsets(&request))
             }
@@ -141,7 +197,7 @@ impl State {
                     ..Default::default()
                 }];
                 let topics = vec![epochs::OffsetForLeaderTopicResult { topic: "t".to_owned(), partitions }];
-                epochs::Response { topics, ..Default::default() }
+                epochs::Response { topics, throttle_time_ms }
             }),
             key => panic!("the mirror has no use for API {key}"),
         }
@@ -171,20 +227,35 @@ impl State {
         };
         let mut topics = vec![topic("t", false), topic("__consumer_offsets", true)];
         topics.retain(|topic| topic.is_internal || !self.is_deleted);
-        metadata::Response { brokers: vec![broker], topics, ..Default::default() }
+        if self.topic_error != ErrorCode::NONE {
+            let name = Some("t".to_owned());
+            topics[0] =
+                metadata::MetadataResponseTopic { name, error_code: self.topic_error, ..Default::default() };
+        }
+        metadata::Response {
+            brokers: vec![broker],
+            topics,
+            throttle_time_ms: self.throttle_time_ms,
+            ..Default::default()
+        }
     }
 
     fn describe_configs(&self) -> describe_configs::Response {
-        let configs =
-            self.configs.iter().map(|&(name, value)| describe_configs::DescribeConfigsResourceResult {
+        let config =
+            |&(name, value): &(&str, &str), config_source| describe_configs::DescribeConfigsResourceResult {
                 name: name.to_owned(),
                 value: Some(value.to_owned()),
-                config_source: 1,
+                config_source,
                 ..Default::default()
-            });
-        let result =
-            describe_configs::DescribeConfigsResult { configs: configs.collect(), ..Default::default() };
-        describe_configs::Response { results: vec![result], ..Default::default() }
+            };
+        let own = self.configs.iter().map(|pair| config(pair, 1));
+        let result = describe_configs::DescribeConfigsResult {
+            resource_name: "t".to_owned(),
+            error_code: self.configs_error,
+            configs: own.chain(self.default_configs.iter().map(|pair| config(pair, 5))).collect(),
+            ..Default::default()
+        };
+        describe_configs::Response { results: vec![result], throttle_time_ms: self.throttle_time_ms }
     }
 
     fn list_offsets(&self, request: &list_offsets::Request) -> list_offsets::Response {
@@ -192,12 +263,16 @@ impl State {
         let offset = if request.topics[0].partitions[0].timestamp == -2 { self.log_start } else { end };
         let partitions = vec![list_offsets::ListOffsetsPartitionResponse { offset, ..Default::default() }];
         let topic = list_offsets::ListOffsetsTopicResponse { name: "t".to_owned(), partitions };
-        list_offsets::Response { topics: vec![topic], ..Default::default() }
+        list_offsets::Response { topics: vec![topic], throttle_time_ms: self.throttle_time_ms }
     }
 
     /// Answers with two batches and half of the third.
     fn fetch(&mut self, request: &fetch::Request) -> fetch::Response {
         assert_eq!(request.isolation_level, 1);
+        self.seen.fetch_bytes.push(request.max_bytes);
+        if self.quota_bytes.is_some_and(|quota_bytes| request.max_bytes > quota_bytes) {
+            return fetch::Response { throttle_time_ms: self.throttle_time_ms, ..Default::default() };
+        }
         if let Some((batches, epoch_end)) = self.election.take() {
             self.batches = batches;
             self.epoch_end = Some(epoch_end);
@@ -229,7 +304,11 @@ impl State {
             partitions: vec![found],
             ..Default::default()
         };
-        fetch::Response { responses: vec![topic], ..Default::default() }
+        fetch::Response {
+            responses: vec![topic],
+            throttle_time_ms: self.throttle_time_ms,
+            ..Default::default()
+        }
     }
 
     fn list_groups(&self) -> list_groups::Response {
@@ -237,19 +316,32 @@ impl State {
             let protocol_type = if group == "shared" { "share" } else { "consumer" }.to_owned();
             list_groups::ListedGroup { group_id: group.to_owned(), protocol_type, ..Default::default() }
         });
-        list_groups::Response { groups: groups.collect(), ..Default::default() }
+        list_groups::Response {
+            groups: groups.collect(),
+            throttle_time_ms: self.throttle_time_ms,
+            ..Default::default()
+        }
     }
 
-    fn offset_fetch(&self, request: &offset_fetch::Request) -> offset_fetch::Response {
+    fn offset_fetch(&mut self, request: &offset_fetch::Request) -> offset_fetch::Response {
+        self.seen.add_topics(request.topics.as_ref().map(|topics| topics.iter().map(|it| it.name.clone())));
+        let errors = self.group_errors.iter().find(|(group, ..)| request.group_id == *group);
+        let (_, error_code, partition_error) = errors.copied().unwrap_or_default();
         let found = self.groups.iter().filter(|&&(group, _)| request.group_id == group);
         let partitions = found.map(|&(_, committed_offset)| offset_fetch::OffsetFetchResponsePartition {
             committed_offset,
+            error_code: partition_error,
             metadata: Some(if request.group_id == "noting" { "note" } else { "" }.to_owned()),
             ..Default::default()
         });
         let topic =
             offset_fetch::OffsetFetchResponseTopic { name: "t".to_owned(), partitions: partitions.collect() };
-        offset_fetch::Response { topics: vec![topic], ..Default::default() }
+        offset_fetch::Response {
+            topics: vec![topic],
+            error_code,
+            throttle_time_ms: self.throttle_time_ms,
+            ..Default::default()
+        }
     }
 }
 
@@ -263,6 +355,8 @@ fn versions() -> api_versions::Response {
         (offset_fetch::KEY, 7),
         (epochs::KEY, 4),
         (describe_acls::KEY, 3),
+        (sasl_handshake::KEY, 1),
+        (sasl_authenticate::KEY, 2),
     ];
     let api_keys = served.map(|(api_key, max_version)| api_versions::ApiVersion {
         api_key,

@@ -1,13 +1,16 @@
 //! `mqctl mirror` into a real broker.
 
 mod acls;
+mod configs;
 mod problems;
 mod rollback;
+mod shared_cluster;
 mod verify;
 
 use std::rc::Rc;
 
 use bytes::Bytes;
+use mq_broker::access::{Change, CreateUser};
 use mq_client::{Client, Options, v1};
 use mq_kafka_wire::ErrorCode;
 use mq_testkit::{Running, Stopped, listen};
@@ -20,9 +23,10 @@ use mqctl::{
     mirror::{Destination, GROUP, Target},
 };
 use serde_json::{Value, json};
+use tempfile::TempDir;
 
 use crate::{
-    broker::{broker_after, serve, small_files},
+    broker::{broker_after, scratch, serve, small_files},
     kafka::{Kafka, MARKER, State, TRANSACTIONAL, batch, batch_of},
     program::{Mqctl, assert_fields},
 };
@@ -78,6 +82,23 @@ async fn source() -> (Mqctl, Running, String) {
         stopped.with(&|options| options.kafka_endpoints = vec![address.to_string()]).start().await;
     broker.serve_on(Box::<mq_kafka::Kafka>::default(), mq_port::Limits::default(), vec![listener]);
     (serve(&mut broker).await, broker, format!("mirror --from kafka://{address}"))
+}
+
+/// Creates the administrator `root`, and returns a directory with its password in the file `password`.
+async fn create_root(broker: &Running) -> TempDir {
+    let directory = scratch();
+    let password = "a long password";
+    std::fs::write(directory.path().join("password"), password).expect("the directory is writable");
+
+    let keys = broker.local().access().password_keys(password.to_owned()).await.expect("it is valid");
+    let root = CreateUser {
+        name: "root".to_owned(),
+        password: Some(keys),
+        roles: vec!["admin".to_owned()],
+        ..CreateUser::default()
+    };
+    broker.local().access().change(Change::CreateUser(root.into()), false).await.expect("it is new");
+    directory
 }
 
 /// Committed and aborted transactions, in a log that starts within a batch.
@@ -140,7 +161,10 @@ async fn committed_records_are_copied_and_groups_go_on_where_they_were() {
     let first = mqctl.json(&kafka.mirror("")).await;
     assert_eq!(
         first["topics"],
-        json!([{"name": "t", "created": true, "configs_changed": [], "configs_left_out": []}])
+        json!([{
+            "name": "t", "created": true, "configs_changed": [], "configs_left_out": [],
+            "configs_updated": [], "configs_differing": [], "configs_error": null
+        }])
     );
     assert_eq!(mqctl.ok("consume t -o start:end -f %o%v,").await, "10a,11b,14c,17d,18e,");
     assert_eq!(groups(&first), ["g1 11 set", "g2 13 set", "g3 18 set", "g4 21 set", "g5 21 set_earlier"]);

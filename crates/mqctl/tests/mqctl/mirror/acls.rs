@@ -1,6 +1,6 @@
 //! `mqctl mirror --acls`.
 
-use mq_broker::access::{Change, CreateUser, Origin};
+use mq_broker::access::Origin;
 use mq_kafka_wire::{
     ErrorCode,
     describe_acls::{AclDescription, DescribeAclsResource},
@@ -9,9 +9,9 @@ use mq_testkit::Running;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::values;
+use super::{create_root, values};
 use crate::{
-    broker::{broker_after, scratch},
+    broker::broker_after,
     kafka::{Kafka, State, batch},
     program::{Mqctl, json_of},
 };
@@ -53,18 +53,7 @@ struct Clusters {
 impl Clusters {
     async fn start() -> Clusters {
         let (mqctl, broker) = broker_after(&[]).await;
-        let directory = scratch();
-        let password = "a long password";
-        std::fs::write(directory.path().join("password"), password).expect("the directory is writable");
-
-        let keys = broker.local().access().password_keys(password.to_owned()).await.expect("it is valid");
-        let root = CreateUser {
-            name: "root".to_owned(),
-            password: Some(keys),
-            roles: vec!["admin".to_owned()],
-            ..CreateUser::default()
-        };
-        broker.local().access().change(Change::CreateUser(root.into()), false).await.expect("it is new");
+        let directory = create_root(&broker).await;
         let kafka = Kafka::start(State { batches: vec![batch(0, "a")], ..State::default() }).await;
         Clusters { kafka, mqctl, broker, directory }
     }
@@ -72,10 +61,14 @@ impl Clusters {
     /// Gives Kafka these ACLs, and returns the report of a run that must exit with this code.
     async fn mirror(&self, acls: &[&str], options: &str, code: i32) -> Value {
         self.kafka.state().acls.resources = acls.iter().copied().map(acl).collect();
-        let login = format!("--user root --password-file {}/password", self.directory.path().display());
-        let ran = self.mqctl.run(&format!("{login} {} --acls -o json", self.kafka.mirror(options))).await;
+        let ran = self.mqctl.run(&self.command(options)).await;
         assert_eq!(ran.status.code(), Some(code), "{ran:?}");
         json_of(&ran)
+    }
+
+    fn command(&self, options: &str) -> String {
+        let login = format!("--user root --password-file {}/password", self.directory.path().display());
+        format!("{login} {} --acls -o json", self.kafka.mirror(options))
     }
 
     fn rules(&self) -> Vec<String> {
@@ -100,7 +93,10 @@ async fn acls_are_copied_on_request_with_the_semantics_of_kafka() {
 
     clusters.mirror(&acls[..3], "", 0).await;
     let report = clusters.mirror(&acls, "", 0).await;
-    assert_eq!(report["acls"], json!({"added_count": 1, "existing_count": 3, "skipped": []}));
+    assert_eq!(
+        report["acls"],
+        json!({"added_count": 1, "existing_count": 3, "skipped": [], "only_in_mq": []})
+    );
     assert!(!report["not_copied"].to_string().contains("ACLs"));
     assert_eq!(
         clusters.rules(),
@@ -167,4 +163,27 @@ async fn records_are_copied_although_the_acls_are_not() {
         assert!(error.contains(expected), "{error}");
     }
     assert_eq!(values(&mqctl, "t").await, "a");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn later_changes_of_acls_are_reported_by_every_kind_of_run() {
+    let clusters = Clusters::start().await;
+    let [kept, revoked, added] =
+        ["ann", "bob", "cy"].map(|user| format!("ALLOW User:{user} READ TOPIC:LITERAL:t"));
+    clusters.mirror(&[&kept, &revoked], "", 0).await;
+    clusters.mirror(&[&kept, &revoked], "--verify", 0).await;
+    clusters.mirror(&[&kept, &revoked, &added], "--verify", 1).await;
+    let only_in_mq = json!([format!("{revoked} from *")]);
+    assert_eq!(clusters.mirror(&[&kept], "--verify", 1).await["acls"]["only_in_mq"], only_in_mq);
+
+    clusters.kafka.state().acls.resources = vec![acl(&kept), acl(&added)];
+    let mut following = clusters.mqctl.start(&clusters.command("--follow"));
+    following.said_until("mq lacks 1 of Kafka's ACLs").await;
+    following.said_until(&format!("only mq has the ACL {revoked}")).await;
+    following.interrupt();
+    assert_eq!(following.finish().await.status.code(), Some(0));
+    assert_eq!(clusters.rules().len(), 2, "a comparison changes nothing");
+
+    assert_eq!(clusters.mirror(&[&kept, &added], "", 0).await["acls"]["only_in_mq"], only_in_mq);
+    assert_eq!(clusters.rules().len(), 3);
 }

@@ -166,7 +166,7 @@ async fn a_topic_that_is_deleted_while_its_copy_lags_fails_the_run() {
     }
 }
 
-async fn wait_for_group(mqctl: &Mqctl, group: &str) {
+pub(super) async fn wait_for_group(mqctl: &Mqctl, group: &str) {
     let describe = format!("group describe {group}");
     within(async { while !mqctl.run(&describe).await.status.success() {} }).await;
 }
