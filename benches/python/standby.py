@@ -26,6 +26,8 @@ WRITE_PAUSE_MAX_S = 5
 RESUME_MAX_S = 60
 #: The time between the loss of the primary and the promotion, in which clients note their last acknowledgements.
 DETECTION_S = 1
+#: The time in which a consumer that has begun to read finds its position in all partitions.
+WARM_UP_S = 5
 #: A transaction becomes visible shortly after its commit is acknowledged.
 MARKERS_WAIT_S = 2
 
@@ -58,7 +60,7 @@ class Drill:
         lag_s = 0.0
         while time.monotonic() < deadline:
             lag_s = max(lag_s, standby.run("standby status")["lag_ms"] / 1_000)
-            time.sleep(0.5)
+            time.sleep(1)
         self.verdict.check(lag_s < LAG_MAX_S, f"the highest lag is {lag_s:.1f} s")
 
     def switch_over(self, primary: Cluster, standby: Cluster) -> None:
@@ -92,7 +94,7 @@ class Drill:
         existing = primary.names()
         audit.check_names(self.verdict, self.applications.notes(), existing, Interval(promoted_at, time.time()), lost)
 
-        holds_within(RESUME_MAX_S, lambda: not self.applications.idle_since(promoted_at + 1))
+        holds_within(RESUME_MAX_S, lambda: set(self.applications.idle_since(promoted_at + 1)) <= set(self.applications.ended()))
         idle = self.applications.idle_since(promoted_at + 1)
         self.verdict.check(not idle, f"clients that have not resumed: {idle}")
 
@@ -128,7 +130,7 @@ def run(processes: Processes, arguments: argparse.Namespace) -> Verdict:
     start_proxy(processes, proxy, [east, west])
     applications = Applications(processes, proxy, arguments.jars)
     wait_for("the clients", lambda: not applications.idle_since(0))
-    drill = Drill(proxy, applications, time.time())
+    drill = Drill(proxy, applications, time.time() + WARM_UP_S)
 
     drill.switch_over(east, west)
     follow(west, east)

@@ -17,11 +17,10 @@ import org.apache.kafka.common.serialization.StringSerializer;
 
 /**
  * The drill's applications that use Kafka's Java client, with its default settings. The arguments
- * are the bootstrap servers, the topic, and the directory for the notes (see notes.py).
+ * are the bootstrap servers, the topic, the directory for the notes (see notes.py), and the pause
+ * between two records in ms.
  */
 public final class Clients {
-  private static final long WRITE_PAUSE_MS = 100;
-
   private final String servers;
   private final String topic;
   private final Path directory;
@@ -45,10 +44,10 @@ public final class Clients {
     clients.startConsumer(
         "java-group-848", Map.of("group.id", "java-group-848", "group.protocol", "consumer"));
     clients.startConsumer("java-assigned", Map.of());
-    clients.produce("java-producer");
+    clients.produce("java-producer", Long.parseLong(arguments[3]));
   }
 
-  private void produce(String name) throws IOException, InterruptedException {
+  private void produce(String name, long pauseMs) throws IOException, InterruptedException {
     PrintStream notes = open(name);
     Map<String, Object> settings = Map.of("bootstrap.servers", servers);
     try (var producer =
@@ -64,7 +63,7 @@ public final class Clients {
                 note(notes, "failed", error.toString());
               }
             });
-        Thread.sleep(WRITE_PAUSE_MS);
+        Thread.sleep(pauseMs);
       }
     }
   }

@@ -8,7 +8,15 @@ import pika
 
 from .notes import Notebook
 from .sites import Endpoints
-from .workload import DELAY_MS, JOBS, PASSING_COUNT, PASSING_QUEUE, is_delayed, paced
+from .workload import (
+    DELAY_MS,
+    JOBS,
+    PASSING_COUNT,
+    PASSING_PAUSE_MS,
+    PASSING_QUEUE,
+    is_delayed,
+    paced,
+)
 
 EXCHANGE = "later"
 RECONNECT_PAUSE_S = 0.2
@@ -60,7 +68,7 @@ def consume(proxy: Endpoints, notes: Notebook) -> None:
 
 
 def replace_queues(proxy: Endpoints, notes: Notebook) -> None:
-    numbers = paced(2)
+    numbers = paced(PASSING_PAUSE_MS)
 
     def use(channel: Any) -> None:
         channel.confirm_delivery()

@@ -7,10 +7,10 @@ from functools import partial
 from pathlib import Path
 
 from . import amqp_clients, grpc_clients, kafka_clients
-from .notes import Note, Notebook, read_notes
+from .notes import Note, Notebook, NoteReader
 from .processes import Processes
 from .sites import Endpoints
-from .workload import EVENTS, JOBS, LEDGER, TASKS
+from .workload import EVENTS, JOBS, LEDGER, TASKS, WRITE_PAUSE_MS
 
 Application = Callable[[Endpoints, Notebook], None]
 
@@ -52,10 +52,11 @@ class Applications:
     def __init__(self, processes: Processes, proxy: Endpoints, jars: Path) -> None:
         self._notes = processes.directory / "notes"
         self._notes.mkdir()
+        self._reader = NoteReader(self._notes)
         amqp_clients.declare_jobs(proxy)
 
         java = ["java", "-XX:TieredStopAtLevel=1", "-cp", f"{jars}/*", str(Path(__file__).with_name("Clients.java"))]
-        self._java = processes.start("java", [*java, ",".join(proxy.kafka), EVENTS, str(self._notes)], {})
+        self._java = processes.start("java", [*java, ",".join(proxy.kafka), EVENTS, str(self._notes), str(WRITE_PAUSE_MS)], {})
 
         self._forks = []
         for name, application in PYTHON_APPLICATIONS.items():
@@ -66,7 +67,7 @@ class Applications:
             self._forks.append(fork)
 
     def notes(self) -> list[Note]:
-        return read_notes(self._notes)
+        return self._reader.all()
 
     def ended(self) -> list[str]:
         names = [fork.name for fork in self._forks if not fork.is_alive()]

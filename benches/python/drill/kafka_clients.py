@@ -15,6 +15,7 @@ from .workload import (
     KEYS_COUNT,
     LEDGER,
     PASSING_COUNT,
+    PASSING_PAUSE_MS,
     PASSING_TOPIC,
     TIERED,
     TRANSACTION_RECORDS_COUNT,
@@ -37,7 +38,7 @@ def produce(proxy: Endpoints, notes: Notebook) -> None:
         value = notes.value(number)
         for topic in (EVENTS, COMPACTED, TIERED):
             producer.produce(topic, value, str(number % KEYS_COUNT), on_delivery=partial(note_outcome, notes, topic, value))
-        producer.poll(0)
+        producer.flush(1)  # outcomes are reported only during a call
 
 
 def transact(proxy: Endpoints, notes: Notebook) -> None:
@@ -70,7 +71,7 @@ def consume(protocol: str, proxy: Endpoints, notes: Notebook) -> None:
 
 def replace_topics(proxy: Endpoints, notes: Notebook) -> None:
     admin = AdminClient(settings(proxy))
-    for number in paced(2):
+    for number in paced(PASSING_PAUSE_MS):
         topic = f"{PASSING_TOPIC}{number}"
         try:
             admin.create_topics([NewTopic(topic, 1)])[topic].result()

@@ -1,6 +1,7 @@
 """What the clients have seen. Each client appends to its own file, with one line for each note."""
 
 import time
+from collections import Counter
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
@@ -37,11 +38,21 @@ def number_of(value: str) -> int:
     return int(value.rpartition(":")[2])
 
 
-def read_notes(directory: Path) -> list[Note]:
-    notes = []
-    for path in sorted(directory.iterdir()):
-        complete_lines = path.read_text().split("\n")[:-1]
-        for line in complete_lines:
-            at, kind, subject, text = line.split(" ", 3)
-            notes.append(Note(path.name, float(at), kind, subject, text))
-    return notes
+class NoteReader:
+    """Parses each line once, since the drill polls the notes on the machine that it measures."""
+
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+        self._read_bytes: Counter[Path] = Counter()
+        self._notes: list[Note] = []
+
+    def all(self) -> list[Note]:
+        for path in self._directory.iterdir():
+            with path.open("rb") as file:
+                file.seek(self._read_bytes[path])
+                complete_lines = file.read().split(b"\n")[:-1]
+            for line in complete_lines:
+                self._read_bytes[path] += len(line) + 1
+                at, kind, subject, text = line.decode().split(" ", 3)
+                self._notes.append(Note(path.name, float(at), kind, subject, text))
+        return list(self._notes)

@@ -1,6 +1,7 @@
 """The servers of the drill: MinIO, the clusters, and HAProxy, which leads clients to the cluster that is the primary."""
 
 import json
+import re
 import subprocess
 from dataclasses import dataclass
 from pathlib import Path
@@ -18,8 +19,10 @@ defaults
   timeout client 10m
   timeout server 10m
   timeout check 5s
+  default-server on-marked-down shutdown-sessions
+backend primary
   option httpchk GET /primary
-  default-server check inter 250ms fall 1 rise 1 on-marked-down shutdown-sessions
+  default-server check inter 250ms fall 1 rise 1
 """
 
 
@@ -86,11 +89,14 @@ def start_proxy(processes: Processes, proxy: Endpoints, clusters: list[Cluster])
         lines = [f"listen {name}", f"  bind {address}"]
         for cluster in clusters:
             for index in indexes:
-                admin_port = cluster.ports["admin"][index].rpartition(":")[2]
-                lines.append(f"  server {cluster.name}-{index + 1} {cluster.ports[port][index]} port {admin_port}")
+                broker = f"{cluster.name}-{index + 1}"
+                lines.append(f"  server {broker} {cluster.ports[port][index]} track primary/{broker}")
         return "\n".join(lines) + "\n"
 
     config = PROXY_DEFAULTS
+    for cluster in clusters:
+        for index, address in enumerate(cluster.ports["admin"]):
+            config += f"  server {cluster.name}-{index + 1} {address}\n"
     config += section("grpc", proxy.grpc, "grpc", range(BROKERS_COUNT))
     config += section("amqp", proxy.amqp, "amqp", range(BROKERS_COUNT))
     for index, address in enumerate(proxy.kafka):
@@ -100,5 +106,4 @@ def start_proxy(processes: Processes, proxy: Endpoints, clusters: list[Cluster])
     processes.start("haproxy", ["haproxy", "-db", "-f", str(path)], {})
 
     # HAProxy takes a server for healthy until its first check.
-    standby_servers_count = 3 * BROKERS_COUNT
-    wait_for("HAProxy", lambda: processes.log("haproxy").read_text().count(" is DOWN") >= standby_servers_count)
+    wait_for("HAProxy", lambda: len(set(re.findall(r"Server primary/(\S+) is DOWN", processes.log("haproxy").read_text()))) >= BROKERS_COUNT)

@@ -24,9 +24,11 @@ DELAY_MS = 15_000
 #: The topics and queues that come and go have these prefixes, and so many of each exist at a time.
 PASSING_TOPIC = "passing-topic-"
 PASSING_QUEUE = "passing-queue-"
-PASSING_COUNT = 3
+PASSING_COUNT = 2
+PASSING_PAUSE_MS = 6_000
 
-WRITE_PAUSE_S = 0.1
+#: Bounds the precision with which the pause of a switchover is measured.
+WRITE_PAUSE_MS = 400
 
 
 def create_topics(cluster: Cluster, ledger_partitions_count: int) -> None:
@@ -41,7 +43,7 @@ def is_delayed(number: int) -> bool:
     return number % 2 == 1
 
 
-def paced(pause_s: float = WRITE_PAUSE_S) -> Iterator[int]:
+def paced(pause_ms: int = WRITE_PAUSE_MS) -> Iterator[int]:
     for number in itertools.count():
         yield number
-        time.sleep(pause_s)
+        time.sleep(pause_ms / 1_000)
