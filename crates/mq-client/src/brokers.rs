@@ -156,6 +156,11 @@ impl Brokers {
         let _ = self.table.subscribe().wait_for(is_known).await;
     }
 
+    /// The cluster that the best broker belongs to; `None` until one has answered.
+    pub(crate) fn cluster_id(&self) -> Option<String> {
+        self.table.borrow().cluster_id.clone()
+    }
+
     /// The broker for requests that any broker can take.
     pub(crate) fn best(&self) -> Connection {
         self.table.borrow().entries[0].connection.clone()

@@ -59,6 +59,7 @@ pub(crate) struct TopicWatch {
     latest: watch::Receiver<TopicMetadata>,
     leaders: Leaders,
     refresh: Arc<Notify>,
+    watched: watch::Sender<Topic>,
 }
 
 impl TopicWatch {
@@ -73,15 +74,23 @@ impl TopicWatch {
         let refresh = Arc::new(Notify::new());
         let leaders = Leaders::default();
         leaders.note_all(topic);
+        let watched = watch::Sender::new(topic.clone());
         tokio::spawn(keep_fresh(
             client,
-            topic.clone(),
+            watched.subscribe(),
             sender,
             leaders.clone(),
             Arc::clone(&refresh),
             changed,
         ));
-        TopicWatch { latest, leaders, refresh }
+        TopicWatch { latest, leaders, refresh, watched }
+    }
+
+    /// Watches the topic that has taken this one's place in another cluster, where leader epochs begin again.
+    pub(crate) fn move_to(&self, successor: &Topic) {
+        self.watched.send_replace(successor.clone());
+        self.leaders.lock().clear();
+        self.leaders.note_all(successor);
     }
 
     /// The newest metadata.
@@ -126,7 +135,7 @@ impl TopicWatch {
 
 async fn keep_fresh(
     client: Client,
-    topic: Topic,
+    watched: watch::Receiver<Topic>,
     metadata: watch::Sender<TopicMetadata>,
     leaders: Leaders,
     refresh: Arc<Notify>,
@@ -139,6 +148,7 @@ async fn keep_fresh(
             // Without an error, this times out after the interval.
             let _ = tokio::time::timeout(interval - REFRESH_PAUSE_MIN, refresh.notified()).await;
             let known = *metadata.borrow();
+            let topic = watched.borrow().clone();
             // An error is ignored here, because the producer or reader will get and report it too.
             let Some(described) = client.describe_in_turn(&topic, turn).await else { continue };
             leaders.note_all(&described);

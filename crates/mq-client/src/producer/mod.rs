@@ -136,7 +136,9 @@ impl Shared {
 impl Client {
     /// Creates a producer for an existing topic. The producer notices added partitions and changed limits within
     /// [`Options::metadata_refresh_interval`]. It is bound to the topic's id: after the topic was deleted, all records
-    /// are refused, even if another topic gets the same name.
+    /// are refused, even if another topic gets the same name. Only if the client's endpoints lead to another cluster, as
+    /// after the promotion of a standby, does it continue with the topic of that name. A batch whose outcome was unknown
+    /// at that moment is sent again, and may be stored twice.
     ///
     /// [`Options::metadata_refresh_interval`]: crate::Options::metadata_refresh_interval
     pub async fn producer(&self, topic: &str, options: ProducerOptions) -> Result<Producer, ClientError> {

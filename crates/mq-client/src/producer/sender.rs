@@ -56,6 +56,10 @@ pub(super) struct Sender {
     sequences: Sequences,
     window_bytes: usize,
     next_timeout_check: Instant,
+    /// The cluster that has the topic id in `request`.
+    cluster_id: Option<String>,
+    /// The batches that were refused because the topic's name has another id. Nothing is sent while there are any.
+    mismatched: Vec<(PendingBatch, ClientError)>,
 }
 
 impl Sender {
@@ -76,6 +80,8 @@ impl Sender {
             ..ProduceRequest::default()
         };
         Sender {
+            cluster_id: client.brokers.cluster_id(),
+            mismatched: Vec::new(),
             client,
             shared,
             topic,
@@ -96,6 +102,9 @@ impl Sender {
         // Without a controller this takes long, and the partitions that need no new id must go on.
         let mut new_id = pin!(Fuse::terminated());
         loop {
+            if !self.mismatched.is_empty() && self.in_flight.is_empty() {
+                self.resolve_mismatch().await;
+            }
             let now = Instant::now();
             if now >= self.next_timeout_check {
                 self.give_up_stalled(now);
@@ -107,8 +116,13 @@ impl Sender {
             }
             let topic = self.topic.latest();
             self.shared.accumulator().set_topic(topic.partition_count, self.options.batch_bytes_max(topic));
-            self.fill_window(now);
-            if self.in_flight.is_empty() && self.shared.accumulator().is_finished() {
+            if self.mismatched.is_empty() {
+                self.fill_window(now);
+            }
+            if self.in_flight.is_empty()
+                && self.mismatched.is_empty()
+                && self.shared.accumulator().is_finished()
+            {
                 return;
             }
             let wake_at = self.wake_at(now);
@@ -132,7 +146,7 @@ impl Sender {
     /// When the task must wake up without a response or a new record.
     fn wake_at(&self, now: Instant) -> Instant {
         let accumulator = self.shared.accumulator();
-        let holds_any = !self.in_flight.is_empty() || !accumulator.is_empty();
+        let holds_any = !self.in_flight.is_empty() || !self.mismatched.is_empty() || !accumulator.is_empty();
         let check_at = if holds_any { self.next_timeout_check } else { now + IDLE_PAUSE };
         accumulator.next_ready_at(now).map_or(check_at, |ready_at| ready_at.min(check_at))
     }
@@ -245,6 +259,9 @@ impl Sender {
             return batch.resolve(outcome);
         };
         self.topic.note_error(batch.partition, &error);
+        if error.reason() == ErrorReason::TopicIdMismatch {
+            return self.mismatched.push((batch, error));
+        }
         let may_repeat = self.sequences.note_failure(&batch, &error);
         if !may_repeat && !error.retriable() && !self.topic.is_stale_refusal(batch.partition, &error) {
             batch.last = Some(error.clone());
@@ -255,6 +272,28 @@ impl Sender {
         batch.not_before = Some(now + retry_pause(&error, failing_for));
         batch.last = Some(error);
         self.shared.accumulator().put_back(batch);
+    }
+
+    /// A promoted standby has the topic under a new id, and gets the refused batches. Within one cluster, a new id means
+    /// that the topic was deleted, and they fail.
+    async fn resolve_mismatch(&mut self) {
+        let refused = std::mem::take(&mut self.mismatched);
+        let found = find_successor(&self.client, self.cluster_id.as_deref(), &self.request.topic).await;
+        let Some((cluster_id, successor)) = found else {
+            for (mut batch, error) in refused {
+                batch.last = Some(error.clone());
+                self.give_up(batch, error);
+            }
+            return;
+        };
+
+        self.topic.move_to(&successor);
+        self.request.topic_id = successor.topic_id;
+        self.cluster_id = Some(cluster_id);
+        self.sequences.restart();
+        for (batch, _) in refused {
+            self.shared.accumulator().put_back(batch);
+        }
     }
 
     /// Fails a batch with `error`, unless that would deny what an earlier attempt may have appended.
@@ -322,6 +361,15 @@ impl Sender {
         let is_deposed = leader_id != 0 && leader_id != self.topic.leader_id(partition);
         (is_silent || is_deposed).then_some(waited)
     }
+}
+
+/// If the client now talks to another cluster than this one, returns that cluster's id and its topic of this name.
+async fn find_successor(client: &Client, cluster_id: Option<&str>, topic: &str) -> Option<(String, Topic)> {
+    let reached = client.describe_cluster(&[]).await.ok()?.cluster_id;
+    if cluster_id? == reached {
+        return None;
+    }
+    Some((reached, client.describe_topic(topic).await.ok()?))
 }
 
 /// The pause before a batch is sent again whose first attempt failed `failing_for` ago.

@@ -8,7 +8,7 @@
 //! other batches of the epoch have their outcomes, the next epoch begins at sequence 0. That also fences attempts which
 //! are still on their way, and would be appended out of order.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use mq_proto::v1::{Acks, ErrorReason};
 use mq_types::batch::{ProducerIdentity, REMEMBERED_BATCHES_COUNT};
@@ -26,6 +26,8 @@ pub(super) struct Sequences {
     /// Whether a new leader may lack batches that were acknowledged.
     acks_are_weak: bool,
     partitions: BTreeMap<i32, Epoch>,
+    /// The batches without an outcome that an earlier cluster may have appended, by their numbers.
+    inherited_doubts: BTreeSet<i64>,
 }
 
 /// The present epoch of one partition.
@@ -79,6 +81,15 @@ impl Sequences {
         (self.id, self.needs_new_id) = (Some(id), false);
     }
 
+    /// Ends all epochs, because the producer has moved to a cluster that knows none of its batches.
+    pub(super) fn restart(&mut self) {
+        for epoch in self.partitions.values_mut() {
+            let in_doubt = epoch.window.iter().filter(|it| it.is_in_doubt && !it.has_outcome);
+            self.inherited_doubts.extend(in_doubt.map(|sequenced| sequenced.number));
+            epoch.end_before(0);
+        }
+    }
+
     /// Gives a batch its sequence, unless it has one. False if the batch must wait. The batches of a partition must
     /// come in their order.
     pub(super) fn assign(&mut self, batch: &PendingBatch) -> bool {
@@ -109,6 +120,7 @@ impl Sequences {
 
     pub(super) fn is_in_doubt(&self, batch: &PendingBatch) -> bool {
         self.get(batch).is_some_and(|sequenced| sequenced.is_in_doubt)
+            || self.inherited_doubts.contains(&batch.number)
     }
 
     fn get(&self, batch: &PendingBatch) -> Option<&Sequenced> {
@@ -146,6 +158,7 @@ impl Sequences {
 
     /// Notes that a batch will not be sent again: it is acknowledged, or given up.
     pub(super) fn note_outcome(&mut self, batch: &PendingBatch, is_acknowledged: bool) {
+        self.inherited_doubts.remove(&batch.number);
         let Some(epoch) = self.partitions.get_mut(&batch.partition) else { return };
         let Some(index) = epoch.index_of(batch) else { return };
         if !is_acknowledged && !epoch.window[index].is_in_doubt {
