@@ -4,6 +4,7 @@ mod advice;
 mod faults;
 mod last_copy;
 mod packs;
+mod running_clients;
 mod small_disks;
 mod standby;
 mod stores;

@@ -211,11 +211,24 @@ fn has_run_out(draft: &Draft, info: &TransactionInfo) -> bool {
     open_ms >= timeout_ms && reachable_ms >= timeout_ms.min(GRACE_MS_MAX)
 }
 
+/// A standby has transactional ids only from its time as a primary. Their producers have since got other producer ids
+/// from the present primary, and these entries would fence them for good after the next promotion.
+fn forget_former_producers(draft: &mut Draft) {
+    for (_, id) in unused_ids(draft, i64::MAX, 0).into_iter().take(PAGE_ITEMS_MAX) {
+        draft.record(&id, Fact::TransactionExpired(()));
+    }
+}
+
 pub(crate) fn overdue_transactions(draft: &mut Draft, after: &str) -> Endings {
+    let is_standby = draft.image.catalog.standby().is_some();
+    if is_standby {
+        forget_former_producers(draft);
+    }
+
     let is_due = |info: &TransactionInfo| match info.phase() {
         Idle => false,
         Open if mq_types::planted!("transactions_never_time_out") => false,
-        Open => has_run_out(draft, info),
+        Open => is_standby || has_run_out(draft, info),
         TransactionPhase::Ending => draft.wall_ms.abs_diff(info.changed_at_ms) >= ENDING_MS_MAX,
     };
     let due =
