@@ -2,6 +2,7 @@
 
 mod advice;
 mod faults;
+mod identifiers;
 mod last_copy;
 mod packs;
 mod running_clients;
