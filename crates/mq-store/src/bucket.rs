@@ -13,7 +13,7 @@ use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
 use object_store::{
-    Certificate, ClientOptions, GetOptions, ObjectStore, ObjectStoreExt, PutOptions, RetryConfig,
+    Certificate, ClientOptions, GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt, PutOptions, RetryConfig,
 };
 use reqwest::Url;
 use std::ops::Range;
@@ -47,8 +47,7 @@ impl Bucket {
         #[expect(deprecated, reason = "the alternative to ring takes minutes to compile")]
         let _ = rustls::crypto::ring::default_provider().install_default(); // fails if there is one
         let credentials = access.credentials(url.scheme())?;
-        let parameters = url.query_pairs().into_owned().filter(|(name, _)| name != "checksums");
-        let settings = parameters.chain(credentials.iter().cloned());
+        let settings = settings_of(url).chain(credentials.iter().cloned());
         let (client, uploads) = clients(url, access)?;
         let retry = RetryConfig {
             max_retries: RETRIES_COUNT,
@@ -155,11 +154,12 @@ impl Store for Bucket {
     }
 
     fn list(&self, directory: &str) -> Pending<Vec<Stored>> {
+        self.run(directory, None, |objects, path| objects.list(Some(&path)).map_ok(stored).try_collect())
+    }
+
+    fn list_after(&self, directory: &str, after: &str) -> Pending<Vec<Stored>> {
         self.run(directory, None, |objects, path| {
-            objects
-                .list(Some(&path))
-                .map_ok(|meta| Stored { key: meta.location.into(), size_bytes: meta.size })
-                .try_collect()
+            objects.list_with_offset(Some(&path), &Path::from(after)).map_ok(stored).try_collect()
         })
     }
 
@@ -183,6 +183,22 @@ impl Store for Bucket {
             }
         })
     }
+}
+
+fn stored(meta: ObjectMeta) -> Stored {
+    Stored { key: meta.location.into(), size_bytes: meta.size }
+}
+
+/// The URL's parameters as `object_store` names them. For GCS, its name for the endpoint is `base_url`.
+fn settings_of(url: &Url) -> impl Iterator<Item = (String, String)> {
+    let parameters = url.query_pairs().into_owned().filter(|(name, _)| name != "checksums");
+    parameters.map(|(name, value)| {
+        if url.scheme() == "gs" && name == "endpoint" {
+            ("base_url".to_owned(), value.trim_end_matches('/').to_owned())
+        } else {
+            (name, value)
+        }
+    })
 }
 
 /// Objects are deleted one at a time anyway, and many servers lack `DeleteObjects`. Object Lock demands checksums.

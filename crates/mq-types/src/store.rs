@@ -23,6 +23,11 @@ pub trait Store: Send + Sync {
     /// All objects below a directory, in any order.
     fn list(&self, directory: &str) -> Pending<Vec<Stored>>;
 
+    /// The same as [`Store::list`], but the store may leave out the keys up to `after`, and then need fewer requests.
+    fn list_after(&self, directory: &str, _after: &str) -> Pending<Vec<Stored>> {
+        self.list(directory)
+    }
+
     /// The first names of all keys, in any order.
     fn list_top(&self) -> Pending<Vec<String>>;
 

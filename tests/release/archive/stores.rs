@@ -34,6 +34,11 @@ async fn check_contract(url: &str, access: &Access, many_count: usize) {
         stream::iter(0..many_count).map(|number| store.put(&format!("many/{number}"), vec!["x".into()]));
     assert_eq!(puts.buffered(16).try_collect().await, Ok(()));
     assert_eq!(store.list("many").await.map(|all| all.len()), Ok(many_count));
+
+    // Only a bucket, where each page of a listing is a request, leaves out the earlier keys.
+    let later = store.list_after("many", "many/9").await.expect("the store works");
+    let later_count = (0..many_count).filter(|number| number.to_string().as_str() > "9").count();
+    assert_eq!(later.len(), if url.starts_with("s3:") { later_count } else { many_count });
 }
 
 #[test]
@@ -125,5 +130,17 @@ async fn throttled_requests_are_repeated_and_then_fail_with_the_cause() {
     let access = Access { credentials_file: Some(keys), ..Access::default() };
     let store = mq_store::open(&url.parse().unwrap(), &access).unwrap();
     assert_eq!(store.get("a", None).await, Err(StoreError::Failed(format!("{url}: SlowDown: Wait."))));
+    assert_eq!(store.get("a", None).await, Ok("object".into()));
+}
+
+#[tokio::test]
+async fn a_bucket_of_gcs_is_reached_at_its_endpoint() {
+    let (dir, url) = (scratch(), format!("gs://bucket/mq?endpoint=http://{}/", throttling_server(0)));
+    // Without OAuth, the client asks nobody for a token.
+    let account = r#"{"private_key":"","private_key_id":"","client_email":"","disable_oauth":true}"#;
+    let keys = dir.path().join("keys");
+    std::fs::write(&keys, format!("GOOGLE_SERVICE_ACCOUNT_KEY={account}")).unwrap();
+    let access = Access { credentials_file: Some(keys), ..Access::default() };
+    let store = mq_store::open(&url.parse().unwrap(), &access).unwrap();
     assert_eq!(store.get("a", None).await, Ok("object".into()));
 }

@@ -152,6 +152,10 @@ impl Store for Watched {
         self.watch(self.store.list(directory))
     }
 
+    fn list_after(&self, directory: &str, after: &str) -> Pending<Vec<Stored>> {
+        self.watch(self.store.list_after(directory, after))
+    }
+
     fn list_top(&self) -> Pending<Vec<String>> {
         self.watch(self.store.list_top())
     }
