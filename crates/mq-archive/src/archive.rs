@@ -3,6 +3,7 @@
 //! ```text
 //! <archive id>/identity
 //! <archive id>/claims/<token>
+//! <archive id>/claims/promoted.<time>.<fence or warn>.<archive id of the promoted standby>
 //! <archive id>/logs/<quorum>/<term>-<number>-<salt>
 //! <archive id>/logs/packs/<backup>-<token>-<size>
 //! <archive id>/backups/<number>-<token>
@@ -14,7 +15,7 @@
 use crate::ArchiveError;
 use crate::cluster::{OPERATIONS_COUNT_MAX, each};
 use mq_model::archive::{Object, ObjectId, ObjectName, Pack};
-use mq_model::image::BackupId;
+use mq_model::image::{BackupId, Successor};
 use mq_types::QuorumId;
 use mq_types::store::{Store, StoreError, Stored};
 use std::collections::BTreeMap;
@@ -193,14 +194,27 @@ impl Archive {
     }
 
     pub(crate) async fn list_manifests(&self, has_only_lists: bool) -> Result<Vec<BackupId>, ArchiveError> {
+        let stored = self.store.list(&self.key(manifest_directory(has_only_lists))).await?;
+        Ok(self.manifests_among(&stored, has_only_lists))
+    }
+
+    /// The backups from this number on. Earlier ones cost no requests, however many are retained.
+    pub(crate) async fn list_backups_from(&self, number: u64) -> Result<Vec<BackupId>, ArchiveError> {
+        let directory = self.key(manifest_directory(false));
+        let stored = self.store.list_after(&directory, &format!("{directory}/{number:010}")).await?;
+        let mut ids = self.manifests_among(&stored, false);
+        ids.retain(|id| id.number >= number);
+        Ok(ids)
+    }
+
+    fn manifests_among(&self, stored: &[Stored], has_only_lists: bool) -> Vec<BackupId> {
         let parse = |key: &str| {
             let (number, token) = key.rsplit('/').next()?.split_once('-')?;
             let token = u64::from_str_radix(token, 16).ok()?;
             let id = BackupId { number: number.parse().ok()?, token, has_only_lists };
             (self.manifest_key(id) == key).then_some(id)
         };
-        let stored = self.store.list(&self.key(manifest_directory(has_only_lists))).await?;
-        Ok(stored.iter().filter_map(|it| parse(&it.key)).collect())
+        stored.iter().filter_map(|it| parse(&it.key)).collect()
     }
 
     /// The tokens of the claims.
@@ -208,12 +222,31 @@ impl Archive {
     /// # Errors
     /// The store has failed.
     pub async fn list_claims(&self) -> Result<Vec<u64>, ArchiveError> {
+        Ok(self.list_claims_and_notices().await?.0)
+    }
+
+    /// The notices of promotions share the directory of the claims, so that looking for them costs no request.
+    pub(crate) async fn list_claims_and_notices(&self) -> Result<(Vec<u64>, Vec<Successor>), ArchiveError> {
         let parse = |key: &str| {
             let token = u64::from_str_radix(key.rsplit('/').next()?, 16).ok()?;
             (self.claim_key(token) == key).then_some(token)
         };
         let stored = self.store.list(&self.key("claims")).await?;
-        Ok(stored.iter().filter_map(|it| parse(&it.key)).collect())
+        let tokens = stored.iter().filter_map(|it| parse(&it.key)).collect();
+        Ok((tokens, stored.iter().filter_map(|it| self.parse_notice_key(&it.key)).collect()))
+    }
+
+    pub(crate) fn notice_key(&self, Successor { archive_id, at_ms, fences }: &Successor) -> String {
+        let effect = if *fences { "fence" } else { "warn" };
+        format!("{}/claims/promoted.{at_ms}.{effect}.{archive_id}", self.id)
+    }
+
+    fn parse_notice_key(&self, key: &str) -> Option<Successor> {
+        let mut parts = key.rsplit('/').next()?.splitn(4, '.').skip(1);
+        let at_ms = parts.next()?.parse().ok()?;
+        let fences = parts.next()? == "fence";
+        let notice = Successor { archive_id: parts.next()?.to_owned(), at_ms, fences };
+        (self.notice_key(&notice) == key).then_some(notice)
     }
 }
 

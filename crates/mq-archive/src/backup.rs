@@ -12,7 +12,7 @@ use crate::leader::{Leader, Polled};
 use crate::{Archive, ArchiveError, Cluster, Manifest, Omission, damage, relist, saved};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use mq_model::archive::{STANDBY, SavedPartition};
+use mq_model::archive::{FAILOVER, STANDBY, SavedPartition};
 use mq_model::controller::ArchiveAction;
 use mq_model::groups::{Action, SavedGroups};
 use mq_model::image::{Backup, BackupId, DAMAGE, Damage, Image};
@@ -138,10 +138,21 @@ impl<'a> Attempt<'a> {
 
     async fn origin(&self) -> Result<Origin, ArchiveError> {
         let claims = self.archive.list_claims().await?;
-        let catalog = &self.cluster.image().catalog;
+        let image = self.cluster.image();
+        let catalog = &image.catalog;
         let is_contested = catalog.is_contested(&claims);
         let adopted_through = catalog.adopted.iter().map(|backup| backup.number).max().unwrap_or(0);
-        Ok(Origin { every_ms: catalog.schedule.every_ms, is_contested, adopted_through })
+        let mut origin = Origin {
+            every_ms: catalog.schedule.every_ms,
+            is_contested,
+            adopted_through,
+            ..Origin::default()
+        };
+        if image.has(FAILOVER) {
+            origin.keep_ms = catalog.schedule.keep_ms;
+            origin.is_retired = catalog.hand_over.is_some();
+        }
+        Ok(origin)
     }
 
     /// Holds end by themselves, so failures do not matter.

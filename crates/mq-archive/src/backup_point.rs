@@ -48,7 +48,8 @@ pub(crate) fn backed_up(image: &Image) -> Vec<QuorumId> {
 /// The revision of the hand-over, if the attempt under way is at its last backup. Leaders with older metadata are fenced.
 pub(crate) fn fenced_revision(image: &Image) -> Option<u64> {
     let hand_over = image.catalog.hand_over.as_ref()?;
-    (hand_over.backup_name == image.catalog.attempt.name).then_some(hand_over.revision)
+    let is_last = !hand_over.backup_name.is_empty() && hand_over.backup_name == image.catalog.attempt.name;
+    is_last.then_some(hand_over.revision)
 }
 
 pub(crate) async fn find(

@@ -4,7 +4,7 @@
 //! claim that the catalog does not know is from another copy, and then nothing is deleted until an operator says so.
 
 use crate::cluster::{OPERATIONS_COUNT_MAX, each};
-use crate::{Archive, ArchiveError, Cluster};
+use crate::{Archive, ArchiveError, Cluster, succession};
 use mq_model::controller::{ArchiveAction, NewClaim};
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -31,11 +31,13 @@ impl Claims {
     ) -> Result<Option<Ownership<'_>>, ArchiveError> {
         let ownership = Ownership { claims: self, doubts_count: self.doubts_count.load(Ordering::Relaxed) };
         archive.check_identity().await?;
-        let stored = archive.list_claims().await?;
+        let (stored, notices) = archive.list_claims_and_notices().await?;
         // Only the image after the change is certain, but a collection must not go on while that is awaited.
         if cluster.image().catalog.has_foreign_claim(&stored) {
             self.doubts_count.fetch_add(1, Ordering::Relaxed);
         }
+
+        succession::heed_notices(cluster, notices).await?;
 
         let token = cluster.random();
         let image = cluster.change(ArchiveAction::Claim(NewClaim { token, stored: stored.clone() })).await?;

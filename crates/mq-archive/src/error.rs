@@ -31,6 +31,11 @@ pub enum ArchiveError {
     QuorumFailed { quorum: QuorumId, name: String, cause: String },
     #[error("the log cannot be read: {cause}")]
     LogUnreadable { cause: String },
+    #[error(
+        "backup {number} needs room for {name}, and a disk of the standby is full; free disk space there, or purge a topic \
+         or delete records on the primary"
+    )]
+    NoRoom { number: u64, name: String },
     /// The cluster has changed under an attempt. The next one can succeed.
     #[error("{what}")]
     Overtaken { what: &'static str },
@@ -92,6 +97,7 @@ impl ArchiveError {
                 | ArchiveError::ControllerFailed { .. }
                 | ArchiveError::QuorumFailed { .. }
                 | ArchiveError::LogUnreadable { .. }
+                | ArchiveError::NoRoom { .. }
                 | ArchiveError::Overtaken { .. }
         )
     }

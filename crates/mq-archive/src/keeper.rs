@@ -5,8 +5,10 @@ use crate::backup::Failures;
 use crate::claims::Claims;
 use crate::standby::Follower;
 use crate::status::restore_job;
-use crate::{Archive, ArchiveError, Cluster, Progress, Status, backup, collector, damage, restore};
-use futures::future::{Either, join3, select};
+use crate::{
+    Archive, ArchiveError, Cluster, Progress, Status, backup, collector, damage, restore, succession,
+};
+use futures::future::{Either, join4, select};
 use mq_model::image::{Catalog, Image};
 use mq_types::Backoff;
 use mq_types::store::Store;
@@ -31,6 +33,9 @@ pub struct Keeper {
     pub store: Option<Arc<dyn Store>>,
     /// The store with the archives of other clusters, which is only read.
     pub restore_store: Option<Arc<dyn Store>>,
+    /// The same store, for the notice of a promotion. Its failures do not count as those of the cluster's store, since it may
+    /// be read-only, or lost together with the former primary.
+    pub notice_store: Option<Arc<dyn Store>>,
     /// How often the collector runs, and for how long garbage stays at least.
     pub collect_interval_ms: u64,
 }
@@ -66,7 +71,29 @@ impl Keeper {
     /// Never ends.
     pub async fn run(&self) {
         let claims = Claims::default();
-        join3(self.take_backups(&claims), self.run_restores(), self.run_collector(&claims)).await;
+        join4(
+            self.take_backups(&claims),
+            self.run_restores(),
+            self.run_collector(&claims),
+            self.notify_predecessor(),
+        )
+        .await;
+    }
+
+    async fn notify_predecessor(&self) {
+        let pending = |catalog: &Catalog| catalog.predecessor.clone().filter(|it| !it.is_notified);
+        let mut failures_count = 0;
+        loop {
+            self.wait_while(u64::MAX, |catalog| pending(catalog).is_none()).await;
+            let Some(predecessor) = pending(&self.cluster.image().catalog) else { continue };
+            let store = self.notice_store.clone();
+            failures_count =
+                match succession::notify(&*self.cluster, store, &predecessor, failures_count).await {
+                    Ok(()) => 0,
+                    Err(_) => failures_count.saturating_add(1),
+                };
+            self.cluster.sleep(RETRY_BACKOFF.nth_ms(failures_count)).await;
+        }
     }
 
     async fn take_backups(&self, claims: &Claims) {

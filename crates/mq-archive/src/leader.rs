@@ -142,6 +142,10 @@ impl Leader<'_> {
         }
     }
 
+    pub(crate) async fn trim(self, log_start: u64) -> Result<(), ArchiveError> {
+        self.ask(Request::Trim(log_start)).await.map(drop)
+    }
+
     pub(crate) async fn seal(self, seal: Seal) -> Result<(), ArchiveError> {
         match self.ask(Request::Seal(seal)).await? {
             Some(Reply::Done(())) => Ok(()),

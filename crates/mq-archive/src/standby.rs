@@ -1,32 +1,44 @@
 //! A *standby* is a restore that keeps applying the newest backup of another cluster. It only reads that cluster's archive.
 //!
-//! Each `step` brings the closed topics from one backup to the `newest`. Between steps, the cluster itself has all of that
-//! backup, so the `promotion` needs no store.
+//! Each `step` brings the closed topics from one backup to the `newest` whose `needs` are met. Between steps, the cluster
+//! itself has all of that backup, so the `promotion` needs no store.
 
+mod continuity;
+mod needs;
 mod newest;
+mod outlook;
 mod promotion;
 mod step;
+mod survey;
+mod topics;
 
 pub use newest::newest_backup;
-pub use promotion::unapplied;
+pub use outlook::{Outlook, promotion_outlook};
 
-use crate::cluster::{CALLS_COUNT_MAX, each};
+use crate::cluster::partition_name;
 use crate::restore::Run;
 use crate::{Archive, ArchiveError, Cluster, Manifest};
-use mq_model::controller::{ArchiveAction, BeginStep, StepAction, StepChange};
-use mq_model::image::{Image, PartitionInfo, Restore, Standby};
-use mq_types::Index;
+use mq_model::archive::FAILOVER;
+use mq_model::controller::{ArchiveAction, BeginStep, Recopy, StepAction, StepChange};
+use mq_model::image::{Image, Restore, Standby};
+use mq_types::QuorumId;
+use needs::Needs;
+use newest::Candidates;
 use std::sync::Arc;
+use survey::{Survey, closed_partitions};
 
 /// The store is asked for a new backup ten times in each of the primary's intervals, with a pause between these bounds, in ms.
 const LOOK_MS_MIN: u64 = 500;
 const LOOK_MS_MAX: u64 = 30_000;
 
+/// A step that has failed so often without progress gives way to a newer backup, or to a forced promotion.
+const FAILURES_COUNT_MAX: u32 = 3;
+
 /// What a keeper remembers from one attempt to the next. A new keeper does without.
 #[derive(Default)]
 pub(crate) struct Follower {
     seals: step::Seals,
-    /// The step whose backup has expired or is damaged, so that a newer one should replace it.
+    /// The step that keeps failing, or whose backup has expired or is damaged, so that a newer one should replace it.
     hopeless_step: u64,
 }
 
@@ -39,18 +51,28 @@ impl Follower {
         standby: &Standby,
         source: &Archive,
     ) -> Result<(), ArchiveError> {
-        if !standby.has_ended && !standby.is_within_step() && has_losses(cluster, standby).await? {
+        standby.assert_invariants();
+        // Partitions are woken to look for losses only before a promotion.
+        let survey =
+            if standby.promotion.is_some() { Survey::of_all(cluster).await? } else { Survey::default() };
+        if !survey.silent.is_empty() {
+            return replace_silent(cluster, restore, standby, source, &survey).await;
+        }
+        let image = cluster.image();
+        let has_losses = closed_partitions(&image).any(|(_, partition)| survey.is_lost(&image, partition));
+        if has_losses && !standby.has_ended && !standby.is_within_step() {
             // The same backup is applied once more. Until that is done, a promotion counts as incomplete.
             self.seals = step::Seals::default();
             let again = BeginStep { step: standby.begun.clone(), ..BeginStep::default() };
             return change(cluster, restore, StepAction::Begin(again)).await.map(drop);
         }
-        let is_forced = standby.promotion.is_some_and(|wanted| wanted.accepts_incomplete);
+
+        let is_forced = standby.is_promotion_forced();
         let is_store_given_up =
             is_forced && standby.promotion.is_some_and(|wanted| wanted.backup_number == 0);
         if !standby.has_ended && !standby.is_promotion_due() && !is_store_given_up {
             match self.follow(cluster, restore, standby, source).await {
-                Err(error) if is_forced && is_of_store(&error) => {
+                Err(error) if is_forced && (is_of_store(&error) || keeps_failing(cluster)) => {
                     tracing::warn!("the promotion goes on, although {error}");
                 }
                 outcome => return outcome,
@@ -69,7 +91,7 @@ impl Follower {
         let mut step = standby.begun.number;
         // Changing to a newer backup after any failure could keep a long first copy from ever ending.
         let goes_on = standby.is_within_step() && self.hopeless_step != step;
-        let newer = if goes_on { None } else { newer_backup(standby, source).await? };
+        let newer = if goes_on { None } else { newer_backup(cluster, restore, standby, source).await? };
         if newer.is_none() && !standby.is_within_step() {
             if standby.promotion.is_some() {
                 return Err(ArchiveError::NoSuchBackup);
@@ -88,36 +110,90 @@ impl Follower {
             step::take(&Run { cluster, restore, source, manifest }, is_new, &mut self.seals).await
         };
         let Err(error) = outcome.await else { return Ok(()) };
-        if error.is_damage() {
+        if error.is_damage() || keeps_failing(cluster) {
             self.hopeless_step = step;
         }
         Err(error)
     }
 }
 
-/// Whether the standby itself has lost something since its last step. Partitions are woken for that only before a promotion.
-async fn has_losses(cluster: &dyn Cluster, standby: &Standby) -> Result<bool, ArchiveError> {
-    let image = cluster.image();
-    let closed = Vec::from_iter(image.closed_topics().flat_map(|topic| &topic.partitions));
-    if closed.iter().any(|partition| has_lost_records(&image, partition)) {
-        return Ok(true);
-    }
-    let asked = Vec::from_iter(closed.iter().filter(|_| standby.is_promotion_due()).map(|it| it.quorum));
-    let positions = each(asked, CALLS_COUNT_MAX, |quorum| cluster.leader(quorum).position()).await?;
-    Ok(positions.iter().any(|position| position.has_lost_state))
+/// Whether the attempt that has just failed is the last that its step gets.
+fn keeps_failing(cluster: &dyn Cluster) -> bool {
+    let mut earlier_count = 0;
+    cluster.report(&mut |status| earlier_count = status.restore.failures_count);
+    earlier_count >= FAILURES_COUNT_MAX - 1
 }
 
-/// Whether all replicas of the standby's partition are lost, or an operator has truncated it.
-fn has_lost_records(image: &Image, partition: &PartitionInfo) -> bool {
-    partition.assignment.is_lost() || image.cut_after(partition.quorum, Index(0)).is_some()
-}
-
-async fn newer_backup(standby: &Standby, source: &Archive) -> Result<Option<Manifest>, ArchiveError> {
+/// The newest backup to which a step may begin.
+async fn newer_backup(
+    cluster: &dyn Cluster,
+    restore: &Restore,
+    standby: &Standby,
+    source: &Archive,
+) -> Result<Option<Manifest>, ArchiveError> {
     let last = standby.promotion.map_or(u64::MAX, |wanted| wanted.backup_number);
-    match newest_backup(source, standby.begun.backup.number + 1..=last).await {
+    let found = async {
+        let mut candidates = Candidates::list(source, standby.begun.backup.number + 1..=last).await?;
+        while let Some(manifest) = candidates.next().await? {
+            // Before the first step there is no whole backup to protect.
+            if standby.begun.number == 0 {
+                return Ok(Some(manifest));
+            }
+            let checked =
+                needs::check_step(&Run { cluster, restore, source, manifest: &manifest }, standby).await;
+            match checked {
+                Ok(()) => return Ok(Some(manifest)),
+                Err(error) => candidates.reject(&manifest, error)?,
+            }
+        }
+        candidates.first_error.map_or(Ok(None), Err)
+    };
+    match found.await {
         Err(_) if standby.is_within_step() => Ok(None),
         found => found,
     }
+}
+
+/// Gives the partitions of lost brokers new replicas, so that they do not block a promotion. That deletes their copies, so
+/// the store must have their records unless the promotion is forced.
+async fn replace_silent(
+    cluster: &dyn Cluster,
+    restore: &Restore,
+    standby: &Standby,
+    source: &Archive,
+    survey: &Survey,
+) -> Result<(), ArchiveError> {
+    let image = cluster.image();
+    let error = survey.silent.values().next().expect("the caller has found a silent partition");
+    if !image.has(FAILOVER) || (standby.has_ended && !standby.is_promotion_forced()) {
+        return Err(error.clone());
+    }
+    if !standby.is_promotion_forced() {
+        let manifest = &source.manifest_despite_bad_downloads(restore.backup.id()).await?;
+        Needs::of(&Run { cluster, restore, source, manifest }, &image, standby, survey)
+            .check_objects()
+            .await?;
+    }
+
+    for quorum in survey.silent.keys() {
+        // The first replacement may begin a step, whose number the later ones need.
+        let image = cluster.image();
+        copy_again(cluster, current(&image, restore.token)?.0, *quorum, "it has no leader").await?;
+    }
+    Ok(())
+}
+
+/// Replaces a partition with an empty one.
+async fn copy_again(
+    cluster: &dyn Cluster,
+    restore: &Restore,
+    quorum: QuorumId,
+    why: &str,
+) -> Result<(), ArchiveError> {
+    let partition = partition_name(&cluster.image(), quorum);
+    tracing::info!(partition, "the standby copies a partition again, because {why}");
+    let recopy = Recopy { quorum: quorum.0, placement: Vec::new() };
+    change(cluster, restore, StepAction::Recopy(recopy)).await.map(drop)
 }
 
 /// Whether the error lies with the store or its backups, and not with this cluster.

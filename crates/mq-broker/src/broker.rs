@@ -79,6 +79,11 @@ impl Broker {
         self.parts.node.images.current().catalog.check_not_standby()
     }
 
+    /// Why clients should write to another cluster; `None`: this broker belongs to the writable primary.
+    pub fn why_not_writable(&self) -> Option<&'static str> {
+        self.parts.node.images.current().catalog.why_not_writable()
+    }
+
     /// The broker's metrics.
     pub fn metrics(&self) -> &Metrics {
         &self.parts.node.metrics

@@ -98,8 +98,13 @@ fn plan_request(
         Request::RestoreTopic { topic_id } => plan_restore_topic(image, topic_id),
         Request::CreateCoordinators if image.coordinators_topic.is_some() => Plan::Reply(Reply::Done),
         Request::CreateCoordinators => {
-            let placement =
-                place_replicas(image, view, options.coordinators_count, COORDINATOR_REPLICAS_COUNT)?;
+            let place = |image: &Image| {
+                place_replicas(image, view, options.coordinators_count, COORDINATOR_REPLICAS_COUNT)
+            };
+            let placement = match place(image) {
+                Err(_) if image.catalog.standby().is_some() => place(&archive::ignoring_full_disks(image))?,
+                placement => placement?,
+            };
             propose(ClusterCommand::CreateCoordinators { placement })
         }
         Request::DrainBroker { broker, leaders_only, .. } => {

@@ -18,8 +18,8 @@ mod wire;
 
 pub use crate::store::controller::{
     ActingUser, Backup, Binding, BrokerConfigs, Catalog, Cut, Damage, DeclaredQueue, Exchange, Gap,
-    GroupConfigs, HandOver, HostSettings, Policy, Promoted, Promotion, QueueInfo, QueueName, Recovery,
-    Restore, Restored, SavedMetadata, Schedule, Standby, Step,
+    GroupConfigs, HandOver, HostSettings, Policy, Predecessor, Promoted, Promotion, QueueInfo, QueueName,
+    Recovery, Restore, Restored, SavedMetadata, Schedule, Standby, Step, Successor,
 };
 pub use assignment::{Assignment, ReplicaInfo, ReportedHealth};
 pub use broker::{BrokerInfo, Drain};

@@ -39,7 +39,7 @@ mod upkeep;
 
 pub use acceptor::Acceptor;
 pub use archive::{
-    StoreOptions, Stores, archive_findings, ask_stores, open_archive, report_verified, unapplied_offsets,
+    StoreOptions, Stores, archive_findings, ask_stores, open_archive, promotion_outlook, report_verified,
 };
 pub use clock::wall_ms;
 pub use data_dir::lost_majority::{RecoverError, SurvivingBroker};

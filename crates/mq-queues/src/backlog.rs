@@ -121,6 +121,44 @@ impl QueueBacklog {
         }
     }
 
+    /// This backlog with only the runs that `other` does not have in exactly the same form, and without locks.
+    pub(crate) fn without(&self, other: Option<&QueueBacklog>) -> QueueBacklog {
+        let QueueBacklog { delivery_bound, had_subscriber, trimmed_count, .. } = *self;
+        let mut distinct = QueueBacklog {
+            delivery_bound,
+            had_subscriber,
+            trimmed_count,
+            ttls: self.ttls.clone(),
+            discards: self.discards.clone(),
+            ..QueueBacklog::default()
+        };
+        for (run, status) in self.runs.iter() {
+            if other.and_then(|other| other.runs.get_key_value(&run.start)) != Some((run, status)) {
+                distinct.insert(run.clone(), status.clone());
+            }
+        }
+        distinct
+    }
+
+    /// Removes the runs of `removed`, adds those of `added`, and takes everything else from `added`.
+    pub(crate) fn patch(&mut self, removed: Option<&QueueBacklog>, added: QueueBacklog) {
+        // A replica that has missed entries may have other runs where the new ones go, and its counts must still fit.
+        for (offsets, _) in removed.into_iter().chain([&added]).flat_map(|backlog| backlog.runs.iter()) {
+            let found =
+                Vec::from_iter(self.within(offsets.clone()).map(|(run, status)| (run, status.clone())));
+            found.iter().for_each(|(run, status)| self.count_in(run, status, u64::wrapping_sub));
+            self.runs.remove(offsets.clone());
+        }
+        added.runs.into_iter().for_each(|(run, status)| self.insert(run, status));
+
+        self.delivery_bound = added.delivery_bound;
+        self.had_subscriber = added.had_subscriber;
+        self.trimmed_count = added.trimmed_count;
+        self.ttls = added.ttls;
+        self.discards = added.discards;
+        self.kept_locks = added.kept_locks;
+    }
+
     /// Changes the records among `offsets` that the change touches, and adds what has happened to `transitions`.
     pub(crate) fn apply(
         &mut self,

@@ -42,4 +42,4 @@ pub use leader::Leader;
 pub use leader::context::{Limits, Output, PartitionTurn};
 pub use listing::{Listing, QueueOfTopic};
 pub use scan::{RecordInfo, Scan, Scanned};
-pub use state::{QueueState, Transitions};
+pub use state::{QueuePatch, QueueState, Transitions};

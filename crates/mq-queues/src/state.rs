@@ -3,6 +3,10 @@
 //! A record that holds back much of the log is appended again. It keeps its offset in all queues, and with it its place,
 //! its locks and its status: only its *location*, where it is read, is that of the copy.
 
+mod patch;
+
+pub use patch::QueuePatch;
+
 use super::backlog::{ALL, END, QueueBacklog, Transition};
 use crate::discards::DiscardLog;
 use crate::ttl::TtlHistory;
@@ -111,16 +115,20 @@ impl QueueState {
 
     /// The queues of a backup under new ids, without those that get none; `None`: the bytes are no queues. Any record
     /// below `end` may have been delivered since they were saved.
-    pub fn renumbered(saved: &[u8], new_ids: &BTreeMap<u64, u64>, end: Offset) -> Option<Vec<u8>> {
+    pub fn renumbered(saved: &[u8], new_ids: &BTreeMap<u64, u64>, end: Offset) -> Option<QueueState> {
         let mut state = QueueState::decode(saved, Index(0), Term(0))?;
         let renumber = |(id, mut backlog): (u64, QueueBacklog)| {
             backlog.delivery_bound = backlog.delivery_bound.max(end);
-            backlog.had_subscriber = false; // or the queue would end before its consumers are back
             backlog.kept_locks.clear();
             Some((*new_ids.get(&id)?, backlog))
         };
         state.backlogs = state.backlogs.into_iter().filter_map(renumber).collect();
-        Some(state.encode())
+        Some(state)
+    }
+
+    /// Keeps the queues that end with their consumers until they have had a new one.
+    pub fn forget_subscribers(&mut self) {
+        self.backlogs.values_mut().for_each(|backlog| backlog.had_subscriber = false);
     }
 
     /// Goes on to an entry. Returns `None` if the state covers it already, and otherwise what the entry has changed so

@@ -6,7 +6,7 @@ use crate::run_config::Scenario;
 use std::cell::RefCell;
 
 /// All markers. A long run should hit each of them, as far as its scenario has the features.
-pub const ALL: [&str; 145] = [
+pub const ALL: [&str; 148] = [
     "a bit of a journal flipped",
     "a bit of a state file flipped",
     "a broker crashed while a round was on its disk",
@@ -142,6 +142,9 @@ pub const ALL: [&str; 145] = [
     "standby: a tiered partition had evicted records",
     "standby: a transaction was open at the promotion",
     "standby: an incomplete promotion left gaps",
+    "standby: an object had not arrived",
+    "standby: full disks were promoted",
+    "standby: the replication of the store ended",
     "the ballast was released on a full disk",
     "the cluster was rebalanced",
     "the controller's image was stored",

@@ -184,6 +184,12 @@ codes! {
     PartitionUnavailable = "PARTITION_UNAVAILABLE";
     /// One broker cannot connect to another. Check the network, and the address that the other broker advertises.
     PeerUnreachable = "PEER_UNREACHABLE";
+    /// This cluster was promoted, and its former primary may still accept writes. Run `mqctl standby promote --fence`, or
+    /// dismiss the warning with `mqctl standby hand-over --cancel`.
+    PrimaryNotFenced = "PRIMARY_NOT_FENCED";
+    /// The primary of this standby has handed over or was fenced, so its backups have no new records. Promote this standby, or
+    /// start it again with the new primary's archive.
+    PrimaryRetired = "PRIMARY_RETIRED";
     /// A replica was replaced because it had diverged from its leader or was abandoned by `mqctl partition recover`. Its
     /// files may hold records that exist nowhere else, so they are kept in `quarantine/`. Inspect them, and then move them
     /// out of the data directory.
@@ -210,6 +216,9 @@ codes! {
     Rebalancing = "REBALANCING";
     /// A replica is not in sync. The message says how many entries it has not confirmed.
     ReplicaBehind = "REPLICA_BEHIND";
+    /// A standby of this cluster was promoted. If the promotion has fenced this cluster, it refuses writes. Make it the new
+    /// primary's standby, or run `mqctl standby hand-over --cancel` to keep it as a primary.
+    Replaced = "REPLACED";
     /// A resource that all users share has reached 80% of its limit: partitions, queues, the AMQP topology, a coordinator's
     /// memory, or connections. The message says who uses the most, and how to free capacity.
     SharedLimitNear = "SHARED_LIMIT_NEAR";

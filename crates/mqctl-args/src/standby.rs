@@ -20,7 +20,7 @@ pub enum Standby {
     /// Stop writes on this primary and take a last backup, for a switchover without loss
     #[command(after_help = HAND_OVER)]
     HandOver {
-        /// Accept writes again; use this only if the standby was not promoted
+        /// Accept writes again after a hand-over or a fence, and dismiss the warnings about a promotion
         #[arg(long)]
         cancel: bool,
         /// Do not ask for confirmation
@@ -68,6 +68,12 @@ pub struct Promote {
     /// Promote even if a backup is only partly applied, and print the missing offsets
     #[arg(long, conflicts_with = "required_backup")]
     pub accept_incomplete: bool,
+    /// Make the former primary refuse writes when it sees the promotion in the store; omit this in a rehearsal
+    #[arg(long)]
+    pub fence: bool,
+    /// Do not ask for confirmation on a terminal if the primary appears to be running
+    #[arg(short, long)]
+    pub yes: bool,
     #[command(flatten)]
     pub change: Change,
 }

@@ -193,9 +193,12 @@ fn routes(admin: Arc<Admin>) -> Router {
     Router::new()
         .route("/livez", get(async || "alive\n"))
         .route("/readyz", get(ready))
+        .route("/primary", get(primary))
         .route("/metrics", get(metrics))
         .route("/log-level", get(level).put(set_level))
-        .fallback(async || (StatusCode::NOT_FOUND, "there are /metrics, /livez, /readyz and /log-level\n"))
+        .fallback(async || {
+            (StatusCode::NOT_FOUND, "there are /metrics, /livez, /readyz, /primary and /log-level\n")
+        })
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
         .layer(from_fn_with_state(Arc::clone(&admin), authorize))
         .layer(from_fn_with_state(Arc::clone(&admin), guard))
@@ -243,7 +246,8 @@ async fn authorize(
     let Some(logins) = &client.logins else {
         return refuse(StatusCode::BAD_REQUEST, "this port needs TLS: use https://");
     };
-    let is_check = request.method() == Method::GET && matches!(request.uri().path(), "/livez" | "/readyz");
+    let is_check =
+        request.method() == Method::GET && matches!(request.uri().path(), "/livez" | "/readyz" | "/primary");
     let is_public = is_check && admin.public_health_checks;
     let Some(broker) = admin.broker.get() else {
         // Users and rules are not known yet. A broker with TLS is taken to have some.
@@ -308,6 +312,14 @@ async fn ready(State(admin): State<Arc<Admin>>, session: Option<Extension<Sessio
     let findings = findings.map(|found| format!("{} {}: {}", found.code, found.subject, found.message));
     let lines = std::iter::once("ready".to_owned()).chain(at_most(PROBLEMS_MAX, findings.collect()));
     (StatusCode::OK, lines.collect::<Vec<_>>().join("\n") + "\n")
+}
+
+/// Whether the broker is ready and its cluster accepts writes, for a load balancer in front of a primary and its standby.
+async fn primary(State(admin): State<Arc<Admin>>) -> (StatusCode, String) {
+    match admin.broker.get().and_then(Broker::why_not_writable) {
+        Some(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),
+        None => ready(State(admin), None).await,
+    }
 }
 
 /// The first `lines_max` lines, followed by the number of lines left out.

@@ -129,7 +129,7 @@ pub(crate) struct Serve {
     /// The peer addresses of the seed brokers; the same on all brokers [default: none, a single broker].
     #[arg(long, value_name = "HOST:PORT,…")]
     seeds: Option<String>,
-    /// The address of /metrics, /livez, /readyz and /log-level [default: 127.0.0.1:9652].
+    /// The address of /metrics, /livez, /readyz, /primary and /log-level [default: 127.0.0.1:9652].
     #[arg(long, value_name = "ADDR")]
     admin_listen: Option<String>,
     /// The broker's ID in its cluster, 1 or more [default: 1].

@@ -5,9 +5,11 @@ mod faults;
 mod identifiers;
 mod last_copy;
 mod packs;
+mod roles;
 mod running_clients;
 mod small_disks;
 mod standby;
+mod standby_faults;
 mod stores;
 mod under_load;
 
@@ -77,6 +79,18 @@ pub(crate) fn change(path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
     let mut bytes = std::fs::read(path).expect("the file exists");
     change(&mut bytes);
     std::fs::write(path, bytes).expect("the file is writable");
+}
+
+/// Corrupts the objects that have a record with this text. They keep their size, so only reading that record shows it.
+pub(crate) fn corrupt_record(store: &Path, text: &str) {
+    let objects = files_with(store, "", text);
+    assert!(!objects.is_empty(), "no object has {text:?}");
+    for path in objects {
+        change(&path, |bytes| {
+            let at = bytes.windows(text.len()).position(|window| window == text.as_bytes());
+            bytes[at.expect("the file has it")] ^= 1;
+        });
+    }
 }
 
 /// Copies a directory into another one.

@@ -1,6 +1,6 @@
 //! A standby follows a primary through a shared directory, and takes over from it.
 
-use super::{change, copy_directory, files, files_with, remarks, restart, wait_for_finding};
+use super::{change, copy_directory, corrupt_record, files, files_with, remarks, restart, wait_for_finding};
 use crate::fixtures::brokers::{Clients, wait_until};
 use crate::fixtures::subjects::batches;
 use crate::fixtures::subjects::records::{batch, fetch_all, record, whole_segment};
@@ -19,9 +19,9 @@ use std::path::Path;
 const COPIES_AGAIN: &str = "copies a partition again";
 
 /// A primary whose topic `t` has the record "first", and its standby with so many brokers.
-fn pair(dir: &Path, standby_count: usize) -> [Cluster; 2] {
+pub(super) fn pair(dir: &Path, standby_count: usize) -> [Cluster; 2] {
     let [primary, standby] = [("primary", 1), ("standby", standby_count)].map(|(name, count)| {
-        fs::create_dir(dir.join(name)).expect("the directory is writable");
+        fs::create_dir_all(dir.join(name)).expect("the directory is writable");
         let mut brokers = super::brokers(&dir.join(name), count);
         brokers.set("MQ__STORE__URL", &dir.join("store").to_string_lossy());
         brokers.start_all();
@@ -33,24 +33,24 @@ fn pair(dir: &Path, standby_count: usize) -> [Cluster; 2] {
 }
 
 #[track_caller]
-fn run(brokers: &Cluster, lines: &[&str]) {
+pub(super) fn run(brokers: &Cluster, lines: &[&str]) {
     for line in lines {
         brokers.ok(line);
     }
 }
 
 /// Takes a backup, and waits until the standby has applied it.
-fn ship(primary: &Cluster, standby: &Cluster, name: &str) {
+pub(super) fn ship(primary: &Cluster, standby: &Cluster, name: &str) {
     primary.ok(&format!("backup create --name {name}"));
     wait_for_status(standby, &format!("applied      backup {name} "));
 }
 
 #[track_caller]
-fn wait_for_status(standby: &Cluster, text: &str) {
+pub(super) fn wait_for_status(standby: &Cluster, text: &str) {
     wait_until(|| standby.ok("standby status"), |status| status.contains(text));
 }
 
-fn contents(brokers: &Cluster, topic: &str) -> String {
+pub(super) fn contents(brokers: &Cluster, topic: &str) -> String {
     brokers.ok(&format!("consume {topic} -o start:end -f %o:%v,"))
 }
 
@@ -73,7 +73,7 @@ fn amqp_refusal(act: impl FnOnce()) -> String {
     *panic.downcast().expect("the message is formatted")
 }
 
-fn archive_of(brokers: &Cluster) -> String {
+pub(super) fn archive_of(brokers: &Cluster) -> String {
     let status: serde_json::Value =
         serde_json::from_str(&brokers.ok("backup status -o json")).expect("it is JSON");
     status["archive_id"].as_str().expect("it is text").to_owned()
@@ -242,14 +242,19 @@ fn a_promotion_in_the_middle_of_a_step_says_what_is_missing_and_needs_a_flag() {
         &["produce t unreachable", "topic create u -p 1", "produce u arrived", "backup create --name one"],
     );
     primary.kill_all();
-    for path in files_with(&dir.path().join("store"), "/logs/", "unreachable") {
-        fs::remove_file(path).unwrap();
-    }
+    corrupt_record(&dir.path().join("store"), "unreachable");
     standby.start_all();
-    wait_for_status(&standby, "is missing in the store");
+    wait_for_status(&standby, "is corrupt in the store");
+    let assert_refused = |cause: &str| {
+        for line in ["standby promote --dry-run", "standby promote"] {
+            let said = standby.refused(line, "--accept-incomplete");
+            assert!(said.contains("offsets 1 to 1 of t/0") && said.contains(cause), "{said}");
+        }
+    };
+    assert_refused("is corrupt");
     fs::rename(dir.path().join("store"), dir.path().join("lost")).unwrap();
+    assert_refused("has no backups");
 
-    assert!(standby.refused("standby promote", "--accept-incomplete").contains("offsets 1 to 1 of t/0"));
     assert!(
         remarks(&standby, "standby promote --accept-incomplete")
             .contains("missing: the offsets 1 to 1 of t/0")

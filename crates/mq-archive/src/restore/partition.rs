@@ -166,7 +166,14 @@ impl<'a> Loader<'a> {
         let new_ids =
             self.old.queues.iter().filter_map(|(group, old)| Some((old.id, self.new.queues.get(group)?.id)));
         let renumbered = QueueState::renumbered(&self.saved.queues, &new_ids.collect(), end);
-        renumbered.ok_or_else(|| ArchiveError::QueuesCorrupt { topic: self.old.name.clone() })
+        let mut queues =
+            renumbered.ok_or_else(|| ArchiveError::QueuesCorrupt { topic: self.old.name.clone() })?;
+        // Clients stay away during a restore, so an auto-delete queue would end before its consumers are back. They follow a
+        // promotion as they would a restart.
+        if self.run.restore.standby.is_none() {
+            queues.forget_subscribers();
+        }
+        Ok(queues.encode())
     }
 
     pub(crate) fn leader(&self) -> Leader<'a> {

@@ -1,6 +1,7 @@
 //! Turns a standby into a primary, without the store: ends the steps, aborts the open transactions, hands the group offsets
 //! from the partitions to the coordinators, and opens the topics.
 
+use super::survey::{Survey, closed_partitions};
 use super::{change, current};
 use crate::cluster::{CALLS_COUNT_MAX, each};
 use crate::restore::{load_groups, record_gaps};
@@ -8,11 +9,10 @@ use crate::{ArchiveError, Cluster};
 use bytes::Bytes;
 use mq_model::controller::{ArchiveAction, FinishRestore, StepAction};
 use mq_model::groups::{SavedGroup, SavedGroups};
-use mq_model::image::{Gap, Image, Topic};
-use mq_types::Offset;
+use mq_model::image::{Image, Standby};
+use mq_types::{Offset, TopicId};
 use prost::Message;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 pub(super) async fn run(cluster: &dyn Cluster, token: u64) -> Result<(), ArchiveError> {
     let before = cluster.image();
@@ -23,13 +23,18 @@ pub(super) async fn run(cluster: &dyn Cluster, token: u64) -> Result<(), Archive
 
     let image = cluster.image();
     let (restore, standby) = current(&image, token)?;
+    assert!(standby.has_ended, "no step may begin while partitions are promoted");
     if standby.is_within_step() && !mq_types::planted!("standby_hides_gaps") {
-        record_gaps(cluster, restore, &unapplied(cluster).await?).await?;
+        let survey = Survey::of_all(cluster).await?;
+        if let Some(error) = survey.silent.values().next() {
+            return Err(error.clone());
+        }
+        record_gaps(cluster, restore, &survey.gaps(&image)).await?;
     }
-    let promote = |(topic, number): (Arc<Topic>, u32)| {
-        cluster.leader(topic.partitions[number as usize].quorum).promote(topic.restored_end(number))
-    };
-    let offsets = each(closed_partitions(&image), CALLS_COUNT_MAX, promote).await?;
+    let ends = closed_partitions(&image).map(|(topic, it)| (it.quorum, topic.restored_end(it.id.0)));
+    let promote = |(quorum, end)| cluster.leader(quorum).promote(end);
+    let offsets = each(Vec::from_iter(ends), CALLS_COUNT_MAX, promote).await?;
+    abort_transactions_in_trash(cluster, &image, standby).await?;
     load_groups(cluster, groups_with(&standby.metadata.groups, &offsets)?).await?;
 
     cluster.change(ArchiveAction::FinishRestore(FinishRestore { token, saved: Bytes::new() })).await?;
@@ -37,31 +42,24 @@ pub(super) async fn run(cluster: &dyn Cluster, token: u64) -> Result<(), Archive
     Ok(())
 }
 
-/// The offsets that the unfinished step of a standby has yet to load, by topic and partition.
-///
-/// # Errors
-/// A partition has no leader.
-pub async fn unapplied(cluster: &dyn Cluster) -> Result<Vec<Gap>, ArchiveError> {
-    let gap_of = |(topic, partition): (Arc<Topic>, u32)| async move {
-        let leader = cluster.leader(topic.partitions[partition as usize].quorum);
-        let (base_offset, Offset(end)) =
-            (leader.position().await?.high_watermark, topic.restored_end(partition));
-        Ok((base_offset < end).then(|| Gap {
-            topic: topic.name.clone(),
-            partition,
-            base_offset,
-            end_offset: Some(end),
-        }))
+/// A topic that is restored from the trash must not have transactions that no coordinator knows. A deleted topic is no
+/// reason to delay the promotion, so `mqctl transaction abort` is left for a partition that fails.
+async fn abort_transactions_in_trash(
+    cluster: &dyn Cluster,
+    image: &Image,
+    standby: &Standby,
+) -> Result<(), ArchiveError> {
+    let topics =
+        standby.trashed_topic_ids.iter().filter_map(|id| image.topics.get(&TopicId::from_slice(id)?));
+    let quorums =
+        Vec::from_iter(topics.flat_map(|topic| &topic.partitions).map(|partition| partition.quorum));
+    let abort = |quorum| async move {
+        if let Err(error) = cluster.leader(quorum).promote(Offset(0)).await {
+            tracing::warn!("a topic in the trash may keep open transactions: {error}");
+        }
+        Ok(())
     };
-    let found = each(closed_partitions(&cluster.image()), CALLS_COUNT_MAX, gap_of).await?;
-    let mut gaps = Vec::from_iter(found.into_iter().flatten());
-    gaps.sort_unstable();
-    Ok(gaps)
-}
-
-fn closed_partitions(image: &Image) -> Vec<(Arc<Topic>, u32)> {
-    let closed = image.closed_topics();
-    closed.flat_map(|topic| topic.partitions.iter().map(|it| (Arc::clone(topic), it.id.0))).collect()
+    each(quorums, CALLS_COUNT_MAX, abort).await.map(drop)
 }
 
 /// Joins the groups of the catalog with the offsets that the partitions have kept.

@@ -114,10 +114,12 @@ fn archive_change(action: Option<&ArchiveAction>) -> String {
             let how = if replaces { ", and delete all topics" } else { "" };
             format!("become a standby of archive {}{how}", cut(&it.archive_id))
         }
-        Some(ArchiveAction::Promote(it)) if it.accepts_incomplete => {
-            "promote the standby, even if incomplete".to_owned()
+        Some(ArchiveAction::Promote(it)) => {
+            let how = if it.accepts_incomplete { ", even if incomplete" } else { "" };
+            let fence = if it.fences { ", and fence the former primary" } else { "" };
+            format!("promote the standby{how}{fence}")
         }
-        Some(ArchiveAction::Promote(_)) => "promote the standby".to_owned(),
+        Some(ArchiveAction::FencePredecessor(())) => "fence the former primary".to_owned(),
         Some(ArchiveAction::HandOver(_)) => "hand over to the standby".to_owned(),
         Some(ArchiveAction::CancelHandOver(())) => "cancel the hand-over".to_owned(),
         Some(ArchiveAction::BeginRestore(it)) => {

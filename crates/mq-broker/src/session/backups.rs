@@ -13,9 +13,6 @@ use mq_node::{Stores, archive_findings, ask_stores, open_archive, report_verifie
 use prost::Message;
 use std::sync::Arc;
 
-/// For how long scheduled backups are kept unless an operator says otherwise, in ms.
-const KEEP_MS_DEFAULT: u64 = 7 * 24 * 60 * 60 * 1_000;
-
 /// How the cluster's backups stand.
 pub struct BackupsOverview {
     /// This broker's store; empty: none.
@@ -89,8 +86,11 @@ impl<'a> BackupCalls<'a> {
         validate_only: bool,
     ) -> Result<u64, Error> {
         let old = self.catalog().schedule;
-        let keep_ms =
-            keep_ms.unwrap_or(if old.keep_ms == 0 && every_ms > 0 { KEEP_MS_DEFAULT } else { old.keep_ms });
+        let keep_ms = keep_ms.unwrap_or(if old.keep_ms == 0 && every_ms > 0 {
+            Schedule::KEEP_MS_DEFAULT
+        } else {
+            old.keep_ms
+        });
         let action = ArchiveAction::Schedule(Schedule { every_ms, keep_ms, since_ms: 0 });
         match every_ms {
             0 => self.change(action, validate_only).await?,

@@ -2,15 +2,22 @@
 
 use super::backups::{BackupCalls, refused};
 use super::restores::new_token;
-use mq_archive::{ArchiveError, Found, Manifest, Purpose, Selection};
+use mq_archive::{ArchiveError, Found, Outlook, Purpose, Selection};
 use mq_model::api::{Error, invalid};
 use mq_model::archive::STANDBY;
 use mq_model::controller::ArchiveAction;
-use mq_model::image::{Backup, Gap, Promotion, Restore, Standby};
-use std::time::Duration;
+use mq_model::image::{Backup, Promotion, Restore, Standby};
 
-/// For how long a promotion looks for a newer backup. The store may have been lost together with the primary.
-const LOOK_TIME_MAX: Duration = Duration::from_secs(6);
+/// What an operator asks of a promotion.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct PromotionOptions {
+    /// The lowest number that the promoted backup may have; 0: any.
+    pub backup_min: u64,
+    /// See [`Promotion::accepts_incomplete`].
+    pub accepts_incomplete: bool,
+    /// See [`Promotion::fences`].
+    pub fences: bool,
+}
 
 /// A standby that has begun, or could begin.
 pub struct BegunStandby {
@@ -66,23 +73,27 @@ impl BackupCalls<'_> {
         Ok(BegunStandby { backup, replaced_topics: listed.map(|(name, _)| name.clone()).collect() })
     }
 
-    /// Asks for the promotion of this standby, after it has applied the newest backup. That must have at least the number
-    /// `backup_min`.
+    /// Asks for the promotion of this standby, after it has applied the newest backup. If the cluster is promoted already,
+    /// only fences its former primary.
     pub async fn promote_standby(
         self,
-        backup_min: u64,
-        accepts_incomplete: bool,
+        PromotionOptions { backup_min, accepts_incomplete, fences }: PromotionOptions,
         validate_only: bool,
     ) -> Result<BegunPromotion, Error> {
         if backup_min > 0 && accepts_incomplete {
             return Err(invalid("accept_incomplete", "it cannot be combined with a required backup"));
         }
-        let mut promotion = Promotion { token: new_token(), backup_number: 0, accepts_incomplete };
+        if fences && self.catalog().standby().is_none() {
+            self.change(ArchiveAction::FencePredecessor(()), validate_only).await?;
+            let backup = self.catalog().promoted.clone().unwrap_or_default().backup;
+            return Ok(BegunPromotion { backup, problem: None });
+        }
+
+        let mut promotion = Promotion { token: new_token(), backup_number: 0, accepts_incomplete, fences };
         self.change(ArchiveAction::Promote(promotion), true).await?;
-        let (newer, problem) = match self.look_for_newer(&self.standby()?.0).await {
-            Ok(newer) => (newer, None),
-            Err(problem) => (None, Some(problem)),
-        };
+        let (restore, standby) = self.standby()?;
+        let outlook = mq_node::promotion_outlook(self.client.node(), restore, standby).await;
+        let Outlook { newer, problem, obstacle } = outlook.map_err(|error| invalid("cluster", error))?;
         let (_, standby) = self.standby()?;
         if standby.has_users() || newer.as_ref().is_some_and(|newer| !newer.image.access.users.is_empty()) {
             self.authorize_administrator()?;
@@ -96,12 +107,12 @@ impl BackupCalls<'_> {
             let why = problem.map_or("the store does not have it".to_owned(), |problem| problem.to_string());
             return Err(invalid("backup", format_args!("the standby has not applied {wanted}: {why}")));
         }
-        match problem.as_ref().filter(|problem| problem.is_temporary()) {
-            None => promotion.backup_number = backup.number,
-            Some(problem) if standby.is_within_step() && !standby.has_ended && !accepts_incomplete => {
-                return Err(self.incomplete(&backup, problem).await);
-            }
-            Some(_) => {}
+        if let Some(obstacle) = obstacle.filter(|_| !accepts_incomplete) {
+            return Err(invalid("backup", obstacle));
+        }
+        // Without a number, a forced promotion does not wait for the store.
+        if !matches!(problem, Some(ArchiveError::StoreFailed { .. } | ArchiveError::NoStore)) {
+            promotion.backup_number = backup.number;
         }
 
         self.change(ArchiveAction::Promote(promotion), validate_only).await?;
@@ -121,7 +132,7 @@ impl BackupCalls<'_> {
         self.change_with_archive(ArchiveAction::HandOver(backup_name), validate_only).await
     }
 
-    /// Accepts writes again after [`BackupCalls::hand_over`].
+    /// Accepts writes again after [`BackupCalls::hand_over`] or a fence, and dismisses the warnings about a promotion.
     pub async fn cancel_hand_over(self, validate_only: bool) -> Result<(), Error> {
         self.change(ArchiveAction::CancelHandOver(()), validate_only).await
     }
@@ -130,27 +141,5 @@ impl BackupCalls<'_> {
         let catalog = self.catalog();
         let both = catalog.restore.clone().zip(catalog.standby().cloned());
         both.ok_or_else(|| invalid("cluster", "it is not a standby"))
-    }
-
-    async fn look_for_newer(self, restore: &Restore) -> Result<Option<Manifest>, ArchiveError> {
-        let archive = self.stores().archive_with(&restore.archive_id)?;
-        let newest = mq_archive::newest_backup(&archive, restore.backup.number + 1..=u64::MAX);
-        let silent = |_| ArchiveError::StoreFailed { cause: "the store does not answer".to_owned() };
-        tokio::time::timeout(LOOK_TIME_MAX, newest).await.map_err(silent)?
-    }
-
-    /// The refusal to promote in the middle of a step.
-    async fn incomplete(self, backup: &Backup, problem: &ArchiveError) -> Error {
-        let missing = match mq_node::unapplied_offsets(self.client.node()).await {
-            Ok(gaps) if gaps.is_empty() => "some of its topics, queue states or group offsets".to_owned(),
-            Ok(gaps) => Backup::sum_up(&Vec::from_iter(gaps.iter().map(Gap::to_string))),
-            Err(error) => return refused(error),
-        };
-        let problem = format_args!(
-            "backup {} is only partly applied, and the store cannot be read ({problem}); missing are {missing}; \
-             restore access to the store, or add --accept-incomplete, which may split transactions",
-            backup.label()
-        );
-        invalid("backup", problem)
     }
 }

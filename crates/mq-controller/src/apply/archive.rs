@@ -35,10 +35,27 @@ pub(crate) fn change_archive(
             let revision = image.revision.next();
             Arc::make_mut(&mut image.catalog).begin_hand_over(name, revision).map_err(Rejection::Archive)
         })?,
-        ArchiveAction::CancelHandOver(()) => Arc::make_mut(&mut image.catalog).cancel_hand_over(),
+        ArchiveAction::CancelHandOver(()) => {
+            let catalog = Arc::make_mut(&mut image.catalog);
+            catalog.cancel_hand_over();
+            // A notice that has not been seen yet still counts.
+            catalog.dismiss_promotions(0);
+        }
+        ArchiveAction::NoteSuccessor(notice) => {
+            let revision = image.revision.next();
+            Arc::make_mut(&mut image.catalog).note_successor(notice, revision);
+        }
+        ArchiveAction::Notified(notice) => Arc::make_mut(&mut image.catalog).note_notified(notice),
+        ArchiveAction::FencePredecessor(()) => {
+            Arc::make_mut(&mut image.catalog).fence_predecessor(at_ms).map_err(Rejection::Archive)?;
+        }
         _ => Arc::make_mut(&mut image.catalog)
             .apply(action, &image.cluster_id, at_ms)
             .map_err(Rejection::Archive)?,
+    }
+    if let Some(standby) = image.catalog.standby() {
+        standby.assert_invariants();
+        assert!(image.names.is_empty(), "a standby has no live topic");
     }
     Ok(Reply::Done)
 }

@@ -1,6 +1,7 @@
 //! The commands of a standby: a restore whose closed topics follow one backup after another, until it is promoted.
 
 use super::allocation::{allocate_partitions, check_placement};
+use super::amqp_topics::undeclare_queue;
 use super::restore::{
     add_closed_queue, add_closed_topic, begin_restore, finish_restore, raise_terms, refused, restore_with,
     topic_id,
@@ -8,12 +9,16 @@ use super::restore::{
 use super::topics::{delete_topic, remove_topic};
 use crate::rejection::Rejection;
 use mq_model::access::Mode;
+use mq_model::archive::FAILOVER;
 use mq_model::controller::{
     BeginStep, ClosedQueue, FinishRestore, FollowedTopic, Recopy, StepAction, StepChange,
 };
-use mq_model::image::{Image, Promoted, Promotion, QueueInfo, Restore, Restored, Standby, Step};
+use mq_model::image::{
+    Image, Predecessor, Promoted, Promotion, QueueInfo, Restore, Restored, Schedule, Standby, Step,
+    Successor, Topic,
+};
 use mq_model::wire::placement_from_wire;
-use mq_types::{QuorumId, Term};
+use mq_types::{QuorumId, Term, TopicId};
 use std::sync::Arc;
 
 fn standby_with(image: &Image, token: u64) -> Result<&Standby, Rejection> {
@@ -48,6 +53,9 @@ pub(super) fn begin(image: &mut Image, restore: &Restore, at_ms: i64) -> Result<
         delete_topic(image, id, at_ms)?;
     }
     Arc::make_mut(&mut image.catalog).stop_backups();
+    if image.has(FAILOVER) {
+        Arc::make_mut(&mut image.catalog).dismiss_promotions(at_ms);
+    }
     begin_restore(image, restore)?;
     *standby_mut(image) = Standby { replaces_cluster, since_ms: at_ms, ..Standby::default() };
     Ok(())
@@ -57,17 +65,20 @@ pub(super) fn want_promotion(image: &mut Image, promotion: Promotion) -> Result<
     if image.catalog.standby().is_none() {
         return Err(refused("cluster", "it is not a standby"));
     }
-    standby_mut(image).promotion = Some(promotion);
+    // An operator who repeats the command, for example with another flag, does not take back the fence.
+    let standby = standby_mut(image);
+    let fences = promotion.fences || standby.promotion.is_some_and(|earlier| earlier.fences);
+    standby.promotion = Some(Promotion { fences, ..promotion });
     Ok(())
 }
 
 pub(super) fn change_step(image: &mut Image, change: &StepChange, at_ms: i64) -> Result<(), Rejection> {
     let standby = standby_with(image, change.token)?;
-    let Some(action) = change.action.as_ref().filter(|it| is_timely(standby, change.step, it)) else {
+    let Some(action) = change.action.as_ref().filter(|it| is_timely(image, standby, change.step, it)) else {
         return Err(overtaken());
     };
     match action {
-        StepAction::Begin(begin) => begin_step(image, begin),
+        StepAction::Begin(begin) => begin_step(image, begin, at_ms),
         StepAction::Topic(topic) => follow_topic(image, topic, at_ms)?,
         StepAction::Queue(queue) => follow_queue(image, queue)?,
         StepAction::Recopy(recopy) => replace_partition(image, recopy, at_ms)?,
@@ -82,29 +93,45 @@ pub(super) fn change_step(image: &mut Image, change: &StepChange, at_ms: i64) ->
     Ok(())
 }
 
-fn is_timely(standby: &Standby, step: u64, action: &StepAction) -> bool {
-    if step != standby.begun.number || standby.has_ended {
+fn is_timely(image: &Image, standby: &Standby, step: u64, action: &StepAction) -> bool {
+    if step != standby.begun.number {
         return false;
     }
     match action {
+        // A promotion replaces the partitions of lost brokers. After the last step, nothing loads the new ones.
+        StepAction::Recopy(_) if image.has(FAILOVER) && standby.promotion.is_some() => {
+            !standby.has_ended || standby.is_promotion_forced()
+        }
+        _ if standby.has_ended => false,
         // The operator has been told which backup the promotion yields.
         StepAction::Begin(begin) => standby.promotion.is_none_or(|wanted| {
             begin.step.backup.number <= wanted.backup_number.max(standby.begun.backup.number)
         }),
         StepAction::End(()) => {
-            let is_forced = step > 0 && standby.promotion.is_some_and(|wanted| wanted.accepts_incomplete);
+            let is_forced = step > 0 && standby.is_promotion_forced();
             is_forced || standby.is_promotion_due()
         }
         _ => standby.is_within_step(),
     }
 }
 
-fn begin_step(image: &mut Image, begin: &BeginStep) {
-    for id in begin.dropped_topic_ids.iter().map(|id| topic_id(id)) {
-        if image.topics.get(&id).is_some_and(|topic| topic.is_closed()) {
-            remove_topic(image, id);
+fn begin_step(image: &mut Image, begin: &BeginStep, at_ms: i64) {
+    let mut trashed_ids = std::mem::take(&mut standby_mut(image).trashed_topic_ids);
+    for bytes in &begin.dropped_topic_ids {
+        let is_copy = |topic: &Arc<Topic>| topic.is_closed() || trashed_ids.contains(bytes);
+        if image.topics.get(&topic_id(bytes)).is_some_and(is_copy) {
+            remove_topic(image, topic_id(bytes));
         }
     }
+    for bytes in &begin.trashed_topic_ids {
+        if image.topics.get(&topic_id(bytes)).is_some_and(|topic| topic.is_closed()) {
+            move_to_trash(image, topic_id(bytes), at_ms);
+            trashed_ids.push(bytes.clone());
+        }
+    }
+    trashed_ids.retain(|bytes| image.topics.contains_key(&topic_id(bytes)));
+    standby_mut(image).trashed_topic_ids = trashed_ids;
+
     let first_quorum = image.next_quorum;
     restore_mut(image).backup = begin.step.backup.clone();
     let standby = standby_mut(image);
@@ -112,6 +139,15 @@ fn begin_step(image: &mut Image, begin: &BeginStep) {
     if let Some(metadata) = &begin.metadata {
         standby.metadata = metadata.clone();
     }
+}
+
+/// Makes a closed topic an ordinary deleted one, whose grace period begins now.
+fn move_to_trash(image: &mut Image, id: TopicId, at_ms: i64) {
+    undeclare_queue(image, id);
+    image.topics.change(id, |topic| {
+        topic.deleted_at_ms = Some(at_ms);
+        topic.restored = None;
+    });
 }
 
 fn follow_topic(image: &mut Image, followed: &FollowedTopic, at_ms: i64) -> Result<(), Rejection> {
@@ -157,6 +193,14 @@ fn replace_partition(image: &mut Image, recopy: &Recopy, at_ms: i64) -> Result<(
     let placement = placement_from_wire(recopy.placement.clone());
     check_placement(image, &placement)?;
 
+    // The standby no longer has all of its backup, so that is applied once more.
+    let first_quorum = image.next_quorum;
+    let standby = standby_mut(image);
+    if !standby.is_within_step() {
+        standby.begun.number += 1;
+        standby.begun.first_quorum = first_quorum;
+    }
+
     let mut new = allocate_partitions(image, old.id.0, old.replication_factor, &placement[..1]);
     raise_terms(image, &mut new, old.assignment.base_term, at_ms);
     image.topics.change(id, |topic| topic.partitions[old.id.0 as usize] = new.remove(0));
@@ -171,6 +215,7 @@ pub(super) fn open(image: &mut Image, token: u64, at_ms: i64) -> Result<(), Reje
     if !standby.has_ended {
         return Err(overtaken());
     }
+    let primary_archive_id = restore_with(image, token)?.archive_id.clone();
     let finish = FinishRestore { token, saved: standby.metadata.image.clone() };
     if standby.replaces_cluster {
         forget_own(image, &Image::decode(&finish.saved).map_err(|error| refused("backup", error))?);
@@ -182,9 +227,33 @@ pub(super) fn open(image: &mut Image, token: u64, at_ms: i64) -> Result<(), Reje
     for id in ids {
         image.topics.change(id, |topic| topic.restored = None);
     }
+    if image.has(FAILOVER) {
+        succeed_primary(image, &standby, primary_archive_id, at_ms);
+    }
     let promoted = Promoted { is_incomplete: standby.is_within_step(), backup: standby.begun.backup };
     Arc::make_mut(&mut image.catalog).promoted = Some(promoted);
+    assert!(image.topics.values().all(|topic| !topic.is_closed()), "a promotion opens all topics");
+    assert_eq!(image.catalog.standby(), None, "a promoted cluster is no standby");
     Ok(())
+}
+
+/// Continues the primary's backup schedule, and prepares the notice for its archive.
+fn succeed_primary(image: &mut Image, standby: &Standby, archive_id: String, at_ms: i64) {
+    let Step { every_ms, keep_ms, is_retired, .. } = standby.begun;
+    let fences = standby.promotion.is_some_and(|wanted| wanted.fences);
+    let notice = Successor { archive_id: image.archive_id().to_owned(), at_ms, fences };
+    let catalog = Arc::make_mut(&mut image.catalog);
+    if every_ms > 0 {
+        // The backups of a primary below level 15 do not say for how long they are kept.
+        let default_ms = Schedule::KEEP_MS_DEFAULT.min(every_ms.saturating_mul(Schedule::KEPT_COUNT_MAX));
+        let keep_ms = if keep_ms > 0 { keep_ms } else { default_ms };
+        catalog.schedule = Schedule { every_ms, keep_ms, since_ms: at_ms };
+    }
+
+    // The notices in this cluster's own archive are from the time when it was a primary before.
+    catalog.dismiss_promotions(at_ms);
+    catalog.predecessor =
+        Some(Predecessor { archive_id, notice, is_notified: false, was_retired: is_retired });
 }
 
 /// A former primary must not bring back the users, passwords and bindings that its successor has removed.

@@ -12,9 +12,7 @@ use mq_model::wire::placement_to_wire;
 use mq_types::QuorumId;
 use mq_types::name::check_topic_name;
 
-/// How many backups a schedule may keep, and how many may have names.
-const SCHEDULED_COUNT_MAX: u64 = 20_000;
-
+/// How many backups may have names.
 const NAMED_COUNT_MAX: usize = 4_096;
 
 /// The shortest time between two scheduled backups, in ms.
@@ -61,10 +59,10 @@ fn check_schedule(schedule: Schedule) -> Result<(), Error> {
     if (1..EVERY_MS_MIN).contains(&schedule.every_ms) {
         return Err(invalid("every", "the backup interval must be at least one second"));
     }
-    match schedule.keep_ms.checked_div(schedule.every_ms).filter(|count| *count > SCHEDULED_COUNT_MAX) {
+    match schedule.keep_ms.checked_div(schedule.every_ms).filter(|count| *count > Schedule::KEPT_COUNT_MAX) {
         Some(count) => Err(invalid(
             "keep",
-            format_args!("that would keep {count} backups; the limit is {SCHEDULED_COUNT_MAX}"),
+            format_args!("that would keep {count} backups; the limit is {}", Schedule::KEPT_COUNT_MAX),
         )),
         None => Ok(()),
     }
@@ -105,4 +103,13 @@ fn plan_recopy(recopy: &mut Recopy, image: &Image, view: &LeaderView) -> Result<
         if stays { vec![brokers] } else { place_replicas(image, view, 1, partition.replication_factor)? };
     recopy.placement = placement_to_wire(&placement);
     Ok(())
+}
+
+/// The image as if all disks had room. A promotion needs coordinators, and their few entries fit into a full disk's reserve.
+pub(super) fn ignoring_full_disks(image: &Image) -> Image {
+    let mut roomy = image.clone();
+    for broker in image.brokers.keys() {
+        roomy.brokers.entry(*broker).and_modify(|info| info.disk_full = false);
+    }
+    roomy
 }

@@ -368,7 +368,7 @@ impl Partition {
                 turn.reply(id, Err(turn.not_leader(status.leadership)));
                 continue;
             };
-            match build_load(request, &log, builder, turn.admission.disk_full) {
+            match build_load(request, &log, builder, turn) {
                 Ok(Built::Proposed(kind)) => {
                     let index = builder.next_index().previous();
                     self.proposals.push(Proposal { id: Some(id), index, size_bytes: 0, kind });

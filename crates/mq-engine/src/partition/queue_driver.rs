@@ -91,9 +91,12 @@ impl Queues {
     }
 
     /// Takes the queues of a backup.
-    pub(crate) fn load(&mut self, saved: &[u8]) {
-        self.state.load(saved);
-        self.unsaved_bytes += saved.len();
+    pub(crate) fn load(&mut self, seal: &mq_model::archive::Seal) {
+        match &seal.removed_runs {
+            Some(removed) => self.state.patch(removed, &seal.queues),
+            None => self.state.load(&seal.queues),
+        }
+        self.unsaved_bytes += seal.queues.len() + seal.removed_runs.as_ref().map_or(0, Vec::len);
     }
 
     /// The state for an install snapshot.

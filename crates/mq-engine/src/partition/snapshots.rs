@@ -184,7 +184,7 @@ impl Partition {
                 if let Change::Seal(seal) = change
                     && list.accepts(seal)
                 {
-                    self.queues.load(&seal.queues);
+                    self.queues.load(seal);
                 }
                 list.apply(change, meta.term);
             }

@@ -28,6 +28,9 @@ pub const PINS: Feature = Feature { name: "pinning a list of objects", level: Le
 /// A standby, the hand-over to it, and what backups record for it.
 pub const STANDBY: Feature = Feature { name: "a standby cluster", level: Level::FOURTEENTH };
 
+/// The notices of promotions, a standby's trash, seals that have only changes, and promotions despite lost brokers.
+pub const FAILOVER: Feature = Feature { name: "fencing a former primary", level: Level::FIFTEENTH };
+
 /// Below its level, all records of a restore pass through the controller's leader.
 pub const TRANSFERS: Feature =
     Feature { name: "restoring on the partition leaders", level: Level::FOURTEENTH };

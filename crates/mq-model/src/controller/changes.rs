@@ -103,10 +103,12 @@ impl ArchiveChange {
     /// What the cluster must have for this change.
     pub(super) fn feature(&self) -> Feature {
         use ArchiveAction::{
-            AddGaps, Adopt, BeginRestore, CancelHandOver, ChangeDamage, Commit, Forget, HandOver, Promote,
-            Step,
+            AddGaps, Adopt, BeginRestore, CancelHandOver, ChangeDamage, Commit, FencePredecessor, Forget,
+            HandOver, NoteSuccessor, Notified, Promote, Step,
         };
         match &self.action {
+            Some(NoteSuccessor(_) | Notified(_) | FencePredecessor(())) => crate::archive::FAILOVER,
+            Some(Promote(promotion)) if promotion.fences => crate::archive::FAILOVER,
             Some(Step(_) | Promote(_) | HandOver(_) | CancelHandOver(())) => crate::archive::STANDBY,
             Some(BeginRestore(restore)) if restore.standby.is_some() => crate::archive::STANDBY,
             Some(Adopt(_) | Forget(_) | ChangeDamage(_) | AddGaps(_)) => DAMAGE,

@@ -6,6 +6,7 @@
 mod damage;
 mod retention;
 mod standby;
+mod succession;
 
 pub use damage::{DAMAGE, Fate};
 

@@ -51,7 +51,7 @@ pub(crate) fn findings(node: &Node) -> Vec<Finding> {
     }
     all.extend(of_keeper(&stores.status.lock()));
     all.extend(of_catalog(&image));
-    all.extend(super::standby::finding(&image.catalog));
+    all.extend(super::standby::findings(&image.catalog));
     all
 }
 

@@ -5,11 +5,11 @@ use crate::forward::{Caller, Router, calls};
 use crate::node::Node;
 use crate::peers::Peers;
 use futures::future::BoxFuture;
-use mq_archive::{ArchiveError, Cluster, Deleted, Keeper, RemoteReader, Status};
+use mq_archive::{ArchiveError, Cluster, Deleted, Keeper, Outlook, RemoteReader, Status};
 use mq_auth::Session;
 use mq_model::Now;
 use mq_model::api::{self, Error, Reply, Request};
-use mq_model::image::{Gap, Image};
+use mq_model::image::{Image, Restore, Standby};
 use mq_types::QuorumId;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -39,13 +39,18 @@ pub(crate) fn run(node: &Node) -> impl Future<Output = ()> + use<> {
     }
 }
 
-/// The offsets that the unfinished step of this standby has yet to load.
+/// What a promotion of this standby would yield now.
 ///
 /// # Errors
-/// A partition has no leader.
-pub fn unapplied_offsets(node: &Node) -> BoxFuture<'static, Result<Vec<Gap>, ArchiveError>> {
+/// Not even a forced promotion can succeed.
+pub fn promotion_outlook(
+    node: &Node,
+    restore: Restore,
+    standby: Standby,
+) -> BoxFuture<'static, Result<Outlook, ArchiveError>> {
     let shell = Shell::of(node);
-    Box::pin(async move { mq_archive::unapplied(&shell).await })
+    let source = node.local.stores.archive_with(&restore.archive_id);
+    Box::pin(async move { mq_archive::promotion_outlook(&shell, &restore, &standby, source).await })
 }
 
 impl Shell {
@@ -93,6 +98,7 @@ impl Shell {
             cluster: Arc::clone(self) as _,
             store: stores.own.clone(),
             restore_store: stores.foreign.clone().or_else(|| stores.own.clone()),
+            notice_store: stores.unwatched_foreign.clone(),
             collect_interval_ms: stores.collect_interval_ms,
         };
         let is_needed = |image: &Image| image.catalog.is_open() || image.catalog.restore.is_some();

@@ -71,6 +71,8 @@ pub struct Stores {
     pub own: Option<Arc<dyn Store>>,
     /// The store with the backups of other clusters, if that is another one.
     pub foreign: Option<Arc<dyn Store>>,
+    /// The store with the backups of other clusters, without the record of failures. See [`mq_archive::Keeper::notice_store`].
+    pub(super) unwatched_foreign: Option<Arc<dyn Store>>,
     pub(super) collect_interval_ms: u64,
     pub(super) images: Arc<Images>,
     pub(super) remote: RemoteReader,
@@ -115,17 +117,16 @@ impl Stores {
         let own_disk = is_on_own_disk.then(|| Arc::new(OwnDisk::new(data_dir.to_owned())));
 
         let failures = Arc::<Failures>::default();
-        let open = |location: &Location, access: &Access, own_disk| -> Result<Arc<dyn Store>, String> {
-            let store = mq_store::open(location, access)?;
-            Ok(Arc::new(Watched { store, failures: Arc::clone(&failures), own_disk }))
+        let own = location.as_ref().map(|it| mq_store::open(it, &options.access)).transpose()?;
+        let foreign =
+            options.restore_location.as_ref().map(|it| mq_store::open(it, &foreign_access)).transpose()?;
+        let watch = |store, own_disk| -> Arc<dyn Store> {
+            Arc::new(Watched { store, failures: Arc::clone(&failures), own_disk })
         };
         Ok(Stores {
-            own: location.as_ref().map(|it| open(it, &options.access, own_disk.clone())).transpose()?,
-            foreign: options
-                .restore_location
-                .as_ref()
-                .map(|it| open(it, &foreign_access, None))
-                .transpose()?,
+            unwatched_foreign: foreign.clone().or_else(|| own.clone()),
+            own: own.map(|store| watch(store, own_disk.clone())),
+            foreign: foreign.map(|store| watch(store, None)),
             own_disk,
             location,
             collect_interval_ms: options.collect_interval_ms,

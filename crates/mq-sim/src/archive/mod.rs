@@ -2,6 +2,7 @@
 //! simulated `store`. An `operator` asks for them, the `judge` has the rules, and `ending` has the last checks of a run.
 //! `standby` runs a second cluster beside the first.
 
+mod arrivals;
 mod calls;
 mod ending;
 mod judge;

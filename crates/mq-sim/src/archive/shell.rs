@@ -167,7 +167,13 @@ impl Shell {
             self.host.0.lock().status = Status::default();
         } else if self.keeper.is_empty() {
             let (cluster, store) = (Arc::clone(&self.host), Some(Arc::clone(&self.archive.store)));
-            let keeper = Keeper { cluster, restore_store: store.clone(), store, collect_interval_ms };
+            let keeper = Keeper {
+                cluster,
+                restore_store: store.clone(),
+                notice_store: store.clone(),
+                store,
+                collect_interval_ms,
+            };
             self.keeper.push(Box::pin(async move { keeper.run().await }));
         }
         tasks::run(&mut self.keeper);

@@ -1,6 +1,7 @@
 //! Runs a primary and its standby side by side, each with its own faults. They share nothing but the primary's archive, which
 //! the standby often cannot reach. The run ends with a failover or a switchover, and `judge` has the rules.
 
+mod hardships;
 mod judge;
 mod survivors;
 
@@ -38,6 +39,7 @@ struct Pair<'a> {
 
 pub(crate) fn live_with_standby(primary: &mut World, is_printed: bool) -> Result<(), String> {
     let mut pair = Pair::start(primary, is_printed);
+    pair.delay_objects();
     while pair.now_us < pair.primary.config.safety_us / 2 {
         pair.interrupt_store();
         pair.take_turn()?;
@@ -45,9 +47,11 @@ pub(crate) fn live_with_standby(primary: &mut World, is_printed: bool) -> Result
     pair.primary_archive().down_until_us = 0;
     pair.until("no backup is applied", |pair| Ok(pair.state().applied().is_some()))?;
 
-    match pair.random.below(3) {
+    match pair.random.below(5) {
         0 => pair.switch_over()?,
         1 => pair.fail_over()?,
+        2 => pair.lose_replication()?,
+        3 => pair.fill_disks()?,
         _ => pair.lose_store()?,
     }
     pair.standby.heal();
@@ -196,7 +200,12 @@ impl<'a> Pair<'a> {
         // A contested archive has no backup to go on with, and the one of an unfinished step may have expired.
         let newest = at_once(mq_archive::newest_backup(&archive, begun.number..=u64::MAX)).ok().flatten();
         let backup_number = newest.as_ref().map_or(begun.number, |newest| newest.backup.number);
-        self.promote(Promotion { token: 1, backup_number, accepts_incomplete: newest.is_none() })
+        self.promote(Promotion {
+            token: 1,
+            backup_number,
+            accepts_incomplete: newest.is_none(),
+            fences: true,
+        })
     }
 
     /// Half of these runs wait for a step to interrupt.
@@ -206,7 +215,7 @@ impl<'a> Pair<'a> {
         }
         self.is_primary_running = false;
         self.primary_archive().down_until_us = u64::MAX;
-        self.promote(Promotion { token: 1, backup_number: 0, accepts_incomplete: true })
+        self.promote(Promotion { token: 1, backup_number: 0, accepts_incomplete: true, fences: false })
     }
 
     fn promote(&mut self, promotion: Promotion) -> Result<(), String> {

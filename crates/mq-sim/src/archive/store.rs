@@ -1,6 +1,7 @@
 //! The simulated store. It is slow, refuses, loses replies, carries out operations long after they have failed, keeps only
 //! a part of what it acknowledges, and returns other bytes than it has.
 
+use super::arrivals::Arrivals;
 use super::options::ArchiveOptions;
 use crate::random::Random;
 use crate::sometimes;
@@ -128,6 +129,9 @@ impl PrimaryArchive {
     fn apply(&self, operation: Operation) -> Outcome {
         let own = |key: &str| key.replacen(PRIMARY_ID, ARCHIVE_ID, 1);
         match operation {
+            Operation::Put(key, bytes) if key.contains("/claims/promoted.") => {
+                self.objects.apply(Operation::Put(own(&key), bytes))
+            }
             Operation::Put(key, _) | Operation::Delete(key) => panic!("S7: the standby changes {key}"),
             Operation::Get(key, range) => {
                 if key.contains("/backups/") {
@@ -151,6 +155,8 @@ impl PrimaryArchive {
 pub(crate) struct SimStore {
     /// `None` unless the cluster is a standby.
     pub(super) primary: Option<PrimaryArchive>,
+    /// When the objects of that archive reach the standby.
+    pub(super) arrivals: Arrivals,
     pub(super) objects: Objects,
     options: ArchiveOptions,
     random: Random,
@@ -164,6 +170,7 @@ impl SimStore {
         at_once(objects.observed().create()).expect("an observer meets no faults");
         SimStore {
             primary: None,
+            arrivals: Arrivals::default(),
             objects,
             options,
             random: Random::new(seed, "store"),
@@ -175,6 +182,7 @@ impl SimStore {
     /// Ends all faults, and removes the claim of the clone.
     pub(crate) fn heal(&mut self) {
         (self.is_healed, self.down_until_us) = (true, 0);
+        self.arrivals.heal();
         self.objects.0.lock().remove(FOREIGN_CLAIM);
     }
 
@@ -188,6 +196,12 @@ impl SimStore {
         let failed = || Err(StoreError::Failed("the store has failed".to_owned()));
         if now_us < self.primary_for(&operation).map_or(self.down_until_us, |primary| primary.down_until_us) {
             return (failed(), None);
+        }
+        if let Operation::Get(key, _) = &operation
+            && self.primary_for(&operation).is_some()
+            && self.arrivals.is_pending(key, now_us, &mut self.random)
+        {
+            return (Err(StoreError::Missing(key.clone())), None);
         }
         if self.is_healed || !self.random.one_in(self.options.store_fails_one_in) {
             return (self.apply(operation), None);

@@ -17,10 +17,10 @@ The primary must take scheduled backups into a store that this cluster can read.
 pub(crate) const PROMOTE: &str = "\
 Examples:
   mqctl standby promote --dry-run
-  mqctl standby promote
-  mqctl standby promote --min-backup 42
+  mqctl standby promote --fence
+  mqctl standby promote --fence --min-backup 42
 
-Promotion does not stop the primary. Make sure that clients no longer write to it.";
+Without --fence, the primary keeps accepting writes, and both clusters warn. You can repeat the command with --fence later.";
 
 pub(crate) const HAND_OVER: &str = "\
 Examples:

@@ -12,6 +12,7 @@ use crate::session::Session;
 use anyhow::{Context, bail};
 use mq_client::{ClientError, v1};
 use mq_types::printable::printable;
+use std::io::IsTerminal;
 
 const UNCHANGED: &str = "nothing was changed";
 
@@ -91,11 +92,22 @@ async fn status(session: &Session) -> anyhow::Result<()> {
     let role = match &status {
         v1::DescribeStandbyResponse { promoting: true, .. } => "standby, being promoted",
         v1::DescribeStandbyResponse { standby: true, .. } => "standby",
+        v1::DescribeStandbyResponse { handed_over: true, successor_archive_id, .. }
+            if !successor_archive_id.is_empty() =>
+        {
+            "former primary, refusing writes"
+        }
         v1::DescribeStandbyResponse { handed_over: true, .. } => "primary, refusing writes after a hand-over",
         _ => "primary",
     };
     let mut lines = vec![("role", role.to_owned())];
-    lines.extend(status.standby.then(|| ("primary", status.primary_archive_id.clone())));
+    let retired = if status.primary_retired { ", which has handed over or was fenced" } else { "" };
+    lines.extend(status.standby.then(|| ("primary", format!("{}{retired}", status.primary_archive_id))));
+    for (label, archive_id) in
+        [("replaced by", &status.successor_archive_id), ("not fenced", &status.unfenced_archive_id)]
+    {
+        lines.extend((!archive_id.is_empty()).then(|| (label, archive_id.clone())));
+    }
     lines.extend(status.lag_ms.map(|lag_ms| ("lag", format!("{} s", lag_ms / 1_000))));
     lines.extend(status.applied.iter().map(|backup| ("applied", describe(backup))));
     if let Some(mut work) = status.work.clone() {
@@ -112,11 +124,34 @@ async fn status(session: &Session) -> anyhow::Result<()> {
 
 async fn promote(session: &Session, args: Promote) -> anyhow::Result<()> {
     let dry_run = args.change.dry_run;
+    let before = session.call(status_unless_logged_out(session)).await?;
+    if let Some(status) = &before {
+        confirm_despite_primary(session, status, &args)?;
+    }
+
     let mut request = v1::PromoteStandbyRequest::default();
+    request.fence = args.fence;
     request.min_backup_number = args.required_backup.unwrap_or(0);
     request.accept_incomplete = args.accept_incomplete;
     request.validate_only = dry_run;
     let begun = session.call(session.client.promote_standby(request)).await?;
+    if args.fence && !begun.fencing {
+        bail!(
+            "this broker's version cannot fence the former primary, but promotes the standby; shut the primary down"
+        );
+    }
+    if before.is_some_and(|status| !status.standby) {
+        let verb = if dry_run { "would fence" } else { "fencing" };
+        session.say(&format!("the cluster is promoted already; {verb} its former primary"));
+        let backup = begun.backup.unwrap_or_default().into();
+        return session.output.print_json(&json::Promoted {
+            backup,
+            problem: begun.problem,
+            incomplete: false,
+            gaps: Vec::new(),
+            dry_run,
+        });
+    }
     let (mut backup, problem) = (begun.backup.unwrap_or_default(), begun.problem);
     if !problem.is_empty() {
         print_message(&printable(&format!(
@@ -126,7 +161,7 @@ async fn promote(session: &Session, args: Promote) -> anyhow::Result<()> {
 
     let (mut incomplete, mut gaps) = (false, Vec::new());
     if !dry_run {
-        follow(session, async || Ok(promotion(status_unless_logged_out(session).await?))).await?;
+        follow(session, async || Ok(promotion(status_unless_logged_out(session).await?, &args))).await?;
         if let Some(status) = session.call(status_unless_logged_out(session)).await? {
             (backup, incomplete) = (status.promoted.unwrap_or(backup), status.promoted_incomplete);
             gaps = if incomplete { tell_gaps(session).await? } else { gaps };
@@ -145,6 +180,32 @@ async fn promote(session: &Session, args: Promote) -> anyhow::Result<()> {
     session.output.print(&promoted, |_| printable(&text).to_string())
 }
 
+/// Scripts that promote without `--yes` keep working, so only a terminal is asked.
+fn confirm_despite_primary(
+    session: &Session,
+    status: &v1::DescribeStandbyResponse,
+    args: &Promote,
+) -> anyhow::Result<()> {
+    // A required backup is that of a hand-over, which the standby may not have seen yet.
+    if !status.primary_alive || status.promoting || args.required_backup.is_some() {
+        return Ok(());
+    }
+    let effect = if args.fence {
+        "It will be fenced, and its later writes are lost"
+    } else {
+        "Both clusters will accept writes"
+    };
+    let age_seconds = status.lag_ms.unwrap_or(0) / 1_000;
+    let warning = format!(
+        "The primary may still be running: it took a backup {age_seconds} s ago, and has not handed over. {effect}."
+    );
+    if args.change.dry_run || args.yes || !std::io::stdin().is_terminal() {
+        session.say(&warning);
+        return Ok(());
+    }
+    session.confirm(&format!("{warning} Promote this standby?"), false, UNCHANGED)
+}
+
 /// `None`: the promotion has brought users and rules that do not let this client in.
 async fn status_unless_logged_out(
     session: &Session,
@@ -159,14 +220,18 @@ async fn status_unless_logged_out(
     }
 }
 
-fn promotion(status: Option<v1::DescribeStandbyResponse>) -> Progress {
+fn promotion(status: Option<v1::DescribeStandbyResponse>, args: &Promote) -> Progress {
+    let way_out = if args.accept_incomplete {
+        "see mqctl cluster health"
+    } else {
+        "to continue without the missing records, run mqctl standby promote --accept-incomplete"
+    };
     match status.filter(|status| status.promoted.is_none()).map(|status| status.work) {
         None => Progress::Done(
-            "promoted; restart the clients, and schedule backups with mqctl backup enable".to_owned(),
+            "promoted; point the clients at this cluster, and check mqctl backup status".to_owned(),
         ),
         Some(Some(work)) if work.stuck => Progress::Failed(format!(
-            "{}; the cluster keeps trying (mqctl standby status); to go on without what the store cannot provide, add \
-             --accept-incomplete",
+            "{}; the cluster keeps trying (mqctl standby status); {way_out}",
             work.problem
         )),
         Some(Some(work)) => Progress::Left(work_text(&work, "promoting")),
@@ -185,10 +250,14 @@ async fn hand_over(session: &Session, cancel: bool, yes: bool, dry_run: bool) ->
     } else {
         ("Stop all writes to this cluster?", "refuse")
     };
+    let mut preliminary = None;
     if dry_run {
         session.say(&format!("the cluster would {verb} writes"));
     } else {
         session.confirm(question, yes, UNCHANGED)?;
+        if !cancel {
+            preliminary = catch_up(session).await?;
+        }
         request.validate_only = false;
         session.call(session.client.hand_over(request.clone())).await?;
         session.say(&format!("the cluster {verb}s writes"));
@@ -205,8 +274,38 @@ async fn hand_over(session: &Session, cancel: bool, yes: bool, dry_run: bool) ->
             backup.problem
         );
     }
+    // A standby may have begun to apply the preliminary backup, so that stays until there is a newer one.
+    if let Some(name) = preliminary {
+        delete_backup(session, name).await;
+    }
     let next = format!("on the standby, run: mqctl standby promote --min-backup {}", backup.number);
     session.output.print(&json::HandedOver { backup: Some(backup.into()), dry_run }, |_| next.clone())
+}
+
+/// Takes a backup while writes continue, so that the last one has little to upload, and is known to be possible.
+/// Returns its name; `None`: writes have stopped already.
+async fn catch_up(session: &Session) -> anyhow::Result<Option<String>> {
+    if session.call(session.client.describe_standby()).await?.handed_over {
+        return Ok(None);
+    }
+    let name = format!("before-hand-over-{}", present_time());
+    let create = v1::CreateBackupRequest { name: name.clone(), validate_only: false };
+    session.call(session.client.create_backup(create)).await?;
+
+    let backup = wait_for_backup(session, &name, &format!("mqctl backup delete {name}")).await?;
+    if let Some(backup) = backup.filter(|backup| !backup.problem.is_empty()) {
+        delete_backup(session, name).await;
+        bail!("writes were not stopped, because a backup {}; see mqctl cluster health", backup.problem);
+    }
+    Ok(Some(name))
+}
+
+/// A backup that is left over does no harm, so a failure is only a warning.
+async fn delete_backup(session: &Session, name: String) {
+    let request = v1::DeleteBackupRequest { name: name.clone(), validate_only: false };
+    if let Err(error) = session.client.delete_backup(request).await {
+        print_message(&printable(&format!("warning: backup {name} was not deleted: {error}")));
+    }
 }
 
 async fn stop(session: &Session, yes: bool, dry_run: bool) -> anyhow::Result<()> {

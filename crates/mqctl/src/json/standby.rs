@@ -30,6 +30,13 @@ from_message! {
         pub promoted: Option<StandbyBackup> = status.promoted.map(StandbyBackup::from),
         pub promoted_incomplete: bool,
         pub handed_over: bool,
+        pub writable: bool,
+        pub primary_retired: bool,
+        pub primary_alive: bool,
+        /// Empty unless a standby of this cluster was promoted.
+        pub successor_archive_id: String,
+        /// Empty unless the former primary may still accept writes.
+        pub unfenced_archive_id: String,
     }
 }
 

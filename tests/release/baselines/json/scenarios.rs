@@ -309,7 +309,7 @@ fn mirrored_acls(runs: &mut Runs, dir: &Path, kafka: SocketAddr) {
     ]);
 }
 
-/// The second backup lacks its objects, so that the standby stays within a step.
+/// The second backup has a corrupt object, so that the standby stays within a step.
 fn standby(runs: &mut Runs, store: &Path) {
     let [primary, mut standby] = [(); 2].map(|()| {
         let mut mqd = Mqd::fresh(&[("MQ__STORE__URL", &store.to_string_lossy())]);
@@ -323,10 +323,8 @@ fn standby(runs: &mut Runs, store: &Path) {
     assert!(standby.terminate().success());
 
     runs.target = primary.local_option();
-    runs.ok(&["produce t a", "standby hand-over --yes"]);
-    for path in crate::archive::files(store, "/logs/") {
-        std::fs::remove_file(path).expect("the directory is writable");
-    }
+    runs.ok(&["produce t unreadable", "standby hand-over --yes"]);
+    crate::archive::corrupt_record(store, "unreadable");
     standby.restart();
     runs.target = standby.local_option();
     runs.until("standby status", &["/applying/number"]);

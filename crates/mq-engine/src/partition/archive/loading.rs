@@ -8,7 +8,8 @@ use crate::partition::acks::ProposalKind;
 use crate::replica::EntryBuilder;
 use crate::turn::Turn;
 use mq_model::api::{Error, RETRY_SOON_MS};
-use mq_model::archive::{Change, ListChange, Load, Position, Reply, Request, Seal};
+use mq_model::archive::{Change, FAILOVER, ListChange, Load, Position, Reply, Request, Seal};
+use mq_queues::{QueuePatch, QueueState};
 use mq_types::batch::{Batch, ProducerIdentity};
 use mq_types::{Body, Offset, planted};
 
@@ -39,14 +40,39 @@ fn push_batches(load: Load, builder: &mut EntryBuilder) -> Result<Option<Proposa
 }
 
 /// `None`: the log ends elsewhere.
-fn push_seal(seal: Seal, builder: &mut EntryBuilder) -> Option<ProposalKind> {
+fn push_seal(
+    mut seal: Seal,
+    log: &LocalLog<'_>,
+    builder: &mut EntryBuilder,
+    turn: &Turn,
+) -> Option<ProposalKind> {
     if builder.next_offset().0 != seal.end_offset {
         return None;
     }
     let offset = Offset(seal.log_start.min(seal.end_offset));
-    builder.push_at(builder.last_appended_at_ms(), Body::Control(Control::SetLogStart { offset }.encode()));
+    // With an entry in flight, the leader does not know the state to which the seal will be applied.
+    let knows_state = log.queues.is_complete() && log.queues.index().next() == builder.next_index();
+    if seal.step > 0 && knows_state && turn.image.has(FAILOVER) {
+        shorten(&mut seal, log.queues, offset);
+    }
+    push_log_start(offset, builder);
     push_change(Change::Seal(seal), builder);
     Some(ProposalKind::ListChanged)
+}
+
+/// Leaves out the queue state that the partition will still have after its trim to `log_start`, if that saves bytes.
+fn shorten(seal: &mut Seal, queues: &QueueState, log_start: Offset) {
+    let mut trimmed = queues.clone();
+    trimmed.trim(log_start, &mut Default::default());
+    let QueuePatch { removed, added } = trimmed.patch_to(&seal.queues);
+    if removed.len() + added.len() < seal.queues.len() {
+        seal.queues = added.into();
+        seal.removed_runs = Some(removed);
+    }
+}
+
+fn push_log_start(offset: Offset, builder: &mut EntryBuilder) {
+    builder.push_at(builder.last_appended_at_ms(), Body::Control(Control::SetLogStart { offset }.encode()));
 }
 
 fn push_change(change: Change, builder: &mut EntryBuilder) {
@@ -54,7 +80,8 @@ fn push_change(change: Change, builder: &mut EntryBuilder) {
     builder.push_at(builder.last_appended_at_ms(), Body::Control(control.encode()));
 }
 
-/// Padding keeps the offsets of missing records from being used again, and makes all late loads fail.
+/// Padding keeps the offsets of missing records from being used again, and makes all late loads fail. These entries are
+/// small, so the reserve of a full disk takes them.
 fn push_promotion(
     end: Offset,
     log: &LocalLog<'_>,
@@ -75,25 +102,29 @@ fn push_promotion(
     Ok(ProposalKind::Promoted)
 }
 
-fn position(log: &LocalLog<'_>, next_offset: Offset) -> Position {
+fn position(log: &LocalLog<'_>, next_offset: Offset, lacks_room: bool) -> Position {
     Position {
         next_offset: next_offset.0,
         high_watermark: log.high_watermark.0,
         awaits_markers: log.high_watermark < next_offset || !log.transactions.open().is_empty(),
         has_lost_state: !log.queues.is_complete(),
+        lacks_room,
+        log_start: log.log_start.0,
     }
 }
 
 /// Whether a request is for [`build_load`].
 pub(crate) fn is_load(request: &Request) -> bool {
-    use Request::{Fence, Load, Position, Promote, Seal};
-    matches!(request, Load(_) | Seal(_) | Position(()) | Promote(_) | Fence(_))
+    use Request::{Fence, Load, Position, Promote, Seal, Trim};
+    matches!(request, Load(_) | Seal(_) | Trim(_) | Position(()) | Promote(_) | Fence(_))
 }
 
 /// Whether this broker's metadata allows the request.
 pub(crate) fn may_load(request: &Request, log: &LocalLog<'_>, turn: &Turn) -> bool {
     match request {
         Request::Fence(revision) => turn.image.revision.0 >= *revision,
+        // A standby's copy may have gone to the trash with open transactions, which only its promotion ends.
+        Request::Promote(0) => log.topic.is_some_and(|topic| topic.in_trash),
         _ => log.topic.is_some_and(|topic| topic.is_closed),
     }
 }
@@ -103,17 +134,20 @@ pub(crate) fn build_load(
     request: Request,
     log: &LocalLog<'_>,
     builder: &mut EntryBuilder,
-    is_disk_full: bool,
+    turn: &Turn,
 ) -> Result<Built, Error> {
+    let lacks_room = turn.admission.disk_full || !builder.has_majority_with_room();
     let kind = match request {
-        Request::Load(_) | Request::Promote(_) if is_disk_full || !builder.has_majority_with_room() => {
-            return Err(Error::DiskFull);
-        }
+        Request::Load(_) if lacks_room => return Err(Error::DiskFull),
         Request::Position(()) => {
-            return Ok(Built::Answered(Reply::Position(position(log, builder.next_offset()))));
+            return Ok(Built::Answered(Reply::Position(position(log, builder.next_offset(), lacks_room))));
         }
         Request::Load(load) => push_batches(load, builder)?,
-        Request::Seal(seal) => push_seal(seal, builder),
+        Request::Seal(seal) => push_seal(seal, log, builder, turn),
+        Request::Trim(offset) => {
+            push_log_start(Offset(offset).min(log.high_watermark), builder);
+            Some(ProposalKind::ListChanged)
+        }
         Request::Promote(end) => Some(push_promotion(Offset(end), log, builder)?),
         Request::Fence(revision) => {
             push_change(Change::Fence(revision), builder);

@@ -5,8 +5,8 @@ use crate::call::Call;
 use crate::services::describe::signed;
 use crate::services::group::messages::not_negative;
 use crate::status::Answer;
-use mq_broker::BackupsOverview;
 use mq_broker::image::Backup;
+use mq_broker::{BackupsOverview, PromotionOptions};
 use mq_proto::v1;
 
 fn message_of(backup: &Backup) -> v1::StandbyBackup {
@@ -39,6 +39,13 @@ pub(super) async fn describe_standby(
     let BackupsOverview { catalog, status, .. } = call.broker.backups().overview().await?;
     let mut response = v1::DescribeStandbyResponse::default();
     response.handed_over = catalog.hand_over.is_some();
+    response.writable = catalog.why_not_writable().is_none();
+    if let Some(successor) = &catalog.successor {
+        response.successor_archive_id.clone_from(&successor.archive_id);
+    }
+    if let Some(predecessor) = catalog.predecessor.as_ref().filter(|it| it.may_accept_writes()) {
+        response.unfenced_archive_id.clone_from(&predecessor.archive_id);
+    }
     if let Some((restore, standby)) = catalog.restore.as_ref().zip(catalog.standby()) {
         response.standby = true;
         response.primary_archive_id.clone_from(&restore.archive_id);
@@ -47,6 +54,8 @@ pub(super) async fn describe_standby(
         response.applying = standby.is_within_step().then(|| message_of(&standby.begun.backup));
         response.work = Some(work(restore_id(restore.token), status.restore));
         response.promoting = standby.promotion.is_some();
+        response.primary_retired = standby.begun.is_retired;
+        response.primary_alive = standby.is_primary_alive(mq_broker::wall_ms());
     } else if let Some(promoted) = &catalog.promoted {
         response.promoted = Some(message_of(&promoted.backup));
         response.promoted_incomplete = promoted.is_incomplete;
@@ -58,14 +67,15 @@ pub(super) async fn promote_standby(
     call: &Call,
     request: v1::PromoteStandbyRequest,
 ) -> Answer<v1::PromoteStandbyResponse> {
-    let backup_min = not_negative("min_backup_number", request.min_backup_number)?;
-    let begun = call
-        .broker
-        .backups()
-        .promote_standby(backup_min, request.accept_incomplete, request.validate_only)
-        .await?;
+    let options = PromotionOptions {
+        backup_min: not_negative("min_backup_number", request.min_backup_number)?,
+        accepts_incomplete: request.accept_incomplete,
+        fences: request.fence,
+    };
+    let begun = call.broker.backups().promote_standby(options, request.validate_only).await?;
     let mut response = v1::PromoteStandbyResponse::default();
     response.backup = Some(message_of(&begun.backup));
+    response.fencing = request.fence;
     response.problem = begun.problem.map(|problem| problem.to_string()).unwrap_or_default();
     Ok(response)
 }

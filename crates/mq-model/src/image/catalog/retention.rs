@@ -7,6 +7,12 @@ use mq_types::append_times::CLOCK_SKEW_MS_MAX;
 const OVERDUE_SLACK_MS: u64 = 60_000;
 
 impl Schedule {
+    /// How many backups a schedule may keep.
+    pub const KEPT_COUNT_MAX: u64 = 20_000;
+
+    /// For how long scheduled backups are kept unless an operator says otherwise, in ms.
+    pub const KEEP_MS_DEFAULT: u64 = 7 * 24 * 60 * 60 * 1_000;
+
     /// The age of the last backup that this interval no longer explains.
     pub fn overdue_after_ms(every_ms: u64) -> u64 {
         every_ms.saturating_mul(2).saturating_add(OVERDUE_SLACK_MS)

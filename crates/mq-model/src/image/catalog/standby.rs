@@ -1,7 +1,7 @@
 //! What the catalog says about a standby, and about a primary that hands over to one.
 
 use crate::api::{Error, invalid};
-use crate::image::{Backup, Catalog, HandOver, Image, SavedMetadata, Standby};
+use crate::image::{Backup, Catalog, HandOver, Image, Restore, SavedMetadata, Schedule, Standby};
 use mq_types::Index;
 use std::fmt;
 
@@ -34,11 +34,26 @@ impl Catalog {
     /// # Errors
     /// This cluster has handed over to its standby.
     pub fn check_not_handed_over(&self) -> Result<(), Error> {
-        if self.hand_over.is_none() {
-            return Ok(());
-        }
-        let problem = "this cluster accepts no writes, because it has handed over to its standby".to_owned();
+        let why = match &self.hand_over {
+            None => return Ok(()),
+            Some(_) if self.is_fenced() => "its standby was promoted",
+            Some(_) => "it has handed over to its standby",
+        };
+        let problem = format!("this cluster accepts no writes, because {why}");
         Err(Error::Overloaded { problem, retry_after_ms: HAND_OVER_RETRY_MS })
+    }
+
+    /// Why clients should write to another cluster; `None`: this one is the writable primary.
+    pub fn why_not_writable(&self) -> Option<&'static str> {
+        if self.standby().is_some() {
+            Some("this cluster is a standby")
+        } else if self.restore.as_ref().is_some_and(Restore::is_full) {
+            Some("this cluster is being restored from a backup")
+        } else if self.is_fenced() {
+            Some("this cluster was fenced by its promoted standby")
+        } else {
+            self.hand_over.as_ref().map(|_| "this cluster has handed over to its standby")
+        }
     }
 
     /// Refuses writes from this revision on, and asks for the last backup.
@@ -93,6 +108,29 @@ impl Standby {
         let numbers = self.promotion.zip(self.applied());
         !self.is_within_step()
             && numbers.is_some_and(|(wanted, applied)| applied.number >= wanted.backup_number)
+    }
+
+    /// Whether the newest known backup is recent, and shows a primary that accepts writes.
+    pub fn is_primary_alive(&self, now_ms: i64) -> bool {
+        let age_ms = now_ms.saturating_sub(self.begun.backup.taken_at_ms).max(0).unsigned_abs();
+        !self.begun.is_retired && age_ms <= Schedule::overdue_after_ms(self.begun.every_ms)
+    }
+
+    /// Whether a promotion is asked for that goes ahead even if a step cannot be finished.
+    pub fn is_promotion_forced(&self) -> bool {
+        self.promotion.is_some_and(|wanted| wanted.accepts_incomplete)
+    }
+
+    /// Asserts what holds between the commands of a standby.
+    pub fn assert_invariants(&self) {
+        let (begun, finished) = (&self.begun, &self.finished);
+        assert!(finished.number <= begun.number, "step {} has finished before it began", finished.number);
+        assert!(
+            self.is_within_step() || finished == begun,
+            "the finished step differs from the one that began"
+        );
+        assert!(!self.has_ended || self.promotion.is_some(), "only a promotion ends the steps");
+        assert!(!self.has_ended || begun.number > 0, "a standby without a backup is not promoted");
     }
 
     /// Whether the promotion will bring users.

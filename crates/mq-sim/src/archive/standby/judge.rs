@@ -2,14 +2,14 @@
 //!
 //! | rule | |
 //! |---|---|
-//! | S1 | After each step, the standby has the topics, partitions, configs and queues of the backup, and no others. |
+//! | S1 | After each step, the standby has the topics, partitions, configs and queues of the backup. Any other topic is in the trash of both clusters. |
 //! | S2 | After each step, each partition has the offsets and the queue states of the backup. |
 //! | S3 | After the promotion, each replica has the committed records of one backup, and no transaction is open. |
 //! | S4 | After the promotion, the groups have the offsets of that backup. |
 //! | S5 | An incomplete promotion reports the offsets whose records are missing. |
 //! | S6 | After a hand-over, the primary commits no record that its last backup lacks. |
-//! | S7 | The standby never changes the primary's archive. |
-//! | S8 | After the faults, steps, hand-overs and promotions end. |
+//! | S7 | The standby changes nothing in the primary's archive, and adds only the notice of its promotion. |
+//! | S8 | After the faults, steps, hand-overs and promotions end. Missing objects and full disks do not prevent that; see `hardships`. |
 
 use super::Pair;
 use crate::archive::judge::{ArchiveJudge, saved_offsets};
@@ -78,7 +78,10 @@ impl Pair<'_> {
         };
         let expected =
             BTreeMap::from_iter(manifest.topics().map(|it| (self.restore.new_id(it.id), shape(it))));
-        let found = BTreeMap::from_iter(image.topics.values().map(|it| (it.id, shape(it))));
+        let is_trashed = |topic: &Topic| !topic.is_closed() && topic.deleted_at_ms.is_some();
+        let deleted = Vec::from_iter(manifest.image.topics.in_trash().map(|it| self.restore.new_id(it.id)));
+        let present = image.topics.values().filter(|it| !(is_trashed(it) && deleted.contains(&it.id)));
+        let found = BTreeMap::from_iter(present.map(|it| (it.id, shape(it))));
         if found == expected {
             Ok(())
         } else {
@@ -100,8 +103,9 @@ impl Pair<'_> {
         let leader = process.filter(|it| it.views.get(&quorum).is_some_and(|view| view.serving));
         let state = leader.and_then(|it| it.shards.iter().find_map(|shard| shard.engine.queue_state(quorum)));
         let ids = old.queues.iter().map(|(group, info)| (info.id, new.queues[group].id)).collect();
-        let saved =
-            QueueState::renumbered(&manifest.partitions[&from].queues, &ids, found.end).unwrap_or_default();
+        let saved = QueueState::renumbered(&manifest.partitions[&from].queues, &ids, found.end)
+            .unwrap_or_default()
+            .encode();
         match state.map(|state| loaded(&state.encode())).filter(|state| *state != loaded(&saved)) {
             Some(state) => {
                 Err(format!("S2: quorum {quorum} has {state:?}, and its backup {:?}", loaded(&saved)))

@@ -4,6 +4,6 @@ use crate::config::declare::{loopback, section};
 
 section! {
     [admin]
-    /// The address of the admin HTTP port: /metrics, /livez, /readyz, /log-level.
+    /// The address of the admin HTTP port: /metrics, /livez, /readyz, /primary, /log-level.
     listen: Address = loopback(9652);
 }

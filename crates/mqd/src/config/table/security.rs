@@ -12,7 +12,7 @@ section! {
     /// A file with the password of the first administrator, "admin". It is read only while the cluster has
     /// no users. Empty: create the first one with mqctl --local DATA_DIR user create.
     admin_password_file: Text = String::new();
-    /// Whether /livez, /readyz and the gRPC health check respond without authentication, for load balancers
+    /// Whether /livez, /readyz, /primary and the gRPC health check respond without authentication, for load balancers
     /// and Kubernetes. They then report only whether the broker is ready.
     public_health_checks: Bool = false;
 }

@@ -1,0 +1,150 @@
+//! What a promotion would yield now. A dry run and the real command both ask this, so they reach the same verdict.
+
+use super::needs::Needs;
+use super::newest::Candidates;
+use super::survey::{Survey, closed_partitions};
+use crate::cluster::partition_name;
+use crate::restore::Run;
+use crate::{Archive, ArchiveError, Cluster, Manifest, plan_restore};
+use futures::future::{Either, select};
+use mq_model::archive::FAILOVER;
+use mq_model::image::{Backup, Gap, Image, Restore, Standby};
+use std::pin::pin;
+
+/// For how long each look at the store may take, in ms. The store may have been lost together with the primary.
+const LOOK_MS_MAX: u64 = 6_000;
+
+/// The prospects of a promotion.
+#[derive(Default)]
+pub struct Outlook {
+    /// The backup to apply first, if that is newer than the one of the last step.
+    pub newer: Option<Manifest>,
+    /// Why a newer backup may exist and is not applied.
+    pub problem: Option<ArchiveError>,
+    /// Why only a forced promotion can succeed, with what it would lack and what the operator can do.
+    pub obstacle: Option<String>,
+}
+
+/// Looks at the partitions and the store. `source`: the primary's archive.
+///
+/// # Errors
+/// Not even a forced promotion can succeed now.
+pub async fn promotion_outlook(
+    cluster: &dyn Cluster,
+    restore: &Restore,
+    standby: &Standby,
+    source: Result<Archive, ArchiveError>,
+) -> Result<Outlook, ArchiveError> {
+    let survey = Survey::of_all(cluster).await?;
+    let image = cluster.image();
+    if let Some(error) = survey.silent.values().next().filter(|_| !image.has(FAILOVER)) {
+        return Err(error.clone());
+    }
+    let scene = Scene { cluster, image: &image, restore, standby, survey: &survey };
+    if standby.has_ended {
+        let obstacle = survey.silent.values().next().map(|error| scene.describe(error));
+        return Ok(Outlook { obstacle, ..Outlook::default() });
+    }
+
+    let mut outlook = Outlook::default();
+    let looked = async { scene.look_for_newer(&source.clone()?, &mut outlook).await }.await;
+    outlook.problem = looked.err().or(outlook.problem);
+
+    let has_losses = closed_partitions(&image).any(|(_, partition)| survey.is_lost(&image, partition));
+    if has_losses || standby.is_within_step() {
+        let finished = match (&outlook.problem, source) {
+            (Some(error @ ArchiveError::StoreFailed { .. }), _) => Err(error.clone()),
+            (_, Err(error)) => Err(error),
+            (_, Ok(source)) => scene.check_finish(&source, outlook.newer.as_ref()).await,
+        };
+        outlook.obstacle = finished.err().map(|error| scene.describe(&error));
+    }
+    Ok(outlook)
+}
+
+struct Scene<'a> {
+    cluster: &'a dyn Cluster,
+    image: &'a Image,
+    restore: &'a Restore,
+    standby: &'a Standby,
+    survey: &'a Survey,
+}
+
+impl Scene<'_> {
+    async fn look_for_newer(&self, source: &Archive, outlook: &mut Outlook) -> Result<(), ArchiveError> {
+        let numbers = self.restore.backup.number + 1..=u64::MAX;
+        let mut candidates =
+            self.in_time(Candidates::list(source, numbers)).await.unwrap_or_else(no_answer)?;
+        while let Some(manifest) = self.in_time(candidates.next()).await.unwrap_or_else(no_answer)? {
+            plan_restore(&manifest, self.restore, self.image)?;
+            let run = Run { cluster: self.cluster, restore: self.restore, source, manifest: &manifest };
+            let needs = Needs::of(&run, self.image, self.standby, self.survey);
+            needs.check_room()?;
+            // A large step has many objects, and the keeper checks them too before it begins.
+            if let Some(Err(error)) = self.in_time(needs.check_objects()).await {
+                candidates.reject(&manifest, error)?;
+                continue;
+            }
+            outlook.newer = Some(manifest);
+            break;
+        }
+        outlook.problem = candidates.first_error;
+        Ok(())
+    }
+
+    /// Checks that the standby can load what it lacks of the newer backup, or else of that of its last step.
+    async fn check_finish(&self, source: &Archive, newer: Option<&Manifest>) -> Result<(), ArchiveError> {
+        let begun;
+        let manifest = match newer {
+            Some(newer) => newer,
+            None => {
+                let read = source.manifest_despite_bad_downloads(self.restore.backup.id());
+                begun = self.in_time(read).await.unwrap_or_else(no_answer)?;
+                &begun
+            }
+        };
+        let run = Run { cluster: self.cluster, restore: self.restore, source, manifest };
+        let needs = Needs::of(&run, self.image, self.standby, self.survey);
+        needs.check_room()?;
+        let reads = futures::future::try_join(needs.check_objects(), needs.check_next_blocks());
+        self.in_time(reads).await.transpose().map(drop)
+    }
+
+    fn describe(&self, error: &ArchiveError) -> String {
+        let gaps = Vec::from_iter(self.survey.gaps(self.image).iter().map(Gap::to_string));
+        let missing = if gaps.is_empty() {
+            "some of its topics, queue states or group offsets".to_owned()
+        } else {
+            Backup::sum_up(&gaps)
+        };
+        let silent =
+            Vec::from_iter(self.survey.silent.keys().map(|quorum| partition_name(self.image, *quorum)));
+        let (remedy, price) = if !silent.is_empty() {
+            (
+                format!("start the brokers of {}", Backup::sum_up(&silent)),
+                "deletes their copies and may split transactions",
+            )
+        } else if matches!(error, ArchiveError::NoRoom { .. }) {
+            ("then repeat this command".to_owned(), "may split transactions")
+        } else {
+            ("repair the store or restore access to it".to_owned(), "may split transactions")
+        };
+        format!(
+            "the standby has only a part of backup {}, and lacks {missing}: {error}; {remedy}, or run \
+             `mqctl standby promote --accept-incomplete`, which {price}",
+            self.standby.begun.backup.label()
+        )
+    }
+
+    /// `None`: the work takes too long.
+    async fn in_time<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        match select(pin!(work), self.cluster.sleep(LOOK_MS_MAX)).await {
+            Either::Left((outcome, _)) => Some(outcome),
+            Either::Right(_) => None,
+        }
+    }
+}
+
+fn no_answer<T>() -> Result<T, ArchiveError> {
+    Err(ArchiveError::StoreFailed { cause: "the store does not answer".to_owned() })
+}
