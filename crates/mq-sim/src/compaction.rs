@@ -108,14 +108,6 @@ impl Broker {
         Ok(())
     }
 
-    /// Whether a pass is running or queued for a partition that this broker leads.
-    pub(crate) fn is_compacting_as_leader(&self) -> bool {
-        let Some(process) = &self.process else { return false };
-        let Some(Compaction { compactor, waiting }) = &process.compaction else { return false };
-        let mut orders = compactor.order().into_iter().chain(waiting);
-        orders.any(|order| process.views.get(&order.quorum).is_some_and(|view| view.serving))
-    }
-
     /// Tells the history which committed records this broker has of a partition, up to the first that cannot be read.
     pub(crate) fn record_compacted_log(&self, quorum: QuorumId, context: &mut SimContext) {
         let Some(process) = &self.process else { return };

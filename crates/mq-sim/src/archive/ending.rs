@@ -1,7 +1,7 @@
 //! The end of a run with an archive, on a cluster that has settled: A6, A7 and A9.
 
 use super::operator::RESTORED;
-use crate::broker::{Broker, broker_index};
+use crate::broker::broker_index;
 use crate::clients::MAIN;
 use crate::faults::Kill;
 use crate::sometimes;
@@ -13,14 +13,11 @@ use mq_model::image::{Image, Schedule};
 const STEP_US: u64 = 500_000;
 /// The keeper's longest pause, late writes, and several passes of the collector.
 const STEPS_COUNT_MAX: u32 = 120;
-/// A backup waits for the leaders' compaction passes twice, and another backup may be ahead of it.
-const COMPACTION_STEPS_COUNT_MAX: u32 = 4 * STEPS_COUNT_MAX;
 const LAST: &str = "last";
 
 pub(crate) fn check(world: &mut World) -> Result<(), String> {
     world.lulls.begin_last();
-    let what = "A7: no backup is completed";
-    repeat_behind_compaction(world, COMPACTION_STEPS_COUNT_MAX, what, |world, image| {
+    repeat(world, "A7: no backup is completed", |world, image| {
         world.tell_controller(ArchiveAction::Schedule(Schedule::default()));
         if image.catalog.wanted_name.is_empty() {
             world.tell_controller(ArchiveAction::Want(LAST.to_owned()));
@@ -62,27 +59,11 @@ fn repeat(
     what: &str,
     step: impl Fn(&mut World, &Image) -> Result<bool, String>,
 ) -> Result<(), String> {
-    repeat_behind_compaction(world, 0, what, step)
-}
-
-/// Like [`repeat`], but up to `spare_count` steps are not counted if a leader has an unfinished compaction pass.
-fn repeat_behind_compaction(
-    world: &mut World,
-    mut spare_count: u32,
-    what: &str,
-    step: impl Fn(&mut World, &Image) -> Result<bool, String>,
-) -> Result<(), String> {
-    let mut steps_count = 0;
-    while steps_count < STEPS_COUNT_MAX {
+    for _ in 0..STEPS_COUNT_MAX {
         if step(world, &world.newest_image())? {
             return Ok(());
         }
         world.run_until(world.context.now_us() + STEP_US)?;
-        if spare_count > 0 && world.brokers.iter().any(Broker::is_compacting_as_leader) {
-            spare_count -= 1;
-        } else {
-            steps_count += 1;
-        }
     }
     let problems = problems(world);
     Err(format!(
