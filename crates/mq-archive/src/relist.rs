@@ -30,13 +30,15 @@ pub(crate) async fn run(
     let mut later = Vec::from_iter(described.await?.into_iter().flatten().filter(|object| object.is_final));
     later.sort_unstable_by_key(|object| object.name);
 
+    let mut found = objects.clone();
     for mut object in later {
         if object.name.term == ObjectName::RESTORED_TERM {
             object.end_offset = object.end_offset.min(topic.stored_below(partition.id.0).0);
         }
         add(&mut objects, object);
+        found.push(object);
     }
-    cluster.leader(quorum).relist(objects).await
+    cluster.leader(quorum).relist(fill_holes(objects, &found)).await
 }
 
 /// The newest list of the partition in a manifest that can be read, or else an empty one with the lowest floor.
@@ -76,6 +78,48 @@ fn add(objects: &mut Vec<Object>, object: Object) {
         Err(_) => {
             Object::truncate(objects, Offset(object.base_offset));
             objects.push(object);
+        }
+    }
+}
+
+/// The replacements of outdated objects begin at the log start instead, and may end before the list does. So what [`add`] has
+/// dropped for them comes back, wherever no later object has its offsets. `found` has later uploads last.
+fn fill_holes(objects: Vec<Object>, found: &[Object]) -> Vec<Object> {
+    let mut filled = Vec::<Object>::new();
+    for next in objects.into_iter().map(Some).chain([None]) {
+        let hole_end = next.map_or(Offset::MAX, |next| next.offsets().start);
+        while let Some(end) = filled.last().map(|last| last.offsets().end).filter(|end| *end < hole_end)
+            && let Some(object) = found.iter().rfind(|object| object.offsets().contains(&end))
+        {
+            Object::truncate(&mut filled, object.offsets().start);
+            filled.push(*object);
+            Object::truncate(&mut filled, hole_end);
+        }
+        filled.extend(next);
+    }
+    filled
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replacements_of_outdated_objects_leave_no_hole() {
+        let before = [(0, 10), (10, 20), (20, 30)];
+        for (what, later, expected) in [
+            ("finished", &[(0, 20)][..], &[(0, 20), (20, 30)][..]),
+            ("finished, and the list has grown", &[(0, 20), (30, 40)], &[(0, 20), (20, 30), (30, 40)]),
+            ("beside another upload", &[(0, 35), (30, 40), (35, 40)], &[(0, 30), (30, 35), (35, 40)]),
+            ("interrupted", &[(0, 15), (30, 40)], &[(0, 10), (10, 20), (20, 30), (30, 40)]),
+        ] {
+            let object = |&(base_offset, end_offset)| Object { base_offset, end_offset, ..Object::default() };
+            let found = Vec::from_iter(before.iter().chain(later).map(object));
+            let mut objects = Vec::new();
+            for object in &found {
+                add(&mut objects, *object);
+            }
+            assert_eq!(fill_holes(objects, &found), Vec::from_iter(expected.iter().map(object)), "{what}");
         }
     }
 }

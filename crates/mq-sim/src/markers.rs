@@ -6,7 +6,7 @@ use crate::run_config::Scenario;
 use std::cell::RefCell;
 
 /// All markers. A long run should hit each of them, as far as its scenario has the features.
-pub const ALL: [&str; 148] = [
+pub const ALL: [&str; 149] = [
     "a bit of a journal flipped",
     "a bit of a state file flipped",
     "a broker crashed while a round was on its disk",
@@ -123,6 +123,7 @@ pub const ALL: [&str; 148] = [
     "archive: an inspection failed",
     "archive: an object was uploaded in a pack",
     "archive: an operation took effect after it had failed",
+    "archive: an outdated object was uploaded again",
     "archive: the collector deleted an object",
     "archive: the store kept a part of an object",
     "bits flipped in all replicas of a quorum",

@@ -223,7 +223,6 @@ impl Partition {
         &mut self,
         id: RequestId,
         request: ArchiveRequest,
-        compacting: Compacting,
         status: &ReplicaStatus,
         segments: &Segments,
         turn: &mut Turn,
@@ -234,7 +233,6 @@ impl Partition {
         let health = self.check_health(status);
         let (archive, log) = self.archive_and_log();
         archive.follow_leadership(status, turn);
-        archive.follow_compaction(&log, compacting, segments);
         match health.and_then(|()| archive.request(&log, id, request, status, segments, turn)) {
             Ok(Some(reply)) => turn.reply(id, Ok(api::Reply::Archive(reply))),
             Ok(None) => self.read_index(id, turn),

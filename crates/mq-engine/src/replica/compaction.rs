@@ -208,9 +208,9 @@ impl Compaction {
                 core.writes.next_write().roll = true;
             }
             Plan::Roll | Plan::Wait => {}
-            Plan::Pass { .. } if partition.archive.is_compaction_held(turn) => {}
+            Plan::Pass { end_offset, .. } if partition.archive.is_compaction_held(end_offset, turn) => {}
             Plan::Pass { through, end_offset } => {
-                partition.archive.void_hold();
+                partition.archive.void_hold_below(end_offset);
                 // Writes become durable in order, so the producer table is stored before the first swap.
                 partition.ensure_snapshot(end_offset, around.status, &mut core.writes);
                 self.is_running = true;
@@ -238,11 +238,11 @@ impl Compaction {
         match report {
             // An earlier swap that this overwrites is void: the pass goes on without it only if its segments are gone.
             CompactionReport::Rewritten(swap) => {
+                let last = core.segments.list().iter().rfind(|it| swap.replaced.contains(&it.number));
+                if let Some((last, partition)) = last.zip(core.machine.partition_mut()) {
+                    partition.archive.outdate_objects(last.end_offset);
+                }
                 core.writes.next_write().swap = Some(swap);
-                core.machine
-                    .partition_mut()
-                    .into_iter()
-                    .for_each(|partition| partition.archive.outdate_objects());
             }
             CompactionReport::Finished(clean) => {
                 (self.is_running, self.retry_pause_ms) = (false, 0);

@@ -183,7 +183,13 @@ impl Replica {
             match order {
                 Order::Mark(health) => self.core.writes.next_write().health = Some(health),
                 Order::Roll => self.core.writes.next_write().roll = true,
-                Order::Swap(swap) => self.core.writes.next_write().swap = Some(swap),
+                Order::Swap(swap) => {
+                    // The healed entries are from another replica, whose compaction no backup holds back.
+                    if let Some(partition) = self.core.machine.partition_mut() {
+                        partition.archive.void_hold_below(mq_types::Offset::MAX);
+                    }
+                    self.core.writes.next_write().swap = Some(swap);
+                }
                 Order::ReplaceSnapshot => self.replace_snapshot(),
                 Order::CoverBySnapshot(end) => {
                     if let Some(partition) = self.core.machine.partition_mut() {
@@ -306,7 +312,7 @@ impl Replica {
 
     /// Takes the progress of the pass that this replica has ordered.
     pub(crate) fn compaction_reported(&mut self, report: CompactionReport, turn: &Turn) {
-        self.needs_publish |= self.core.member.is_some(); // uploads wait for the pass
+        self.needs_publish |= self.core.member.is_some(); // outdated objects are replaced after the pass
         self.compaction.pass_reported(&mut self.core, report, turn);
     }
 }
@@ -315,11 +321,10 @@ impl Replica {
 impl Replica {
     pub(crate) fn archive_request(&mut self, id: RequestId, request: archive::Request, turn: &mut Turn) {
         let status = self.status();
-        let compacting = self.compacting();
         self.needs_publish = true;
         match self.core.machine.partition_mut() {
             Some(partition) => {
-                partition.archive_request(id, request, compacting, &status, &self.core.segments, turn);
+                partition.archive_request(id, request, &status, &self.core.segments, turn);
             }
             None => turn.reply(id, Err(api::Error::MISROUTED)),
         }
@@ -347,7 +352,7 @@ impl Replica {
                 .min(present_ms);
         }
         if let Some(partition) = self.core.machine.partition_mut() {
-            partition.archive.uploaded(name, outcome);
+            self.needs_publish |= partition.archive.uploaded(name, outcome);
         }
     }
 

@@ -11,6 +11,8 @@ use std::collections::BTreeMap;
 pub(crate) struct Passes {
     healing: BTreeMap<(QuorumId, ReplicaId), HealingPass<MemDisk>>,
     compactor: Compactor<MemDisk>,
+    /// Whether a pass of compaction that is ordered makes no progress.
+    pub(crate) is_compaction_paused: bool,
     /// How many passes of healing were ordered.
     pub(crate) ordered_count: u8,
     /// How many entries they were supplied with.
@@ -26,7 +28,13 @@ impl Passes {
             free_bytes_min: 0,
         };
         let compactor = Compactor::new(options, [5; 32]);
-        Passes { healing: BTreeMap::new(), compactor, ordered_count: 0, supplied_count: 0 }
+        Passes {
+            healing: BTreeMap::new(),
+            compactor,
+            is_compaction_paused: false,
+            ordered_count: 0,
+            supplied_count: 0,
+        }
     }
 
     pub(crate) fn carry_out(&mut self, effect: Effect, log: &ShardStore<MemDisk>, inputs: &mut Vec<Input>) {
@@ -67,7 +75,8 @@ impl Passes {
             }
         }
         self.healing.retain(|_, pass| pass.state() != HealingState::Ended);
-        while let Some((quorum, replica)) = self.compactor.order().map(|order| (order.quorum, order.replica))
+        while !self.is_compaction_paused
+            && let Some((quorum, replica)) = self.compactor.order().map(|order| (order.quorum, order.replica))
         {
             let step = self.compactor.step(0);
             inputs.extend(step.report.map(|report| Input::Compaction { quorum, replica, report }));

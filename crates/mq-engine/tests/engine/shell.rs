@@ -34,6 +34,10 @@ pub(crate) struct Shard {
     pub(crate) lost_objects: Vec<ObjectName>,
     /// The inputs that come with the next tick.
     pub(crate) paused_inputs: Vec<Input>,
+    /// The uploads that were ordered.
+    pub(crate) uploads: Vec<Upload>,
+    /// The results of uploads in the background; `None`: the engine gets them at once.
+    pub(crate) held_uploads: Option<Vec<Input>>,
 }
 
 impl Shard {
@@ -46,8 +50,28 @@ impl Shard {
     ) -> Shard {
         let options = Options { shard: ShardId(shard as u16), ..options.clone() };
         let engine = Engine::new(options, recovered).expect("it was written here");
-        let (writes, inputs, lost_objects, paused_inputs) = Default::default();
-        Shard { engine, disk, log, passes: None, writes, inputs, lost_objects, paused_inputs }
+        let (writes, inputs, lost_objects, paused_inputs, uploads, held_uploads) = Default::default();
+        Shard {
+            engine,
+            disk,
+            log,
+            passes: None,
+            writes,
+            inputs,
+            lost_objects,
+            paused_inputs,
+            uploads,
+            held_uploads,
+        }
+    }
+
+    fn upload(&mut self, order: Upload, now: Now) {
+        let inputs = match &mut self.held_uploads {
+            Some(held) if order.is_background => held,
+            _ => &mut self.inputs,
+        };
+        inputs.push(uploaded(&order, now));
+        self.uploads.push(order);
     }
 
     fn inspect(&mut self, order: &Inspection) {
@@ -215,7 +239,7 @@ impl Broker {
             assert!(!(has_replied && tells), "a reply precedes an effect that it may depend on: {effect:?}");
             has_replied |= matches!(effect, Effect::Reply { .. });
             match effect {
-                Effect::Upload(order) => self.shards[shard].inputs.push(uploaded(&order, self.now)),
+                Effect::Upload(order) => self.shards[shard].upload(*order, self.now),
                 Effect::Inspect(order) => self.shards[shard].inspect(&order),
                 Effect::Persist { number, write } => self.shards[shard].writes.push_back((number, *write)),
                 Effect::Send { to, message } => {

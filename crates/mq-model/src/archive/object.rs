@@ -65,6 +65,8 @@ pub struct Upload {
     pub is_final: bool,
     /// The number of the backup whose packs the object may join; `None`: the object gets its own key.
     pub packed_for_backup: Option<u64>,
+    /// Whether nothing waits for the object. The shell keeps such uploads from delaying the others.
+    pub is_background: bool,
     /// Which batches are flagged as aborted.
     pub outcomes: Outcomes,
 }

@@ -23,6 +23,9 @@ use tokio::sync::Semaphore;
 /// The memory for objects that are being uploaded.
 const UPLOADS_BYTES_MAX: usize = 192 << 20;
 
+/// How many uploads in the background run at once. The others wait without memory, so a backup's uploads pass them.
+const BACKGROUND_UPLOADS_COUNT_MAX: usize = 1;
+
 /// For how many partitions objects are inspected at once.
 const INSPECTIONS_COUNT_MAX: usize = 8;
 
@@ -80,6 +83,7 @@ pub struct Stores {
     /// The damage that this broker has met, and not passed on yet.
     pub(super) unreported: Mutex<BTreeMap<ObjectId, Damage>>,
     pub(super) inspections: Semaphore,
+    pub(super) background_uploads: Semaphore,
     pub(super) upload_room: Budget,
     pub(super) packer: Packer,
     pub(super) uploaded_bytes: Counter,
@@ -135,6 +139,7 @@ impl Stores {
             failures,
             unreported: Mutex::default(),
             inspections: Semaphore::new(INSPECTIONS_COUNT_MAX),
+            background_uploads: Semaphore::new(BACKGROUND_UPLOADS_COUNT_MAX),
             upload_room: memory.budget(Purpose::Uploads, UPLOADS_BYTES_MAX),
             packer: Packer::default(),
             uploaded_bytes: Counter::default(),

@@ -25,6 +25,7 @@ const SPREAD_MS_MAX: i64 = 2_000;
 pub(crate) async fn upload(local: Arc<Local>, order: Box<Upload>) {
     let stores = &local.stores;
     let Upload { quorum, name, size_bytes_max, .. } = &*order;
+    let _turn = if order.is_background { stores.background_uploads.acquire().await.ok() } else { None };
     let mut room = stores.upload_room.acquire(room_bytes(*size_bytes_max)).await;
     let outcome = copy(&local, Upload::clone(&order), &mut room).await.map_err(|error| error.to_string());
     match &outcome {

@@ -1,22 +1,21 @@
 //! A partition's steps in a backup: its leader notes the queues, confirms the cut, and uploads through the cut.
 //!
 //! All records that the partition had at the note must be in the backup, or work that was open then would be skipped. So
-//! the leader *holds* back trims and compaction. If one goes ahead all the same, the backup is void.
+//! the leader *holds* back trims. It also holds back a pass of compaction that could replace a record below the cut by one that
+//! the backup lacks. If either goes ahead all the same, the backup is void. Other passes run beside the backup, including
+//! all that were ordered before the note.
 
 use super::uploads::Uploader;
 use super::{Archive, LocalLog};
 use crate::segments::Segments;
 use crate::turn::Turn;
 use mq_model::api::{Error, RETRY_SOON_MS, RequestId};
-use mq_model::archive::{CutAt, LeftOut, Reply, Request, STANDBY, SavedPartition};
+use mq_model::archive::{CutAt, LeftOut, Object, Reply, Request, STANDBY, SavedPartition};
 use mq_types::{Offset, Term};
 
 /// For how long a backup holds back retention and compaction, and a client's request to delete records, in ms.
 const HOLD_MS_MAX: u64 = 120_000;
 const DELETION_WAIT_MS_MAX: u64 = 3_000;
-
-/// For how long no pass of compaction begins after a backup was told to wait for uploads, in ms. A pass would outdate them.
-const AWAITED_MS: u64 = 3_000;
 
 /// A backup that is being taken.
 pub(super) struct Hold {
@@ -26,6 +25,8 @@ pub(super) struct Hold {
     /// The request that waits for a read index.
     cut_request: Option<RequestId>,
     is_saving: bool,
+    /// The last stable offset at the note. The backup has every committed record below it.
+    stable_end: Offset,
     saved: SavedPartition,
 }
 
@@ -65,7 +66,7 @@ impl Archive {
             Request::CatchUp(()) | Request::List(()) if self.is_list_lost(log) => {
                 return Ok(Some(Reply::ListLost(())));
             }
-            Request::List(()) if self.list.is_empty() => return Ok(Some(self.listed(log))),
+            Request::List(()) if self.saved_objects().next().is_none() => return Ok(Some(self.listed(log))),
             // A deposed leader may list objects that its successor has dropped, and that are deleted by now.
             Request::List(()) => {
                 self.uploader().list_requests.add(id);
@@ -83,8 +84,9 @@ impl Archive {
             Request::Note(backup) => {
                 let until_ms = turn.now.monotonic_ms + HOLD_MS_MAX;
                 let saved = self.note(log);
-                self.hold =
-                    Some(Box::new(Hold { backup, until_ms, cut_request: None, is_saving: false, saved }));
+                let stable_end = log.last_stable;
+                let hold = Hold { backup, until_ms, cut_request: None, is_saving: false, stable_end, saved };
+                self.hold = Some(Box::new(hold));
             }
             Request::Cut(backup) => {
                 self.hold_of(log, backup)?.cut_request = Some(id);
@@ -187,15 +189,17 @@ impl Archive {
                 turn.options.broker
             ))),
             Some(problem) => Err(failed(&**problem)),
-            None => {
-                self.uploader().awaited_until_ms = turn.now.monotonic_ms + AWAITED_MS;
-                Ok(Reply::Waiting(waiting_bytes))
-            }
+            None => Ok(Reply::Waiting(waiting_bytes)),
         }
     }
 
+    fn saved_objects(&self) -> impl Iterator<Item = &Object> {
+        let returning = self.uploader.iter().flat_map(|uploader| uploader.outdated.returning(&self.list));
+        returning.chain(self.list.objects())
+    }
+
     fn with_list(&mut self, log: &LocalLog<'_>, saved: SavedPartition) -> Reply {
-        let (objects, log_start) = (self.list.objects().copied().collect(), log.log_start.0);
+        let (objects, log_start) = (self.saved_objects().copied().collect(), log.log_start.0);
         Reply::Saved(Box::new(SavedPartition { objects, log_start, floor: self.uploader().floor(), ..saved }))
     }
 
@@ -214,16 +218,15 @@ impl Archive {
         Some(Offset(self.hold.as_ref().filter(|hold| hold.is_saving)?.saved.cut?.end_offset))
     }
 
-    /// Whether trims and compaction must wait for a backup.
+    /// Whether trims must wait for a backup.
     pub(crate) fn is_held(&self, turn: &Turn) -> bool {
         !turn.admission.disk_full
             && self.hold.as_ref().is_some_and(|hold| turn.now.monotonic_ms < hold.until_ms)
     }
 
-    /// Whether a pass of compaction must wait for a backup.
-    pub(crate) fn is_compaction_held(&self, turn: &Turn) -> bool {
-        let is_awaited = self.uploader.as_ref().is_some_and(|it| turn.now.monotonic_ms < it.awaited_until_ms);
-        self.is_held(turn) || (is_awaited && !turn.admission.disk_full)
+    /// Whether a pass of compaction up to this offset must wait for a backup.
+    pub(crate) fn is_compaction_held(&self, end: Offset, turn: &Turn) -> bool {
+        self.is_held(turn) && self.hold.as_ref().is_some_and(|hold| end > hold.stable_end)
     }
 
     /// A client waits to delete records.
@@ -233,8 +236,8 @@ impl Archive {
         }
     }
 
-    /// Compaction begins, and may replace records below the cut by later ones.
-    pub(crate) fn void_hold(&mut self) {
-        self.hold = None;
+    /// Records are about to be removed in favour of newer ones below this offset. A backup that may lack those is void.
+    pub(crate) fn void_hold_below(&mut self, end: Offset) {
+        self.hold.take_if(|hold| end > hold.stable_end);
     }
 }

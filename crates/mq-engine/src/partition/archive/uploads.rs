@@ -1,9 +1,10 @@
-//! When a leader uploads, and how an object gets into the list. A partition has one upload at a time.
+//! When a leader uploads, and how an object gets into the list. A partition has one upload at a time, and beside it
+//! one in the background that replaces `outdated` objects.
 //!
 //! A tiered topic uploads as it is written, and so do all topics but compacted ones while backups are scheduled. Otherwise only
 //! a backup's requests cause uploads.
 
-use super::outdated::Freshness;
+use super::outdated::Outdated;
 use super::{Archive, Compacting, LocalLog, packing};
 use crate::Effect;
 use crate::partition::{Control, TopicState};
@@ -24,6 +25,9 @@ use std::sync::Arc;
 /// So many partial objects are replaced by a final one, however small they are.
 const PARTIALS_COUNT_MAX: usize = 64;
 
+/// If more objects are damaged, others probably are too, so a topic that is not tiered uploads its whole log again.
+const REPAIRS_COUNT_MAX: usize = 16;
+
 /// For how long a request of a backup keeps uploads going, in ms.
 const WANTED_MS: u64 = 30_000;
 
@@ -36,17 +40,16 @@ const EARLY_BACKOFF: Backoff = Backoff { first_ms: 1_000, max_ms: u64::MAX };
 /// The uploads of one leader in one term.
 #[derive(Default)]
 pub(super) struct Uploader {
-    /// The name of the object that is on its way into the list, or else of the next one.
-    name: ObjectName,
+    next_name: ObjectName,
+    /// The name of the object that is on its way into the list.
+    name: Option<ObjectName>,
     phase: Phase,
     /// On the monotonic clock.
     wanted_until_ms: u64,
     next_relist_ms: u64,
-    /// Listed objects that are missing, corrupt or outdated.
+    /// Listed objects that are missing or corrupt.
     distrusted: BTreeMap<ObjectName, Object>,
-    pub(super) freshness: Freshness,
-    /// Until when no pass of compaction begins, because a backup waits for uploads.
-    pub(super) awaited_until_ms: u64,
+    pub(super) outdated: Outdated,
     pub(super) list_requests: super::backups::ListRequests,
     early: EarlyUploads,
     pub(super) waiting_bytes: u64,
@@ -67,9 +70,9 @@ impl Uploader {
         matches!(self.phase, Phase::Proposing(_))
     }
 
-    /// Whether the list may be about to lose objects.
+    /// Whether the list has damaged objects.
     pub(super) fn is_repairing(&self) -> bool {
-        !self.distrusted.is_empty() || self.freshness != Freshness::Fresh
+        !self.distrusted.is_empty()
     }
 
     pub(super) fn is_idle(&self) -> bool {
@@ -77,13 +80,20 @@ impl Uploader {
     }
 
     pub(super) fn distrusts(&self, object: &Object) -> bool {
-        self.distrusted.contains_key(&object.name) || self.freshness != Freshness::Fresh
+        self.distrusted.contains_key(&object.name) || self.outdated.exists()
     }
 
     /// See [`mq_model::archive::SavedPartition::floor`].
     pub(super) fn floor(&self) -> ObjectName {
-        let is_skipped = planted!("floor_ignores_upload_in_flight") && self.phase != Phase::Idle;
-        ObjectName { number: self.name.number + u64::from(is_skipped), salt: 0, ..self.name }
+        let in_flight = if planted!("floor_ignores_upload_in_flight") { None } else { self.name };
+        let lowest = in_flight.into_iter().chain(self.outdated.first_name()).fold(self.next_name, Ord::min);
+        ObjectName { salt: 0, ..lowest }
+    }
+
+    pub(super) fn take_name(&mut self) -> ObjectName {
+        let name = self.next_name;
+        self.next_name.number += 1;
+        name
     }
 
     pub(super) fn want(&mut self, turn: &Turn) {
@@ -103,7 +113,7 @@ impl Uploader {
     }
 
     fn end_upload(&mut self) {
-        self.name.number += 1;
+        self.name = None;
         self.phase = Phase::Idle;
     }
 }
@@ -146,6 +156,32 @@ enum Plan {
     Again(Object),
 }
 
+pub(super) fn may_upload(turn: &Turn) -> bool {
+    turn.admission.sees_archive && !turn.admission.stopping
+}
+
+/// The order for a final object.
+fn upload_of(
+    log: &LocalLog<'_>,
+    name: ObjectName,
+    offsets: Range<Offset>,
+    status: &ReplicaStatus,
+    turn: &Turn,
+) -> Upload {
+    Upload {
+        quorum: status.quorum,
+        replica: status.replica,
+        name,
+        offsets,
+        log_start: log.log_start,
+        size_bytes_max: turn.options.object_bytes,
+        is_final: true,
+        packed_for_backup: None,
+        is_background: false,
+        outcomes: log.transactions.outcomes.clone(),
+    }
+}
+
 fn ask_for_list(uploader: &mut Uploader, turn: &mut Turn) -> Plan {
     if turn.now.monotonic_ms >= uploader.next_relist_ms {
         uploader.next_relist_ms = turn.now.monotonic_ms + RELIST_INTERVAL_MS;
@@ -157,9 +193,10 @@ fn ask_for_list(uploader: &mut Uploader, turn: &mut Turn) -> Plan {
 impl Archive {
     pub(crate) fn follow_leadership(&mut self, status: &ReplicaStatus, turn: &Turn) {
         let term = (status.serving && turn.image.catalog.is_open()).then_some(status.leadership.term.0);
-        if self.uploader.as_ref().map(|uploader| uploader.name.term) != term {
+        if self.uploader.as_ref().map(|uploader| uploader.next_name.term) != term {
             let name = |term| ObjectName { term, number: 0, salt: turn.options.seed };
-            self.uploader = term.map(|term| Box::new(Uploader { name: name(term), ..Uploader::default() }));
+            self.uploader =
+                term.map(|term| Box::new(Uploader { next_name: name(term), ..Uploader::default() }));
             self.hold = None;
         }
     }
@@ -174,14 +211,22 @@ impl Archive {
         turn: &mut Turn,
     ) {
         self.follow_leadership(status, turn);
-        let Some(uploader) = &mut self.uploader else { return };
+        let Some(mut uploader) = self.uploader.take() else { return };
         if matches!(uploader.phase, Phase::Committing(index) if index <= status.applied) {
             uploader.end_upload();
+            uploader.outdated.list_changed();
         }
-        self.follow_compaction(log, compacting, segments);
+        self.follow_compaction(log, compacting, &mut uploader, segments);
 
-        let Some(topic) = log.topic.filter(|topic| topic.is_archived) else { return };
-        let Some(mut uploader) = self.uploader.take() else { return };
+        let Some(topic) = log.topic.filter(|topic| topic.is_archived) else {
+            self.uploader = Some(uploader);
+            return;
+        };
+        if let Some((name, offsets)) = self.replace_outdated(log, compacting, &mut uploader, segments, turn) {
+            let upload = Upload { is_background: true, ..upload_of(log, name, offsets, status, turn) };
+            turn.push(Effect::Upload(Box::new(upload)));
+        }
+
         let is_scheduled = turn.image.catalog.is_scheduled() && topic.config.compaction.is_none();
         let is_steady = topic.is_maintained && (topic.config.evicts() || is_scheduled);
         uploader.waiting_bytes =
@@ -194,12 +239,14 @@ impl Archive {
             let is_asked =
                 turn.now.monotonic_ms < uploader.wanted_until_ms && turn.image.catalog.expects_backup();
             let is_wanted = is_steady || is_asked || packing::is_unpacking_due(&self.list, log, turn);
+            let is_current = !uploader.outdated.exists() && !compacting.is_rewriting;
+            let expired_below = compacting.expired_below.min(uploader.outdated.expiry_max());
             let plan = match self.plan_repair(log, &mut uploader, segments, turn) {
                 Some(plan) => plan,
                 None if self.is_list_needless(log, turn) => Plan::Clear,
-                None if self.is_pin_due(log, turn) => Plan::Pin,
-                None if compacting.expired_below > self.list.expired_below && turn.image.has(STANDBY) => {
-                    Plan::Expire(compacting.expired_below)
+                None if is_current && self.is_pin_due(log, turn) => Plan::Pin,
+                None if expired_below > self.list.expired_below && turn.image.has(STANDBY) => {
+                    Plan::Expire(expired_below)
                 }
                 None if is_wanted => self.plan_next(log, topic, uploader.early.end, segments, turn),
                 None => Plan::Rest,
@@ -209,7 +256,7 @@ impl Archive {
         self.uploader = Some(uploader);
     }
 
-    /// What must happen before the list can grow. Only a tiered topic needs its list; any other begins a new one.
+    /// What must happen before the list can grow. Only a tiered topic needs its list; any other can begin a new one.
     fn plan_repair(
         &self,
         log: &LocalLog<'_>,
@@ -221,15 +268,13 @@ impl Archive {
         if self.is_list_lost(log) {
             return Some(if is_tiered { ask_for_list(uploader, turn) } else { Plan::Clear });
         }
-        match uploader.freshness {
-            Freshness::Unknown | Freshness::Rewriting => return Some(Plan::Rest),
-            Freshness::Outdated => return Some(Plan::Clear),
-            Freshness::Fresh => {}
-        }
 
         while let Some((_, &object)) = uploader.distrusted.first_key_value() {
             if self.list.objects().any(|listed| *listed == object) {
-                if !is_tiered && !packing::is_repaired_alone(&object, log) {
+                let is_repaired_alone = is_tiered
+                    || packing::is_repaired_alone(&object, log)
+                    || self.is_worth_repairing(&object, uploader, segments, turn);
+                if !is_repaired_alone {
                     return Some(Plan::Clear);
                 }
                 let wanted_from = object.offsets().start.max(log.log_start);
@@ -240,6 +285,22 @@ impl Archive {
             uploader.distrusted.pop_first();
         }
         None
+    }
+
+    /// Whether to upload only a damaged object again, so that backups do not wait for the whole log.
+    fn is_worth_repairing(
+        &self,
+        object: &Object,
+        uploader: &Uploader,
+        segments: &Segments,
+        turn: &Turn,
+    ) -> bool {
+        let damaged_count = uploader.distrusted.len();
+        let is_exception =
+            damaged_count <= REPAIRS_COUNT_MAX && 2 * damaged_count < self.list.objects().count();
+
+        // An object is built in memory, and this log may be far less compacted than the one that it was made from.
+        is_exception && segments.bytes_within(&object.offsets()) <= 2 * turn.options.object_bytes
     }
 
     /// Whether no backup is kept or coming. The list would then keep a second copy of the log in the store for nothing.
@@ -317,35 +378,35 @@ impl Archive {
             Plan::Partial(offsets) => (offsets.clone(), false, turn.options.object_bytes),
             Plan::Again(object) => (object.offsets(), object.is_final, u64::MAX),
         };
-        if turn.admission.sees_archive && !turn.admission.stopping {
-            let ReplicaStatus { quorum, replica, .. } = *status;
+        if may_upload(turn) {
+            let name = uploader.take_name();
+            let packed_for_backup = packing::backup(log, turn).filter(|_| matches!(plan, Plan::Partial(_)));
             let upload = Upload {
-                quorum,
-                replica,
-                name: uploader.name,
-                offsets,
-                log_start: log.log_start,
                 size_bytes_max,
                 is_final,
-                packed_for_backup: packing::backup(log, turn).filter(|_| matches!(plan, Plan::Partial(_))),
-                outcomes: log.transactions.outcomes.clone(),
+                packed_for_backup,
+                ..upload_of(log, name, offsets, status, turn)
             };
             turn.push(Effect::Upload(Box::new(upload)));
+            uploader.name = Some(name);
             uploader.phase = Phase::Uploading;
         }
     }
 
-    /// Takes the result of an upload.
-    pub(crate) fn uploaded(&mut self, name: ObjectName, outcome: Result<Object, String>) {
-        let Some(uploader) = self.uploader.as_mut().filter(|uploader| uploader.name == name) else {
-            return;
-        };
+    /// Takes the result of an upload. Returns whether the next one in the background can be planned.
+    pub(crate) fn uploaded(&mut self, name: ObjectName, outcome: Result<Object, String>) -> bool {
+        let Some(uploader) = &mut self.uploader else { return false };
+        if uploader.name != Some(name) {
+            // A failure in the background is no `problem`, which would fail backups.
+            return uploader.outdated.uploaded(name, outcome.ok());
+        }
         assert!(uploader.phase == Phase::Uploading, "each upload has one result");
         match outcome {
             Ok(object) => uploader.phase = Phase::Proposing(Change::Add(Listed { object, log_start: 0 })),
             Err(_) => uploader.end_upload(), // the object may still appear, so its name is spent
         }
         uploader.problem = outcome.err().map(Into::into);
+        false
     }
 
     /// Adds the change of the list to the entries of this turn.

@@ -1,5 +1,7 @@
 //! Corruption in tiered and restored partitions.
 
+mod backups;
+
 use super::Scene;
 
 use crate::refill::restart_without_snapshot;
