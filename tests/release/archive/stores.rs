@@ -115,7 +115,8 @@ fn throttling_server(refusals_count: usize) -> SocketAddr {
     std::thread::spawn(move || {
         for ((status, body), mut stream) in answers.zip(listener.incoming().map_while(Result::ok)) {
             BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
-            let headers = format!("Connection: close\r\nETag: \"1\"\r\nContent-Length: {}", body.len());
+            let version = "ETag: \"1\"\r\nLast-Modified: Thu, 01 Jan 2026 00:00:00 GMT";
+            let headers = format!("Connection: close\r\n{version}\r\nContent-Length: {}", body.len());
             write!(stream, "HTTP/1.1 {status}\r\n{headers}\r\n\r\n{body}").expect("the client waits");
         }
     });
