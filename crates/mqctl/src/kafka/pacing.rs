@@ -149,3 +149,41 @@ impl RateLimit {
         Duration::from_secs_f64(size_bytes as f64 / self.bytes_per_second.get() as f64)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use futures::future::join_all;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn concurrent_fetches_pay_for_the_bytes_that_they_receive() {
+        // A response may be empty, as large as was asked, or one batch that is larger.
+        for (received_bytes, expected_seconds) in [(0, 0), (500, 5), (3_000, 30)] {
+            let limit = RateLimit::new(NonZeroU64::new(1_000).unwrap());
+            tokio::time::sleep(Duration::from_secs(100)).await;
+            let begun = Instant::now();
+            let fetch = async |_number: u32| {
+                let reserved_bytes = limit.reserve(FETCH_BYTES_MAX).await;
+                assert_eq!(reserved_bytes, 500);
+                tokio::task::yield_now().await;
+                limit.settle(reserved_bytes, received_bytes);
+            };
+            join_all((0..11).map(fetch)).await;
+            assert_eq!(begun.elapsed().as_secs(), expected_seconds, "{received_bytes} bytes each");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_throttle_time_delays_only_its_broker_and_is_never_shortened() {
+        let (quotas, begun) = (Quotas::default(), Instant::now());
+        for seconds in [2, 5, 1, 0] {
+            quotas.note_throttle_time("busy", Duration::from_secs(seconds));
+        }
+        quotas.wait_for("other").await;
+        assert_eq!(begun.elapsed().as_secs(), 0);
+        quotas.wait_for("busy").await;
+        assert_eq!(begun.elapsed().as_secs(), 5);
+        assert_eq!(quotas.throttled_total().as_secs(), 5);
+    }
+}

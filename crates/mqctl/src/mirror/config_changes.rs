@@ -125,3 +125,27 @@ fn may_lose_records(key: &str, present: &str, wanted: &str) -> bool {
     let limit = |value: &str| value.trim().parse::<u64>().unwrap_or(u64::MAX);
     is_limit && limit(wanted) < limit(present)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_stricter_value_may_lose_records() {
+        for (key, lenient, strict) in [
+            ("retention.ms", "-1", "9223372036854775807"),
+            ("retention.ms", "1000", "999"),
+            ("retention.bytes", "-1", "0"),
+            ("delete.retention.ms", "10", "9"),
+            ("min.compaction.lag.ms", "1", "0"),
+            ("max.message.bytes", "2048", "1024"),
+            ("cleanup.policy", "compact", "compact,delete"),
+            ("cleanup.policy", "none", "delete"),
+        ] {
+            assert!(may_lose_records(key, lenient, strict), "{key}");
+            assert!(!may_lose_records(key, strict, lenient), "{key}");
+        }
+        assert!(may_lose_records("cleanup.policy", "delete", "compact"));
+        assert!(!may_lose_records("segment.ms", "10", "9"));
+    }
+}
