@@ -214,6 +214,10 @@ impl ProducerTable {
         {
             return true;
         }
+        // A restored or recovered log begins in a later term than a new table, and may have no committed entry yet.
+        if meta.index == self.index && meta.index == TrimPoint::INITIAL.prev_index {
+            return true;
+        }
         let continues = meta.index > self.index && meta.base_offset == self.end_offset;
         if !continues {
             let mut transactions = std::mem::take(&mut self.transactions);

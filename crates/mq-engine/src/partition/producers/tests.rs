@@ -339,3 +339,11 @@ fn a_table_knows_since_when_it_has_all_markers() {
         .map(|(id, at)| all.may_have_forgotten(id, Offset(at)));
     assert_eq!(found, [true, true, false, false]);
 }
+
+/// Recovery applies the position of the commit index, which is the log's start until the first election has ended.
+#[test]
+fn a_table_stays_complete_if_its_log_begins_in_a_later_term() {
+    let mut log = Log::of([]);
+    log.producers.apply(&EntryMeta { kind: EntryKind::NoOp, term: Term(500_000), ..log.last });
+    assert!(log.producers.table().is_complete());
+}
