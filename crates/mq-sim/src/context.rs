@@ -16,7 +16,7 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub(crate) enum Outgoing {
     /// To another broker, or to the engine of another shard.
-    PeerMessage(Recipient, PeerMessage),
+    PeerMessage(Recipient, Box<PeerMessage>),
     /// To a client.
     ClientResponse(CallId, Box<ClientResponse>),
 }

@@ -160,7 +160,7 @@ impl Broker {
                     crate::engine_events::mark_sent(message, &process.views);
                     context.history.sent(context.queue.now_us(), message);
                 }
-                context.outgoing.push(Outgoing::PeerMessage(to, message));
+                context.outgoing.push(Outgoing::PeerMessage(to, Box::new(message)));
             }
             Effect::ReadLog { quorum, replica, read, from, until, size_bytes_max } => {
                 let log_read = Box::new(LogRead { quorum, replica, read, from, until, size_bytes_max });

@@ -312,10 +312,10 @@ impl World {
         for outgoing in std::mem::take(&mut self.context.outgoing) {
             match outgoing {
                 Outgoing::PeerMessage(Recipient::Broker(to), message) => {
-                    self.post(from, broker_index(to), message);
+                    self.post(from, broker_index(to), *message);
                 }
                 Outgoing::PeerMessage(Recipient::ControllerLeader, message) => {
-                    (0..self.brokers.len()).for_each(|to| self.post(from, to, message.clone()));
+                    (0..self.brokers.len()).for_each(|to| self.post(from, to, (*message).clone()));
                 }
                 Outgoing::ClientResponse(call, response) => {
                     let clients = self.network.clients();
