@@ -152,7 +152,7 @@ mod tests {
     const PURGED: QuorumId = QuorumId(1_024);
     const LIVE: QuorumId = QuorumId(1_025);
 
-    /// What has become of the live partition's object in a pack, or of the pack itself.
+    /// The fate of the live partition's object in a pack, or of the pack itself.
     #[derive(Clone, Copy, Debug, PartialEq)]
     enum Case {
         Dropped,

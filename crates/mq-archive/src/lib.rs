@@ -46,7 +46,7 @@ pub use remote_reader::{ReadFailure, ReaderId, RemoteReader, Source};
 pub use restore::{RestorePlan, plan_restore};
 pub use saved::restored_frames;
 pub use selection::{Found, Purpose, Selection, list_archive, list_backups};
-pub use standby::{Outlook, newest_backup, promotion_outlook};
+pub use standby::{Prospects, newest_backup, promotion_prospects};
 pub use status::{Progress, Status};
 pub use transfer::Transferrer;
 pub use verify::{Verified, verify};

@@ -6,14 +6,14 @@
 mod continuity;
 mod needs;
 mod newest;
-mod outlook;
 mod promotion;
+mod prospects;
 mod step;
 mod survey;
 mod topics;
 
 pub use newest::newest_backup;
-pub use outlook::{Outlook, promotion_outlook};
+pub use prospects::{Prospects, promotion_prospects};
 
 use crate::cluster::partition_name;
 use crate::restore::Run;

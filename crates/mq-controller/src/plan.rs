@@ -98,13 +98,7 @@ fn plan_request(
         Request::RestoreTopic { topic_id } => plan_restore_topic(image, topic_id),
         Request::CreateCoordinators if image.coordinators_topic.is_some() => Plan::Reply(Reply::Done),
         Request::CreateCoordinators => {
-            let place = |image: &Image| {
-                place_replicas(image, view, options.coordinators_count, COORDINATOR_REPLICAS_COUNT)
-            };
-            let placement = match place(image) {
-                Err(_) if image.catalog.standby().is_some() => place(&archive::ignoring_full_disks(image))?,
-                placement => placement?,
-            };
+            let placement = place_coordinators(image, view, options)?;
             propose(ClusterCommand::CreateCoordinators { placement })
         }
         Request::DrainBroker { broker, leaders_only, .. } => {
@@ -142,6 +136,20 @@ fn plan_request(
         }
         Request::RaiseLevel { level, .. } => propose(cluster::raise_level(image, view, level)?),
     })
+}
+
+/// A promotion needs coordinators even if the standby's disks are full, and their few entries fit into the reserve.
+fn place_coordinators(image: &Image, view: &LeaderView, options: &Options) -> Result<Placement, api::Error> {
+    let place =
+        |image: &Image| place_replicas(image, view, options.coordinators_count, COORDINATOR_REPLICAS_COUNT);
+    match place(image) {
+        Err(_) if image.catalog.standby().is_some() => {
+            let mut roomy = image.clone();
+            roomy.brokers.values_mut().for_each(|info| info.disk_full = false);
+            Ok(place(&roomy)?)
+        }
+        placement => Ok(placement?),
+    }
 }
 
 /// Plans a request that takes from a user's share.

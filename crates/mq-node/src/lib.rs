@@ -39,7 +39,7 @@ mod upkeep;
 
 pub use acceptor::Acceptor;
 pub use archive::{
-    StoreOptions, Stores, archive_findings, ask_stores, open_archive, promotion_outlook, report_verified,
+    StoreOptions, Stores, archive_findings, ask_stores, open_archive, promotion_prospects, report_verified,
 };
 pub use clock::wall_ms;
 pub use data_dir::lost_majority::{RecoverError, SurvivingBroker};

@@ -169,9 +169,6 @@ impl Broker {
             }
             Effect::Scan(scan) => self.schedule_scan(shard, scan, context),
             Effect::Upload(order) => {
-                if order.is_background {
-                    sometimes!("archive: an outdated object was uploaded again");
-                }
                 self.shell().upload(order);
                 self.run_tasks(context)?;
             }

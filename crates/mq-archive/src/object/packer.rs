@@ -26,7 +26,7 @@ pub struct Packer {
     newest: Mutex<Weak<Mutex<OpenPack>>>,
 }
 
-/// What a shell provides for the upload of an object that may be packed.
+/// The services that a shell provides for the upload of an object that may be packed.
 pub struct PackOrder<'a> {
     /// The cluster's archive.
     pub archive: &'a Archive,

@@ -6,7 +6,7 @@ use mq_model::image::Standby;
 use mq_types::{Index, Offset, QuorumId, planted};
 use std::collections::BTreeMap;
 
-/// What has happened to the primary's logs between the standby's last finished step and a backup.
+/// The truncations and rollbacks of the primary's logs between the standby's last finished step and a backup.
 pub(super) struct Continuity {
     /// Whether the backup may be from another history than the standby's records.
     is_rolled_back: bool,

@@ -1,4 +1,4 @@
-//! What a step needs of the store and of the disks, checked before it changes anything.
+//! Checks that the store has the objects of a step and that the disks have room, before the step changes anything.
 //!
 //! A step that has begun cannot be undone, and until it ends the standby has no whole backup. A replicated bucket receives
 //! its objects in any order, so a manifest does not show that its objects have arrived.

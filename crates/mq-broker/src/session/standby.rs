@@ -2,17 +2,17 @@
 
 use super::backups::{BackupCalls, refused};
 use super::restores::new_token;
-use mq_archive::{ArchiveError, Found, Outlook, Purpose, Selection};
+use mq_archive::{ArchiveError, Found, Prospects, Purpose, Selection};
 use mq_model::api::{Error, invalid};
 use mq_model::archive::STANDBY;
 use mq_model::controller::ArchiveAction;
 use mq_model::image::{Backup, Promotion, Restore, Standby};
 
-/// What an operator asks of a promotion.
+/// An operator's options for a promotion.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct PromotionOptions {
     /// The lowest number that the promoted backup may have; 0: any.
-    pub backup_min: u64,
+    pub backup_number_min: u64,
     /// See [`Promotion::accepts_incomplete`].
     pub accepts_incomplete: bool,
     /// See [`Promotion::fences`].
@@ -77,10 +77,10 @@ impl BackupCalls<'_> {
     /// only fences its former primary.
     pub async fn promote_standby(
         self,
-        PromotionOptions { backup_min, accepts_incomplete, fences }: PromotionOptions,
+        PromotionOptions { backup_number_min, accepts_incomplete, fences }: PromotionOptions,
         validate_only: bool,
     ) -> Result<BegunPromotion, Error> {
-        if backup_min > 0 && accepts_incomplete {
+        if backup_number_min > 0 && accepts_incomplete {
             return Err(invalid("accept_incomplete", "it cannot be combined with a required backup"));
         }
         if fences && self.catalog().standby().is_none() {
@@ -92,8 +92,8 @@ impl BackupCalls<'_> {
         let mut promotion = Promotion { token: new_token(), backup_number: 0, accepts_incomplete, fences };
         self.change(ArchiveAction::Promote(promotion), true).await?;
         let (restore, standby) = self.standby()?;
-        let outlook = mq_node::promotion_outlook(self.client.node(), restore, standby).await;
-        let Outlook { newer, problem, obstacle } = outlook.map_err(|error| invalid("cluster", error))?;
+        let prospects = mq_node::promotion_prospects(self.client.node(), restore, standby).await;
+        let Prospects { newer, problem, obstacle } = prospects.map_err(|error| invalid("cluster", error))?;
         let (_, standby) = self.standby()?;
         if standby.has_users() || newer.as_ref().is_some_and(|newer| !newer.image.access.users.is_empty()) {
             self.authorize_administrator()?;
@@ -101,13 +101,16 @@ impl BackupCalls<'_> {
 
         let newer = newer.filter(|_| !standby.has_ended);
         let mut backup = newer.map_or_else(|| standby.begun.backup.clone(), |newer| newer.backup);
-        if backup.number < backup_min.max(1) {
-            let wanted =
-                if backup_min == 0 { "any backup".to_owned() } else { format!("backup {backup_min}") };
+        if backup.number < backup_number_min.max(1) {
+            let wanted = if backup_number_min == 0 {
+                "any backup".to_owned()
+            } else {
+                format!("backup {backup_number_min}")
+            };
             let why = problem.map_or("the store does not have it".to_owned(), |problem| problem.to_string());
             return Err(invalid("backup", format_args!("the standby has not applied {wanted}: {why}")));
         }
-        if let Some(obstacle) = obstacle.filter(|_| !accepts_incomplete) {
+        if !accepts_incomplete && let Some(obstacle) = obstacle {
             return Err(invalid("backup", obstacle));
         }
         // Without a number, a forced promotion does not wait for the store.

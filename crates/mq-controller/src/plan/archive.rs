@@ -104,12 +104,3 @@ fn plan_recopy(recopy: &mut Recopy, image: &Image, view: &LeaderView) -> Result<
     recopy.placement = placement_to_wire(&placement);
     Ok(())
 }
-
-/// The image as if all disks had room. A promotion needs coordinators, and their few entries fit into a full disk's reserve.
-pub(super) fn ignoring_full_disks(image: &Image) -> Image {
-    let mut roomy = image.clone();
-    for broker in image.brokers.keys() {
-        roomy.brokers.entry(*broker).and_modify(|info| info.disk_full = false);
-    }
-    roomy
-}

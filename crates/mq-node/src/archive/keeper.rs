@@ -5,7 +5,7 @@ use crate::forward::{Caller, Router, calls};
 use crate::node::Node;
 use crate::peers::Peers;
 use futures::future::BoxFuture;
-use mq_archive::{ArchiveError, Cluster, Deleted, Keeper, Outlook, RemoteReader, Status};
+use mq_archive::{ArchiveError, Cluster, Deleted, Keeper, Prospects, RemoteReader, Status};
 use mq_auth::Session;
 use mq_model::Now;
 use mq_model::api::{self, Error, Reply, Request};
@@ -39,18 +39,18 @@ pub(crate) fn run(node: &Node) -> impl Future<Output = ()> + use<> {
     }
 }
 
-/// What a promotion of this standby would yield now.
+/// The state that a promotion of this standby would yield now.
 ///
 /// # Errors
 /// Not even a forced promotion can succeed.
-pub fn promotion_outlook(
+pub fn promotion_prospects(
     node: &Node,
     restore: Restore,
     standby: Standby,
-) -> BoxFuture<'static, Result<Outlook, ArchiveError>> {
+) -> BoxFuture<'static, Result<Prospects, ArchiveError>> {
     let shell = Shell::of(node);
     let source = node.local.stores.archive_with(&restore.archive_id);
-    Box::pin(async move { mq_archive::promotion_outlook(&shell, &restore, &standby, source).await })
+    Box::pin(async move { mq_archive::promotion_prospects(&shell, &restore, &standby, source).await })
 }
 
 impl Shell {

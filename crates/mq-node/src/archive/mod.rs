@@ -15,7 +15,7 @@ pub(crate) use damage::inspect;
 pub use damage::report_verified;
 pub use health::of_catalog as archive_findings;
 pub(crate) use health::{ArchiveMetrics, findings};
-pub use keeper::promotion_outlook;
+pub use keeper::promotion_prospects;
 pub(crate) use keeper::run;
 pub use opening::{ask_stores, open_archive};
 pub(crate) use reads::stored_below;

@@ -37,7 +37,7 @@ fn plan(level: Level, cluster_id: &str) -> RecoveryPlan {
     let replicas = [(0, held(Image::CREATOR_ALLOCATION)), (SURVIVING.0, held(Image::FIRST_ALLOCATION))];
     let survivor = Survivor {
         broker: 1,
-        directory: vec![1; 16].into(),
+        directory: vec![1; 16],
         image: image.encode().into(),
         replicas: replicas.into(),
         ..Survivor::default()

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 /// How long after its manifest a late object may arrive.
 const LATE_US_MAX: u64 = 4_000_000;
 
-/// What happens to the objects that the standby has not asked for yet.
+/// The fate of the objects that the standby has not asked for yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Replication {
     #[default]

@@ -98,6 +98,9 @@ impl Shell {
     }
 
     pub(crate) fn upload(&self, order: Box<Upload>) {
+        if order.is_background {
+            crate::sometimes!("archive: an outdated object was uploaded again");
+        }
         self.spawn(async move |host, _| {
             host.sleep(if host.random().is_multiple_of(8) { host.random() % UPLOAD_WAIT_MS_MAX } else { 0 })
                 .await;

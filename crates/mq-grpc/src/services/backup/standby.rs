@@ -68,7 +68,7 @@ pub(super) async fn promote_standby(
     request: v1::PromoteStandbyRequest,
 ) -> Answer<v1::PromoteStandbyResponse> {
     let options = PromotionOptions {
-        backup_min: not_negative("min_backup_number", request.min_backup_number)?,
+        backup_number_min: not_negative("min_backup_number", request.min_backup_number)?,
         accepts_incomplete: request.accept_incomplete,
         fences: request.fence,
     };

@@ -1,4 +1,4 @@
-//! What a promotion would yield now. A dry run and the real command both ask this, so they reach the same verdict.
+//! Finds the state that a promotion would yield now. A dry run and the real command both ask this, so they reach the same verdict.
 
 use super::needs::Needs;
 use super::newest::Candidates;
@@ -16,7 +16,7 @@ const LOOK_MS_MAX: u64 = 6_000;
 
 /// The prospects of a promotion.
 #[derive(Default)]
-pub struct Outlook {
+pub struct Prospects {
     /// The backup to apply first, if that is newer than the one of the last step.
     pub newer: Option<Manifest>,
     /// Why a newer backup may exist and is not applied.
@@ -29,37 +29,42 @@ pub struct Outlook {
 ///
 /// # Errors
 /// Not even a forced promotion can succeed now.
-pub async fn promotion_outlook(
+pub async fn promotion_prospects(
     cluster: &dyn Cluster,
     restore: &Restore,
     standby: &Standby,
     source: Result<Archive, ArchiveError>,
-) -> Result<Outlook, ArchiveError> {
+) -> Result<Prospects, ArchiveError> {
     let survey = Survey::of_all(cluster).await?;
     let image = cluster.image();
-    if let Some(error) = survey.silent.values().next().filter(|_| !image.has(FAILOVER)) {
+    if !image.has(FAILOVER)
+        && let Some(error) = survey.silent.values().next()
+    {
         return Err(error.clone());
     }
     let scene = Scene { cluster, image: &image, restore, standby, survey: &survey };
     if standby.has_ended {
         let obstacle = survey.silent.values().next().map(|error| scene.describe(error));
-        return Ok(Outlook { obstacle, ..Outlook::default() });
+        return Ok(Prospects { obstacle, ..Prospects::default() });
     }
 
-    let mut outlook = Outlook::default();
-    let looked = async { scene.look_for_newer(&source.clone()?, &mut outlook).await }.await;
-    outlook.problem = looked.err().or(outlook.problem);
+    let mut prospects = Prospects::default();
+    let looked = match &source {
+        Ok(source) => scene.look_for_newer(source, &mut prospects).await,
+        Err(error) => Err(error.clone()),
+    };
+    prospects.problem = looked.err().or(prospects.problem);
 
     let has_losses = closed_partitions(&image).any(|(_, partition)| survey.is_lost(&image, partition));
     if has_losses || standby.is_within_step() {
-        let finished = match (&outlook.problem, source) {
+        let finished = match (&prospects.problem, source) {
             (Some(error @ ArchiveError::StoreFailed { .. }), _) => Err(error.clone()),
             (_, Err(error)) => Err(error),
-            (_, Ok(source)) => scene.check_finish(&source, outlook.newer.as_ref()).await,
+            (_, Ok(source)) => scene.check_finish(&source, prospects.newer.as_ref()).await,
         };
-        outlook.obstacle = finished.err().map(|error| scene.describe(&error));
+        prospects.obstacle = finished.err().map(|error| scene.describe(&error));
     }
-    Ok(outlook)
+    Ok(prospects)
 }
 
 struct Scene<'a> {
@@ -71,7 +76,7 @@ struct Scene<'a> {
 }
 
 impl Scene<'_> {
-    async fn look_for_newer(&self, source: &Archive, outlook: &mut Outlook) -> Result<(), ArchiveError> {
+    async fn look_for_newer(&self, source: &Archive, prospects: &mut Prospects) -> Result<(), ArchiveError> {
         let numbers = self.restore.backup.number + 1..=u64::MAX;
         let mut candidates =
             self.in_time(Candidates::list(source, numbers)).await.unwrap_or_else(no_answer)?;
@@ -85,10 +90,10 @@ impl Scene<'_> {
                 candidates.reject(&manifest, error)?;
                 continue;
             }
-            outlook.newer = Some(manifest);
+            prospects.newer = Some(manifest);
             break;
         }
-        outlook.problem = candidates.first_error;
+        prospects.problem = candidates.first_error;
         Ok(())
     }
 
