@@ -24,6 +24,7 @@ use crate::format::frame::{read_u32, read_u64};
 use crate::format::paths;
 use crate::format::state_record::{StateBlock, StateFileSet};
 use crate::recovery::torn_write;
+use crate::write::allocate::is_full;
 use mq_types::ShardId;
 use std::io::{self, IoSlice};
 use std::path::PathBuf;
@@ -132,20 +133,29 @@ impl<F: DiskFile> StateLog<F> {
         self.end > size_bytes_max.max(4 * self.first_bytes)
     }
 
-    /// Allocates space in both copies for a block of about this size.
+    /// Allocates space in both copies for a block of about this size, and more ahead if the disk has room.
     pub(crate) fn ensure_room(&mut self, bytes: u64) -> Result<(), StateIoError> {
-        if self.end + bytes <= self.allocated {
+        let needed = self.end + bytes;
+        if needed <= self.allocated {
             return Ok(());
         }
-        let target = self.end + bytes + ALLOCATE_STEP_BYTES;
+        // Both copies get what they need first, so that the first one cannot take the other's space.
+        self.allocate(needed)?;
+        match self.allocate(needed + ALLOCATE_STEP_BYTES) {
+            Err(error) if is_full(&error.source) => Ok(()),
+            other => other,
+        }
+    }
+
+    fn allocate(&mut self, bytes: u64) -> Result<(), StateIoError> {
         for (copy, path) in self.copies.iter().zip(&self.paths) {
-            copy.allocate_for_appends(target).map_err(|source| StateIoError {
+            copy.allocate_for_appends(bytes).map_err(|source| StateIoError {
                 action: "allocate space in",
                 path: path.clone(),
                 source,
             })?;
         }
-        self.allocated = target;
+        self.allocated = bytes;
         Ok(())
     }
 

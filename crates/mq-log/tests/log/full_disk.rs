@@ -82,3 +82,12 @@ fn space_that_others_need_now_is_not_allocated_ahead() {
     assert_eq!(least(true), least(false));
     assert!(least(true) > Some(0), "it needs some room");
 }
+
+#[test]
+fn the_state_file_takes_no_more_than_it_needs_when_little_is_free() {
+    let disk = MemDisk::new();
+    let mut store = fresh(&disk);
+    disk.set_capacity_bytes(disk.space_bytes() + (200 << 10));
+    let mut model = create_partition(&mut store);
+    append(&mut store, &mut model, 2, &[1]);
+}
