@@ -31,7 +31,7 @@ pub struct Keeper {
     pub cluster: Arc<dyn Cluster>,
     /// The store with the cluster's own archive; `None`: this broker was started without one.
     pub store: Option<Arc<dyn Store>>,
-    /// The store with the archives of other clusters, which is only read.
+    /// The store with the archives of other clusters, for reading them.
     pub restore_store: Option<Arc<dyn Store>>,
     /// The same store, for the notice of a promotion. Its failures do not count as those of the cluster's store, since it may
     /// be read-only, or lost together with the former primary.

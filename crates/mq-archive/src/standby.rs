@@ -1,4 +1,5 @@
-//! A *standby* is a restore that keeps applying the newest backup of another cluster. It only reads that cluster's archive.
+//! A *standby* is a restore that keeps applying the newest backup of another cluster. In that cluster's archive it writes
+//! only the notice of its promotion.
 //!
 //! Each `step` brings the closed topics from one backup to the `newest` whose `needs` are met. Between steps, the cluster
 //! itself has all of that backup, so the `promotion` needs no store.
@@ -25,7 +26,7 @@ use mq_types::QuorumId;
 use needs::Needs;
 use newest::Candidates;
 use std::sync::Arc;
-use survey::{Survey, closed_partitions};
+use survey::Survey;
 
 /// The store is asked for a new backup ten times in each of the primary's intervals, with a pause between these bounds, in ms.
 const LOOK_MS_MIN: u64 = 500;
@@ -58,9 +59,7 @@ impl Follower {
         if !survey.silent.is_empty() {
             return replace_silent(cluster, restore, standby, source, &survey).await;
         }
-        let image = cluster.image();
-        let has_losses = closed_partitions(&image).any(|(_, partition)| survey.is_lost(&image, partition));
-        if has_losses && !standby.has_ended && !standby.is_within_step() {
+        if survey.has_losses(&cluster.image()) && !standby.has_ended && !standby.is_within_step() {
             // The same backup is applied once more. Until that is done, a promotion counts as incomplete.
             self.seals = step::Seals::default();
             let again = BeginStep { step: standby.begun.clone(), ..BeginStep::default() };
@@ -169,7 +168,7 @@ async fn replace_silent(
         return Err(error.clone());
     }
     if !standby.is_promotion_forced() {
-        let manifest = &source.manifest_despite_bad_downloads(restore.backup.id()).await?;
+        let manifest = &promoted_backup(restore, standby, source).await?;
         Needs::of(&Run { cluster, restore, source, manifest }, &image, standby, survey)
             .check_objects()
             .await?;
@@ -181,6 +180,21 @@ async fn replace_silent(
         copy_again(cluster, current(&image, restore.token)?.0, *quorum, "it has no leader").await?;
     }
     Ok(())
+}
+
+/// The backup that the promotion will end with. That of the last step may have expired since it was applied.
+async fn promoted_backup(
+    restore: &Restore,
+    standby: &Standby,
+    source: &Archive,
+) -> Result<Manifest, ArchiveError> {
+    let wanted = standby.promotion.map_or(0, |wanted| wanted.backup_number);
+    if wanted <= restore.backup.number {
+        return source.manifest_despite_bad_downloads(restore.backup.id()).await;
+    }
+    let mut candidates = Candidates::list(source, wanted..=wanted).await?;
+    let manifest = candidates.next().await?;
+    manifest.ok_or(candidates.first_error.unwrap_or(ArchiveError::NoSuchBackup))
 }
 
 /// Replaces a partition with an empty one.

@@ -39,7 +39,7 @@ pub(super) struct Needs<'a> {
     run: &'a Run<'a>,
     /// The partitions that lack records, each with the offset at which its load begins.
     loads: Vec<(&'a SavedPartition, u64)>,
-    /// A partition whose disk is full.
+    /// A partition on a full disk that one of the loads needs, or may need.
     full: Option<QuorumId>,
 }
 
@@ -47,7 +47,10 @@ impl<'a> Needs<'a> {
     /// A partition that is not in the survey counts as having all records of the last step.
     pub(super) fn of(run: &'a Run<'a>, image: &'a Image, standby: &Standby, survey: &Survey) -> Needs<'a> {
         let continuity = Continuity::of(run.manifest, standby);
+        let is_full = |quorum: &QuorumId| survey.positions.get(quorum).is_some_and(|it| it.lacks_room);
+        let any_full = survey.positions.keys().copied().find(is_full);
         let mut loads = Vec::new();
+        let mut full = None;
         for Pair { saved, copy } in pairs(run, image) {
             let kept = copy.filter(|(_, partition)| !survey.is_lost(image, partition));
             let position = kept.map(|(topic, partition)| {
@@ -61,19 +64,23 @@ impl<'a> Needs<'a> {
             let from = extended.map_or(0, |position| position.next_offset);
             if from < saved::end_offset(saved) {
                 loads.push((saved, from));
+                // A partition that gets new replicas may get them on any disk.
+                full = full.or(match kept.filter(|_| extended.is_some()) {
+                    Some((_, partition)) => Some(partition.quorum).filter(is_full),
+                    None => any_full,
+                });
             }
         }
-        let full = survey.positions.iter().find(|(_, position)| position.lacks_room);
-        Needs { run, loads, full: full.map(|(quorum, _)| *quorum) }
+        Needs { run, loads, full }
     }
 
     pub(super) fn check_room(&self) -> Result<(), ArchiveError> {
         match self.full {
-            Some(quorum) if !self.loads.is_empty() => Err(ArchiveError::NoRoom {
+            Some(quorum) => Err(ArchiveError::NoRoom {
                 number: self.run.manifest.backup.number,
                 name: partition_name(&self.run.cluster.image(), quorum),
             }),
-            _ => Ok(()),
+            None => Ok(()),
         }
     }
 

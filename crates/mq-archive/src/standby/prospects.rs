@@ -2,7 +2,7 @@
 
 use super::needs::Needs;
 use super::newest::Candidates;
-use super::survey::{Survey, closed_partitions};
+use super::survey::Survey;
 use crate::cluster::partition_name;
 use crate::restore::Run;
 use crate::{Archive, ArchiveError, Cluster, Manifest, plan_restore};
@@ -55,8 +55,7 @@ pub async fn promotion_prospects(
     };
     prospects.problem = looked.err().or(prospects.problem);
 
-    let has_losses = closed_partitions(&image).any(|(_, partition)| survey.is_lost(&image, partition));
-    if has_losses || standby.is_within_step() {
+    if survey.has_losses(&image) || standby.is_within_step() {
         let finished = match (&prospects.problem, source) {
             (Some(error @ ArchiveError::StoreFailed { .. }), _) => Err(error.clone()),
             (_, Err(error)) => Err(error),
@@ -124,15 +123,18 @@ impl Scene<'_> {
         };
         let silent =
             Vec::from_iter(self.survey.silent.keys().map(|quorum| partition_name(self.image, *quorum)));
-        let (remedy, price) = if !silent.is_empty() {
-            (
-                format!("start the brokers of {}", Backup::sum_up(&silent)),
-                "deletes their copies and may split transactions",
-            )
-        } else if matches!(error, ArchiveError::NoRoom { .. }) {
-            ("then repeat this command".to_owned(), "may split transactions")
+        // A full disk can be the reason why a partition has no leader although its brokers are running.
+        let remedy = if matches!(error, ArchiveError::NoRoom { .. }) {
+            "then repeat this command".to_owned()
+        } else if !silent.is_empty() {
+            format!("start the brokers of {}", Backup::sum_up(&silent))
         } else {
-            ("repair the store or restore access to it".to_owned(), "may split transactions")
+            "repair the store or restore access to it".to_owned()
+        };
+        let price = if silent.is_empty() {
+            "may split transactions"
+        } else {
+            "deletes their copies and may split transactions"
         };
         format!(
             "the standby has only a part of backup {}, and lacks {missing}: {error}; {remedy}, or run \

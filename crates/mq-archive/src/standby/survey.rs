@@ -29,11 +29,11 @@ impl Survey {
         let ask = |quorum| async move { Ok((quorum, cluster.leader(quorum).position().await)) };
         for (quorum, answer) in each(quorums, CALLS_COUNT_MAX, ask).await? {
             match answer {
+                Ok(position) if position.high_watermark > position.next_offset => {
+                    let cause = format!("the leader of quorum {quorum} reports {position:?}");
+                    return Err(ArchiveError::LogUnreadable { cause });
+                }
                 Ok(position) => {
-                    assert!(
-                        position.high_watermark <= position.next_offset,
-                        "quorum {quorum} has {position:?}"
-                    );
                     self.silent.remove(&quorum);
                     self.positions.insert(quorum, position);
                 }
@@ -64,6 +64,11 @@ impl Survey {
         has_lost_records(image, partition)
             || self.silent.contains_key(&partition.quorum)
             || self.positions.get(&partition.quorum).is_some_and(|position| position.has_lost_state)
+    }
+
+    /// Whether any closed partition must be copied again.
+    pub(super) fn has_losses(&self, image: &Image) -> bool {
+        closed_partitions(image).any(|(_, partition)| self.is_lost(image, partition))
     }
 
     /// The offsets of the last step that the partitions lack, in order. A partition that has not answered lacks all.
