@@ -144,7 +144,7 @@ fn a_state_record_is_allocated_for_all_segments_that_its_write_begins() {
     let mut log = SizedLog::empty();
     let file = state_copies()[0];
     log.change(|write| write.membership = members(85));
-    let allocated = log.calls.take(file).allocations[0];
+    let allocated = log.calls.take(file).allocations.pop().expect("the file has grown");
     // Leave enough room for a record with 64 new segments.
     while allocated - log.len_bytes(file) > 12_000 {
         log.vote();
@@ -164,7 +164,8 @@ fn a_state_file_is_compacted_only_once_it_has_four_times_its_first_size() {
     let mut log = SizedLog::with(Options { state_log_size_bytes_max: 0, ..defaults() });
     log.vote();
     let file = Path::new("state/0/2.a");
-    assert_eq!(log.calls.take(file).allocations, [log.len_bytes(file) + (256 << 10)]);
+    let needed = log.len_bytes(file);
+    assert_eq!(log.calls.take(file).allocations, [needed, needed + (256 << 10)]);
     // A vote's block is a little smaller than the first one.
     let is_kept = [(); 4].map(|()| {
         log.vote();
