@@ -44,7 +44,7 @@ const SHARED_BYTES: [&str; 25] = [
 ];
 
 /// The fields that are large and rare, and would make every value of their type large.
-const BOXED: [&str; 24] = [
+const BOXED: [&str; 25] = [
     "access.AccessChange.change.alter_user",
     "access.AccessChange.change.create_key",
     "access.AccessChange.change.create_user",
@@ -64,6 +64,7 @@ const BOXED: [&str; 24] = [
     "controller.Restore.standby",
     "groups.FactField.fact.keyed_call",
     "groups.FactField.fact.member",
+    "groups.FactField.fact.packed_keys",
     "groups.Reply.reply.key",
     "groups.TransactionRequest.action.claim",
     "queues.Reply.reply.described",

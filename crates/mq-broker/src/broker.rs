@@ -12,6 +12,7 @@ use crate::diagnosis::survey::Surveyor;
 use crate::figures::history::History;
 use crate::figures::metrics::Measured;
 use crate::figures::totals;
+use crate::keyed::claims::Claims;
 use crate::queueing::Queues;
 use crate::shutdown::EndOnDrop;
 use futures::future::BoxFuture;
@@ -54,6 +55,7 @@ pub(crate) struct Parts {
     pub(crate) node: Arc<Node>,
     pub(crate) coordinators: Arc<Coordinators>,
     pub(crate) transactions: Arc<Transactions>,
+    pub(crate) claims: Arc<Claims>,
     pub(crate) producer_ids: Arc<ProducerIds>,
     pub(crate) queues: Arc<Queues>,
     pub(crate) surveyor: Arc<Surveyor>,

@@ -1,6 +1,7 @@
 //! Calls with an idempotency key, as front ends hand them over. `mq-groups/client/attempt` has the rules, and
 //! `session/keyed` carries them out.
 
+pub(crate) mod claims;
 pub(crate) mod fingerprint;
 pub(crate) mod layout;
 

@@ -312,6 +312,14 @@ impl BrokerSession {
         self.count_if_error(queue_batch(self.node(), &self.caller, produce, when_full, None).await)
     }
 
+    /// A handle for batches that the front end has built from records. Small ones are joined with those of concurrent calls.
+    #[must_use]
+    pub fn joining_batches(&self) -> BrokerSession {
+        let mut session = self.clone();
+        session.caller.joins_batches = true;
+        session
+    }
+
     /// Runs something that calls [`BrokerSession::produce`] many times, so that the batches share their syncs.
     pub fn gather_batches<T>(&self, produce_all: impl Future<Output = T>) -> impl Future<Output = T> {
         self.node().gather_batches(produce_all)

@@ -5,8 +5,8 @@ use mq_node::{Node, StopError};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a stop waits for the history to be saved.
-const HISTORY_WAIT: Duration = Duration::from_millis(500);
+/// How long a stop waits for the history and the answers of keyed calls to be saved.
+const SAVING_WAIT: Duration = Duration::from_millis(500);
 /// How long a stop waits for the consumers that keep their locks to end.
 const CONSUMERS_WAIT_MAX: Duration = Duration::from_secs(3);
 
@@ -31,7 +31,9 @@ impl Broker {
         _ = tokio::time::timeout(CONSUMERS_WAIT_MAX.min(within / 4), consumers_ended).await;
 
         // A disk that hangs must not keep this broker from handing its partitions over.
-        _ = tokio::time::timeout(HISTORY_WAIT, Arc::clone(&self.parts.history).close()).await;
+        let settled = self.parts.claims.settle_older_than(Duration::ZERO);
+        let saved = futures::future::join(settled, Arc::clone(&self.parts.history).close());
+        _ = tokio::time::timeout(SAVING_WAIT, saved).await;
         self.parts.node.stop(within).await
     }
 }

@@ -11,6 +11,7 @@ use crate::figures::history::History;
 use crate::figures::metrics::{BrokerMetrics, Measured};
 use crate::first_administrator::create_first_administrator;
 use crate::health_watch::watch_health;
+use crate::keyed::claims::Claims;
 use crate::queueing::{Maintenance, Queues};
 use crate::session::BrokerSession;
 use crate::shutdown::EndOnDrop;
@@ -91,6 +92,7 @@ async fn start(
             coordinators: Arc::clone(&coordinators),
             guessed_aborts: Default::default(),
         }),
+        claims: Arc::new(Claims::new(node(), Arc::clone(&coordinators))),
         coordinators,
         queues: Arc::new(Queues::new(
             node(),
@@ -151,5 +153,6 @@ fn start_tasks(options: &Options, parts: &Parts) {
     tokio::spawn(stopping().run_until_cancelled_owned(Arc::clone(&parts.history).run()));
     tokio::spawn(stopping().run_until_cancelled_owned(transactions().end_overdue_transactions()));
     tokio::spawn(stopping().run_until_cancelled_owned(transactions().end_orphans()));
+    tokio::spawn(stopping().run_until_cancelled_owned(Arc::clone(&parts.claims).settle_overdue()));
     tokio::spawn(stopping().run_until_cancelled_owned(Maintenance::run(Arc::clone(&parts.queues))));
 }

@@ -179,6 +179,7 @@ impl Leader {
             }
             Action::Claim(claim) => Ok(Reply::Key(Box::new(keys.claim(draft, &name, *claim)?))),
             Action::Settle(settle) => Ok(Reply::Key(Box::new(keys.settle(draft, &name, settle)))),
+            Action::Keys(requests) => keys.settle_and_claim(draft, requests).map(Reply::Keys),
             Action::Overdue(()) => Ok(Reply::Endings(overdue_transactions(draft, &name))),
             Action::Describe(()) => Ok(Reply::Transactions(describe_transaction(draft, name))),
             Action::List(()) => Ok(Reply::Transactions(list_transactions(draft, &name))),

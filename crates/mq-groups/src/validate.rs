@@ -3,7 +3,7 @@
 use super::Options;
 use crate::state::subscription::{RANGE, UNIFORM};
 use mq_model::api::{Error, invalid};
-use mq_model::groups::keys::{Claim, Plan};
+use mq_model::groups::keys::{Claim, KeyRequests, Plan, Settle};
 use mq_model::groups::{
     Action, ClassicHeartbeat, ClassicLeave, Heartbeat, Init, Join, MEMBER_ID_BYTES_MAX, METADATA_BYTES_MAX,
     MemberAction, PartitionOffset, Profile, Request, SUBSCRIBED_TOPICS_MAX, SelfAssigned, StageOffsets,
@@ -11,6 +11,8 @@ use mq_model::groups::{
 };
 use mq_types::name::{check_group_name, check_topic_name};
 use std::collections::BTreeSet;
+
+const MALFORMED_CLAIM: Error = Error::Internal { what: "the claim of an idempotency key is malformed" };
 
 /// The size of an encoded request, and so about that of the largest entry.
 const REQUEST_BYTES_MAX: usize = 2 << 20;
@@ -67,16 +69,23 @@ fn check_transaction(request: &TransactionRequest, options: &Options) -> Result<
         Some(Action::StageOffsets(StageOffsets { commit, .. })) => {
             check_sender(&commit.member, &commit.instance).and_then(|()| check_offsets(&commit.offsets))
         }
-        Some(Action::Claim(claim)) => check_claim(claim, &request.name),
+        Some(Action::Claim(claim)) if claim.key.name() != request.name => Err(MALFORMED_CLAIM),
+        Some(Action::Claim(claim)) => check_claim(claim),
+        Some(Action::Keys(KeyRequests { settles, claims })) => {
+            if !settles.iter().all(Settle::can_be_joined) || !claims.iter().all(Claim::can_be_joined) {
+                return Err(MALFORMED_CLAIM);
+            }
+            claims.iter().try_for_each(check_claim)
+        }
         _ => Ok(()),
     }
 }
 
-fn check_claim(claim: &Claim, name: &str) -> Result<(), Error> {
+fn check_claim(claim: &Claim) -> Result<(), Error> {
     let has_routes =
         |plan: &Plan| plan.batches.iter().all(|batch| (batch.route as usize) < plan.routes.len());
-    if claim.key.name() != name || !claim.plan.as_ref().is_none_or(has_routes) {
-        return Err(Error::Internal { what: "the claim of an idempotency key is malformed" });
+    if !claim.plan.as_ref().is_none_or(has_routes) {
+        return Err(MALFORMED_CLAIM);
     }
 
     let mut groups = claim.participants.iter().flat_map(|participants| &participants.groups);

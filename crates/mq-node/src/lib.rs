@@ -8,7 +8,7 @@
 //! 1. `node`, `start` and `shutdown`.
 //! 2. `shards`, the threads that run the engines, and `replicas`, which is how all other threads see and reach them.
 //! 3. `local`, all that is done without another broker; `peers` and [`forward`], for the other brokers.
-//! 4. The calls that choose between the two: `produce`, `reads`, `metadata`.
+//! 4. The calls that choose between the two: `produce`, `reads`, `metadata`. Concurrent calls share requests in [`lanes`].
 //! 5. The disk: `data_dir` and `upkeep`; [`memory`]; and [`health`].
 //! 6. `archive`: the store, for backups and tiered topics.
 
@@ -18,6 +18,7 @@ mod clock;
 mod data_dir;
 pub mod forward;
 pub mod health;
+pub mod lanes;
 mod local;
 pub mod memory;
 mod metadata;

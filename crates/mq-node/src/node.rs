@@ -3,8 +3,10 @@
 use crate::clock::Clock;
 use crate::data_dir::Meta;
 use crate::forward::{Forwarding, Router};
+use crate::lanes::Lanes;
 use crate::local::Local;
 use crate::peers::Peers;
+use crate::produce::joined::Joiner;
 use crate::reads::scans::ScanReader;
 use crate::reads::unsent_records::UnsentRecords;
 use crate::replicas::Replicas;
@@ -42,6 +44,7 @@ pub struct Node {
     /// Whether the data directory is on tmpfs or ramfs.
     pub(crate) is_data_in_memory: bool,
     pub(crate) scans: Arc<ScanReader>,
+    pub(crate) joined_batches: Arc<Lanes<Joiner>>,
     pub(crate) clock: Arc<Clock>,
     /// Cancelled when all shards have ended: background tasks end.
     pub(crate) ended: CancellationToken,

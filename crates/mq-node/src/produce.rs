@@ -5,11 +5,13 @@
 //! Pipelined batches keep their order when the leader changes. Each is routed to the leader of a term, and is appended
 //! in that term or not at all. Later batches never get an earlier term, and those of one term take the same way.
 
+pub(crate) mod joined;
+
 use crate::forward::{Caller, is_not_leading};
 use crate::node::Node;
 use crate::partition::WhenFull;
 use crate::refusals::NO_LEADER;
-use crate::replicas::append::Append;
+use crate::replicas::append::{Append, until_deadline};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use mq_model::api::{Error, Produced};
@@ -28,6 +30,7 @@ impl Node {
     ) -> Result<BoxFuture<'static, Result<Produced, Error>>, Error> {
         match append.when_full {
             WhenFull::Wait => self.append_in_order(caller, append).await,
+            WhenFull::Refuse if joined::can_be_joined(caller, &append) => self.append_joined(caller, append),
             WhenFull::Refuse => self.append_with_retries(caller, append).await,
         }
     }
@@ -60,6 +63,24 @@ impl Node {
         Ok(async move { outcome.await.map_err(hide_leader) }.boxed())
     }
 
+    /// Appends the records in one batch with those of concurrent calls, or alone if that is refused.
+    fn append_joined(
+        self: &Arc<Self>,
+        caller: &Caller,
+        append: Append,
+    ) -> Result<BoxFuture<'static, Result<Produced, Error>>, Error> {
+        let kept = self.forwarding.keep(append.batch.len_bytes())?;
+        let outcome = self.joined_batches.submit(append.partition.quorum, append.clone());
+        let (node, caller) = (Arc::clone(self), caller.clone());
+        Ok(Box::pin(async move {
+            if let Some(outcome) = until_deadline(append.deadline, outcome).await? {
+                return outcome;
+            }
+            drop(kept);
+            Box::pin(node.append_with_retries(&caller, append)).await?.await
+        }))
+    }
+
     /// Gives a batch to one leader after the other, until one does not refuse it or its deadline has come.
     async fn append_with_retries(
         self: &Arc<Self>,
@@ -68,9 +89,10 @@ impl Node {
     ) -> Result<BoxFuture<'static, Result<Produced, Error>>, Error> {
         let may_lead = caller.only_leader.is_none_or(|only| only == self.meta.broker_id);
         let (node, caller) = (Arc::clone(self), caller.clone());
-        let submitted = match self.views.view(append.partition.quorum).filter(|view| view.serving && may_lead)
-        {
-            Some(view) => self.append_here(append.clone(), view.term).await,
+        let serves_in =
+            self.views.with_view(append.partition.quorum, |view| view.serving.then_some(view.term));
+        let submitted = match serves_in.flatten().filter(|_| may_lead) {
+            Some(term) => self.append_here(append.clone(), term).await,
             None => Err(NO_LEADER),
         };
         let first = match submitted {

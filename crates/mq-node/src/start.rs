@@ -9,6 +9,7 @@ use crate::forward::{Forwarding, Router};
 use crate::health;
 use crate::health::StartProgress;
 use crate::health::{catch_up, condition, readiness};
+use crate::lanes::Lanes;
 use crate::local::{Local, Services};
 use crate::memory::{MemoryLimit, MemoryPool, Purpose};
 use crate::metrics::Metrics;
@@ -18,6 +19,7 @@ use crate::metrics::security::SecurityMetrics;
 use crate::node::{Node, Thread};
 use crate::options::{Options, StartError};
 use crate::peers::{Identity, Peers};
+use crate::produce::joined::Joiner;
 use crate::reads::scans::ScanReader;
 use crate::reads::unsent_records::UnsentRecords;
 use crate::replicas::Replicas;
@@ -214,8 +216,7 @@ async fn assemble(
 ) -> Result<Arc<Node>, StartError> {
     let identity = identity(options, &opened);
     let OpenedStorage { data_dir, disk, shards, shard_rule, space, clock, .. } = opened;
-    let limits = options.limits;
-    let memory = MemoryPool::new(limits.memory);
+    let (limits, memory) = (options.limits, MemoryPool::new(options.limits.memory));
     let (views, images) = (Arc::<Views>::default(), Arc::<Images>::default());
     let stores =
         Stores::open(&options.store, data_dir.path(), options.seeds.is_empty(), Arc::clone(&images), &memory);
@@ -265,6 +266,7 @@ async fn assemble(
         condition: Default::default(),
         is_data_in_memory: disk.is_in_memory(),
         scans: Arc::new(ScanReader::new(Arc::clone(&router))),
+        joined_batches: Lanes::new(Joiner::new(Arc::clone(&router))),
         router,
         clock: Arc::new(clock),
         ended: ended.disarm(),

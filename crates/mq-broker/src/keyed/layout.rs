@@ -64,8 +64,8 @@ impl<'call> Layout<'call> {
     }
 
     /// Plans the batches for these topics, each with its route. Refuses what their partitions would refuse for good.
-    pub(crate) fn plan(&mut self, topics: &[Arc<Topic>], routes: Vec<Route>) -> Result<Plan, Error> {
-        self.follow(&routes);
+    pub(crate) fn plan(&mut self, topics: &[Arc<Topic>], routes: &[Route]) -> Result<Plan, Error> {
+        self.follow(routes);
 
         let configs = Vec::from_iter(topics.iter().map(|topic| TopicConfig::of(topic)));
         let mut batches = Vec::new();
@@ -76,7 +76,12 @@ impl<'call> Layout<'call> {
                 batches.push(PlannedBatch { route, partition, record_count, base_offset: None });
             }
         }
-        Ok(Plan { routes, batches })
+
+        // With one batch, this moves no record. It makes the plans of a partition equal, so a coordinator stores them once.
+        if let ([route], [batch]) = (&mut self.routes[..], &batches[..]) {
+            route.keyless.partition = batch.partition;
+        }
+        Ok(Plan { routes: self.routes.clone(), batches })
     }
 
     /// How many records each batch of one partition has.

@@ -3,7 +3,7 @@
 use super::BrokerSession;
 use crate::amqp::check_user_ids;
 use crate::api::{Acks, Error, invalid};
-use crate::coordination::transactions::Transactions;
+use crate::broker::Parts;
 use crate::keyed::layout::{BatchRecords, Layout};
 use crate::keyed::{KeyedAnswer, KeyedProduce, SentRecord, fingerprint};
 use crate::produce::{Confirmed, Produce, queue_batch};
@@ -80,16 +80,17 @@ struct Built {
 /// Sends the last request of an attempt, however that ends.
 struct Settling {
     attempt: Attempt,
-    transactions: Arc<Transactions>,
+    parts: Arc<Parts>,
     caller: Caller,
 }
 
 impl Drop for Settling {
     fn drop(&mut self) {
         if let Some(request) = self.attempt.last_request()
+            && let Some(request) = self.parts.claims.defer(request)
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {
-            runtime.spawn(Arc::clone(&self.transactions).settle(self.caller.clone(), request));
+            runtime.spawn(Arc::clone(&self.parts.transactions).settle(self.caller.clone(), request));
         }
     }
 }
@@ -107,19 +108,16 @@ impl Run<'_> {
             commit: self.call.commit.clone(),
         };
 
-        let parts = Arc::clone(&self.client.parts);
         let caller = self.client.caller.clone();
         let (attempt, mut step) = Attempt::begin(call);
-        let mut settling = Settling { attempt, transactions: Arc::clone(&parts.transactions), caller };
-        let Settling { attempt, caller, .. } = &mut settling;
+        let mut settling = Settling { attempt, parts: Arc::clone(&self.client.parts), caller };
+        let Settling { attempt, parts, caller } = &mut settling;
         loop {
             step = match step {
                 Step::NewProducerId => {
-                    attempt.producer_id_given(parts.producer_ids.new_producer_id(caller).await)
+                    attempt.producer_id_given(Box::pin(parts.producer_ids.new_producer_id(caller)).await)
                 }
-                Step::Ask(request) => {
-                    attempt.coordinator_replied(parts.coordinators.call_group(caller, *request).await)
-                }
+                Step::Ask(request) => attempt.coordinator_replied(parts.claims.ask(caller, *request).await),
                 Step::Write(writes) => attempt.written(self.write(*writes).await),
                 Step::Finish(ending) => {
                     attempt.finished(Box::pin(parts.transactions.finish(caller, &ending)).await)
@@ -132,12 +130,18 @@ impl Run<'_> {
     /// A repeat is refused if its topic was created again. Its client would take the records for stored in the new one.
     async fn answer(&mut self, Stored { plan, is_repeat }: Stored) -> Result<KeyedAnswer, Error> {
         if self.layout.follow(&plan.routes) {
-            let image = self.client.node().router.confirmed_image(&self.client.caller).await?;
+            let image = self.confirmed_image().await?;
             for batch in &plan.batches {
                 self.resolve(&image, &plan, batch)?;
             }
         }
         Ok(KeyedAnswer { places: self.layout.places(&plan)?, is_repeat })
+    }
+
+    /// Boxed, like all that a first attempt with one batch does not need. Many calls wait at a time, and their futures
+    /// compete for the processor's cache.
+    fn confirmed_image(&self) -> BoxFuture<'_, Result<Arc<Image>, Error>> {
+        self.client.node().router.confirmed_image(&self.client.caller).boxed()
     }
 
     /// A repeat needs the same permissions as the first attempt, although it may write nothing.
@@ -178,12 +182,12 @@ impl Run<'_> {
             });
             topics.push(topic);
         }
-        let plan = self.layout.plan(&topics, routes)?;
+        let plan = self.layout.plan(&topics, &routes)?;
 
         if self.call.is_atomic {
             let partitions = plan.batches.iter().map(|batch| self.resolve(&image, &plan, batch));
             let partitions = partitions.collect::<Result<Vec<_>, _>>()?;
-            self.high_watermarks = self.client.transactions().high_watermarks(&partitions).await;
+            self.high_watermarks = Box::pin(self.client.transactions().high_watermarks(&partitions)).await;
         }
         Ok(plan)
     }
@@ -195,13 +199,26 @@ impl Run<'_> {
     }
 
     async fn write(&mut self, writes: Writes) -> Written {
-        let built = match self.build_all(&writes).await {
+        let mut built = match self.build_all(&writes).await {
             Ok(built) => built,
             Err(error) => return Written::refused(&writes, &error),
         };
         self.queued_bytes += built.iter().flatten().map(|built| built.batch.len_bytes()).sum::<usize>();
 
-        let Writes { transaction, stage, .. } = writes;
+        if built.len() == 1 && writes.stage.is_none() {
+            return Written {
+                batches: self.append_in_order(built.remove(0), writes.transaction).await,
+                staged: None,
+            };
+        }
+        Box::pin(self.write_concurrently(built, writes)).await
+    }
+
+    async fn write_concurrently(
+        &self,
+        built: Vec<Vec<Built>>,
+        Writes { transaction, stage, .. }: Writes,
+    ) -> Written {
         let appends =
             Vec::from_iter(built.into_iter().map(|batches| self.append_in_order(batches, transaction)));
         let stage = stage.map(|request| self.client.groups().ask_coordinator(request));
@@ -212,12 +229,11 @@ impl Run<'_> {
 
     /// Builds all batches before the first is sent, so that bad input stores nothing.
     async fn build_all(&mut self, writes: &Writes) -> Result<Vec<Vec<Built>>, Error> {
-        let node = self.client.node();
         // The broker of an earlier attempt may have seen partitions that this one has not.
         let image = if self.layout.follow(&writes.plan.routes) {
-            node.router.confirmed_image(&self.client.caller).await?
+            self.confirmed_image().await?
         } else {
-            node.images.current()
+            self.client.node().images.current()
         };
 
         let records = self.layout.batches(&writes.plan)?;

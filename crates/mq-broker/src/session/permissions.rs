@@ -274,7 +274,7 @@ impl<'a> Permissions<'a> {
             // The members of a classic group need each other's bytes as they are.
             Done(()) | Joined(_) | Synced(_) | Pending(()) | Roster(_) => {}
             Producer(_) | Enlisted(_) | Endings(_) | Transactions(_) | Ticket(_) | Held(_) | Released(_)
-            | Saved(_) | Key(_) => {}
+            | Saved(_) | Key(_) | Keys(_) => {}
         }
         self.authority().admit(self.session)
     }

@@ -11,11 +11,13 @@ mod pace;
 
 use super::draft::Draft;
 use super::transactions::{begin_for_call, decide_for_call, ending_of, info_of, time_out};
-use crate::state::keys::key_bytes;
 use idle_producers::IdleProducers;
 use mq_model::api::{Error, invalid};
-use mq_model::groups::facts::{Fact, KeyClock};
-use mq_model::groups::keys::{Claim, IDEMPOTENCY_KEYS, KeyId, KeyStatus, KeyedCall, Settle, Settlement};
+use mq_model::groups::facts::{Fact, KeyClock, KeyStored};
+use mq_model::groups::keys::{
+    Claim, ClaimOutcome, IDEMPOTENCY_KEYS, KeyId, KeyRequests, KeyStatus, KeyStatuses, KeyedCall,
+    PACKED_KEYS, PlannedBatch, Settle, Settlement,
+};
 use mq_model::groups::{Marker, Producer, TransactionPhase};
 use mq_model::shares::Warning;
 use mq_types::planted;
@@ -51,6 +53,23 @@ impl KeyRules {
             return draft.wall_ms.unsigned_abs();
         }
         self.first_ms + draft.monotonic_ms.saturating_sub(self.first_monotonic_ms)
+    }
+
+    /// Carries out the requests of several calls. A claim that is refused does not affect the others.
+    pub(crate) fn settle_and_claim(
+        &mut self,
+        draft: &mut Draft,
+        KeyRequests { settles, claims }: KeyRequests,
+    ) -> Result<KeyStatuses, Error> {
+        draft.image.require(PACKED_KEYS)?;
+        for settle in settles {
+            if let Some(call) = settled_call(draft, settle.key, settle.producer, settle.batches) {
+                self.complete(draft, settle.producer, call);
+            }
+        }
+
+        let claim = |claim: Claim| ClaimOutcome { status: self.claim(draft, &claim.key.name(), claim).ok() };
+        Ok(KeyStatuses { outcomes: claims.into_iter().map(claim).collect() })
     }
 
     /// A reply that has neither a producer, a complete call nor an ending asks for a new producer id.
@@ -96,16 +115,23 @@ impl KeyRules {
         let Some(plan) = plan else { return Ok(None) };
         let Some(producer) = self.idle.peek(producer_id) else { return Ok(None) };
 
-        let user = draft.payer.user.clone();
-        let claimed_at_ms = self.now_ms(draft);
-        self.pace.admit(draft, key_bytes(&user, &plan), claimed_at_ms)?;
+        let (user, claimed_at_ms) = (draft.payer.user.clone(), self.now_ms(draft));
+        let call = KeyedCall {
+            key,
+            digest,
+            user,
+            claimed_at_ms,
+            plan,
+            producer: Some(producer),
+            ..KeyedCall::default()
+        };
+        let will_be_packed = participants.is_none() && draft.image.has(PACKED_KEYS);
+        self.pace.admit(draft, &call, will_be_packed)?;
         if let Some(participants) = participants {
             begin_for_call(draft, name, key, producer, participants)?;
         }
 
         self.idle.take(producer);
-        let producer = Some(producer);
-        let call = KeyedCall { key, digest, user, claimed_at_ms, plan, producer, ..KeyedCall::default() };
         record_call(draft, &call);
         Ok(Some(call))
     }
@@ -135,16 +161,7 @@ impl KeyRules {
         let settlement = settle.settlement();
         let Settle { key, producer, batches, .. } = settle;
 
-        // An attempt that comes late must not speak for a later call with its key.
-        let own = draft.state.keys.get(key).filter(|call| call.producer == Some(producer));
-        let own = own.filter(|call| call.plan.batches.len() == batches.len());
-        let settled = own.map(|mut call| {
-            call.plan.batches = batches;
-            call.producer = None;
-            call
-        });
-
-        match (settlement, settled) {
+        match (settlement, settled_call(draft, key, producer, batches)) {
             (Settlement::Commit, Some(call)) => {
                 let is_committed = decide_for_call(draft, name, producer, true);
                 if is_committed || planted!("aborted_call_counts_as_complete") {
@@ -152,10 +169,7 @@ impl KeyRules {
                 }
             }
             (Settlement::Commit | Settlement::Abort, _) => _ = decide_for_call(draft, name, producer, false),
-            (Settlement::Stored, Some(call)) => {
-                self.give_back(producer, &call);
-                record_call(draft, &KeyedCall { is_complete: true, ..call });
-            }
+            (Settlement::Stored, Some(call)) => self.complete(draft, producer, call),
             // Another attempt may have appended what this one has not, and only this producer would show that.
             (_, Some(call)) if call.is_repeated && !planted!("refusal_speaks_for_all_attempts") => {}
             (_, Some(call)) => {
@@ -171,6 +185,17 @@ impl KeyRules {
             (_, None) => {}
         }
         KeyStatus { call: draft.state.keys.get(key), ending: ending_of(draft, name) }
+    }
+
+    /// All batches of a call that is not atomic are stored.
+    fn complete(&mut self, draft: &mut Draft, producer: Producer, call: KeyedCall) {
+        self.give_back(producer, &call);
+        match call.plan.batches[..] {
+            [PlannedBatch { base_offset: Some(base_offset), .. }] if draft.image.has(PACKED_KEYS) => {
+                draft.record("", Fact::KeyStored(KeyStored { key: call.key, base_offset }));
+            }
+            _ => record_call(draft, &KeyedCall { is_complete: true, ..call }),
+        }
     }
 
     /// All markers of an atomic call's transaction are committed. After an abort nothing is stored, so the key is free.
@@ -209,6 +234,21 @@ impl KeyRules {
     pub(crate) fn warning(&self, draft: &Draft, subject: String) -> Option<Warning> {
         self.pace.warning(draft, subject, self.now_ms(draft))
     }
+}
+
+/// The call with the offsets that an attempt has reported, and without its producer. `None`: the attempt comes late, and
+/// must not speak for a later call with its key.
+fn settled_call(
+    draft: &Draft,
+    key: KeyId,
+    producer: Producer,
+    batches: Vec<PlannedBatch>,
+) -> Option<KeyedCall> {
+    let own = draft.state.keys.get(key).filter(|call| call.producer == Some(producer));
+    let mut call = own.filter(|call| call.plan.batches.len() == batches.len())?;
+    call.plan.batches = batches;
+    call.producer = None;
+    Some(call)
 }
 
 /// Asserts what makes all attempts of a call get the same answer.

@@ -149,7 +149,9 @@ impl Group {
             | Fact::StagedForgotten(_)
             | Fact::KeyedCall(_)
             | Fact::KeyForgotten(_)
-            | Fact::KeyClock(_) => {}
+            | Fact::KeyClock(_)
+            | Fact::KeyStored(_)
+            | Fact::PackedKeys(_) => {}
             Fact::Generation(generation) => self.begin_generation(generation),
             Fact::Assigned(assigned) => {
                 for given in &assigned.assignments {

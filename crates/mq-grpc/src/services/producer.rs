@@ -87,6 +87,7 @@ pub(crate) async fn submit(
     time_left: Option<Duration>,
 ) -> Result<Submitted, Error> {
     let broker = match u32::try_from(request.leader_id) {
+        Ok(0) if request.kafka_batch.is_empty() => &call.broker.joining_batches(),
         Ok(0) => &call.broker,
         Ok(leader) => &call.broker.only_led_by(BrokerId(leader)),
         Err(_) => return Err(invalid("leader_id", "it is negative; give a broker's id, or 0 for any")),

@@ -4,6 +4,7 @@ mod access;
 mod admin;
 mod cluster;
 mod compaction;
+mod concurrent_calls;
 mod connections;
 mod consume;
 mod decisions;

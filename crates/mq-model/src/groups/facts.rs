@@ -9,7 +9,8 @@
 pub use crate::store::groups::fact_field::Fact;
 pub use crate::store::groups::{
     Assignments, Command, FactField, FirstSubscribed, Generation, GroupFacts, GroupInfo, Holding, KeyClock,
-    Member, Moves, NewOffsets, Partitions, Place, Removal, Replaced, Staged, StagedRank, Step,
+    KeyRun, KeyStored, Member, Moves, NewOffsets, PackedKeys, Partitions, Place, Removal, Replaced, Staged,
+    StagedRank, Step,
 };
 
 use super::{GroupKind, Protocol, TopicPartition, TransactionPhase};

@@ -1,7 +1,8 @@
 //! The requests and replies of calls with an idempotency key. The rules are in `mq-groups/leader/keys`.
 
 pub use crate::store::groups::{
-    Claim, KeyId, KeyStatus, KeyedCall, Plan, PlannedBatch, Route, Settle, Settlement,
+    Claim, ClaimOutcome, KeyId, KeyRequests, KeyStatus, KeyStatuses, KeyedCall, Plan, PlannedBatch, Route,
+    Settle, Settlement,
 };
 
 use super::{Producer, TopicPartition};
@@ -11,6 +12,24 @@ use mq_types::{Level, PartitionId};
 /// Older brokers know neither the requests nor the facts.
 pub const IDEMPOTENCY_KEYS: Feature =
     Feature { name: "an idempotency key or an atomic call", level: Level::ELEVENTH };
+
+/// Older brokers know neither [`KeyRequests`] nor the facts of packed keys.
+pub const PACKED_KEYS: Feature =
+    Feature { name: "claiming several idempotency keys at once", level: Level::FIFTEENTH };
+
+impl Claim {
+    /// Whether the claim may be a part of [`KeyRequests`], which opens no transaction and may be repeated.
+    pub fn can_be_joined(&self) -> bool {
+        self.participants.is_none() && self.producer_id.is_none()
+    }
+}
+
+impl Settle {
+    /// Whether this may be a part of [`KeyRequests`], which has no reply for it.
+    pub fn can_be_joined(&self) -> bool {
+        self.settlement() == Settlement::Stored
+    }
+}
 
 impl KeyId {
     /// The name that chooses the key's coordinator. It is also the transactional id of an atomic call.

@@ -17,7 +17,7 @@ use prost::Message;
 use std::fmt;
 
 impl Request {
-    /// The group or transactional id whose coordinator answers the request; `None`: every coordinator does.
+    /// The group or transactional id whose coordinator answers the request; `None`: the sender chooses the coordinator.
     pub fn group(&self) -> Option<&str> {
         match self {
             Request::Heartbeat(Heartbeat { group, .. })
@@ -35,7 +35,7 @@ impl Request {
             | Request::Sync(SyncAssignment { group, .. })
             | Request::ClassicHeartbeat(ClassicHeartbeat { group, .. })
             | Request::ClassicLeave(ClassicLeave { group, .. }) => Some(group),
-            Request::Transaction(asked) => (!asked.is_for_every_coordinator()).then_some(&asked.name),
+            Request::Transaction(asked) => (!asked.has_no_name()).then_some(&asked.name),
             Request::List(_) => None,
         }
     }

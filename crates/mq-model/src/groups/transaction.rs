@@ -44,6 +44,7 @@ impl TransactionRequest {
                         | Action::Release(_)
                         | Action::LoadGroup(_)
                         | Action::Settle(_)
+                        | Action::Keys(_)
                         | Action::Overdue(())
                 )
             )
@@ -63,11 +64,13 @@ impl TransactionRequest {
         matches!(self.action, Some(Action::Release(_)))
     }
 
-    pub(super) fn is_for_every_coordinator(&self) -> bool {
+    /// Whether the request is addressed to a coordinator itself, and not to one of its transactional ids.
+    pub(super) fn has_no_name(&self) -> bool {
         matches!(
             self.action,
             Some(
-                Action::List(())
+                Action::Keys(_)
+                    | Action::List(())
                     | Action::ListStaged(())
                     | Action::Overdue(())
                     | Action::Hold(_)

@@ -126,7 +126,8 @@ impl Router {
         }
     }
 
-    async fn try_leader<C: Call>(
+    /// Gives a request to the present leader of its quorum, once.
+    pub async fn try_leader<C: Call>(
         &self,
         caller: &Caller,
         quorum: QuorumId,

@@ -53,6 +53,8 @@ pub struct Caller {
     pub offer: Option<mq_types::batch::Offer>,
     /// Whether the client is exempt from the built-in default of `max.message.bytes`.
     pub waives_default_size_limit: bool,
+    /// Whether the front end has built the batches from single records, which may then share a batch with those of others.
+    pub joins_batches: bool,
 }
 
 impl Caller {
@@ -67,6 +69,7 @@ impl Caller {
             told_bounds: None,
             offer: None,
             waives_default_size_limit: false,
+            joins_batches: false,
         }
     }
 

@@ -6,11 +6,12 @@ use crate::replicas::Replicas;
 use mq_model::api::{self, Error, Produced, SizeLimit};
 use mq_model::config::TopicConfig;
 use mq_types::batch::{
-    Batch, BatchBuilder, BatchError, NewRecord, Provenance, TransactionPart, ValidateOptions, ValidatedBatch,
-    validate_with_gaps,
+    Batch, BatchBuilder, BatchError, NewRecord, Provenance, PushError, Record, TransactionPart,
+    ValidateOptions, ValidatedBatch, validate_with_gaps,
 };
 use mq_types::{Compression, Offset, Term};
 use std::time::Duration;
+use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 /// The longest time until a batch must be acknowledged.
@@ -81,15 +82,7 @@ impl Replicas {
             .views
             .until_term(quorum, term, || self.submit(quorum, api::Request::Produce(produce), permits));
         let outcome = submitted.ok_or_else(|| self.live_view(&partition).err().unwrap_or(NO_LEADER))?;
-        Ok(async move {
-            match timeout_at(deadline, outcome).await {
-                Ok(Ok(outcome)) => outcome?.try_into(),
-                Ok(Err(_)) => Err(Error::OutcomeUnknown { why: "the broker stopped before it could answer" }),
-                Err(_) => {
-                    Err(Error::OutcomeUnknown { why: "the batch was not acknowledged before the timeout" })
-                }
-            }
-        })
+        Ok(async move { until_deadline(deadline, outcome).await??.try_into() })
     }
 
     /// Validates a batch, and compresses it as the topic's `compression.type` says. The work is done on the client's task, so
@@ -127,6 +120,15 @@ impl Replicas {
             && self.images.current().has(TopicConfig::SIZE_WAIVERS);
         let decompressed_bytes_max = if is_lowered { fitted_bytes } else { configured_bytes };
         ValidateOptions { size_bytes_max, decompressed_bytes_max }
+    }
+}
+
+/// Waits for the outcome of a batch that may have reached its leader.
+pub(crate) async fn until_deadline<T>(deadline: Instant, outcome: oneshot::Receiver<T>) -> Result<T, Error> {
+    match timeout_at(deadline, outcome).await {
+        Ok(Ok(outcome)) => Ok(outcome),
+        Ok(Err(_)) => Err(Error::OutcomeUnknown { why: "the broker stopped before it could answer" }),
+        Err(_) => Err(Error::OutcomeUnknown { why: "the batch was not acknowledged before the timeout" }),
     }
 }
 
@@ -174,21 +176,25 @@ fn compress(batch: &Batch, compression: Compression, decompressed_bytes_max: usi
     let mut builder = BatchBuilder::new();
     for record in batch.records(decompressed_bytes_max).map_err(batch_error)? {
         let record = record.map_err(batch_error)?;
-        let headers = record.headers.iter().map(|header| (header.key.as_str(), header.value.as_deref()));
-        let headers: Vec<_> = headers.collect();
         builder.skip_to((record.offset.0 - batch.base_offset().0) as u32);
-        let pushed = builder.push(&NewRecord {
-            timestamp_ms: record.timestamp_ms,
-            key: record.key.as_deref(),
-            value: record.value.as_deref(),
-            headers: &headers,
-        });
         // Records that were compressed may have more bytes than the format allows in one batch.
-        pushed.map_err(|error| Error::CorruptBatch { problem: error.to_string() })?;
+        push_record(&mut builder, &record)
+            .map_err(|error| Error::CorruptBatch { problem: error.to_string() })?;
     }
     builder.skip_to(batch.span());
     let built = builder.finish_as(batch.producer(), compression);
     Ok(if batch.attributes().is_transactional() { built.into_part(TransactionPart::Records) } else { built })
+}
+
+/// Adds a decoded record to a new batch.
+pub(crate) fn push_record(builder: &mut BatchBuilder, record: &Record) -> Result<(), PushError> {
+    let headers = record.headers.iter().map(|header| (header.key.as_str(), header.value.as_deref()));
+    builder.push(&NewRecord {
+        timestamp_ms: record.timestamp_ms,
+        key: record.key.as_deref(),
+        value: record.value.as_deref(),
+        headers: &Vec::from_iter(headers),
+    })
 }
 
 fn batch_error(error: BatchError) -> Error {

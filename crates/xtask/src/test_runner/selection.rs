@@ -52,6 +52,7 @@ const LONG_TESTS: &[&str] = &[
     "mq-controller/controller/shares::one_user_is_refused_after_a_warning",
     "mq-engine/engine/cluster::sleep::many_replicas",
     "mq-engine/engine/cluster::sleep::the_restart_of_a_follower_costs",
+    "mq-engine/engine/groups::keys::the_default_table_sustains",
     "mq-engine/engine/groups::transactions::a_coordinator_that_is_full_of_ids",
     "mq-engine/engine/lost_majority::the_survivor_may_crash_at_any_step",
     "mq-engine/engine/many_partitions::the_difference_of_two_images",

@@ -1,7 +1,9 @@
 //! What the simulator does not reach of idempotency keys: levels, the end of the window, a full table, and backups.
 
 use super::*;
-use mq_model::groups::keys::{Claim, KeyId, KeyStatus, Plan, PlannedBatch, Route, Settle, Settlement};
+use mq_model::groups::keys::{
+    Claim, KeyId, KeyRequests, KeyStatus, KeyedCall, Plan, PlannedBatch, Route, Settle, Settlement,
+};
 use mq_model::groups::{Action, End, HoldCommits, Init, Participants, Producer};
 
 const WINDOW_MS: u64 = 120_000;
@@ -33,6 +35,10 @@ fn settle(number: u64, settlement: Settlement) -> Request {
     Action::Settle(settle).on(&key(number).name())
 }
 
+fn joinable(number: u64) -> Claim {
+    Claim { key: key(number), digest: 1, plan: Some(plan(None)), ..Claim::default() }
+}
+
 impl Groups {
     fn with_keys(key_bytes_max: usize) -> Groups {
         Groups::start(1, Options { key_window_ms: WINDOW_MS, key_bytes_max, ..Options::default() })
@@ -41,6 +47,23 @@ impl Groups {
     fn status(&mut self, request: Request) -> KeyStatus {
         let Reply::Key(status) = self.ok(request) else { panic!("it is about a key") };
         *status
+    }
+
+    /// Settles these calls as stored, and claims these keys, in one request. `None`: that claim is refused.
+    fn joined(&mut self, stored: &[KeyedCall], claims: Vec<Claim>) -> Vec<Option<KeyedCall>> {
+        let settle = |call: &KeyedCall| Settle {
+            key: call.key,
+            producer: call.producer.expect("the call is open"),
+            settlement: Settlement::Stored.into(),
+            batches: plan(Some(call.key.low)).batches,
+        };
+        let request = KeyRequests { settles: stored.iter().map(settle).collect(), claims };
+        let Reply::Keys(reply) = self.ok(Action::Keys(request).on("")) else { panic!("it is about keys") };
+        reply
+            .outcomes
+            .into_iter()
+            .map(|outcome| outcome.status.map(|status| status.call.expect("it has a producer")))
+            .collect()
     }
 
     fn knows(&mut self, number: u64) -> bool {
@@ -138,4 +161,76 @@ fn no_producer_can_take_over_or_commit_the_transaction_of_a_call() {
     for action in [init, commit] {
         assert_eq!(groups.refusal(action.on(&key(1).name())), ErrorReason::InvalidRequest);
     }
+}
+
+#[test]
+fn joined_claims_take_the_producers_that_their_request_settles_and_fail_alone() {
+    let mut groups = Groups::with_keys(1 << 20);
+    let first = [1, 2].map(|number| groups.status(claim(number)).call.unwrap());
+
+    let other_records = Claim { digest: 2, ..joinable(1) };
+    let calls = groups.joined(&first, vec![joinable(3), other_records, joinable(2), joinable(4)]);
+    let [Some(third), None, Some(repeat), Some(fourth)] = &calls[..] else { panic!("{calls:?}") };
+    assert_eq!((repeat.is_complete, &repeat.plan), (true, &plan(Some(2))));
+    assert_eq!([third.producer, fourth.producer], [2, 1].map(|id| Some(Producer { id, epoch: 1 })));
+}
+
+#[test]
+fn a_joined_request_waits_for_its_level_and_cannot_commit_or_bring_a_producer() {
+    let request = |settles, claims| Action::Keys(KeyRequests { settles, claims }).on("");
+    let mut groups = Groups::start_at(Level::FOURTEENTH, 1, Options::default());
+    assert_eq!(groups.refusal(request(Vec::new(), vec![joinable(1)])), ErrorReason::InvalidRequest);
+
+    let mut groups = Groups::with_keys(1 << 20);
+    let commit = Settle { settlement: Settlement::Commit.into(), ..Settle::default() };
+    let with_producer = Claim { producer_id: Some(1), ..joinable(1) };
+    for request in [request(vec![commit], Vec::new()), request(Vec::new(), vec![with_producer])] {
+        assert_eq!(groups.refusal(request), ErrorReason::Internal);
+    }
+}
+
+#[test]
+fn keys_from_before_level_15_and_packed_keys_survive_a_snapshot() {
+    let options = Options { snapshot_interval_bytes: 1, ..Options::default() };
+    let mut groups = Groups::start_at(Level::FOURTEENTH, 1, options);
+    groups.ok(claim(1));
+    groups.ok(settle(1, Settlement::Stored));
+    groups.ok(claim(2));
+
+    let raise = controller::Request::RaiseLevel { level: None, validate_only: false };
+    groups.cluster.control(&raise).expect("the broker supports it");
+    groups.ok(settle(2, Settlement::Stored));
+    (3..30).for_each(|number| drop(groups.ok(claim(number))));
+
+    groups.restart(0);
+    for call in groups.joined(&[], vec![joinable(1), joinable(2)]) {
+        assert_eq!(call.map(|call| (call.is_complete, call.plan)), Some((true, plan(Some(5)))));
+    }
+}
+
+/// One of eight coordinators gets its part of 15,000 calls a second from one user, for more than a window. The table and
+/// the rate are a sixteenth of the default, unless `MQ_KEY_TABLE_MIB=32` is set.
+#[test]
+fn the_default_table_sustains_15_000_calls_a_second() {
+    const STEP_MS: u64 = 100;
+    let default = Options::default();
+    let table_bytes = std::env::var("MQ_KEY_TABLE_MIB").map_or(2, |mib| mib.parse::<usize>().unwrap()) << 20;
+    let due_count = |ms: u64| ms * 15_000 / 8 * table_bytes as u64 / default.key_bytes_max as u64 / 1_000;
+    let mut groups = Groups::start(1, Options { key_bytes_max: table_bytes, ..default });
+    groups.user = "ada";
+
+    // These calls bring the producers.
+    let first = due_count(STEP_MS) + 2;
+    let mut open = Vec::from_iter((1..first).map(|number| groups.status(claim(number)).call.unwrap()));
+    let end_ms = default.key_window_ms * 5 / 4;
+    for ms in (0..end_ms).step_by(STEP_MS as usize) {
+        let claims = (due_count(ms)..due_count(ms + STEP_MS)).map(|count| joinable(first + count)).collect();
+        let calls = groups.joined(&open, claims);
+        open =
+            calls.into_iter().map(|call| call.unwrap_or_else(|| panic!("refused after {ms} ms"))).collect();
+        groups.pass(STEP_MS);
+    }
+
+    let oldest = first + due_count(end_ms - default.key_window_ms);
+    assert!(groups.knows(oldest + 1) && !groups.knows(oldest - due_count(2_000)));
 }

@@ -4,7 +4,9 @@
 //! So a user may take a quarter of its share at any rate, and the rest only evenly over a window.
 
 use crate::leader::draft::Draft;
+use crate::state::keys::key_bytes;
 use mq_model::api::{Error, RETRY_SOON_MS};
+use mq_model::groups::keys::KeyedCall;
 use mq_model::shares::{Warning, room};
 use std::collections::BTreeMap;
 
@@ -22,13 +24,18 @@ pub(super) struct Pace {
 }
 
 impl Pace {
-    /// Lets the user of the request add a key of this size, or says when to try again.
-    pub(super) fn admit(&mut self, draft: &Draft, key_bytes: usize, now_ms: u64) -> Result<(), Error> {
-        let user = &draft.payer.user;
+    /// Lets a new call add its key, or says when to try again.
+    pub(super) fn admit(
+        &mut self,
+        draft: &Draft,
+        call: &KeyedCall,
+        will_be_packed: bool,
+    ) -> Result<(), Error> {
+        let (user, now_ms, open_bytes) = (&call.user, call.claimed_at_ms, key_bytes(call));
         let held_bytes = draft.state.keys.held_by(user);
-        let free_bytes = draft.options.key_bytes_max.saturating_sub(draft.state.keys.size_bytes);
+        let free_bytes = draft.options.key_bytes_max.saturating_sub(draft.state.keys.size_bytes());
         let room_bytes = if user.is_empty() { free_bytes } else { room(held_bytes, free_bytes) };
-        if key_bytes > room_bytes {
+        if open_bytes > room_bytes {
             return Err(self.refuse(draft, AHEAD_US_MAX, now_ms));
         }
 
@@ -44,8 +51,11 @@ impl Pace {
             return Err(self.refuse(draft, ahead_us - AHEAD_US_MAX, now_ms));
         }
 
+        // The rate depends on the memory that the key takes for the rest of its window.
+        let packed_bytes = will_be_packed.then(|| draft.state.keys.packed_bytes(call)).flatten();
         let window_us = draft.options.key_window_ms * 1_000;
-        let cost_us = window_us * key_bytes as u64 / (share_bytes - burst_bytes) as u64;
+        let cost_us =
+            window_us * packed_bytes.unwrap_or(open_bytes) as u64 / (share_bytes - burst_bytes) as u64;
         self.ahead_until_us.insert(user.clone(), now_us + ahead_us + cost_us);
         Ok(())
     }
@@ -71,7 +81,7 @@ impl Pace {
 fn usage(draft: &Draft) -> String {
     format!(
         "calls are throttled, because their idempotency keys take {} of a coordinator's {} bytes, each for {} s",
-        draft.state.keys.size_bytes,
+        draft.state.keys.size_bytes(),
         draft.options.key_bytes_max,
         draft.options.key_window_ms / 1_000
     )

@@ -15,8 +15,8 @@ use judge::{Content, Serial};
 use mq_groups::client::attempt::{Append, Attempt, Call, Step, Writes, Written};
 use mq_model::api::{self, Acks, Error, Outcome, Produce};
 use mq_model::controller;
-use mq_model::groups::keys::{KeyId, Settlement};
-use mq_model::groups::{Action, Commit, FetchOffsets, PartitionOffset, Reply, Request};
+use mq_model::groups::keys::{Claim, KeyId, KeyRequests, PACKED_KEYS, Settle, Settlement};
+use mq_model::groups::{Action, Commit, FetchOffsets, PartitionOffset, Reply, Request, TransactionRequest};
 use mq_model::image::Topic;
 use mq_types::{ErrorReason, QuorumId};
 use std::collections::{BTreeMap, VecDeque};
@@ -43,6 +43,10 @@ pub(crate) struct Callers {
     repeats: Vec<(u64, Serial)>,
     /// What the next turn sends.
     outbox: Vec<Sent>,
+    /// Whether the cluster's level has [`KeyRequests`].
+    joins_requests: bool,
+    /// The settlements that ride on the next claim for their coordinator.
+    unsent_settles: BTreeMap<QuorumId, Vec<Settle>>,
     pub(crate) judge: Judge,
 }
 
@@ -78,6 +82,11 @@ pub(super) enum Sent {
         attempt: u64,
         request: Box<Request>,
     },
+    /// The claim of this [`Sent::Ask`], as a part of [`KeyRequests`].
+    Joined {
+        attempt: u64,
+        claim: Box<Request>,
+    },
     Stage {
         attempt: u64,
         request: Box<Request>,
@@ -99,6 +108,8 @@ impl Callers {
             attempts_count: 0,
             repeats: Vec::new(),
             outbox: Vec::new(),
+            joins_requests: false,
+            unsent_settles: BTreeMap::new(),
             judge: Judge::default(),
         }
     }
@@ -189,6 +200,9 @@ impl Callers {
     fn take_step(&mut self, number: u64, step: Step, now_us: u64) {
         match step {
             Step::NewProducerId => self.outbox.push(Sent::ProducerId { attempt: number }),
+            Step::Ask(claim) if self.joins_requests && joinable_claim(&claim).is_some() => {
+                self.outbox.push(Sent::Joined { attempt: number, claim });
+            }
             Step::Ask(request) => self.outbox.push(Sent::Ask { attempt: number, request }),
             Step::Write(writes) => {
                 let stage = writes
@@ -229,6 +243,14 @@ impl Callers {
 
     /// Takes the outcome of a request. The broker's router sends it on if it has met no leader.
     pub(super) fn answered(&mut self, sent: Sent, mut outcome: Outcome, has_faults: bool, now_us: u64) {
+        if let Sent::Joined { attempt, claim } = sent {
+            let alone = Sent::Ask { attempt, request: claim };
+            return match outcome.ok().and_then(joined_status) {
+                Some(status) => self.answered(alone, Ok(api::Reply::Group(status)), has_faults, now_us),
+                None => self.outbox.push(alone),
+            };
+        }
+
         let reason = outcome.as_ref().err().map(Error::reason);
         let has_met_no_leader = matches!(reason, Some(ErrorReason::NotLeader | ErrorReason::NoLeader));
         if has_met_no_leader && !self.random.one_in(4) {
@@ -244,6 +266,7 @@ impl Callers {
             Sent::ReadOffset(serial) => return self.judge.offset_read(serial, outcome),
             Sent::ProducerId { attempt }
             | Sent::Ask { attempt, .. }
+            | Sent::Joined { attempt, .. }
             | Sent::Stage { attempt, .. }
             | Sent::Batch { attempt, .. } => attempt,
         };
@@ -291,6 +314,7 @@ impl Clients {
         let has_stopped = self.transactions.has_stopped;
 
         let callers = &mut self.transactions.callers;
+        callers.joins_requests = self.groups.image.has(PACKED_KEYS);
         if !has_stopped && callers.open_count() < OPEN_COUNT_MAX && callers.random.one_in(3) {
             callers.begin_call(now_us);
         }
@@ -335,7 +359,7 @@ impl Clients {
         }
     }
 
-    /// `None`: the attempt has ended meanwhile.
+    /// `None`: the attempt has ended meanwhile, or the request waits for another.
     fn request_of_caller(&mut self, sent: &Sent, topic: &Topic) -> Option<(QuorumId, ClientRequest)> {
         let request = match sent {
             Sent::ProducerId { .. } => {
@@ -343,6 +367,8 @@ impl Clients {
                 return Some((QuorumId::CONTROLLER, ClientRequest::Controller(request)));
             }
             Sent::Batch { attempt, list } => return self.batch_of_caller(*attempt, *list, topic),
+            Sent::Joined { claim, .. } => return Some(self.joined_request(claim)),
+            Sent::Last(request) if self.keep_settle(request) => return None,
             Sent::ReadOffset(serial) => Request::FetchOffsets(FetchOffsets {
                 group: judge::group(*serial),
                 ..FetchOffsets::default()
@@ -368,6 +394,29 @@ impl Clients {
         Some(self.to_coordinator(request))
     }
 
+    /// Returns whether the request is a settlement that rides on the next claim. The others have waited in vain.
+    fn keep_settle(&mut self, request: &Request) -> bool {
+        let Request::Transaction(TransactionRequest { action: Some(Action::Settle(settle)), .. }) = request
+        else {
+            return false;
+        };
+        let (quorum, _) = self.to_coordinator(request.clone());
+        let callers = &mut self.transactions.callers;
+        let is_kept = callers.joins_requests && settle.can_be_joined() && callers.random.one_in(2);
+        if is_kept {
+            callers.unsent_settles.entry(quorum).or_default().push(settle.clone());
+        }
+        is_kept
+    }
+
+    fn joined_request(&mut self, claim: &Request) -> (QuorumId, ClientRequest) {
+        let (quorum, _) = self.to_coordinator(claim.clone());
+        let settles = self.transactions.callers.unsent_settles.remove(&quorum).unwrap_or_default();
+        let claims = Vec::from_iter(joinable_claim(claim).cloned());
+        let request = Box::new(Action::Keys(KeyRequests { settles, claims }).on(""));
+        (quorum, ClientRequest::Group { quorum, request })
+    }
+
     fn batch_of_caller(&self, attempt: u64, list: usize, topic: &Topic) -> Option<(QuorumId, ClientRequest)> {
         let callers = &self.transactions.callers;
         let running = callers.running.get(&attempt)?;
@@ -388,6 +437,20 @@ impl Clients {
             }),
         ))
     }
+}
+
+fn joinable_claim(request: &Request) -> Option<&Claim> {
+    let Request::Transaction(TransactionRequest { action: Some(Action::Claim(claim)), .. }) = request else {
+        return None;
+    };
+    claim.can_be_joined().then_some(claim)
+}
+
+/// The reply to the only claim of [`KeyRequests`]; `None`: it was refused.
+fn joined_status(reply: api::Reply) -> Option<Reply> {
+    let Reply::Keys(mut statuses) = group_reply(reply) else { panic!("the reply is not about keys") };
+    assert_eq!(statuses.outcomes.len(), 1, "each claim has one outcome");
+    statuses.outcomes.remove(0).status.map(|status| Reply::Key(Box::new(status)))
 }
 
 fn last_id(reply: api::Reply) -> i64 {
