@@ -451,6 +451,7 @@ impl Replica {
 
     /// About 100 ms have passed, and before them `missed_ticks` in which the shard was busy.
     pub(crate) fn tick(&mut self, missed_ticks: usize, turn: &mut Turn) {
+        self.core.propose_deferred(); // also before the transfer that a change of the members may need
         self.succession.expire_deposed_requests(&mut self.core, turn);
         let (serving, is_awake) = (self.status().serving, self.is_awake());
         self.core

@@ -46,6 +46,9 @@ pub(crate) trait StateMachine {
     /// lead.
     fn build_entries(&mut self, status: &ReplicaStatus, builder: &mut Option<EntryBuilder>, turn: &mut Turn);
 
+    /// Builds the entries that nobody waits for, and that have therefore waited for another write. Raft accepts them.
+    fn build_deferred(&mut self, _builder: &mut EntryBuilder) {}
+
     /// Raft has accepted all entries of this turn (`taken`) or none of them.
     fn proposed(&mut self, taken: bool, status: &ReplicaStatus, turn: &mut Turn);
 

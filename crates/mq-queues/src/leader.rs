@@ -10,6 +10,7 @@ pub(crate) mod context;
 mod credit;
 mod death_times;
 mod decisions;
+mod deferred_locks;
 mod filter;
 mod halves;
 mod inspection;
@@ -34,6 +35,7 @@ use super::state::Transitions;
 use super::{QueueState, Scan, Scanned};
 use crate::listing::{Listing, QueueOfTopic};
 use context::{LOCKS_MAX_COUNT, Output, PartitionTurn, TurnContext};
+use deferred_locks::DeferredLocks;
 use halves::{resolve, roll_back_provisionally};
 use inspection::{describe, list_records, summary_of};
 use mq_model::Alarm;
@@ -81,6 +83,7 @@ pub struct Leader {
     scanned: Vec<(Scan, Result<Scanned, String>)>,
     /// The newest entry with commands.
     last_entry: Index,
+    deferred: DeferredLocks,
     answers: VecDeque<(Index, Answer)>,
     /// When the next summaries are due; `None`: nothing has happened since the last ones.
     summaries_due_ms: Option<u64>,
@@ -93,10 +96,16 @@ impl Leader {
         Leader { term, ..Leader::default() }
     }
 
-    /// Whether no request waits for a reply.
+    /// Whether no request waits for a reply, and no lock for an entry.
     pub fn is_quiet(&self) -> bool {
         let has_pulls = self.queues.values().any(|queue| !queue.pulls.is_empty());
-        self.postponed.is_empty() && self.purges.is_empty() && self.answers.is_empty() && !has_pulls
+        let has_requests = !self.postponed.is_empty() || !self.purges.is_empty() || !self.answers.is_empty();
+        !has_requests && !has_pulls && self.deferred.is_empty()
+    }
+
+    /// The commands that wait for another write. The replica must propose them as the entry with this index.
+    pub fn take_deferred(&mut self, entry: Index) -> Option<QueueCommands> {
+        self.deferred.take().inspect(|_| self.last_entry = entry)
     }
 
     /// Asserts that the counts which the queues keep are those of what they count.
@@ -116,7 +125,7 @@ impl Leader {
 
     /// When the leader has something to do although nothing has come.
     pub fn alarm(&self, topic: Listing<'_>) -> Alarm {
-        if !self.has_followed(topic) || !self.purges.is_empty() {
+        if !self.has_followed(topic) || !self.purges.is_empty() || !self.deferred.is_empty() {
             return Alarm::NOW;
         }
         let summaries = Alarm { monotonic_ms: self.summaries_due_ms.unwrap_or(u64::MAX), ..Alarm::NEVER };
@@ -218,7 +227,8 @@ impl Leader {
                 answers.push(Answer { id, reply, is_repeatable: false });
             }
         }
-        let commands = std::mem::take(&mut context.commands).finish();
+        let commands =
+            self.deferred.pass(std::mem::take(&mut context.commands).finish(), !answers.is_empty());
         if commands.is_some() {
             self.last_entry = context.entry;
         }

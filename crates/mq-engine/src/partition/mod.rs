@@ -307,6 +307,13 @@ impl StateMachine for Partition {
             (self.log_start..self.last_stable(), self.topic.as_deref().filter(|it| !it.in_trash));
         self.queues.run(topic, offsets, status, builder.as_mut(), turn);
         self.build_all(status, builder, turn);
+        if let Some(builder) = builder.as_mut().filter(|builder| !builder.is_empty()) {
+            self.queues.build_deferred(builder);
+        }
+    }
+
+    fn build_deferred(&mut self, builder: &mut EntryBuilder) {
+        self.queues.build_deferred(builder);
     }
 
     fn proposed(&mut self, taken: bool, status: &ReplicaStatus, turn: &mut Turn) {

@@ -275,6 +275,14 @@ impl Queues {
         }
     }
 
+    /// Adds the commands that have waited for another write.
+    pub(crate) fn build_deferred(&mut self, builder: &mut EntryBuilder) {
+        let leader = self.leader.as_mut().filter(|leader| leader.term == builder.term());
+        if let Some(commands) = leader.and_then(|leader| leader.take_deferred(builder.next_index())) {
+            builder.push(Body::Control(Control::Queues(commands).encode()));
+        }
+    }
+
     /// Ends the leader if the replica no longer serves the partition.
     pub(crate) fn end_turn(&mut self, topic: Option<&TopicState>, status: &ReplicaStatus, turn: &mut Turn) {
         let is_deposed = self.leader.as_ref().is_some_and(|leader| leader.term != status.leadership.term);

@@ -1,6 +1,7 @@
 //! What every part of a replica needs: its Raft member, its log, its writes and its state machine.
 
 use super::DesiredMembers;
+use super::EntryBuilder;
 use super::status::ReplicaStatus;
 use crate::LogEnd;
 use crate::event::Event;
@@ -64,6 +65,21 @@ impl Core {
     /// The Raft member, if this replica leads.
     pub(super) fn leader(&self) -> Option<&Member> {
         self.member.as_ref().filter(|member| member.is_leader())
+    }
+
+    /// Proposes the entries that have waited for another write. Must come before a transfer of leadership or a stop.
+    pub(super) fn propose_deferred(&mut self) {
+        let Some(member) =
+            self.member.as_mut().filter(|member| member.is_leader() && !member.is_transferring())
+        else {
+            return;
+        };
+        let mut builder = EntryBuilder::new(member, member.last_appended_at_ms());
+        self.machine.build_deferred(&mut builder);
+        if !builder.is_empty() {
+            let proposed = member.propose(builder.into_entries());
+            assert!(proposed.is_ok(), "Raft takes the entries of a leader that is not transferring");
+        }
     }
 
     /// Whether the replica is an accepted and sound member of its quorum.

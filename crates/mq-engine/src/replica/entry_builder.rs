@@ -39,6 +39,14 @@ impl EntryBuilder {
         self.has_majority_with_room
     }
 
+    pub(crate) fn term(&self) -> Term {
+        self.term
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
     /// The index that the next entry will have.
     pub(crate) fn next_index(&self) -> Index {
         self.last_index.next()

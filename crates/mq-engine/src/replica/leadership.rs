@@ -187,6 +187,7 @@ impl Succession {
     }
 
     fn transfer(&mut self, core: &mut Core, to: ReplicaId, request: Option<RequestId>, now_ms: u64) {
+        core.propose_deferred();
         let member = core.member.as_mut().expect("only a leader transfers leadership");
         let (term, priority) = (member.term(), member.priority());
         let retry_ms = TRANSFER_BACKOFF.next_ms(self.paces(member).map_or(0, |last| last.retry_ms));

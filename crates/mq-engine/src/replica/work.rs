@@ -35,6 +35,9 @@ impl Replica {
     pub(crate) fn propose(&mut self, turn: &mut Turn) {
         self.refill_state(turn);
         self.inform_controller(turn);
+        if turn.admission.stopping {
+            self.core.propose_deferred();
+        }
         self.propose_entries(turn);
         self.ask_read_index(turn);
     }

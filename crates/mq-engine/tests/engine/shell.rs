@@ -13,7 +13,7 @@ use mq_queues::{Scan, Scanned};
 use mq_types::batch::{BatchBuilder, NewRecord, ValidateOptions, ValidatedBatch, validate};
 use mq_types::compression::Compression;
 use mq_types::persist::{LogStatus, RecoveredReplica, ReplicaWrite};
-use mq_types::{Body, BrokerId, DirectoryId, Entry, Message, Offset, QuorumId, ShardId, TopicId};
+use mq_types::{Body, BrokerId, DirectoryId, Entry, Index, Message, Offset, QuorumId, ShardId, TopicId};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -271,7 +271,13 @@ impl Broker {
                 }
                 Effect::Scan(scan) => {
                     let (view, shard) = (&self.views[&scan.quorum], &mut self.shards[shard]);
-                    let outcome = Ok(scan_entries(&scan, &shard.disk.replicas[&scan.quorum].entries, view));
+                    let outcome = Ok(match shard.log.as_ref().and_then(|log| log.reader(scan.quorum)) {
+                        Some(log) => {
+                            let entries = log.entries(Index(2), Index(u64::MAX), 1 << 20);
+                            scan_entries(&scan, &entries.expect("the log is whole"), view)
+                        }
+                        None => scan_entries(&scan, &shard.disk.replicas[&scan.quorum].entries, view),
+                    });
                     shard.inputs.push(Input::Scanned { scan, outcome });
                 }
                 Effect::Queues { .. } => {}

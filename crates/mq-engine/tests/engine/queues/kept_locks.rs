@@ -1,11 +1,15 @@
 //! Locks that outlast their consumer and their leader.
 
 use super::credit::{offsets, prefetch};
-use super::{PLAIN, Queue};
-use mq_model::queues::{LEASE_MS, Operation, Presence, Pull, Role, Token, Verdict};
+use super::{PLAIN, QUORUM, Queue, batch, produce};
+use crate::brokers::Cluster;
+use mq_engine::Input;
+use mq_model::api;
+use mq_model::controller::{self, Configure, QueueAction, QueueChange};
+use mq_model::queues::{LEASE_MS, Operation, Presence, Pull, Reply, Role, Token, Verdict};
 use mq_queues::client::holder::Holder;
-use mq_types::Level;
 use mq_types::batch::NewRecord;
+use mq_types::{Level, TopicId};
 
 impl Queue {
     fn pull_kept(&mut self, mut holder: Option<&mut Holder>, records_max: u32) -> Vec<Token> {
@@ -85,6 +89,7 @@ fn a_new_leader_waits_one_lease_for_a_consumer_to_name_its_locks() {
     let [mut late, mut failed] = [1, 2].map(|number| queue.subscribe(number, prefetch(1), 0));
     queue.pull_kept(Some(&mut late), 1);
     queue.pull_kept(Some(&mut failed), 1);
+    queue.broker.pass(100); // the next tick logs the locks
 
     let mut queue = queue.restarted();
     queue.broker.pass(LEASE_MS / 2);
@@ -109,4 +114,72 @@ fn an_orphan_is_not_overtaken_in_an_ordered_queue() {
         queue.ack(Verdict::Accept, &tokens);
         assert_eq!(queue.got(&mut successor, waiting), Some(vec![1]), "{config}");
     }
+}
+
+#[test]
+fn a_delivery_causes_no_write_and_its_lock_rides_on_the_next_one_or_a_tick_or_a_stop() {
+    type Follow = fn(&mut Queue);
+    let followers: [(Follow, &[u64]); 5] = [
+        (|_| {}, &[1]),
+        (|queue| queue.send(&[PLAIN]), &[2]),
+        (|queue| queue.broker.pass(100), &[]),
+        (|queue| queue.broker.shards[0].inputs.push(Input::Stop), &[]),
+        (|queue| assert_eq!(queue.ack(Verdict::Renew, &[]), 0), &[]),
+    ];
+    for (index, (follow, delivered_again)) in followers.into_iter().enumerate() {
+        let mut queue = Queue::with(&[]);
+        queue.send(&[PLAIN; 2]);
+        let first = queue.pull_kept(None, 1);
+        queue.ack(Verdict::Accept, &first);
+
+        assert_eq!(offsets(&queue.pull_kept(None, 1)), [1]);
+        follow(&mut queue);
+        queue.broker.settle();
+        assert_eq!(queue.restarted().pull_all(), delivered_again, "case {index}");
+    }
+}
+
+#[test]
+fn a_lock_is_logged_before_the_leadership_is_transferred() {
+    let mut cluster = Cluster::of(3);
+    cluster.pass(5_000);
+    let topic_id = TopicId([1; 16]);
+    let create = controller::Request::CreateTopic {
+        name: "a".to_owned(),
+        topic_id,
+        partition_count: Some(1),
+        replication_factor: Some(3),
+        configs: Default::default(),
+        validate_only: false,
+    };
+    cluster.control(&create).expect("the name is free");
+    let configure = Configure { topic_id: topic_id.0.to_vec().into(), ..Configure::default() };
+    let action = Some(QueueAction::Configure(configure));
+    let change = QueueChange { name: "q".to_owned(), action, ..QueueChange::default() };
+    cluster.control(&controller::Request::ChangeQueues(change)).expect("the change is valid");
+    cluster.pass(2_000);
+
+    let call = |cluster: &mut Cluster, request| {
+        let leader = cluster.leader(QUORUM);
+        let id = cluster.brokers[leader].ask(request);
+        cluster.settle();
+        cluster.brokers[leader].replies.remove(&id).expect("it does not wait").expect("it is valid")
+    };
+    let queue = cluster.brokers[0].image.topic("a").expect("it was created").queues["q"].id;
+    let pull_one = |cluster: &mut Cluster| {
+        let pull = Pull { records_max: 1, bytes_max: u64::MAX, keeps_locks: true, ..Pull::default() };
+        match call(cluster, api::Request::Queue { quorum: QUORUM, request: Operation::Pull(pull).on(queue) })
+        {
+            api::Reply::Queue(Reply::Pulled(pulled)) => pulled.deliveries[0].token.offset,
+            other => panic!("{other:?}"),
+        }
+    };
+    call(&mut cluster, produce(batch(&[PLAIN; 3])));
+    assert_eq!([pull_one(&mut cluster), pull_one(&mut cluster)], [0, 1]);
+
+    let old_leader = cluster.leader(QUORUM);
+    call(&mut cluster, api::Request::TransferLeader { quorum: QUORUM, to: None, validate_only: false });
+    cluster.pass(2_000);
+    assert_ne!(cluster.leader(QUORUM), old_leader);
+    assert_eq!(pull_one(&mut cluster), 2);
 }
