@@ -62,7 +62,7 @@ service! {
 
 async fn acknowledge(call: &Call, request: v1::AcknowledgeRequest) -> Answer<v1::AcknowledgeResponse> {
     let v1::AcknowledgeRequest { ref group, acks } = request;
-    let (broker, given) = (&call.broker, &Acks::parse(acks)?);
+    let (broker, given) = (&call.broker, &Acks::parse(&acks)?);
     let _admitted =
         call.shared.waiting.take((given.held_bytes() + group.len()).saturating_sub(SMALL_BYTES))?;
     within_budget(call, 0, || async move {

@@ -118,6 +118,29 @@ async fn acks_make_room_and_a_worker_that_stops_in_order_costs_no_attempt() {
 }
 
 #[tokio::test]
+async fn acks_that_arrive_together_keep_their_actions_and_garbage_among_them_fails_alone() {
+    use AckAction::{Accept, Reject, Renew, Unspecified};
+    let running = start().await;
+    running.create("t", 1).await;
+    running.append("t", 0, &["a"; 6]).await;
+    let mut worker = Worker::start(running.channel(), 6).await;
+    let deliveries = worker.receive(6, 0).await;
+    for (index, action) in [Accept, Accept, Unspecified, Accept, Renew, Reject].into_iter().enumerate() {
+        worker.acknowledge(index as i64 + 1, action, &deliveries[index..=index]).await;
+    }
+
+    let (mut failures, mut answered_id) = (Vec::new(), 0);
+    while answered_id < 6 {
+        let Ok(Event::Acked(result)) = worker.next().await else { panic!("no record is left") };
+        failures.extend(result.failures.into_iter().map(|failure| failure.error.unwrap().reason()));
+        answered_id = result.correlation_id;
+    }
+    assert_eq!(failures, [v1::ErrorReason::InvalidRequest]);
+    assert_eq!(running.counts("t").await[..2], [0, 2]);
+    running.stop().await;
+}
+
+#[tokio::test]
 async fn the_successor_of_a_single_worker_that_stops_in_order_gets_the_returned_records_first() {
     let running = start().await;
     running.create("t", 1).await;

@@ -19,40 +19,57 @@ const TOKEN_HELD_BYTES: usize = 128;
 const ACK_HELD_BYTES: usize = 2 << 10;
 
 /// The acks of a request by partition, in their order.
+#[derive(Default)]
 pub(super) struct Acks(pub(super) BTreeMap<LockOrigin, Vec<Ack>>);
 
 impl Acks {
-    /// Checks all acks, so that a request that is refused has done nothing.
-    pub(super) fn parse(given: Vec<v1::Ack>) -> Result<Acks, Error> {
+    pub(super) fn parse(given: &[v1::Ack]) -> Result<Acks, Error> {
+        let mut acks = Acks::default();
+        acks.append(given).map(|()| acks)
+    }
+
+    /// Adds the acks of a later request. Consecutive acks of a partition with the same action become one.
+    pub(super) fn append(&mut self, given: &[v1::Ack]) -> Result<(), Error> {
         let count: usize = given.iter().map(|ack| ack.lock_tokens.len()).sum();
         if count > TOKENS_MAX_COUNT {
             let problem =
                 format!("there are {count}; expected {TOKENS_MAX_COUNT} at most: send several requests");
             return Err(invalid("lock_tokens", problem));
         }
-        let mut all = BTreeMap::<LockOrigin, Vec<Ack>>::new();
-        for ack in given {
-            let action = Ack {
-                delay_ms: ack.delay_ms.map(|delay_ms| not_negative("delay_ms", delay_ms)).transpose()?,
-                reason: ack.reason.chars().take(REASON_CHARS_MAX).collect(),
-                ..Ack::new(verdict(ack.action)?, Vec::new())
-            };
-            let mut sorted = BTreeMap::<LockOrigin, Vec<Token>>::new();
-            for bytes in &ack.lock_tokens {
-                let (origin, token) = LockOrigin::decode(bytes)?;
-                sorted.entry(origin).or_default().push(token);
-            }
-            for (origin, tokens) in sorted {
-                all.entry(origin).or_default().push(Ack { tokens, ..action.clone() });
+
+        // All acks are checked first, so that a request that is refused has done nothing.
+        let checked = given.iter().map(check).collect::<Result<Vec<_>, Error>>()?;
+        for (action, tokens) in checked {
+            for (origin, token) in tokens {
+                let acks = self.0.entry(origin).or_default();
+                match acks.last_mut().filter(|last| has_same_action(last, &action)) {
+                    Some(last) => last.tokens.push(token),
+                    None => acks.push(Ack { tokens: vec![token], ..action.clone() }),
+                }
             }
         }
-        Ok(Acks(all))
+        Ok(())
     }
 
     /// The memory that the acks take until their result is sent, in bytes.
     pub(super) fn held_bytes(&self) -> usize {
         self.0.values().flatten().map(|ack| ACK_HELD_BYTES + ack.tokens.len() * TOKEN_HELD_BYTES).sum()
     }
+}
+
+/// The action of an ack, and its tokens.
+fn check(ack: &v1::Ack) -> Result<(Ack, Vec<(LockOrigin, Token)>), Error> {
+    let action = Ack {
+        delay_ms: ack.delay_ms.map(|delay_ms| not_negative("delay_ms", delay_ms)).transpose()?,
+        reason: ack.reason.chars().take(REASON_CHARS_MAX).collect(),
+        ..Ack::new(verdict(ack.action)?, Vec::new())
+    };
+    let tokens = ack.lock_tokens.iter().map(|bytes| LockOrigin::decode(bytes));
+    Ok((action, tokens.collect::<Result<_, _>>()?))
+}
+
+fn has_same_action(one: &Ack, other: &Ack) -> bool {
+    (one.verdict, one.delay_ms, &one.reason) == (other.verdict, other.delay_ms, &other.reason)
 }
 
 fn verdict(action: i32) -> Result<Verdict, Error> {

@@ -63,22 +63,23 @@ impl Results {
         self.pending.len() + usize::from(self.has_unsent())
     }
 
-    /// Hands the acks of a request to the subscription, which gives their credit back at once.
+    /// Hands the acks of consecutive requests to the subscription, which gives their credit back at once. They count as one
+    /// request from here on.
     pub(super) fn submit(
         &mut self,
         call: &Call,
         group: &str,
         subscription: &Subscription,
-        request: v1::StreamingAck,
+        requests: &[v1::StreamingAck],
     ) -> Result<(), Error> {
+        let Some(correlation_id) = requests.last().map(|last| last.correlation_id) else { return Ok(()) };
         // Acks that are garbage fail alone. A client would send them again on its next stream, and lose that one too.
-        let (given, refusal) = match Acks::parse(request.acks) {
-            Ok(given) => (given, None),
-            Err(error) => (Acks(Default::default()), Some(item_error(&error))),
-        };
-        let refused = refusal.map(|error| v1::AckFailure { lock_tokens: Vec::new(), error: Some(error) });
-        let correlation_id = request.correlation_id;
-        let bytes = REQUEST_BYTES + given.held_bytes();
+        let mut given = Acks::default();
+        let refusals = requests.iter().filter_map(|request| given.append(&request.acks).err());
+        let refusal = |error| v1::AckFailure { lock_tokens: Vec::new(), error: Some(item_error(&error)) };
+        let refused = Vec::from_iter(refusals.map(refusal));
+
+        let bytes = REQUEST_BYTES * requests.len() + given.held_bytes();
         let is_small = self.held_bytes + bytes <= SMALL_BYTES;
         let held = Held { bytes, _permit: call.shared.waiting.take(if is_small { 0 } else { bytes })? };
         self.held_bytes += bytes;

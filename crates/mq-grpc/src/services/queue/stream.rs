@@ -14,7 +14,7 @@ use crate::services::paced_requests::PacedRequests;
 use crate::services::response_stream::{Responses, client_gone, stream_with_permits};
 use crate::status::{Answer, Failure, counted, stopping};
 use futures::future::{BoxFuture, OptionFuture};
-use futures::{StreamExt, TryStreamExt};
+use futures::{FutureExt, StreamExt, TryStreamExt};
 use mq_broker::api::{Error, invalid};
 use mq_broker::auth::Meter;
 use mq_broker::memory::Permit;
@@ -32,6 +32,8 @@ use tonic::{Status, Streaming};
 
 /// How long the last acks and their results may take when the broker stops.
 const STOPPING_PATIENCE: Duration = Duration::from_millis(500);
+/// Once requests with so many lock tokens are joined, no further one is added.
+const JOINED_TOKENS_MAX_COUNT: usize = 256;
 
 type Response = (Event, ResponsePermit);
 type Requests = PacedRequests<v1::WorkRequest>;
@@ -218,7 +220,7 @@ impl Stream {
                 slot.send(response);
             }
             request = next_request(&mut self.requests, self.heard_at, self.heartbeat_timeout), if takes_requests => {
-                self.handle(request?).await?;
+                self.handle_arrived(request?).await?;
                 self.heard_at = Instant::now();
             }
             () = self.results.collect() => {}
@@ -257,15 +259,31 @@ impl Stream {
         started.or_else(result).or_else(|| self.unsent.take()).expect("a response waits")
     }
 
-    /// Handles a request of the client, or the end of its requests.
-    async fn handle(&mut self, request: Option<v1::WorkRequest>) -> Result<(), Error> {
-        let Some(request) = request else {
-            self.end();
-            return Ok(());
-        };
+    /// Handles a request of the client, or the end of its requests. Acks that have arrived together share their work.
+    async fn handle_arrived(&mut self, first: Option<v1::WorkRequest>) -> Answer<()> {
+        let (mut acks, mut tokens_count) = (Vec::new(), 0);
+        let mut next = Some(Ok(first));
+        while let Some(Ok(Some(v1::WorkRequest { action: Some(Action::Ack(ack)), .. }))) = next {
+            self.requests.charge(&self.call.broker);
+            tokens_count += ack.acks.iter().map(|ack| ack.lock_tokens.len()).sum::<usize>().max(1);
+            acks.push(ack);
+            next = (tokens_count < JOINED_TOKENS_MAX_COUNT)
+                .then(|| self.requests.message().now_or_never())
+                .flatten();
+        }
+        self.results.submit(&self.call, &self.group, &self.subscription, &acks)?;
+
+        match next.transpose()? {
+            Some(Some(request)) => self.handle(request).await?,
+            Some(None) => self.end(),
+            None => {}
+        }
+        Ok(())
+    }
+
+    async fn handle(&mut self, request: v1::WorkRequest) -> Result<(), Error> {
         self.requests.charge(&self.call.broker);
         match request.action {
-            Some(Action::Ack(ack)) => self.results.submit(&self.call, &self.group, &self.subscription, ack),
             Some(Action::Stop(_)) => {
                 if self.phase == Phase::Delivering {
                     self.phase = Phase::Stopping;
