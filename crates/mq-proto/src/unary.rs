@@ -8,13 +8,19 @@ use std::any::Any;
 
 use prost::{Message, Name};
 use tonic::client::GrpcService;
-use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
+use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::codegen::http::{self, uri::PathAndQuery};
 use tonic::codegen::{Body, BoxFuture, StdError};
 use tonic::server::UnaryService;
 use tonic::{Request, Response, Status};
 
 use crate::codec::BoundedCodec;
+
+/// The first size of a call's two buffers, in bytes. They grow to the size of their message in one step. With tonic's 8 KiB,
+/// the buffers of a few hundred small calls would fill the processor's cache.
+const BUFFER_BYTES: usize = 256;
+/// From this size on, encoded messages are handed to the transport at once, in bytes. It is tonic's default.
+const YIELD_BYTES: usize = 32 << 10;
 
 /// A message of any type.
 pub(crate) struct Boxed(Box<dyn Any + Send + Sync>);
@@ -71,6 +77,10 @@ impl Encoder for BoxedCodec {
     fn encode(&mut self, message: Boxed, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
         (self.encode)(message, buffer)
     }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        BufferSettings::new(BUFFER_BYTES, YIELD_BYTES)
+    }
 }
 
 impl Decoder for BoxedCodec {
@@ -79,6 +89,10 @@ impl Decoder for BoxedCodec {
 
     fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Boxed>, Status> {
         (self.decode)(buffer)
+    }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        BufferSettings::new(BUFFER_BYTES, YIELD_BYTES)
     }
 }
 
