@@ -15,7 +15,10 @@ use tokio::{
     time::Instant,
 };
 
-use super::{delivery::Outcome, in_flight::InFlight, record::ProducerRecord, sequences::Sequences};
+use super::{
+    closed_batches::ClosedBatches, delivery::Outcome, in_flight::InFlight, record::ProducerRecord,
+    sequences::Sequences,
+};
 use crate::{BatchAck, error::ClientError, partitioner::Partitioner};
 
 /// The records of a batch.
@@ -129,7 +132,10 @@ pub(super) struct Accumulator {
     batch_bytes_max: usize,
     linger: Duration,
     open: BTreeMap<i32, PendingBatch>,
-    closed: BTreeMap<i64, PendingBatch>,
+    /// The partitions of the open batches, by [`PendingBatch::since`]. A batch that has lingered behind a closed one is left
+    /// out until its partition has no closed batch.
+    lingering: BTreeSet<(Instant, i32)>,
+    closed: ClosedBatches,
     next_number: i64,
     /// How many flushes are running. While there is one, batches are sent without lingering.
     pub(super) flushes: usize,
@@ -143,7 +149,8 @@ impl Accumulator {
             batch_bytes_max,
             linger,
             open: BTreeMap::new(),
-            closed: BTreeMap::new(),
+            lingering: BTreeSet::new(),
+            closed: ClosedBatches::default(),
             next_number: 1,
             flushes: 0,
             closing: false,
@@ -180,9 +187,11 @@ impl Accumulator {
         // Closing a batch moves records without a key to the next partition, whose batch may be full as well.
         let open = loop {
             let partition = record.partition.unwrap_or_else(|| self.partitioner.partition(new.key));
-            let gathered = || Records::Gathered(BatchBuilder::new());
-            let open =
-                self.open.entry(partition).or_insert_with(|| PendingBatch::new(partition, gathered(), None));
+            let open = self.open.entry(partition).or_insert_with(|| {
+                let batch = PendingBatch::new(partition, Records::Gathered(BatchBuilder::new()), None);
+                self.lingering.insert((batch.since, partition));
+                batch
+            });
             let is_new = open.record_count() == 0;
             if open.push(&new, self.batch_bytes_max) {
                 wakes_sender |= is_new;
@@ -250,7 +259,7 @@ impl Accumulator {
         self.close_lingered(now);
         let mut blocked = BTreeSet::new();
         let (mut chosen, mut left_bytes) = (Vec::new(), window_bytes.saturating_sub(in_flight.size_bytes()));
-        for (&number, batch) in &self.closed {
+        for batch in self.closed.iter() {
             if blocked.contains(&batch.partition) {
                 continue;
             }
@@ -271,9 +280,19 @@ impl Accumulator {
                 blocked.insert(batch.partition);
             }
             left_bytes = left_bytes.saturating_sub(batch.size_bytes());
-            chosen.push(number);
+            chosen.push(batch.number);
         }
-        chosen.iter().filter_map(|number| self.closed.remove(number)).collect()
+        chosen.into_iter().map(|number| self.take_closed(number)).collect()
+    }
+
+    fn take_closed(&mut self, number: i64) -> PendingBatch {
+        let batch = self.closed.remove(number);
+        if let Some(open) =
+            self.open.get(&batch.partition).filter(|_| !self.closed.has_partition(batch.partition))
+        {
+            self.lingering.insert((open.since, open.partition));
+        }
+        batch
     }
 
     /// Takes back a batch whose attempt has failed. It will be sent before the later batches of its partition.
@@ -283,41 +302,41 @@ impl Accumulator {
             "batch {} was never closed",
             batch.number
         );
-        let before = self.closed.insert(batch.number, batch);
-        assert!(before.is_none(), "a batch is in one place only");
+        self.closed.insert(batch);
     }
 
     /// Takes the closed batches that have expired, in their order.
     pub(super) fn take_expired(&mut self, has_expired: impl Fn(&PendingBatch) -> bool) -> Vec<PendingBatch> {
-        self.closed.extract_if(.., |_, batch| has_expired(batch)).map(|(_, batch)| batch).collect()
+        let expired =
+            Vec::from_iter(self.closed.iter().filter(|batch| has_expired(batch)).map(|batch| batch.number));
+        expired.into_iter().map(|number| self.take_closed(number)).collect()
     }
 
     /// When the next batch may be sent that has to wait at `now`. Batches that may be sent already are left out: they
     /// wait for room in the window, not for a time.
     pub(super) fn next_ready_at(&self, now: Instant) -> Option<Instant> {
-        let lingering = self.open.values().map(|batch| batch.since + self.linger);
-        let refused = self.closed.values().filter_map(|batch| batch.not_before);
-        lingering.chain(refused).filter(|&instant| instant > now).min()
+        let lingered =
+            self.lingering.iter().map(|(since, _)| *since + self.linger).find(|&instant| instant > now);
+        lingered.into_iter().chain(self.closed.next_retry_after(now)).min()
     }
 
     /// Closes the batches that have lingered, unless they would only queue behind another one. Few batches of a
     /// partition may be in flight, so they must grow when records come faster than responses.
     fn close_lingered(&mut self, now: Instant) {
         let close_all = self.closing || self.flushes > 0;
-        let lingered = self.open.values().filter(|batch| close_all || batch.since + self.linger <= now);
-        let mut partitions: BTreeSet<_> = lingered.map(|batch| batch.partition).collect();
-        if !partitions.is_empty() {
-            for waiting in self.closed.values() {
-                partitions.remove(&waiting.partition);
+        while let Some(&(since, partition)) = self.lingering.first()
+            && (close_all || since + self.linger <= now)
+        {
+            self.lingering.pop_first();
+            if !self.closed.has_partition(partition) {
+                self.close_batch(partition);
             }
-        }
-        for partition in partitions {
-            self.close_batch(partition);
         }
     }
 
     fn close_batch(&mut self, partition: i32) {
         if let Some(batch) = self.open.remove(&partition) {
+            self.lingering.remove(&(batch.since, partition));
             self.partitioner.batch_closed(partition);
             self.push_closed(batch);
         }
@@ -326,7 +345,7 @@ impl Accumulator {
     fn push_closed(&mut self, mut batch: PendingBatch) {
         batch.number = self.next_number;
         self.next_number += 1;
-        self.closed.insert(batch.number, batch);
+        self.closed.insert(batch);
     }
 }
 

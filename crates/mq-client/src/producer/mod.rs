@@ -14,6 +14,7 @@
 //! retries safe, and `sender` is the task that sends them.
 
 mod accumulator;
+mod closed_batches;
 mod delivery;
 mod in_flight;
 mod record;

@@ -127,19 +127,32 @@ impl Sender {
             }
             let wake_at = self.wake_at(now);
             tokio::select! {
-                (index, response) = poll_fn(|context| poll_streams(&mut self.streams, context)) => match response {
-                    Ok(response) => {
-                        self.streams[index].heard_at = Instant::now();
-                        // This stream is polled last next time, so that a busy one cannot starve the others.
-                        self.streams.rotate_left(index + 1);
-                        self.on_response(response);
-                    }
-                    Err(error) => self.close_stream(index, error),
-                },
+                first = poll_fn(|context| poll_streams(&mut self.streams, context)) => self.take_responses(first),
                 Ok(id) = &mut new_id => self.sequences.set_id(id),
                 () = self.shared.wake.notified() => {}
                 () = tokio::time::sleep_until(wake_at) => {}
             }
+        }
+    }
+
+    /// Takes a stream's response or failure, and all others that have arrived. Choosing the next batches passes over those
+    /// of blocked partitions, which must not be repeated for each response.
+    fn take_responses(&mut self, first: (usize, Result<ProduceStreamResponse, ClientError>)) {
+        let mut next = Some(first);
+        while let Some((index, response)) = next {
+            match response {
+                Ok(response) => {
+                    self.streams[index].heard_at = Instant::now();
+                    // This stream is polled last next time, so that a busy one cannot starve the others.
+                    self.streams.rotate_left(index + 1);
+                    self.on_response(response);
+                }
+                Err(error) => self.close_stream(index, error),
+            }
+            if self.in_flight.is_empty() {
+                return;
+            }
+            next = poll_fn(|context| poll_streams(&mut self.streams, context)).now_or_never();
         }
     }
 
