@@ -118,6 +118,12 @@ impl<D: Disk> ShardWriter<D> {
         self.queue.push(QueuedWrite { number, write, merged: 1 });
     }
 
+    /// Whether writes wait for a round.
+    #[must_use]
+    pub fn has_round(&self) -> bool {
+        self.queue.ready().next().is_some()
+    }
+
     /// Takes the writes of the next round; empty if none is ready.
     pub fn next_round(&mut self, now_ms: u64) -> Vec<QueuedWrite> {
         if self.queue.is_held() && now_ms >= self.retried_at_ms + QUIET_MS {
@@ -222,6 +228,12 @@ impl<D: Disk> ShardWriter<D> {
     /// Work for the shell to run beside the rounds. To be asked after each round, and now and then without one.
     pub fn next_checkpoint_step(&mut self) -> Option<CheckpointStep<D>> {
         self.store.next_checkpoint_step()
+    }
+
+    /// See [`ShardStore::is_checkpoint_urgent`].
+    #[must_use]
+    pub fn is_checkpoint_urgent(&self) -> bool {
+        self.store.is_checkpoint_urgent()
     }
 
     /// Takes the outcome of that work.

@@ -14,7 +14,7 @@ use mq_engine::Input;
 use mq_log::ReadBatches;
 use mq_model::api::{Error, Isolation};
 use mq_queues::{Scan, Scanned};
-use mq_types::{Offset, QuorumId};
+use mq_types::{Batch, Compression, Offset, QuorumId};
 use std::ops::Range;
 use std::sync::Arc;
 use tokio::runtime::Handle;
@@ -22,6 +22,8 @@ use tokio::runtime::Handle;
 /// How much is read for each record that is wanted, and at most, in bytes. At least one batch is read in any case.
 const READ_BYTES_PER_RECORD: u64 = 2 << 10;
 const READ_BYTES_MAX: u64 = 1 << 20;
+/// How many bytes a shard decodes on its own thread in one turn.
+const INLINE_BYTES_MAX: usize = 128 << 10;
 /// A scan of so many records is small, and shares its thread with others.
 const SMALL_SCAN_RECORDS_MAX_COUNT: u64 = 16;
 /// So many small scans wait for each other at most.
@@ -51,16 +53,23 @@ impl ScanReader {
         &self.router.local.reads.logs
     }
 
-    /// Carries out the scans of a turn away from the shard's thread, unless their records are decoded already and need no
-    /// filter. A message to many queues causes a small scan in each, which costs less than waking a thread for it.
-    pub(crate) fn scan(self: &Arc<Self>, scans: Vec<Scan>, inbox: &Arc<Inbox>, runtime: &Handle) {
-        let mut small = Vec::new();
+    /// Carries out the scans of a turn, and returns the results that are known at once. Scans that need the disk, a filter or
+    /// much decoding run away from the shard's thread. A message to many queues causes a small scan in each, which costs less
+    /// than waking a thread for it.
+    pub(crate) fn scan(
+        self: &Arc<Self>,
+        scans: Vec<Scan>,
+        inbox: &Arc<Inbox>,
+        runtime: &Handle,
+    ) -> Vec<Input> {
+        let (mut results, mut small) = (Vec::new(), Vec::new());
+        let mut left_bytes = INLINE_BYTES_MAX;
         for scan in scans {
             let is_small = scan.locations.end - scan.locations.start <= SMALL_SCAN_RECORDS_MAX_COUNT;
             if scan.filter.is_some() {
                 self.spawn_scans(vec![scan], inbox, runtime);
-            } else if let Some(span) = self.cached(&scan) {
-                inbox.push([scanned(scan, Ok(span))]);
+            } else if let Some(span) = self.cached(&scan).or_else(|| self.read_tail(&scan, &mut left_bytes)) {
+                results.push(scanned(scan, Ok(span)));
             } else if is_small {
                 small.push(scan);
             } else {
@@ -73,6 +82,20 @@ impl ScanReader {
         if !small.is_empty() {
             self.spawn_scans(small, inbox, runtime);
         }
+        results
+    }
+
+    /// Decodes the batches that the log still has in memory, if they are uncompressed and fit into `left_bytes`.
+    fn read_tail(&self, scan: &Scan, left_bytes: &mut usize) -> Option<Arc<Span>> {
+        let (views, Range { start: from, end }) = (&self.logs().views, scan.locations.clone());
+        let view = views.view(scan.quorum).filter(|view| from >= view.archive.evicted_below)?;
+        let read = views.reader(scan.quorum)?.read_tail(from, view.last_stable, read_bytes(end - from))?;
+        if read.batches.iter().any(|batch| batch.compression() != Ok(Compression::None)) {
+            return None;
+        }
+
+        *left_bytes = left_bytes.checked_sub(read.batches.iter().map(Batch::len_bytes).sum())?;
+        self.decode(scan.quorum, from, &filter_read(&view, Isolation::Committed, read).ok()?).ok()
     }
 
     fn cached(&self, scan: &Scan) -> Option<Arc<Span>> {

@@ -6,6 +6,7 @@ pub(crate) mod checkpoints;
 pub(crate) mod events;
 pub(crate) mod inbox;
 pub(crate) mod read_pacer;
+mod round_pacer;
 pub(crate) mod shard;
 pub(crate) mod ticker;
 pub(crate) mod unused_files;

@@ -89,7 +89,7 @@ impl Shard {
         let mut stop: Option<StopMode> = None;
         // The first turn has no inputs. In it, the engine acts on what recovery has found.
         let mut contents = InboxContents::default();
-        let mut hand_over = None;
+        let (mut hand_over, mut received) = (None, Vec::new());
         loop {
             if stop.is_some() && self.pending.requests.is_empty() {
                 // A follower would never be quiet while its leader sends more.
@@ -97,15 +97,22 @@ impl Shard {
             }
             stop = contents.stop.or(stop);
             hand_over = contents.hand_over.take().or(hand_over);
-            let received = std::mem::take(&mut contents.received);
+            received.append(&mut contents.received);
             self.turn(contents);
             hand_over.take_if(|_| self.engine.has_handed_over());
             if self.should_stop(stop) {
                 return Ok(());
             }
+            let delay = self.writer.round_delay();
+            if !delay.is_zero() {
+                #[expect(clippy::disallowed_methods, reason = "the inputs of this time should share a turn")]
+                std::thread::sleep(delay);
+                contents = inbox.take_now();
+                continue;
+            }
             let done = self.writer.round()?;
             self.pending.unwritten.clear();
-            drop(received);
+            received.clear();
             contents = if done.is_empty() { inbox.take() } else { inbox.take_now() };
             contents.inputs.splice(0..0, done);
         }
@@ -129,7 +136,7 @@ impl Shard {
         }
     }
 
-    /// One turn of the engine, and a second one if the shard is told to stop.
+    /// One turn of the engine, and further ones for the results of its scans and for a stop.
     fn turn(&mut self, contents: InboxContents) {
         self.replicas.metrics.observe_turn(self.shard, contents.requests.len() + contents.inputs.len());
         let mut inputs = contents.inputs;
@@ -140,17 +147,25 @@ impl Shard {
         }
         inputs.extend(contents.requests.into_iter().map(|client| self.pending.register(client)));
         let effects = self.engine.turn(self.now(), inputs);
-        self.carry_out(effects);
+        let scanned = self.carry_out(effects);
+        if !scanned.is_empty() {
+            // New records are delivered now, instead of after the sync of the next round.
+            let effects = self.engine.turn(self.now(), scanned);
+            let scanned = self.carry_out(effects);
+            self.inbox().push(scanned);
+        }
         self.replicas.metrics.set_sleeping(self.shard, self.engine.sleeping_count());
         if contents.stop.is_none() {
             return;
         }
         // The stop has a turn of its own, so that requests which came before it are still handled.
         let effects = self.engine.turn(self.now(), vec![Input::Stop]);
-        self.carry_out(effects);
+        let scanned = self.carry_out(effects);
+        self.inbox().push(scanned);
     }
 
-    fn carry_out(&mut self, effects: Vec<Effect>) {
+    /// Returns the results of the scans that were done at once.
+    fn carry_out(&mut self, effects: Vec<Effect>) -> Vec<Input> {
         let (mut messages, mut to_wake, mut scans) = (Vec::new(), Vec::new(), Vec::new());
         for effect in effects {
             match effect {
@@ -214,10 +229,10 @@ impl Shard {
             }
         }
         drop(to_wake);
-        self.scans.scan(scans, self.inbox(), &self.runtime);
 
         // Sent before this shard's round, so that the disks of all brokers sync at the same time.
         self.peers.send(messages);
+        self.scans.scan(scans, self.inbox(), &self.runtime)
     }
 
     fn inbox(&self) -> &Arc<Inbox> {

@@ -6,6 +6,7 @@ use crate::memory::CachePart;
 use crate::metrics::Metrics;
 use crate::replicas::views::Views;
 use crate::shards::checkpoints::Checkpoints;
+use crate::shards::round_pacer::RoundPacer;
 use crate::upkeep::space::Space;
 use mq_engine::{Input, WriteNumber};
 use mq_log::{OsDisk, PersistError, ShardStore};
@@ -14,7 +15,7 @@ use mq_types::ShardId;
 use mq_types::persist::ReplicaWrite;
 use mq_writer::{DiskSpace, PersistedRound, ShardWriter};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 
 /// The writer of one shard.
@@ -22,6 +23,7 @@ pub(crate) struct Writer {
     shard: ShardId,
     writer: ShardWriter<OsDisk>,
     checkpoints: Checkpoints,
+    pacer: RoundPacer,
     context: WriterContext,
     /// The memory for the newest batches of the shard's logs.
     tails: CachePart,
@@ -48,7 +50,15 @@ impl Writer {
     ) -> Writer {
         context.metrics.set_disk_room(shard, true); // later, only changes are reported
         let (writer, checkpoints) = (ShardWriter::new(store), Checkpoints::default());
-        Writer { shard, writer, checkpoints, context, tails, started_at: Instant::now() }
+        Writer {
+            shard,
+            writer,
+            checkpoints,
+            pacer: RoundPacer::default(),
+            context,
+            tails,
+            started_at: Instant::now(),
+        }
     }
 
     /// Uses what the cluster's level allows.
@@ -61,6 +71,11 @@ impl Writer {
         self.writer.push(number, write);
     }
 
+    /// How long the next round should wait, because the disk throttles.
+    pub(crate) fn round_delay(&self) -> Duration {
+        if self.writer.has_round() { self.pacer.delay(self.started_at.elapsed()) } else { Duration::ZERO }
+    }
+
     /// Persists the next round of queued writes. Returns the inputs that tell the engine what is durable.
     pub(crate) fn round(&mut self) -> Result<Vec<Input>, PersistError> {
         let now_ms =
@@ -69,9 +84,11 @@ impl Writer {
         let mut inputs = Vec::new();
         if !round.is_empty() {
             self.writer.check_files(&round, now_ms)?;
-            let began = Instant::now();
+            let began = self.started_at.elapsed();
             let done = self.writer.persist(round, now_ms, &mut self.context)?;
-            self.context.metrics.round_seconds.observe(began.elapsed().as_secs_f64());
+            let ended = self.started_at.elapsed();
+            self.pacer.observe(began, ended, done.written_bytes);
+            self.context.metrics.round_seconds.observe((ended - began).as_secs_f64());
             self.context.metrics.round_bytes.observe(done.written_bytes as f64);
             self.context.metrics.file_system_syncs.inc_by(done.file_system_syncs.into());
             self.context.metrics.journal_appends.inc_by(done.journaled_count.into());
