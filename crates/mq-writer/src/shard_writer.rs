@@ -230,12 +230,6 @@ impl<D: Disk> ShardWriter<D> {
         self.store.next_checkpoint_step()
     }
 
-    /// See [`ShardStore::is_checkpoint_urgent`].
-    #[must_use]
-    pub fn is_checkpoint_urgent(&self) -> bool {
-        self.store.is_checkpoint_urgent()
-    }
-
     /// Takes the outcome of that work.
     ///
     /// # Errors

@@ -166,12 +166,6 @@ impl<D: Disk> ShardStore<D> {
         Some(CheckpointStep { disk: self.disk.clone(), segments })
     }
 
-    /// Whether the journal is so full that the steps of its checkpoint should follow each other without a pause.
-    #[must_use]
-    pub fn is_checkpoint_urgent(&self) -> bool {
-        self.journal.open().is_some_and(|journal| 8 * journal.used_pages() >= 5 * journal.ring.pages_count)
-    }
-
     /// Takes the outcome of the last step.
     ///
     /// # Errors

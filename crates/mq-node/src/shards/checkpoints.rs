@@ -4,34 +4,22 @@ use mq_log::{FinishedStep, OsDisk, PersistError};
 use mq_writer::ShardWriter;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant};
 
-/// The least time between two steps while the journal has ample room. All steps at once would use up the writes that a
-/// throttled disk allows, and stall the rounds.
-const STEP_INTERVAL: Duration = Duration::from_millis(25);
-
-/// Dropping this waits for the step that is running, so that nothing writes once the shard has ended.
+/// The step that is running, if any. Dropping this waits for it, so that nothing writes once the shard has ended.
 #[derive(Default)]
-pub(crate) struct Checkpoints {
-    running: Option<JoinHandle<FinishedStep>>,
-    last_began: Option<Instant>,
-}
+pub(crate) struct Checkpoints(Option<JoinHandle<FinishedStep>>);
 
 impl Checkpoints {
     /// Takes the outcome of a step that has ended, and begins the next one if it is due.
     pub(crate) fn advance(&mut self, writer: &mut ShardWriter<OsDisk>) -> Result<(), PersistError> {
-        if self.running.as_ref().is_some_and(JoinHandle::is_finished) {
+        if self.0.as_ref().is_some_and(JoinHandle::is_finished) {
             self.finish(writer)?;
         }
-        if self.last_began.is_some_and(|at| at.elapsed() < STEP_INTERVAL) && !writer.is_checkpoint_urgent() {
-            return Ok(());
-        }
         let Some(step) = writer.next_checkpoint_step().map(Arc::new) else { return Ok(()) };
-        self.last_began = Some(Instant::now());
 
         let for_thread = Arc::clone(&step);
         match thread::Builder::new().name("checkpoint".to_owned()).spawn(move || for_thread.run()) {
-            Ok(thread) => self.running = Some(thread),
+            Ok(thread) => self.0 = Some(thread),
             Err(_) => writer.finish_checkpoint_step(step.run())?, // the system has no thread to spare
         }
         Ok(())
@@ -39,7 +27,7 @@ impl Checkpoints {
 
     /// Waits for the step that is running.
     pub(crate) fn finish(&mut self, writer: &mut ShardWriter<OsDisk>) -> Result<(), PersistError> {
-        let Some(thread) = self.running.take() else { return Ok(()) };
+        let Some(thread) = self.0.take() else { return Ok(()) };
         writer.finish_checkpoint_step(thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
     }
 }
@@ -47,6 +35,6 @@ impl Checkpoints {
 impl Drop for Checkpoints {
     fn drop(&mut self) {
         // The shard has failed, so the outcome no longer matters.
-        drop(self.running.take().map(JoinHandle::join));
+        drop(self.0.take().map(JoinHandle::join));
     }
 }
