@@ -24,7 +24,7 @@ use pair::{KafkaSyncs, Pair};
 
 type Measurement = (&'static str, fn(&Pair, &mut Entry) -> Result<()>);
 
-const EVERYDAY_ONE_BROKER: [Measurement; 12] = [
+const EVERYDAY_ONE_BROKER: [Measurement; 13] = [
     ("everyday, 1 broker: workload steady", everyday::steady),
     ("everyday, 1 broker: workload busy", workloads::busy),
     ("everyday, 1 broker: workload services", workloads::services),
@@ -33,6 +33,7 @@ const EVERYDAY_ONE_BROKER: [Measurement; 12] = [
     ("everyday, 1 broker: workload zstd", workloads::zstd),
     ("everyday, 1 broker: workload small", workloads::small),
     ("everyday, 1 broker: workload full", everyday::full_speed),
+    ("everyday, 1 broker: workload crowd", workloads::crowd),
     ("everyday, 1 broker: variations", workloads::variations),
     ("everyday, 1 broker: 3,000 writes a second", everyday::slow_disk),
     ("everyday, 1 broker: rising load", everyday::rising_load),

@@ -55,6 +55,15 @@ pub(crate) fn small(pair: &Pair, entry: &mut Entry) -> Result<()> {
     Ok(())
 }
 
+/// `full` from several clients. One client alone is limited by its own buffer, divided by the broker's latency.
+pub(crate) fn crowd(pair: &Pair, entry: &mut Entry) -> Result<()> {
+    let load = Load { per_second: None, flags: "-producers 8", ..Load::steady(pair.run, "crowd") };
+    let rounds = pair.on_both(|side| franz::round(pair, side, &load))?;
+    entry.rows.extend(compare(RATE, "", &rounds, Some(RatioAtLeast(1.0))));
+    entry.rows.extend(compare(CPU, "", &rounds, None));
+    Ok(())
+}
+
 /// Changes one setting of `steady` at a time. Under none of them may mq need more CPU time than Kafka.
 pub(crate) fn variations(pair: &Pair, entry: &mut Entry) -> Result<()> {
     let steady = || Load::steady(pair.run, "variations");

@@ -47,10 +47,11 @@ const MAVEN: Tool = tool(
     "mvn --quiet dependency:copy-dependencies -DoutputDirectory=SCRATCH -DmarkersDirectory=SCRATCH --file",
 );
 
-/// These examples import stubs and packages. So they are checked in a copy of `proto`, in which the command of their README
-/// has run.
-const EXAMPLES: [(&str, Tool); 3] = [
-    ("proto/examples/go", tool("npx --yes @bufbuild/buf@1.76.0 generate")),
+const BUF: Tool = tool("npx --yes @bufbuild/buf@1.76.0 generate");
+/// These programs import stubs and packages. So they are checked in a copy, in which the command of their README has run.
+const EXAMPLES: [(&str, Tool); 4] = [
+    ("benches/jobs", BUF),
+    ("proto/examples/go", BUF),
     ("proto/examples/java", tool("mvn --quiet compile dependency:copy-dependencies")),
     ("proto/examples/node", tool("npm ci --ignore-scripts --no-audit")),
 ];
@@ -178,7 +179,8 @@ fn copy_examples(root: &Path, files: &[PathBuf], copy: &Path) -> Result<()> {
     if copy.exists() {
         fs::remove_dir_all(copy).with_context(|| format!("cannot remove {}", copy.display()))?;
     }
-    for file in files.iter().filter(|file| file.starts_with(root.join("proto"))) {
+    let directories = Vec::from_iter(EXAMPLES.iter().map(|it| it.0).chain(["proto"]).map(|it| root.join(it)));
+    for file in files.iter().filter(|file| directories.iter().any(|directory| file.starts_with(directory))) {
         let to = copy.join(file.strip_prefix(root).expect("the walk starts at the root"));
         fs::create_dir_all(to.parent().expect("a file is in a directory"))?;
         fs::copy(file, &to).with_context(|| format!("cannot write {}", to.display()))?;
