@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 
 /// Sends the calls of a lane as one request.
 pub trait Carrier: Send + Sync + 'static {
-    /// What calls must have in common to share a request.
+    /// Only calls of the same lane share a request.
     type Lane: Clone + Ord + Send + Sync + 'static;
     /// One call.
     type Call: Send + 'static;

@@ -72,9 +72,9 @@ impl Claims {
         else {
             return Some(request);
         };
-        let refused = match self.coordinator_of(&name).filter(|_| settle.can_be_joined()) {
-            Some(quorum) => self.lanes.carrier.keep(quorum, settle)?,
-            None => settle,
+        let refused = match self.coordinator_of(&name) {
+            Some(quorum) if settle.can_be_joined() => self.lanes.carrier.keep(quorum, settle)?,
+            _ => settle,
         };
         Some(Action::Settle(refused).on(&name))
     }
@@ -82,7 +82,7 @@ impl Claims {
     /// `None`: requests cannot be shared yet.
     fn coordinator_of(&self, name: &str) -> Option<QuorumId> {
         let image = self.lanes.carrier.node.images.current();
-        image.coordinator_of(name).filter(|_| image.has(PACKED_KEYS))
+        if image.has(PACKED_KEYS) { image.coordinator_of(name) } else { None }
     }
 
     /// Sends the settlements that no claim has taken along, for ever.

@@ -287,8 +287,8 @@ impl Accumulator {
 
     fn take_closed(&mut self, number: i64) -> PendingBatch {
         let batch = self.closed.remove(number);
-        if let Some(open) =
-            self.open.get(&batch.partition).filter(|_| !self.closed.has_partition(batch.partition))
+        if let Some(open) = self.open.get(&batch.partition)
+            && !self.closed.has_partition(batch.partition)
         {
             self.lingering.insert((open.since, open.partition));
         }

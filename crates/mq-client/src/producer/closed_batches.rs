@@ -1,4 +1,4 @@
-//! The batches that take no more records and wait to be sent, indexed so that no question about them needs a pass over all.
+//! The batches that take no more records and wait to be sent, in their order and indexed by partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 

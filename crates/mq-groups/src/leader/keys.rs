@@ -115,12 +115,11 @@ impl KeyRules {
         let Some(plan) = plan else { return Ok(None) };
         let Some(producer) = self.idle.peek(producer_id) else { return Ok(None) };
 
-        let (user, claimed_at_ms) = (draft.payer.user.clone(), self.now_ms(draft));
         let call = KeyedCall {
             key,
             digest,
-            user,
-            claimed_at_ms,
+            user: draft.payer.user.clone(),
+            claimed_at_ms: self.now_ms(draft),
             plan,
             producer: Some(producer),
             ..KeyedCall::default()

@@ -1,4 +1,4 @@
-//! What many calls have in common: their user, their partition and their number of records. Each *shape* is stored once.
+//! Stores each *shape* once: the user, the partition and the number of records, which many calls have in common.
 
 use mq_model::groups::TopicPartition;
 use mq_model::groups::keys::{KeyedCall, Plan, PlannedBatch, Route};
