@@ -1,7 +1,9 @@
 //! Small calls that arrive together share their work, and each still gets its own answer.
 
 use crate::keyed::once;
-use crate::running::{Connected, assert_refused, at_offset, from, record, start, start_three, to_partition};
+use crate::running::{
+    Connected, assert_refused, at_offset, from, record, serve, start, start_three, to_partition,
+};
 use futures::future::join_all;
 use mq_proto::v1;
 use mq_types::batch::next_batch;
@@ -107,5 +109,24 @@ async fn a_reused_key_fails_alone_and_repeats_get_their_first_answers_before_the
     let (stored, _) = brokers[0].values_and_batches_count("t", CALLS_COUNT).await;
     for (call, answer) in first.into_iter().enumerate() {
         assert_eq!(stored[answer.unwrap().offsets[0] as usize], call.to_string());
+    }
+}
+
+/// A shared request that is refused falls back to single claims, which still work. Only the table shows the difference: its
+/// keys are then never settled, and take four times the memory.
+#[tokio::test]
+async fn claims_take_settlements_along_so_that_a_small_table_holds_many_keys() {
+    const WAVE_CALLS_COUNT: usize = 100;
+    const WAVES_COUNT: usize = 16;
+    let broker = mq_testkit::start(&|broker| broker.groups.key_bytes_max = 64 << 10).await;
+    let running = serve(broker, mq_port::Limits::default()).await;
+    running.create("t", 1).await;
+
+    for wave in 0..WAVES_COUNT {
+        let send =
+            async |call| running.producer().produce_once(once(&format!("k{wave}-{call}"), "t", &["v"])).await;
+        for answer in join_all((0..WAVE_CALLS_COUNT).map(send)).await {
+            answer.unwrap_or_else(|status| panic!("wave {wave}: {status}"));
+        }
     }
 }
