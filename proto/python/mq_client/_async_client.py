@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-import os
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
+from datetime import datetime
+from functools import partial
 from typing import TypeVar
 
 import grpc  # type: ignore[import-untyped,unused-ignore]
 
 from . import _calls
+from ._arguments import topic_names
 from ._background import begin_closing_all
 from ._batches import BatchMember
 from ._brokers import Attempts, Brokers
@@ -19,10 +21,12 @@ from ._deliveries import resolve_in_loop
 from ._errors import Error, log, of_status
 from ._fallback import JobsWithFallback
 from ._member import RecordMember
-from ._messages import Batch, Record, Records, Stored
+from ._messages import Batch, Record, Records, Stored, queue_headers
 from ._outbox import Outbox
+from ._position import fix_at_end
 from ._processor import Processor
 from ._producer import AsyncProducer
+from ._settings import FilePath, Settings
 from ._worker import AsyncWorker
 
 T = TypeVar("T")
@@ -39,14 +43,18 @@ class AsyncClient:
         password: str | None = None,
         token: str | Callable[[], str] | None = None,
         tls: bool = False,
-        ca_file: str | os.PathLike[str] | None = None,
+        ca_file: FilePath | None = None,
+        cert_file: FilePath | None = None,
+        key_file: FilePath | None = None,
         timeout: float = 30.0,
     ) -> None:
-        self._brokers = Brokers(grpc.aio, brokers, user, password, token, tls, ca_file, timeout)
+        self._brokers = Brokers(grpc.aio, Settings(brokers, user, password, token, tls, ca_file, cert_file, key_file), timeout)
 
-    async def create_topic(self, topic: str, partitions: int = 0, configs: Mapping[str, str] | None = None) -> None:
+    async def create_topic(
+        self, topic: str, partitions: int = 0, configs: Mapping[str, str] | None = None, *, replicas: int = 0
+    ) -> None:
         try:
-            await self._call(_calls.create_topic(topic, partitions, configs))
+            await self._call(_calls.create_topic(topic, partitions, configs, replicas))
         except Error as error:
             if error.reason != "TOPIC_EXISTS":
                 raise
@@ -54,6 +62,9 @@ class AsyncClient:
                 with suppress(Error):  # describing needs a permission of its own
                     for difference in await self._call(_calls.topic_differences(topic, partitions, configs)):
                         log.warning("the topic %s exists, and is left unchanged: %s", topic, difference)
+
+    async def create_queue(self, group: str, topic: str, configs: Mapping[str, str] | None = None) -> None:
+        await self._call(_calls.create_queue(group, topic, configs))
 
     async def produce(
         self,
@@ -63,8 +74,12 @@ class AsyncClient:
         key: bytes | str | None = None,
         partition: int | None = None,
         idempotency_key: str | None = None,
+        delay: float | None = None,
+        ttl: float | None = None,
+        priority: int | None = None,
     ) -> Stored:
-        return await self._call(_calls.produce(topic, records, key, partition, idempotency_key))
+        headers = queue_headers(delay, ttl, priority)
+        return await self._call(_calls.produce(topic, records, key, partition, idempotency_key, headers))
 
     async def produce_atomic(
         self,
@@ -79,8 +94,13 @@ class AsyncClient:
     async def fetch(self, topic: str, offset: int = 0, *, partition: int = 0, wait: float = 0.5) -> Batch:
         return await self._call(_calls.fetch(topic, partition, offset, wait))
 
-    def producer(self, *, linger: float = 0.005, buffer_bytes: int = 32 << 20) -> AsyncProducer:
-        return AsyncProducer(Outbox(self._brokers, linger, buffer_bytes, resolve_in_loop))
+    async def offset_at(self, topic: str, when: datetime | None = None, *, partition: int = 0) -> int:
+        return await self._call(_calls.offset_at(topic, partition, when))
+
+    def producer(
+        self, *, linger: float = 0.005, buffer_bytes: int = 32 << 20, delivery_timeout: float | None = None
+    ) -> AsyncProducer:
+        return AsyncProducer(Outbox(self._brokers, linger, buffer_bytes, delivery_timeout, resolve_in_loop))
 
     def consume(
         self,
@@ -91,7 +111,9 @@ class AsyncClient:
         auto_commit: bool = True,
         rebalance_timeout: float | None = None,
     ) -> AsyncConsumer[Record]:
-        return AsyncConsumer(RecordMember(self._brokers, group, topics, from_end, auto_commit, rebalance_timeout))
+        topics = topic_names(topics)
+        member = RecordMember(self._brokers, group, topics, from_end, auto_commit, rebalance_timeout)
+        return AsyncConsumer(member, partial(fix_at_end, self._brokers, group, topics) if from_end else None)
 
     def consume_batches(
         self,
@@ -103,7 +125,9 @@ class AsyncClient:
         rebalance_timeout: float | None = None,
         max_records: int | None = None,
     ) -> AsyncConsumer[Batch]:
-        return AsyncConsumer(BatchMember(self._brokers, group, topics, from_end, auto_commit, rebalance_timeout, max_records))
+        topics = topic_names(topics)
+        member = BatchMember(self._brokers, group, topics, from_end, auto_commit, rebalance_timeout, max_records)
+        return AsyncConsumer(member, partial(fix_at_end, self._brokers, group, topics) if from_end else None)
 
     async def process(
         self,

@@ -24,6 +24,7 @@ from queue import Empty, SimpleQueue
 from typing import Any, TypeVar, cast
 
 from ._brokers import Brokers
+from ._deliveries import FailedSends
 
 T = TypeVar("T")
 #: Each step runs under the lock, and yields the `time.monotonic()` until which to wait for a change. A wait may end early.
@@ -57,6 +58,13 @@ class Background:
     def wake(self) -> None:
         """Makes the background threads look at the state. Must take no lock, since signal handlers call it."""
         raise NotImplementedError
+
+    def has_settled(self, sent_by: float) -> bool:
+        """Whether all records that a producer was given until this time have their results. Other kinds have none."""
+        return True
+
+    def note_failed_sends(self, failed: FailedSends) -> None:
+        """Called without any lock when a producer of the same client has given records up, before they count as settled."""
 
     def notify(self) -> None:
         """Resumes all waiting operations. The caller holds the lock."""
@@ -174,9 +182,14 @@ def is_background_thread() -> bool:
     return threading.current_thread().name == _THREAD_NAME
 
 
+def running_of(owner: Brokers | None) -> list[Background]:
+    """The producers, consumers and workers of one client, or of all, that have threads."""
+    return [background for background in _running.copy() if owner in (None, background.owner)]
+
+
 def begin_closing_all(owner: Brokers | None) -> list[Background]:
     """Closes everything of one client, or of all, side by side. Returns what to wait for."""
-    owned = [background for background in _running.copy() if owner in (None, background.owner)]
+    owned = running_of(owner)
     for background in owned:
         background.begin_close()
     return owned

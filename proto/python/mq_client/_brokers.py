@@ -2,26 +2,23 @@
 
 from __future__ import annotations
 
-import base64
 import copy
 import math
-import os
 import time
-from collections.abc import Callable, Iterable
 from contextlib import suppress
-from pathlib import Path
 from typing import Any
 
 import grpc  # type: ignore[import-untyped,unused-ignore]
 
 from ._calls import Call, T
-from ._errors import Error, of_status
+from ._errors import TOKEN_FAILED, Error, of_status
 from ._messages import POOL, message
+from ._settings import Settings
 
 #: The longest timeout, in seconds. Brokers remember an idempotency key for at least twice as long.
 TIMEOUT_MAX = 60.0
 #: How long the first attempt of a call may take, in seconds. The later ones get what is left of the timeout.
-_FIRST_ATTEMPT = 10.0
+FIRST_ATTEMPT = 10.0
 _PAUSE_MIN = 0.02
 _PAUSE_MAX = 1.0
 _HANDSHAKE_WAIT = 0.02
@@ -45,38 +42,17 @@ _CHANNEL_OPTIONS = [
 class Brokers:
     """`api` is the module grpc or grpc.aio."""
 
-    def __init__(
-        self,
-        api: Any,
-        addresses: str | Iterable[str] | None,
-        user: str | None,
-        password: str | None,
-        token: str | Callable[[], str] | None,
-        tls: bool,
-        ca_file: str | os.PathLike[str] | None,
-        timeout: float,
-    ) -> None:
-        if addresses is None:
-            addresses = os.environ.get("MQ_BROKERS") or "127.0.0.1:9650"
-        if isinstance(addresses, str):
-            addresses = addresses.split(",")
-        self.addresses = [address.strip() for address in addresses if address.strip()]
-        if not self.addresses:
-            raise ValueError("no broker is named; expected host:port, or several with commas")
+    def __init__(self, api: Any, settings: Settings, timeout: float) -> None:
         if not 0 < timeout <= TIMEOUT_MAX:
             raise ValueError(f"timeout is {timeout}; expected at most {TIMEOUT_MAX} seconds")
-        if (user is None) != (password is None) or (user is not None and token is not None):
-            raise ValueError("expected a user with a password, or a token")
 
+        self.addresses = settings.addresses
         self.timeout = timeout
         self.is_closed = False
         self.current = self.addresses[0]
         self._api = api
-        self._token = token
-        self._basic = base64.b64encode(f"{user}:{password}".encode()).decode() if user is not None else None
-        self._tls = None
-        if tls or ca_file is not None:
-            self._tls = grpc.ssl_channel_credentials(Path(ca_file).read_bytes() if ca_file is not None else None)
+        self._settings = settings
+        self._tls = settings.credentials()
         self._channels: dict[str, Any] = {}
         self._methods: dict[tuple[str, str], Any] = {}
 
@@ -120,10 +96,11 @@ class Brokers:
         return error
 
     def metadata(self) -> list[tuple[str, str]]:
-        if self._basic is not None:
-            return [("authorization", f"Basic {self._basic}")]
-        token = self._token() if callable(self._token) else self._token
-        return [] if token is None else [("authorization", f"Bearer {token}")]
+        try:
+            authorization = self._settings.authorization()
+        except Exception as cause:
+            raise Error(TOKEN_FAILED, f"the token function failed: {cause!r}", may_pass=True) from cause
+        return [] if authorization is None else [("authorization", authorization)]
 
     def method(self, broker: str, name: str, is_stream: bool = False) -> Any:
         """The stub of a call such as "ProducerService.ProduceOnce". A unary one takes its request as bytes."""
@@ -180,7 +157,7 @@ class Attempts:
         self._deadline = time.monotonic() + timeout + call.wait
         # A broker that hangs must leave time to try another.
         share = timeout / 2 if len(brokers.addresses) > 1 else timeout
-        self._next_limit = min(_FIRST_ATTEMPT, share) + call.wait
+        self._next_limit = min(FIRST_ATTEMPT, share) + call.wait
         self._pause = _PAUSE_MIN
         self._is_in_doubt = False
 
@@ -201,6 +178,8 @@ class Attempts:
 
         pause = min(max(self._pause, error.retry_after), _PAUSE_MAX)
         if not error.may_pass or self._brokers.is_closed or time.monotonic() + pause >= self._deadline:
-            raise error from None
+            # Programs catch the exceptions of their own token functions.
+            is_from_program = error.reason == TOKEN_FAILED and not self._is_in_doubt
+            raise (error.__cause__ if is_from_program and error.__cause__ else error) from None
         self._pause *= 2
         return pause

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import uuid
 from collections.abc import Callable, Mapping
+from datetime import datetime
 from typing import Any, Generic, TypeVar
 
 from ._errors import log, of_item
-from ._messages import Batch, Records, Stored, as_records, message, origin, with_origin
+from ._messages import Batch, Records, Stored, as_records, message, origin, replace_headers, with_origin
 
 T = TypeVar("T")
 
@@ -31,9 +32,34 @@ class Call(Generic[T]):
         self.idempotency_key: str | None = getattr(request, "idempotency_key", None)
 
 
-def create_topic(topic: str, partitions: int, configs: Mapping[str, str] | None) -> Call[None]:
-    request = message("CreateTopicRequest")(topic=topic, partition_count=partitions, configs=configs)
+def create_topic(topic: str, partitions: int, configs: Mapping[str, str] | None, replicas: int) -> Call[None]:
+    request = message("CreateTopicRequest")(topic=topic, partition_count=partitions, replication_factor=replicas, configs=configs)
     return Call("AdminService.CreateTopic", request, lambda _: None)
+
+
+def create_queue(group: str, topic: str, configs: Mapping[str, str] | None) -> Call[None]:
+    return Call("QueueService.ConfigureQueue", message("ConfigureQueueRequest")(group=group, topic=topic, set=configs), lambda _: None)
+
+
+def offset_at(topic: str, partition: int, when: datetime | None) -> Call[int]:
+    request = message("ListOffsetsRequest")()
+    spec = request.partitions.add(topic_partition={"topic": topic, "partition": partition}, spec={"anchor": "ANCHOR_LATEST"}).spec
+    if when is not None:
+        spec.time.FromMicroseconds(round(when.timestamp() * 1_000_000))
+
+    def offset(response: Any) -> int:
+        if response.offsets[0].HasField("error"):
+            raise of_item(response.offsets[0].error)
+        return int(response.offsets[0].offset)
+
+    return Call("ConsumerService.ListOffsets", request, offset)
+
+
+def committed_count(group: str, topic: str, partition_count: int) -> Call[int]:
+    """Returns for how many partitions the group has an offset."""
+    partitions = [{"topic": topic, "partition": partition} for partition in range(partition_count)]
+    request = message("FetchOffsetsRequest")(group=group, partitions=partitions)
+    return Call("GroupService.FetchOffsets", request, lambda response: len(response.offsets))
 
 
 def topic_differences(topic: str, partitions: int, configs: Mapping[str, str] | None) -> Call[list[str]]:
@@ -75,7 +101,12 @@ def append(topic: str, partition: int, records: list[bytes], identity: Any) -> C
 
 
 def produce(
-    topic: str, records: Records, key: bytes | str | None, partition: int | None, idempotency_key: str | None
+    topic: str,
+    records: Records,
+    key: bytes | str | None,
+    partition: int | None,
+    idempotency_key: str | None,
+    headers: Mapping[str, int],
 ) -> Call[Stored]:
     request = message("ProduceOnceRequest")(
         idempotency_key=_or_random(idempotency_key),
@@ -83,6 +114,8 @@ def produce(
         records=as_records(records, key),
         partitions=None if partition is None else [partition],
     )
+    for record in request.records if headers else ():
+        replace_headers(record, headers)
     return Call("ProducerService.ProduceOnce", request, _stored)
 
 

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
+from datetime import datetime
 
 import grpc  # type: ignore[import-untyped,unused-ignore]
 
 from . import _calls
+from ._arguments import topic_names
 from ._background import begin_closing_all, close_all
 from ._batches import BatchMember
 from ._brokers import Brokers
@@ -17,10 +18,12 @@ from ._deliveries import resolve
 from ._errors import Error, log
 from ._fallback import JobsWithFallback
 from ._member import RecordMember
-from ._messages import Batch, Record, Records, Stored
+from ._messages import Batch, Record, Records, Stored, queue_headers
 from ._outbox import Outbox
+from ._position import fix_at_end
 from ._processor import Processor
 from ._producer import Producer
+from ._settings import FilePath, Settings
 from ._worker import Worker
 
 
@@ -29,7 +32,8 @@ class Client:
 
     `brokers` has the form "host:port,host:port"; the default is the variable MQ_BROKERS, or 127.0.0.1:9650. The client uses
     one, and turns to the next when that fails. A call is repeated for up to `timeout` seconds, and a loop reconnects for ever.
-    A `token` may be a function, which is asked for each call.
+    A `token` may be a function, which is asked for each call, and again if it fails. `cert_file` and `key_file` are for mutual
+    TLS. Without `brokers`, the defaults of the other arguments are MQ_CA, MQ_TOKEN, MQ_USER and MQ_PASSWORD.
     """
 
     def __init__(
@@ -40,15 +44,19 @@ class Client:
         password: str | None = None,
         token: str | Callable[[], str] | None = None,
         tls: bool = False,
-        ca_file: str | os.PathLike[str] | None = None,
+        ca_file: FilePath | None = None,
+        cert_file: FilePath | None = None,
+        key_file: FilePath | None = None,
         timeout: float = 30.0,
     ) -> None:
-        self._brokers = Brokers(grpc, brokers, user, password, token, tls, ca_file, timeout)
+        self._brokers = Brokers(grpc, Settings(brokers, user, password, token, tls, ca_file, cert_file, key_file), timeout)
 
-    def create_topic(self, topic: str, partitions: int = 0, configs: Mapping[str, str] | None = None) -> None:
-        """Creates a topic, unless it exists. With 0 partitions it gets the cluster's default."""
+    def create_topic(
+        self, topic: str, partitions: int = 0, configs: Mapping[str, str] | None = None, *, replicas: int = 0
+    ) -> None:
+        """Creates a topic, unless it exists. With 0 partitions or replicas it gets the cluster's default."""
         try:
-            self._brokers.call(_calls.create_topic(topic, partitions, configs))
+            self._brokers.call(_calls.create_topic(topic, partitions, configs, replicas))
         except Error as error:
             if error.reason != "TOPIC_EXISTS":
                 raise
@@ -56,6 +64,10 @@ class Client:
                 with suppress(Error):  # describing needs a permission of its own
                     for difference in self._brokers.call(_calls.topic_differences(topic, partitions, configs)):
                         log.warning("the topic %s exists, and is left unchanged: %s", topic, difference)
+
+    def create_queue(self, group: str, topic: str, configs: Mapping[str, str] | None = None) -> None:
+        """Creates a group's queue on a topic if there is none, and sets these queue configs."""
+        self._brokers.call(_calls.create_queue(group, topic, configs))
 
     def produce(
         self,
@@ -65,12 +77,17 @@ class Client:
         key: bytes | str | None = None,
         partition: int | None = None,
         idempotency_key: str | None = None,
+        delay: float | None = None,
+        ttl: float | None = None,
+        priority: int | None = None,
     ) -> Stored:
         """Stores a record or several, once and durably. `key` is for those that have none of their own.
 
-        With an `idempotency_key`, the program may repeat the call too, for five minutes by default.
+        With an `idempotency_key`, the program may repeat the call too, for five minutes by default. `delay`, `ttl` and
+        `priority` take effect only in queues.
         """
-        return self._brokers.call(_calls.produce(topic, records, key, partition, idempotency_key))
+        headers = queue_headers(delay, ttl, priority)
+        return self._brokers.call(_calls.produce(topic, records, key, partition, idempotency_key, headers))
 
     def produce_atomic(
         self,
@@ -87,9 +104,18 @@ class Client:
         """The records from an offset on, up to about 1 MiB. There are none if none comes within `wait` seconds."""
         return self._brokers.call(_calls.fetch(topic, partition, offset, wait))
 
-    def producer(self, *, linger: float = 0.005, buffer_bytes: int = 32 << 20) -> Producer:
-        """A producer that sends in the background. A record waits up to `linger` seconds for others to join its batch."""
-        return Producer(Outbox(self._brokers, linger, buffer_bytes, resolve))
+    def offset_at(self, topic: str, when: datetime | None = None, *, partition: int = 0) -> int:
+        """The offset of the first record that was appended at or after a time. Without a time, that of the next record."""
+        return self._brokers.call(_calls.offset_at(topic, partition, when))
+
+    def producer(
+        self, *, linger: float = 0.005, buffer_bytes: int = 32 << 20, delivery_timeout: float | None = None
+    ) -> Producer:
+        """A producer that sends in the background. A record waits up to `linger` seconds for others to join its batch.
+
+        Each record is retried for `delivery_timeout` seconds: up to 600, and by default the client's `timeout`.
+        """
+        return Producer(Outbox(self._brokers, linger, buffer_bytes, delivery_timeout, resolve))
 
     def consume(
         self,
@@ -105,7 +131,11 @@ class Client:
         With `auto_commit`, asking for more records commits the previous ones. Another member waits up to
         `rebalance_timeout` seconds for the records that this one is working on.
         """
-        return Consumer(RecordMember(self._brokers, group, topics, from_end, auto_commit, rebalance_timeout))
+        topics = topic_names(topics)
+        member = RecordMember(self._brokers, group, topics, from_end, auto_commit, rebalance_timeout)
+        if from_end:
+            fix_at_end(self._brokers, group, topics)
+        return Consumer(member)
 
     def consume_batches(
         self,
@@ -118,7 +148,11 @@ class Client:
         max_records: int | None = None,
     ) -> Consumer[Batch]:
         """The same as `consume`, in batches of one partition. Without `max_records`, their size adapts to the program."""
-        return Consumer(BatchMember(self._brokers, group, topics, from_end, auto_commit, rebalance_timeout, max_records))
+        topics = topic_names(topics)
+        member = BatchMember(self._brokers, group, topics, from_end, auto_commit, rebalance_timeout, max_records)
+        if from_end:
+            fix_at_end(self._brokers, group, topics)
+        return Consumer(member)
 
     def process(
         self,

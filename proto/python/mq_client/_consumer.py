@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
+from collections.abc import Callable
+
 from ._member import Member
 from ._messages import Record
 from ._readers import AsyncReader, Reader
@@ -37,6 +40,15 @@ class AsyncConsumer(AsyncReader[Item]):
     """The same as `Consumer`, for asyncio."""
 
     _session: Member[Item]
+
+    def __init__(self, session: Member[Item], fix_position: Callable[[], None] | None = None) -> None:
+        super().__init__(session)
+        self._fix_position = fix_position
+
+    async def __aenter__(self) -> AsyncConsumer[Item]:
+        if self._fix_position is not None:
+            await asyncio.to_thread(self._fix_position)
+        return await super().__aenter__()
 
     async def poll(self, max_records: int = 500, timeout: float | None = 1.0, *, min_records: int = 1) -> list[Record]:
         return await self._session.run_async(self._session.poll(max_records, timeout, min_records, pauses=True))

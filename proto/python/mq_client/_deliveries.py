@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import math
+from collections.abc import Generator
 from concurrent.futures import Future
 from contextlib import suppress
 from typing import Any, NamedTuple, Union
@@ -51,6 +53,42 @@ class Delivery(Future[Sent]):
         return False
 
 
+class AsyncDelivery(asyncio.Future[Sent]):
+    """A future that notes whether the program has asked for its result."""
+
+    _is_used = False
+
+    def __await__(self) -> Generator[Any, None, Sent]:
+        self._is_used = True
+        return super().__await__()
+
+    def add_done_callback(self, *arguments: Any, **options: Any) -> None:
+        self._is_used = True
+        super().add_done_callback(*arguments, **options)
+
+    def result(self) -> Sent:
+        self._is_used = True
+        return super().result()
+
+    def exception(self) -> BaseException | None:
+        self._is_used = True
+        return super().exception()
+
+
+class FailedSends:
+    """Records that were given up. Unless the program has seen that, an automatic commit must not pass over their input."""
+
+    def __init__(self, error: Exception, sends: list[tuple[float, Any]]) -> None:
+        self.error = error
+        #: Set when `flush` has raised this error, or an earlier one that stands for it.
+        self.is_reported = False
+        #: The time and the future of each `send`.
+        self._sends = sends
+
+    def is_unobserved(self, sent_by: float = math.inf) -> bool:
+        return not self.is_reported and any(sent_at <= sent_by and not future._is_used for sent_at, future in self._sends)
+
+
 def resolve(deliveries: list[Delivery], outcome: Outcome) -> None:
     with deliveries[0]._guard:
         for index, delivery in enumerate(deliveries):
@@ -71,7 +109,7 @@ def resolve_in_loop(futures: list[asyncio.Future[Sent]], outcome: Outcome) -> No
             for future in futures:
                 if not future.done():
                     future.set_exception(outcome)
-                    future.exception()  # the failure is logged once, and asyncio would log it for each record
+                    asyncio.Future.exception(future)  # the failure is logged once, and asyncio would log it for each record
             return
 
         topic, partition, first_offset = outcome

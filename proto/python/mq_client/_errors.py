@@ -11,6 +11,10 @@ log = logging.getLogger("mq_client")
 _TRANSPORT_CODES = {"UNAVAILABLE", "DEADLINE_EXCEEDED", "UNKNOWN", "INTERNAL", "CANCELLED"}
 #: The reasons that pass although the broker does not call them retriable. All calls of this package may be repeated.
 _PASSING_REASONS = {"OUTCOME_UNKNOWN", "RESPONSES_NOT_READ", "SESSION_EXPIRED"}
+#: How grpcio reports a call that never had a connection.
+_NOT_SENT_DETAILS = ("failed to connect to all addresses", "DNS resolution failed")
+
+TOKEN_FAILED = "TOKEN_FAILED"
 
 
 class Error(Exception):
@@ -32,6 +36,12 @@ class Error(Exception):
         self.retry_after = retry_after
         self.idempotency_key: str | None = None
 
+    def with_outcome(self, unknown: bool) -> Error:
+        """A copy that speaks for all attempts. A refusal says nothing about the attempts before it."""
+        error = Error(self.reason, self.message, self.may_pass, unknown, self.retry_after)
+        error.__cause__ = self.__cause__
+        return error
+
     def __str__(self) -> str:
         doubt = "; an attempt may have been carried out" if self.outcome_unknown else ""
         if self.idempotency_key is not None and (self.may_pass or self.outcome_unknown):
@@ -46,7 +56,8 @@ def of_status(broker: str, status: Any) -> Error:
     if reason is None:
         code = status.code().name
         is_transport = code in _TRANSPORT_CODES
-        return Error(code, f"{broker}: {status.details()}", is_transport, is_transport)
+        was_sent = not (status.details() or "").startswith(_NOT_SENT_DETAILS)
+        return Error(code, f"{broker}: {status.details()}", is_transport, is_transport and was_sent)
 
     may_pass = trailers.get("mq-retriable") == "true" or reason in _PASSING_REASONS
     retry_after = int(trailers.get("mq-retry-after-ms", 0)) / 1000

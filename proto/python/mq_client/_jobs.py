@@ -12,6 +12,7 @@ from . import _calls
 from ._arguments import deadline_after, milliseconds, positive, topic_names
 from ._background import CLOSE_WAIT, Steps
 from ._brokers import Brokers
+from ._deliveries import FailedSends
 from ._errors import Error, log, of_item, of_status
 from ._hold_times import HoldTimes
 from ._messages import Record, message, origin
@@ -114,6 +115,12 @@ class Jobs(Session[Job]):
         #: Each token of `_decided` is in one of these two. The second has the correlation ids.
         self._unsent: list[bytes] = []
         self._sent: deque[tuple[int, list[bytes]]] = deque()
+        self._waits_for_sends = auto_accept
+        #: When the last decision was made, and how many of `_unsent` wait for the records that were sent until a time.
+        self._decided_at = 0.0
+        self._held_acks: tuple[int, float] | None = None
+        #: The sends that have failed while a job was running or its acknowledgement was unsent, by its token.
+        self._failed_sends: dict[bytes, list[FailedSends]] = {}
         self._last_id = 0
         self._send_at = 0.0
         self._heartbeat_at = 0.0
@@ -237,7 +244,13 @@ class Jobs(Session[Job]):
         if not self._unsent:
             self.wake()
         self._decided[token] = decision
+        self._decided_at = time.monotonic()
         self._unsent.append(token)
+
+    def note_failed_sends(self, failed: FailedSends) -> None:
+        with self.lock:
+            for token in [*self._running, *self._unsent] if self._waits_for_sends else ():
+                self._failed_sends.setdefault(token, []).append(failed)
 
     def _return_waiting(self) -> None:
         """Gives back the jobs that the program has not seen. No attempt is counted for them."""
@@ -316,10 +329,21 @@ class Jobs(Session[Job]):
             self._half_close()
 
     def _send_decisions(self) -> None:
+        count, decided_at = self._held_acks = self._held_acks or (len(self._unsent), self._decided_at)
+        if self._waits_for_sends and not self._are_sends_settled(decided_at):
+            return
+        self._held_acks = None
+
         by_decision = defaultdict(list)
-        for token in self._unsent:
+        for token in self._unsent[:count]:
+            has_lost_sends = any(failed.is_unobserved(decided_at) for failed in self._failed_sends.pop(token, ()))
+            if has_lost_sends and self._decided[token] == ACCEPT:
+                self._decided[token] = Decision("RELEASE")
             by_decision[self._decided[token]].append(token)
-        self._unsent = []
+        del self._unsent[:count]
+        if self._unsent:
+            self.wake()
+
         for decision, tokens in by_decision.items():
             for ack in decision.acks(tokens):
                 self._sent.append((self._send_ack(ack), list(ack.lock_tokens)))
@@ -354,6 +378,7 @@ class Jobs(Session[Job]):
         self._has_stopped = False
         self._sent.clear()
         self._unsent = list(self._decided)
+        self._held_acks = None
         self._heartbeat_at = 0.0
         self._return_waiting()  # the session may end before the next stream begins
         if error is not None and not error.may_pass:

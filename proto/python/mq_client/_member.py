@@ -17,6 +17,7 @@ from . import _calls
 from ._arguments import deadline_after, milliseconds, positive, topic_names
 from ._background import Steps
 from ._brokers import Brokers
+from ._deliveries import FailedSends
 from ._errors import Error, of_item
 from ._fetched import Fetched, Partition
 from ._messages import Record, message
@@ -71,6 +72,12 @@ class Member(Session[Item]):
         #: The offsets of the one commit that is under way.
         self._committing: dict[Partition, int] = {}
         self._commit_at = 0.0
+        #: When the program last finished records.
+        self._finished_at = 0.0
+        #: An automatic commit that waits for the records which were sent until a time.
+        self._held_commit: tuple[dict[Partition, int], float] | None = None
+        #: The sends that have failed while there were uncommitted records.
+        self._failed_sends: list[FailedSends] = []
         #: Whether the background thread will look at the positions without being woken.
         self._is_commit_planned = False
         #: Whether the member was removed for being slow, and has committed nothing since.
@@ -122,6 +129,7 @@ class Member(Session[Item]):
             for partition in self._in_hand:
                 partition.finished = partition.handed
             self._in_hand.clear()
+            self._finished_at = time.monotonic()
             if not self._is_commit_planned:
                 self.wake()
                 self._is_commit_planned = True
@@ -151,6 +159,7 @@ class Member(Session[Item]):
         if record.topic not in self._topics or (assignments and not handed):
             raise ValueError(f"this consumer has not handed out offset {record.offset} of {name}")
 
+        self._finished_at = time.monotonic()
         for partition in handed:
             if record.offset >= partition.last_offset:
                 partition.finished = partition.handed
@@ -268,10 +277,7 @@ class Member(Session[Item]):
         offsets = {it: it.finished for it in self._partitions.values() if it.committed < it.finished}
         self._is_commit_planned = bool(offsets)
         if offsets and not self._committing and self._is_due(self._commit_at):
-            self._committing = offsets
-            self._commit_at = time.monotonic() + _COMMIT_INTERVAL
-            committed = [{"topic_partition": it.named, "next_offset": offset} for it, offset in offsets.items()]
-            self._send(_Request(commit={"offsets": committed}))
+            self._commit(self._behind_sends(offsets) if self.is_automatic else offsets)
 
         released = [key for key, it in self._partitions.items() if it.is_revoked and it.committed == it.handed]
         if released:
@@ -281,6 +287,34 @@ class Member(Session[Item]):
             self._leave()
         elif not self.is_stopped and (credit_bytes := self._fetched.grant(self._wanted_count)):
             self._send(_Request(credit={"bytes": credit_bytes}))
+
+    def _commit(self, offsets: dict[Partition, int]) -> None:
+        if offsets:
+            self._committing = offsets
+            self._commit_at = time.monotonic() + _COMMIT_INTERVAL
+            committed = [{"topic_partition": it.named, "next_offset": offset} for it, offset in offsets.items()]
+            self._send(_Request(commit={"offsets": committed}))
+
+    def _behind_sends(self, finished: dict[Partition, int]) -> dict[Partition, int]:
+        """The offsets that may be committed now. They are held until the records that were sent before them are stored."""
+        offsets, finished_at = self._held_commit = self._held_commit or (finished, self._finished_at)
+        if not self._are_sends_settled(finished_at):
+            return {}
+        self._held_commit = None
+
+        self._failed_sends = [failed for failed in self._failed_sends if failed.is_unobserved()]
+        for failed in self._failed_sends:
+            if failed.is_unobserved(finished_at):
+                self._lose(list(self._partitions.values()))
+                self.fail(failed.error)
+                return {}
+        self.wake()  # for what was finished meanwhile, should all these partitions be lost
+        return {it: offset for it, offset in offsets.items() if it in finished and it.committed < offset}
+
+    def note_failed_sends(self, failed: FailedSends) -> None:
+        with self.lock:
+            if self.is_automatic and (self._in_hand or self._unconfirmed()):
+                self._failed_sends.append(failed)
 
     def _leave(self) -> None:
         self._has_ended = self.is_closing

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from importlib.resources import files
@@ -145,6 +146,30 @@ def as_bytes(name: str, data: object) -> bytes | None:
     if isinstance(data, (bytearray, memoryview)):
         return bytes(data)
     raise TypeError(f"{name} has the type {type(data).__name__}; expected bytes or str, for example from json.dumps()")
+
+
+def queue_headers(delay: float | None, ttl: float | None, priority: int | None) -> dict[str, int]:
+    """The headers by which queues schedule a record."""
+    for name, number in (("delay", delay), ("ttl", ttl), ("priority", priority)):
+        if number is not None and not 0 <= number < 2**38:
+            raise ValueError(f"{name} is {number}; expected 0 or more")
+    if not isinstance(priority, (int, type(None))):
+        raise TypeError(f"priority is {priority!r}; expected an int")
+
+    headers = {
+        "mq-deliver-at": None if delay is None else (time.time() + delay) * 1000,
+        "mq-ttl-ms": None if ttl is None else ttl * 1000,
+        "mq-priority": priority,
+    }
+    return {name: round(number) for name, number in headers.items() if number is not None}
+
+
+def replace_headers(record: Any, numbers: Mapping[str, int]) -> None:
+    for index in reversed(range(len(record.headers))):
+        if record.headers[index].key in numbers:
+            del record.headers[index]
+    for name, number in numbers.items():
+        record.headers.add(key=name, value=b"%d" % number)
 
 
 def as_records(records: Records, key: bytes | str | None = None) -> list[Record]:

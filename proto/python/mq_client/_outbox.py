@@ -2,96 +2,70 @@
 
 A record waits in two lanes: that of its topic until its partition is chosen, and that of its partition until it is stored.
 One thread at a time serves a lane, so a partition has one request in flight and keeps its order. Requests carry a producer
-id and a sequence (see ProducerIdentity in producer_service.proto), which makes repeating them safe.
+id and a sequence (see ProducerIdentity in producer_service.proto), which makes repeating them safe. A batch is in doubt
+once an attempt may have stored it, and must then be repeated unchanged. Any other batch starts a new epoch after a failure.
 """
 
 from __future__ import annotations
 
 import math
-import random
 import time
-from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Callable
 from contextlib import suppress
-from itertools import accumulate
 from queue import SimpleQueue
-from typing import Any, Optional
+from typing import Any
+from weakref import WeakSet
 
 from . import _calls
 from ._arguments import deadline_after, milliseconds, positive
-from ._background import Background, Steps, is_background_thread
-from ._brokers import Brokers
-from ._deliveries import Outcome, Sent
+from ._background import Background, Steps, is_background_thread, running_of
+from ._brokers import FIRST_ATTEMPT, Brokers
+from ._deliveries import FailedSends, Outcome, Sent
 from ._errors import Error, log
+from ._lanes import Entry, Lane, PartitionLane, TopicLane
 from ._partitioner import partitions_of
 
 _THREAD_COUNT_MAX = 16
-_BATCH_BYTES_MAX = 900_000
-_BATCH_COUNT_MAX = 10_000
 #: The memory of a buffered record and its future besides the data, in bytes.
 _RECORD_OVERHEAD_BYTES = 400
-#: How long a topic's number of partitions is trusted, in seconds.
-_PARTITION_COUNT_AGE_MAX = 10.0
-_SEQUENCE_LIMIT = 2**31
+#: After 15 minutes a partition may have forgotten a producer, and would store its retry a second time.
+_DELIVERY_TIMEOUT_MAX = 600.0
+#: How long a partition may fail before its records without a key go elsewhere, in seconds. An election is shorter.
+_DIVERT_AFTER = 3.0
+#: How long a consumer waits for the producer's lock, in seconds. The thread that has it may be waiting for the consumer's.
+_LOCK_WAIT = 0.01
 #: The reasons with which a partition refuses a producer id, mostly because it has forgotten an idle one.
 _STALE_IDENTITY_REASONS = {"UNKNOWN_PRODUCER", "OUT_OF_ORDER_SEQUENCE", "FENCED_EPOCH"}
 
-#: The program may have seeded the shared generator, and rely on its sequence.
-_random = random.Random()
-
-#: The number of the `send`, the encoded record, its key, the chosen partition and the future. A class would be slower.
-_Entry = tuple[int, bytes, Optional[bytes], Optional[int], Any]
-
-
-class _Lane:
-    def __init__(self, topic: str) -> None:
-        self.topic = topic
-        #: In the order of `send`. An entry stays until it is dealt with, so that `flush` sees it.
-        self.entries: list[_Entry] = []
-        self.is_busy = False
-
-
-class _PartitionLane(_Lane):
-    def __init__(self, topic: str, partition: int) -> None:
-        super().__init__(topic)
-        self.partition = partition
-        self.batch_bytes_max = _BATCH_BYTES_MAX
-        #: The message mq.v1.ProducerIdentity of the next request; None: a new id is needed.
-        self.identity: Any = None
-        #: The id that the topic had when `identity` was given out.
-        self.topic_id = b""
-        #: The last `send` before the lane gave up, and why it did. Some of those records may not be routed yet.
-        self.abandoned: tuple[int, Exception] | None = None
-
-
-class _TopicLane(_Lane):
-    def __init__(self, topic: str) -> None:
-        super().__init__(topic)
-        self.partitions: dict[int, _PartitionLane] = {}
-        self.topic_id = b""
-        self.partition_count = 0
-        self.counted_at = -math.inf
-        self.lingers_until = 0.0
-
 
 class Outbox(Background):
-    def __init__(self, owner: Brokers, linger: float, buffer_bytes: int, resolve: Callable[[list[Any], Outcome], None]) -> None:
-        super().__init__(owner, close_wait=owner.timeout)
+    def __init__(
+        self,
+        owner: Brokers,
+        linger: float,
+        buffer_bytes: int,
+        delivery_timeout: float | None,
+        resolve: Callable[[list[Any], Outcome], None],
+    ) -> None:
+        self._delivery_timeout = owner.timeout if delivery_timeout is None else delivery_timeout
+        if not 0 < self._delivery_timeout <= _DELIVERY_TIMEOUT_MAX:
+            raise ValueError(f"delivery_timeout is {delivery_timeout}; expected at most {_DELIVERY_TIMEOUT_MAX} seconds")
+        super().__init__(owner, close_wait=self._delivery_timeout)
         self._brokers = owner.for_background()
         self._linger = milliseconds("linger", linger) / 1000
         self._room_bytes = positive("buffer_bytes", buffer_bytes)
         self._resolve = resolve
-        self._topics: dict[str, _TopicLane] = {}
+        self._topics: dict[str, TopicLane] = {}
         #: The lanes that have entries.
-        self._active: set[_Lane] = set()
+        self._active: set[Lane] = set()
         #: The lanes to serve. None makes a thread check whether the producer is closed.
-        self._due: SimpleQueue[_TopicLane | _PartitionLane | None] = SimpleQueue()
-        self._last_number = 0
-        #: The records up to this number do not linger.
-        self._flushed_number = 0
-        #: The first failure that `flush` has not raised yet.
-        self._failure: Exception | None = None
+        self._due: SimpleQueue[TopicLane | PartitionLane | None] = SimpleQueue()
+        #: The records that were sent until this time do not linger.
+        self._flushed_at = -math.inf
+        #: The first failure that `flush` has not raised yet, and the later ones that a consumer or worker still refers to.
+        self._failure: FailedSends | None = None
+        self._unreported: WeakSet[FailedSends] = WeakSet()
 
     def wake(self) -> None:
         self._due.put(None)
@@ -107,31 +81,30 @@ class Outbox(Background):
                 return False
 
             lane = self._topics.get(topic) or self._add_topic(topic)
+            now = time.monotonic()
             if not lane.entries:
-                lane.lingers_until = time.monotonic() + self._linger
+                lane.lingers_until = now + self._linger
                 self._schedule(lane)
-            self._last_number += 1
             self._room_bytes -= len(record) + _RECORD_OVERHEAD_BYTES
-            lane.entries.append((self._last_number, record, key, partition, future))
+            lane.entries.append((now, record, key, partition, future))
         return True
 
     def add(self, topic: str, record: bytes, key: bytes | None, partition: int | None, future: Any) -> Steps[None]:
         while not self.try_add(topic, record, key, partition, future):
-            self._end_linger()
-            yield math.inf  # each request ends within the client's timeout
+            self._end_linger(time.monotonic())
+            yield math.inf  # each record is settled within its delivery timeout
 
-    def _add_topic(self, topic: str) -> _TopicLane:
+    def _add_topic(self, topic: str) -> TopicLane:
         if not isinstance(topic, str):
             raise TypeError(f"topic is {topic!r}; expected a str")
-        return self._topics.setdefault(topic, _TopicLane(topic))
+        return self._topics.setdefault(topic, TopicLane(topic))
 
     def flush(self, timeout: float | None) -> Steps[None]:
         if is_background_thread():
             raise RuntimeError("a future's callback cannot wait for the producer, which waits for the callback")
         deadline = deadline_after(timeout)
-        number = self._last_number
-        self._end_linger()
-        while any(lane.entries and lane.entries[0][0] <= number for lane in self._active):
+        began = time.monotonic()
+        while not self.has_settled(began):
             if time.monotonic() >= deadline:
                 count = sum(len(lane.entries) for lane in self._active)
                 problem = f"{count} records are unconfirmed after {timeout} s; the producer keeps trying"
@@ -140,15 +113,26 @@ class Outbox(Background):
 
         failure = self._failure
         self._failure = None
+        while self._unreported:
+            self._unreported.pop().is_reported = True
         if failure is not None:
-            raise failure
+            raise failure.error
 
-    def _end_linger(self) -> None:
-        if self._flushed_number < self._last_number:
-            self._flushed_number = self._last_number
+    def has_settled(self, sent_by: float) -> bool:
+        if not self.lock.acquire(timeout=_LOCK_WAIT):
+            return False
+        try:
+            self._end_linger(sent_by)
+            return not any(lane.entries and lane.entries[0][0] <= sent_by for lane in self._active)
+        finally:
+            self.lock.release()
+
+    def _end_linger(self, sent_by: float) -> None:
+        if any(self._flushed_at < lane.entries[0][0] <= sent_by for lane in self._topics.values() if lane.entries):
+            self._flushed_at = sent_by
             self.notify()
 
-    def _schedule(self, lane: _TopicLane | _PartitionLane) -> None:
+    def _schedule(self, lane: TopicLane | PartitionLane) -> None:
         if not self._thread_count:
             self._spawn(self._serve)
         self._due.put(lane)
@@ -181,49 +165,51 @@ class Outbox(Background):
         self.wake()  # for the next thread
         self._brokers.disconnect()
 
-    def _serve_lane(self, lane: _TopicLane | _PartitionLane) -> None:
+    def _serve_lane(self, lane: TopicLane | PartitionLane) -> None:
         try:
-            if isinstance(lane, _TopicLane):
+            if isinstance(lane, TopicLane):
                 self._route(lane)
-            elif lane.abandoned is not None and lane.entries[0][0] <= lane.abandoned[0]:
-                number, failure = lane.abandoned
-                self._complete(lane, sum(entry[0] <= number for entry in lane.entries), failure)
             else:
                 self._send_batch(lane)
         except Exception as error:  # noqa: BLE001 - the futures get the error
-            if isinstance(lane, _PartitionLane):
-                lane.abandoned = (self._last_number, error)
+            if isinstance(lane, PartitionLane):
+                lane.end_batch(has_valid_id=False)
             self._complete(lane, len(lane.entries), error)
 
-    def _call(self, call: _calls.Call[_calls.T]) -> _calls.T:
-        return self._brokers.call(call, self._close_deadline - time.monotonic())
+    def _attempt(self, lane: Lane, call: _calls.Call[_calls.T]) -> _calls.T:
+        """Makes one attempt. The lane's next turn makes another, so a partition that is unavailable keeps no thread."""
+        time.sleep(lane.pause)
+        broker = self._brokers.current
+        limit = min(FIRST_ATTEMPT * 2**lane.timeouts_count, self._delivery_timeout / min(len(self._brokers.addresses), 2))
+        try:
+            result = self._brokers.attempt(call, broker, max(min(limit, self._close_deadline - time.monotonic()), _LOCK_WAIT))
+        except Error as error:
+            lane.note_failure(error)
+            if error.may_pass:
+                self._brokers.leave(broker)
+            raise
+        lane.pause = 0.0
+        return result
 
-    def _while_lingering(self, lane: _TopicLane) -> Steps[None]:
-        while not self.is_closing and lane.entries[0][0] > self._flushed_number and time.monotonic() < lane.lingers_until:
+    def _while_lingering(self, lane: TopicLane) -> Steps[None]:
+        while not self.is_closing and lane.entries[0][0] > self._flushed_at and time.monotonic() < lane.lingers_until:
             yield lane.lingers_until
 
-    def _describe(self, lane: _TopicLane) -> None:
-        described = self._call(_calls.describe_topic(lane.topic))
-        lane.topic_id = described.topic_id
-        lane.partition_count = described.partition_count
-        lane.counted_at = time.monotonic()
-
-    def _has_moved(self, lane: _PartitionLane) -> bool:
-        """Whether the name leads to another topic than before, as it does after the promotion of a standby."""
-        topic = self._topics[lane.topic]
-        if topic.topic_id == lane.topic_id:
-            with suppress(Error):  # the caller has a better error to report
-                self._describe(topic)
-        return topic.topic_id != lane.topic_id
-
-    def _route(self, lane: _TopicLane) -> None:
+    def _route(self, lane: TopicLane) -> None:
         self.run(self._while_lingering(lane))
-        if time.monotonic() - lane.counted_at > _PARTITION_COUNT_AGE_MAX:
-            self._describe(lane)
+        if lane.is_stale():
+            try:
+                lane.update(self._attempt(lane, _calls.describe_topic(lane.topic)))
+            except Error as error:
+                error.outcome_unknown = False  # no record was sent
+                if not error.may_pass:
+                    raise
+                self._expire(lane, error)
+                return
 
         entries = lane.entries[:]
         routed = defaultdict(list)
-        keyless = _random.randrange(lane.partition_count)
+        keyless = lane.keyless_partition()
         keys = {key for _, _, key, partition, _ in entries if key is not None and partition is None}
         by_key = partitions_of(keys, lane.partition_count)
         for entry in entries:
@@ -236,50 +222,116 @@ class Outbox(Background):
             del lane.entries[: len(entries)]
             lane.lingers_until = time.monotonic() + self._linger
             for partition, share in routed.items():
-                target = lane.partitions.setdefault(partition, _PartitionLane(lane.topic, partition))
-                if not target.entries:
-                    self._schedule(target)
-                target.entries += share
+                if partition not in lane.partitions:
+                    lane.partitions[partition] = PartitionLane(lane, partition)
+                self._append(lane.partitions[partition], share)
 
-    def _send_batch(self, lane: _PartitionLane) -> None:
-        records = [record for _, record, _, _, _ in lane.entries[:_BATCH_COUNT_MAX]]
-        sizes = list(accumulate(map(len, records)))
-        del records[max(bisect_left(sizes, lane.batch_bytes_max), 1) :]
+    def _append(self, lane: PartitionLane, entries: list[Entry]) -> None:
+        if not lane.entries:
+            self._schedule(lane)
+        lane.entries += entries
 
-        is_new = lane.identity is None
-        if is_new:
-            lane.topic_id = self._topics[lane.topic].topic_id
-        identity = lane.identity or self._call(_calls.init_producer())
-        # After a failure, the partition could take other records with this sequence for a repeat, and drop them.
-        lane.identity = None
+    def _send_batch(self, lane: PartitionLane) -> None:
+        began = time.monotonic()
+        records = lane.next_batch()
         try:
-            offset = self._call(_calls.append(lane.topic, lane.partition, records, identity))
+            offset = self._store(lane, records)
         except Error as error:
-            if error.outcome_unknown and error.reason in _STALE_IDENTITY_REASONS and self._has_moved(lane):
-                log.warning("%s has a new id; %d records are sent again, and may be stored twice", lane.topic, len(records))
-                return
-            if error.may_pass or error.outcome_unknown:
-                raise  # the records behind these fail too, since they could overtake them
-            if error.reason == "BATCH_TOO_LARGE" and len(records) > 1:
-                lane.batch_bytes_max = sizes[len(records) - 1] // 2
-            elif is_new or error.reason not in _STALE_IDENTITY_REASONS:
-                self._complete(lane, len(records), error)
+            self._batch_failed(lane, records, error, began)
             return
 
-        identity.base_sequence = (identity.base_sequence + len(records)) % _SEQUENCE_LIMIT
-        lane.identity = identity
-        self._complete(lane, len(records), Sent(lane.topic, lane.partition, offset))
+        expired_count = lane.expired_count
+        lane.note_stored(len(records))
+        self._complete(lane, len(records) - expired_count, Sent(lane.topic, lane.partition, offset + expired_count))
 
-    def _complete(self, lane: _Lane, count: int, outcome: Outcome) -> None:
+    def _store(self, lane: PartitionLane, records: list[bytes]) -> int:
+        if lane.identity is None:
+            try:
+                lane.identity = self._attempt(lane, _calls.init_producer())
+            except Error as error:
+                error.outcome_unknown = False  # no record was sent
+                raise
+        return self._attempt(lane, _calls.append(lane.topic, lane.partition, records, lane.identity))
+
+    def _batch_failed(self, lane: PartitionLane, records: list[bytes], error: Error, began: float) -> None:
+        is_stale = error.reason in _STALE_IDENTITY_REASONS
+        if error.outcome_unknown:
+            lane.in_doubt = records
+        elif lane.in_doubt and is_stale and self._has_moved(lane):
+            log.warning("%s has a new id; %d records are sent again, and may be stored twice", lane.topic, len(records))
+            lane.in_doubt = []
+
+        is_divisible = len(records) > 1 and error.reason in ("BATCH_TOO_LARGE", "INVALID_REQUEST")
+        if lane.in_doubt and error.may_pass:
+            self._expire(lane, error)
+        elif lane.in_doubt:
+            self._complete(lane, len(records) - lane.expired_count, error.with_outcome(unknown=True))
+            lane.end_batch(not is_stale)
+        else:
+            lane.end_batch(not is_stale)
+            if is_divisible:
+                lane.batch_count_max = len(records) // 2
+            elif error.may_pass or is_stale:
+                self._expire(lane, error)
+            else:
+                self._complete(lane, len(records), error)
+        if error.may_pass:
+            self._divert_keyless(lane, began)
+
+    def _has_moved(self, lane: PartitionLane) -> bool:
+        """Whether the name leads to another topic than before, as it does after the promotion of a standby."""
+        if lane.source.topic_id == lane.topic_id:
+            with suppress(Error):  # the caller has a better error to report
+                lane.source.update(self._brokers.call(_calls.describe_topic(lane.topic), self._close_deadline - time.monotonic()))
+        return lane.source.topic_id != lane.topic_id
+
+    def _expire(self, lane: Lane, error: Error) -> None:
+        """Fails the records whose own delivery timeout has passed."""
+        now = time.monotonic()
+        sent_by = math.inf if now >= self._close_deadline else now - self._delivery_timeout
+        count = next((index for index, entry in enumerate(lane.entries) if entry[0] > sent_by), len(lane.entries))
+
+        if isinstance(lane, PartitionLane) and lane.in_doubt:
+            in_doubt_count = min(count, len(lane.in_doubt) - lane.expired_count)
+            self._complete(lane, in_doubt_count, error.with_outcome(unknown=True))
+            count -= in_doubt_count
+            lane.expired_count += in_doubt_count
+            if lane.expired_count == len(lane.in_doubt):
+                lane.end_batch(has_valid_id=True)
+        self._complete(lane, count, error.with_outcome(unknown=False))
+
+    def _divert_keyless(self, lane: PartitionLane, attempt_began: float) -> None:
+        """Takes a failing partition out of the rotation, and in time moves its waiting records that can go anywhere."""
+        lane.source.unavailable.add(lane.partition)
+        lane.failing_since = min(lane.failing_since, attempt_began)
+        target = lane.source.keyless_partition()
+        if time.monotonic() - lane.failing_since < _DIVERT_AFTER or target in lane.source.unavailable:
+            return
+
+        with self.lock:
+            if diverted := lane.take_keyless():
+                # A lane of their own keeps the target's entries in the order of `send`.
+                self._append(PartitionLane(lane.source, target), diverted)
+
+    def _complete(self, lane: Lane, count: int, outcome: Outcome) -> None:
         entries = lane.entries[:count]
+        if not entries:
+            return
         if isinstance(outcome, Exception):
             log.error("could not send %d records to %s: %s", count, lane.topic, outcome)
         self._resolve([future for _, _, _, _, future in entries], outcome)
+
+        failed = None
+        if isinstance(outcome, Exception):
+            failed = FailedSends(outcome, [(sent_at, future) for sent_at, _, _, _, future in entries])
+            for background in running_of(self.owner):
+                background.note_failed_sends(failed)
 
         freed_bytes = sum(len(record) for _, record, _, _, _ in entries) + count * _RECORD_OVERHEAD_BYTES
         with self.lock:
             del lane.entries[:count]
             self._room_bytes += freed_bytes
-            if self._failure is None and isinstance(outcome, Exception):
-                self._failure = outcome
+            if failed is not None:
+                self._failure = self._failure or failed
+                self._unreported.add(failed)
             self.notify()

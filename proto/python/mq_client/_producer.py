@@ -7,14 +7,17 @@ import copy
 from collections.abc import Iterable, Mapping
 from concurrent.futures import Future
 from functools import cached_property, lru_cache
-from typing import Any, Union
+from typing import TYPE_CHECKING, Any, Union
 
-from ._deliveries import Delivery, Sent
-from ._messages import Record, Sendable, as_bytes, as_records
+from ._deliveries import AsyncDelivery, Delivery, Sent
+from ._messages import Record, Sendable, as_bytes, as_records, message, queue_headers, replace_headers
 from ._outbox import Outbox
 
+if TYPE_CHECKING:
+    from ._messages import Header
+
 _HeaderValue = Union[bytes, str, None]
-Headers = Union[Mapping[str, _HeaderValue], Iterable[tuple[str, _HeaderValue]]]
+Headers = Union[Mapping[str, _HeaderValue], Iterable[tuple[str, _HeaderValue]], Iterable["Header"]]
 
 #: A task that only sends must let the event loop run now and then, or results would pile up there without a limit.
 _SENDS_PER_TURN = 5_000
@@ -35,9 +38,17 @@ class Producer:
         key: bytes | str | None = None,
         headers: Headers | None = None,
         partition: int | None = None,
+        delay: float | None = None,
+        ttl: float | None = None,
+        priority: int | None = None,
     ) -> Future[Sent]:
-        """Buffers one record, and blocks only while the buffer is full. The future is resolved when the record is durable."""
+        """Buffers one record, and blocks only while the buffer is full. The future is resolved when the record is durable.
+
+        `value` may be a record that was received. `delay`, `ttl` and `priority` take effect only in queues.
+        """
         record, key = _encode(value, key, headers, partition)
+        if delay is not None or ttl is not None or priority is not None:
+            record = _with_headers(record, queue_headers(delay, ttl, priority))
         future = Delivery(self._outbox.lock)
         if not self._outbox.try_add(topic, record, key, partition, future):
             self._outbox.run(self._outbox.add(topic, record, key, partition, future))
@@ -48,7 +59,7 @@ class Producer:
         self._outbox.run(self._outbox.flush(timeout))
 
     def close(self) -> None:
-        """Flushes, for up to the client's timeout, and closes the producer."""
+        """Flushes, for up to the delivery timeout, and closes the producer."""
         self._outbox.close()
         self.flush(0)
 
@@ -85,11 +96,16 @@ class AsyncProducer:
         key: bytes | str | None = None,
         headers: Headers | None = None,
         partition: int | None = None,
+        delay: float | None = None,
+        ttl: float | None = None,
+        priority: int | None = None,
     ) -> asyncio.Future[Sent]:
         record, key = _encode(value, key, headers, partition)
+        if delay is not None or ttl is not None or priority is not None:
+            record = _with_headers(record, queue_headers(delay, ttl, priority))
         self._send_count += 1
         is_turn_over = self._send_count % _SENDS_PER_TURN == 0
-        future: asyncio.Future[Sent] = asyncio.Future()
+        future: asyncio.Future[Sent] = AsyncDelivery()
         if not is_turn_over and not self._waiting_count and self._outbox.try_add(topic, record, key, partition, future):
             return future
 
@@ -136,6 +152,13 @@ def _value_prefix(length: int) -> bytes:
     return Record(value=bytes(length)).SerializeToString().removesuffix(bytes(length))
 
 
+def _with_headers(encoded: bytes, numbers: Mapping[str, int]) -> bytes:
+    record = Record()
+    record.MergeFromString(encoded)
+    replace_headers(record, numbers)
+    return record.SerializeToString()
+
+
 def _encode(
     value: Sendable | None, key: bytes | str | None, headers: Headers | None, partition: int | None
 ) -> tuple[bytes, bytes | None]:
@@ -164,6 +187,9 @@ def _encode(
 
     if headers is not None:
         for header in headers.items() if isinstance(headers, Mapping) else headers:
+            if isinstance(header, message("Header")):
+                record.headers.append(header)
+                continue
             if not isinstance(header, (tuple, list)):
                 raise TypeError(f"a header is {header!r}; expected a dict of headers, or pairs of name and value")
             name, content = header

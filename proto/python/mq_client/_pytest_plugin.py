@@ -15,6 +15,8 @@ def mq_broker(monkeypatch: pytest.MonkeyPatch) -> Iterator[Broker]:
     """An empty broker for one test. MQ_BROKERS names it, so `Client()` in the code under test connects to it."""
     with Broker() as broker:
         monkeypatch.setenv("MQ_BROKERS", broker.address)
+        for name in ("MQ_CA", "MQ_TOKEN", "MQ_USER", "MQ_PASSWORD"):
+            monkeypatch.delenv(name, raising=False)
         yield broker
 
 

@@ -13,7 +13,7 @@ from typing import Any, Generic, TypeVar
 
 import grpc  # type: ignore[import-untyped,unused-ignore]
 
-from ._background import Background, Steps
+from ._background import Background, Steps, running_of
 from ._brokers import Brokers
 from ._errors import Error, log
 
@@ -25,6 +25,8 @@ RETRY_PAUSE = 0.05
 _RECONNECT_PAUSE_MAX = 1.0
 #: The most that the pauses add up to until each broker was tried, in seconds. A worker's session waits for only 10 s.
 _RECONNECT_ROUND_MAX = 3.0
+#: How often a commit that waits for the client's producers looks at them, in seconds.
+_SEND_CHECK_INTERVAL = 0.002
 
 
 class Session(Background, Generic[Item]):
@@ -220,6 +222,16 @@ class Session(Background, Generic[Item]):
         self._alarm = min(self._alarm, at)
         return False
 
+    def _are_sends_settled(self, sent_by: float) -> bool:
+        """Whether the client's producers have the results of the records that they were given until this time.
+
+        A program may send its results without waiting. If their input were committed first, a crash would lose both.
+        """
+        if all(background.has_settled(sent_by) for background in running_of(self.owner)):
+            return True
+        self._alarm = min(self._alarm, time.monotonic() + _SEND_CHECK_INTERVAL)
+        return False
+
     def _send(self, request: Any) -> None:
         assert self._requests is not None and not self._is_half_closed
         self._requests.put(request)
@@ -250,7 +262,9 @@ class Session(Background, Generic[Item]):
                 self._events.put(partial(self._received, response))
         except grpc.RpcError as status:
             error = self._failed(broker, status)
-        except Exception as failure:  # noqa: BLE001 - the function that gives the token may raise anything
+        except Error as refused:  # the token function has failed
+            error = refused
+        except Exception as failure:  # noqa: BLE001 - the program gets the error from its next read
             self._events.put(partial(self.fail, failure))
         self._events.put(partial(self._ended, broker, error))
 

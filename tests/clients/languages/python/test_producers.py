@@ -149,7 +149,7 @@ multiprocessing.get_context("fork").Process(target=producer.send, args=[{topic!r
     assert values(client, topic) == [b"a"]
 
 
-def test_a_record_that_is_not_routed_yet_fails_with_the_batch_before_it(client, new_topic, monkeypatch):
+def test_a_record_does_not_fail_with_the_batch_before_it(client, new_topic, monkeypatch):
     topic = new_topic()
     producer = client.producer(linger=3600)
 
@@ -160,10 +160,10 @@ def test_a_record_that_is_not_routed_yet_fails_with_the_batch_before_it(client, 
 
     lose_responses(monkeypatch, "ProducerService.Produce", Errors([Error("INTERNAL", "lost", outcome_unknown=True)]))
     producer.send(topic, "a")
-    for _ in range(2):
-        with pytest.raises(Error, match="lost"):
-            producer.flush()
-    assert values(client, topic) == [b"a"]
+    with pytest.raises(Error, match="lost"):
+        producer.flush()
+    producer.flush()
+    assert values(client, topic) == [b"a", b"behind"]
 
 
 def test_an_error_carries_the_key_with_which_to_repeat_the_call(client, new_topic, monkeypatch):
