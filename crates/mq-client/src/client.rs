@@ -17,6 +17,7 @@ use crate::{
     connection::Connection,
     error::{Attempt, ClientError},
     options::Options,
+    producer::Ledger,
 };
 
 /// The pause between two attempts. A broker may ask for a longer one.
@@ -26,6 +27,7 @@ const RETRY_BACKOFF: Backoff = Backoff { first_ms: 20, max_ms: 1_000 };
 #[derive(Clone, Debug)]
 pub struct Client {
     pub(crate) brokers: Arc<Brokers>,
+    pub(crate) ledger: Arc<Ledger>,
 }
 
 /// The response to one attempt of a call.
@@ -75,7 +77,7 @@ impl Retries {
 impl Client {
     /// Connects to the first of `endpoints` that answers. One is enough: the client learns the other brokers from it.
     /// Give several if the endpoints that the brokers advertise cannot be reached from here. Endpoints have the form
-    /// `host:port` or `http://host:port`, or `unix:PATH` for the socket in a broker's data directory; an empty list means
+    /// `host`, `host:port` or `http://host:port`, or `unix:PATH` for the socket in a broker's data directory; an empty list means
     /// [`crate::DEFAULT_ENDPOINT`].
     pub async fn connect<I>(endpoints: I, options: Options) -> Result<Client, ClientError>
     where
@@ -89,7 +91,7 @@ impl Client {
         if given.is_empty() {
             given.push(Connection::new(crate::DEFAULT_ENDPOINT, &options)?);
         }
-        let client = Client { brokers: Brokers::start(&given, options).await };
+        let client = Client { brokers: Brokers::start(&given, options).await, ledger: Arc::default() };
         if !client.brokers.up().is_empty() {
             return Ok(client);
         }

@@ -24,6 +24,7 @@ use tonic::{
 use tower::Service;
 
 use crate::{
+    environment::parse_endpoint,
     error::{Attempt, ClientError, root_cause},
     options::Options,
     security::Credentials,
@@ -66,13 +67,21 @@ impl Interceptor for Identity {
         request.metadata_mut().insert("mq-client-id", self.client_id.clone());
         if let Some(credentials) = &self.credentials {
             // A token that no header can carry is sent as an empty one, so that the broker refuses it with a reason.
-            let value = credentials.authorization().parse();
+            let value = credentials.authorization().map_err(|cause| token_failure(&cause))?.parse();
             let mut value = value.unwrap_or(MetadataValue::from_static("Bearer"));
             value.set_sensitive(true);
             request.metadata_mut().insert("authorization", value);
         }
         Ok(request)
     }
+}
+
+/// The request was not sent, so this looks like a broker's retriable refusal, which every caller knows how to retry.
+fn token_failure(cause: &str) -> Status {
+    let mut status = Status::unauthenticated(format!("the token function failed: {cause}"));
+    status.metadata_mut().insert("mq-reason", MetadataValue::from_static("UNAUTHENTICATED"));
+    status.metadata_mut().insert("mq-retriable", MetadataValue::from_static("true"));
+    status
 }
 
 /// A channel that says who is calling.
@@ -92,7 +101,8 @@ impl Connection {
         let client_id = MetadataValue::try_from(options.client_id.as_str())
             .map_err(|_| ClientError::BadClientId { client_id: options.client_id.clone() })?;
         let bad = || ClientError::BadEndpoint { endpoint: given.to_owned() };
-        let name = given.strip_prefix("http://").unwrap_or(given).trim_end_matches('/');
+        let parsed = if given.starts_with(SOCKET_SCHEME) { None } else { parse_endpoint(given) };
+        let name = parsed.as_deref().unwrap_or(given.trim_start_matches("http://").trim_end_matches('/'));
         let port = name
             .rsplit_once(':')
             .filter(|(host, _)| !host.is_empty() && !host.contains('/'))

@@ -5,6 +5,7 @@
 
 mod inbox;
 mod partitions;
+mod start;
 mod stream;
 
 use std::time::Duration;
@@ -20,7 +21,7 @@ use self::{
     partitions::Partitions,
     stream::{Received, Stream},
 };
-use crate::{client::Client, error::ClientError};
+use crate::{client::Client, error::ClientError, producer::EarlierSends};
 
 /// The shortest `commit_interval`. An idle consumer wakes up once in each.
 const COMMIT_INTERVAL_MIN: Duration = Duration::from_millis(10);
@@ -32,8 +33,9 @@ pub struct ConsumerOptions {
     pub topic_pattern: String,
     /// The name of a static member, which keeps its partitions if it restarts within the session timeout; empty: none.
     pub instance_id: String,
-    /// Where to begin in partitions without a committed offset. Default: at the log start. The latest offset is that at
-    /// the time of the assignment, which may come after [`Client::consumer`] has returned.
+    /// Where to begin in partitions without a committed offset. Default: at the log start. [`Client::consumer`] waits
+    /// for up to [`Options::connect_timeout`](crate::Options::connect_timeout) until the group has its position in the named
+    /// topics, so the latest offset misses no record that is sent afterwards.
     pub start: OffsetSpec,
     /// Where to continue if an offset is out of range; `None`: the partition fails until [`Consumer::seek`].
     pub out_of_range: Option<Anchor>,
@@ -96,12 +98,17 @@ pub enum ConsumerEvent {
 /// a partition goes to another member, and by [`Consumer::close`]. When its broker fails, the consumer continues on
 /// another one with the same partitions. A consumer that is dropped commits nothing more, and the group may wait for
 /// its session timeout.
+///
+/// Automatic commits wait for the records that the client's producers were given before. If one of those fails and its
+/// [`Delivery`](crate::Delivery) was not awaited, the consumer returns that error, and goes back to its committed offsets.
 #[derive(Debug)]
 pub struct Consumer {
     client: Client,
     stream: Stream,
     partitions: Partitions,
     commit_interval: Option<Duration>,
+    /// `None` without automatic commits.
+    earlier_sends: Option<EarlierSends>,
     committed_at: Instant,
     is_static: bool,
     format: BatchFormat,
@@ -132,7 +139,9 @@ impl Client {
             explicit_release: true,
             ..Subscribe::default()
         };
+        let joining = subscribe.clone();
         let mut consumer = Consumer {
+            earlier_sends: options.commit_interval.map(|_| self.ledger.subscribe()),
             client: self.clone(),
             is_static: !subscribe.instance_id.is_empty(),
             format: options.format,
@@ -144,6 +153,7 @@ impl Client {
         while !consumer.stream.has_joined() {
             consumer.receive().await?;
         }
+        start::wait_for_position(self, &joining).await;
         Ok(consumer)
     }
 }
@@ -183,6 +193,9 @@ impl Consumer {
     /// one again. The future can be dropped at any time.
     pub async fn next_event(&mut self) -> Result<ConsumerEvent, ClientError> {
         self.mark_processed();
+        if self.earlier_sends.as_ref().is_some_and(EarlierSends::is_settling) {
+            self.settle_earlier_sends().await?;
+        }
         loop {
             if let Some(event) = self.partitions.next_notice() {
                 return Ok(event);
@@ -191,7 +204,7 @@ impl Consumer {
                 self.receive().await?;
                 continue;
             }
-            self.send_due();
+            self.send_due().await?;
             // Receive all that has arrived first: a revocation must not wait until the records before it are processed.
             let commit_in =
                 self.commit_interval.map(|interval| interval.saturating_sub(self.committed_at.elapsed()));
@@ -255,11 +268,27 @@ impl Consumer {
     /// last are not committed without [`Consumer::mark_processed`]: the application may close because it failed on
     /// them.
     pub async fn close(mut self) -> Result<(), ClientError> {
-        let committed = if self.commit_interval.is_some() { self.commit_processed().await } else { Ok(()) };
+        let committed = if self.commit_interval.is_some() { self.commit_at_close().await } else { Ok(()) };
         self.stream.send(Some(Action::Leave(Leave { coming_back: self.is_static })));
         // If leaving fails, the member times out instead.
         let _ = timeout(self.client.options().request_timeout, self.stream.ended()).await;
         committed
+    }
+
+    async fn commit_at_close(&mut self) -> Result<(), ClientError> {
+        let waited = self.client.options().request_timeout;
+        let settled = timeout(waited, self.settle_earlier_sends()).await;
+        settled.map_err(|_| ClientError::TimedOut { endpoint: self.client.endpoint(), waited })??;
+        self.commit_processed().await
+    }
+
+    async fn settle_earlier_sends(&mut self) -> Result<(), ClientError> {
+        let Some(sends) = &mut self.earlier_sends else { return Ok(()) };
+        if !self.partitions.has_unsent_commit() && !sends.is_settling() {
+            sends.forget_settled();
+            return Ok(());
+        }
+        sends.settle().await.inspect_err(|_| self.partitions.rewind())
     }
 
     /// The member's id, as descriptions of the group show it.
@@ -269,15 +298,17 @@ impl Consumer {
 
     /// Sends the commit, release, seek and credit that are due. All returned records must be processed, and the
     /// application must have seen all revocations.
-    fn send_due(&mut self) {
+    async fn send_due(&mut self) -> Result<(), ClientError> {
         let is_due = |interval| self.partitions.has_revoked() || self.committed_at.elapsed() >= interval;
         if self.commit_interval.is_some_and(is_due) {
+            self.settle_earlier_sends().await?;
             self.stream.send(self.partitions.commit());
             self.committed_at = Instant::now();
         }
         self.stream.send(self.partitions.release());
         self.stream.send(self.partitions.take_seek());
         self.stream.send(self.partitions.take_credit());
+        Ok(())
     }
 
     /// Handles the next response or the end of the stream. The future can be dropped at any time.

@@ -7,7 +7,7 @@
 //! [`Options::metadata_refresh_interval`]: crate::Options::metadata_refresh_interval
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -31,11 +31,15 @@ pub(crate) struct TopicMetadata {
 /// The last known leader of each partition: its epoch and its broker id. A leader is remembered during an election, so
 /// that requests still name it, and their refusal names the next one.
 #[derive(Clone, Debug, Default)]
-struct Leaders(Arc<Mutex<BTreeMap<i32, (i32, i32)>>>);
+struct Leaders {
+    last_known: Arc<Mutex<BTreeMap<i32, (i32, i32)>>>,
+    /// The partitions that had no leader in the latest description.
+    missing: Arc<Mutex<BTreeSet<i32>>>,
+}
 
 impl Leaders {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<i32, (i32, i32)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.last_known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Notes a leader, unless a later one is known: a broker that lags must not send the client back.
@@ -50,6 +54,8 @@ impl Leaders {
         for partition in &topic.partitions {
             self.note(partition.id, partition.leader_epoch, partition.leader_id);
         }
+        let missing = topic.partitions.iter().filter(|partition| partition.leader_id == 0);
+        *self.missing.lock().unwrap_or_else(PoisonError::into_inner) = missing.map(|it| it.id).collect();
     }
 }
 
@@ -101,6 +107,11 @@ impl TopicWatch {
     /// The last known leader of a partition; 0: none.
     pub(crate) fn leader_id(&self, partition: i32) -> i32 {
         self.leaders.lock().get(&partition).map_or(0, |&(_, leader_id)| leader_id)
+    }
+
+    /// The partitions that had no leader in the latest description.
+    pub(crate) fn leaderless(&self) -> BTreeSet<i32> {
+        self.leaders.missing.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Whether a broker has refused a partition that exists. Its metadata lags, so the request can be sent again.

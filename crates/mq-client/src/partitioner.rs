@@ -2,6 +2,7 @@
 //! until a batch is full, and then to the next partition.
 
 use mq_types::partitioner::partition_for_key;
+use std::collections::BTreeSet;
 use std::hash::{BuildHasher, Hasher, RandomState};
 
 /// Chooses partitions for one topic. Records without a key go to the same partition until its batch is full, which
@@ -11,6 +12,8 @@ pub struct Partitioner {
     partition_count: i32,
     /// The partition for records without a key.
     sticky: i32,
+    /// The partitions that get no records without a key while there are others.
+    unavailable: BTreeSet<i32>,
 }
 
 impl Partitioner {
@@ -26,7 +29,7 @@ impl Partitioner {
     pub fn starting_at(partition_count: i32, first: i32) -> Partitioner {
         assert!(partition_count > 0, "a topic has at least one partition, not {partition_count}");
         assert!((0..partition_count).contains(&first), "partition {first} of {partition_count}");
-        Partitioner { partition_count, sticky: first }
+        Partitioner { partition_count, sticky: first, unavailable: BTreeSet::new() }
     }
 
     /// Sets the number of partitions after some were added. From then on, a key may belong to another partition than
@@ -47,7 +50,25 @@ impl Partitioner {
     /// next one from now on.
     pub fn batch_closed(&mut self, partition: i32) {
         if partition == self.sticky {
-            self.sticky = (self.sticky + 1) % self.partition_count;
+            self.advance();
         }
+    }
+
+    pub(crate) fn set_unavailable(&mut self, unavailable: BTreeSet<i32>) {
+        self.unavailable = unavailable;
+        if self.available().is_none() {
+            self.advance();
+        }
+    }
+
+    /// The partition for records without a key, unless all are unavailable.
+    pub(crate) fn available(&self) -> Option<i32> {
+        (!self.unavailable.contains(&self.sticky)).then_some(self.sticky)
+    }
+
+    fn advance(&mut self) {
+        let mut in_turn = (self.sticky + 1..self.partition_count).chain(0..=self.sticky);
+        let available = in_turn.find(|partition| !self.unavailable.contains(partition));
+        self.sticky = available.unwrap_or((self.sticky + 1) % self.partition_count);
     }
 }

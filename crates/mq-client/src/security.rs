@@ -1,6 +1,6 @@
 //! How a client recognises its brokers, and how it logs in.
 
-use std::{fmt, fs, io, path::Path, sync::Arc};
+use std::{convert::Infallible, fmt, fs, io, path::Path, sync::Arc};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use tonic::transport::{Certificate, ClientTlsConfig, Identity};
@@ -77,13 +77,13 @@ fn read_pem(path: &Path, label: &str) -> io::Result<Vec<u8>> {
 
 /// What a client sends with each call to log in. Without [`Tls`], others can read it on its way.
 #[derive(Clone)]
-pub struct Credentials(Arc<dyn Fn() -> String + Send + Sync>);
+pub struct Credentials(Arc<dyn Fn() -> Result<String, String> + Send + Sync>);
 
 impl Credentials {
     /// A user and its password.
     pub fn password(user: &str, password: &str) -> Credentials {
         let header = format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{password}")));
-        Credentials(Arc::new(move || header.clone()))
+        Credentials(Arc::new(move || Ok(header.clone())))
     }
 
     /// A token of the brokers' OpenID Connect provider.
@@ -94,11 +94,22 @@ impl Credentials {
     /// Tokens that are renewed: `current` is asked before each call, and must not block for long. When a token expires,
     /// producers and consumers go on with the next one.
     pub fn token_from(current: impl Fn() -> String + Send + Sync + 'static) -> Credentials {
-        Credentials(Arc::new(move || format!("Bearer {}", current().trim())))
+        Credentials::try_token_from(move || Ok::<_, Infallible>(current()))
     }
 
-    /// The value of the metadata `authorization`.
-    pub(crate) fn authorization(&self) -> String {
+    /// The same as [`Credentials::token_from`], for a function that can fail. The request is then retried as if a broker had
+    /// refused it for the moment.
+    pub fn try_token_from<E: fmt::Display>(
+        current: impl Fn() -> Result<String, E> + Send + Sync + 'static,
+    ) -> Credentials {
+        Credentials(Arc::new(move || match current() {
+            Ok(token) => Ok(format!("Bearer {}", token.trim())),
+            Err(error) => Err(error.to_string()),
+        }))
+    }
+
+    /// The value of the metadata `authorization`, or why there is none.
+    pub(crate) fn authorization(&self) -> Result<String, String> {
         (self.0)()
     }
 }

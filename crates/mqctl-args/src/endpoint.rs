@@ -1,11 +1,9 @@
 //! Parses the addresses of brokers as people write them (`--brokers`, `MQ_BROKERS`).
 
-use std::{env, net::Ipv6Addr};
+use std::env;
 
 /// The environment variable that names the brokers, unless `--brokers` is given.
 const VARIABLE: &str = "MQ_BROKERS";
-/// The default port of a broker.
-const PORT_DEFAULT: u16 = 9650;
 
 /// The addresses to try, as `host:port`: from the option, else from the environment, else the default. An empty
 /// variable counts as unset. An empty `--brokers` is refused: in `--brokers "$UNSET"` it is a mistake, and must not
@@ -34,28 +32,9 @@ pub fn endpoint(text: &str) -> Result<String, String> {
     if text.starts_with("https://") {
         return Err(format!("{text}: write host:port, and add --tls or --ca"));
     }
-    let address = text.strip_prefix("http://").unwrap_or(text);
-    let address = address.strip_suffix('/').unwrap_or(address);
-    host_and_port(address).map(|(host, port)| format!("{host}:{port}")).ok_or_else(|| {
+    mq_client::parse_endpoint(text).ok_or_else(|| {
         format!(
             "{text:?} is not a broker's address: write host, host:port or [::1]:port, and a comma between several"
         )
     })
-}
-
-fn host_and_port(address: &str) -> Option<(String, u16)> {
-    if address.parse::<Ipv6Addr>().is_ok() {
-        return Some((format!("[{address}]"), PORT_DEFAULT));
-    }
-    let (host, port) = match address.rsplit_once(':') {
-        Some((host, port)) if !port.ends_with(']') => (host, port.parse().ok().filter(|&port| port > 0)?),
-        _ => (address, PORT_DEFAULT),
-    };
-    let is_ipv6 = host
-        .strip_prefix('[')
-        .and_then(|host| host.strip_suffix(']'))
-        .is_some_and(|host| host.parse::<Ipv6Addr>().is_ok());
-    let is_name = !host.is_empty()
-        && host.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_'));
-    (is_ipv6 || is_name).then(|| (host.to_owned(), port))
 }

@@ -59,6 +59,11 @@ impl Progress {
         self.unprocessed.as_ref().unwrap_or(&self.position)
     }
 
+    /// The offset of the latest commit, whether it has a result or not.
+    fn last_sent_offset(&self) -> i64 {
+        self.committing.back().map_or(self.committed_offset, |&(_, offset)| offset)
+    }
+
     fn is_committed(&self) -> bool {
         self.committing.is_empty() && self.committed_offset == self.processed().next_offset
     }
@@ -249,6 +254,26 @@ impl Partitions {
         self.progress.values().all(Progress::is_committed)
     }
 
+    pub(super) fn has_unsent_commit(&self) -> bool {
+        self.progress.values().any(|progress| progress.processed().next_offset != progress.last_sent_offset())
+    }
+
+    /// Goes back to the latest commits, so that the records since then are returned again.
+    pub(super) fn rewind(&mut self) {
+        self.mark_processed();
+        let mut rewound = BTreeSet::new();
+        for (key, progress) in &mut self.progress {
+            let offset = progress.last_sent_offset();
+            if progress.position.next_offset != offset {
+                progress.position.next_offset = offset;
+                progress.position.leader_epoch = 0;
+                rewound.insert(key.clone());
+            }
+        }
+        self.drop_records(&rewound);
+        self.sought.append(&mut rewound);
+    }
+
     pub(super) fn has_revoked(&self) -> bool {
         !self.revoked.is_empty()
     }
@@ -259,9 +284,7 @@ impl Partitions {
         let (correlation_id, mut offsets) = (self.last_correlation_id, Vec::new());
         for progress in self.progress.values_mut() {
             let next_offset = progress.processed().next_offset;
-            if next_offset
-                != progress.committing.back().map_or(progress.committed_offset, |&(_, offset)| offset)
-            {
+            if next_offset != progress.last_sent_offset() {
                 progress.committing.push_back((correlation_id, next_offset));
                 offsets.push(progress.processed().clone());
             }

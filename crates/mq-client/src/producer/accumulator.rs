@@ -3,6 +3,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    sync::{Arc, atomic::AtomicU32},
     time::Duration,
 };
 
@@ -49,6 +50,10 @@ pub(super) struct PendingBatch {
     records: Records,
     /// When the first record was added.
     pub(super) since: Instant,
+    /// When the last record was added. The delivery timeout counts from here, so that no record fails before its own.
+    pub(super) filled_at: Instant,
+    /// Whether no record has a key or a chosen partition.
+    is_keyless: bool,
     /// Do not send the batch before this time. Set after a failed attempt.
     pub(super) not_before: Option<Instant>,
     /// When the first attempt failed.
@@ -56,21 +61,26 @@ pub(super) struct PendingBatch {
     /// The error of the last attempt.
     pub(super) last: Option<ClientError>,
     outcome: watch::Sender<Outcome>,
+    unawaited_count: Arc<AtomicU32>,
     /// The batch's part of the buffer; `None` until the first record is added.
     permit: Option<OwnedSemaphorePermit>,
 }
 
 impl PendingBatch {
     fn new(partition: i32, records: Records, permit: Option<OwnedSemaphorePermit>) -> PendingBatch {
+        let now = Instant::now();
         PendingBatch {
             number: 0,
             partition,
             records,
-            since: Instant::now(),
+            since: now,
+            filled_at: now,
+            is_keyless: false,
             not_before: None,
             failed_at: None,
             last: None,
             outcome: watch::Sender::new(None),
+            unawaited_count: Arc::default(),
             permit,
         }
     }
@@ -119,6 +129,8 @@ impl PendingBatch {
 /// The result of adding a record.
 pub(super) struct Pushed {
     pub(super) outcome: watch::Receiver<Outcome>,
+    /// How many deliveries of the batch the application has not awaited.
+    pub(super) unawaited_count: Arc<AtomicU32>,
     /// The record's index in its batch.
     pub(super) index: u32,
     /// The sender must be woken, because a batch was opened or closed.
@@ -206,12 +218,16 @@ impl Accumulator {
             none => *none = Some(permit),
         }
         let (outcome, index) = (open.outcome.subscribe(), open.record_count() - 1);
+        let unawaited_count = Arc::clone(&open.unawaited_count);
+        open.filled_at = Instant::now();
+        open.is_keyless =
+            (open.is_keyless || index == 0) && record.partition.is_none() && record.key.is_none();
         if open.size_bytes() >= self.batch_bytes_max {
             let partition = open.partition;
             self.close_batch(partition);
             wakes_sender = true;
         }
-        Pushed { outcome, index, wakes_sender }
+        Pushed { outcome, unawaited_count, index, wakes_sender }
     }
 
     /// Adds a batch that the caller has filled. It is sent after the records that its partition already has.
@@ -310,6 +326,35 @@ impl Accumulator {
         let expired =
             Vec::from_iter(self.closed.iter().filter(|batch| has_expired(batch)).map(|batch| batch.number));
         expired.into_iter().map(|number| self.take_closed(number)).collect()
+    }
+
+    /// Keeps new records without a key from these partitions.
+    pub(super) fn set_unavailable(&mut self, partitions: BTreeSet<i32>) {
+        self.partitioner.set_unavailable(partitions);
+    }
+
+    /// Moves the waiting batches without keys from the partitions that `is_down` to available ones. A batch in doubt stays, or
+    /// it could be stored twice.
+    pub(super) fn divert_keyless(&mut self, sequences: &mut Sequences, is_down: impl Fn(i32) -> bool) {
+        if self.partitioner.available().is_none() {
+            return;
+        }
+        let open = self.open.values().filter(|batch| batch.is_keyless && is_down(batch.partition));
+        for partition in Vec::from_iter(open.map(|batch| batch.partition)) {
+            self.close_batch(partition);
+        }
+
+        let can_move = |batch: &&PendingBatch| {
+            batch.is_keyless && is_down(batch.partition) && !sequences.is_in_doubt(batch)
+        };
+        for number in Vec::from_iter(self.closed.iter().filter(can_move).map(|batch| batch.number)) {
+            let mut batch = self.take_closed(number);
+            sequences.note_outcome(&batch, false);
+            batch.partition = self.partitioner.partition(None);
+            batch.not_before = None;
+            self.partitioner.batch_closed(batch.partition);
+            self.push_closed(batch);
+        }
     }
 
     /// When the next batch may be sent that has to wait at `now`. Batches that may be sent already are left out: they

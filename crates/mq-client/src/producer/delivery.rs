@@ -1,6 +1,12 @@
 //! How a producer reports the outcome of records. Each batch has one outcome, which its records share.
 
-use std::{future::IntoFuture, sync::Arc};
+use std::{
+    future::IntoFuture,
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering},
+    },
+};
 
 use futures::future::BoxFuture;
 use mq_proto::v1::Durability;
@@ -48,7 +54,37 @@ pub struct Delivery {
 #[must_use = "whether the batch was stored is known only by awaiting this"]
 pub struct BatchDelivery {
     outcome: watch::Receiver<Outcome>,
+    /// How many deliveries of the batch the application has not awaited.
+    unawaited_count: Arc<AtomicU32>,
     endpoint: Arc<str>,
+}
+
+/// A batch for which a consumer's commit waits.
+#[derive(Clone, Debug)]
+pub(super) struct WatchedBatch {
+    outcome: watch::Receiver<Outcome>,
+    unawaited_count: Arc<AtomicU32>,
+}
+
+impl WatchedBatch {
+    pub(super) fn has_outcome(&self) -> bool {
+        self.outcome.borrow().is_some()
+    }
+
+    pub(super) async fn wait_for_outcome(&mut self) {
+        // Only a runtime that shuts down ends a producer's task early, and the consumer ends with it.
+        if self.outcome.wait_for(Option::is_some).await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    }
+
+    /// The batch's error, unless the application has awaited all its deliveries and so knows of it.
+    pub(super) fn unobserved_failure(&self) -> Option<ClientError> {
+        if self.unawaited_count.load(Ordering::Relaxed) == 0 {
+            return None;
+        }
+        self.outcome.borrow().as_ref()?.as_ref().err().cloned()
+    }
 }
 
 impl Delivery {
@@ -60,13 +96,23 @@ impl Delivery {
 
 impl BatchDelivery {
     /// `endpoint` is the broker that error messages name.
-    pub(super) fn new(outcome: watch::Receiver<Outcome>, endpoint: Arc<str>) -> BatchDelivery {
-        BatchDelivery { outcome, endpoint }
+    pub(super) fn new(
+        outcome: watch::Receiver<Outcome>,
+        unawaited_count: Arc<AtomicU32>,
+        endpoint: Arc<str>,
+    ) -> BatchDelivery {
+        unawaited_count.fetch_add(1, Ordering::Relaxed);
+        BatchDelivery { outcome, unawaited_count, endpoint }
+    }
+
+    /// A view of the batch that does not count as one of the application's deliveries.
+    pub(super) fn watch(&self) -> WatchedBatch {
+        WatchedBatch { outcome: self.outcome.clone(), unawaited_count: Arc::clone(&self.unawaited_count) }
     }
 
     /// The outcome of a batch that was refused before it was sent.
     pub(super) fn failed(error: ClientError, endpoint: Arc<str>) -> BatchDelivery {
-        BatchDelivery::new(watch::channel(Some(Err(error))).1, endpoint)
+        BatchDelivery::new(watch::channel(Some(Err(error))).1, Arc::default(), endpoint)
     }
 }
 
@@ -89,6 +135,7 @@ impl IntoFuture for BatchDelivery {
     type IntoFuture = BoxFuture<'static, Self::Output>;
 
     fn into_future(mut self) -> Self::IntoFuture {
+        self.unawaited_count.fetch_sub(1, Ordering::Relaxed);
         Box::pin(async move {
             // The sender resolves every batch. Only if the runtime is shutting down, the sender may end before.
             let lost = || ClientError::Transport {

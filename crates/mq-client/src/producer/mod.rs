@@ -6,6 +6,8 @@
 //!
 //! Guarantees of both, unless [`ProducerOptions::idempotent`] is turned off:
 //! - No record is appended twice, and those of one partition are appended in the order in which they were handed over.
+//! - Records without a key avoid unavailable partitions. If their partition fails for 3 s, those that were certainly not
+//!   appended move to another one, behind the records that it has by then.
 //! - A batch is sent again until `delivery_timeout`, also if its broker has died without a response.
 //! - Every record that is not acknowledged is reported to the caller that awaits its delivery. It was not appended,
 //!   unless the error says [`ClientError::outcome_unknown`]. The producer goes on with the later records.
@@ -17,6 +19,8 @@ mod accumulator;
 mod closed_batches;
 mod delivery;
 mod in_flight;
+mod ledger;
+mod outages;
 mod record;
 mod request;
 mod sender;
@@ -33,6 +37,7 @@ use mq_proto::v1::{Acks, Compression, ErrorReason, InitProducerRequest, ProduceR
 use mq_types::batch::{Batch, BatchBuilder};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
+pub(crate) use self::ledger::{EarlierSends, Ledger};
 use self::{
     accumulator::{Accumulator, Pushed, Records},
     sequences::Sequences,
@@ -158,8 +163,9 @@ impl Client {
         let wake = Arc::new(Notify::new());
         let topic = TopicWatch::begin(self.clone(), &described, metadata, Arc::clone(&wake));
         let buffer_bytes_max = options.buffer_bytes_max.clamp(1, 1 << 30);
-        let accumulator =
+        let mut accumulator =
             Accumulator::new(metadata.partition_count, options.batch_bytes_max(metadata), options.linger);
+        accumulator.set_unavailable(topic.leaderless());
         let shared = Arc::new(Shared {
             accumulator: Mutex::new(accumulator),
             wake,
@@ -207,15 +213,19 @@ impl Producer {
         let own_bytes = record.own_bytes();
         if let Some(max_bytes) = self.exceeded_limit(own_bytes).await {
             let error = ClientError::RecordTooLarge { size_bytes: own_bytes, max_bytes };
-            return Delivery::new(BatchDelivery::failed(error, Arc::clone(&self.endpoint)), 0);
+            return Delivery::new(self.refuse(error), 0);
         }
         let permit = self.shared.acquire_buffer(record.size_bytes()).await;
-        let Pushed { outcome, index, wakes_sender } =
+        let Pushed { outcome, unawaited_count, index, wakes_sender } =
             self.shared.accumulator().push(&record, now_ms(), permit);
         if wakes_sender {
             self.shared.wake.notify_one();
         }
-        Delivery::new(BatchDelivery::new(outcome, Arc::clone(&self.endpoint)), index)
+        let batch = BatchDelivery::new(outcome, unawaited_count, Arc::clone(&self.endpoint));
+        if index == 0 {
+            self.client.ledger.add(&batch, &self.shared);
+        }
+        Delivery::new(batch, index)
     }
 
     /// Hands over a batch with at least one record. This is the fastest way for bulk, because the only work for each
@@ -248,7 +258,7 @@ impl Producer {
             Ok(batch) => self.hand_over(partition, Records::Built(batch)).await,
             Err(message) => {
                 let failure = Failure { reason: ErrorReason::CorruptBatch, message, ..Failure::default() };
-                BatchDelivery::failed(ClientError::Refused(Box::new(failure)), Arc::clone(&self.endpoint))
+                self.refuse(ClientError::Refused(Box::new(failure)))
             }
         }
     }
@@ -257,12 +267,20 @@ impl Producer {
         let size_bytes = records.size_bytes();
         if let Some(max_bytes) = self.exceeded_limit(size_bytes).await {
             let error = ClientError::BatchTooLarge { size_bytes, max_bytes };
-            return BatchDelivery::failed(error, Arc::clone(&self.endpoint));
+            return self.refuse(error);
         }
         let permit = self.shared.acquire_buffer(size_bytes).await;
         let outcome = self.shared.accumulator().push_batch(partition, records, permit);
         self.shared.wake.notify_one();
-        BatchDelivery::new(outcome, Arc::clone(&self.endpoint))
+        let batch = BatchDelivery::new(outcome, Arc::default(), Arc::clone(&self.endpoint));
+        self.client.ledger.add(&batch, &self.shared);
+        batch
+    }
+
+    fn refuse(&self, error: ClientError) -> BatchDelivery {
+        let batch = BatchDelivery::failed(error, Arc::clone(&self.endpoint));
+        self.client.ledger.add(&batch, &self.shared);
+        batch
     }
 
     /// Sends all waiting batches without lingering. Returns when every record that was handed over before has its

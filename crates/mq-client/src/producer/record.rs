@@ -2,6 +2,8 @@
 //!
 //! [`Producer::send`]: super::Producer::send
 
+use std::time::{Duration, UNIX_EPOCH};
+
 use bytes::Bytes;
 use mq_proto::v1::{Header, Record};
 
@@ -46,6 +48,33 @@ impl ProducerRecord {
     #[must_use]
     pub fn with_key(self, key: impl Into<Bytes>) -> ProducerRecord {
         ProducerRecord { key: Some(key.into()), ..self }
+    }
+
+    /// Keeps queues from delivering the record until this time has passed, counted from now.
+    #[must_use]
+    pub fn with_delay(self, delay: Duration) -> ProducerRecord {
+        let since_epoch = UNIX_EPOCH.elapsed().unwrap_or_default();
+        self.with_number_header("mq-deliver-at", since_epoch.saturating_add(delay).as_millis())
+    }
+
+    /// Makes the record expire in a queue if no worker has received it in time.
+    #[must_use]
+    pub fn with_ttl(self, ttl: Duration) -> ProducerRecord {
+        self.with_number_header("mq-ttl-ms", ttl.as_millis())
+    }
+
+    /// Makes queues with the config `priority.max` deliver the record before those with a lower priority.
+    #[must_use]
+    pub fn with_priority(self, priority: u8) -> ProducerRecord {
+        self.with_number_header("mq-priority", priority.into())
+    }
+
+    fn with_number_header(mut self, key: &str, number: u128) -> ProducerRecord {
+        // Brokers ignore a header whose number does not fit.
+        let number = i64::try_from(number).unwrap_or(i64::MAX);
+        self.headers.retain(|header| header.key != key);
+        self.headers.push(Header { key: key.to_owned(), value: Some(number.to_string().into()) });
+        self
     }
 
     /// The size of key, value and headers, in bytes: never more than the record takes in a batch.

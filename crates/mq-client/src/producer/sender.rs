@@ -20,6 +20,7 @@ use super::{
     BatchAck, ProducerOptions, Shared,
     accumulator::PendingBatch,
     in_flight::{InFlight, Route},
+    outages::Outages,
     request::EncodedRequest,
     sequences::Sequences,
     stream::{IN_FLIGHT_REQUESTS_MAX, Stream},
@@ -54,6 +55,7 @@ pub(super) struct Sender {
     streams: Vec<Stream>,
     in_flight: InFlight,
     sequences: Sequences,
+    outages: Outages,
     window_bytes: usize,
     next_timeout_check: Instant,
     /// The cluster that has the topic id in `request`.
@@ -90,6 +92,7 @@ impl Sender {
             streams: Vec::new(),
             in_flight: InFlight::default(),
             sequences,
+            outages: Outages::default(),
             window_bytes: options.window_bytes,
             next_timeout_check: Instant::now(),
             options,
@@ -108,6 +111,7 @@ impl Sender {
             let now = Instant::now();
             if now >= self.next_timeout_check {
                 self.give_up_stalled(now);
+                self.avoid_unavailable(now);
                 self.give_up_expired(now);
                 if self.sequences.needs_new_id() && new_id.is_terminated() {
                     new_id.set(client.new_producer_id().fuse());
@@ -269,6 +273,7 @@ impl Sender {
     fn resolve_or_retry(&mut self, mut batch: PendingBatch, outcome: Result<BatchAck, ClientError>) {
         let Err(error) = outcome else {
             self.sequences.note_outcome(&batch, true);
+            self.outages.note_success(batch.partition);
             return batch.resolve(outcome);
         };
         self.topic.note_error(batch.partition, &error);
@@ -281,6 +286,7 @@ impl Sender {
             return self.give_up(batch, error);
         }
         let now = Instant::now();
+        self.outages.note_failure(batch.partition, now);
         let failing_for = now - *batch.failed_at.get_or_insert(now);
         batch.not_before = Some(now + retry_pause(&error, failing_for));
         batch.last = Some(error);
@@ -330,11 +336,23 @@ impl Sender {
         }
     }
 
+    fn avoid_unavailable(&mut self, now: Instant) {
+        self.outages.forget_old(now);
+        let mut unavailable = self.topic.leaderless();
+        unavailable.extend(self.outages.partitions());
+
+        let mut accumulator = self.shared.accumulator();
+        accumulator.set_unavailable(unavailable);
+        if self.outages.partitions().next().is_some() {
+            accumulator
+                .divert_keyless(&mut self.sequences, |partition| self.outages.is_lasting(partition, now));
+        }
+    }
+
     fn give_up_expired(&mut self, now: Instant) {
         let expired = self.shared.accumulator().take_expired(|batch| {
-            let waited = now.duration_since(batch.since);
-            waited > self.options.delivery_timeout
-                || (waited > DOUBT_TIMEOUT && self.sequences.is_in_doubt(batch))
+            now.duration_since(batch.filled_at) > self.options.delivery_timeout
+                || (now.duration_since(batch.filled_at) > DOUBT_TIMEOUT && self.sequences.is_in_doubt(batch))
         });
         for batch in expired {
             let (waited, last) = (now.duration_since(batch.since), batch.last.clone().map(Box::new));

@@ -65,7 +65,7 @@ fn all_endpoints_are_tried_and_are_in_the_error() {
 #[test]
 fn an_invalid_endpoint_is_rejected() {
     run(async {
-        for bad in ["localhost", ":9650", "127.0.0.1:", "127.0.0.1:99999", "", "https://127.0.0.1:9650"] {
+        for bad in ["local host", ":9650", "127.0.0.1:", "127.0.0.1:99999", "", "https://127.0.0.1:9650"] {
             let error = Client::connect([bad], Options::default()).await.expect_err(bad);
             assert!(matches!(error, ClientError::BadEndpoint { .. }), "{bad}: {error}");
         }

@@ -125,6 +125,9 @@ fn concrete_type(parameter: &str) -> Option<String> {
         "impl IntoIterator" => format!("Vec<{}>", concrete_inner()),
         "impl IntoStreamingRequest" => format!("Pending<{}>", concrete_inner()),
         "impl Fn() -> String + Send + Sync + 'static" => "fn() -> String".to_owned(),
+        "impl Fn() -> Result<String, E> + Send + Sync + 'static" => {
+            "fn() -> Result<String, String>".to_owned()
+        }
         "D" => "String".to_owned(),      // the endpoint of a generated `connect`
         "F" => "Interceptor".to_owned(), // of `with_interceptor`
         "I" => "Vec<String>".to_owned(), // the endpoints of `Client::connect`
