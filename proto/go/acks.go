@@ -1,0 +1,101 @@
+package mq
+
+import (
+	"slices"
+
+	mqv1 "mq/v1"
+)
+
+// maxAckTokens is the broker's limit for one request.
+const maxAckTokens = 10_000
+
+// acks holds a worker's acknowledgements until the broker has answered them.
+type acks struct {
+	unsent []ack
+	// sent has the requests in flight, oldest first. The last has the correlation id lastID.
+	sent   [][]ack
+	lastID int64
+	// refused has those that failed with a transient error.
+	refused []ack
+}
+
+type ack struct {
+	token    []byte
+	decision decision
+}
+
+func (a *acks) add(token []byte, decision decision) {
+	a.unsent = append(a.unsent, ack{token, decision})
+}
+
+func (a *acks) isInFlight() bool { return len(a.sent) > 0 }
+func (a *acks) isEmpty() bool    { return len(a.unsent)+len(a.sent)+len(a.refused) == 0 }
+
+func (a *acks) send(send func(*mqv1.WorkRequest)) {
+	for chunk := range slices.Chunk(a.unsent, maxAckTokens) {
+		a.lastID++
+		request := &mqv1.StreamingAck{CorrelationId: a.lastID}
+		byDecision := map[decision]*mqv1.Ack{}
+		for _, ack := range chunk {
+			message := byDecision[ack.decision]
+			if message == nil {
+				message = ack.decision.message()
+				byDecision[ack.decision] = message
+				request.Acks = append(request.Acks, message)
+			}
+			message.LockTokens = append(message.LockTokens, ack.token)
+		}
+
+		a.sent = append(a.sent, chunk)
+		send(&mqv1.WorkRequest{Action: &mqv1.WorkRequest_Ack{Ack: request}})
+	}
+	a.unsent = nil
+}
+
+// answered takes the result of all requests up to one. It returns an error if a job's outcome was refused for good.
+func (a *acks) answered(result *mqv1.AckResult) (lost *Error) {
+	failures := map[string]*Error{}
+	for _, failure := range result.Failures {
+		err := itemError(failure.Error)
+		for _, token := range failure.LockTokens {
+			failures[string(token)] = err
+		}
+	}
+
+	for a.isInFlight() && a.lastID-int64(len(a.sent)) < result.CorrelationId {
+		for _, ack := range a.sent[0] {
+			if err := failures[string(ack.token)]; err != nil && err.Transient {
+				a.refused = append(a.refused, ack)
+			} else if err != nil && ack.decision != giveBack {
+				lost = err
+			}
+		}
+		a.sent = a.sent[1:]
+	}
+	return lost
+}
+
+func (a *acks) retryRefused() {
+	a.unsent = append(a.unsent, a.refused...)
+	a.refused = nil
+}
+
+// retryAll keeps everything for the next stream. Lock tokens are valid on every broker.
+func (a *acks) retryAll() {
+	a.unsent = a.all()
+	a.sent = nil
+	a.refused = nil
+}
+
+// heldTokens lists the jobs that must stay locked until their acknowledgements arrive.
+func (a *acks) heldTokens() [][]byte {
+	var tokens [][]byte
+	for _, ack := range a.all() {
+		if ack.decision != giveBack {
+			tokens = append(tokens, ack.token)
+		}
+	}
+	return tokens
+}
+
+func (a *acks) all() []ack { return slices.Concat(slices.Concat(a.sent...), a.refused, a.unsent) }

@@ -1,0 +1,161 @@
+package mq
+
+import (
+	"context"
+	"math/rand/v2"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
+)
+
+const (
+	minPause = 20 * time.Millisecond
+	// A worker's session outlives its stream by 10 s, in which every broker should be tried.
+	maxPause = 500 * time.Millisecond
+	// maxRetryAfter limits the pause that a broker may ask for.
+	maxRetryAfter = 5 * time.Second
+	// firstAttemptTimeout finds a broker that hangs. It doubles each time that it passes, for slow networks.
+	firstAttemptTimeout = 10 * time.Second
+)
+
+// A retry chooses the broker and the pause for each attempt of one request or stream.
+//
+// It moves on after every transient error, since the broker may be cut off from its peers. The client's other requests follow
+// only if the broker was silent or another one has succeeded. One unavailable partition therefore does not keep sending them
+// to a dead broker.
+type retry struct {
+	client *Client
+	// broker is an index in Client.brokers, and is valid once hasFailed is set or an attempt has begun.
+	broker    int32
+	hasFailed bool
+	pause     time.Duration
+	timeout   time.Duration
+}
+
+func (c *Client) newRetry() *retry {
+	return &retry{client: c, timeout: min(firstAttemptTimeout, c.config.Timeout/2)}
+}
+
+// call repeats a request until it succeeds, fails for good, or Config.Timeout has passed.
+func (c *Client) call(ctx context.Context, method string, request, response any) *Error {
+	limited, cancel := context.WithTimeout(ctx, c.config.Timeout)
+	defer cancel()
+
+	retry := c.newRetry()
+	isInDoubt := false
+	for {
+		err := retry.attempt(limited, method, request, response)
+		if err == nil {
+			return nil
+		}
+		isInDoubt = isInDoubt || err.OutcomeUnknown
+		err = err.withOutcome(isInDoubt)
+
+		if !err.Transient {
+			return err
+		}
+		if !retry.wait(limited) {
+			if ctx.Err() != nil {
+				return contextError(ctx, err)
+			}
+			return err
+		}
+	}
+}
+
+func (r *retry) attempt(ctx context.Context, method string, request, response any) *Error {
+	ctx, cancel := context.WithTimeout(ctx, r.timeout)
+	defer cancel()
+	return r.invoke(ctx, method, request, response)
+}
+
+func (r *retry) invoke(ctx context.Context, method string, request, response any, options ...grpc.CallOption) *Error {
+	ctx, broker, refused := r.begin(ctx)
+	if refused != nil {
+		return r.failed(refused)
+	}
+
+	var trailers metadata.MD
+	var reached peer.Peer
+	options = append([]grpc.CallOption{grpc.Trailer(&trailers), grpc.Peer(&reached)}, options...)
+	if err := broker.conn.Invoke(ctx, method, request, response, options...); err != nil {
+		return r.failed(statusError(broker.address, err, trailers, reached.Addr != nil))
+	}
+	r.succeeded()
+	return nil
+}
+
+func (r *retry) newStream(ctx context.Context, kind *grpc.StreamDesc, method string, options ...grpc.CallOption) (grpc.ClientStream, *Error) {
+	ctx, broker, refused := r.begin(ctx)
+	if refused != nil {
+		return nil, r.failed(refused)
+	}
+
+	stream, err := broker.conn.NewStream(ctx, kind, method, options...)
+	if err != nil {
+		return nil, r.failed(statusError(broker.address, err, nil, false))
+	}
+	return stream, nil
+}
+
+func (r *retry) begin(ctx context.Context) (context.Context, broker, *Error) {
+	if !r.hasFailed {
+		r.broker = r.client.preferred.Load()
+	}
+	ctx, err := r.client.authorize(ctx)
+	return ctx, r.client.brokers[r.broker], err
+}
+
+func (r *retry) succeeded() {
+	if r.hasFailed {
+		r.client.preferred.Store(r.broker)
+	}
+	r.hasFailed = false
+	r.pause = 0
+}
+
+// failed prepares the next attempt, and returns the error to act on.
+func (r *retry) failed(err *Error) *Error {
+	if r.client.lifetime.Err() != nil {
+		return closedError().withOutcome(err.OutcomeUnknown)
+	}
+	if !err.Transient {
+		return err
+	}
+
+	next := (r.broker + 1) % int32(len(r.client.brokers))
+	if err.isSilence {
+		r.client.preferred.CompareAndSwap(r.broker, next)
+	}
+	r.broker = next
+	r.hasFailed = true
+
+	r.pause = min(max(2*r.pause, minPause), maxPause)
+	// A broker that stops asks for a long pause, which another broker does not need.
+	if err.Reason != errNoLeader {
+		r.pause = max(r.pause, min(err.retryAfter, maxRetryAfter))
+	}
+	if err.Reason == errDeadlineExceeded {
+		r.timeout = min(2*r.timeout, r.client.config.Timeout)
+	}
+	return err
+}
+
+// wait pauses before the next attempt, and returns false if ctx ends first.
+func (r *retry) wait(ctx context.Context) bool {
+	if r.pause == 0 {
+		return ctx.Err() == nil
+	}
+	return sleep(ctx, r.pause+rand.N(r.pause/4))
+}
+
+func sleep(ctx context.Context, duration time.Duration) bool {
+	select {
+	case <-time.After(duration):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
