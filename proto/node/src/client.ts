@@ -1,0 +1,162 @@
+/** The client, through which programs reach everything else. */
+
+import { Brokers, type Method, Retry } from "./brokers.js";
+import { type Consumer, type ConsumerOptions, openConsumer } from "./consumer.js";
+import { closedError, MqError } from "./errors.js";
+import { AdminServiceService, CreateTopicRequest } from "./generated/mq/v1/admin_service.js";
+import { ConfigureQueueRequest, QueueServiceService } from "./generated/mq/v1/queue_service.js";
+import { type AtomicOptions, type Stored, sendAtomic, sendOnce, type Write } from "./keyed.js";
+import { queued } from "./lane.js";
+import { Ledger } from "./ledger.js";
+import { type ClientOptions, complete, text, wholeNumber } from "./options.js";
+import { type BatchHandler, processBatches } from "./process.js";
+import { openReader, type ReadOptions } from "./reader.js";
+import { type OutgoingRecord, outgoing, type Position, type ReceivedRecord, required, type SendOptions } from "./records.js";
+import { Topic } from "./topic.js";
+import type { JobHandler, WorkOptions } from "./work.js";
+import { Worker } from "./worker.js";
+
+/** Absent values stand for the cluster's defaults. */
+export interface TopicOptions {
+  partitions?: number;
+  replicas?: number;
+  /** Topic configs, such as `retention.ms`. */
+  configs?: Record<string, string>;
+}
+
+/** A connection to a cluster. It uses one broker at a time, and turns to the next when that one fails. */
+export class Client {
+  readonly #brokers: Brokers;
+  readonly #ledger = new Ledger((problem) => this.#brokers.warn(problem));
+  readonly #topics = new Map<string, Topic>();
+  #isClosing = false;
+
+  /** Checks the options. Connections are opened when they are first needed. */
+  constructor(options: ClientOptions = {}) {
+    this.#brokers = new Brokers(complete(options));
+  }
+
+  /**
+   * Stores a record, and resolves when it is durable.
+   *
+   * Concurrent sends share requests, without waiting for others to join. Retries store no duplicates, and the records of a key
+   * or of a chosen partition keep their order. Records are buffered without a limit, so a loop that does not await its sends
+   * should await `flush` now and then.
+   */
+  send(topic: string, record: OutgoingRecord, options: SendOptions = {}): Promise<Position> {
+    const send = this.#ledger.add<Position>();
+    try {
+      if (this.#isClosing) throw closedError();
+      const entry = queued(outgoing(record, options), send, this.#brokers.settings.deliveryTimeoutMs);
+      this.#topic(text("the topic", topic)).add(entry);
+    } catch (error) {
+      send.reject(error);
+    }
+    return send.promise;
+  }
+
+  /** Waits for all records that were sent before. Rejects with the first failure since the last flush that nobody awaited. */
+  flush(): Promise<void> {
+    return this.#ledger.flush();
+  }
+
+  /**
+   * Stores a record once for its idempotency key, even if another process repeats the call within five minutes
+   * (`groups.idempotency_window`). Each call is a request of its own, so `send` is several times faster.
+   */
+  sendOnce(
+    idempotencyKey: string,
+    topic: string,
+    record: OutgoingRecord,
+    options: SendOptions & { signal?: AbortSignal } = {},
+  ): Promise<Stored> {
+    return this.#ledger.track(() => sendOnce(this.#brokers, idempotencyKey, { ...options, topic, record }, options.signal));
+  }
+
+  /** Stores records in several topics and commits a group's offsets, all or nothing. */
+  sendAtomic(writes: readonly Write[], options: AtomicOptions = {}): Promise<Stored> {
+    return this.#ledger.track(() => sendAtomic(this.#brokers, writes, options));
+  }
+
+  /** Joins a group. When this resolves, the group's position is fixed, so "latest" misses no record that is sent afterwards. */
+  consume(options: ConsumerOptions): Promise<Consumer> {
+    return openConsumer(this.#brokers, this.#ledger, options);
+  }
+
+  /**
+   * Stores the handler's results and commits their input in one atomic call, so each record has its effect exactly once. After
+   * a failure, the handler gets the same records again, so it should have no other effect. Resolves after the signal.
+   */
+  process(options: ConsumerOptions, handler: BatchHandler): Promise<void> {
+    return processBatches(this.#brokers, this.#ledger, options, handler);
+  }
+
+  /**
+   * Runs jobs from a queue, each at least once, and creates the queue if there is none. It reconnects for as long as errors are
+   * transient, and keeps its running jobs meanwhile. After the signal, it resolves when the acknowledgements are durable.
+   */
+  async work(options: WorkOptions, handler: JobHandler): Promise<void> {
+    await new Worker(this.#brokers, this.#ledger, options, handler).run(options.signal);
+  }
+
+  /** Reads one partition without a group. The position is fixed when this resolves. */
+  read(options: ReadOptions): Promise<AsyncIterable<ReceivedRecord>> {
+    return openReader(this.#brokers, options);
+  }
+
+  /** Creates a topic. An existing one is left unchanged. */
+  async createTopic(topic: string, { partitions = 0, replicas = 0, configs }: TopicOptions = {}): Promise<void> {
+    const partitionCount = wholeNumber("partitions", partitions);
+    const request = CreateTopicRequest.create({
+      topic,
+      partitionCount,
+      replicationFactor: wholeNumber("replicas", replicas),
+      configs,
+    });
+    try {
+      await this.#brokers.call(AdminServiceService.createTopic, request);
+    } catch (error) {
+      if (!(error instanceof MqError && error.reason === "TOPIC_EXISTS")) throw error;
+    }
+  }
+
+  /** Creates a group's queue on a topic if there is none, and sets these queue configs, such as `attempts.max`. */
+  async createQueue(group: string, topic: string, configs: Record<string, string> = {}): Promise<void> {
+    await this.#brokers.call(QueueServiceService.configureQueue, ConfigureQueueRequest.create({ group, topic, set: configs }));
+  }
+
+  async partitionCount(topic: string): Promise<number> {
+    return required((await this.#brokers.call(AdminServiceService.describeTopic, { topic })).topic).partitionCount;
+  }
+
+  /** Makes any unary call of the stubs in `mq-client/v1/*`, such as `AdminServiceService.listTopics`. It is not retried. */
+  async call<Request, Response>(method: Method<Request, Response>, request: Request, signal?: AbortSignal): Promise<Response> {
+    const result = await new Retry(this.#brokers).attempt(method, request, signal);
+    if (result instanceof MqError) throw result;
+    return result;
+  }
+
+  /**
+   * Waits for unconfirmed records for up to `timeoutMs`, and closes the connections. Rejects as `flush` does. Stop consumers
+   * and workers first, or their last records are delivered again.
+   */
+  async close(): Promise<void> {
+    this.#isClosing = true;
+    const giveUp = setTimeout(() => this.#brokers.close(), this.#brokers.settings.timeoutMs);
+    try {
+      await this.flush();
+    } finally {
+      clearTimeout(giveUp);
+      this.#brokers.close();
+    }
+  }
+
+  #topic(name: string): Topic {
+    let topic = this.#topics.get(name);
+    if (topic === undefined) {
+      topic = new Topic(this.#brokers, name, () => this.#topics.delete(name));
+      this.#topics.set(name, topic);
+    }
+    return topic;
+  }
+}
