@@ -1,0 +1,31 @@
+package mq.client;
+
+import java.time.Duration;
+
+/** Refuses a wrong argument where it is passed, instead of taking it for something else. */
+final class Arguments {
+  private static final Duration LONGEST = Duration.ofMillis(Integer.MAX_VALUE);
+
+  private Arguments() {}
+
+  static long atLeast(String name, long value, long least) {
+    if (value < least) {
+      throw new IllegalArgumentException(
+          name + " is " + value + "; expected " + least + " or more");
+    }
+    return value;
+  }
+
+  /** Rounds up, because a broker takes 0 for its default. */
+  static int milliseconds(String name, Duration duration) {
+    return milliseconds(name, duration, Duration.ZERO, LONGEST);
+  }
+
+  static int milliseconds(String name, Duration duration, Duration least, Duration most) {
+    if (duration.compareTo(least) < 0 || duration.compareTo(most) > 0) {
+      throw new IllegalArgumentException(
+          name + " is " + duration + "; expected " + least + " to " + most);
+    }
+    return (int) duration.plusMillis(1).minusNanos(1).toMillis();
+  }
+}

@@ -1,0 +1,140 @@
+package mq.client;
+
+import io.grpc.ChannelCredentials;
+import io.grpc.Grpc;
+import io.grpc.ManagedChannel;
+import io.grpc.Metadata;
+import io.grpc.MethodDescriptor;
+import java.util.List;
+import java.util.concurrent.Callable;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.concurrent.ScheduledThreadPoolExecutor;
+import java.util.concurrent.ThreadFactory;
+import java.util.concurrent.ThreadPoolExecutor;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicInteger;
+import org.slf4j.Logger;
+import org.slf4j.LoggerFactory;
+
+/** The connections of a client, and its threads. */
+final class Brokers {
+  static final Logger LOG = LoggerFactory.getLogger(MqClient.class);
+
+  private static final Metadata.Key<String> AUTHORIZATION =
+      Metadata.Key.of("authorization", Metadata.ASCII_STRING_MARSHALLER);
+  private static final long IDLE_THREAD_SECONDS = 10;
+
+  final List<Broker> all;
+  final int timeoutMs;
+
+  /** The index of the broker at which a request begins. */
+  final AtomicInteger preferred = new AtomicInteger();
+
+  /** Runs whatever may block. It is never shut down, because its idle threads end by themselves. */
+  final ExecutorService threads = Executors.newCachedThreadPool(daemons("mq-client"));
+
+  /** Runs only short tasks. */
+  final ScheduledThreadPoolExecutor timer = new ScheduledThreadPoolExecutor(1, daemons("mq-timer"));
+
+  private final Callable<String> authorization;
+  private volatile boolean isClosed;
+
+  record Broker(String address, ManagedChannel channel) {}
+
+  Brokers(Settings settings) {
+    timeoutMs = settings.timeoutMs;
+    authorization = settings.authorization();
+    ChannelCredentials security = settings.security();
+    all =
+        settings.addresses().stream()
+            .map(address -> new Broker(address, connect(address, security)))
+            .toList();
+    timer.setRemoveOnCancelPolicy(true);
+    endIdleThreads(timer);
+  }
+
+  private static ManagedChannel connect(String address, ChannelCredentials security) {
+    // A URI's host cannot have an underscore, as the names of containers do, so the address is the
+    // target's path.
+    String path = address.replace("[", "%5B").replace("]", "%5D");
+    return Grpc.newChannelBuilder("dns:///" + path, security)
+        .directExecutor()
+        .proxyDetector(ignored -> null)
+        .disableServiceConfigLookUp()
+        .maxInboundMessageSize(Integer.MAX_VALUE)
+        .keepAliveTime(10, TimeUnit.SECONDS)
+        .keepAliveTimeout(5, TimeUnit.SECONDS)
+        .build();
+  }
+
+  static ThreadFactory daemons(String name) {
+    return task -> {
+      var thread = new Thread(task, name);
+      thread.setDaemon(true);
+      return thread;
+    };
+  }
+
+  static void endIdleThreads(ThreadPoolExecutor pool) {
+    pool.setKeepAliveTime(IDLE_THREAD_SECONDS, TimeUnit.SECONDS);
+    pool.allowCoreThreadTimeOut(true);
+  }
+
+  /** Returns monotonic milliseconds. */
+  static long now() {
+    return TimeUnit.NANOSECONDS.toMillis(System.nanoTime());
+  }
+
+  /** Repeats a request until it succeeds, fails for good, or the client's timeout has passed. */
+  <Q, R> R call(MethodDescriptor<Q, R> method, Q request) {
+    long deadline = now() + timeoutMs;
+    var retry = new Retry(this, timeoutMs);
+    boolean isInDoubt = false;
+    while (true) {
+      try {
+        retry.sleep();
+        return retry.attempt(method, request, deadline - now());
+      } catch (MqException error) {
+        isInDoubt |= error.isOutcomeUnknown();
+        if (!error.isTransient() || now() + retry.pauseMs() >= deadline) {
+          throw error.withOutcome(isInDoubt);
+        }
+      }
+    }
+  }
+
+  /** Returns the headers of a request, with the client's credentials. */
+  Metadata headers() {
+    if (isClosed) {
+      throw MqException.closed();
+    }
+
+    var headers = new Metadata();
+    try {
+      if (authorization != null) {
+        headers.put(AUTHORIZATION, authorization.call());
+      }
+    } catch (InterruptedException error) {
+      throw MqException.interrupted();
+    } catch (Exception error) {
+      throw new MqException(
+          "TOKEN_FAILED",
+          "the token function failed: " + error,
+          MqException.Kind.TRANSIENT,
+          false,
+          0,
+          error);
+    }
+    return headers;
+  }
+
+  boolean isClosed() {
+    return isClosed;
+  }
+
+  void close() {
+    isClosed = true;
+    all.forEach(broker -> broker.channel.shutdownNow());
+  }
+}

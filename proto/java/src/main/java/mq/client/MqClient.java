@@ -1,0 +1,291 @@
+package mq.client;
+
+import io.grpc.Channel;
+import io.grpc.ClientInterceptors;
+import io.grpc.stub.MetadataUtils;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import java.util.Set;
+import java.util.concurrent.Callable;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.TimeUnit;
+import mq.v1.AdminServiceGrpc;
+import mq.v1.ConfigureQueueRequest;
+import mq.v1.CreateTopicRequest;
+import mq.v1.DescribeTopicRequest;
+import mq.v1.ProduceOnceRequest;
+import mq.v1.ProducerServiceGrpc;
+import mq.v1.QueueServiceGrpc;
+
+/**
+ * A connection to a cluster. It uses one broker at a time, and turns to the next when that one
+ * fails. It is thread-safe, so create one for the whole program. Blocking methods throw {@link
+ * MqException}.
+ */
+public final class MqClient implements AutoCloseable {
+  final Brokers brokers;
+  final Ledger ledger = new Ledger();
+  private final Producer producer;
+  private final Set<Session<?, ?>> sessions = ConcurrentHashMap.newKeySet();
+
+  private MqClient(Settings settings) {
+    brokers = new Brokers(settings);
+    producer = new Producer(brokers, ledger, settings);
+  }
+
+  /**
+   * Returns a builder whose defaults are those of mqctl: MQ_BROKERS, MQ_CA, MQ_TOKEN, MQ_USER and
+   * MQ_PASSWORD.
+   */
+  public static Builder builder() {
+    return new Builder();
+  }
+
+  /**
+   * Stores a message. This blocks only while the buffer is full, and the future completes when the
+   * message is durable.
+   *
+   * <p>Concurrent sends share requests, without waiting for others to join. Retries store no
+   * duplicates, and the messages of a key or of a chosen partition keep their order. A callback of
+   * the future should not block, because it holds up those of its batch.
+   */
+  public CompletableFuture<Position> send(String topic, Message message) {
+    return producer.send(topic, message);
+  }
+
+  /**
+   * Waits for all messages that were sent before. Throws the first failure since the last flush
+   * whose future was not used.
+   */
+  public void flush() {
+    ledger.flush();
+  }
+
+  /**
+   * Stores a message once for its idempotency key, even if another process repeats the call within
+   * five minutes (groups.idempotency_window). This blocks, and each call is a request of its own,
+   * so {@link #send} is several times faster.
+   */
+  public Stored sendOnce(String idempotencyKey, String topic, Message message) {
+    var request = ProduceOnceRequest.newBuilder().setIdempotencyKey(idempotencyKey).setTopic(topic);
+    request.addRecords(message.record).addPartitions(message.chosenPartition);
+    var response = brokers.call(ProducerServiceGrpc.getProduceOnceMethod(), request.build());
+    return new Stored(
+        List.of(new Position(topic, response.getPartitions(0), response.getOffsets(0))),
+        response.getIsRepeat());
+  }
+
+  /** Begins a call that takes effect completely or not at all. */
+  public AtomicCall atomic() {
+    return new AtomicCall(brokers);
+  }
+
+  /** Begins to describe a member of a consumer group. */
+  public ConsumerBuilder consumer(String group, String... topics) {
+    return new ConsumerBuilder(this, group, List.of(topics));
+  }
+
+  /** Begins to describe a worker on a group's queues. */
+  public WorkerBuilder worker(String group, String... topics) {
+    return new WorkerBuilder(this, group, List.of(topics));
+  }
+
+  /** Returns a reader whose position is fixed. */
+  public PartitionReader reader(String topic, int partition, Start start) {
+    return new PartitionReader(brokers, topic, partition, start);
+  }
+
+  /**
+   * Creates a topic. An existing one is left unchanged. Zero partitions stand for the cluster's
+   * default.
+   */
+  public void createTopic(String topic, int partitions) {
+    createTopic(topic, partitions, 0, Map.of());
+  }
+
+  /**
+   * Creates a topic with a number of replicas, or 0 for the default, and with topic configs, such
+   * as retention.ms.
+   */
+  public void createTopic(String topic, int partitions, int replicas, Map<String, String> configs) {
+    var request =
+        CreateTopicRequest.newBuilder()
+            .setTopic(topic)
+            .setPartitionCount(partitions)
+            .setReplicationFactor(replicas)
+            .putAllConfigs(configs);
+    try {
+      brokers.call(AdminServiceGrpc.getCreateTopicMethod(), request.build());
+    } catch (MqException error) {
+      if (!error.is("TOPIC_EXISTS")) {
+        throw error;
+      }
+    }
+  }
+
+  /**
+   * Creates a group's queue on a topic if there is none, and sets these queue configs, such as
+   * attempts.max.
+   */
+  public void createQueue(String group, String topic, Map<String, String> configs) {
+    var request =
+        ConfigureQueueRequest.newBuilder().setGroup(group).setTopic(topic).putAllSet(configs);
+    brokers.call(QueueServiceGrpc.getConfigureQueueMethod(), request.build());
+  }
+
+  /** Returns the number of partitions of a topic. */
+  public int partitionCount(String topic) {
+    var request = DescribeTopicRequest.newBuilder().setTopic(topic).build();
+    return brokers
+        .call(AdminServiceGrpc.getDescribeTopicMethod(), request)
+        .getTopic()
+        .getPartitionCount();
+  }
+
+  /**
+   * Returns a channel for the stubs in mq.v1, with the present broker and credentials. Get a new
+   * one for each call.
+   */
+  public Channel channel() {
+    Channel present = new Retry(brokers, Long.MAX_VALUE).choose().channel();
+    return ClientInterceptors.intercept(
+        present, MetadataUtils.newAttachHeadersInterceptor(brokers.headers()));
+  }
+
+  /**
+   * Stops all subscriptions gracefully, waits for unconfirmed messages for up to the timeout, and
+   * closes the connections. It throws as {@link #flush} does. It suits a shutdown hook, but a
+   * handler must not call it.
+   */
+  @Override
+  public void close() {
+    if (sessions.stream().anyMatch(Session::isCalledByHandler)) {
+      throw new IllegalStateException(
+          "a handler cannot wait for itself; close its Subscription instead");
+    }
+    sessions.forEach(session -> session.stop(null));
+    // Each session logs its own failure.
+    sessions.forEach(Session::awaitEnd);
+
+    producer.close();
+    var giveUp = brokers.timer.schedule(brokers::close, brokers.timeoutMs, TimeUnit.MILLISECONDS);
+    try {
+      flush();
+    } finally {
+      giveUp.cancel(false);
+      brokers.close();
+    }
+  }
+
+  Subscription subscribe(Session<?, ?> session, Runnable awaitOpening) {
+    session.start();
+    sessions.add(session);
+    session.ended.whenComplete((result, error) -> sessions.remove(session));
+    try {
+      awaitOpening.run();
+    } catch (MqException error) {
+      session.stop(null);
+      throw error;
+    }
+    return new Subscription(session);
+  }
+
+  /** Configures a client. Files have the PEM format. */
+  public static final class Builder {
+    private static final Duration SHORTEST = Duration.ofMillis(1);
+
+    /** Brokers remember an idempotency key for at least twice as long. */
+    private static final Duration TIMEOUT_MAX = Duration.ofMinutes(1);
+
+    /**
+     * After 15 minutes a partition may have forgotten a producer, and would store its retry a
+     * second time.
+     */
+    private static final Duration DELIVERY_TIMEOUT_MAX = Duration.ofMinutes(10);
+
+    private final Settings settings = new Settings();
+
+    private Builder() {}
+
+    /**
+     * Sets addresses of the form host, host:port or [::1]:port. The default is MQ_BROKERS, or else
+     * 127.0.0.1:9650.
+     */
+    public Builder brokers(String... addresses) {
+      settings.brokers = String.join(",", List.of(addresses));
+      return this;
+    }
+
+    /** Enables TLS, and trusts the certificate authority in MQ_CA, or else those of the JVM. */
+    public Builder tls() {
+      settings.hasTls = true;
+      return this;
+    }
+
+    /** Enables TLS, and trusts this certificate authority. */
+    public Builder tls(Path caFile) {
+      settings.caFile = Objects.requireNonNull(caFile);
+      return tls();
+    }
+
+    /**
+     * Enables TLS, and authenticates with a client certificate (mutual TLS). The key has the PKCS
+     * #8 format.
+     */
+    public Builder clientCertificate(Path certificateFile, Path keyFile) {
+      settings.certificateFile = Objects.requireNonNull(certificateFile);
+      settings.keyFile = Objects.requireNonNull(keyFile);
+      return tls();
+    }
+
+    /** Authenticates with a password. */
+    public Builder password(String user, String password) {
+      settings.user = Objects.requireNonNull(user);
+      settings.password = Objects.requireNonNull(password);
+      return this;
+    }
+
+    /**
+     * Authenticates with bearer tokens. The function is called before each request, so it should
+     * cache its result. If it throws, the request is retried.
+     */
+    public Builder token(Callable<String> token) {
+      settings.token = Objects.requireNonNull(token);
+      return this;
+    }
+
+    /**
+     * Limits how long a call other than send is retried. The default is 30 seconds, and the maximum
+     * a minute.
+     */
+    public Builder timeout(Duration timeout) {
+      settings.timeoutMs = Arguments.milliseconds("the timeout", timeout, SHORTEST, TIMEOUT_MAX);
+      return this;
+    }
+
+    /**
+     * Limits how long each message of send is retried. The default is 2 minutes, and the maximum
+     * 10.
+     */
+    public Builder deliveryTimeout(Duration timeout) {
+      settings.deliveryTimeoutMs =
+          Arguments.milliseconds("the delivery timeout", timeout, SHORTEST, DELIVERY_TIMEOUT_MAX);
+      return this;
+    }
+
+    /** Limits the memory of unconfirmed messages. The default is 32 MiB. */
+    public Builder bufferBytes(int size) {
+      settings.bufferBytes = (int) Arguments.atLeast("bufferBytes", size, 1);
+      return this;
+    }
+
+    /** Returns the client. Connections are opened when they are first needed. */
+    public MqClient build() {
+      return new MqClient(settings);
+    }
+  }
+}

@@ -1,0 +1,168 @@
+package mq.client;
+
+import java.util.ArrayList;
+import java.util.Collection;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.Semaphore;
+import java.util.concurrent.ThreadPoolExecutor;
+import java.util.concurrent.TimeUnit;
+
+/**
+ * Holds the records of send until they are settled. Each waits in its topic until its partition is
+ * known, and then in that partition's lane.
+ *
+ * <p>The producer's monitor guards its topics and lanes. It is not held during requests or the
+ * program's callbacks.
+ */
+final class Producer {
+  /** The memory of a buffered record besides its data. */
+  private static final int RECORD_OVERHEAD_BYTES = 400;
+
+  private static final int REQUESTS_IN_FLIGHT_MAX = 64;
+
+  final Brokers brokers;
+  final int deliveryTimeoutMs;
+  final Map<String, Topic> topics = new HashMap<>();
+
+  private final Ledger ledger;
+  private final int bufferBytes;
+  private final Semaphore room;
+  private final ThreadPoolExecutor requests =
+      new ThreadPoolExecutor(
+          0,
+          REQUESTS_IN_FLIGHT_MAX,
+          1,
+          TimeUnit.SECONDS,
+          new LinkedBlockingQueue<>(),
+          Brokers.daemons("mq-producer"));
+  private boolean isClosed;
+
+  static final class Queued {
+    final Message message;
+    final int sizeBytes;
+    long deadline;
+    Ledger.Send send;
+    boolean isSettled;
+
+    Queued(Message message) {
+      this.message = message;
+      sizeBytes = RECORD_OVERHEAD_BYTES + message.record.getSerializedSize();
+    }
+
+    boolean isKeyless() {
+      return message.chosenPartition == Message.ANY_PARTITION && !message.record.hasKey();
+    }
+  }
+
+  Producer(Brokers brokers, Ledger ledger, Settings settings) {
+    this.brokers = brokers;
+    this.ledger = ledger;
+    deliveryTimeoutMs = settings.deliveryTimeoutMs;
+    bufferBytes = settings.bufferBytes;
+    room = new Semaphore(bufferBytes, true);
+    requests.setCorePoolSize(REQUESTS_IN_FLIGHT_MAX);
+    Brokers.endIdleThreads(requests);
+  }
+
+  CompletableFuture<Position> send(String topic, Message message) {
+    Objects.requireNonNull(topic, "topic");
+    var entry = new Queued(message);
+    try {
+      room.acquire(share(entry));
+    } catch (InterruptedException error) {
+      throw MqException.interrupted();
+    }
+
+    synchronized (this) {
+      if (isClosed) {
+        room.release(share(entry));
+        throw MqException.closed();
+      }
+      entry.deadline = Brokers.now() + deliveryTimeoutMs;
+      entry.send = ledger.add();
+      topics.computeIfAbsent(topic, name -> new Topic(this, name)).add(entry);
+      return entry.send;
+    }
+  }
+
+  synchronized void close() {
+    isClosed = true;
+  }
+
+  /** Runs one attempt. A pause holds no thread. */
+  void schedule(Runnable attempt, long pauseMs) {
+    if (pauseMs == 0) {
+      requests.execute(attempt);
+    } else {
+      brokers.timer.schedule(() -> requests.execute(attempt), pauseMs, TimeUnit.MILLISECONDS);
+    }
+  }
+
+  /** Leaves out the records that have timed out while their batch was being retried. */
+  void stored(List<Queued> batch, Position first) {
+    var sends = new Ledger.Send[batch.size()];
+    for (int index = 0; index < sends.length; index++) {
+      sends[index] = settle(batch.get(index)) ? batch.get(index).send : null;
+    }
+
+    brokers.threads.execute(
+        () -> {
+          for (int index = 0; index < sends.length; index++) {
+            if (sends[index] != null) {
+              ledger.stored(
+                  sends[index],
+                  new Position(first.topic(), first.partition(), first.offset() + index));
+            }
+          }
+        });
+  }
+
+  void fail(String topic, Collection<Queued> entries, MqException error) {
+    List<Ledger.Send> sends = new ArrayList<>();
+    for (Queued entry : entries) {
+      if (settle(entry)) {
+        sends.add(entry.send);
+      }
+    }
+
+    brokers.threads.execute(
+        () -> {
+          int unobservedCount = 0;
+          for (Ledger.Send send : sends) {
+            unobservedCount += ledger.failed(send, error) ? 1 : 0;
+          }
+          if (unobservedCount > 0) {
+            Brokers.LOG.error(
+                "could not send {} records to {}: {}", unobservedCount, topic, error.getMessage());
+          }
+        });
+  }
+
+  /** Fails the records whose own delivery timeout has passed. */
+  void expire(String topic, Collection<Queued> entries, MqException last) {
+    long now = Brokers.now();
+    fail(topic, entries.stream().filter(entry -> entry.deadline < now).toList(), last);
+  }
+
+  /** Returns false if the record was settled before. */
+  private boolean settle(Queued entry) {
+    if (entry.isSettled) {
+      return false;
+    }
+    entry.isSettled = true;
+    room.release(share(entry));
+    return true;
+  }
+
+  /**
+   * Returns a record's part of the buffer. A record that is larger than the buffer takes all of it.
+   */
+  private int share(Queued entry) {
+    return Math.min(entry.sizeBytes, bufferBytes);
+  }
+}

@@ -1,0 +1,325 @@
+package mq.client;
+
+import io.grpc.CallOptions;
+import io.grpc.ClientCall;
+import io.grpc.ConnectivityState;
+import io.grpc.Metadata;
+import io.grpc.MethodDescriptor;
+import io.grpc.Status;
+import java.util.Arrays;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.Future;
+import java.util.concurrent.TimeUnit;
+import java.util.function.BooleanSupplier;
+import mq.client.Brokers.Broker;
+
+/**
+ * The base of consumers and workers: a series of streams, of which one at a time is open.
+ *
+ * <p>The session's monitor guards its state. gRPC's threads take it, so it is never held during a
+ * handler or a token function.
+ */
+abstract class Session<Q, R> {
+  /** How often failed requests are repeated and deadlines are checked. */
+  private static final long TICK_MS = 100;
+
+  /**
+   * Limits the wait for the last commits and acknowledgements. Without a stream, a broker ends a
+   * session after as long.
+   */
+  private static final long CLOSE_TIMEOUT_MS = 10_000;
+
+  private static final long CONNECT_TIMEOUT_MS = 5_000;
+
+  private static final long EXIT_CHECK_INTERVAL_MS = 1_000;
+
+  final Brokers brokers;
+  final Ledger ledger;
+
+  /** Completes when the broker has first accepted the session. */
+  final CompletableFuture<Void> opened = new CompletableFuture<>();
+
+  final CompletableFuture<Void> ended = new CompletableFuture<>();
+
+  /** Set from a stream's first response until it is half-closed. */
+  boolean isOpen;
+
+  boolean isStopping;
+
+  /** Set when no further stream will be opened. */
+  boolean hasLeft;
+
+  MqException failure;
+
+  private final MethodDescriptor<Q, R> method;
+  private final Retry retry;
+  private final List<Thread> handlerThreads = new CopyOnWriteArrayList<>();
+  private Stream stream;
+  private Future<?> ticker;
+  private Long giveUpAt;
+  private boolean hasEnded;
+
+  Session(Brokers brokers, Ledger ledger, MethodDescriptor<Q, R> method) {
+    this.brokers = brokers;
+    this.ledger = ledger;
+    this.method = method;
+    retry = new Retry(brokers, Long.MAX_VALUE);
+  }
+
+  /** Returns the first request of a new stream, or null if none should be opened yet. */
+  abstract Q firstRequest(Metadata headers);
+
+  abstract void received(R response);
+
+  /** Forgets the state of a stream. Returns whether another stream may overcome the error. */
+  abstract boolean disconnected(MqException error);
+
+  /** Sends what the state calls for. */
+  abstract void sendDue();
+
+  /** Returns whether a handler is running, or has an outcome that waits for its sends. */
+  abstract boolean isBusy();
+
+  abstract boolean hasUnconfirmed();
+
+  /** Returns the error for work that is still unconfirmed at the end, or null. */
+  abstract MqException unconfirmed();
+
+  void tick() {}
+
+  synchronized void start() {
+    ticker =
+        brokers.timer.scheduleWithFixedDelay(
+            () -> change(this::tick), TICK_MS, TICK_MS, TimeUnit.MILLISECONDS);
+    advance();
+  }
+
+  /** Starts a thread that keeps the program alive until the session has ended. */
+  void startHandlerThread(String name, Runnable loop) {
+    var thread =
+        new Thread(
+            () -> {
+              loop.run();
+              ended.exceptionally(ignored -> null).join();
+            },
+            name);
+    thread.setDaemon(false);
+    handlerThreads.add(thread);
+    thread.start();
+  }
+
+  boolean isCalledByHandler() {
+    return handlerThreads.contains(Thread.currentThread());
+  }
+
+  /**
+   * Waits for the end, and returns false if a handler has called System.exit. That waits for the
+   * shutdown hooks, of which the caller may be one.
+   */
+  boolean awaitEnd() {
+    CompletableFuture<Boolean> hasEnded = ended.handle((result, error) -> true);
+    while (!Subscription.await(
+        hasEnded.copy().completeOnTimeout(false, EXIT_CHECK_INTERVAL_MS, TimeUnit.MILLISECONDS))) {
+      var frames = handlerThreads.stream().map(Thread::getStackTrace).flatMap(Arrays::stream);
+      if (frames.anyMatch(
+          it ->
+              it.getClassName().equals(Runtime.class.getName())
+                  && it.getMethodName().equals("exit"))) {
+        return false;
+      }
+    }
+    return true;
+  }
+
+  /** Stops gracefully. The error, which may be null, becomes the session's result. */
+  synchronized void stop(MqException error) {
+    beginStopping(error);
+    advance();
+  }
+
+  void beginStopping(MqException error) {
+    isStopping = true;
+    if (failure == null) {
+      failure = error;
+    }
+    notifyAll();
+  }
+
+  synchronized void change(Runnable change) {
+    change.run();
+    advance();
+  }
+
+  /**
+   * The caller holds the monitor. An interrupt that a handler has left behind does not end the
+   * wait.
+   */
+  void awaitState(BooleanSupplier condition) {
+    while (!condition.getAsBoolean()) {
+      try {
+        wait();
+      } catch (InterruptedException ignored) {
+        // The thread belongs to the session, which is ended by stop().
+      }
+    }
+  }
+
+  void send(Q request) {
+    stream.call.sendMessage(request);
+  }
+
+  /**
+   * Makes the broker end the stream after it has carried out all requests. Cancelling could discard
+   * the last ones.
+   */
+  void leave() {
+    isOpen = false;
+    hasLeft = true;
+    stream.call.halfClose();
+  }
+
+  /** Gives up the stream, if there is one. Another is opened next. */
+  void abandonStream() {
+    Stream abandoned = stream;
+    stream = null;
+    isOpen = false;
+    retry.pauseAtLeast(Retry.PAUSE_MIN_MS);
+    if (abandoned != null && abandoned.call != null) {
+      abandoned.call.cancel("the stream is no longer needed", null);
+    }
+  }
+
+  void advance() {
+    if (hasEnded) {
+      return;
+    }
+    if (isOpen) {
+      sendDue();
+    }
+
+    if (isStopping && !isBusy()) {
+      giveUpAt = giveUpAt == null ? Brokers.now() + CLOSE_TIMEOUT_MS : giveUpAt;
+      if ((stream == null && (hasLeft || !hasUnconfirmed())) || Brokers.now() > giveUpAt) {
+        end();
+        return;
+      }
+    }
+    if (stream == null && !hasLeft) {
+      connect();
+    }
+  }
+
+  private void connect() {
+    var headers = new Metadata();
+    Q first = firstRequest(headers);
+    if (first != null) {
+      var next = new Stream();
+      stream = next;
+      brokers.threads.execute(() -> next.open(first, headers));
+    }
+  }
+
+  private void end() {
+    hasEnded = true;
+    ticker.cancel(false);
+    abandonStream();
+    MqException result = failure != null ? failure : unconfirmed();
+    brokers.threads.execute(
+        () -> {
+          if (result == null) {
+            opened.complete(null);
+            ended.complete(null);
+          } else {
+            if (!opened.completeExceptionally(result)) {
+              Brokers.LOG.error("{} has ended", this, result);
+            }
+            ended.completeExceptionally(result);
+          }
+        });
+  }
+
+  private final class Stream extends ClientCall.Listener<R> {
+    private ClientCall<Q, R> call;
+    private Broker broker;
+    private volatile boolean hasResponded;
+
+    void open(Q first, Metadata headers) {
+      try {
+        retry.sleep();
+        broker = retry.choose();
+        headers.merge(brokers.headers());
+      } catch (MqException error) {
+        failed(error);
+        return;
+      }
+
+      synchronized (Session.this) {
+        if (stream == this) {
+          // Another executor keeps gRPC from calling the listener in the middle of one of the
+          // session's own calls.
+          call =
+              broker.channel().newCall(method, CallOptions.DEFAULT.withExecutor(brokers.threads));
+          call.start(this, headers);
+          call.request(1);
+          call.sendMessage(first);
+          brokers.timer.schedule(this::checkConnection, CONNECT_TIMEOUT_MS, TimeUnit.MILLISECONDS);
+        }
+      }
+    }
+
+    @Override
+    public void onMessage(R response) {
+      hasResponded = true;
+      change(
+          () -> {
+            if (stream == this) {
+              call.request(1);
+              retry.succeeded();
+              if (!hasLeft) {
+                received(response);
+              }
+            }
+          });
+    }
+
+    @Override
+    public void onClose(Status status, Metadata trailers) {
+      Status failed =
+          status.isOk() ? Status.UNAVAILABLE.withDescription("the stream has ended") : status;
+      failed(MqException.of(broker.address(), failed, trailers, false));
+    }
+
+    /**
+     * The kernel accepts connections for a broker that hangs, and pings begin only after the
+     * handshake.
+     */
+    private void checkConnection() {
+      if (!hasResponded && broker.channel().getState(false) == ConnectivityState.CONNECTING) {
+        failed(
+            new MqException(
+                "UNAVAILABLE",
+                broker.address() + ": the broker does not answer",
+                MqException.Kind.SILENCE));
+      }
+    }
+
+    private void failed(MqException cause) {
+      change(
+          () -> {
+            if (stream != this) {
+              return;
+            }
+            MqException error = hasLeft ? cause : retry.failed(cause);
+            abandonStream();
+            if (!hasLeft && disconnected(error)) {
+              Brokers.LOG.warn("{} is reconnecting: {}", Session.this, error.getMessage());
+            } else if (!hasLeft) {
+              hasLeft = true;
+              beginStopping(error);
+            }
+          });
+    }
+  }
+}

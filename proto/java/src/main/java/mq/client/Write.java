@@ -1,0 +1,4 @@
+package mq.client;
+
+/** A message with its destination. */
+public record Write(String topic, Message message) {}
