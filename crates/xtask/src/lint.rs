@@ -2,7 +2,6 @@
 //! that are not tests. Files that are older than these checks are listed in `lint-exempt.txt`, which may only shrink.
 
 use std::{
-    collections::BTreeMap,
     ffi::OsStr,
     fs,
     io::{ErrorKind, Read},
@@ -19,9 +18,6 @@ const EXEMPT: &str = "crates/xtask/lint-exempt.txt";
 /// Source code in a language that has no tools in [`LANGUAGES`] yet.
 const UNCHECKED_EXTENSIONS: [&str; 14] =
     ["c", "cc", "cpp", "cs", "ex", "h", "hpp", "kt", "lua", "php", "pl", "rb", "scala", "swift"];
-
-/// The stubs and jars that Maven has left, as seen from `src/main/java`.
-const MAVEN_OUTPUT: &str = "../../../target/classes:../../../target/dependency/*";
 
 struct Language {
     extensions: &'static [&'static str],
@@ -47,14 +43,22 @@ const MAVEN: Tool = tool(
     "mvn --quiet dependency:copy-dependencies -DoutputDirectory=SCRATCH -DmarkersDirectory=SCRATCH --file",
 );
 
-const BUF: Tool = tool("npx --yes @bufbuild/buf@1.76.0 generate");
-/// These programs import stubs and packages. So they are checked in a copy, in which the command of their README has run.
-const EXAMPLES: [(&str, Tool); 4] = [
-    ("benches/jobs", BUF),
-    ("proto/examples/go", BUF),
-    ("proto/examples/java", tool("mvn --quiet compile dependency:copy-dependencies")),
-    ("proto/examples/node", tool("npm ci --ignore-scripts --no-audit")),
+/// The Go, Java and TypeScript in these directories can be compiled only with a client library. So they get only the tools that
+/// read one file here, and the step `languages`, which builds the libraries, runs `go vet`, `javac -Xlint` and `tsc` on them.
+const LIBRARY_PROJECTS: [&str; 8] = [
+    "benches/jobs/",
+    "proto/examples/go/",
+    "proto/examples/java/",
+    "proto/examples/node/",
+    "proto/go/",
+    "proto/java/",
+    "proto/node/",
+    "tests/clients/languages/drivers/",
 ];
+/// What building the Node.js library leaves in a checkout.
+const OUTPUTS: [&str; 3] = ["proto/examples/node/build/", "proto/node/dist/", "proto/node/src/generated/"];
+
+const GO_VET: Tool = tool("go vet");
 
 const LANGUAGES: [Language; 5] = [
     Language {
@@ -68,7 +72,7 @@ const LANGUAGES: [Language; 5] = [
     // `go vet` checks types too.
     Language {
         extensions: &["go"],
-        linters: &[Tool { command: "gofmt -l", finding: Some(".go") }, tool("go vet")],
+        linters: &[Tool { command: "gofmt -l", finding: Some(".go") }, GO_VET],
         type_checkers: &[],
     },
     Language {
@@ -121,14 +125,12 @@ pub fn check(root: &Path, exempt: &str, scratch: &Path) -> Result<Report> {
     let mut files = tidy::files(root)?;
     files.extend(root.join(".ci").read_dir().into_iter().flatten().flatten().map(|entry| entry.path()));
     files.sort();
-    let copy = scratch.join("copy");
-    copy_examples(root, &files, &copy)?;
+    files.retain(|path| !OUTPUTS.iter().any(|output| path.starts_with(root.join(output))));
 
     let is_new = |path: &&PathBuf| !exempt.iter().any(|file| root.join(file) == **path);
     let java_files = files.iter().filter(|path| extension(path) == Some("java")).filter(is_new);
     let is_java_clean = passes_checkstyle(&Vec::from_iter(java_files.map(|path| path.as_os_str())), scratch)?;
 
-    let mut are_built = BTreeMap::new();
     for path in &files {
         let file = path.strip_prefix(root).expect("the walk starts at the root").to_string_lossy();
         let Some(extension) = extension(path).filter(|_| !exempt.contains(&&*file)) else { continue };
@@ -146,20 +148,12 @@ pub fn check(root: &Path, exempt: &str, scratch: &Path) -> Result<Report> {
         if needs_jars && !MAVEN.check(&path.with_file_name("pom.xml"), &file, scratch, &mut report)? {
             continue;
         }
-        let mut path = path.clone();
-        if let Some((directory, build)) = EXAMPLES.iter().find(|(directory, _)| file.starts_with(directory)) {
-            if !are_built.contains_key(directory) {
-                are_built
-                    .insert(directory, build.run(&copy.join(directory), &[], &file, scratch, &mut report)?);
-            }
-            if !are_built[directory] {
-                continue;
-            }
-            path = copy.join(&*file);
-        }
+        let is_built_elsewhere = LIBRARY_PROJECTS.iter().any(|directory| file.starts_with(directory));
         let linters = if extension == "java" && is_java_clean { &[] } else { language.linters };
-        for tool in linters.iter().chain(language.type_checkers.iter().filter(|_| !is_test)) {
-            tool.check(&path, &file, scratch, &mut report)?;
+        let linters = linters.iter().filter(|tool| !is_built_elsewhere || tool.command != GO_VET.command);
+        let type_checkers = if is_test || is_built_elsewhere { &[] } else { language.type_checkers };
+        for tool in linters.chain(type_checkers) {
+            tool.check(path, &file, scratch, &mut report)?;
         }
         report.checked.push(file.into_owned());
     }
@@ -172,20 +166,6 @@ fn passes_checkstyle(files: &[&OsStr], scratch: &Path) -> Result<bool> {
     let mut report = Report::default();
     let has_run = files.is_empty() || CHECKSTYLE.run(scratch, files, "", scratch, &mut report)?;
     Ok(has_run && report.findings.is_empty())
-}
-
-/// Replaces `copy` with the examples and the `.proto` files among `files`.
-fn copy_examples(root: &Path, files: &[PathBuf], copy: &Path) -> Result<()> {
-    if copy.exists() {
-        fs::remove_dir_all(copy).with_context(|| format!("cannot remove {}", copy.display()))?;
-    }
-    let directories = Vec::from_iter(EXAMPLES.iter().map(|it| it.0).chain(["proto"]).map(|it| root.join(it)));
-    for file in files.iter().filter(|file| directories.iter().any(|directory| file.starts_with(directory))) {
-        let to = copy.join(file.strip_prefix(root).expect("the walk starts at the root"));
-        fs::create_dir_all(to.parent().expect("a file is in a directory"))?;
-        fs::copy(file, &to).with_context(|| format!("cannot write {}", to.display()))?;
-    }
-    Ok(())
 }
 
 /// The extension of a file. A script without one gets that of its interpreter.
@@ -227,7 +207,7 @@ impl Tool {
         let program = words.next().expect("a command has a first word");
         let mut command = Command::new(program);
         command.args(words.map(|word| word.replace("SCRATCH", &scratch.to_string_lossy())));
-        command.env("CLASSPATH", format!(".:{}/*:{MAVEN_OUTPUT}", scratch.display()));
+        command.env("CLASSPATH", format!(".:{}/*", scratch.display()));
         // Optimising would take the compilers longer than the checks.
         command.env("GOFLAGS", "-buildvcs=false '-gcflags=all=-N -l -dwarf=false'");
         command.env("JAVA_TOOL_OPTIONS", "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC");

@@ -128,8 +128,7 @@ const MACHINE: &[Step] = &[
 ];
 
 const CLIENTS: &[Step] = &[
-    // The stubs of Go and Java take minutes to compile, so `cargo xtask long` has these.
-    step("languages", Work::Clients("languages", &["python", "node", "rust"])),
+    step("languages", Work::Clients("languages", &["all", "short"])),
     step("kafka", Work::Clients("kafka", &["all"])),
     step("rocketmq", Work::Clients("rocketmq", &["all"])),
     step("replay", Work::Clients("originals", &["replay"])),

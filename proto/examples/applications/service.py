@@ -6,7 +6,6 @@ Usage: uvicorn service:app. Start several to share the tasks.
 
 import asyncio
 import json
-import os
 import signal
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -49,7 +48,7 @@ async def run_pool(worker: AsyncWorker) -> None:
 
 @asynccontextmanager
 async def lifespan(app: FastAPI) -> AsyncIterator[None]:
-    client = AsyncClient(user=os.getenv("MQ_USER"), password=os.getenv("MQ_PASSWORD"), ca_file=os.getenv("MQ_CA"))
+    client = AsyncClient()
     async with client:
         app.state.client = client
         worker = client.work("runners", "tasks")

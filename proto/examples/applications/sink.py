@@ -4,7 +4,6 @@ Usage: sink.py DATABASE. Start several to share the partitions.
 """
 
 import logging
-import os
 import signal
 import sqlite3
 import sys
@@ -53,7 +52,7 @@ def copy_batch(consumer: Consumer, database: sqlite3.Connection) -> None:
 def main(path: str) -> None:
     with (
         closing(sqlite3.connect(path, timeout=30)) as database,
-        Client(user=os.getenv("MQ_USER"), password=os.getenv("MQ_PASSWORD"), ca_file=os.getenv("MQ_CA")) as client,
+        Client() as client,
         client.consume("sink", "events", auto_commit=False) as consumer,
     ):
         database.execute(SCHEMA)

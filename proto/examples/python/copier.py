@@ -1,6 +1,6 @@
-import sys
+"""Copies the topic hello to the topic copies, exactly once."""
 
 from mq_client import Client
 
 # What the function returns is stored together with the batch's offset, or not at all.
-Client(sys.argv[1]).process("copiers", "hello", lambda batch: {"copies": batch.records})
+Client().process("copiers", "hello", lambda batch: {"copies": batch.records})

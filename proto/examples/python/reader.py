@@ -1,9 +1,9 @@
-import sys
+"""Prints partition 0 of the topic hello, without a group."""
 
 from mq_client import Client
 
-client = Client(sys.argv[1])
-offset = int(sys.argv[2]) if len(sys.argv) > 2 else 0
+client = Client()
+offset = 0
 while True:
     batch = client.fetch("hello", offset, partition=0, wait=10)
     for record in batch.records:

@@ -6,8 +6,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let brokers = std::env::args().nth(1).unwrap_or_default();
-    let client = Client::connect(brokers.split_terminator(','), Default::default()).await?;
+    let client = Client::from_env().await?;
     client.describe_topic("hello").await?; // a consumer would wait for a topic that does not exist
     let consumer = client.consumer("readers", ["hello"], Default::default()).await?;
     let mut consumer = consumer.with_batches(100, Duration::ZERO);

@@ -5,8 +5,7 @@ use mq_client::{Client, ClientError, ProducerRecord};
 
 #[tokio::main]
 async fn main() -> Result<(), ClientError> {
-    let brokers = std::env::args().nth(1).unwrap_or_default();
-    let client = Client::connect(brokers.split_terminator(','), Default::default()).await?;
+    let client = Client::from_env().await?;
     let mut processor = client.processor("copiers", ["hello"]).with_batches(5_000, Duration::ZERO);
     loop {
         let records = processor.next().await?.records.into_iter();

@@ -3,8 +3,7 @@ use mq_client::{Client, ClientError, ProducerRecord};
 
 #[tokio::main]
 async fn main() -> Result<(), ClientError> {
-    let brokers = std::env::args().nth(1).unwrap_or_default();
-    let client = Client::connect(brokers.split_terminator(','), Default::default()).await?;
+    let client = Client::from_env().await?;
     let producer = client.producer("hello", Default::default()).await?;
     let delivery = producer.send(ProducerRecord::value("from Rust").with_key("greeting")).await;
     println!("stored at offset {}", delivery.await?.offset);

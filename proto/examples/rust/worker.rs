@@ -4,8 +4,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let brokers = std::env::args().nth(1).unwrap_or_default();
-    let client = Client::connect(brokers.split_terminator(','), Default::default()).await?;
+    let client = Client::from_env().await?;
     // Records stay locked for up to 30 minutes (`hold_max`), even if the connection breaks or a broker restarts.
     let mut worker = client.queue_consumer("workers", ["hello"], QueueOptions::default()).await?;
 

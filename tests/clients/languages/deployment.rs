@@ -28,7 +28,7 @@ fn deploy(is_enforced: bool) {
     let admin = |line: &str| stdout(&mqctl(&format!("{local} {line}")));
     admin("topic create events tasks --partitions 6");
 
-    let mut command = APPLICATIONS.scenario();
+    let mut command = APPLICATIONS.driver();
     command.arg(dir.path()).arg(program("mqctl")).args(local.split(' '));
     command.env("MQ_BROKERS", cluster.endpoints(Port::Grpc).join(","));
     if is_enforced {

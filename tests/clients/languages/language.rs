@@ -8,140 +8,182 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The broker in the commands of the README.
-const README_BROKER: &str = "127.0.0.1:9650";
+const README_BROKER: &str = " 127.0.0.1:9650";
+const EXAMPLES: [&str; 5] = ["producer", "consumer", "worker", "reader", "copier"];
+/// What building leaves where somebody has tried the libraries or the examples.
+const OUTPUTS: [&str; 8] =
+    [".venv", "__pycache__", "bin", "build", "dist", "generated", "node_modules", "target"];
 
 pub(crate) struct Language {
     /// Its heading in the README, and in lower case its directory.
     pub(crate) name: &'static str,
-    /// The files that the manual shows.
-    examples: &'static [&'static str],
-    /// `None` for Rust, whose programs cargo has built with the workspace.
-    tools: Option<Tools>,
+    /// A page of `docs/use`, and the examples that it shows.
+    shown: (&'static str, &'static [&'static str]),
+    /// Commands that succeed where the language is installed. Rust has none: cargo builds its programs with the workspace.
+    probes: &'static [&'static str],
+    /// Files of this directory, and where each is put among the examples to be built with them.
+    additions: &'static [(&'static str, &'static str)],
+    /// Installs what only the tests need.
+    install: Option<&'static str>,
+    driver: &'static str,
+    /// The commands of the step `package`. They include the type checks of all that needs the library's build.
+    pub(crate) checks: &'static [&'static str],
 }
 
-struct Tools {
-    /// Commands that succeed where the language is installed.
-    probes: &'static [&'static str],
-    /// Where the scenario is put among the examples, to be built with them.
-    scenario_path: &'static str,
-    /// Installs what only the scenario needs.
-    scenario_install: Option<&'static str>,
-    scenario_command: &'static str,
-}
+const PYTHON: Language = Language {
+    name: "Python",
+    shown: ("python.md", &[]),
+    probes: &["python3 -m ensurepip --version"],
+    additions: &[("drivers/driver.py", "driver.py")],
+    install: Some(".venv/bin/pip install --no-compile pytest"),
+    driver: ".venv/bin/python -u driver.py",
+    checks: &[],
+};
 
 pub(crate) const LANGUAGES: [Language; 5] = [
-    Language {
-        name: "Python",
-        examples: &["producer.py", "consumer.py"],
-        tools: Some(Tools {
-            probes: &["python3 -m ensurepip --version"],
-            scenario_path: "scenario.py",
-            scenario_install: Some(".venv/bin/pip install grpcio-reflection==1.86.0"),
-            scenario_command: ".venv/bin/python -u scenario.py",
-        }),
-    },
+    PYTHON,
     Language {
         name: "Go",
-        examples: &["producer/main.go", "consumer/main.go"],
-        tools: Some(Tools {
-            probes: &["go version", "npx --version"],
-            scenario_path: "scenario/scenario.go",
-            scenario_install: None,
-            scenario_command: "bin/scenario",
-        }),
+        shown: ("go.md", &["worker/main.go"]),
+        probes: &["go version", "npx --version"],
+        additions: &[("drivers/driver.go", "driver/driver.go")],
+        install: None,
+        driver: "bin/driver",
+        checks: &[
+            "go vet ./...",
+            "go vet -C ../../go ./...",
+            "go test -C ../../go ./...",
+            "go vet -C ../../../benches/jobs .",
+            // The committed stubs must be those of the present `.proto` files.
+            "cp -r ../../go/v1 ../../go/committed",
+            "env GOFLAGS= go generate -C ../../go .",
+            "diff -r ../../go/committed ../../go/v1",
+            "rm -r ../../go/committed",
+        ],
     },
     Language {
         name: "Java",
-        examples: &["src/main/java/Producer.java", "src/main/java/Consumer.java"],
-        tools: Some(Tools {
-            probes: &["javac --version", "mvn --version"],
-            scenario_path: "src/main/java/Scenario.java",
-            scenario_install: None,
-            scenario_command: "java -XX:TieredStopAtLevel=1 -cp 'target/classes:target/dependency/*' Scenario",
-        }),
+        shown: ("java.md", &["src/main/java/Worker.java"]),
+        probes: &["javac --version", "mvn --version"],
+        additions: &[("drivers/Driver.java", "src/main/java/Driver.java")],
+        install: None,
+        driver: "java -Dfile.encoding=UTF-8 -cp 'target/classes:target/dependency/*' Driver",
+        checks: &[
+            "java -cp 'target/classes:target/dependency/*' Driver throwaway t",
+            // The generated code has warnings, so Maven cannot fail on those of the library.
+            "javac -Xlint:all -Werror -cp 'target/dependency/*' -d target/lint $(find ../../java/src -name '*.java')",
+            "mvn --quiet --file ../../../benches/jobs/java compile",
+        ],
     },
     Language {
         name: "Node",
-        examples: &["producer.js", "consumer.js"],
-        tools: Some(Tools {
-            probes: &["npm --version"],
-            scenario_path: "scenario.js",
-            scenario_install: None,
-            scenario_command: "node scenario.js",
-        }),
+        shown: ("node.md", &["worker.ts"]),
+        probes: &["npm --version"],
+        additions: &[("drivers/driver.ts", "driver.ts"), ("drivers/package.test.cjs", "package.test.cjs")],
+        install: Some("npm install --no-save ../../node/mq-client-0.1.15.tgz esbuild@0.28.2"),
+        driver: "node build/driver.js",
+        checks: &[
+            "node package.test.cjs",
+            "npx esbuild package.test.cjs --bundle --minify --platform=node --outfile=../../../bundle.cjs",
+            "node ../../../bundle.cjs",
+            "npm install --prefix ../../../benches/jobs/node --no-save ../../node/mq-client-0.1.15.tgz",
+            "npm run --prefix ../../../benches/jobs/node build",
+        ],
     },
-    Language { name: "Rust", examples: &["producer.rs", "consumer.rs"], tools: None },
+    Language {
+        name: "Rust",
+        shown: ("rust.md", &["worker.rs"]),
+        probes: &[],
+        additions: &[],
+        install: None,
+        ..PYTHON
+    },
 ];
+
+/// The examples without a library.
+pub(crate) const STUBS: Language = Language {
+    name: "Stubs",
+    shown: ("grpc.md", &["producer.py", "consumer.py"]),
+    additions: &[("drivers/stubs.py", "stubs.py")],
+    install: Some(".venv/bin/pip install grpcio-reflection==1.86.0"),
+    driver: ".venv/bin/python -u stubs.py",
+    ..PYTHON
+};
 
 /// The complete applications, which are installed like the examples of a language.
 pub(crate) const APPLICATIONS: Language = Language {
     name: "Applications",
-    examples: &[],
-    tools: Some(Tools {
-        probes: &["python3 -m ensurepip --version"],
-        scenario_path: "deployment.py",
-        scenario_install: None,
-        scenario_command: ".venv/bin/python -u deployment.py",
-    }),
+    additions: &[("deployment.py", "deployment.py")],
+    install: None,
+    driver: ".venv/bin/python -u deployment.py",
+    ..PYTHON
 };
 
 impl Language {
-    /// The examples that `docs/use/grpc.md` does not show word for word, each as a whole code block.
+    /// The examples that the manual does not show word for word, each as a whole code block.
     pub(crate) fn examples_not_shown(&self) -> Vec<PathBuf> {
-        let page = read("docs/use/grpc.md");
+        let (page, files) = self.shown;
+        let page = read(Path::new("docs/use").join(page));
         let blocks = || page.split("```").filter_map(|block| block.split_once('\n')).map(|(_, code)| code);
-        let paths = self.examples.iter().map(|file| self.examples_dir().join(file));
+        let paths = files.iter().map(|file| self.examples_dir().join(file));
         paths.filter(|path| !blocks().any(|code| code == read(path))).collect()
     }
 
     /// Why the language is skipped, if it is not installed.
     pub(crate) fn why_skipped(&self) -> Option<String> {
-        why_skipped(self.tools.as_ref()?.probes)
+        why_skipped(self.probes)
     }
 
-    /// Installs the packages, generates the stubs and compiles the programs. Panics if any of it fails.
+    fn is_rust(&self) -> bool {
+        self.probes.is_empty()
+    }
+
+    /// Installs the library and compiles the programs. Panics if any of it fails.
     pub(crate) fn build(&self) {
-        let Some(tools) = &self.tools else { return };
+        if self.is_rust() {
+            return;
+        }
         if self.copy_root().exists() {
             fs::remove_dir_all(self.copy_root()).expect("the target directory is writable");
         }
-        copy(&root().join("proto"), &self.copy_root().join("proto"));
-        let scenario = self.copy_root().join(self.examples_dir()).join(tools.scenario_path);
-        copy(&root().join("tests/clients/languages").join(scenario.file_name().expect("a file")), &scenario);
+        for directory in ["proto", "benches/jobs"] {
+            copy(&root().join(directory), &self.copy_root().join(directory));
+        }
+        for (from, to) in self.additions {
+            copy(
+                &root().join("tests/clients/languages").join(from),
+                &self.copy_root().join(self.examples_dir()).join(to),
+            );
+        }
 
         let lines = self.readme_commands();
-        let lines = lines.iter().map(String::as_str).filter(|line| !line.contains(README_BROKER));
-        for line in lines.chain(tools.scenario_install) {
+        let lines =
+            lines.iter().map(String::as_str).filter(|line| !EXAMPLES.iter().any(|name| runs(line, name)));
+        for line in lines.chain(self.install) {
             run_to_success(self.command(line));
         }
     }
 
-    /// The command that runs the scenario, without its arguments.
-    pub(crate) fn scenario(&self) -> Command {
-        let Some(tools) = &self.tools else {
-            let mut command = Command::new(std::env::current_exe().expect("a process knows its program"));
-            command.arg("scenario");
-            return command;
-        };
-        self.command(tools.scenario_command)
+    /// The command that runs the driver, without its arguments.
+    pub(crate) fn driver(&self) -> Command {
+        if !self.is_rust() {
+            return self.command(self.driver);
+        }
+        let mut command = Command::new(std::env::current_exe().expect("a process knows its program"));
+        command.arg("driver");
+        command
     }
 
     /// The command that runs an example, such as `producer`.
-    pub(crate) fn example(&self, name: &str, broker: &str) -> Command {
-        let ending = format!(" {README_BROKER}");
+    pub(crate) fn example(&self, name: &str) -> Command {
         let lines = self.readme_commands();
-        let line = lines
-            .iter()
-            .filter_map(|line| line.strip_suffix(&ending))
-            .find(|line| line.to_lowercase().contains(name));
-        let line = line.expect("the README says how to run each example");
-        let mut command = match line.strip_prefix("cargo run --bin ") {
+        let line =
+            lines.iter().find(|line| runs(line, name)).expect("the README says how to run each example");
+        match line.strip_prefix("cargo run --bin ") {
             // With the features of one package, cargo would build all dependencies again.
             Some(binary) => Command::new(program(binary)),
-            None => self.command(line),
-        };
-        command.arg(broker);
-        command
+            None => self.command(line.trim_end_matches(README_BROKER)),
+        }
     }
 
     fn readme_commands(&self) -> Vec<String> {
@@ -165,9 +207,21 @@ impl Language {
         // Without these, pip builds the Python package with the newest tools. The variable depends on pip's version.
         let pins = root().join("tests/clients/languages/constraints.txt");
         command.env("PIP_CONSTRAINT", &pins).env("PIP_BUILD_CONSTRAINT", &pins);
+        if self.name == "Go" {
+            let flags = command.get_envs().find(|(name, _)| *name == "GOFLAGS").and_then(|(_, flags)| flags);
+            let flags = format!("{} -race", flags.unwrap_or_default().display());
+            command.env("GOFLAGS", flags).env("GORACE", "halt_on_error=1 atexit_sleep_ms=0");
+        }
+        // Optimising takes the JVM longer than these programs run.
+        command.env("JDK_JAVA_OPTIONS", "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC");
         command.current_dir(self.copy_root().join(self.examples_dir()));
         command
     }
+}
+
+/// Whether a command of the README runs this example.
+fn runs(line: &str, example: &str) -> bool {
+    line.to_lowercase().contains(example)
 }
 
 fn root() -> &'static Path {
@@ -184,7 +238,7 @@ fn copy(from: &Path, to: &Path) {
     if from.is_file() {
         fs::create_dir_all(to.parent().expect("a file lies in a directory")).expect("it is writable");
         fs::copy(from, to).expect("the target directory is writable");
-    } else if !read("proto/examples/.gitignore").lines().any(|ignored| from.ends_with(ignored)) {
+    } else if !OUTPUTS.iter().any(|output| from.ends_with(output)) {
         for entry in fs::read_dir(from).expect("the repository is readable") {
             let name = entry.expect("the repository is readable").file_name();
             copy(&from.join(&name), &to.join(&name));

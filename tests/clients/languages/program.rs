@@ -9,6 +9,9 @@ use std::time::Duration;
 /// Ends a test that hangs. Whatever a program waits for takes a few seconds.
 const SILENCE_LIMIT: Duration = Duration::from_secs(60);
 
+/// How many lines a program can print before the test reads them.
+const LINES_MAX: usize = 1 << 15;
+
 /// How a JVM ends after SIGTERM, when its shutdown hooks have run. A program that the signal kills has no exit code.
 const JVM_TERMINATED: i32 = 143;
 
@@ -23,7 +26,7 @@ impl Program {
         let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
         let mut child = child.unwrap_or_else(|error| panic!("{command:?}: {error}"));
         let output = BufReader::new(child.stdout.take().expect("it is a pipe"));
-        let (sender, lines) = sync_channel(0);
+        let (sender, lines) = sync_channel(LINES_MAX);
         std::thread::spawn(move || {
             output.lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
         });
@@ -46,16 +49,14 @@ impl Program {
         self.lines.recv_timeout(SILENCE_LIMIT).expect("the program prints a line")
     }
 
-    pub(crate) fn line_within(&self, wait: Duration) -> Option<String> {
-        self.lines.recv_timeout(wait).ok()
-    }
-
-    pub(crate) fn lines_until_pause(&self) -> impl Iterator<Item = String> {
-        std::iter::from_fn(|| self.line_within(Duration::from_millis(100)))
+    /// The lines that have been printed so far.
+    pub(crate) fn printed(&self) -> impl Iterator<Item = String> {
+        self.lines.try_iter()
     }
 
     pub(crate) fn write_line(&mut self, line: &str) {
-        writeln!(self.child.stdin.as_mut().expect("it is a pipe"), "{line}").expect("the program reads");
+        // A program that has ended early is noticed by what it has printed.
+        let _ = self.child.stdin.as_mut().expect("it is a pipe").write_all(format!("{line}\n").as_bytes());
     }
 
     /// Waits for the next lines, which must be these.
@@ -78,6 +79,12 @@ impl Program {
     pub(crate) fn terminate(self) -> Vec<String> {
         kill_process(Pid::from_child(&self.child), Signal::TERM).expect("the child has not been waited for");
         self.wait_for_exit(&[0, JVM_TERMINATED])
+    }
+
+    /// Sends SIGKILL, and returns the program's remaining lines.
+    pub(crate) fn kill(mut self) -> Vec<String> {
+        self.child.kill().expect("the child has not been waited for");
+        self.lines.iter().collect()
     }
 
     #[track_caller]

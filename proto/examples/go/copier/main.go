@@ -8,55 +8,28 @@ import (
 	"os/signal"
 	"syscall"
 
-	"example/brokers"
-	mq "example/gen/mq/v1"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/metadata"
+	"mq"
 )
 
 func main() {
-	stopping, restore := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	context.AfterFunc(stopping, restore) // a second signal ends the program at once
-	cluster := brokers.New(os.Args[1])
-	defer cluster.Close()
-
-	for stopping.Err() == nil {
-		err := cluster.Retry(stopping, func(conn *grpc.ClientConn) (metadata.MD, error) { return copyRecords(stopping, conn) })
-		if err != nil {
-			log.Fatal(err)
-		}
-	}
-}
-
-// copyRecords may be cancelled at any time, because a new stream begins after the last stored copy.
-func copyRecords(stopping context.Context, conn *grpc.ClientConn) (metadata.MD, error) {
-	ctx, cancel := context.WithCancel(stopping)
-	defer cancel()
-	stream, err := mq.NewGroupServiceClient(conn).Receive(ctx)
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	client, err := mq.NewClient(mq.Config{})
 	if err != nil {
-		return nil, err
+		log.Fatal(err)
 	}
-	start := &mq.ReceiveStart{Group: "copiers", Topics: []string{"hello"}, Atomic: true, MaxRecords: 5_000}
-	stream.Send(&mq.ReceiveRequest{Action: &mq.ReceiveRequest_Start{Start: start}})
+	defer client.Close()
 
-	producer := mq.NewProducerServiceClient(conn)
-	for {
-		response, err := stream.Recv() // also reports why a Send has failed
-		if stopping.Err() != nil {
-			return nil, nil
-		} else if err != nil {
-			return stream.Trailer(), err
+	// What the function returns is stored together with the offset of its input, or not at all.
+	config := mq.ConsumerConfig{Group: "copiers", Topics: []string{"hello"}, MaxRecords: 5_000}
+	err = client.Process(ctx, config, func(_ context.Context, records []mq.Record) ([]mq.Write, error) {
+		var writes []mq.Write
+		for _, record := range records {
+			writes = append(writes, mq.Write{Topic: "copies", Record: record})
 		}
-
-		var trailers metadata.MD
-		writes := []*mq.TopicRecords{{Topic: "copies", Records: response.Records}}
-		request := &mq.ProduceAtomicRequest{Writes: writes, Commit: response.Commit}
-		_, err = producer.ProduceAtomic(context.Background(), request, grpc.Trailer(&trailers))
-		if brokers.Trailer(trailers, "mq-reason") == "FENCED_EPOCH" {
-			return nil, nil // the member has lost the partition, and must join again
-		} else if err != nil {
-			return trailers, err
-		}
-		stream.Send(&mq.ReceiveRequest{Action: &mq.ReceiveRequest_Processed{Processed: &mq.Processed{}}})
+		return writes, nil
+	})
+	if err != nil {
+		log.Fatal(err)
 	}
 }

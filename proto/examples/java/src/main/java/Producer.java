@@ -1,25 +1,12 @@
-import static com.google.protobuf.ByteString.copyFromUtf8;
-
-import io.grpc.*;
-import java.time.Instant;
-import java.util.UUID;
-import java.util.concurrent.TimeUnit;
-import mq.v1.*;
+import mq.client.Message;
+import mq.client.MqClient;
 
 /** Appends a record to the topic hello. */
-public class Producer {
-  public static void main(String[] args) throws Exception {
-    // The key makes retries safe for five minutes, so they must end before then.
-    var request = ProduceOnceRequest.newBuilder().setIdempotencyKey(UUID.randomUUID().toString()).setTopic("hello");
-    request.addRecordsBuilder().setKey(copyFromUtf8("greeting")).setValue(copyFromUtf8("from Java"));
-    var deadline = Instant.now().plusSeconds(60);
-    try (var brokers = new Brokers(args[0])) {
-      brokers.retry(channel -> produce(channel, request.build()), () -> Instant.now().isAfter(deadline));
+class Producer {
+  public static void main(String[] args) {
+    try (var client = MqClient.builder().build()) {
+      var message = Message.builder().key("greeting").value("from Java").build();
+      System.out.println("stored at offset " + client.send("hello", message).join().offset());
     }
-  }
-
-  static void produce(Channel channel, ProduceOnceRequest request) throws StatusException {
-    var producer = ProducerServiceGrpc.newBlockingV2Stub(channel).withDeadlineAfter(5, TimeUnit.SECONDS);
-    System.out.println("stored at offset " + producer.produceOnce(request).getOffsets(0));
   }
 }

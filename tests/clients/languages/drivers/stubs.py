@@ -1,4 +1,4 @@
-"""The steps of the scenario in Python. steps.rs says what each must do and print."""
+"""A client with only generated stubs. stubs.rs says what each step must do and print."""
 
 import queue
 import sys

@@ -1,0 +1,271 @@
+//! The driver of the Rust library. README.md says what each command does.
+
+use mq_client::v1::{self, AckAction, offset_spec::Spec};
+use mq_client::{
+    Client, ClientError, ConsumerOptions, Credentials, KeyedOptions, Options, Producer, ProducerOptions,
+    ProducerRecord, QueueOptions, Tls, endpoints_from_env,
+};
+use std::collections::VecDeque;
+use std::env;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+const CONCURRENCY: usize = 4;
+
+type Outcome = Result<(), ClientError>;
+
+pub(crate) fn run(command: &str, topic: &str, words: &[&str]) {
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime starts");
+    if let Err(error) = runtime.block_on(dispatch(command, topic, words)) {
+        println!("error {}", error.name());
+    }
+}
+
+fn milliseconds(variable: &str) -> Option<Duration> {
+    Some(Duration::from_millis(env::var(variable).ok()?.parse().expect("it is a number")))
+}
+
+fn spec(spec: Spec) -> v1::OffsetSpec {
+    v1::OffsetSpec { spec: Some(spec) }
+}
+
+fn first_partition(topic: &str) -> v1::TopicPartition {
+    v1::TopicPartition { topic: topic.into(), ..Default::default() }
+}
+
+async fn connect() -> Result<Client, ClientError> {
+    let mut options = Options::from_env()?;
+    if let Ok(path) = env::var("TOKEN_FILE") {
+        options.credentials = Some(Credentials::try_token_from(move || std::fs::read_to_string(&path)));
+    }
+    if let Ok(dir) = env::var("CERT_DIR") {
+        let tls = Tls::default().with_ca_file(format!("{dir}/ca.crt")).expect("it exists");
+        options.tls = tls.with_identity_files(format!("{dir}/tls.crt"), format!("{dir}/tls.key")).ok();
+    }
+
+    // This library reports at once that no broker is up, so a program that may start first tries again.
+    for _ in 0..300 {
+        match Client::connect(endpoints_from_env(), options.clone()).await {
+            Err(ClientError::Unreachable { .. }) => sleep(Duration::from_millis(100)).await,
+            connected => return connected,
+        }
+    }
+    Client::connect(endpoints_from_env(), options).await
+}
+
+async fn producer(client: &Client, topic: &str) -> Result<Producer, ClientError> {
+    let defaults = ProducerOptions::default();
+    let delivery_timeout = milliseconds("DELIVERY_TIMEOUT_MS").unwrap_or(defaults.delivery_timeout);
+    client.producer(topic, ProducerOptions { delivery_timeout, ..defaults }).await
+}
+
+async fn dispatch(command: &str, topic: &str, words: &[&str]) -> Outcome {
+    let client = &connect().await?;
+    match (command, words) {
+        ("create", []) => create(client, topic).await?,
+        ("send", []) => send(&producer(client, topic).await?).await,
+        ("schedule", []) => {
+            let record = ProducerRecord::value("later").with_priority(1).with_priority(3);
+            let record = record.with_delay(Duration::from_secs(60)).with_ttl(Duration::from_secs(120));
+            producer(client, topic).await?.send(record).await.await?;
+        }
+        ("once", [key, value]) => {
+            let options = KeyedOptions::default().with_idempotency_key(*key);
+            let stored =
+                client.produce_once(topic, [ProducerRecord::value(value.to_string())], options).await?;
+            println!("{} {}", stored.offsets[0], stored.is_repeat);
+        }
+        ("atomic", [other]) => {
+            let mut next = v1::NextOffset::default();
+            next.topic_partition = Some(first_partition(topic));
+            next.next_offset = 1;
+            let mut commit = v1::GroupOffsets::default();
+            commit.group = topic.into();
+            commit.offsets = vec![next];
+            let writes = [(topic, ProducerRecord::value("a")), (other, ProducerRecord::value("b"))];
+            let stored = client.produce_atomic(writes, KeyedOptions::default().with_commit(commit)).await?;
+            println!("{} {}", stored.offsets[0], stored.offsets[1]);
+        }
+        ("read", [kind, number]) => {
+            read(client, topic, kind, number.parse().expect("it is a number")).await?
+        }
+        ("tail", []) => {
+            let options = ConsumerOptions {
+                start: spec(Spec::Anchor(v1::Anchor::Latest.into())),
+                ..Default::default()
+            };
+            let mut consumer = client.consumer(topic, [topic], options).await?;
+            client.produce_once(topic, [ProducerRecord::value("marker")], KeyedOptions::default()).await?;
+            loop {
+                for record in consumer.next().await?.records {
+                    println!("{}", String::from_utf8_lossy(record.value()));
+                }
+            }
+        }
+        ("consume", _) => consume(client, topic, &Handler::new(client, words).await?).await?,
+        ("work", _) => work(client, topic, Arc::new(Handler::new(client, words).await?)).await?,
+        _ => panic!("there is no command {command} {words:?}"),
+    }
+    Ok(())
+}
+
+async fn create(client: &Client, topic: &str) -> Outcome {
+    let configs = [("retention.ms".into(), "3600000".into())].into();
+    client
+        .create_topic(v1::CreateTopicRequest {
+            topic: topic.into(),
+            partition_count: 3,
+            configs,
+            ..Default::default()
+        })
+        .await?;
+    let set = [("attempts.max".into(), "7".into())].into();
+    let request =
+        v1::ConfigureQueueRequest { topic: topic.into(), group: topic.into(), set, ..Default::default() };
+    client.configure_queue(request).await.map(drop)
+}
+
+async fn send(producer: &Producer) {
+    let mut reporting = JoinSet::new();
+    // This future runs on the main thread, which it may block.
+    for line in std::io::stdin().lines().map_while(Result::ok) {
+        let (key, value) = line.split_once(' ').expect("a line has two words");
+        let mut record =
+            ProducerRecord::value(if value == "large" { vec![0; 2_000_000] } else { value.into() });
+        record.partition = key.strip_prefix('@').and_then(|number| number.parse().ok());
+        if key != "-" && record.partition.is_none() {
+            record = record.with_key(key.to_owned());
+        }
+
+        let value = value.to_owned();
+        let began = Instant::now();
+        let delivery = producer.send(record).await;
+        reporting.spawn(async move {
+            match delivery.await {
+                Ok(ack) => println!("stored {value} {} {}", ack.partition, ack.offset),
+                Err(error) => println!("failed {value} {} {}", error.name(), began.elapsed().as_millis()),
+            }
+        });
+    }
+    reporting.join_all().await;
+}
+
+async fn read(client: &Client, topic: &str, kind: &str, number: i64) -> Outcome {
+    let time = prost_types::Timestamp { seconds: number / 1000, nanos: (number % 1000) as i32 * 1_000_000 };
+    let start = spec(if kind == "time" { Spec::Time(time) } else { Spec::Offset(number) });
+    let from = v1::PartitionOffsetSpec { topic_partition: Some(first_partition(topic)), spec: Some(start) };
+    let mut reader = client.reader(vec![from], Default::default()).await?;
+    loop {
+        for record in reader.next().await?.records {
+            println!("{} {}", record.offset, String::from_utf8_lossy(record.value()));
+        }
+    }
+}
+
+struct Handler {
+    pause: Duration,
+    output: Option<Producer>,
+}
+
+impl Handler {
+    async fn new(client: &Client, words: &[&str]) -> Result<Handler, ClientError> {
+        let output = match words.get(1) {
+            Some(topic) => Some(producer(client, topic).await?),
+            None => None,
+        };
+        Ok(Handler { pause: Duration::from_millis(words[0].parse().expect("it is a number")), output })
+    }
+
+    async fn handle(&self, record: v1::Record) -> (String, Option<mq_client::Delivery>) {
+        if env::var("HANG").is_ok() {
+            println!("hanging");
+            std::future::pending::<()>().await;
+        }
+        let value = String::from_utf8_lossy(record.value()).into_owned();
+        sleep(if value == "slow" { Duration::from_secs(13) } else { self.pause }).await;
+        match &self.output {
+            Some(output) => (value, Some(output.send(record.into()).await)),
+            None => (value, None),
+        }
+    }
+}
+
+async fn consume(client: &Client, topic: &str, handler: &Handler) -> Outcome {
+    let mut terminate = signal(SignalKind::terminate()).expect("signals can be handled");
+    client.describe_topic(topic).await?; // a consumer would wait for a topic that does not exist
+    let options = ConsumerOptions {
+        rebalance_timeout: milliseconds("PATIENCE_MS").unwrap_or_default(),
+        ..Default::default()
+    };
+    let mut consumer = client.consumer(topic, [topic], options).await?.with_batches(5, Duration::ZERO);
+    loop {
+        let batch = tokio::select! {
+            biased;
+            _ = terminate.recv() => break,
+            batch = consumer.next() => batch?,
+        };
+        for record in batch.records {
+            println!("{}", handler.handle(record).await.0);
+        }
+    }
+    consumer.mark_processed();
+    consumer.close().await
+}
+
+/// This library has no automatic acknowledgements, so the program awaits its sends itself.
+async fn run_job(handler: Arc<Handler>, delivery: v1::Delivery) -> v1::Ack {
+    let ack = |action: AckAction| v1::Ack {
+        lock_tokens: vec![delivery.lock_token],
+        action: action.into(),
+        ..Default::default()
+    };
+    let (value, sent) = handler.handle(delivery.record.unwrap_or_default()).await;
+    match (value.as_str(), delivery.attempt) {
+        ("fail", 1) => return ack(AckAction::Release),
+        ("later", 1) => return v1::Ack { delay_ms: Some(100), ..ack(AckAction::Release) },
+        ("reject", _) => return v1::Ack { reason: "no use".into(), ..ack(AckAction::Reject) },
+        (value, attempt) => println!("{value} {attempt}"),
+    }
+    let is_stored = match sent {
+        Some(sent) => sent.await.is_ok(),
+        None => true,
+    };
+    ack(if is_stored { AckAction::Accept } else { AckAction::Release })
+}
+
+async fn work(client: &Client, topic: &str, handler: Arc<Handler>) -> Outcome {
+    let mut terminate = signal(SignalKind::terminate()).expect("signals can be handled");
+    let defaults = QueueOptions::default();
+    let hold_max = milliseconds("PATIENCE_MS").unwrap_or(defaults.hold_max);
+    let options = QueueOptions { hold_max, records_max: 2 * CONCURRENCY as u32, ..defaults };
+    let mut worker = client.queue_consumer(topic, [topic], options).await?;
+
+    let mut waiting = VecDeque::new();
+    let mut running = JoinSet::new();
+    loop {
+        while running.len() < CONCURRENCY
+            && let Some(delivery) = waiting.pop_front()
+        {
+            running.spawn(run_job(Arc::clone(&handler), delivery));
+        }
+        tokio::select! {
+            biased;
+            _ = terminate.recv() => break,
+            Some(ack) = running.join_next() => {
+                worker.acknowledge(ack.expect("no job panics"));
+            }
+            locked = worker.next(), if running.len() < CONCURRENCY => waiting.extend(locked?.deliveries),
+        }
+    }
+
+    worker.stop();
+    let lock_tokens = waiting.into_iter().map(|delivery| delivery.lock_token).collect();
+    worker.acknowledge(v1::Ack { lock_tokens, action: AckAction::Return.into(), ..Default::default() });
+    for ack in running.join_all().await {
+        worker.acknowledge(ack);
+    }
+    worker.close().await
+}
