@@ -2,16 +2,14 @@ module jobs
 
 go 1.26.0
 
-tool (
-	github.com/nats-io/nats-server/v2
-	google.golang.org/grpc/cmd/protoc-gen-go-grpc
-	google.golang.org/protobuf/cmd/protoc-gen-go
-)
+tool github.com/nats-io/nats-server/v2
+
+replace mq => ../../proto/go
 
 require (
 	github.com/nats-io/nats.go v1.56.0
 	google.golang.org/grpc v1.86.0
-	google.golang.org/protobuf v1.36.12
+	mq v0.0.0
 )
 
 require (
@@ -25,9 +23,10 @@ require (
 	github.com/nats-io/nuid v1.0.1 // indirect
 	golang.org/x/crypto v0.58.0 // indirect
 	golang.org/x/net v0.60.0 // indirect
+	golang.org/x/sync v0.24.0 // indirect
 	golang.org/x/sys v0.50.0 // indirect
 	golang.org/x/text v0.43.0 // indirect
 	golang.org/x/time v0.16.0 // indirect
 	google.golang.org/genproto/googleapis/rpc v0.0.0-20260921155816-b14227669459 // indirect
-	google.golang.org/grpc/cmd/protoc-gen-go-grpc v1.6.2 // indirect
+	google.golang.org/protobuf v1.36.12 // indirect
 )

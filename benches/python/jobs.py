@@ -1,10 +1,11 @@
 """Measures single jobs through mq's gRPC API and through NATS JetStream, in alternating rounds.
 
 Each request handler enqueues one job of 200 bytes with an idempotency key and waits for the confirmation, and workers
-acknowledge each job separately. The client is benches/jobs, which uses generated Go stubs. mq has its default configuration,
-and so syncs before each confirmation. NATS runs twice: with its defaults, which do not sync, and with `sync_interval: always`.
+acknowledge each job separately. The clients are in benches/jobs: generated Go stubs, or a library against NATS's client in the
+same language. mq has its default configuration, and so syncs before each confirmation.
+NATS runs twice: with its defaults, which do not sync, and with `sync_interval: always`.
 
-Needs Linux, Go and Node.js. The data is kept in target/tmp, which must be on a real disk.
+Needs Linux and Go, and Node.js or Maven for those clients. The data is kept in target/tmp, which must be on a real disk.
 """
 
 import argparse
@@ -13,6 +14,7 @@ import os
 import shutil
 import statistics
 import subprocess
+import sys
 import tempfile
 import time
 from collections.abc import Iterator
@@ -21,8 +23,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-#: As deep below the root as benches/jobs, whose buf.gen.yaml has relative paths.
-BUILD = ROOT / "target" / "jobs"
+#: A copy of benches/jobs. Its builds reach the libraries, which are copied too, by relative paths.
+BUILD = ROOT / "target" / "jobs" / "benches" / "jobs"
 FIRST_PORT = 19700
 BUILD_TIME_MAX_S = 900
 
@@ -33,6 +35,25 @@ LOADS = {
     "many-queues": "-rate 1000 -queues 200 -workers 1 -prefetch 8",
     "full": "-callers 256",
     "full-no-keys": "-callers 256 -dedup=false",
+}
+
+#: For each client, the commands that build it and the one that runs it. Those for Node.js and Java have only the full loads.
+CLIENTS = {
+    "stubs": ([], "bin/jobs"),
+    "go": ([], "bin/jobs"),
+    "node": (
+        [
+            "npm ci --prefix ../../proto/node --ignore-scripts",
+            "npm pack ../../proto/node --pack-destination node",
+            "npm install --prefix node --no-save node/mq-client-0.1.15.tgz",
+            "npm run --prefix node build",
+        ],
+        "node node/build/jobs.js",
+    ),
+    "java": (
+        ["mvn --quiet --file ../../proto/java install", "mvn --quiet --file java compile dependency:copy-dependencies"],
+        "java -cp java/target/classes:java/target/dependency/* Jobs",
+    ),
 }
 
 #: The fields of a block device's `stat`.
@@ -53,10 +74,12 @@ class Side:
     servers: list[subprocess.Popen[bytes]] = field(default_factory=list)
 
 
-def build() -> None:
-    shutil.copytree(ROOT / "benches" / "jobs", BUILD, dirs_exist_ok=True)
-    for command in ["npx --yes @bufbuild/buf@1.76.0 generate", "go build -buildvcs=false -o bin/ . tool"]:
-        subprocess.run(command.split(), cwd=BUILD, check=True, timeout=BUILD_TIME_MAX_S)
+def build(client: str) -> None:
+    outputs = shutil.ignore_patterns("examples", "node_modules", "target")
+    for directory in ("benches/jobs", "proto"):
+        shutil.copytree(ROOT / directory, BUILD.parents[1] / directory, ignore=outputs, dirs_exist_ok=True)
+    for command in ["go build -buildvcs=false -o bin/ . tool", *CLIENTS[client][0]]:
+        subprocess.run(command.split(), cwd=BUILD, check=True, timeout=BUILD_TIME_MAX_S, stdout=sys.stderr)
 
 
 def server_command(side: Side, index: int, brokers_count: int, data: Path) -> list[str]:
@@ -129,12 +152,13 @@ def usage(side: Side, data: Path) -> Figures:
     }
 
 
-def run_round(side: Side, load: str, seconds: int, data: Path) -> Figures:
+def run_round(side: Side, load: str, options: argparse.Namespace, data: Path) -> Figures:
     flags = LOADS[load].split()
-    command = [str(BUILD / "bin" / "jobs"), "-server", "mq" if side.programs else "nats", "-for", f"{seconds}s", *flags]
+    mq = "mq" if options.client == "stubs" else "mq-library"
+    command = [*CLIENTS[options.client][1].split(), "-server", mq if side.programs else "nats", "-for", f"{options.seconds}s", *flags]
     command += ["-address", f"127.0.0.1:{side.port}", "-replicas", str(len(side.servers))]
     os.sync()
-    with subprocess.Popen(command, stdout=subprocess.PIPE) as client:
+    with subprocess.Popen(command, cwd=BUILD, stdout=subprocess.PIPE) as client:
         assert client.stdout
         client.stdout.readline()  # the warm-up has ended
         before = usage(side, data)
@@ -159,7 +183,7 @@ def measure(load: str, sides: list[Side], options: argparse.Namespace) -> list[d
                 limited.write_text(str(server.pid))
 
         time.sleep(2 * options.brokers)
-        return [{side.name: run_round(side, load, options.seconds, data) for side in sides} for _ in range(options.rounds)]
+        return [{side.name: run_round(side, load, options, data) for side in sides} for _ in range(options.rounds)]
 
 
 def report(load: str, rounds: list[dict[str, Figures]]) -> None:
@@ -176,25 +200,27 @@ def report(load: str, rounds: list[dict[str, Figures]]) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("programs", type=Path, help="the directory of a release build of mqd")
-    parser.add_argument("loads", nargs="*", default=list(LOADS), help=f"any of {', '.join(LOADS)}; default: all")
+    parser.add_argument("loads", nargs="*", help=f"any of {', '.join(LOADS)}; default: all")
     parser.add_argument("--other", type=Path, help="the directory of another build, to compare with")
+    parser.add_argument("--client", choices=list(CLIENTS), default="stubs")
     parser.add_argument("--brokers", type=int, choices=[1, 3], default=1)
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=int, default=3, help="the length of a round")
     parser.add_argument("--iops", type=int, help="limit the servers to so many disk writes a second; needs root")
     parser.add_argument("--without-nats", action="store_true")
     options = parser.parse_intermixed_args()
-    if unknown := set(options.loads) - set(LOADS):
-        parser.error(f"there is no load {', '.join(sorted(unknown))}")
+    known = [load for load in LOADS if options.client in ("stubs", "go") or load.startswith("full")]
+    if unknown := set(options.loads) - set(known):
+        parser.error(f"the client {options.client} has no load {', '.join(sorted(unknown))}")
 
     systems: dict[str, Path | None] = {"mq": options.programs}
     systems |= {"other": options.other} if options.other else {}
     systems |= {} if options.without_nats else {"nats": None, "nats-synced": None}
     sides = [Side(name, programs, FIRST_PORT + 50 * at) for at, (name, programs) in enumerate(systems.items())]
 
-    build()
+    build(options.client)
     (ROOT / "target" / "tmp").mkdir(exist_ok=True)
-    for load in options.loads:
+    for load in options.loads or known:
         report(load, measure(load, sides, options))
 
 
