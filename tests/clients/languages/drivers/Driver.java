@@ -188,6 +188,7 @@ class Driver {
   static void throwaway() throws Exception {
     try (var broker = TestBroker.start();
         var own = MqClient.builder().brokers(broker.address()).build()) {
+      MqClient.builder().brokers("::1", "compose_mq_1").build().close();
       own.createTopic(topic, 1);
       own.send(topic, Message.of("before")).join();
       broker.restart();

@@ -55,13 +55,8 @@ final class Brokers {
   }
 
   private static ManagedChannel connect(String address, ChannelCredentials security) {
-    // A URI's host cannot have an underscore, as the names of containers do, so the address is the
-    // target's path.
-    String path = address.replace("[", "%5B").replace("]", "%5D");
-    return Grpc.newChannelBuilder("dns:///" + path, security)
+    return Grpc.newChannelBuilder(HostResolver.target(address), security)
         .directExecutor()
-        .proxyDetector(ignored -> null)
-        .disableServiceConfigLookUp()
         .maxInboundMessageSize(Integer.MAX_VALUE)
         .keepAliveTime(10, TimeUnit.SECONDS)
         .keepAliveTimeout(5, TimeUnit.SECONDS)

@@ -182,7 +182,7 @@ abstract class Session<Q, R> {
 
   /** Gives up the stream, if there is one. Another is opened next. */
   void abandonStream() {
-    Stream abandoned = stream;
+    final Stream abandoned = stream;
     stream = null;
     isOpen = false;
     retry.pauseAtLeast(Retry.PAUSE_MIN_MS);
