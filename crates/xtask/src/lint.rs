@@ -55,7 +55,7 @@ const LIBRARY_PROJECTS: [&str; 8] = [
     "proto/node/",
     "tests/clients/languages/drivers/",
 ];
-/// What building the Node.js library leaves in a checkout.
+/// The outputs of the Node.js builds, in a checkout where they have run.
 const OUTPUTS: [&str; 3] = ["proto/examples/node/build/", "proto/node/dist/", "proto/node/src/generated/"];
 
 const GO_VET: Tool = tool("go vet");

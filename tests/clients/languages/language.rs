@@ -10,7 +10,7 @@ use std::process::Command;
 /// The broker in the commands of the README.
 const README_BROKER: &str = " 127.0.0.1:9650";
 const EXAMPLES: [&str; 5] = ["producer", "consumer", "worker", "reader", "copier"];
-/// What building leaves where somebody has tried the libraries or the examples.
+/// The build outputs in a checkout where somebody has tried the libraries or the examples.
 const OUTPUTS: [&str; 8] =
     [".venv", "__pycache__", "bin", "build", "dist", "generated", "node_modules", "target"];
 

@@ -2,8 +2,8 @@
 
 use crate::program::Program;
 use crate::scene::Scene;
-use mq_client::ProducerRecord;
 use mq_client::partitioner::Partitioner;
+use mq_client::{ProducerRecord, v1};
 use mq_tests::process::pause;
 use std::time::UNIX_EPOCH;
 
@@ -76,7 +76,7 @@ pub(crate) fn keyed(scene: &mut Scene) {
     let before_ms = now_ms();
     assert!(scene.spawn("schedule", &[]).finish().is_empty());
     let records = scene.records(0);
-    assert_eq!(Vec::from_iter(records.iter().map(|it| it.value())), [&b"tea"[..], b"a", b"later"]);
+    assert_eq!(Vec::from_iter(records.iter().map(v1::Record::value)), [&b"tea"[..], b"a", b"later"]);
     let number = |value: &[u8]| String::from_utf8_lossy(value).parse::<u128>().expect("it is a number");
     let mut headers =
         Vec::from_iter(records[2].headers.iter().map(|it| (it.key.as_str(), number(it.value()))));

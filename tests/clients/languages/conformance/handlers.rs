@@ -1,4 +1,4 @@
-//! What consumers and workers make of their handlers: outcomes, results, shutdown, and slowness.
+//! The handlers of consumers and workers: their outcomes, results, shutdown, and slowness.
 
 use super::{assert_each_once, collect_numbers, let_pass};
 use crate::program::Program;

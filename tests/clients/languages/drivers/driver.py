@@ -6,7 +6,7 @@ import signal
 import sys
 import threading
 import time
-from datetime import datetime, timezone
+from datetime import datetime
 from pathlib import Path
 
 from mq_client import Client, Error, Record
@@ -71,7 +71,7 @@ def atomic(other):
 
 
 def read(kind, number):
-    offset = int(number) if kind == "offset" else client.offset_at(topic, datetime.fromtimestamp(int(number) / 1000, timezone.utc))
+    offset = int(number) if kind == "offset" else client.offset_at(topic, datetime.fromtimestamp(int(number) / 1000).astimezone())
     while True:
         batch = client.fetch(topic, offset)
         for record in batch.records:

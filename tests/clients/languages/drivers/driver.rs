@@ -79,9 +79,7 @@ async fn dispatch(command: &str, topic: &str, words: &[&str]) -> Outcome {
             println!("{} {}", stored.offsets[0], stored.is_repeat);
         }
         ("atomic", [other]) => {
-            let mut next = v1::NextOffset::default();
-            next.topic_partition = Some(first_partition(topic));
-            next.next_offset = 1;
+            let next = v1::NextOffset { topic_partition: Some(first_partition(topic)), next_offset: 1 };
             let mut commit = v1::GroupOffsets::default();
             commit.group = topic.into();
             commit.offsets = vec![next];
@@ -90,7 +88,7 @@ async fn dispatch(command: &str, topic: &str, words: &[&str]) -> Outcome {
             println!("{} {}", stored.offsets[0], stored.offsets[1]);
         }
         ("read", [kind, number]) => {
-            read(client, topic, kind, number.parse().expect("it is a number")).await?
+            read(client, topic, kind, number.parse().expect("it is a number")).await?;
         }
         ("tail", []) => {
             let options = ConsumerOptions {
