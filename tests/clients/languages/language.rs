@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The broker in the commands of the README.
-const README_BROKER: &str = " 127.0.0.1:9650";
+const README_BROKER: &str = "127.0.0.1:9650";
 const EXAMPLES: [&str; 5] = ["producer", "consumer", "worker", "reader", "copier"];
 /// The build outputs in a checkout where somebody has tried the libraries or the examples.
 const OUTPUTS: [&str; 8] =
@@ -157,8 +157,9 @@ impl Language {
         }
 
         let lines = self.readme_commands();
-        let lines =
-            lines.iter().map(String::as_str).filter(|line| !EXAMPLES.iter().any(|name| runs(line, name)));
+        let starts_program =
+            |line: &str| line.contains(README_BROKER) || EXAMPLES.iter().any(|name| runs(line, name));
+        let lines = lines.iter().map(String::as_str).filter(|line| !starts_program(line));
         for line in lines.chain(self.install) {
             run_to_success(self.command(line));
         }
