@@ -2,7 +2,6 @@ package mq
 
 import (
 	"context"
-	"math"
 
 	"google.golang.org/protobuf/proto"
 
@@ -23,10 +22,11 @@ type Reader struct {
 
 // NewReader returns a reader whose position is fixed.
 func (c *Client) NewReader(ctx context.Context, topic string, partition int, start Start) (*Reader, error) {
-	if partition < 0 || partition > math.MaxInt32 {
-		return nil, invalid("the partition is %d; expected 0 or more", partition)
+	number, refused := partitionNumber(partition)
+	if refused != nil {
+		return nil, refused
 	}
-	name := &mqv1.TopicPartition{Topic: topic, Partition: int32(partition)}
+	name := &mqv1.TopicPartition{Topic: topic, Partition: number}
 	request := &mqv1.ListOffsetsRequest{Partitions: []*mqv1.PartitionOffsetSpec{{TopicPartition: name, Spec: start.message()}}}
 
 	var response mqv1.ListOffsetsResponse

@@ -44,12 +44,18 @@ type SendOption func(*outgoing) *Error
 // WithPartition chooses the partition, instead of the record's key.
 func WithPartition(partition int) SendOption {
 	return func(o *outgoing) *Error {
-		if partition < 0 || partition > math.MaxInt32 {
-			return invalid("the partition is %d; expected 0 or more", partition)
-		}
-		o.partition = int32(partition)
-		return nil
+		number, refused := partitionNumber(partition)
+		o.partition = number
+		return refused
 	}
+}
+
+// partitionNumber refuses a partition that the conversion would turn into another one.
+func partitionNumber(partition int) (int32, *Error) {
+	if partition < 0 || partition > math.MaxInt32 {
+		return 0, invalid("the partition is %d; expected 0 or more", partition)
+	}
+	return int32(partition), nil
 }
 
 // WithDelay keeps queues from delivering the record until the delay has passed.
