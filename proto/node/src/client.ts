@@ -1,6 +1,7 @@
 /** The client, through which programs reach everything else. */
 
 import { Brokers, type Method, Retry } from "./brokers.js";
+import { SendBuffer } from "./buffer.js";
 import { type Consumer, type ConsumerOptions, openConsumer } from "./consumer.js";
 import { closedError, MqError } from "./errors.js";
 import { AdminServiceService, CreateTopicRequest } from "./generated/mq/v1/admin_service.js";
@@ -27,6 +28,7 @@ export interface TopicOptions {
 /** A connection to a cluster. It uses one broker at a time, and turns to the next when that one fails. */
 export class Client {
   readonly #brokers: Brokers;
+  readonly #buffer: SendBuffer;
   readonly #ledger = new Ledger((problem) => this.#brokers.warn(problem));
   readonly #topics = new Map<string, Topic>();
   #isClosing = false;
@@ -34,25 +36,33 @@ export class Client {
   /** Checks the options. Connections are opened when they are first needed. */
   constructor(options: ClientOptions = {}) {
     this.#brokers = new Brokers(complete(options));
+    this.#buffer = new SendBuffer(this.#brokers.settings.bufferBytes);
   }
 
   /**
    * Stores a record, and resolves when it is durable.
    *
    * Concurrent sends share requests, without waiting for others to join. Retries store no duplicates, and the records of a key
-   * or of a chosen partition keep their order. Records are buffered without a limit, so a loop that does not await its sends
-   * should await `flush` now and then.
+   * or of a chosen partition keep their order. While the unconfirmed records fill `bufferBytes`, a send rejects with
+   * `RESOURCE_EXHAUSTED`, so a loop that does not await its sends should await `waitForRoom` before each.
    */
   send(topic: string, record: OutgoingRecord, options: SendOptions = {}): Promise<Position> {
     const send = this.#ledger.add<Position>();
     try {
       if (this.#isClosing) throw closedError();
       const entry = queued(outgoing(record, options), send, this.#brokers.settings.deliveryTimeoutMs);
-      this.#topic(text("the topic", topic)).add(entry);
+      const name = text("the topic", topic);
+      entry.send = this.#buffer.admit(send, entry.sizeBytes);
+      this.#topic(name).add(entry);
     } catch (error) {
       send.reject(error);
     }
     return send.promise;
+  }
+
+  /** Resolves when at least half of the send buffer is free. */
+  waitForRoom(): Promise<void> {
+    return this.#buffer.waitForRoom();
   }
 
   /** Waits for all records that were sent before. Rejects with the first failure since the last flush that nobody awaited. */

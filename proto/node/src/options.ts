@@ -27,6 +27,8 @@ export interface ClientOptions {
   timeoutMs?: number;
   /** How long each record of `send` is retried. The default is 2 minutes, and the maximum 10. */
   deliveryTimeoutMs?: number;
+  /** Limits the memory of unconfirmed records. `send` rejects while the buffer is full. The default is 32 MiB. */
+  bufferBytes?: number;
   /** Reports reconnections and failed jobs. The default is `console`. */
   logger?: Logger;
 }
@@ -51,6 +53,7 @@ export interface Settings {
   authorization: (() => Promise<string>) | undefined;
   timeoutMs: number;
   deliveryTimeoutMs: number;
+  bufferBytes: number;
   logger: Logger;
 }
 
@@ -61,6 +64,7 @@ export function complete(options: ClientOptions): Settings {
     authorization: authorization(options),
     timeoutMs: wholeNumber("timeoutMs", options.timeoutMs ?? 30_000, 1, TIMEOUT_MAX_MS),
     deliveryTimeoutMs: wholeNumber("deliveryTimeoutMs", options.deliveryTimeoutMs ?? 120_000, 1, DELIVERY_TIMEOUT_MAX_MS),
+    bufferBytes: wholeNumber("bufferBytes", options.bufferBytes ?? 32 << 20, 1),
     logger: options.logger ?? console,
   };
 }

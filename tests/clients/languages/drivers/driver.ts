@@ -41,6 +41,7 @@ const commands: Record<string, () => Promise<void>> = {
       const [key, value] = line.split(" ");
       const partition = key.startsWith("@") ? Number(key.slice(1)) : undefined;
       const bytes = value === "large" ? Buffer.alloc(2_000_000) : Buffer.from(value);
+      await client.waitForRoom();
       const began = performance.now();
       client.send(topic, { key: key === "-" || partition !== undefined ? null : key, value: bytes }, { partition }).then(
         (position) => console.log(`stored ${value} ${position.partition} ${position.offset}`),

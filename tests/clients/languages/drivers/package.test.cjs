@@ -42,6 +42,26 @@ test("a client works with the test broker", async (context) => {
     await client.flush();
   });
 
+  await context.test("a full buffer refuses records until it has room", async () => {
+    const small = new Client({ brokers: broker.address, bufferBytes: 10_000 });
+    context.after(() => small.close());
+    await small.createTopic("buffered", { partitions: 1 });
+    const large = small.send("buffered", { value: Buffer.alloc(20_000) });
+    await assert.rejects(small.send("buffered", { value: "" }), { reason: "RESOURCE_EXHAUSTED", outcomeUnknown: false });
+    await large;
+    await assert.rejects(small.send("mistyped", { value: Buffer.alloc(20_000) }), { reason: "UNKNOWN_TOPIC" });
+
+    const loop = async () => {
+      for (let count = 0; count < 50; count++) {
+        await small.waitForRoom();
+        small.send("buffered", { value: "a" });
+      }
+    };
+    await Promise.all([loop(), loop(), loop()]);
+    await small.flush();
+    assert.equal((await small.send("buffered", { value: "last" })).offset, 151n);
+  });
+
   await context.test("break leaves the record in progress to the group", async () => {
     const seen = [];
     for (const _ of [1, 2]) {
