@@ -48,6 +48,10 @@ class Settings:
         if self.brokers is None:
             self._complete_from_environment()
 
+        self._basic_header: str | None = None
+        if self.user is not None:
+            self._basic_header = "Basic " + base64.b64encode(f"{self.user}:{self.password}".encode()).decode()
+
     def _complete_from_environment(self) -> None:
         if not self.tls and self.ca_file is None:
             self.ca_file = _variable("MQ_CA")
@@ -66,8 +70,8 @@ class Settings:
 
     def authorization(self) -> str | None:
         """The value of the header. The program's token function may raise anything."""
-        if self.user is not None:
-            return "Basic " + base64.b64encode(f"{self.user}:{self.password}".encode()).decode()
+        if self._basic_header is not None:
+            return self._basic_header
         token = self.token() if callable(self.token) else self.token
         return None if token is None else f"Bearer {token}".strip()
 
