@@ -113,7 +113,7 @@ class AsyncClient:
     ) -> AsyncConsumer[Record]:
         topics = topic_names(topics)
         member = RecordMember(self._brokers, group, topics, from_end, auto_commit, rebalance_timeout)
-        return AsyncConsumer(member, partial(fix_at_end, self._brokers, group, topics) if from_end else None)
+        return AsyncConsumer(member, partial(fix_at_end, member, group, topics) if from_end else None)
 
     def consume_batches(
         self,
@@ -127,7 +127,7 @@ class AsyncClient:
     ) -> AsyncConsumer[Batch]:
         topics = topic_names(topics)
         member = BatchMember(self._brokers, group, topics, from_end, auto_commit, rebalance_timeout, max_records)
-        return AsyncConsumer(member, partial(fix_at_end, self._brokers, group, topics) if from_end else None)
+        return AsyncConsumer(member, partial(fix_at_end, member, group, topics) if from_end else None)
 
     async def process(
         self,

@@ -59,8 +59,12 @@ class Background:
         """Makes the background threads look at the state. Must take no lock, since signal handlers call it."""
         raise NotImplementedError
 
-    def has_settled(self, sent_by: float) -> bool:
-        """Whether all records that a producer was given until this time have their results. Other kinds have none."""
+    def has_settled(self, sent_by: float, on_change: Callable[[], None] | None = None) -> bool | None:
+        """Whether all records that a producer was given until this time have their results. Other kinds have none.
+
+        After False, `on_change` is called once when the answer may have changed, and must take no lock. None: the producer is
+        busy, so the caller has to ask again.
+        """
         return True
 
     def note_failed_sends(self, failed: FailedSends) -> None:

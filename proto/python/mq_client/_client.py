@@ -134,7 +134,7 @@ class Client:
         topics = topic_names(topics)
         member = RecordMember(self._brokers, group, topics, from_end, auto_commit, rebalance_timeout)
         if from_end:
-            fix_at_end(self._brokers, group, topics)
+            fix_at_end(member, group, topics)
         return Consumer(member)
 
     def consume_batches(
@@ -151,7 +151,7 @@ class Client:
         topics = topic_names(topics)
         member = BatchMember(self._brokers, group, topics, from_end, auto_commit, rebalance_timeout, max_records)
         if from_end:
-            fix_at_end(self._brokers, group, topics)
+            fix_at_end(member, group, topics)
         return Consumer(member)
 
     def process(

@@ -89,6 +89,32 @@ class FailedSends:
         return not self.is_reported and any(sent_at <= sent_by and not future._is_used for sent_at, future in self._sends)
 
 
+class UnobservedFailures:
+    """The failed sends that can still prevent a commit or an acknowledgement. Those that the program has seen are dropped."""
+
+    def __init__(self) -> None:
+        self._failures: list[FailedSends] = []
+        self._pruned_count = 0
+
+    def __len__(self) -> int:
+        return len(self._failures)
+
+    def add(self, failed: FailedSends) -> None:
+        # Pruning only when the list has doubled takes constant time for each failure.
+        if len(self._failures) >= 2 * self._pruned_count:
+            self._prune()
+        self._failures.append(failed)
+
+    def first_error(self, sent_by: float) -> Exception | None:
+        """The error of a record that was sent until this time, if the program has not seen it."""
+        self._prune()
+        return next((failed.error for failed in self._failures if failed.is_unobserved(sent_by)), None)
+
+    def _prune(self) -> None:
+        self._failures = [failed for failed in self._failures if failed.is_unobserved()]
+        self._pruned_count = len(self._failures)
+
+
 def resolve(deliveries: list[Delivery], outcome: Outcome) -> None:
     with deliveries[0]._guard:
         for index, delivery in enumerate(deliveries):

@@ -12,7 +12,7 @@ from . import _calls
 from ._arguments import deadline_after, milliseconds, positive, topic_names
 from ._background import CLOSE_WAIT, Steps
 from ._brokers import Brokers
-from ._deliveries import FailedSends
+from ._deliveries import FailedSends, UnobservedFailures
 from ._errors import Error, log, of_item, of_status
 from ._hold_times import HoldTimes
 from ._messages import Record, message, origin
@@ -120,7 +120,7 @@ class Jobs(Session[Job]):
         self._decided_at = 0.0
         self._held_acks: tuple[int, float] | None = None
         #: The sends that have failed while a job was running or its acknowledgement was unsent, by its token.
-        self._failed_sends: dict[bytes, list[FailedSends]] = {}
+        self._failed_sends: dict[bytes, UnobservedFailures] = {}
         self._last_id = 0
         self._send_at = 0.0
         self._heartbeat_at = 0.0
@@ -250,7 +250,7 @@ class Jobs(Session[Job]):
     def note_failed_sends(self, failed: FailedSends) -> None:
         with self.lock:
             for token in [*self._running, *self._unsent] if self._waits_for_sends else ():
-                self._failed_sends.setdefault(token, []).append(failed)
+                self._failed_sends.setdefault(token, UnobservedFailures()).add(failed)
 
     def _return_waiting(self) -> None:
         """Gives back the jobs that the program has not seen. No attempt is counted for them."""
@@ -336,7 +336,8 @@ class Jobs(Session[Job]):
 
         by_decision = defaultdict(list)
         for token in self._unsent[:count]:
-            has_lost_sends = any(failed.is_unobserved(decided_at) for failed in self._failed_sends.pop(token, ()))
+            failures = self._failed_sends.pop(token, None)
+            has_lost_sends = failures is not None and failures.first_error(decided_at) is not None
             if has_lost_sends and self._decided[token] == ACCEPT:
                 self._decided[token] = Decision("RELEASE")
             by_decision[self._decided[token]].append(token)

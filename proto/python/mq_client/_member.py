@@ -17,7 +17,7 @@ from . import _calls
 from ._arguments import deadline_after, milliseconds, positive, topic_names
 from ._background import Steps
 from ._brokers import Brokers
-from ._deliveries import FailedSends
+from ._deliveries import FailedSends, UnobservedFailures
 from ._errors import Error, of_item
 from ._fetched import Fetched, Partition
 from ._messages import Record, message
@@ -77,11 +77,16 @@ class Member(Session[Item]):
         #: An automatic commit that waits for the records which were sent until a time.
         self._held_commit: tuple[dict[Partition, int], float] | None = None
         #: The sends that have failed while there were uncommitted records.
-        self._failed_sends: list[FailedSends] = []
+        self._failed_sends = UnobservedFailures()
         #: Whether the background thread will look at the positions without being woken.
         self._is_commit_planned = False
         #: Whether the member was removed for being slow, and has committed nothing since.
         self._was_too_slow = False
+
+    def start_at_earliest(self) -> None:
+        """Reads the partitions in which the group has no offset from their beginning."""
+        with self.lock:
+            self._subscribe.start.CopyFrom(message("OffsetSpec")(anchor="ANCHOR_EARLIEST"))
 
     def poll(self, max_records: int, timeout: float | None, min_records: int, pauses: bool) -> Steps[list[Record]]:
         if positive("min_records", min_records) > positive("max_records", max_records):
@@ -302,19 +307,17 @@ class Member(Session[Item]):
             return {}
         self._held_commit = None
 
-        self._failed_sends = [failed for failed in self._failed_sends if failed.is_unobserved()]
-        for failed in self._failed_sends:
-            if failed.is_unobserved(finished_at):
-                self._lose(list(self._partitions.values()))
-                self.fail(failed.error)
-                return {}
+        if (error := self._failed_sends.first_error(finished_at)) is not None:
+            self._lose(list(self._partitions.values()))
+            self.fail(error)
+            return {}
         self.wake()  # for what was finished meanwhile, should all these partitions be lost
         return {it: offset for it, offset in offsets.items() if it in finished and it.committed < offset}
 
     def note_failed_sends(self, failed: FailedSends) -> None:
         with self.lock:
             if self.is_automatic and (self._in_hand or self._unconfirmed()):
-                self._failed_sends.append(failed)
+                self._failed_sends.add(failed)
 
     def _leave(self) -> None:
         self._has_ended = self.is_closing

@@ -118,12 +118,15 @@ class Outbox(Background):
         if failure is not None:
             raise failure.error
 
-    def has_settled(self, sent_by: float) -> bool:
+    def has_settled(self, sent_by: float, on_change: Callable[[], None] | None = None) -> bool | None:
         if not self.lock.acquire(timeout=_LOCK_WAIT):
-            return False
+            return None
         try:
             self._end_linger(sent_by)
-            return not any(lane.entries and lane.entries[0][0] <= sent_by for lane in self._active)
+            is_waiting = any(lane.entries and lane.entries[0][0] <= sent_by for lane in self._active)
+            if is_waiting and on_change is not None:
+                self._waiters.add(on_change)
+            return not is_waiting
         finally:
             self.lock.release()
 
@@ -178,7 +181,8 @@ class Outbox(Background):
 
     def _attempt(self, lane: Lane, call: _calls.Call[_calls.T]) -> _calls.T:
         """Makes one attempt. The lane's next turn makes another, so a partition that is unavailable keeps no thread."""
-        time.sleep(lane.pause)
+        if lane.pause:
+            time.sleep(lane.pause)
         broker = self._brokers.current
         limit = min(FIRST_ATTEMPT * 2**lane.timeouts_count, self._delivery_timeout / min(len(self._brokers.addresses), 2))
         try:

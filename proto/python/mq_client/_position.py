@@ -7,29 +7,53 @@ the records that were sent until then. So another member joins for a moment, and
 from __future__ import annotations
 
 import time
+from typing import Any
 
 from . import _calls
 from ._brokers import Brokers
-from ._errors import Error, log
-from ._member import RecordMember
+from ._errors import Error
+from ._member import Member, RecordMember
 
 _CHECK_INTERVAL = 0.02
 
 
-def fix_at_end(owner: Brokers, group: str, topics: list[str]) -> None:
-    """Only warns of a failure, since the topic may be created or the broker started before the first read."""
-    brokers = owner.for_background()
-    member = RecordMember(owner, group, topics, True, False, None)
+def fix_at_end(member: Member[Any], group: str, topics: list[str]) -> None:
+    """Raises an error if that fails within the client's timeout, because `member` could then skip records."""
+    brokers = member.owner.for_background()
+    try:
+        counts = _partition_counts(brokers, topics)
+        if counts:
+            _wait_for_offsets(member.owner, brokers, group, counts)
+    finally:
+        brokers.disconnect()
+
+    # A missing topic may be created before the first read, and all its records are then new.
+    if counts.keys() != set(topics):
+        member.start_at_earliest()
+
+
+def _partition_counts(brokers: Brokers, topics: list[str]) -> dict[str, int]:
+    """Leaves out the topics that do not exist."""
+    counts = {}
+    for topic in topics:
+        try:
+            counts[topic] = brokers.call(_calls.describe_topic(topic)).partition_count
+        except Error as error:
+            if error.reason != "UNKNOWN_TOPIC":
+                raise
+    return counts
+
+
+def _wait_for_offsets(owner: Brokers, brokers: Brokers, group: str, partition_counts: dict[str, int]) -> None:
+    visitor = RecordMember(owner, group, list(partition_counts), True, False, None)
     deadline = time.monotonic() + owner.timeout
     try:
-        for topic in topics:
-            count = brokers.call(_calls.describe_topic(topic)).partition_count
+        for topic, count in partition_counts.items():
             while brokers.call(_calls.committed_count(group, topic, count)) < count:
-                if time.monotonic() >= deadline or member.is_stopped:
-                    raise Error("DEADLINE_EXCEEDED", f"some partitions of {topic} were not assigned")
-                member.run(member.poll(1, _CHECK_INTERVAL, 1, pauses=False))
-    except Error as error:
-        log.warning("%s has no position yet, and will begin where its topics end at the first read: %s", group, error)
+                visitor.raise_failure()
+                if time.monotonic() >= deadline or visitor.is_stopped:
+                    problem = f"the group has no position in some partitions of {topic}; check that they have leaders"
+                    raise Error("DEADLINE_EXCEEDED", problem, may_pass=True)
+                visitor.run(visitor.poll(1, _CHECK_INTERVAL, 1, pauses=False))
     finally:
-        member.close()
-        brokers.disconnect()
+        visitor.close()

@@ -25,8 +25,8 @@ RETRY_PAUSE = 0.05
 _RECONNECT_PAUSE_MAX = 1.0
 #: The most that the pauses add up to until each broker was tried, in seconds. A worker's session waits for only 10 s.
 _RECONNECT_ROUND_MAX = 3.0
-#: How often a commit that waits for the client's producers looks at them, in seconds.
-_SEND_CHECK_INTERVAL = 0.002
+#: The pause before a commit asks again about the records of a producer that was too busy to answer, in seconds.
+_BUSY_PRODUCER_PAUSE = 0.002
 
 
 class Session(Background, Generic[Item]):
@@ -227,10 +227,10 @@ class Session(Background, Generic[Item]):
 
         A program may send its results without waiting. If their input were committed first, a crash would lose both.
         """
-        if all(background.has_settled(sent_by) for background in running_of(self.owner)):
-            return True
-        self._alarm = min(self._alarm, time.monotonic() + _SEND_CHECK_INTERVAL)
-        return False
+        answers = [background.has_settled(sent_by, self.wake) for background in running_of(self.owner)]
+        if None in answers:
+            self._alarm = min(self._alarm, time.monotonic() + _BUSY_PRODUCER_PAUSE)
+        return all(answers)
 
     def _send(self, request: Any) -> None:
         assert self._requests is not None and not self._is_half_closed

@@ -1,12 +1,14 @@
 """Members of consumer groups: batches, commits and rebalances."""
 
 import asyncio
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 import pytest
 from mq_client import AsyncClient, Client, Error, Record
 from mq_client._batches import BatchSize
+from mq_client._outbox import Outbox
 from mq_client.testing import Broker
 
 from observe import PATIENCE, call, committed, members, stored, wait_until
@@ -164,3 +166,53 @@ def test_a_cancelled_poll_loses_nothing_and_two_tasks_cannot_commit_for_each_oth
             return await take(consumer, 1)
 
     assert places(asyncio.run(main())) == [(0, 0)]
+
+
+def test_a_consumer_that_cannot_fix_its_position_at_the_end_fails(broker, new_topic):
+    topic = new_topic()
+    never_assigned = mock.patch("mq_client._member.Member._first_request", return_value=None)
+    with Client(broker.address, timeout=1) as client, never_assigned, pytest.raises(Error, match="no position"):
+        client.consume(topic, topic, from_end=True)
+
+
+def test_a_consumer_from_the_end_misses_nothing_if_a_topic_is_created_before_its_first_read(client, new_topic):
+    topic = new_topic(count=1)
+    later = f"{topic}-later"
+    with client.consume(topic, [later, topic], from_end=True) as consumer:
+        client.create_topic(later, 1)
+        for name in (topic, later):
+            client.produce(name, "new")
+        records = consumer.poll(3, 10, min_records=2)
+    assert sorted((record.topic, record.value) for record in records) == [(topic, b"new"), (later, b"new")]
+
+
+def test_failed_sends_that_the_program_has_seen_do_not_pile_up_before_a_commit(client, new_topic):
+    topic = new_topic(count=1)
+    compacted = new_topic(configs={"cleanup.policy": "compact"})  # refuses records without a key
+    with client.consume(topic, topic) as consumer, client.producer(linger=0) as producer:
+        next(consumer)
+        for _ in range(50):
+            assert producer.send(compacted, "a").exception().reason == "INVALID_REQUEST"
+        assert len(consumer._session._failed_sends) < 10
+        with pytest.raises(Error):
+            producer.flush()
+
+
+def test_a_commit_sleeps_until_the_earlier_sends_are_settled(client, new_topic):
+    topic = new_topic(count=1)
+    results = new_topic()
+    may_store = threading.Event()
+    with client.consume(topic, topic) as consumer, client.producer() as producer:
+        next(consumer)
+        store = Outbox._store
+        held = mock.patch.object(Outbox, "_store", lambda *arguments: may_store.wait(PATIENCE) and store(*arguments))
+        counted = mock.patch.object(Outbox, "has_settled", autospec=True, side_effect=Outbox.has_settled)
+        with held, counted as has_settled:
+            producer.send(results, "a")
+            consumer.poll(timeout=0.5)
+            checks_count = has_settled.call_count
+            committed_early = committed(client, topic)
+            may_store.set()
+        wait_until(lambda: committed(client, topic) == 1)
+    assert committed_early == 0
+    assert checks_count < 20
