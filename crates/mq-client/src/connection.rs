@@ -101,6 +101,7 @@ impl Connection {
         let client_id = MetadataValue::try_from(options.client_id.as_str())
             .map_err(|_| ClientError::BadClientId { client_id: options.client_id.clone() })?;
         let bad = || ClientError::BadEndpoint { endpoint: given.to_owned() };
+        // Forms that `parse_endpoint` refuses, such as an IPv6 address with a zone, remain valid if they have a port.
         let parsed = if given.starts_with(SOCKET_SCHEME) { None } else { parse_endpoint(given) };
         let name = parsed.as_deref().unwrap_or(given.trim_start_matches("http://").trim_end_matches('/'));
         let port = name
