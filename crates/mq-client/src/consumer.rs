@@ -10,6 +10,7 @@ mod stream;
 
 use std::time::Duration;
 
+use futures::FutureExt;
 use mq_proto::v1::{
     Anchor, BatchFormat, FetchedPartition, IsolationLevel, Leave, OffsetReset, OffsetSpec, Subscribe,
     TopicPartition, consume_request::Action, consume_response::Event, offset_spec::Spec,
@@ -33,9 +34,9 @@ pub struct ConsumerOptions {
     pub topic_pattern: String,
     /// The name of a static member, which keeps its partitions if it restarts within the session timeout; empty: none.
     pub instance_id: String,
-    /// Where to begin in partitions without a committed offset. Default: at the log start. [`Client::consumer`] waits
-    /// for up to [`Options::connect_timeout`](crate::Options::connect_timeout) until the group has its position in the named
-    /// topics, so the latest offset misses no record that is sent afterwards.
+    /// Where to begin in partitions without a committed offset. Default: at the log start. With the latest offset,
+    /// [`Client::consumer`] waits until the group has its position in the named topics, so it misses no record that is sent
+    /// afterwards. It fails if that takes longer than [`Options::request_timeout`](crate::Options::request_timeout).
     pub start: OffsetSpec,
     /// Where to continue if an offset is out of range; `None`: the partition fails until [`Consumer::seek`].
     pub out_of_range: Option<Anchor>,
@@ -99,8 +100,9 @@ pub enum ConsumerEvent {
 /// another one with the same partitions. A consumer that is dropped commits nothing more, and the group may wait for
 /// its session timeout.
 ///
-/// Automatic commits wait for the records that the client's producers were given before. If one of those fails and its
-/// [`Delivery`](crate::Delivery) was not awaited, the consumer returns that error, and goes back to its committed offsets.
+/// An automatic commit is postponed until the records that the client's producers were given before have their outcomes, and
+/// consumption continues meanwhile. If one of those records fails and its [`Delivery`](crate::Delivery) was not awaited, the
+/// consumer returns that error, and goes back to its latest commit or seek. A failure is ignored if there is nothing to commit.
 #[derive(Debug)]
 pub struct Consumer {
     client: Client,
@@ -139,7 +141,7 @@ impl Client {
             explicit_release: true,
             ..Subscribe::default()
         };
-        let joining = subscribe.clone();
+        let starts_at_end = options.start.spec == Some(Spec::Anchor(Anchor::Latest.into()));
         let mut consumer = Consumer {
             earlier_sends: options.commit_interval.map(|_| self.ledger.subscribe()),
             client: self.clone(),
@@ -153,7 +155,13 @@ impl Client {
         while !consumer.stream.has_joined() {
             consumer.receive().await?;
         }
-        start::wait_for_position(self, &joining).await;
+
+        if starts_at_end
+            && let Err(error) = start::wait_for_position(self, group, consumer.stream.topics()).await
+        {
+            consumer.leave().await;
+            return Err(error);
+        }
         Ok(consumer)
     }
 }
@@ -193,9 +201,6 @@ impl Consumer {
     /// one again. The future can be dropped at any time.
     pub async fn next_event(&mut self) -> Result<ConsumerEvent, ClientError> {
         self.mark_processed();
-        if self.earlier_sends.as_ref().is_some_and(EarlierSends::is_settling) {
-            self.settle_earlier_sends().await?;
-        }
         loop {
             if let Some(event) = self.partitions.next_notice() {
                 return Ok(event);
@@ -204,15 +209,13 @@ impl Consumer {
                 self.receive().await?;
                 continue;
             }
-            self.send_due().await?;
+            self.send_due()?;
             // Receive all that has arrived first: a revocation must not wait until the records before it are processed.
-            let commit_in =
-                self.commit_interval.map(|interval| interval.saturating_sub(self.committed_at.elapsed()));
             let ready_in = self.partitions.inbox.ready_in(Instant::now());
-            let received = match commit_in.into_iter().chain(ready_in).min() {
-                Some(Duration::ZERO) => futures::FutureExt::now_or_never(self.receive()),
-                Some(wait) => timeout(wait, self.receive()).await.ok(),
-                None => Some(self.receive().await),
+            let received = match self.commit_in().into_iter().chain(ready_in).min() {
+                Some(Duration::ZERO) => self.receive().now_or_never(),
+                Some(wait) => timeout(wait, self.receive_or_settle()).await.ok(),
+                None => Some(self.receive_or_settle().await),
             };
             if received.transpose()?.is_none()
                 && let Some(event) = self.partitions.next_records()
@@ -269,26 +272,27 @@ impl Consumer {
     /// them.
     pub async fn close(mut self) -> Result<(), ClientError> {
         let committed = if self.commit_interval.is_some() { self.commit_at_close().await } else { Ok(()) };
-        self.stream.send(Some(Action::Leave(Leave { coming_back: self.is_static })));
-        // If leaving fails, the member times out instead.
-        let _ = timeout(self.client.options().request_timeout, self.stream.ended()).await;
+        self.leave().await;
         committed
     }
 
-    async fn commit_at_close(&mut self) -> Result<(), ClientError> {
-        let waited = self.client.options().request_timeout;
-        let settled = timeout(waited, self.settle_earlier_sends()).await;
-        settled.map_err(|_| ClientError::TimedOut { endpoint: self.client.endpoint(), waited })??;
-        self.commit_processed().await
+    async fn leave(mut self) {
+        self.stream.send(Some(Action::Leave(Leave { coming_back: self.is_static })));
+        // If leaving fails, the member times out instead.
+        let _ = timeout(self.client.options().request_timeout, self.stream.ended()).await;
     }
 
-    async fn settle_earlier_sends(&mut self) -> Result<(), ClientError> {
-        let Some(sends) = &mut self.earlier_sends else { return Ok(()) };
-        if !self.partitions.has_unsent_commit() && !sends.is_settling() {
-            sends.forget_settled();
-            return Ok(());
+    async fn commit_at_close(&mut self) -> Result<(), ClientError> {
+        if let Some(sends) = &mut self.earlier_sends
+            && self.partitions.has_unsent_commit()
+        {
+            sends.begin_settling();
+            let waited = self.client.options().request_timeout;
+            let settled = timeout(waited, sends.settled()).await;
+            settled.map_err(|_| ClientError::TimedOut { endpoint: self.client.endpoint(), waited })?;
+            sends.finish_settling()?;
         }
-        sends.settle().await.inspect_err(|_| self.partitions.rewind())
+        self.commit_processed().await
     }
 
     /// The member's id, as descriptions of the group show it.
@@ -298,22 +302,80 @@ impl Consumer {
 
     /// Sends the commit, release, seek and credit that are due. All returned records must be processed, and the
     /// application must have seen all revocations.
-    async fn send_due(&mut self) -> Result<(), ClientError> {
-        let is_due = |interval| self.partitions.has_revoked() || self.committed_at.elapsed() >= interval;
-        if self.commit_interval.is_some_and(is_due) {
-            self.settle_earlier_sends().await?;
-            self.stream.send(self.partitions.commit());
-            self.committed_at = Instant::now();
+    fn send_due(&mut self) -> Result<(), ClientError> {
+        self.send_postponed_commit()?;
+        if self.commit_in().is_some_and(|wait| wait.is_zero() || self.partitions.has_revoked()) {
+            self.begin_automatic_commit();
+            self.send_postponed_commit()?;
         }
-        self.stream.send(self.partitions.release());
+
+        if self.commit_interval.is_none() || !self.partitions.has_uncommitted_revoked() {
+            self.stream.send(self.partitions.release());
+        }
         self.stream.send(self.partitions.take_seek());
         self.stream.send(self.partitions.take_credit());
         Ok(())
     }
 
+    /// How long until the next automatic commit begins; `None`: there are none, or the last one is still postponed.
+    fn commit_in(&self) -> Option<Duration> {
+        if self.earlier_sends.as_ref().is_some_and(EarlierSends::is_settling) {
+            return None;
+        }
+        Some(self.commit_interval?.saturating_sub(self.committed_at.elapsed()))
+    }
+
+    fn begin_automatic_commit(&mut self) {
+        let Some(sends) = &mut self.earlier_sends else { return };
+        self.committed_at = Instant::now();
+        if self.partitions.has_unsent_commit() {
+            self.partitions.postpone_commit();
+            sends.begin_settling();
+        } else {
+            sends.forget_settled();
+        }
+    }
+
+    /// Sends the automatic commit if the sends before it are settled. Waiting for them would let one unavailable partition
+    /// stop consumption.
+    fn send_postponed_commit(&mut self) -> Result<(), ClientError> {
+        let Some(sends) = &mut self.earlier_sends else { return Ok(()) };
+        if !sends.is_settling() || sends.settled().now_or_never().is_none() {
+            return Ok(());
+        }
+
+        if let Err(error) = sends.finish_settling() {
+            // The input of the later sends is returned again too, so their failures need no second rewind.
+            sends.forget_settled();
+            self.partitions.rewind();
+            return Err(error);
+        }
+        self.stream.send(self.partitions.commit_postponed());
+        Ok(())
+    }
+
+    /// The same as [`Consumer::receive`], but also returns when a postponed commit can be sent.
+    async fn receive_or_settle(&mut self) -> Result<(), ClientError> {
+        let received = match &mut self.earlier_sends {
+            Some(sends) if sends.is_settling() => tokio::select! {
+                received = self.stream.receive() => received?,
+                () = sends.settled() => Received::Nothing,
+            },
+            _ => self.stream.receive().await?,
+        };
+        self.handle(received);
+        Ok(())
+    }
+
     /// Handles the next response or the end of the stream. The future can be dropped at any time.
     async fn receive(&mut self) -> Result<(), ClientError> {
-        match self.stream.receive().await? {
+        let received = self.stream.receive().await?;
+        self.handle(received);
+        Ok(())
+    }
+
+    fn handle(&mut self, received: Received) {
+        match received {
             Received::Joined(kept) => self.partitions.joined(kept),
             Received::Rejoined(added) => self.partitions.rejoined(added),
             Received::Event(Event::Assigned(assigned)) => self.partitions.assigned(assigned.added),
@@ -324,6 +386,5 @@ impl Consumer {
             Received::Evicted(error) => self.partitions.commit_failed(error),
             Received::Nothing => {}
         }
-        Ok(())
     }
 }

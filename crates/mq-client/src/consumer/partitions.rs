@@ -46,6 +46,10 @@ struct Progress {
     position: CommittedOffset,
     /// Where the unprocessed records begin, while the application is working on this partition.
     unprocessed: Option<CommittedOffset>,
+    /// The offset of an automatic commit that waits for earlier sends. A seek, a reset or another commit supersedes it.
+    postponed: Option<CommittedOffset>,
+    /// Where reading resumes after a failed send: at the latest commit, seek or reset.
+    rewind_offset: i64,
     committed_offset: i64,
     /// The commits without a result, oldest first: their correlation ids and offsets.
     committing: VecDeque<(i64, i64)>,
@@ -62,6 +66,16 @@ impl Progress {
     /// The offset of the latest commit, whether it has a result or not.
     fn last_sent_offset(&self) -> i64 {
         self.committing.back().map_or(self.committed_offset, |&(_, offset)| offset)
+    }
+
+    fn has_unsent_commit(&self) -> bool {
+        self.processed().next_offset != self.last_sent_offset()
+    }
+
+    /// Notes that the records before this offset are not to be returned again, whatever becomes of their sends.
+    fn restart_at(&mut self, offset: i64) {
+        self.rewind_offset = offset;
+        self.postponed = None;
     }
 
     fn is_committed(&self) -> bool {
@@ -121,8 +135,15 @@ impl Partitions {
         for position in added {
             let (key, committed_offset) = (key(position.topic_partition.as_ref()), position.next_offset);
             let position = CommittedOffset { metadata: String::new(), ..position };
-            let committing = VecDeque::new();
-            let progress = Progress { position, unprocessed: None, committed_offset, committing, seek: 0 };
+            let progress = Progress {
+                position,
+                unprocessed: None,
+                postponed: None,
+                rewind_offset: committed_offset,
+                committed_offset,
+                committing: VecDeque::new(),
+                seek: 0,
+            };
             self.progress.insert(key, progress);
         }
     }
@@ -198,11 +219,14 @@ impl Partitions {
             return Some(Err(with_partition(error.into(), &(named.topic, named.partition))));
         }
         let key = key(fetched.topic_partition.as_ref());
-        let Progress { position, unprocessed, .. } = self.progress.get_mut(&key)?;
-        if reset.is_none() {
-            *unprocessed = Some(position.clone());
+        let progress = self.progress.get_mut(&key)?;
+        if reset.is_some() {
+            progress.restart_at(fetched.next_offset);
+        } else {
+            progress.unprocessed = Some(progress.position.clone());
             self.working_on = Some(key);
         }
+        let position = &mut progress.position;
         (position.next_offset, position.leader_epoch) = (fetched.next_offset, fetched.leader_epoch);
         Some(Ok(reset.map_or(ConsumerEvent::Records(fetched), ConsumerEvent::Reset)))
     }
@@ -235,11 +259,12 @@ impl Partitions {
 
     pub(super) fn seek(&mut self, topic: &str, partition: i32, offset: i64) -> bool {
         let is_it = |named: &TopicPartition| named.topic == topic && named.partition == partition;
-        let mut positions = self.progress.values_mut().map(|progress| &mut progress.position);
-        let Some(position) = positions.find(|position| position.topic_partition.as_ref().is_some_and(is_it))
-        else {
+        let mut all = self.progress.values_mut();
+        let Some(progress) = all.find(|it| it.position.topic_partition.as_ref().is_some_and(is_it)) else {
             return false;
         };
+        progress.restart_at(offset);
+        let position = &mut progress.position;
         (position.next_offset, position.leader_epoch) = (offset, 0);
         let key = key(position.topic_partition.as_ref());
         if self.working_on.as_ref() == Some(&key) {
@@ -255,15 +280,16 @@ impl Partitions {
     }
 
     pub(super) fn has_unsent_commit(&self) -> bool {
-        self.progress.values().any(|progress| progress.processed().next_offset != progress.last_sent_offset())
+        self.progress.values().any(Progress::has_unsent_commit)
     }
 
-    /// Goes back to the latest commits, so that the records since then are returned again.
+    /// Goes back to the latest commits or seeks, so that the records since then are returned again.
     pub(super) fn rewind(&mut self) {
         self.mark_processed();
         let mut rewound = BTreeSet::new();
         for (key, progress) in &mut self.progress {
-            let offset = progress.last_sent_offset();
+            let offset = progress.rewind_offset;
+            progress.postponed = None;
             if progress.position.next_offset != offset {
                 progress.position.next_offset = offset;
                 progress.position.leader_epoch = 0;
@@ -278,15 +304,34 @@ impl Partitions {
         !self.revoked.is_empty()
     }
 
+    /// Whether a revoked partition has processed records that must be committed before its release.
+    pub(super) fn has_uncommitted_revoked(&self) -> bool {
+        self.revoked.iter().filter_map(|key| self.progress.get(key)).any(Progress::has_unsent_commit)
+    }
+
     /// The commit of all positions that are neither committed nor on their way.
     pub(super) fn commit(&mut self) -> Option<Action> {
+        self.postpone_commit();
+        self.commit_postponed()
+    }
+
+    /// Notes the present positions for [`Partitions::commit_postponed`].
+    pub(super) fn postpone_commit(&mut self) {
+        for progress in self.progress.values_mut() {
+            progress.postponed = Some(progress.processed().clone());
+        }
+    }
+
+    /// The commit of the noted positions, without the records that were processed since then.
+    pub(super) fn commit_postponed(&mut self) -> Option<Action> {
         self.last_correlation_id += 1;
         let (correlation_id, mut offsets) = (self.last_correlation_id, Vec::new());
         for progress in self.progress.values_mut() {
-            let next_offset = progress.processed().next_offset;
-            if next_offset != progress.last_sent_offset() {
-                progress.committing.push_back((correlation_id, next_offset));
-                offsets.push(progress.processed().clone());
+            let Some(offset) = progress.postponed.take() else { continue };
+            progress.rewind_offset = offset.next_offset;
+            if offset.next_offset != progress.last_sent_offset() {
+                progress.committing.push_back((correlation_id, offset.next_offset));
+                offsets.push(offset);
             }
         }
         (!offsets.is_empty()).then_some(Action::Commit(CommitOffsets { correlation_id, offsets }))
@@ -303,7 +348,8 @@ impl Partitions {
     pub(super) fn take_seek(&mut self) -> Option<Action> {
         self.last_correlation_id += 1;
         let (correlation_id, mut partitions) = (self.last_correlation_id, Vec::new());
-        for key in std::mem::take(&mut self.sought) {
+        // A revoked partition may still wait for its commit, but must not be read again.
+        for key in std::mem::take(&mut self.sought).into_iter().filter(|key| !self.revoked.contains(key)) {
             let Some(Progress { position, seek, .. }) = self.progress.get_mut(&key) else { continue };
             *seek = correlation_id;
             partitions.push(FetchPartition {

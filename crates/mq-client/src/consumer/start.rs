@@ -5,25 +5,36 @@
 
 use std::time::Duration;
 
-use mq_proto::v1::{Anchor, FetchOffsetsRequest, Subscribe, TopicPartition, offset_spec::Spec};
-use tokio::time::timeout;
+use mq_proto::v1::{ErrorReason, FetchOffsetsRequest, TopicPartition};
 
-use crate::{client::Client, error::ClientError};
+use crate::{
+    client::{Client, Retries},
+    error::{ClientError, Failure},
+};
 
-/// Gives up without an error, because a consumer may begin while a partition has no leader or a topic does not exist yet.
-pub(super) async fn wait_for_position(client: &Client, subscribe: &Subscribe) {
-    if subscribe.start.and_then(|start| start.spec) != Some(Spec::Anchor(Anchor::Latest.into())) {
-        return;
-    }
-    let waiting = async {
-        for topic in &subscribe.topics {
-            let _ = wait_for_offsets(client, &subscribe.group, topic).await;
+/// Fails if the group still lacks an offset after the request timeout, because the consumer could then skip records.
+pub(super) async fn wait_for_position(
+    client: &Client,
+    group: &str,
+    topics: &[String],
+) -> Result<(), ClientError> {
+    let mut pauses = client.backoff();
+    for topic in topics {
+        match wait_for_offsets(client, group, topic, &mut pauses).await {
+            // A topic that is created after the group has subscribed is read from its beginning.
+            Err(error) if error.reason() == ErrorReason::UnknownTopic => {}
+            waited => waited?,
         }
-    };
-    let _ = timeout(client.options().connect_timeout, waiting).await;
+    }
+    Ok(())
 }
 
-async fn wait_for_offsets(client: &Client, group: &str, topic: &str) -> Result<(), ClientError> {
+async fn wait_for_offsets(
+    client: &Client,
+    group: &str,
+    topic: &str,
+    pauses: &mut Retries,
+) -> Result<(), ClientError> {
     let count = client.describe_topic(topic).await?.partition_count;
     let named =
         |partition| TopicPartition { topic: topic.to_owned(), partition, ..TopicPartition::default() };
@@ -31,10 +42,14 @@ async fn wait_for_offsets(client: &Client, group: &str, topic: &str) -> Result<(
     let request =
         FetchOffsetsRequest { group: group.to_owned(), partitions, ..FetchOffsetsRequest::default() };
 
-    let mut pauses = client.backoff();
     while client.fetch_offsets(request.clone()).await?.len() < request.partitions.len() {
         if !pauses.wait(Duration::ZERO).await {
-            break;
+            let message = format!(
+                "the group has no position in some partitions of {topic}; check that they have leaders"
+            );
+            let failure =
+                Failure { reason: ErrorReason::NoLeader, message, retriable: true, ..Failure::default() };
+            return Err(ClientError::Refused(Box::new(failure)));
         }
     }
     Ok(())

@@ -78,6 +78,10 @@ impl Stream {
         &self.subscribe.member_id
     }
 
+    pub(super) fn topics(&self) -> &[String] {
+        &self.subscribe.topics
+    }
+
     pub(super) fn has_joined(&self) -> bool {
         self.has_joined
     }

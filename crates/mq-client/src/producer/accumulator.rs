@@ -250,6 +250,13 @@ impl Accumulator {
         self.closing = true;
     }
 
+    /// Ends the linger of the records so far. Unlike a flush, this leaves later records to form full batches.
+    pub(super) fn close_open_batches(&mut self) {
+        while let Some(&partition) = self.open.keys().next() {
+            self.close_batch(partition);
+        }
+    }
+
     /// Whether no batch waits.
     pub(super) fn is_empty(&self) -> bool {
         self.open.is_empty() && self.closed.is_empty()

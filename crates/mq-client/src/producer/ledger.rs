@@ -7,7 +7,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
 };
 
-use super::{BatchDelivery, Flushing, Shared, delivery::WatchedBatch};
+use super::{BatchDelivery, Shared, delivery::WatchedBatch};
 use crate::error::ClientError;
 
 type Entries = Mutex<VecDeque<Entry>>;
@@ -20,7 +20,7 @@ pub(crate) struct Ledger(Mutex<Vec<Weak<Entries>>>);
 #[derive(Debug)]
 pub(crate) struct EarlierSends {
     new: Arc<Entries>,
-    /// The batches that a commit is waiting for. Later ones do not join, so a wait that is often cancelled still ends.
+    /// The batches that a postponed commit is waiting for. Later ones do not join, or a busy producer would postpone it for ever.
     awaited: Option<VecDeque<Entry>>,
 }
 
@@ -65,24 +65,39 @@ impl EarlierSends {
         lock(&self.new).retain(|entry| !entry.batch.has_outcome());
     }
 
-    /// Waits until the batches have their outcomes, and returns a failure that the application has not seen. The future can be
-    /// dropped at any time, as long as no records are returned before the next call.
-    pub(crate) async fn settle(&mut self) -> Result<(), ClientError> {
-        let awaited = self.awaited.get_or_insert_with(|| std::mem::take(&mut lock(&self.new)));
-        for entry in awaited.iter_mut().filter(|entry| !entry.batch.has_outcome()) {
-            let producer = entry.producer.upgrade();
-            let _flushing = producer.as_deref().map(Flushing::begin);
-            entry.batch.wait_for_outcome().await;
+    /// Makes a commit wait for all batches so far, and has them sent without lingering.
+    pub(crate) fn begin_settling(&mut self) {
+        let mut new = std::mem::take(&mut *lock(&self.new));
+        let unsettled = new.iter().filter(|entry| !entry.batch.has_outcome());
+        for producer in unsettled.filter_map(|entry| entry.producer.upgrade()) {
+            producer.accumulator().close_open_batches();
+            producer.wake.notify_one();
         }
-
-        let failure = awaited.iter().find_map(|entry| entry.batch.unobserved_failure());
-        self.awaited = None;
-        failure.map_or(Ok(()), Err)
+        self.awaited.get_or_insert_default().append(&mut new);
     }
 
-    /// Whether a call of [`EarlierSends::settle`] was cancelled.
+    /// Whether a commit is waiting for batches.
     pub(crate) fn is_settling(&self) -> bool {
         self.awaited.is_some()
+    }
+
+    /// Waits until the batches of the waiting commit have their outcomes. The future can be dropped at any time.
+    pub(crate) async fn settled(&mut self) {
+        let Some(awaited) = &mut self.awaited else { return };
+        // The consumer polls this for each response, so it must not look at the same successful batches again and again.
+        while awaited.front().is_some_and(Entry::is_harmless) {
+            awaited.pop_front();
+        }
+        for entry in awaited.iter_mut().filter(|entry| !entry.batch.has_outcome()) {
+            entry.batch.wait_for_outcome().await;
+        }
+    }
+
+    /// Ends the wait after [`EarlierSends::settled`], and returns a failure that the application has not seen.
+    pub(crate) fn finish_settling(&mut self) -> Result<(), ClientError> {
+        let awaited = self.awaited.take().unwrap_or_default();
+        assert!(awaited.iter().all(|entry| entry.batch.has_outcome()), "a commit would overtake a batch");
+        awaited.iter().find_map(|entry| entry.batch.unobserved_failure()).map_or(Ok(()), Err)
     }
 }
 

@@ -9,6 +9,7 @@ mod peer;
 mod admin;
 mod calls_and_reading;
 mod consuming;
+mod consuming_and_sending;
 mod failover;
 mod order;
 mod partitioner;
