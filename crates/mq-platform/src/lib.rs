@@ -61,6 +61,15 @@ pub struct Memory {
     pub cgroup_bytes: Option<u64>,
 }
 
+/// The memory of this process that counts against its limit, and that the kernel cannot reclaim.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Footprint {
+    /// The resident memory that no file backs.
+    pub heap_bytes: u64,
+    /// The buffers of sockets, if a cgroup of version 2 charges them to the limit.
+    pub socket_bytes: u64,
+}
+
 /// The resources that this process uses. A value is `None` if the system does not report it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ProcessUsage {
@@ -151,6 +160,14 @@ pub trait Platform: Sync {
         Memory::default()
     }
 
+    /// The memory that this process uses now. This is cheap enough to call ten times a second.
+    fn footprint(&self) -> Option<Footprint> {
+        None
+    }
+
+    /// Makes mimalloc return its free pages to the system now.
+    fn release_free_memory(&self) {}
+
     /// The resources that this process uses now.
     fn process_usage(&self) -> ProcessUsage {
         ProcessUsage::default()
@@ -173,6 +190,12 @@ pub trait Platform: Sync {
     /// Whether a TCP connection is known to have data that the other host has not acknowledged yet.
     fn has_unacknowledged_data(&self, socket: BorrowedFd<'_>) -> bool {
         false
+    }
+
+    /// Makes a TCP connection accept no more data while this much has not been sent. Data in flight does not count, so
+    /// this does not limit the throughput of a long link.
+    fn limit_unsent_bytes(&self, socket: BorrowedFd<'_>, bytes_max: u32) -> io::Result<()> {
+        Ok(())
     }
 
     /// Closes a TCP connection when sent data stays unacknowledged for this long.

@@ -3,7 +3,7 @@
 mod memory;
 mod process;
 
-use crate::{FileSystem, Memory, Platform, ProcessUsage, count_entries, raw};
+use crate::{FileSystem, Footprint, Memory, Platform, ProcessUsage, count_entries, raw};
 use rustix::fs::{Advice, AtFlags, FallocateFlags, IFlags, SeekFrom, StatxFlags};
 use rustix::io::{Errno, ReadWriteFlags};
 use rustix::process::{getpid, getpriority_process, setpriority_process};
@@ -13,6 +13,7 @@ use std::num::NonZeroU64;
 use std::ops::Range;
 use std::os::fd::{AsRawFd, BorrowedFd};
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 use std::time::Duration;
 
 /// The first Linux version whose `syncfs` reports all failed writes. From 5.8 on it reports those of data, but drops the
@@ -122,11 +123,22 @@ impl Platform for Linux {
     }
 
     fn set_purge_delay(&self, delay_ms: u16) {
-        raw::purge_delay::set(delay_ms);
+        raw::allocator::set_purge_delay(delay_ms);
     }
 
     fn memory(&self) -> Memory {
         memory::detect(Path::new("/"))
+    }
+
+    fn footprint(&self) -> Option<Footprint> {
+        static STATISTICS: LazyLock<Option<PathBuf>> =
+            LazyLock::new(|| memory::socket_statistics(Path::new("/")));
+        let socket_bytes = STATISTICS.as_deref().and_then(memory::socket_bytes).unwrap_or(0);
+        Some(Footprint { heap_bytes: process::anonymous_bytes()?, socket_bytes })
+    }
+
+    fn release_free_memory(&self) {
+        raw::allocator::collect();
     }
 
     fn process_usage(&self) -> ProcessUsage {
@@ -146,6 +158,10 @@ impl Platform for Linux {
     fn lower_thread_priority(&self, niceness: i32) {
         let of_process = getpriority_process(Some(getpid())).unwrap_or(0);
         let _ = setpriority_process(None, of_process + niceness);
+    }
+
+    fn limit_unsent_bytes(&self, socket: BorrowedFd<'_>, bytes_max: u32) -> io::Result<()> {
+        socket2::SockRef::from(&socket).set_tcp_notsent_lowat(bytes_max)
     }
 
     fn set_unacknowledged_timeout(&self, socket: BorrowedFd<'_>, timeout: Duration) -> io::Result<()> {

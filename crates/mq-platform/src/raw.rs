@@ -1,5 +1,5 @@
-//! The only file of the project with `unsafe`: a memory map, system calls that our build of rustix lacks, and an
-//! option of the allocator.
+//! The only file of the project with `unsafe`: a memory map, system calls that our build of rustix lacks, and two
+//! calls of the allocator.
 
 use std::fs::File;
 use std::io;
@@ -67,32 +67,38 @@ pub(crate) fn send_queue_bytes(socket: std::os::fd::BorrowedFd<'_>) -> io::Resul
     if result == 0 { Ok(bytes) } else { Err(io::Error::last_os_error()) }
 }
 
-/// The option `purge_delay` of mimalloc, for which its crate has no binding.
+/// Calls of mimalloc for which its crate has no binding.
 #[cfg(target_os = "linux")]
-pub(crate) mod purge_delay {
+pub(crate) mod allocator {
     use libc::{c_int, c_long};
     use mimalloc as _;
 
-    /// The position in `mi_option_t`. Retired options keep theirs.
+    /// The position of `purge_delay` in `mi_option_t`. Retired options keep theirs.
     const OPTION: c_int = 15;
 
-    // SAFETY: these are the signatures in `mimalloc.h`. Both functions check the option's range, and take no pointers.
+    // SAFETY: these are the signatures in `mimalloc.h`. The functions check an option's range, and take no pointers.
     #[allow(unsafe_code)]
     unsafe extern "C" {
         safe fn mi_option_set_default(option: c_int, value: c_long);
+        safe fn mi_collect(force: bool);
         #[cfg(test)]
         safe fn mi_option_get(option: c_int) -> c_long;
     }
 
     /// `MIMALLOC_PURGE_DELAY` takes precedence.
-    pub(crate) fn set(delay_ms: u16) {
+    pub(crate) fn set_purge_delay(delay_ms: u16) {
         mi_option_set_default(OPTION, delay_ms.into());
+    }
+
+    /// Purges all free pages without the delay.
+    pub(crate) fn collect() {
+        mi_collect(true);
     }
 
     #[test]
     fn the_option_is_the_one_with_a_default_of_a_second() {
         assert_eq!(mi_option_get(OPTION), 1_000);
-        set(10);
+        set_purge_delay(10);
         assert_eq!(mi_option_get(OPTION), 10);
     }
 }

@@ -22,6 +22,14 @@ pub(super) fn usage() -> ProcessUsage {
     }
 }
 
+/// The same as `RssAnon`, from a file that the kernel formats much faster.
+pub(super) fn anonymous_bytes() -> Option<u64> {
+    let statm = fs::read_to_string("/proc/self/statm").ok()?;
+    let mut pages = statm.split_whitespace().skip(1).map_while(|count| count.parse::<u64>().ok());
+    let (resident, shared) = (pages.next()?, pages.next()?);
+    Some(resident.saturating_sub(shared) * rustix::param::page_size() as u64)
+}
+
 fn started_at_seconds() -> Option<u64> {
     let booted_at_seconds = number_after(&fs::read_to_string("/proc/stat").ok()?, "btime")?;
 
@@ -32,6 +40,6 @@ fn started_at_seconds() -> Option<u64> {
     Some(booted_at_seconds + ticks.checked_div(rustix::param::clock_ticks_per_second())?)
 }
 
-fn number_after(text: &str, label: &str) -> Option<u64> {
+pub(super) fn number_after(text: &str, label: &str) -> Option<u64> {
     text.lines().find_map(|line| line.strip_prefix(label))?.split_whitespace().next()?.parse().ok()
 }
