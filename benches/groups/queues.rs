@@ -213,6 +213,7 @@ fn options() -> Options {
         groups: mq_groups::Options::default(),
         partition_inflight_bytes_max: 1 << 20,
         queue_lookahead_records_max: 4_096,
+        state_limits: Default::default(),
         delivery_bound_ahead_count: 4_096,
         election_timeout_ms: mq_engine::ELECTION_TIMEOUT_MS,
         sleep: mq_engine::SleepLimits::default(),

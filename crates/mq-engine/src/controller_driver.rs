@@ -15,6 +15,7 @@ use mq_controller::{
 use mq_model::api::{self, Error, RETRY_SOON_MS, RequestId};
 use mq_model::controller::{ArchiveAction, ArchiveChange, Request};
 use mq_model::image::{Recovery, ReportedHealth};
+use mq_model::pressure::{Pressure, StateKind};
 use mq_raft::{Kind, Limits, PayloadCheck, Peer, Role};
 use mq_types::persist::{InstallSnapshot, ReplicaHealth, Snapshot};
 use mq_types::{Body, BrokerId, EntryMeta, Index, Message, QuorumId, Term};
@@ -186,6 +187,7 @@ impl ControllerDriver {
             })) => topic.placement(),
             _ => Vec::new(),
         };
+        self.check_memory(command, &placement, turn)?;
         if placement.is_empty() {
             return Ok(placement);
         }
@@ -202,6 +204,21 @@ impl ControllerDriver {
             return Err(Error::Overloaded { problem, retry_after_ms: RETRY_SOON_MS });
         }
         Ok(placement)
+    }
+
+    /// Checks that the brokers have memory for the partitions and queues that a command creates. A restore is never refused.
+    fn check_memory(&self, command: &Command, placement: &[Vec<BrokerId>], turn: &Turn) -> Result<(), Error> {
+        if matches!(command, Command::Cluster(ClusterCommand::ChangeArchive(_))) {
+            return Ok(());
+        }
+        let is_affected = |broker: &BrokerId| {
+            placement.iter().any(|brokers| brokers.contains(broker))
+                || added_queue_partitions(self.controller.image(), command) > 0
+        };
+        match turn.pressures.brokers_with(Pressure::full(StateKind::Partitions)).find(is_affected) {
+            Some(broker) => Err(Error::MemoryFull { broker, full: Some(StateKind::Partitions) }),
+            None => Ok(()),
+        }
     }
 
     /// Whether the image mentions this replica of quorum 0. A replica that joins an existing cluster first applies old

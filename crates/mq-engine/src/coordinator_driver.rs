@@ -16,6 +16,7 @@ use mq_model::Now;
 use mq_model::api::{self, Error, NO_LEADER_RETRY_MS, RETRY_SOON_MS, RequestId};
 use mq_model::groups::Request;
 use mq_model::groups::facts::Command;
+use mq_model::pressure::{StateBytes, StateKind};
 use mq_model::wire::DecodeError;
 use mq_raft::{Kind, Limits, PayloadCheck};
 use mq_types::persist::{InstallSnapshot, ReplicaHealth, Snapshot};
@@ -150,11 +151,12 @@ impl CoordinatorDriver {
     }
 
     /// Lets the leader judge the requests of this turn, and do what is due by time.
-    fn decide(&mut self, is_tick_due: bool, turn: &mut Turn) -> Vec<Decisions> {
+    fn decide(&mut self, quorum: QuorumId, is_tick_due: bool, turn: &mut Turn) -> Vec<Decisions> {
         let leader = self.leader.as_mut().expect("only a leader decides");
         // With the time of a clock that was set back, retention would strike too early once the clock is set right.
         let wall_ms = turn.expected_wall_ms.unwrap_or(turn.now.wall_ms);
         leader.begin_turn(&turn.image, Now { wall_ms, ..turn.now });
+        leader.limit_growth(turn.check_may_grow(quorum, StateKind::Groups).err());
         // A release goes first, or the commits that wait for it would need another turn.
         self.requests
             .sort_by_key(|new| !matches!(&new.request, Request::Transaction(asked) if asked.is_release()));
@@ -209,6 +211,13 @@ impl StateMachine for CoordinatorDriver {
         self.committed.recount();
     }
 
+    /// A follower counts the leader's working copy too, since it may have to lead at any time.
+    fn state_bytes(&self) -> StateBytes {
+        let mut bytes = StateBytes::default();
+        bytes[StateKind::Groups] = 2 * self.committed.memory_bytes() + self.snapshot_bytes + self.log_bytes;
+        bytes
+    }
+
     fn is_quiet(&self) -> bool {
         let holds_requests = |leader: &Leader| leader.held_requests().next().is_some();
         !self.has_proposals() && self.pending.is_empty() && !self.leader.as_ref().is_some_and(holds_requests)
@@ -239,7 +248,7 @@ impl StateMachine for CoordinatorDriver {
             }
             return;
         };
-        let decided = self.decide(is_tick_due, turn);
+        let decided = self.decide(status.quorum, is_tick_due, turn);
         self.report_limits(status.quorum, turn);
         // Raft silently drops a read index whose messages are lost, so each tick asks again.
         let may_ask = is_tick_due || !decided.is_empty();

@@ -7,16 +7,20 @@ use crate::catch_up::CatchUp;
 use crate::clock::{ClockGuard, ClockJump};
 use crate::controller_driver::ControllerDriver;
 use crate::options::{Options, TICK_MS};
+use crate::pressure::Pressures;
+use crate::producer_expiry::ProducerExpiry;
 use crate::recovery::{OpenError, recover_machine};
 use crate::replica::Replica;
 use crate::replica_table::ReplicaTable;
 use crate::running_clock::RunningClock;
+use crate::state_counts::StateCounts;
 use crate::ticks::Schedule;
 use crate::turn::{Admission, Turn};
 use crate::{Effect, Event, Input, PeerMessage};
 use mq_model::Now;
 use mq_model::api::{self, NO_LEADER_RETRY_MS, RequestId};
 use mq_model::image::Image;
+use mq_model::pressure::{Pressure, StateBytes, StateKind};
 use mq_queues::{Scan, Scanned};
 use mq_raft::Priority;
 use mq_types::healing::HealReport;
@@ -45,6 +49,9 @@ pub struct Engine {
     /// Whether any metadata has arrived. Until then a missing topic may still exist.
     pub(crate) is_image_known: bool,
     admission: Admission,
+    pressures: Pressures,
+    pub(crate) state_counts: StateCounts,
+    pub(crate) producer_expiry: ProducerExpiry,
     catch_up: CatchUp,
     clock: ClockGuard,
     pub(crate) running_clock: RunningClock,
@@ -90,6 +97,9 @@ impl Engine {
             image: Arc::new(Image::default()),
             is_image_known: false,
             admission: Admission::default(),
+            pressures: Pressures::default(),
+            state_counts: StateCounts::default(),
+            producer_expiry: ProducerExpiry::default(),
             clock,
             running_clock: RunningClock::default(),
             is_clock_skewed: false,
@@ -109,6 +119,7 @@ impl Engine {
         let options = Arc::clone(&self.options);
         let jump = self.clock.observe(now);
         let mut turn = Turn::new(now, options, Arc::clone(&self.image), self.admission);
+        turn.pressures = self.pressures.clone();
         self.running_clock.begin_turn(now);
         turn.running = self.running_clock.read(now);
         turn.expected_wall_ms = self.clock.expected_wall_ms();
@@ -145,6 +156,11 @@ impl Engine {
     pub fn recount(&self) {
         self.replicas.all_whole().for_each(Replica::recount);
         self.replicas.all_packed().for_each(|(_, partition)| partition.recount());
+    }
+
+    /// The estimated memory of the state of all replicas, as of the last tick.
+    pub fn state_bytes(&self) -> StateBytes {
+        self.state_counts.total()
     }
 
     /// Whether no request waits for a reply and all writes are durable.
@@ -277,6 +293,7 @@ impl Engine {
             Input::PeerDown { broker } => self.peer_down(broker, turn.running),
             Input::ClockSkew { is_skewed } => self.is_clock_skewed = is_skewed,
             Input::Fitness { is_fit } => self.has_fault = !is_fit,
+            Input::Memory(pressure) => self.follow_pressures(pressure, turn),
             Input::HandOver => {
                 self.is_handing_over = true;
                 self.touched.extend(&self.schedule.ticked);
@@ -352,6 +369,31 @@ impl Engine {
         }
     }
 
+    /// Updates the pressures from this broker's own, and from the pulses of the others.
+    fn follow_pressures(&mut self, own: Pressure, turn: &mut Turn) {
+        turn.pressures = Pressures::new(self.schedule.pulses.pressures().chain([(self.options.broker, own)]));
+        let before = std::mem::replace(&mut self.pressures, turn.pressures.clone());
+        if !self.pressures.releases_queues(&before) {
+            return;
+        }
+
+        // A queue that was held back may get no other input that would make it deliver again.
+        for quorum in self.state_counts.quorums_with(StateKind::Backlogs, 1) {
+            if self.replicas.leads(quorum)
+                && let Some(partition) = self.touch(quorum).and_then(|it| it.machine_mut().partition_mut())
+            {
+                partition.queues.resume();
+            }
+        }
+    }
+
+    fn expire_producers(&mut self, turn: &Turn) {
+        for quorum in self.producer_expiry.due(&self.state_counts, &self.replicas, turn) {
+            self.touched.insert(quorum);
+            self.producer_expiry.check(self.replicas.unpack(quorum).expect("it leads"), turn);
+        }
+    }
+
     fn request(&mut self, id: RequestId, request: api::Request, turn: &mut Turn) {
         let not_here = api::Error::NoLeader { retry_after_ms: NO_LEADER_RETRY_MS };
         let Some(replica) = self.touch_and_wake(request.quorum()) else {
@@ -376,7 +418,12 @@ impl Engine {
         self.tick_count += 1;
         if !self.admission.disk_full && !self.admission.stopping {
             self.snapshot_producers(self.tick_count);
+            self.expire_producers(turn);
         }
+        for replica in self.schedule.ticked.iter().filter_map(|quorum| self.replicas.whole(*quorum)) {
+            self.state_counts.count(replica);
+        }
+        self.follow_pressures(self.pressures.of(self.options.broker), turn);
         self.tick_replicas(missed_ticks, wall_ms, turn);
         if let Some(replica) = self.replicas.whole_mut(QuorumId::CONTROLLER)
             && let Some(wall_ms) = wall_ms

@@ -142,6 +142,9 @@ pub enum Input {
         /// If not, the broker leads only where no other can.
         is_fit: bool,
     },
+    /// The memory pressure of this broker has changed. The shell derives it from [`crate::Engine::state_bytes`] of all
+    /// shards, and from the memory that it measures.
+    Memory(mq_model::pressure::Pressure),
     /// The broker will stop soon. It goes on serving, gives away its leadership and takes no more.
     /// [`crate::Engine::has_handed_over`] tells when that is done.
     HandOver,

@@ -56,6 +56,8 @@ pub struct Options {
     pub queue_lookahead_records_max: usize,
     /// The size at which the backlogs of a partition's queues are full, in bytes. A run counts for 64.
     pub queue_state_bytes_max: u64,
+    /// The limits of the whole broker's state. Under pressure, each partition gets a fair share of them.
+    pub state_limits: mq_model::pressure::StateLimits,
     /// The memory for followers that lag.
     pub catch_up: CatchUpLimits,
     /// How very many sleeping replicas are treated.

@@ -63,6 +63,8 @@ pub struct Pulse {
     pub seed: u64,
     /// Whether the sender is fit to lead.
     pub is_fit: bool,
+    /// The memory pressure of the sender's broker.
+    pub pressure: mq_model::pressure::Pressure,
 }
 
 /// A damaged replica's request for committed entries.

@@ -5,6 +5,7 @@
 use crate::turn::Turn;
 use crate::{Effect, PeerMessage, Pulse, Recipient};
 use mq_model::Feature;
+use mq_model::pressure::{Pressure, SHARED_PRESSURE};
 use mq_types::{BrokerId, Level, ShardId};
 use std::collections::BTreeMap;
 
@@ -41,6 +42,14 @@ impl Pulses {
         self.live.get(&broker).copied()
     }
 
+    /// The memory pressure that each broker has reported last. A broker that has fallen silent holds up nobody.
+    pub(crate) fn pressures(&self) -> impl Iterator<Item = (BrokerId, Pressure)> {
+        self.heard.iter().map(|(broker, shards)| {
+            let reported = shards.values().map(|(pulse, _)| pulse.pressure);
+            (*broker, reported.fold(Pressure::NONE, Pressure::with))
+        })
+    }
+
     pub(crate) fn heard(&mut self, pulse: Pulse) {
         self.heard.entry(pulse.broker).or_default().insert(pulse.shard, (pulse, 0));
     }
@@ -64,7 +73,9 @@ impl Pulses {
         }
         self.next_ms = turn.now.monotonic_ms + INTERVAL_MS;
         let crate::Options { broker, shard, shards, seed, .. } = *turn.options;
-        let pulse = Pulse { broker, shard, shards, seed, is_fit };
+        let pressure =
+            if turn.image.has(SHARED_PRESSURE) { turn.pressures.of(broker) } else { Pressure::NONE };
+        let pulse = Pulse { broker, shard, shards, seed, is_fit, pressure };
         for other in Vec::from_iter(turn.image.brokers.keys().copied().filter(|other| *other != broker)) {
             turn.push(Effect::Send { to: Recipient::Broker(other), message: PeerMessage::Pulse(pulse) });
         }

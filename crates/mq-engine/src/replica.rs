@@ -79,11 +79,17 @@ use leadership::Succession;
 use membership::Reconciler;
 use mq_controller::Command;
 use mq_model::image::ReportedHealth;
+use mq_model::pressure::{StateBytes, StateKind};
 use mq_raft::{Leadership, Member, Role, StepError};
 use mq_types::persist::{LostReason, NewReplica, RecoveredReplica, ReplicaHealth, Snapshot, TrimPoint};
 use mq_types::{BrokerId, Entry, Index, Message, QuorumId, ReplicaId, Term};
 use refill::Refill;
 use sleep::Sleep;
+
+/// The memory of an idle replica in the engine, the log and the metadata.
+const IDLE_REPLICA_BYTES: usize = 6 << 10;
+/// The memory of a sealed segment in the engine and the log.
+const SEGMENT_BYTES: usize = 512;
 
 /// One replica of one quorum.
 pub(crate) struct Replica {
@@ -540,6 +546,13 @@ impl Replica {
                 &mut self.core.writes,
             );
         }
+    }
+
+    /// The estimated memory of this replica and its state.
+    pub(crate) fn state_bytes(&self) -> StateBytes {
+        let mut bytes = self.core.machine.state_bytes();
+        bytes[StateKind::Partitions] += IDLE_REPLICA_BYTES + self.core.segments.list().len() * SEGMENT_BYTES;
+        bytes
     }
 
     /// Messages to this broker were lost.

@@ -76,6 +76,14 @@ impl ReplicaTable {
         }
     }
 
+    /// Whether the quorum's replica is its leader, packed or not.
+    pub(crate) fn leads(&self, quorum: QuorumId) -> bool {
+        match self.whole(quorum) {
+            Some(replica) => replica.status().serving,
+            None => self.packed(quorum).is_some_and(PackedReplica::leads),
+        }
+    }
+
     pub(crate) fn wake_rank(&self, quorum: QuorumId, pulses: &Pulses, is_fit: bool) -> Option<WakeRank> {
         match self.whole(quorum) {
             Some(replica) => replica.wake_rank(pulses, is_fit),

@@ -275,6 +275,8 @@ impl Engine {
     pub(crate) fn forget(&mut self, quorum: QuorumId, turn: &mut Turn) {
         let mut deleted = self.replicas.remove(quorum).expect("only a replica of this shard is forgotten");
         self.schedule.forget(quorum);
+        self.state_counts.forget(quorum);
+        self.producer_expiry.forget(quorum);
         let replica = deleted.id();
         deleted.machine_mut().abandon(quorum, turn); // requests that came while the deletion was being written
         if quorum == QuorumId::CONTROLLER {

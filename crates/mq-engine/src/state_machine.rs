@@ -9,6 +9,7 @@ use crate::turn::Turn;
 use crate::writes::Writes;
 use bytes::Bytes;
 use mq_model::api::{self, RequestId};
+use mq_model::pressure::StateBytes;
 use mq_raft::{Kind, Limits, PayloadCheck};
 use mq_types::persist::{InstallSnapshot, Snapshot};
 use mq_types::{Body, EntryMeta, Index, Offset, QuorumId, Term};
@@ -32,6 +33,11 @@ pub(crate) trait StateMachine {
 
     /// Asserts that the counts which the machine keeps are those of what they count.
     fn recount(&self) {}
+
+    /// The estimated memory of the state that clients can make grow.
+    fn state_bytes(&self) -> StateBytes {
+        StateBytes::default()
+    }
 
     /// Whether no request waits for a reply.
     fn is_quiet(&self) -> bool;

@@ -156,6 +156,7 @@ impl Engine {
             && replica.may_sleep_on(&self.schedule.pulses, is_fit)
             && !replica.alarm().is_due(turn.running)
         {
+            self.state_counts.count(replica);
             self.end_ticks(quorum);
         }
     }
@@ -182,6 +183,7 @@ impl Engine {
             if !replica.is_idle() || replica.alarm().is_due(turn.running) {
                 self.touched.insert(quorum);
             }
+            self.state_counts.count(replica);
             self.pack_if_crowded(quorum);
         }
     }

@@ -6,12 +6,14 @@
 
 use crate::log_reads::WantedRead;
 use crate::options::Options;
+use crate::pressure::Pressures;
 use crate::{Effect, Event, PartitionView, PeerMessage, Recipient};
 use mq_controller::Command;
 use mq_model::Now;
 use mq_model::api::{self, NO_LEADER_RETRY_MS, RequestId};
 use mq_model::image::Image;
-use mq_types::{Message, QuorumId, ReplicaId};
+use mq_model::pressure::{Pressure, StateKind};
+use mq_types::{BrokerId, Message, QuorumId, ReplicaId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -48,6 +50,8 @@ pub(crate) struct Turn {
     pub(crate) image: Arc<Image>,
     /// Reasons for refusing records.
     pub(crate) admission: Admission,
+    /// The brokers that are short of memory.
+    pub(crate) pressures: Pressures,
     /// Log reads for followers. They become effects when there is room for their entries.
     pub(crate) wanted_reads: Vec<WantedRead>,
     /// Whether a replica has run before the end of the turn, and so may run again.
@@ -74,6 +78,7 @@ impl Turn {
             options,
             image,
             admission,
+            pressures: Pressures::default(),
             wanted_reads: Vec::new(),
             may_publish_twice: false,
             effects,
@@ -139,6 +144,30 @@ impl Turn {
                 api::Error::NotLeader { leader, endpoint, term: leadership.term }
             }
             _ => api::Error::NoLeader { retry_after_ms: NO_LEADER_RETRY_MS },
+        }
+    }
+
+    /// A broker with a replica of this quorum that has any of this pressure.
+    pub(crate) fn pressed_member(&self, quorum: QuorumId, wanted: Pressure) -> Option<BrokerId> {
+        let is_member = |broker: &BrokerId| {
+            self.image.assignment(quorum).is_some_and(|assignment| assignment.on(*broker).is_some())
+        };
+        self.pressures.brokers_with(wanted).find(is_member)
+    }
+
+    /// Checks that all brokers of this quorum have memory for more of this state.
+    pub(crate) fn check_may_grow(&self, quorum: QuorumId, kind: StateKind) -> Result<(), api::Error> {
+        match self.pressed_member(quorum, Pressure::full(kind)) {
+            Some(broker) => Err(api::Error::MemoryFull { broker, full: Some(kind) }),
+            None => Ok(()),
+        }
+    }
+
+    /// Checks that no broker of this quorum has raised its memory alarm.
+    pub(crate) fn check_no_alarm(&self, quorum: QuorumId) -> Result<(), api::Error> {
+        match self.pressed_member(quorum, Pressure::ALARM) {
+            Some(broker) => Err(api::Error::MemoryFull { broker, full: None }),
+            None => Ok(()),
         }
     }
 

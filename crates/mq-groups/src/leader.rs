@@ -96,6 +96,11 @@ impl Leader {
         }
     }
 
+    /// Sets the refusal for requests that would make the state grow; `None`: the brokers have memory for them.
+    pub fn limit_growth(&mut self, refusal: Option<Error>) {
+        self.draft.growth_refusal = refusal;
+    }
+
     /// Whether a request must wait for a backup. Otherwise the caller must have it judged at once.
     pub fn holds_back(&mut self, request: &Request) -> bool {
         self.commit_hold.holds_back(request, self.draft.monotonic_ms)

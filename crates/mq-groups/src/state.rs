@@ -41,6 +41,11 @@ impl State {
         self.size_bytes + self.transactions.size_bytes + self.charges.size_bytes
     }
 
+    /// The memory of all groups, transactions and idempotency keys.
+    pub fn memory_bytes(&self) -> usize {
+        self.size_bytes() + self.keys.size_bytes()
+    }
+
     /// The memory of the group and of the transactional id with this name.
     pub(crate) fn size_bytes_of(&self, name: &str) -> usize {
         self.groups.get(name).map_or(0, |group| group.size_bytes()) + self.transactions.size_bytes_of(name)

@@ -18,6 +18,7 @@ pub mod groups;
 pub mod image;
 pub mod invariants;
 pub mod pattern;
+pub mod pressure;
 pub mod queues;
 pub mod shares;
 pub mod store;

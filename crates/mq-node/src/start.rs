@@ -405,6 +405,7 @@ fn engine_options(options: &Options, node: &Node, clock: ClockNote, shard: Shard
         delivery_bound_ahead_count: 4_096,
         queue_lookahead_records_max: memory.fit(LOOKAHEAD_RECORDS_MAX, LIMIT_PER_LOOKAHEAD_RECORD_BYTES),
         queue_state_bytes_max: options.limits.queue_state_bytes_max,
+        state_limits: Default::default(),
         object_bytes: options.store.object_bytes,
         catch_up: catch_up_limits(memory),
         sleep: mq_engine::SleepLimits::default(),

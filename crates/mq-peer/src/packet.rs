@@ -7,6 +7,7 @@ use crate::wire::{self, RaftKind, message::Kind};
 use crate::{DecodeError, Frame};
 use mq_controller::Command;
 use mq_engine::{PeerMessage, Pulse};
+use mq_model::pressure::Pressure;
 use mq_types::compaction::CompactionBounds;
 use mq_types::message::MessageKind;
 use mq_types::persist::{InstallSnapshot, Membership, TrimPoint};
@@ -128,16 +129,18 @@ fn is_between(message: &PeerMessage, from: (BrokerId, DirectoryId), to: BrokerId
     }
 }
 
-fn encode_pulse(Pulse { broker, shard, shards, seed, is_fit }: Pulse) -> wire::Pulse {
-    wire::Pulse { broker: broker.0, shard: shard.0.into(), shards: shards.into(), seed, is_fit }
+fn encode_pulse(Pulse { broker, shard, shards, seed, is_fit, pressure }: Pulse) -> wire::Pulse {
+    let pressure = pressure.bits();
+    wire::Pulse { broker: broker.0, shard: shard.0.into(), shards: shards.into(), seed, is_fit, pressure }
 }
 
 fn decode_pulse(
-    wire::Pulse { broker, shard, shards, seed, is_fit }: wire::Pulse,
+    wire::Pulse { broker, shard, shards, seed, is_fit, pressure }: wire::Pulse,
 ) -> Result<Pulse, DecodeError> {
     match (u16::try_from(shard), u16::try_from(shards)) {
         (Ok(shard), Ok(shards)) if shard < shards => {
-            Ok(Pulse { broker: BrokerId(broker), shard: ShardId(shard), shards, seed, is_fit })
+            let pressure = Pressure::from_bits(pressure);
+            Ok(Pulse { broker: BrokerId(broker), shard: ShardId(shard), shards, seed, is_fit, pressure })
         }
         _ => Err(DecodeError::Invalid("the shard of a pulse")),
     }

@@ -34,7 +34,7 @@ mod wishes;
 use super::state::Transitions;
 use super::{QueueState, Scan, Scanned};
 use crate::listing::{Listing, QueueOfTopic};
-use context::{LOCKS_MAX_COUNT, Output, PartitionTurn, TurnContext};
+use context::{Output, PartitionTurn, TurnContext};
 use deferred_locks::DeferredLocks;
 use halves::{resolve, roll_back_provisionally};
 use inspection::{describe, list_records, summary_of};
@@ -193,6 +193,19 @@ impl Leader {
         }
     }
 
+    /// How many records are locked, or wait for a command.
+    pub fn taken_count(&self) -> usize {
+        self.queues.values().map(|queue| queue.taken.len()).sum()
+    }
+
+    /// How many records the queues have scanned ahead or set aside.
+    pub fn scanned_count(&self) -> usize {
+        self.queues
+            .values()
+            .map(|queue| queue.lookahead.known_count as usize + queue.filter.aside.len())
+            .sum()
+    }
+
     /// Handles all that has come, and returns the commands to propose.
     pub fn run(
         &mut self,
@@ -204,9 +217,8 @@ impl Leader {
         let context = &mut TurnContext::new(self.term, turn, outputs);
         self.follow(topic, context);
         self.queues.values_mut().for_each(|queue| queue.record_ttl(context));
-        let taken_count: usize = self.queues.values().map(|queue| queue.taken.len()).sum();
-        context.locks_left = LOCKS_MAX_COUNT.saturating_sub(taken_count);
-        context.is_full = context.state.size_bytes() >= context.limits.state_bytes_max;
+        context.locks_left = context.limits.locks_max_count.saturating_sub(self.taken_count());
+        context.is_full = context.state.size_bytes() >= context.limits.full_bytes;
         for (scan, outcome) in std::mem::take(&mut self.scanned) {
             if let Some(queue) = self.queues.get_mut(&scan.queue) {
                 queue.scanned(&scan, outcome, context);

@@ -271,6 +271,8 @@ impl Broker {
             partition_inflight_bytes_max: self.config.inflight_bytes_max,
             queue_state_bytes_max: 64 << 20,
             queue_lookahead_records_max: 4_096,
+            // Under pressure, each partition gets the least share.
+            state_limits: mq_model::pressure::StateLimits { bytes: Default::default(), total_bytes: 0 },
             delivery_bound_ahead_count: self.config.jobs.map_or(1, |options| options.bound_ahead_count),
             catch_up: self.config.catch_up,
             sleep: self.config.sleep,

@@ -25,6 +25,8 @@ pub enum FaultKind {
     PauseAtEffect,
     /// All machines freeze at once, and what clients send meanwhile is lost.
     FreezeOfAll,
+    /// A broker is short of memory for a while: its alarm is raised, or kinds of its state are full.
+    LowMemory,
     /// A whole process pauses.
     Pause,
     /// A write or a sync fails.
@@ -67,7 +69,7 @@ pub enum FaultKind {
 
 impl FaultKind {
     /// All kinds.
-    pub const ALL: [FaultKind; 29] = [
+    pub const ALL: [FaultKind; 30] = [
         FaultKind::Crash,
         FaultKind::PowerCut,
         FaultKind::PowerCutOfAll,
@@ -78,6 +80,7 @@ impl FaultKind {
         FaultKind::StopAtEffect,
         FaultKind::PauseAtEffect,
         FaultKind::FreezeOfAll,
+        FaultKind::LowMemory,
         FaultKind::Pause,
         FaultKind::DiskError,
         FaultKind::DiskFull,
@@ -141,6 +144,7 @@ impl FaultKind {
             | FaultKind::Isolate
             | FaultKind::Flap
             | FaultKind::GracefulStop
+            | FaultKind::LowMemory
             | FaultKind::DeposeCoordinator
             | FaultKind::DeposeQueueLeader => 8,
             FaultKind::Crash

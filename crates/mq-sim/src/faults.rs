@@ -16,6 +16,8 @@ use crate::shard::CheckpointFault;
 use crate::sometimes;
 use crate::time::ClockJumps;
 use crate::turn::EffectFault;
+use mq_engine::Input;
+use mq_model::pressure::{Pressure, StateKind};
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
@@ -43,6 +45,8 @@ enum Undo {
     EndHungDisk(BrokerIndex),
     /// Free the space on this disk.
     EndFullDisk(BrokerIndex),
+    /// End the memory pressure of this broker.
+    EndLowMemory(BrokerIndex),
     /// Kill the process of this broker, this many more times.
     KillAgain(BrokerIndex, u64),
 }
@@ -175,6 +179,7 @@ impl FaultInjector {
             | FaultKind::StopAtEffect
             | FaultKind::PauseAtEffect
             | FaultKind::GracefulStop
+            | FaultKind::LowMemory
             | FaultKind::Pause => {
                 self.process(kind, &mut brokers[broker], random, context);
                 Vec::new()
@@ -246,6 +251,19 @@ impl FaultInjector {
         match kind {
             FaultKind::StopAtOperation => broker.disk.plan_stop(random.scaled(1..=200)),
             FaultKind::GracefulStop => broker.begin_stop(context),
+            FaultKind::LowMemory => {
+                let all = StateKind::ALL
+                    .map(Pressure::full)
+                    .into_iter()
+                    .chain([Pressure::ALARM, Pressure::MANY_PRODUCERS]);
+                let pressure = all.filter(|_| random.one_in(2)).fold(Pressure::NONE, Pressure::with);
+                broker.deliver_to_all(|| Input::Memory(pressure), context);
+                self.schedule_end(
+                    random.scaled(200_000..=8_000_000),
+                    Undo::EndLowMemory(broker.index),
+                    context,
+                );
+            }
             FaultKind::StopAtRecord => broker.stops_in_mixed_round = true,
             FaultKind::StopAtEffect => broker.plan_effect_fault(random.scaled(1..=400), EffectFault::Stop),
             FaultKind::PauseAtEffect => {
@@ -399,6 +417,7 @@ impl FaultInjector {
                 brokers[broker].resume(context);
             }
             Undo::EndFullDisk(broker) => brokers[broker].disk.lift_space_limit(),
+            Undo::EndLowMemory(broker) => end_low_memory(&mut brokers[broker], context),
             Undo::KillAgain(broker, times_left) => {
                 let random = self
                     .random
@@ -427,7 +446,14 @@ impl FaultInjector {
             broker.resume(context);
             broker.stops_in_mixed_round = false;
             broker.clear_effect_faults(context);
+            end_low_memory(broker, context);
         }
+    }
+}
+
+fn end_low_memory(broker: &mut Broker, context: &mut SimContext) {
+    if broker.process.is_some() {
+        broker.deliver_to_all(|| Input::Memory(Pressure::NONE), context);
     }
 }
 

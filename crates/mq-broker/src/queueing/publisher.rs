@@ -304,8 +304,8 @@ impl Sender {
                         base_offset = produced.base_offset;
                         append.stored()
                     }),
-                    Step::Pause(ms) | Step::WaitForDisk(ms) => {
-                        let blocked = usize::from(matches!(step, Step::WaitForDisk(_)));
+                    Step::Pause(ms) | Step::WaitForRoom(ms) => {
+                        let blocked = usize::from(matches!(step, Step::WaitForRoom(_)));
                         publisher.blocked_count.fetch_add(blocked, Ordering::Relaxed);
                         sleep(Duration::from_millis(ms)).await;
                         publisher.blocked_count.fetch_sub(blocked, Ordering::Relaxed);

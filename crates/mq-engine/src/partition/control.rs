@@ -1,18 +1,15 @@
 //! Control entries: changes to a partition that stand in its log between the records.
 //!
 //! Every replica applies a control entry at the same place in the log, so that all replicas delete the same records.
-//! The layout is that of a Protobuf message:
-//!
-//! ```text
-//! message Control { oneof kind { SetLogStart set_log_start = 1; QueueCommands queues = 2; ListChange objects = 3; } }
-//! message SetLogStart { uint64 offset = 1; }
-//! ```
+//! The layout is that of the message `Control` in `proto/mq/store/v1/partition.proto`.
 
 use bytes::Bytes;
 use mq_model::archive::ListChange;
 use mq_model::queues::QueueCommands;
 use mq_model::store::partition::control::Kind as ControlKindWire;
-use mq_model::store::partition::{Control as ControlWire, SetLogStart as SetLogStartWire};
+use mq_model::store::partition::{
+    Control as ControlWire, ForgetProducers as ForgetProducersWire, SetLogStart as SetLogStartWire,
+};
 use mq_types::{Body, Offset};
 use prost::Message;
 
@@ -28,6 +25,11 @@ pub enum Control {
     Queues(QueueCommands),
     /// A change of the partition's object list. From level 7 on.
     Objects(ListChange),
+    /// The producer table forgets all producers and markers that it has not seen since an offset. From level 15 on.
+    ForgetProducers {
+        /// Records below this offset are older than any batch that a producer may still retry.
+        offset: Offset,
+    },
 }
 
 /// The bytes of a control entry cannot be decoded by this version.
@@ -71,6 +73,9 @@ impl Control {
             }
             Control::Queues(orders) => ControlKindWire::Queues(orders),
             Control::Objects(change) => ControlKindWire::Objects(change),
+            Control::ForgetProducers { offset } => {
+                ControlKindWire::ForgetProducers(ForgetProducersWire { offset: offset.0 })
+            }
         };
         ControlWire { kind: Some(kind) }.encode_to_vec().into()
     }
@@ -87,6 +92,9 @@ impl Control {
             }
             Some(ControlKindWire::Queues(orders)) if orders.are_known() => Ok(Control::Queues(orders)),
             Some(ControlKindWire::Objects(entry)) if entry.change.is_some() => Ok(Control::Objects(entry)),
+            Some(ControlKindWire::ForgetProducers(wire)) => {
+                Ok(Control::ForgetProducers { offset: Offset(wire.offset) })
+            }
             _ => Err(ControlError::UnknownControl),
         }
     }

@@ -11,6 +11,7 @@ mod packed;
 mod produce;
 mod producers;
 mod queue_driver;
+mod queue_limits;
 pub(crate) mod reads;
 pub(crate) mod retention;
 mod snapshots;
@@ -20,6 +21,7 @@ pub(crate) use archive::Compacting;
 pub use control::{Control, ControlError};
 pub(crate) use packed::PackedPartition;
 pub use producers::{ProducerTable, RESUMING_PRODUCERS};
+pub(crate) use producers::{REMEMBERED_MS_MIN, RESERVED_PRODUCERS_BYTES};
 pub(crate) use topic_state::TopicState;
 
 use crate::replica::{EntryBuilder, ReplicaStatus};
@@ -34,6 +36,7 @@ use bytes::Bytes;
 use mq_model::api::{self, NO_LEADER_RETRY_MS, RequestId};
 use mq_model::archive::Request as ArchiveRequest;
 use mq_model::groups::{Marker, Producer};
+use mq_model::pressure::{StateBytes, StateKind};
 use mq_raft::{Kind, Limits, PayloadCheck};
 use mq_types::batch::ValidatedBatch;
 use mq_types::persist::{InstallSnapshot, RecoveredReplica, ReplicaHealth, Snapshot, Trim};
@@ -42,6 +45,9 @@ use producers::Producers;
 use queue_driver::Queues;
 use reads::ReadIndexes;
 use std::sync::Arc;
+
+/// The memory of an entry of the object list, with its name.
+const OBJECT_BYTES: usize = 160;
 
 /// The state of a partition on one of its replicas.
 #[derive(Default)]
@@ -88,8 +94,7 @@ impl Partition {
         if is_lost {
             partition.producers = Producers::lost(high_watermark);
         } else {
-            partition.producers = Producers::recover(found);
-            partition.recover_queues(found);
+            partition.recover_state(found);
         }
         partition
     }
@@ -122,6 +127,14 @@ impl Partition {
     pub(crate) fn release_memory(&mut self) {
         if self.is_quiet() {
             (self.pending_requests, self.in_flight, self.producers.in_flight) = Default::default();
+        }
+    }
+
+    /// Proposes to forget the producers that can no longer retry. The caller knows that of all batches below `old_end`.
+    pub(crate) fn forget_idle_producers(&mut self, old_end: Offset) {
+        let is_open = self.topic.as_deref().is_some_and(|topic| !topic.is_closed);
+        if is_open && let Some(offset) = self.producers.forgettable_end(old_end) {
+            self.controls.push((None, Control::ForgetProducers { offset }));
         }
     }
 
@@ -250,6 +263,13 @@ impl StateMachine for Partition {
 
     fn recount(&self) {
         self.queues.recount();
+    }
+
+    fn state_bytes(&self) -> StateBytes {
+        let mut bytes = self.queues.state_bytes();
+        bytes += self.producers.state_bytes();
+        bytes[StateKind::Partitions] += self.archive.list.finals.len() * OBJECT_BYTES;
+        bytes
     }
 
     fn is_quiet(&self) -> bool {

@@ -206,6 +206,8 @@ impl Partition {
         if turn.admission.disk_full || !builder.has_majority_with_room() {
             return Err(Error::DiskFull);
         }
+        turn.check_no_alarm(status.quorum)?;
+        self.producers.check_memory(&produce.batch, status.quorum, turn)?;
         self.queues.check_room(batch.record_count(), builder.next_offset(), turn.running.monotonic_ms)?;
         check_in_flight(in_flight_bytes, size_bytes, turn)?;
         check_condition(produce, builder)?;

@@ -1,12 +1,15 @@
 //! The idempotent producers of a partition on one replica: keeps their table in step with the log.
 
+mod memory;
 mod sequences;
 mod table;
 mod transactions;
 
+pub(crate) use memory::RESERVED_PRODUCERS_BYTES;
 pub(super) use sequences::Original;
 pub(super) use table::AppendedBatch;
 pub use table::ProducerTable;
+pub(crate) use table::REMEMBERED_MS_MIN;
 
 pub(crate) use transactions::Transactions;
 
@@ -95,15 +98,9 @@ impl Producers {
         Producers { snapshot_end: table.end_offset(), table, ..Producers::default() }
     }
 
-    /// Rebuilds the table up to the commit index of a recovered replica.
-    pub(super) fn recover(found: &RecoveredReplica) -> Producers {
-        let mut producers = Producers::from_snapshot(found.snapshot.as_ref().map(|snapshot| &*snapshot.data));
-        for meta in &found.producer_replay.entries {
-            let producer = meta.producer.filter(|_| !mq_types::planted!("producers_not_replayed"));
-            producers.apply(&EntryMeta { producer, ..*meta });
-        }
-        // The last committed entries may be missing too.
-        producers.apply(&EntryMeta {
+    /// Recovery has applied all entries that it could read. The table notices if the last committed ones are missing.
+    pub(super) fn reach_commit(&mut self, found: &RecoveredReplica) {
+        self.apply(&EntryMeta {
             kind: EntryKind::NoOp,
             index: found.commit,
             term: found.term_history.term(found.commit).unwrap_or_default(),
@@ -113,7 +110,6 @@ impl Producers {
             producer: None,
             transaction: None,
         });
-        producers
     }
 
     pub(crate) fn table(&self) -> &ProducerTable {

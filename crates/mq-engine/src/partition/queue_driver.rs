@@ -4,15 +4,17 @@
 //! A pull or a question waits until a majority has confirmed the leadership after it has arrived. Otherwise a deposed
 //! leader would deliver records whose acks its successor has answered.
 
+use super::queue_limits::{QueueLimits, queue_state_bytes};
 use crate::Effect;
 use crate::partition::{Control, TopicState};
 use crate::replica::{EntryBuilder, ReplicaStatus};
 use crate::segments::Segments;
 use crate::turn::Turn;
 use mq_model::api::{Error, NO_LEADER_RETRY_MS, RequestId};
+use mq_model::pressure::StateBytes;
 use mq_model::queues::{Operation, QueueCommands, Request};
 use mq_model::{Alarm, Now};
-use mq_queues::{Leader, Limits, Listing, Output, PartitionTurn, QueueState, Scan, Scanned, announce_copies};
+use mq_queues::{Leader, Listing, Output, PartitionTurn, QueueState, Scan, Scanned, announce_copies};
 use mq_types::{Body, BrokerId, EntryMeta, Index, Offset, QuorumId, Term};
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -50,6 +52,7 @@ pub(crate) struct Queues {
     needs_run: bool,
     /// Whether the leader has seen that the cluster refuses writes.
     is_handed_over: bool,
+    limits: QueueLimits,
 }
 
 /// The counters of [`Queues`] for a partition that has no queue.
@@ -135,7 +138,7 @@ impl Queues {
         match control {
             Some((Control::SetLogStart { offset }, _)) => self.state.trim(*offset, &mut transitions),
             Some((Control::Queues(own), _)) => commands = own,
-            Some((Control::Objects(_), _)) | None => {}
+            Some((Control::Objects(_) | Control::ForgetProducers { .. }, _)) | None => {}
         }
         self.state.apply(commands, meta.base_offset, &mut transitions);
         let has_ended_recalls = had_recalls && self.state.recalled_runs_count() == 0;
@@ -160,6 +163,15 @@ impl Queues {
     pub(crate) fn recount(&self) {
         self.state.recount();
         self.leader.iter().for_each(|leader| leader.recount());
+    }
+
+    pub(crate) fn state_bytes(&self) -> StateBytes {
+        queue_state_bytes(&self.state, self.leader.as_deref())
+    }
+
+    /// Makes the leader run, because memory pressure may have held it back.
+    pub(crate) fn resume(&mut self) {
+        self.needs_run |= self.leader.is_some();
     }
 
     pub(crate) fn has_work(&self) -> bool {
@@ -248,11 +260,7 @@ impl Queues {
         let (Some(topic), Some(builder), true) = (topic, builder, self.has_work()) else { return };
         self.needs_run = false;
         let leader = self.leader.get_or_insert_with(|| Box::new(Leader::new(status.leadership.term)));
-        let limits = Limits {
-            state_bytes_max: turn.options.queue_state_bytes_max,
-            delivery_bound_ahead_count: turn.options.delivery_bound_ahead_count,
-            lookahead_records_max: turn.options.queue_lookahead_records_max,
-        };
+        let limits = self.limits.for_turn(&self.state, status.quorum, turn);
         let partition = PartitionTurn {
             quorum: status.quorum,
             state: &self.state,

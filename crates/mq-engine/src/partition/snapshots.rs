@@ -22,8 +22,13 @@ const STATE_BYTES_PER_ENTRY: usize = 1_024;
 impl Partition {
     /// Applies a committed entry to the producer table and the queues. Returns its content if it is a control entry.
     pub(crate) fn apply_to_state(&mut self, meta: &EntryMeta, body: Option<&Body>) -> Option<Control> {
+        let is_new = meta.index > self.producers.table().index();
         self.producers.apply(meta);
-        self.apply_to_queues(meta, body)
+        let control = self.apply_to_queues(meta, body);
+        if is_new && let Some(Control::ForgetProducers { offset }) = control {
+            self.producers.forget_below(offset);
+        }
+        control
     }
 
     fn apply_to_queues(&mut self, meta: &EntryMeta, body: Option<&Body>) -> Option<Control> {
@@ -49,16 +54,20 @@ impl Partition {
         self.archive.list = snapshot.and_then(ObjectList::decode).unwrap_or_default();
     }
 
-    /// Rebuilds the queues and the object list up to the commit index of a recovered replica.
-    pub(super) fn recover_queues(&mut self, found: &RecoveredReplica) {
+    /// Rebuilds the producer table, the queues and the object list up to the commit index of a recovered replica.
+    pub(super) fn recover_state(&mut self, found: &RecoveredReplica) {
+        let snapshot = found.snapshot.as_ref().map(|snapshot| &*snapshot.data);
+        self.producers = Producers::from_snapshot(snapshot);
         self.queues.restore(stored_queues(found).unwrap_or_default());
-        self.restore_list(found.snapshot.as_ref().map(|snapshot| &*snapshot.data));
+        self.restore_list(snapshot);
         let mut controls = found.producer_replay.controls.iter().map(|bytes| Body::Control(bytes.clone()));
         for meta in &found.producer_replay.entries {
             let body = (meta.kind == EntryKind::Control).then(|| controls.next()).flatten();
-            self.apply_to_queues(meta, body.as_ref());
+            let producer = meta.producer.filter(|_| !mq_types::planted!("producers_not_replayed"));
+            self.apply_to_state(&EntryMeta { producer, ..*meta }, body.as_ref());
         }
         // The last committed entries may be missing too.
+        self.producers.reach_commit(found);
         if self.state_index() < found.commit {
             self.archive.list.jump(found.high_watermark);
         }
@@ -188,7 +197,7 @@ impl Partition {
                 }
                 list.apply(change, meta.term);
             }
-            Some(Control::Queues(_)) | None => {}
+            Some(Control::Queues(_) | Control::ForgetProducers { .. }) | None => {}
         }
     }
 }

@@ -22,6 +22,7 @@ mod many_partitions;
 mod members;
 mod operations;
 mod passes;
+mod pressure;
 mod produce;
 mod producers;
 mod queues;

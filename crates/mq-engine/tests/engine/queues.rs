@@ -12,6 +12,7 @@ mod isolation;
 mod kept_locks;
 mod limits;
 mod obstacles;
+mod pressure;
 mod purges;
 mod returns;
 mod rollbacks;

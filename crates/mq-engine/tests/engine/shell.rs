@@ -152,6 +152,7 @@ pub(crate) fn options(broker: u32, shards: u16) -> Options {
         groups: mq_groups::Options::default(),
         partition_inflight_bytes_max: 4_096,
         queue_lookahead_records_max: 4_096,
+        state_limits: Default::default(),
         delivery_bound_ahead_count: 4_096,
         queue_state_bytes_max: 64 << 20,
         election_timeout_ms: mq_engine::ELECTION_TIMEOUT_MS,

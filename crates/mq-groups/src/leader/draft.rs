@@ -76,6 +76,8 @@ pub(crate) struct Draft {
     /// When the term began or the last pause ended, on the monotonic clock.
     pub(crate) reachable_since_ms: u64,
     pub(crate) payer: Payer,
+    /// Set while a broker of the coordinator has no memory for more state.
+    pub(crate) growth_refusal: Option<Error>,
     /// The facts and answers for the next entry.
     facts: Vec<GroupFacts>,
     pub(crate) facts_bytes: usize,

@@ -44,7 +44,15 @@ impl Draft {
     }
 
     pub(crate) fn admit_bytes(&self, needed_bytes: usize) -> Result<(), Error> {
+        if needed_bytes > 0 {
+            self.check_may_grow()?;
+        }
         self.admit_within(needed_bytes, room_at_ratio(HELD_PER_FREE, self.held_bytes(), self.free_bytes()))
+    }
+
+    /// Checks that the brokers have memory for more state.
+    pub(crate) fn check_may_grow(&self) -> Result<(), Error> {
+        self.growth_refusal.clone().map_or(Ok(()), Err)
     }
 
     /// Like [`Draft::admit_bytes`], with the memory that is kept for assignments.

@@ -29,6 +29,7 @@ fn every_error() -> Vec<Error> {
         Error::NoLeader { retry_after_ms: 100 },
         Error::OutcomeUnknown { why: "no response" },
         Error::DiskFull,
+        Error::MemoryFull { broker: BrokerId(2), full: None },
         Error::CorruptLog { offset: Offset(3), what: "a bad checksum".to_owned() },
         Error::UnknownTopic { topic: topic() },
         Error::UnknownPartition { topic: topic(), partition: 9, partition_count: 3 },
@@ -86,6 +87,7 @@ fn assert_one_of_each(all: &[Error]) {
             | Error::NoLeader { .. }
             | Error::OutcomeUnknown { .. }
             | Error::DiskFull
+            | Error::MemoryFull { .. }
             | Error::CorruptLog { .. }
             | Error::UnknownTopic { .. }
             | Error::UnknownPartition { .. }

@@ -111,6 +111,14 @@ pub enum Error {
         "a broker's disk is full; reads and deletions still work, and writes resume automatically when space is available"
     )]
     DiskFull,
+    /// A broker that would store the request is short of memory. Clients see OVERLOADED.
+    #[error("broker {broker} {}", crate::pressure::explanation(*.full))]
+    MemoryFull {
+        /// The leader or a follower.
+        broker: BrokerId,
+        /// The state that the request would add to; `None`: the broker's memory alarm is raised.
+        full: Option<crate::pressure::StateKind>,
+    },
     /// A stored record is corrupt on this broker.
     #[error("the stored log is corrupt at offset {offset}: {what}")]
     CorruptLog {

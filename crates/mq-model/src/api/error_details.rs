@@ -2,6 +2,7 @@
 //! the same answer for an error of this broker and for a forwarded one.
 
 use super::Error;
+use crate::pressure::StateKind;
 use mq_types::{ErrorReason, Offset};
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -31,7 +32,7 @@ impl Error {
             Error::UnknownRole { .. } => ErrorReason::UnknownRole,
             Error::RoleExists { .. } => ErrorReason::RoleExists,
             Error::Unimplemented { .. } => ErrorReason::Unimplemented,
-            Error::Overloaded { .. } => ErrorReason::Overloaded,
+            Error::Overloaded { .. } | Error::MemoryFull { .. } => ErrorReason::Overloaded,
             Error::ResponsesNotRead { .. } => ErrorReason::ResponsesNotRead,
             Error::NotLeader { .. } => ErrorReason::NotLeader,
             Error::NoLeader { .. } => ErrorReason::NoLeader,
@@ -79,7 +80,7 @@ impl Error {
             | Error::InstanceInUse { retry_after_ms, .. }
             | Error::NoLeader { retry_after_ms }
             | Error::OffsetNotAvailable { retry_after_ms, .. } => *retry_after_ms,
-            Error::DiskFull => 1_000,
+            Error::DiskFull | Error::MemoryFull { .. } => 1_000,
             _ => 0,
         }
     }
@@ -114,6 +115,11 @@ impl Error {
         self.reason() == ErrorReason::UnknownMember && self.metadata().contains_key("setting")
     }
 
+    /// Whether a broker lacks the memory for the request, which can last for minutes.
+    pub fn is_memory_full(&self) -> bool {
+        self.reason() == ErrorReason::Overloaded && self.metadata().contains_key("memory")
+    }
+
     fn detail<T: FromStr>(&self, key: &str) -> Option<T> {
         self.metadata().get(key)?.parse().ok()
     }
@@ -123,6 +129,9 @@ impl Error {
         let pairs: Vec<(&str, String)> = match self {
             Error::InvalidRequest { field, .. } => vec![("field", (*field).to_owned())],
             Error::Forbidden { permission, .. } => vec![("permission", permission.clone())],
+            Error::MemoryFull { full, .. } => {
+                vec![("memory", full.map_or("alarm", StateKind::label).to_owned())]
+            }
             Error::UnknownUser { user } => vec![("user", user.clone())],
             Error::UnknownRole { role } => vec![("role", role.clone())],
             Error::NotLeader { leader, endpoint, term } => vec![

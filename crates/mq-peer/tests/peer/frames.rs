@@ -227,7 +227,8 @@ fn a_snapshot_of_32_mib_passes_the_outbox_and_the_frames() {
 
 fn pulse(broker: u32, shard: u16) -> PeerMessage {
     let (broker, shard) = (BrokerId(broker), mq_types::ShardId(shard));
-    PeerMessage::Pulse(mq_engine::Pulse { broker, shard, shards: 3, seed: 8, is_fit: true })
+    let pressure = mq_model::pressure::Pressure::ALARM;
+    PeerMessage::Pulse(mq_engine::Pulse { broker, shard, shards: 3, seed: 8, is_fit: true, pressure })
 }
 
 #[test]

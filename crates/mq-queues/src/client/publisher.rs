@@ -79,8 +79,8 @@ pub enum Step {
     Produce(Batch),
     /// Wait for so many ms, and call [`Append::attempt`].
     Pause(u64),
-    /// The same as `Pause`, while a disk is full.
-    WaitForDisk(u64),
+    /// The same as `Pause`, while a disk is full or a broker is short of memory.
+    WaitForRoom(u64),
     /// Answer the records of the batch.
     Answer(Result<(), PartialFailure>),
 }
@@ -238,10 +238,10 @@ impl Append {
         if reason == ErrorReason::OutcomeUnknown {
             self.doubt = Some(error.clone());
         }
-        if reason == ErrorReason::DiskFull && !context.is_stopping {
+        if (reason == ErrorReason::DiskFull || error.is_memory_full()) && !context.is_stopping {
             let pause_ms = u64::from(error.retry_after_ms());
             self.deadline_ms = now_ms + pause_ms + APPEND_MS_MAX;
-            return Step::WaitForDisk(pause_ms);
+            return Step::WaitForRoom(pause_ms);
         }
         let needs_new_id = matches!(reason, ErrorReason::UnknownProducer | ErrorReason::OutOfOrderSequence);
         self.producer.take_if(|_| needs_new_id);

@@ -12,14 +12,14 @@ use mq_types::{Index, Offset, QuorumId, Term};
 use std::ops::Range;
 
 /// How many records of a partition may be locked, or wait for a command. With that many, nothing is delivered.
-pub(super) const LOCKS_MAX_COUNT: usize = 262_144;
+const LOCKS_MAX_COUNT: usize = 262_144;
 /// How many runs of recalled records a partition keeps. A queue that begins before them has as many runs.
 pub(super) const RECALLED_RUNS_MAX_COUNT: usize = 500_000;
 /// How long a pull or a purge may wait beyond its time for records that are about to be known, in ms.
 pub(super) const PREPARATION_MS_MAX: u64 = 1_500;
 
 /// The limits of queues that a broker sets.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub struct Limits {
     /// How large the backlogs of a partition may grow.
     pub state_bytes_max: u64,
@@ -27,6 +27,33 @@ pub struct Limits {
     pub delivery_bound_ahead_count: u64,
     /// How many records a queue with consumers looks ahead, unless it must find other keys.
     pub lookahead_records_max: usize,
+    /// The size at which the backlogs are full: `state_bytes_max`, or less while a broker is short of memory.
+    pub full_bytes: u64,
+    /// How many records of the partition may be locked, or wait for a command.
+    pub locks_max_count: usize,
+    /// How many records any queue may look ahead, and how many it may set aside.
+    pub scanned_max_count: usize,
+    /// The refusal of further recalls while a broker is short of memory.
+    pub growth_refusal: Option<api::Error>,
+}
+
+impl Limits {
+    /// The limits of a broker that has enough memory.
+    pub fn new(
+        state_bytes_max: u64,
+        delivery_bound_ahead_count: u64,
+        lookahead_records_max: usize,
+    ) -> Limits {
+        Limits {
+            state_bytes_max,
+            delivery_bound_ahead_count,
+            lookahead_records_max,
+            full_bytes: state_bytes_max,
+            locks_max_count: LOCKS_MAX_COUNT,
+            scanned_max_count: usize::MAX,
+            growth_refusal: None,
+        }
+    }
 }
 
 /// What a leader asks of its replica.
@@ -81,7 +108,7 @@ pub(super) struct TurnContext<'a> {
     pub(super) limits: Limits,
     pub(super) commands: CommandsBuilder,
     pub(super) locks_left: usize,
-    /// Whether the backlogs have [`Limits::state_bytes_max`].
+    /// Whether the backlogs have [`Limits::full_bytes`].
     pub(super) is_full: bool,
     pub(super) outputs: &'a mut Vec<Output>,
 }

@@ -9,6 +9,9 @@ use mq_model::api::{Error, invalid};
 use mq_model::queues::{Change, Operation, ProvisionalRollback, Recall, Request, Resolve};
 use mq_types::{Offset, planted};
 
+/// A partition with fewer runs of recalled records takes more of them under any memory pressure.
+const RESERVED_RECALLS_COUNT: usize = 32;
+
 impl Leader {
     /// Whether this is a decision that must wait for a commit.
     pub(super) fn postpones(&self, request: &Request, context: &TurnContext<'_>) -> bool {
@@ -61,6 +64,11 @@ impl Leader {
                 "the partition keeps {RECALLED_RUNS_MAX_COUNT} recalls; trim it, shorten its retention, or add partitions"
             );
             return Err(invalid("offset", problem));
+        }
+        if let Some(refusal) = &context.limits.growth_refusal
+            && state.recalled.len() >= RESERVED_RECALLS_COUNT
+        {
+            return Err(refusal.clone());
         }
         // Taken in each queue, since the record may become due before the recall is committed.
         for queue in self.queues.values_mut() {

@@ -56,11 +56,13 @@ impl Filter {
         &mut self,
         offset: Offset,
         key: u64,
+        count_max: usize,
         lookahead: &mut Lookahead,
     ) -> Result<(), String> {
-        if self.aside.len() >= ASIDE_MAX_COUNT {
+        let count_max = count_max.min(ASIDE_MAX_COUNT);
+        if self.aside.len() >= count_max {
             return Err(format!(
-                "{ASIDE_MAX_COUNT} records are kept for a consumer with another filter; give all consumers the same"
+                "{count_max} records are kept for a consumer with another filter; give all consumers the same"
             ));
         }
         self.aside.insert(offset, key);

@@ -1,6 +1,6 @@
 //! Why records are not delivered, in words for operators.
 
-use super::context::{LOCKS_MAX_COUNT, TurnContext};
+use super::context::TurnContext;
 use super::queue::{Queue, ScanPause};
 use mq_model::queues::LEASE_MS;
 use mq_types::Offset;
@@ -97,7 +97,8 @@ fn withholding(queue: &mut Queue, context: &TurnContext<'_>) -> Option<String> {
         "consumers hold as many records as locks.max allows; they must acknowledge some".to_owned()
     } else if context.locks_left == 0 {
         format!(
-            "consumers hold {LOCKS_MAX_COUNT} records of the partition; they must acknowledge some, and should ask for fewer"
+            "consumers hold {} records of the partition; they must acknowledge some, and should ask for fewer",
+            context.limits.locks_max_count
         )
     } else if queue.is_unsorted(context) {
         "the backlog is so long that later records wait behind it, whatever their priority; consume it, or raise \

@@ -27,6 +27,7 @@ impl Queue {
             false if !self.drops_head() && !self.commits_when_due => IDLE_DEPTH,
             _ => Depth { records: context.limits.lookahead_records_max, bytes: BUSY_DEPTH_BYTES },
         };
+        self.lookahead.depth.records = self.lookahead.depth.records.min(context.limits.scanned_max_count);
         let is_paused = self.scan_pause.as_ref().is_some_and(|pause| context.now_ms() < pause.until_ms);
         self.is_read_far_enough = false;
         if self.may_filter() {
@@ -295,7 +296,8 @@ impl Queue {
             return Ok(false);
         }
         if info.is_wished && !planted!("filter_settles_what_is_wished") {
-            return self.filter.set_aside(offset, key, &mut self.lookahead).map(|()| true);
+            let count_max = context.limits.scanned_max_count;
+            return self.filter.set_aside(offset, key, count_max, &mut self.lookahead).map(|()| true);
         }
         // Taken, since a change of the configs makes the leader read all other ready records again.
         self.change(offset, Change::Settle(()), context);

@@ -245,7 +245,7 @@ impl Publishers {
                     Produce { quorum: *quorum, batch, acks: Acks::Majority, expected_next_offset: None };
                 self.send(host, partition, CallKind::Produce, ClientRequest::ProduceInTerm(produce, *term));
             }
-            Step::Pause(ms) | Step::WaitForDisk(ms) => sender.paused_until_ms = Some(now_ms + ms),
+            Step::Pause(ms) | Step::WaitForRoom(ms) => sender.paused_until_ms = Some(now_ms + ms),
             Step::Answer(outcome) => {
                 let outcome = result.get_or_init(|| outcome);
                 for receipt in receipts.extract_if(.., |receipt| receipt.result.get().is_some()) {

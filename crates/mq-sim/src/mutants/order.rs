@@ -73,6 +73,7 @@ const HINTS: &[(Hint, &[&str])] = &[
     (Hint::Fault(FaultKind::PauseAtEffect), &["reply_before_publish"]),
     (Hint::Fault(FaultKind::FreezeOfAll), &["pause_counts"]),
     (Hint::Fault(FaultKind::Isolate), &["by_lease"]),
+    (Hint::Fault(FaultKind::LowMemory), &["/memory"]),
     (Hint::Fault(FaultKind::FalseAlarm), &["by_lease"]),
     (Hint::Fault(FaultKind::DeposeCoordinator), &["/coordinator_driver"]),
     (

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// For how long a producer is remembered after its last batch while the table has room, in ms. Later, a retry of its
 /// first batch would be appended again.
-const REMEMBERED_MS_MIN: u64 = 15 * 60 * 1_000;
+pub(crate) const REMEMBERED_MS_MIN: u64 = 15 * 60 * 1_000;
 /// The latest producers are remembered longer: this many, for this long in ms.
 const LATEST_PRODUCERS_COUNT: usize = 1_024;
 const REMEMBERED_MS_MAX: u64 = 7 * 24 * 60 * 60 * 1_000;
@@ -28,6 +28,10 @@ const CLOCK_STEP_MS_MAX: u64 = 60 * 1_000;
 const SEQUENCES_BEHIND_MAX: u32 = 1 << 30;
 /// How soon a producer should try again that the table cannot admit yet, in ms.
 const ADMISSION_RETRY_MS: u32 = 500;
+/// The memory of a producer with one batch, in two trees whose nodes are about half full.
+pub(super) const PRODUCER_BYTES: usize = 200;
+/// The memory of each further batch, in a list that grows by doubling.
+const BATCH_BYTES: usize = 48;
 
 /// A batch of an idempotent producer in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,6 +114,8 @@ pub struct ProducerTable {
     producers: BTreeMap<i64, Producer>,
     /// The ids of `producers`, by the offset of their last batch.
     by_age: BTreeSet<(Offset, i64)>,
+    /// How many batches all producers have.
+    batches_count: usize,
     /// A clock that follows the append times of the producers' batches, and the last of these times.
     clock_ms: u64,
     appended_at_ms: i64,
@@ -131,6 +137,7 @@ impl Default for ProducerTable {
             end_offset: TrimPoint::INITIAL.base_offset,
             producers: BTreeMap::new(),
             by_age: BTreeSet::new(),
+            batches_count: 0,
             clock_ms: 0,
             appended_at_ms: 0,
             highest_expired_id: None,
@@ -164,12 +171,48 @@ impl ProducerTable {
     }
 
     /// The offset after the last record that the table covers.
-    pub(super) fn end_offset(&self) -> Offset {
+    pub(crate) fn end_offset(&self) -> Offset {
         self.end_offset
     }
 
     pub(super) fn producers_count(&self) -> usize {
         self.producers.len()
+    }
+
+    /// The estimated memory of the producers and their last markers.
+    pub(super) fn size_bytes(&self) -> usize {
+        let further_batches_count = self.batches_count - self.producers.len();
+        self.producers.len() * PRODUCER_BYTES
+            + further_batches_count * BATCH_BYTES
+            + self.transactions.size_bytes()
+    }
+
+    /// By the table's clock, no batch below this offset can still be retried.
+    pub(super) fn idle_end(&self) -> Offset {
+        let is_idle = |(_, id): &&(Offset, i64)| {
+            self.clock_ms >= self.producers[id].seen_at_ms.saturating_add(REMEMBERED_MS_MIN)
+        };
+        self.by_age.iter().take_while(is_idle).last().map_or(Offset(0), |(offset, _)| Offset(offset.0 + 1))
+    }
+
+    /// Whether [`ProducerTable::forget_below`] would forget anything.
+    pub(super) fn remembers_any_below(&self, end: Offset) -> bool {
+        self.by_age.first().is_some_and(|(offset, _)| *offset < end)
+            || self.transactions.ended.values().any(|ended| ended.offset < end)
+    }
+
+    /// Forgets the producers whose last batch begins below `end`, as if they had expired, and the markers below it.
+    pub(super) fn forget_below(&mut self, end: Offset) {
+        while self.by_age.first().is_some_and(|(offset, _)| *offset < end) {
+            self.forget_oldest();
+        }
+        self.transactions.forget_markers_below(end);
+    }
+
+    fn forget_oldest(&mut self) {
+        let (_, id) = self.by_age.pop_first().expect("the table has a producer");
+        self.batches_count -= self.producers.remove(&id).expect("both trees have the same ids").batches.len();
+        self.highest_expired_id = self.highest_expired_id.max(Some(id));
     }
 
     pub(super) fn get(&self, id: i64) -> Option<&Producer> {
@@ -189,7 +232,7 @@ impl ProducerTable {
     }
 
     /// All producers. One with an open transaction is listed even if its batches are forgotten.
-    pub(crate) fn states(&self) -> Vec<ProducerState> {
+    pub fn states(&self) -> Vec<ProducerState> {
         let open = self.transactions.open();
         let ids = BTreeSet::from_iter(self.producers.keys().chain(open.keys()));
         Vec::from_iter(ids.into_iter().map(|&id| {
@@ -246,7 +289,9 @@ impl ProducerTable {
 
     fn add(&mut self, batch: AppendedBatch) {
         let ProducerIdentity { id, epoch, base_sequence } = batch.identity;
-        let producer = self.producers.entry(id).or_default();
+        // Short-lived producers, which fill the tables, often send only one batch to a partition.
+        let new = || Producer { batches: VecDeque::with_capacity(1), ..Producer::default() };
+        let producer = self.producers.entry(id).or_insert_with(new);
         if producer.batches.back().map(AppendedBatch::next) != Some(batch.identity) {
             producer.first_sequence = base_sequence;
         }
@@ -256,6 +301,8 @@ impl ProducerTable {
         }
         if producer.batches.len() == REMEMBERED_BATCHES_COUNT {
             producer.batches.pop_front();
+        } else {
+            self.batches_count += 1;
         }
         producer.batches.push_back(batch);
         producer.has_wrapped |= batch.next().base_sequence <= base_sequence;
@@ -277,9 +324,7 @@ impl ProducerTable {
                 self.highest_evicted_id = if others_may_retry { self.highest_evicted_id.max(id) } else { id };
                 self.evicted_until_ms = expires_at_ms;
             }
-            self.by_age.pop_first();
-            self.producers.remove(&id);
-            self.highest_expired_id = self.highest_expired_id.max(Some(id));
+            self.forget_oldest();
         }
     }
 

@@ -11,6 +11,8 @@ use std::collections::BTreeMap;
 
 /// Of how many producers the last marker is remembered. Beyond that, the older half is forgotten.
 const ENDED_COUNT_MAX: usize = 16_384;
+/// The memory of an open transaction or a last marker, in a tree whose nodes are about half full.
+const TRANSACTION_BYTES: usize = 48;
 
 /// Where an open transaction begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,13 +34,15 @@ pub(crate) struct Transactions {
     open: BTreeMap<i64, Begin>,
     oldest: Option<Begin>,
     pub(super) ended: BTreeMap<i64, Ended>,
+    /// Markers below this offset were forgotten to save memory.
+    pub(super) forgotten_below: Offset,
     pub(crate) outcomes: Outcomes,
 }
 
 /// Outcomes do not count: each replica forgets them when it has removed their records.
 impl PartialEq for Transactions {
     fn eq(&self, other: &Transactions) -> bool {
-        (&self.open, &self.ended) == (&other.open, &other.ended)
+        (&self.open, &self.ended, self.forgotten_below) == (&other.open, &other.ended, other.forgotten_below)
     }
 }
 
@@ -63,9 +67,21 @@ impl Transactions {
 
     /// Whether the producer may have had a marker at or after this offset that is forgotten.
     pub(crate) fn may_have_forgotten(&self, producer_id: i64, from: Offset) -> bool {
-        self.ended.len() >= ENDED_COUNT_MAX / 2
-            && !self.ended.contains_key(&producer_id)
-            && self.ended.values().all(|ended| ended.offset > from)
+        let may_be_evicted = || {
+            self.ended.len() >= ENDED_COUNT_MAX / 2 && self.ended.values().all(|ended| ended.offset > from)
+        };
+        !self.ended.contains_key(&producer_id) && (from < self.forgotten_below || may_be_evicted())
+    }
+
+    /// The memory of the open transactions and the last markers.
+    pub(super) fn size_bytes(&self) -> usize {
+        (self.open.len() + self.ended.len()) * TRANSACTION_BYTES
+    }
+
+    pub(super) fn forget_markers_below(&mut self, end: Offset) {
+        if self.ended.extract_if(.., |_, ended| ended.offset < end).count() > 0 {
+            self.forgotten_below = self.forgotten_below.max(end);
+        }
     }
 
     pub(super) fn apply(&mut self, meta: &EntryMeta, part: TransactionPart, of: ProducerIdentity) {
@@ -108,6 +124,7 @@ impl Transactions {
             self.open.clear();
         } else {
             unknown.end = unknown.end.min(next);
+            self.forgotten_below = self.forgotten_below.min(next);
             self.open.retain(|_, begin| begin.offset < next);
             let ranges = std::mem::take(&mut self.outcomes.aborted);
             for range in ranges.iter().filter(|range| range.first_offset < next) {

@@ -129,3 +129,27 @@ fn a_user_with_many_new_patterns_waits_and_all_groups_get_their_partitions_in_tu
         assert_eq!(groups.send(joining(number, "busy")), "2: a0 a1");
     }
 }
+
+#[test]
+fn under_memory_pressure_offsets_are_committed_but_no_group_is_added() {
+    use mq_model::pressure::{Pressure, StateKind};
+
+    let mut groups = Groups::single();
+    groups.ok(commit("", 0, &[(0, 1)]));
+    let in_new_group = || {
+        let offsets = positions(&[(0, 1)]);
+        Request::Commit(Commit { group: "new".to_owned(), offsets, ..Commit::default() })
+    };
+    let press = |groups: &mut Groups, pressure| {
+        groups.cluster.brokers[0].shards[0].inputs.push(mq_engine::Input::Memory(pressure));
+        groups.pass(200);
+    };
+
+    press(&mut groups, Pressure::full(StateKind::Groups));
+    assert!(groups.cluster.brokers[0].shards[0].engine.state_bytes()[StateKind::Groups] > 0);
+    assert!(groups.call(in_new_group()).unwrap_err().is_memory_full());
+    groups.ok(commit("", 0, &[(0, 2)]));
+
+    press(&mut groups, Pressure::ALARM);
+    groups.ok(in_new_group());
+}

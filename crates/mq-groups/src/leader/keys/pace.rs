@@ -31,6 +31,8 @@ impl Pace {
         call: &KeyedCall,
         will_be_packed: bool,
     ) -> Result<(), Error> {
+        draft.check_may_grow()?;
+
         let (user, now_ms, open_bytes) = (&call.user, call.claimed_at_ms, key_bytes(call));
         let held_bytes = draft.state.keys.held_by(user);
         let free_bytes = draft.options.key_bytes_max.saturating_sub(draft.state.keys.size_bytes());

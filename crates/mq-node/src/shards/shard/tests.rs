@@ -51,6 +51,7 @@ fn engine() -> Engine {
         groups: mq_groups::Options::default(),
         partition_inflight_bytes_max: 1 << 20,
         queue_lookahead_records_max: 4_096,
+        state_limits: Default::default(),
         delivery_bound_ahead_count: 4_096,
         queue_state_bytes_max: 64 << 20,
         election_timeout_ms: mq_engine::ELECTION_TIMEOUT_MS,

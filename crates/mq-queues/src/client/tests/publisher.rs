@@ -84,7 +84,7 @@ fn memory_that_is_allocated_ahead_of_the_records_is_counted() {
 #[test]
 fn a_full_disk_is_waited_for_without_a_limit() {
     let mut append = sent();
-    assert!(matches!(append.failed(Error::DiskFull, at(2 * APPEND_MS_MAX)), Step::WaitForDisk(_)));
+    assert!(matches!(append.failed(Error::DiskFull, at(2 * APPEND_MS_MAX)), Step::WaitForRoom(_)));
     assert!(matches!(append.failed(NO_LEADER, at(3 * APPEND_MS_MAX)), Step::Pause(_)));
     let stopping = FailureContext { is_stopping: true, ..at(3 * APPEND_MS_MAX) };
     assert_eq!(partial_failure(append.failed(Error::DiskFull, stopping)).error, Error::DiskFull);

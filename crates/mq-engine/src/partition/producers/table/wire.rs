@@ -11,6 +11,7 @@ use mq_types::batch::{ProducerIdentity, REMEMBERED_BATCHES_COUNT};
 use mq_types::outcomes::AbortedRange;
 use mq_types::{Index, Offset, Term};
 use prost::Message;
+use std::collections::VecDeque;
 
 const VERSION: u32 = 1;
 
@@ -62,6 +63,7 @@ impl ProducerTable {
         for wire in wire.producers {
             let producer =
                 producer_from_wire(&wire, &table).filter(|producer| producer.seen_at_ms <= table.clock_ms)?;
+            table.batches_count += producer.batches.len();
             table.by_age.insert((producer.last().base_offset, wire.id));
             if table.producers.insert(wire.id, producer).is_some() {
                 return None;
@@ -91,6 +93,7 @@ fn transactions_to_wire(of: &Transactions) -> TransactionsWire {
             .collect(),
         unknown_from: of.outcomes.unknown.start.0,
         unknown_end: of.outcomes.unknown.end.0,
+        forgotten_below: of.forgotten_below.0,
     }
 }
 
@@ -111,6 +114,7 @@ fn transactions_from_wire(wire: TransactionsWire) -> Option<Transactions> {
     });
     all.outcomes.aborted = aborted.collect::<Option<Vec<_>>>().filter(|ranges| ranges.is_sorted())?.into();
     all.outcomes.unknown = Offset(wire.unknown_from)..Offset(wire.unknown_end);
+    all.forgotten_below = Offset(wire.forgotten_below);
     Some(all)
 }
 
@@ -147,8 +151,10 @@ fn producer_from_wire(wire: &ProducerWire, table: &ProducerTable) -> Option<Prod
         };
         i64::try_from(wire.base_offset).is_ok().then_some(batch)
     });
+    let mut batches: VecDeque<_> = batches.collect::<Option<_>>()?;
+    batches.shrink_to_fit();
     Some(Producer {
-        batches: batches.collect::<Option<_>>()?,
+        batches,
         has_wrapped,
         seen_at_ms,
         appended_at_ms: wire.appended_at_ms.unwrap_or(table.append_time_ms(seen_at_ms)),
