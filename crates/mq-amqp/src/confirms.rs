@@ -163,7 +163,8 @@ impl Client {
     pub(crate) fn tell_blocked(&self) {
         let is_blocked = self.negotiated.accepts_blocked && self.host.is_blocked();
         if self.is_told_blocked.swap(is_blocked, Ordering::Relaxed) != is_blocked {
-            let blocked = Method::ConnectionBlocked { reason: "low on disk".to_owned() };
+            let blocked =
+                Method::ConnectionBlocked { reason: format!("low on {}", self.host.scarce_resource()) };
             self.outbox.send(0, if is_blocked { &blocked } else { &Method::ConnectionUnblocked });
         }
     }

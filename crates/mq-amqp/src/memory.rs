@@ -13,7 +13,7 @@
 
 use mq_amqp_wire::{Method, Table, Value};
 use mq_broker::Broker;
-use mq_broker::memory::{Budget, MemoryPool, Purpose};
+use mq_broker::memory::{Budget, MemoryPool, Purpose, shares};
 use mq_exchanges::refusal::{PRECONDITION_FAILED, RESOURCE_ERROR, Refusal};
 use mq_port::{Account, Pool, Shortage, StateBudget, StateLimits, StatePermit};
 use std::time::Duration;
@@ -39,8 +39,6 @@ const OBJECTS_RESERVED_BYTES: usize = 64 << 10;
 const IN_FLIGHT_RESERVED_BYTES: usize = 32 << 10;
 const TRANSACTION_LIMITS: StateLimits =
     StateLimits { bytes_max: 256 << 20, share_bytes: 64 << 20, reserved_bytes: 128 << 10 };
-/// Reading ahead only saves system calls, so it gets at most the memory limit divided by this.
-const READ_AHEAD_DIVISOR: usize = 32;
 /// How often the first consumer of a connection that waits for memory looks for it.
 const RETRY_PAUSE: Duration = Duration::from_millis(25);
 
@@ -74,7 +72,7 @@ impl Budgets {
             objects: budget(OBJECTS_RESERVED_BYTES),
             in_flight: budget(IN_FLIGHT_RESERVED_BYTES),
             transactions: StateBudget::new(memory, TRANSACTION_LIMITS),
-            read_ahead: memory.budget(Purpose::ReadAhead, memory.limit().fit(usize::MAX, READ_AHEAD_DIVISOR)),
+            read_ahead: memory.budget(Purpose::ReadAhead, memory.limit().fit(usize::MAX, shares::READ_AHEAD)),
         }
     }
 

@@ -4,7 +4,7 @@ use crate::message::Message;
 use mq_amqp_wire::Properties;
 use mq_broker::amqp::{DirectReply, ReplyMessage};
 use mq_broker::api::Error;
-use mq_broker::memory::MemoryLimit;
+use mq_broker::memory::{MemoryLimit, shares};
 use parking_lot::Mutex;
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -47,7 +47,10 @@ fn reply_bytes(reply: &ReplyMessage) -> usize {
 
 impl Mailboxes {
     pub(crate) fn new(memory: MemoryLimit) -> Mailboxes {
-        Mailboxes { state: Mutex::default(), waiting_bytes_max: memory.fit(WAITING_BYTES_MAX, 8) }
+        Mailboxes {
+            state: Mutex::default(),
+            waiting_bytes_max: memory.fit(WAITING_BYTES_MAX, shares::DIRECT_REPLIES),
+        }
     }
 
     pub(crate) fn open(self: &Arc<Self>, host: &str, address: String) -> ReplyAddress {

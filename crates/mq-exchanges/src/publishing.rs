@@ -269,9 +269,14 @@ impl VirtualHost {
         self.exchanges.broker.count_unroutable();
     }
 
-    /// Whether messages of any connection wait for room on a full disk.
+    /// Whether messages of any connection wait for room on a full disk, or for memory.
     pub fn is_blocked(&self) -> bool {
         self.exchanges.broker.publisher().is_blocked()
+    }
+
+    /// What these messages wait for, as RabbitMQ names it.
+    pub fn scarce_resource(&self) -> &'static str {
+        self.exchanges.broker.publisher().scarce_resource()
     }
 
     /// Checks the permission to publish, and the properties.

@@ -131,7 +131,7 @@ async fn read_requests(
 ) -> Result<(), Fault> {
     while let Ok(slot) = queue.reserve().await {
         login.check_not_failed()?;
-        let RequestFrame { bytes, permit, buffer } = tokio::select! {
+        let RequestFrame { bytes, mut permit, buffer } = tokio::select! {
             biased;
             read = read_frame(&mut input, &client.server, &client.connection) => read?,
             fault = login.until_ended() => return Err(fault),
@@ -149,7 +149,7 @@ async fn read_requests(
         let mut pause = broker.quota_pause(Meter::Requests);
         let call = Call::new(Arc::clone(client), broker, header);
         if key == wire::produce::KEY {
-            let (reply, pause_for_bytes) = produce::submit(call, body, buffer).await?;
+            let (reply, pause_for_bytes) = produce::submit(call, body, buffer, permit.as_mut()).await?;
             slot.send(reply.inspect(move |_| drop(permit)).boxed());
             pause = pause.max(pause_for_bytes);
         } else {

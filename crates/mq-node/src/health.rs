@@ -7,6 +7,7 @@ pub(crate) mod catch_up;
 pub(crate) mod condition;
 mod damaged_replica;
 pub(crate) mod finding;
+pub(crate) mod memory;
 mod quarantine;
 pub(crate) mod readiness;
 mod replica;
@@ -73,6 +74,7 @@ pub fn of_broker(node: &Node) -> Vec<Finding> {
         .into_iter()
         .flatten();
     own.chain(check_file_system(node))
+        .chain(memory::findings(broker, &node.memory))
         .chain(catch_up::finding(node))
         .chain(node.security.findings(broker))
         .chain(crate::archive::findings(node))

@@ -124,6 +124,7 @@ impl Local {
             processors_count: std::thread::available_parallelism().ok().map(|count| count.get() as u64),
             resident_bytes: usage.resident_bytes,
             memory_bytes_max: limit_bytes.or_else(|| platform.memory().machine_bytes),
+            has_memory_alarm: memory.reading().is_alarmed(),
             open_files_count: platform.open_files_count(),
             open_files_max: getrlimit(Resource::Nofile).current,
             disk_free_bytes: metrics.disk_free_bytes(),

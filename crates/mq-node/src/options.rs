@@ -1,7 +1,7 @@
 //! The options of a broker. The broker reads no configuration itself.
 
 use crate::data_dir::DataDirError;
-use crate::memory::MemoryLimit;
+use crate::memory::{MemoryLimit, MemoryProbe};
 use mq_log::{OpenError, PersistError};
 use mq_types::{BrokerId, ShardId};
 use std::path::PathBuf;
@@ -82,6 +82,8 @@ pub struct Options {
     pub tls: Option<Arc<mq_tls::Tls>>,
     /// The file with the password of the user `admin`, who is created if the cluster has no users.
     pub admin_password_file: Option<PathBuf>,
+    /// Measures the memory for the alarm. Default: none, because the process may contain more than this broker.
+    pub memory_probe: Option<MemoryProbe>,
     /// Called when the disk has failed. Default: log the error and abort the process.
     pub fatal: FatalHook,
 }
@@ -178,6 +180,7 @@ impl Options {
             auth: mq_auth::Options::default(),
             tls: None,
             admin_password_file: None,
+            memory_probe: None,
             fatal: Arc::new(abort),
         }
     }

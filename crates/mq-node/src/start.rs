@@ -11,7 +11,7 @@ use crate::health::StartProgress;
 use crate::health::{catch_up, condition, readiness};
 use crate::lanes::Lanes;
 use crate::local::{Local, Services};
-use crate::memory::{MemoryLimit, MemoryPool, Purpose};
+use crate::memory::{MemoryLimit, MemoryPool, Purpose, gauge, shares};
 use crate::metrics::Metrics;
 use crate::metrics::memory::MemoryMetrics;
 use crate::metrics::peers::PeerMetrics;
@@ -55,13 +55,11 @@ const SAY_AGAIN_AFTER: Duration = Duration::from_secs(10);
 /// How long a new broker waits for the last seeds to join, so that the first topics get all their replicas at once.
 const ALL_SEEDS_WAIT: Duration = Duration::from_secs(2);
 
-/// How far a queue with consumers looks ahead. Hundreds may do so at once, so a small broker allows fewer records.
+/// How far a queue with consumers looks ahead.
 const LOOKAHEAD_RECORDS_MAX: usize = 4_096;
-const LIMIT_PER_LOOKAHEAD_RECORD_BYTES: usize = 512 << 10;
 
-/// Enough threads to sync all the files of a round at once. Each has a stack and a heap, so a small broker allows fewer.
+/// Enough threads to sync all the files of a round at once.
 const SYNC_THREADS_MAX_COUNT: usize = 64;
-const LIMIT_PER_SYNC_THREAD_BYTES: usize = 16 << 20;
 
 /// The opened data directory, with everything that recovery has found in it.
 struct OpenedStorage {
@@ -182,7 +180,7 @@ fn open_storage(options: &Options) -> Result<OpenedStorage, StartError> {
     let roster = data_dir.read_roster()?;
     let disk = OsDisk::with_open_files_max(data_dir.path(), options.limits.log_files_open_max)
         .allow_syncfs(options.syncfs)
-        .with_sync_threads(options.limits.memory.fit(SYNC_THREADS_MAX_COUNT, LIMIT_PER_SYNC_THREAD_BYTES));
+        .with_sync_threads(options.limits.memory.fit(SYNC_THREADS_MAX_COUNT, shares::SYNC_THREAD));
     let log = mq_log::Options {
         shard_rule: ShardRule::at(roster.cluster_level.unwrap_or_default()),
         segment_size_bytes_max: options.segment_size_bytes_max,
@@ -365,6 +363,8 @@ fn start_tasks(options: &Options, node: &Node, disk: OsDisk, writers: WriterCont
     // Nobody could take over from a single broker, so it waits for a hung disk.
     let if_hung = (!options.seeds.is_empty()).then(|| Arc::clone(&options.fatal));
     tokio::spawn(ticker::run(node.inboxes.clone(), if_hung, node.watch_condition(), node.ended.clone()));
+    let watch_memory = gauge::run(node.memory.clone(), options.memory_probe.clone(), node.inboxes.clone());
+    tokio::spawn(node.ended.clone().run_until_cancelled_owned(watch_memory));
     tokio::spawn(scrub::run(Arc::clone(&node.local), options.scrub));
     tokio::spawn(node.stopping.clone().run_until_cancelled_owned(archive::run(node)));
     let report_cuts = cuts::report_cuts(Arc::clone(&node.router), options.data_dir.clone());
@@ -403,9 +403,9 @@ fn engine_options(options: &Options, node: &Node, clock: ClockNote, shard: Shard
         groups: options.groups,
         partition_inflight_bytes_max: options.limits.partition_inflight_bytes_max,
         delivery_bound_ahead_count: 4_096,
-        queue_lookahead_records_max: memory.fit(LOOKAHEAD_RECORDS_MAX, LIMIT_PER_LOOKAHEAD_RECORD_BYTES),
+        queue_lookahead_records_max: memory.fit(LOOKAHEAD_RECORDS_MAX, shares::LOOKAHEAD_RECORD),
         queue_state_bytes_max: options.limits.queue_state_bytes_max,
-        state_limits: Default::default(),
+        state_limits: memory.state_limits(),
         object_bytes: options.store.object_bytes,
         catch_up: catch_up_limits(memory),
         sleep: mq_engine::SleepLimits::default(),
@@ -415,8 +415,8 @@ fn engine_options(options: &Options, node: &Node, clock: ClockNote, shard: Shard
 fn catch_up_limits(memory: MemoryLimit) -> mq_engine::CatchUpLimits {
     let usual = mq_engine::CatchUpLimits::default();
     mq_engine::CatchUpLimits {
-        cached_bytes_max: memory.fit(usual.cached_bytes_max, 32),
-        window_bytes_max: memory.fit(usual.window_bytes_max, 32),
+        cached_bytes_max: memory.fit(usual.cached_bytes_max, shares::CATCH_UP),
+        window_bytes_max: memory.fit(usual.window_bytes_max, shares::CATCH_UP),
     }
 }
 

@@ -158,6 +158,9 @@ codes! {
     /// A member has stopped sending heartbeats, and keeps its partitions until its session times out. `mqctl group
     /// remove-member` releases them immediately.
     MemberSilent = "MEMBER_SILENT";
+    /// The broker's measured memory is near its limit, so producers of its partitions are blocked. Consumers and operators
+    /// continue, and writes resume automatically. The message names the largest uses. This remains a warning for a minute.
+    MemoryAlarm = "MEMORY_ALARM";
     /// Members subscribe to a topic that does not exist. Create it, or correct its name.
     MissingTopic = "MISSING_TOPIC";
     /// A new replica is on a broker that is not responding or has a full disk. Fix that broker, or choose other brokers
@@ -222,11 +225,17 @@ codes! {
     /// A resource that all users share has reached 80% of its limit: partitions, queues, the AMQP topology, a coordinator's
     /// memory, or connections. The message says who uses the most, and how to free capacity.
     SharedLimitNear = "SHARED_LIMIT_NEAR";
+    /// The broker has recently disconnected clients that did not read their responses, because other clients needed the
+    /// memory. Lower the prefetch or fetch size of these clients, or raise the memory limit. The finding clears after five minutes.
+    SlowClientsClosed = "SLOW_CLIENTS_CLOSED";
     /// This cluster is a standby, and refuses producers and consumers until it is promoted. The message gives its lag.
     Standby = "STANDBY";
     /// The standby's lag exceeds two of the primary's backup intervals plus one minute. Run `mqctl standby status` here, and
     /// `mqctl backup status` on the primary.
     StandbyLagging = "STANDBY_LAGGING";
+    /// A kind of stored state has reached its share of the broker's memory, so it grows no further. Requests that would add
+    /// to it get a retriable error, or queues slow down. The message names the state and how to reduce it.
+    StateFull = "STATE_FULL";
     /// A broker cannot use the object store. Writes continue, but data that has not been uploaded stays on the local disk,
     /// which may fill up. Evicted records may be unavailable.
     StoreFailing = "STORE_FAILING";

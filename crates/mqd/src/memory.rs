@@ -1,20 +1,15 @@
 //! Determines the memory limit, and fits the allocator, the threads and the defaults of other keys to it.
 
 use crate::config::{Config, MEMORY_BYTES_MIN};
-use mq_broker::memory::MemoryLimit;
+use mq_broker::memory::{MemoryLimit, shares};
 use mq_platform::{Memory, platform};
 use std::sync::LazyLock;
 
-const KIB: usize = 1 << 10;
 const MIB: u64 = 1 << 20;
 /// The default of a budget's cap with up to 16 GiB of memory, and where the memory is unknown.
 const USUAL_CAP_BYTES: u64 = 256 * MIB;
 /// A cap has room for four requests of the default size at least.
 const SMALLEST_CAP_BYTES: u64 = 64 * MIB;
-/// Each thread has its own heap and decodes its own batch, so a runtime gets one thread for this much of the limit.
-const LIMIT_PER_THREAD_BYTES: usize = 64 << 20;
-/// A queue takes about 8 KiB in each partition, so idle queues can fill a quarter of the limit.
-const LIMIT_PER_QUEUE_PARTITION_BYTES: usize = 32 * KIB;
 
 static DETECTED: LazyLock<Memory> = LazyLock::new(|| platform().memory());
 
@@ -57,7 +52,7 @@ fn purge_delay_ms(limit: MemoryLimit) -> Option<u16> {
 /// The number of threads for a runtime, if the limit allows fewer than one per processor.
 pub(crate) fn threads_max(limit: MemoryLimit) -> Option<usize> {
     let processors_count = std::thread::available_parallelism().map_or(1, usize::from);
-    let count = limit.fit(processors_count, LIMIT_PER_THREAD_BYTES);
+    let count = limit.fit(processors_count, shares::RUNTIME_THREAD);
     (count < processors_count).then_some(count)
 }
 
@@ -90,24 +85,23 @@ pub(crate) fn fit_defaults(mut config: Config, is_set: &dyn Fn(&str) -> bool) ->
         };
     }
 
-    fit!(log.journal_bytes, 32);
-    fit!(compaction.key_map_bytes, 32);
-    fit!(store.object_bytes, 16);
-    fit!(groups.state_bytes_max, 64);
-    fit!(groups.idempotency_bytes_max, 128);
-    // Queue state takes about twice the memory that it counts for.
-    fit!(limits.queue_state_bytes_max, 16);
-    fit!(limits.cluster_partitions_max, 40 * KIB);
-    fit!(limits.connections_max, 128 * KIB);
-    fit!(limits.calls_max, 128 * KIB);
-    fit!(limits.followed_partitions_max, 16 * KIB);
+    fit!(log.journal_bytes, shares::JOURNAL);
+    fit!(compaction.key_map_bytes, shares::KEY_MAP);
+    fit!(store.object_bytes, shares::OBJECT);
+    fit!(groups.state_bytes_max, shares::GROUP_STATE);
+    fit!(groups.idempotency_bytes_max, shares::IDEMPOTENCY_KEYS);
+    fit!(limits.queue_state_bytes_max, shares::QUEUE_STATE);
+    fit!(limits.cluster_partitions_max, shares::PARTITION);
+    fit!(limits.connections_max, shares::CONNECTION);
+    fit!(limits.calls_max, shares::CALL);
+    fit!(limits.followed_partitions_max, shares::FOLLOWED_PARTITION);
     config
 }
 
 /// How many partitions all queues together may have.
 pub(crate) fn queue_partitions_max(config: &Config) -> u32 {
     match config.limits.queue_partitions_max {
-        0 => limit(config).fit(u32::MAX as usize, LIMIT_PER_QUEUE_PARTITION_BYTES) as u32,
+        0 => limit(config).fit(u32::MAX as usize, shares::QUEUE_PARTITION) as u32,
         configured => configured,
     }
 }
@@ -125,11 +119,16 @@ pub(crate) fn cap_bytes(config: &Config, configured_bytes: u64) -> usize {
 /// The cap of the flow-control windows. Even idle connections keep theirs, so they get little of a small pool.
 pub(crate) fn windows_cap_bytes(config: &Config) -> usize {
     let cap_bytes = cap_bytes(config, config.limits.windows_bytes_max);
-    if config.limits.windows_bytes_max > 0 { cap_bytes } else { limit(config).fit(cap_bytes, 16) }
+    if config.limits.windows_bytes_max > 0 {
+        cap_bytes
+    } else {
+        limit(config).fit(cap_bytes, shares::POOL_BUDGET)
+    }
 }
 
 fn default_cap_bytes(memory_bytes: u64) -> u64 {
-    (memory_bytes / 16).clamp(SMALLEST_CAP_BYTES, USUAL_CAP_BYTES).max(memory_bytes / 64)
+    let usual_bytes = (memory_bytes / shares::POOL_BUDGET as u64).clamp(SMALLEST_CAP_BYTES, USUAL_CAP_BYTES);
+    usual_bytes.max(memory_bytes / shares::LARGE_POOL_BUDGET as u64)
 }
 
 #[cfg(test)]

@@ -235,6 +235,7 @@ fn broker_options(
             interval_ms: whole_ms(config.scrub.interval),
         },
         limits: broker_limits(config, files),
+        memory_probe: Some(std::sync::Arc::new(|| mq_platform::platform().footprint())),
         store: store_options(config),
         auth,
         tls,

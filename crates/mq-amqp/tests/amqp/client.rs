@@ -25,6 +25,7 @@ pub(crate) struct Client {
     pub(crate) channel: u16,
     pub(crate) virtual_host: &'static str,
     pub(crate) heartbeat: u16,
+    pub(crate) accepts_blocked: bool,
     pub(crate) channels_max: u16,
     pub(crate) frame_bytes_max: u32,
 }
@@ -103,6 +104,7 @@ impl Client {
             channel: 0,
             virtual_host: "/",
             heartbeat: 0,
+            accepts_blocked: false,
             channels_max: 100,
             frame_bytes_max: FRAME_BYTES_MAX,
         }
@@ -114,7 +116,10 @@ impl Client {
         let ended = || (0, "the connection has ended".to_owned());
         let start = self.try_method().await.ok_or_else(ended)?;
         assert!(matches!(start, Method::ConnectionStart { major: 0, minor: 9, .. }));
-        let capabilities = Table::from_iter([("consumer_cancel_notify", Value::Bool(true))]);
+        let capabilities = Table::from_iter([
+            ("consumer_cancel_notify", Value::Bool(true)),
+            ("connection.blocked", Value::Bool(self.accepts_blocked)),
+        ]);
         let properties = Table::from_iter([("capabilities", Value::Table(capabilities))]);
         let (mechanism, response, locale) =
             (mechanism.to_owned(), response.to_vec().into(), "en_US".to_owned());

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test ends where it cannot go on")]
 
 mod acting_users;
+mod alarm;
 mod arguments;
 mod client;
 mod cluster;

@@ -11,7 +11,7 @@ use mq_auth::Session;
 use mq_model::config::TopicConfig;
 use mq_model::image::{Image, Topic};
 use mq_node::forward::Caller;
-use mq_node::memory::MemoryLimit;
+use mq_node::memory::{MemoryLimit, shares};
 use mq_node::{ResolvedPartition, TopicPartition, WhenFull};
 use mq_queues::client::copies::with_new_record;
 use mq_queues::client::publisher::{Batches, FailureContext, Oversize, PartialFailure, Step};
@@ -20,7 +20,7 @@ use mq_types::{ErrorReason, Offset, QuorumId, TopicId};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::SetOnce;
 use tokio::time::{Instant, sleep};
@@ -35,8 +35,10 @@ const ATTEMPT_TIME_MAX: Duration = Duration::from_secs(3);
 /// The senders of one broker, and the bytes that wait in them.
 pub struct Publisher {
     senders: Mutex<HashMap<QuorumId, Arc<Sender>>>,
-    /// How many senders wait for room on a disk.
+    /// How many senders wait for room on a disk, or for memory.
     blocked_count: AtomicUsize,
+    /// Whether memory was what the last of them lacked.
+    lacks_memory: AtomicBool,
     /// The memory of all batches that are not answered yet.
     waiting_bytes: AtomicUsize,
     waiting_bytes_max: usize,
@@ -146,9 +148,10 @@ impl Publisher {
         Publisher {
             senders: Mutex::default(),
             blocked_count: AtomicUsize::new(0),
+            lacks_memory: AtomicBool::new(false),
             waiting_bytes: AtomicUsize::new(0),
-            waiting_bytes_max: memory.fit(WAITING_BYTES_MAX, 16),
-            reserve_bytes: memory.fit(RESERVE_BYTES, 8),
+            waiting_bytes_max: memory.fit(WAITING_BYTES_MAX, shares::PUBLISHED),
+            reserve_bytes: memory.fit(RESERVE_BYTES, shares::DEAD_LETTERS),
             batch_ended: tokio::sync::Notify::new(),
         }
     }
@@ -169,9 +172,14 @@ impl Publisher {
         self.waiting_bytes.load(Ordering::Relaxed) < self.waiting_bytes_max + self.reserve_bytes
     }
 
-    /// Whether records wait for room on a full disk.
+    /// Whether records wait for room on a full disk, or for a broker that is short of memory.
     pub fn is_blocked(&self) -> bool {
         self.blocked_count.load(Ordering::Relaxed) > 0
+    }
+
+    /// What blocked records wait for: "memory" or "disk".
+    pub fn scarce_resource(&self) -> &'static str {
+        if self.lacks_memory.load(Ordering::Relaxed) { "memory" } else { "disk" }
     }
 
     /// Drops the senders of topics that are gone.
@@ -319,7 +327,12 @@ impl Sender {
                         is_stopping: queues.node.check_running().is_err(),
                         has_lost_owner: self.has_lost_owner(&queues),
                     };
-                    append.failed(error, context)
+                    let lacks_memory = error.is_memory_full();
+                    let step = append.failed(error, context);
+                    if matches!(step, Step::WaitForRoom(_)) {
+                        publisher.lacks_memory.store(lacks_memory, Ordering::Relaxed);
+                    }
+                    step
                 });
             };
             let overflow = outcome.as_ref().err().filter(|it| it.error.reason() == ErrorReason::QueueFull);

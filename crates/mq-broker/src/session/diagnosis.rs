@@ -38,6 +38,11 @@ impl DiagnosisCalls<'_> {
         self.client.node().condition().withdrawal().filter(|_| !self.client.session().is_local())
     }
 
+    /// Whether this broker has raised its memory alarm.
+    pub fn has_memory_alarm(self) -> bool {
+        self.client.node().memory.reading().is_alarmed()
+    }
+
     /// When the first of this broker's certificates expires, in ms since the Unix epoch. Any client of TLS learns that.
     pub fn certificate_expiry_ms(self) -> Option<i64> {
         self.client.node().security.tls.iter().flat_map(|tls| tls.expiries()).map(|expiry| expiry.at_ms).min()

@@ -117,6 +117,16 @@ impl StatsCalls<'_> {
     /// The client may not describe the cluster.
     pub async fn resources(self) -> Result<BTreeMap<BrokerId, Resources>, Error> {
         self.client.count_if_error(self.client.permissions().authorize(Permission::cluster(Describe)))?;
+        self.all_resources().await
+    }
+
+    /// The brokers that answer and have raised their memory alarm. Any client of such a broker's partitions learns that.
+    pub async fn memory_alarms(self) -> Vec<BrokerId> {
+        let resources = self.all_resources().await.unwrap_or_default();
+        resources.into_iter().filter(|(_, it)| it.has_memory_alarm).map(|(broker, _)| broker).collect()
+    }
+
+    async fn all_resources(self) -> Result<BTreeMap<BrokerId, Resources>, Error> {
         let node = self.client.node();
         if !node.images.current().has(RESOURCES) {
             return Ok(BTreeMap::from([(node.meta.broker_id, node.local.resources())]));

@@ -24,6 +24,7 @@ use mq_kafka_wire::produce::{
     TopicProduceData, TopicProduceResponse,
 };
 use mq_kafka_wire::{ErrorCode, Records};
+use mq_port::RequestPermit;
 use mq_types::batch::{Batch, Offer, ProducerIdentity};
 use mq_types::{BrokerId, ErrorReason};
 use std::sync::{Arc, OnceLock};
@@ -73,15 +74,22 @@ struct Submitted {
 }
 
 /// Hands the batches of a request to the broker, in their order. Returns the reply, and the pause that the client's
-/// quota demands.
+/// quota demands. `received` is the memory of a request that is not small.
 pub(crate) async fn submit(
     call: Call,
     body: Bytes,
     buffer: RequestBuffer,
+    received: Option<&mut RequestPermit>,
 ) -> Result<(PendingReply, Duration), Fault> {
     let (request, permit) = call.decode::<Request>(body).await?;
     if request.acks == 0 {
-        call.broker.wait_for_quota(Meter::BytesIn).await; // nobody would hear of a refusal
+        // Nobody would hear of a refusal.
+        call.broker.wait_for_quota(Meter::BytesIn).await;
+        let memory = call.client.server.pool.broker.memory();
+        if let Some(received) = received.filter(|_| memory.reading().is_alarmed()) {
+            received.keep_share_only(); // acknowledgements on other connections need the budget for requests
+        }
+        memory.until_no_alarm().await;
     }
     let mut options = append_options(&call, &request, buffer);
     if request.acks != 0

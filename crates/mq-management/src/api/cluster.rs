@@ -159,6 +159,7 @@ fn resources_json(resources: &Resources) -> Json {
         "processors": resources.processors_count,
         "mem_used": resources.resident_bytes,
         "mem_limit": resources.memory_bytes_max,
+        "mem_alarm": resources.has_memory_alarm,
         "fd_used": resources.open_files_count,
         "fd_total": resources.open_files_max,
         "disk_free": resources.disk_free_bytes,

@@ -16,8 +16,14 @@ pub(super) async fn check(call: &Call<'_>, name: &[&str]) -> Outcome {
         ["is-in-service" | "ready-to-serve-clients" | "virtual-hosts" | "node-is-mirror-sync-critical"]
         | ["metadata-store", "initialized"]
         | ["metadata-store", "initialized", "with-data"] => passed(json!({})),
-        ["alarms"] => alarms(call, &|_| true),
-        ["local-alarms"] => alarms(call, &|broker| broker == own_id),
+        ["alarms"] => {
+            let short_of_memory = call.session.stats().memory_alarms().await;
+            alarms(call, &|_| true, short_of_memory)
+        }
+        ["local-alarms"] => {
+            let short_of_memory = call.session.diagnosis().has_memory_alarm().then_some(own_id);
+            alarms(call, &|broker| broker == own_id, Vec::from_iter(short_of_memory))
+        }
         ["port-listener", port] => {
             port_listener(call, port.parse().map_err(|_| invalid("port", "it is not a port"))?)
         }
@@ -57,12 +63,14 @@ fn out_of_service(call: &Call<'_>) -> Option<Answer> {
     Some(failed(&why, json!({})))
 }
 
-fn alarms(call: &Call<'_>, counts: &dyn Fn(BrokerId) -> bool) -> Answer {
+fn alarms(call: &Call<'_>, counts: &dyn Fn(BrokerId) -> bool, short_of_memory: Vec<BrokerId>) -> Answer {
+    let alarm = |broker, resource| json!({"node": node_name(broker), "resource": resource});
     let full =
         call.known().image().brokers.iter().filter(|(broker, info)| info.disk_full && counts(**broker));
-    let alarms =
-        Vec::from_iter(full.map(|(broker, _)| json!({"node": node_name(*broker), "resource": "disk"})));
-    if alarms.is_empty() { passed(json!({})) } else { failed("a disk is full", json!({"alarms": alarms})) }
+    let mut alarms = Vec::from_iter(full.map(|(broker, _)| alarm(*broker, "disk")));
+    let reason = if alarms.is_empty() { "a broker is short of memory" } else { "a disk is full" };
+    alarms.extend(short_of_memory.into_iter().map(|broker| alarm(broker, "memory")));
+    if alarms.is_empty() { passed(json!({})) } else { failed(reason, json!({"alarms": alarms})) }
 }
 
 fn port_listener(call: &Call<'_>, port: u16) -> Answer {

@@ -135,7 +135,9 @@ impl Stores {
             location,
             collect_interval_ms: options.collect_interval_ms,
             images,
-            remote: RemoteReader::new(memory.limit().fit(RemoteReader::USUAL_CACHE_BYTES, 8)),
+            remote: RemoteReader::new(
+                memory.limit().fit(RemoteReader::USUAL_CACHE_BYTES, crate::memory::shares::TIERED_READS),
+            ),
             failures,
             unreported: Mutex::default(),
             inspections: Semaphore::new(INSPECTIONS_COUNT_MAX),

@@ -5,7 +5,8 @@
 //!    never be served. The pool can thus be overdrawn by one request per budget, and lends nothing while it is.
 //! 3. A budget borrows at most two thirds of what the others have left, so memory that clients hold for hours does
 //!    not confine all other budgets to their reserves.
-//! 4. The requests of one budget are served in order, so small ones cannot starve a large one.
+//! 4. Stored state that exceeds its own share reduces what can be borrowed, but never a reserve.
+//! 5. The requests of one budget are served in order, so small ones cannot starve a large one.
 
 use std::collections::BTreeMap;
 use tokio::sync::oneshot;
@@ -43,6 +44,10 @@ pub(super) struct Ledger {
     rows: Vec<Row>,
     /// The memory that is in no reserve.
     lendable_bytes: usize,
+    /// The part of that which stored state has taken.
+    state_bytes: usize,
+    /// Whether caches are confined to their reserves.
+    is_alarmed: bool,
     /// The sum of what the rows use beyond their reserves.
     borrowed_bytes: usize,
     /// The waiters of all rows.
@@ -66,9 +71,19 @@ impl Ledger {
         RowId(self.rows.len() - 1)
     }
 
-    /// The memory that is neither reserved nor borrowed.
+    /// Notes how much stored state has taken, and whether the broker's memory alarm is raised.
+    pub(super) fn set_pressure(&mut self, state_bytes: usize, is_alarmed: bool) {
+        self.state_bytes = state_bytes;
+        self.is_alarmed = is_alarmed;
+    }
+
+    /// The memory that caches may use beyond their reserves.
     pub(super) fn idle_bytes(&self) -> usize {
-        self.lendable_bytes.saturating_sub(self.borrowed_bytes)
+        if self.is_alarmed {
+            0
+        } else {
+            self.lendable_bytes.saturating_sub(self.state_bytes + self.borrowed_bytes)
+        }
     }
 
     pub(super) fn used_bytes(&self, id: RowId) -> usize {
@@ -78,7 +93,8 @@ impl Ledger {
     /// The most that the row may use without overdrawing the pool, given what the others use now.
     pub(super) fn capacity_bytes(&self, id: RowId) -> usize {
         let row = &self.rows[id.0];
-        let left_bytes = self.lendable_bytes.saturating_sub(self.borrowed_bytes - row.borrowed_bytes());
+        let others_bytes = self.state_bytes + self.borrowed_bytes - row.borrowed_bytes();
+        let left_bytes = self.lendable_bytes.saturating_sub(others_bytes);
         row.cap_bytes.min(row.reserve_bytes + left_bytes / 3 * 2)
     }
 

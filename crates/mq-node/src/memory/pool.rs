@@ -3,6 +3,7 @@
 use super::budget::{Budget, Lender};
 use super::buffers::Buffers;
 use super::cache::{Cache, CacheEntries, CachePart};
+use super::gauge::Gauge;
 use super::limit::MemoryLimit;
 use super::purpose::Purpose;
 use parking_lot::Mutex;
@@ -16,12 +17,18 @@ pub struct MemoryPool {
     limit: MemoryLimit,
     lender: Arc<Lender>,
     budgets: Arc<Mutex<Vec<(Purpose, Budget)>>>,
+    pub(crate) gauge: Arc<Gauge>,
 }
 
 impl MemoryPool {
     /// The pool of a process with this limit.
     pub fn new(limit: MemoryLimit) -> MemoryPool {
-        MemoryPool { limit, lender: Lender::new(limit.pool_bytes()), budgets: Arc::default() }
+        MemoryPool {
+            limit,
+            lender: Lender::new(limit.pool_bytes()),
+            budgets: Arc::default(),
+            gauge: Arc::default(),
+        }
     }
 
     /// The limit of the whole process.
@@ -59,6 +66,12 @@ impl MemoryPool {
             *usage.entry(purpose.label()).or_default() += budget.used_bytes();
         }
         usage
+    }
+
+    /// Leaves room for this much stored state, and empties the caches while the alarm is raised.
+    pub(super) fn give_way(&self, state_bytes: usize, is_alarmed: bool) {
+        let taken_bytes = self.limit.state_in_pool_bytes(state_bytes);
+        self.lender.update(|ledger| ledger.set_pressure(taken_bytes, is_alarmed));
     }
 
     /// Sets a reserve aside, and returns its size.

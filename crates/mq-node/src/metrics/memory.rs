@@ -1,6 +1,7 @@
-//! The metrics of the memory limit and the memory pool.
+//! The metrics of the memory limit, the memory pool and stored state.
 
 use crate::memory::MemoryPool;
+use mq_model::pressure::StateKind;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType::Gauge;
@@ -22,6 +23,25 @@ impl Collector for MemoryMetrics {
             let help = "The size of the memory pool for requests, responses, client state and caches.";
             let pool_bytes = limit.pool_bytes() as u64;
             encoder.encode_descriptor("memory_pool_bytes", help, None, Gauge)?.encode_gauge(&pool_bytes)?;
+        }
+
+        let reading = self.0.reading();
+        let help = "1 while the measured memory is near the limit, and producers are blocked.";
+        encoder
+            .encode_descriptor("memory_alarm", help, None, Gauge)?
+            .encode_gauge(&u64::from(reading.is_alarmed()))?;
+        if let Some(measured_bytes) = reading.measured_bytes() {
+            let help =
+                "The memory that counts against the limit: the heap, and with cgroup v2 the socket buffers.";
+            encoder
+                .encode_descriptor("memory_used_bytes", help, None, Gauge)?
+                .encode_gauge(&(measured_bytes as u64))?;
+        }
+
+        let help = "The estimated memory of the state of this broker's replicas.";
+        let mut family = encoder.encode_descriptor("memory_state_bytes", help, None, Gauge)?;
+        for kind in StateKind::ALL {
+            family.encode_family(&[("kind", kind.label())])?.encode_gauge(&(reading.state[kind] as u64))?;
         }
 
         let help = "Memory taken from the pool. Caches release theirs when another use needs it.";

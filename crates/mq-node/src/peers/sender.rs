@@ -4,7 +4,7 @@
 //! would take longer than the write, and that twice for every acknowledgement. With TLS the task writes everything.
 
 use super::connection::{FrameWriter, PeerError};
-use crate::memory::MemoryLimit;
+use crate::memory::{MemoryLimit, shares};
 use bytes::Bytes;
 use mq_engine::PeerMessage;
 use mq_peer::{Lane, Outbox, OutboxLimits, Packet, wire};
@@ -51,8 +51,12 @@ impl Sender {
     pub(super) fn new(memory: MemoryLimit) -> Sender {
         let usual = OutboxLimits::default();
         let outbox = Outbox::new(OutboxLimits {
-            control_bytes_max: memory.fit(usual.control_bytes_max, 64).max(usual.packet_bytes_max),
-            bulk_bytes_max: memory.fit(usual.bulk_bytes_max, 16).max(usual.packet_bytes_max),
+            control_bytes_max: memory
+                .fit(usual.control_bytes_max, shares::PEER_CONTROL)
+                .max(usual.packet_bytes_max),
+            bulk_bytes_max: memory
+                .fit(usual.bulk_bytes_max, shares::PEER_RECORDS)
+                .max(usual.packet_bytes_max),
             ..usual
         });
         Sender {

@@ -3,12 +3,10 @@
 //! The allocator keeps several MiB for every thread that has allocated read buffers, and each runtime has a blocking pool
 //! of its own. A broker with little memory therefore runs all reads on one small pool.
 
+use crate::memory::shares;
 use crate::options::Limits;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::JoinHandle;
-
-/// One read runs at a time for this much of the memory limit.
-const LIMIT_PER_READ_BYTES: usize = 64 << 20;
 
 /// Runs reads that may block.
 pub(crate) struct ReadThreads {
@@ -20,7 +18,7 @@ pub(crate) struct ReadThreads {
 
 impl ReadThreads {
     pub(crate) fn new(limits: &Limits) -> ReadThreads {
-        let count = limits.memory.fit(limits.fetch_reads_max, LIMIT_PER_READ_BYTES);
+        let count = limits.memory.fit(limits.fetch_reads_max, shares::LOG_READ);
         let own = limits.memory.is_tight().then(|| {
             let built =
                 Builder::new_current_thread().max_blocking_threads(count).thread_name("reads").build();

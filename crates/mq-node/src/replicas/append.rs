@@ -1,5 +1,6 @@
 //! Admits a batch to this broker's replica: validates it, takes its share of the memory, and hands it to its shard.
 
+use crate::memory::shares;
 use crate::partition::{ResolvedPartition, WhenFull};
 use crate::refusals::{NO_LEADER, RETRY_SOON_MS};
 use crate::replicas::Replicas;
@@ -16,8 +17,6 @@ use tokio::time::{Instant, timeout_at};
 
 /// The longest time until a batch must be acknowledged.
 const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
-/// A new batch may decompress to the memory limit divided by this.
-const DECOMPRESSED_DIVISOR: usize = 32;
 
 /// The deadline of a batch with this timeout.
 pub fn deadline_after(timeout: Duration) -> Instant {
@@ -111,7 +110,8 @@ impl Replicas {
     ) -> ValidateOptions {
         let size_bytes_max = usize::try_from(topic.max_message_bytes).unwrap_or(usize::MAX);
         let configured_bytes = self.limits.decompressed_bytes_max;
-        let fitted_bytes = self.limits.memory.fit(configured_bytes, DECOMPRESSED_DIVISOR).max(size_bytes_max);
+        let fitted_bytes =
+            self.limits.memory.fit(configured_bytes, shares::DECOMPRESSED_BATCH).max(size_bytes_max);
 
         // Dead letters are copies of accepted records, and must not be refused. Only their waiver identifies them.
         let is_lowered = fitted_bytes < configured_bytes

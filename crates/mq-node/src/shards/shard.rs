@@ -139,6 +139,7 @@ impl Shard {
     /// One turn of the engine, and further ones for the results of its scans and for a stop.
     fn turn(&mut self, contents: InboxContents) {
         self.replicas.metrics.observe_turn(self.shard, contents.requests.len() + contents.inputs.len());
+        let state_before = self.engine.state_bytes();
         let mut inputs = contents.inputs;
         for input in &inputs {
             if let Input::Image(image) = input {
@@ -155,6 +156,9 @@ impl Shard {
             self.inbox().push(scanned);
         }
         self.replicas.metrics.set_sleeping(self.shard, self.engine.sleeping_count());
+        if self.engine.state_bytes() != state_before {
+            self.replicas.memory.gauge.set_state(self.shard, self.engine.state_bytes());
+        }
         if contents.stop.is_none() {
             return;
         }

@@ -166,6 +166,7 @@ async fn handed_over(config: &Config) -> String {
         auth,
         tls: _,
         admin_password_file,
+        memory_probe: _,
         fatal: _,
     } = broker_options(config, address, &[], address, files, Security::open(config).expect("it is legal"));
     let names = (

@@ -1,7 +1,7 @@
 //! The samples of one broker: an hour in fine steps and a day in coarse ones, in bounded memory. NaN is a gap.
 
 use super::Metric;
-use mq_node::memory::MemoryLimit;
+use mq_node::memory::{MemoryLimit, shares};
 use mq_peer::wire::SeriesKey;
 use mq_types::TopicId;
 use std::cmp::Reverse;
@@ -13,8 +13,6 @@ pub(crate) const STEP_COUNT: u64 = 720;
 const FINE_PER_COARSE: u64 = 24;
 /// So many series take less than 32 MiB.
 pub(super) const SERIES_MAX: usize = 5_000;
-/// A series takes 6 KiB, and three times as much while the file is written. One is kept for this much of the memory limit.
-const LIMIT_PER_SERIES_BYTES: usize = 200 << 10;
 /// A series that has been idle for so many fine steps gives way to a new one that is not.
 const IDLE_STEPS: u64 = 12;
 
@@ -120,7 +118,7 @@ impl Default for Store {
 impl Store {
     /// Lowers the number of series to what the limit allows. Those that have been idle for longest go first.
     pub(super) fn fit(&mut self, memory: MemoryLimit) {
-        self.series_max = memory.fit(SERIES_MAX, LIMIT_PER_SERIES_BYTES);
+        self.series_max = memory.fit(SERIES_MAX, shares::HISTORY_SERIES);
         let mut keys = Vec::from_iter(self.series.keys().cloned());
         keys.sort_by_cached_key(|key| (key.has_subject(), Reverse(self.series[key].active_step)));
         keys.iter().skip(self.series_max).for_each(|key| self.evict(key));

@@ -3,12 +3,10 @@
 //! A port charges a delivery when it sends it, but up to two pulls of each consumer are locked before that. With small records,
 //! those are thousands of locks for each consumer. No pull waits here, so consumers that keep their locks cannot stall others.
 
-use mq_node::memory::MemoryLimit;
+use mq_node::memory::{MemoryLimit, shares};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A lock takes about 400 bytes at its leader and its consumer, so locks get a tenth of the limit.
-const LIMIT_PER_LOCK_BYTES: usize = 4 << 10;
 /// A pull may always ask for so many records.
 const PULL_RECORDS_MIN: u64 = 16;
 
@@ -28,7 +26,7 @@ pub(super) struct LockShare {
 impl HeldLocks {
     /// `None` if memory is ample.
     pub(crate) fn new(memory: MemoryLimit) -> Option<Arc<HeldLocks>> {
-        let count_max = memory.fit(usize::MAX, LIMIT_PER_LOCK_BYTES) as u64;
+        let count_max = memory.fit(usize::MAX, shares::LOCK) as u64;
         memory
             .is_tight()
             .then(|| Arc::new(HeldLocks { count_max, count: 0.into(), consumers_count: 0.into() }))

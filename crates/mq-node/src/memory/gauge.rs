@@ -1,0 +1,172 @@
+//! Watches how much memory the broker uses, and tells the engines its [`Pressure`].
+//!
+//! The counts of state and the pool's permits are estimates, and some memory is in neither. So the memory is also measured,
+//! and near the limit the broker raises an *alarm*, as RabbitMQ does. New records are what makes most memory grow, so the
+//! alarm blocks them. Reads, acknowledgements and operators continue, because they are what frees memory.
+
+use super::{Footprint, MemoryLimit, MemoryPool};
+use crate::shards::inbox::Inboxes;
+use mq_engine::Input;
+use mq_model::pressure::{Pressure, StateBytes};
+use mq_types::ShardId;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+/// How often the memory is measured. The engines count their state as often.
+const INTERVAL: Duration = Duration::from_millis(100);
+/// The alarm ends when the memory has been below its threshold for this long. A second, lower threshold would never be
+/// reached by a broker whose stored state lies between the two.
+const CALM_TIME_MIN: Duration = Duration::from_secs(1);
+/// How often the log says at most that the alarm is raised.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Measures the memory of the process; `None`: the system does not report it.
+pub type MemoryProbe = Arc<dyn Fn() -> Option<Footprint> + Send + Sync>;
+
+/// The memory of a broker at one time.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Reading {
+    /// The stored state of all shards.
+    pub state: StateBytes,
+    /// `None`: the memory is not measured.
+    pub footprint: Option<Footprint>,
+    /// What follows from both.
+    pub pressure: Pressure,
+    /// When the alarm was last raised, in ms since the Unix epoch.
+    pub alarm_raised_at_ms: Option<i64>,
+}
+
+/// The latest counts of the shards, and the latest reading.
+#[derive(Default)]
+pub(crate) struct Gauge {
+    shards: Mutex<BTreeMap<ShardId, StateBytes>>,
+    reading: watch::Sender<Reading>,
+}
+
+impl Gauge {
+    pub(crate) fn set_state(&self, shard: ShardId, state: StateBytes) {
+        self.shards.lock().insert(shard, state);
+    }
+
+    fn state(&self) -> StateBytes {
+        let mut sum = StateBytes::default();
+        self.shards.lock().values().for_each(|state| sum += *state);
+        sum
+    }
+}
+
+impl Reading {
+    /// Whether producers are blocked.
+    pub fn is_alarmed(&self) -> bool {
+        self.pressure.has(Pressure::ALARM)
+    }
+
+    /// The measured memory that counts against the limit.
+    pub fn measured_bytes(&self) -> Option<usize> {
+        self.footprint.map(|footprint| (footprint.heap_bytes + footprint.socket_bytes) as usize)
+    }
+}
+
+impl MemoryPool {
+    /// The latest reading of the broker's memory.
+    pub fn reading(&self) -> Reading {
+        *self.gauge.reading.borrow()
+    }
+
+    /// Waits while the alarm is raised.
+    pub async fn until_no_alarm(&self) {
+        if self.reading().is_alarmed() {
+            _ = self.gauge.reading.subscribe().wait_for(|reading| !reading.is_alarmed()).await;
+        }
+    }
+}
+
+/// Decides when the alarm is raised.
+#[derive(Default)]
+struct Alarm {
+    /// When the memory was last at or above the threshold.
+    high_at: Option<Instant>,
+}
+
+impl Alarm {
+    fn is_raised(&mut self, limit: MemoryLimit, measured_bytes: Option<usize>, now: Instant) -> bool {
+        if measured_bytes.is_some_and(|bytes| bytes >= limit.alarm_bytes()) {
+            self.high_at = Some(now);
+        }
+        self.high_at.is_some_and(|at| now - at < CALM_TIME_MIN)
+    }
+}
+
+/// Runs until it is cancelled.
+pub(crate) async fn run(memory: MemoryPool, probe: Option<MemoryProbe>, inboxes: Inboxes) {
+    let (limit, mut alarm) = (memory.limit(), Alarm::default());
+    let mut logged_at: Option<Instant> = None;
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        let before = memory.reading();
+        let mut reading = Reading { state: memory.gauge.state(), ..before };
+        reading.footprint = probe.as_ref().and_then(|measure| measure());
+
+        // Pages that the allocator keeps for reuse must not block anybody.
+        if reading.measured_bytes().is_some_and(|bytes| bytes >= limit.alarm_bytes()) {
+            mq_platform::platform().release_free_memory();
+            reading.footprint = probe.as_ref().and_then(|measure| measure());
+        }
+
+        reading.pressure = limit.state_limits().pressure(reading.state);
+        if alarm.is_raised(limit, reading.measured_bytes(), Instant::now()) {
+            reading.pressure = reading.pressure.with(Pressure::ALARM);
+        }
+        let is_new_alarm = reading.is_alarmed() && !before.is_alarmed();
+        if is_new_alarm {
+            reading.alarm_raised_at_ms = Some(crate::wall_ms());
+        }
+
+        if reading.pressure != before.pressure {
+            inboxes.iter().for_each(|inbox| inbox.push([Input::Memory(reading.pressure)]));
+        }
+        memory.gauge.reading.send_replace(reading);
+
+        let has_new_limit =
+            reading.pressure.bits() & !before.pressure.bits() & !Pressure::MANY_PRODUCERS.bits() != 0;
+        if has_new_limit && logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
+            logged_at = Some(Instant::now());
+            for message in crate::health::memory::problems(&memory) {
+                tracing::warn!("this broker {message}");
+            }
+        }
+        memory.give_way(reading.state.total(), reading.is_alarmed());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::memory::Purpose;
+
+    const MIB: usize = 1 << 20;
+
+    #[test]
+    fn the_alarm_ends_by_itself_just_below_its_threshold() {
+        let (limit, begun, mut alarm) = (MemoryLimit::new(256 * MIB), Instant::now(), Alarm::default());
+        let mut at =
+            |ms, mib: usize| alarm.is_raised(limit, Some(mib * MIB), begun + Duration::from_millis(ms));
+        assert_eq!([at(0, 203), at(100, 204), at(200, 203), at(1_099, 203)], [false, true, true, true]);
+        assert!(!at(1_100, 203));
+    }
+
+    #[test]
+    fn state_beyond_its_share_takes_from_the_pool_but_leaves_the_reserves() {
+        let memory = MemoryPool::new(MemoryLimit::new(256 * MIB));
+        let budget = memory.budget(Purpose::Responses, usize::MAX);
+        let capacity_mib = |state_mib: usize| {
+            memory.give_way(state_mib * MIB, false);
+            budget.capacity_bytes() / MIB
+        };
+        assert_eq!([0, 56, 86, 104, 1_000, 0].map(capacity_mib), [67, 67, 47, 35, 35, 67]);
+    }
+}
