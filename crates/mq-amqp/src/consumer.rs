@@ -8,17 +8,22 @@ use crate::stream::StreamReader;
 use mq_broker::api::Error;
 use mq_broker::auth::Meter;
 use mq_broker::queues::{Ack, Delivery, Verdict};
-use mq_broker::{Credit, Locked, PULL_BYTES_MAX};
+use mq_broker::responses::SMALL_RESPONSE_BYTES;
+use mq_broker::{Credit, Locked};
 use mq_exchanges::ReplyAddress;
 use mq_port::{COPIES, ResponsePermit, StatePermit};
 use mq_types::batch::Record;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 /// Pulls of one consumer that may wait in the outbox: one is written while the next is read.
 const UNWRITTEN_PULLS_MAX_COUNT: usize = 2;
+/// How often a large message that is held back looks for memory, or for the acks of its consumer.
+const AHEAD_PAUSE: Duration = Duration::from_millis(25);
 /// What is locked for a consumer without acks, and not sent yet. Other consumers cannot have it if the client is slow.
 const NO_ACK_CREDIT: Credit = Credit { records: 4_096, bytes: 4 << 20 };
 /// The credit for a prefetch of 0. It is finite because a queue's length limit and TTL spare the records for which there
@@ -177,18 +182,50 @@ impl Task {
 
     /// Sends as many of the records as there is memory for, and removes them from `locked`.
     async fn send_some(&self, holder: &Arc<LockHolder>, locked: &mut Locked, turn: OwnedSemaphorePermit) {
+        let wanted_count = self.wait_for_client(locked).await;
         // Before the response's memory is taken: the dispatcher may need that to get to the frame that ends the wait.
-        let (count, unacknowledged) = self.wait_for_room(locked.deliveries.len()).await;
+        let (count, unacknowledged) = self.wait_for_room(wanted_count).await;
         let deliveries = locked.deliveries[..count].to_vec();
         let part = Locked { from: locked.from.clone(), deliveries, ..*locked };
-        // A blocking client does not read while it works on a message.
-        let is_ahead = || self.requested.no_ack || self.deliveries.has_unacknowledged();
-        let (records, memory) =
-            read(&self.deliveries.client, holder, &part, &self.requested.tag, is_ahead).await;
+        let (records, mut memory) = read(&self.deliveries.client, holder, &part, &self.requested.tag).await;
+        // Only the frames wait for the client: the records are dropped when this function returns.
+        memory.shrink(memory.size_bytes().min(frames_bytes(holder, &part, &self.requested.tag)));
         let kind = DeliveryKind::Consumer(&self.requested.tag);
         let permits = Permits { _memory: memory, _turn: Some(turn) };
         self.deliveries.send_locked(kind, holder, &part, &records, unacknowledged, permits);
         locked.deliveries.drain(..count);
+    }
+
+    /// Waits until some of these records may be sent, and returns how many.
+    ///
+    /// A blocking client does not read while it works on a message, and what is sent meanwhile stays in memory for that long.
+    /// So while memory is scarce, nothing is read for a full socket, and a large message is not sent behind another one.
+    async fn wait_for_client(&self, locked: &Locked) -> usize {
+        let Client { budget, outbox, .. } = &*self.deliveries.client;
+        let begun = Instant::now();
+        loop {
+            if budget.has_spare(COPIES * locked.size_bytes()) {
+                return locked.deliveries.len();
+            }
+            outbox.until_messages_are_written().await;
+
+            let mut size_bytes = 0;
+            let small_count = (locked.deliveries.iter().map(|delivery| delivery.size_bytes as usize))
+                .take_while(|delivery_bytes| {
+                    size_bytes += delivery_bytes;
+                    size_bytes <= SMALL_RESPONSE_BYTES
+                })
+                .count();
+            if small_count > 0 {
+                return small_count;
+            }
+
+            let may_be_busy = self.requested.no_ack || self.deliveries.has_unacknowledged();
+            if !may_be_busy || budget.may_send_ahead(COPIES * size_bytes, begun.elapsed()) {
+                return 1;
+            }
+            sleep(AHEAD_PAUSE).await;
+        }
     }
 
     /// Waits until the client has read enough, and is within its quota.
@@ -215,16 +252,18 @@ impl Task {
     }
 }
 
-/// Reads locked records within the response budget. `is_ahead`: the client may be busy with earlier ones.
+/// Reads locked records within the response budget.
 pub(crate) async fn read(
     client: &Client,
     holder: &LockHolder,
     locked: &Locked,
     tag: &str,
-    is_ahead: impl Fn() -> bool,
 ) -> (Vec<(Delivery, Record)>, ResponsePermit) {
-    let size_bytes = locked.size_bytes() + locked.deliveries.len() * overhead_bytes(tag, &holder.queue.name);
-    let is_large = locked.size_bytes() as u64 > PULL_BYTES_MAX;
-    let mut memory = client.budget.acquire_ahead(size_bytes * COPIES, || is_large && is_ahead()).await;
+    let mut memory = client.budget.acquire(COPIES * frames_bytes(holder, locked, tag)).await;
     (memory.while_reading(holder.subscription.read(locked)).await, memory)
+}
+
+/// About how large the frames for these records are.
+fn frames_bytes(holder: &LockHolder, locked: &Locked, tag: &str) -> usize {
+    locked.size_bytes() + locked.deliveries.len() * overhead_bytes(tag, &holder.queue.name)
 }

@@ -166,7 +166,7 @@ impl Channel {
     ) -> Result<(), Error> {
         client.broker.wait_for_quota(Meter::BytesOut).await;
         if let Some(locked) = holder.subscription.get().await? {
-            let (records, memory) = read(client, holder, &locked, "", || false).await;
+            let (records, memory) = read(client, holder, &locked, "").await;
             if !records.is_empty() {
                 let left = DeliveryKind::Get(locked.ready_count.try_into().unwrap_or(u32::MAX));
                 let permits = Permits { _memory: memory, _turn: None };

@@ -8,6 +8,7 @@ use mq_amqp_wire::{Method, write_heartbeat, write_method};
 use mq_port::{ResponsePermit, StatePermit};
 use parking_lot::Mutex;
 use std::io;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::{Notify, OwnedSemaphorePermit};
@@ -29,6 +30,9 @@ pub(crate) struct Outbox {
     waiting: Mutex<Waiting>,
     filled: Notify,
     emptied: Notify,
+    /// How many sets of messages are not in the socket yet.
+    unwritten_count: AtomicUsize,
+    written: Notify,
 }
 
 #[derive(Default)]
@@ -78,6 +82,7 @@ impl Outbox {
         self.change(|waiting| {
             write(&mut waiting.bytes);
             waiting.permits.push(permits);
+            self.unwritten_count.fetch_add(1, Ordering::SeqCst);
         });
     }
 
@@ -106,6 +111,17 @@ impl Outbox {
         }
     }
 
+    /// Waits until the socket has taken all messages. After [`Outbox::discard`], that is never.
+    pub(crate) async fn until_messages_are_written(&self) {
+        loop {
+            let written = self.written.notified();
+            if self.unwritten_count.load(Ordering::SeqCst) == 0 {
+                return;
+            }
+            written.await;
+        }
+    }
+
     /// Writes until the outbox is finished.
     pub(crate) async fn write_to(&self, mut socket: impl AsyncWrite + Unpin) -> io::Result<()> {
         loop {
@@ -115,7 +131,12 @@ impl Outbox {
                 socket.write_all(&bytes).await?;
                 socket.flush().await?;
             }
+            let written_count = permits.len();
             drop((bytes, permits, confirmed));
+            if written_count > 0 {
+                self.unwritten_count.fetch_sub(written_count, Ordering::SeqCst);
+                self.written.notify_waiters();
+            }
             if is_finished {
                 return socket.shutdown().await;
             }

@@ -14,6 +14,7 @@ use crate::figures::metrics::Measured;
 use crate::figures::totals;
 use crate::keyed::claims::Claims;
 use crate::queueing::Queues;
+use crate::responses::SlowClients;
 use crate::shutdown::EndOnDrop;
 use futures::future::BoxFuture;
 use mq_auth::Session;
@@ -67,6 +68,7 @@ pub(crate) struct Parts {
     pub(crate) connections: Connections,
     pub(crate) open_connections: OpenConnections,
     pub(crate) watched_limits: WatchedLimits,
+    pub(crate) slow_clients: Arc<SlowClients>,
     pub(crate) refused_clients: crate::clients::refused_clients::RefusedClients,
     pub(crate) recent_cuts: crate::diagnosis::recent_cuts::RecentCuts,
     pub(crate) resume_points: crate::search::ResumePoints,
@@ -181,6 +183,11 @@ impl Broker {
     /// The count of the clients' connections, which the ports keep.
     pub fn connections(&self) -> &Connections {
         &self.parts.connections
+    }
+
+    /// Closes the connections of all ports that hold the memory for responses without reading them.
+    pub fn slow_clients(&self) -> &Arc<SlowClients> {
+        &self.parts.slow_clients
     }
 
     /// Notes that a client has run into a limit of this `kind`, which health reports if it goes on. `why` names the limit and

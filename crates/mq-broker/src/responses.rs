@@ -1,8 +1,11 @@
 //! The memory that responses may take, from before the log is read until their last byte is in the socket. Without it,
 //! clients that ask and do not receive could fill the memory.
 //!
-//! All responses draw from one [`Budget`] of the pool, and each connection has a share of it. `slow_clients` reclaims the
-//! memory when the budget is used up.
+//! All responses draw from one [`Budget`] of the pool, and each connection has a share of it. A response cannot be taken
+//! back once it is partly sent, so a client that pauses keeps its memory. The budget is therefore defended in two steps:
+//!
+//! 1. Once half of it is in use, responses get small, and none is prepared ahead of a client that may be busy.
+//! 2. When it is used up all the same and other clients wait, `slow_clients` closes connections.
 
 mod clock;
 mod slow_clients;
@@ -17,16 +20,16 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, Semaphore};
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 /// A response is in memory twice for a moment: as it was read, and as it is sent.
 pub const COPIES: usize = 2;
 /// A long poll fails if it gets no memory for its response, and no connection is closed for it, in this time.
 const WAIT_MAX: Duration = Duration::from_secs(10);
-/// How often a response that is sent ahead looks for memory, and after how long it waits like any other.
-const AHEAD_PAUSE: Duration = Duration::from_millis(25);
-const AHEAD_WAIT_MAX: Duration = Duration::from_secs(60);
+/// The size of a response while memory is scarce, unless one batch or record is larger. A socket takes most of it at once.
+pub const SMALL_RESPONSE_BYTES: usize = 128 << 10;
+/// A client that has waited this long for a large response that is sent ahead may be idle rather than busy.
+const AHEAD_PATIENCE: Duration = Duration::from_secs(10);
 /// After how long to try again when a call has found too little memory or too many followed partitions, in ms.
 pub const RETRY_AFTER_MS: u32 = 1_000;
 
@@ -96,22 +99,27 @@ impl ResponseShare {
         permit
     }
 
-    /// The same as [`ResponseShare::acquire`] for a response that its client may not read for a while, because it works on an
-    /// earlier one. While `is_ahead`, this leaves half of the budget free, so that no busy client is closed for another.
-    pub async fn acquire_ahead(
-        self: &Arc<Self>,
-        bytes: usize,
-        is_ahead: impl Fn() -> bool,
-    ) -> ResponsePermit {
-        let begun = Instant::now();
-        let is_scarce = || {
-            let half_bytes = self.budget.capacity_bytes() / 2;
-            self.budget.available_bytes() < half_bytes + bytes.min(half_bytes)
-        };
-        while is_ahead() && is_scarce() && begun.elapsed() < AHEAD_WAIT_MAX {
-            tokio::time::sleep(AHEAD_PAUSE).await;
-        }
-        self.acquire(bytes).await
+    /// Whether half of the budget stays free if a response takes this many bytes.
+    pub fn has_spare(&self, bytes: usize) -> bool {
+        self.leaves_free(bytes, 2)
+    }
+
+    /// How much to read for a response whose client allows `bytes_max`.
+    pub fn fit(&self, bytes_max: usize) -> usize {
+        if bytes_max <= SMALL_RESPONSE_BYTES || self.has_spare(0) { bytes_max } else { SMALL_RESPONSE_BYTES }
+    }
+
+    /// Whether a large response may take this many bytes, although its client may not read it for a long time. Such responses
+    /// never use up the budget, so no busy client is closed for another one.
+    pub fn may_send_ahead(&self, bytes: usize, waited: Duration) -> bool {
+        self.leaves_free(bytes, if waited < AHEAD_PATIENCE { 2 } else { 4 })
+    }
+
+    /// A response counts for half of the budget at most, or a very large one would never be sent.
+    fn leaves_free(&self, bytes: usize, divisor: usize) -> bool {
+        let capacity_bytes = self.budget.capacity_bytes();
+        let free_bytes = capacity_bytes / divisor;
+        self.budget.available_bytes() >= free_bytes + bytes.min(capacity_bytes / 2)
     }
 
     /// A permit of this many bytes if that many are free now, for small responses that come all the time. Such a permit

@@ -107,6 +107,7 @@ async fn start(
         kafka_endpoints: options.kafka_endpoints.clone(),
         remoting_endpoints: options.remoting_endpoints.clone(),
         connections: Default::default(),
+        slow_clients: Arc::default(),
         open_connections,
         watched_limits: Default::default(),
         refused_clients: Default::default(),

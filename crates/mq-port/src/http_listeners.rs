@@ -69,6 +69,9 @@ impl Incoming {
         connection: Arc<Connection>,
     ) -> io::Result<(Stream, HttpClient)> {
         let logins = |certificate| Some(ConnectionLogins::new(connection.session.clone(), certificate));
+        if let Incoming::Port(socket) = &self {
+            pool.broker.memory().limit().apply_to(socket);
+        }
         let (logins, stream) = match self {
             Incoming::Socket(socket) => (logins(None), Either::Right(UnixStream::from_std(socket)?)),
             Incoming::Port(socket) => match pool.open(port, socket, &connection.session).await? {

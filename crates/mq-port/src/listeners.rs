@@ -39,6 +39,7 @@ impl Ports {
         let accept = |accepted: io::Result<(TcpStream, SocketAddr)>| {
             let (socket, session) = on_port(accepted?, protocol)?;
             SockRef::from(&socket).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE_AFTER))?;
+            self.pool.broker.memory().limit().apply_to(&socket);
             Ok((socket, session))
         };
         let serve = &serve;

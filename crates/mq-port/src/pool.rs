@@ -11,7 +11,7 @@ use crate::workers::{WorkerSlot, Workers};
 use mq_broker::access::Mode;
 use mq_broker::api::Error;
 use mq_broker::memory::{Budget, Purpose};
-use mq_broker::responses::{RETRY_AFTER_MS, ResponseShare, SlowClients};
+use mq_broker::responses::{RETRY_AFTER_MS, ResponseShare};
 use mq_broker::tls::{self, Accepted, Port, Stream};
 use mq_broker::{Broker, Session, WeakList};
 use parking_lot::Mutex;
@@ -48,7 +48,6 @@ pub struct Pool {
     pub request_budget: RequestBudget,
     /// The memory for responses.
     responses: Budget,
-    slow_clients: Arc<SlowClients>,
     /// The partitions that readers may follow.
     pub follow_limit: FollowLimit,
     /// The flow-control windows of HTTP/2, in bytes.
@@ -104,7 +103,6 @@ impl Pool {
             responses: broker
                 .memory()
                 .budget(Purpose::Responses, limits.responses_bytes_max.max(limits.response_share_bytes())),
-            slow_clients: Arc::default(),
             follow_limit: FollowLimit::new(limits.followed_partitions_max_count),
             permits: Arc::new(Semaphore::new(limits.connections_max_count)),
             local_permits: Arc::new(Semaphore::new(LOCAL_CONNECTIONS_MAX_COUNT)),
@@ -130,8 +128,12 @@ impl Pool {
         let is_on_grpc_port = &*session.listener == "grpc";
         let Admission { permit, is_for_operators } = self.find_room(&session, is_on_grpc_port).await?;
         let share_bytes = self.limits.response_share_bytes();
-        let responses =
-            ResponseShare::new(session.clone(), self.responses.clone(), share_bytes, &self.slow_clients);
+        let responses = ResponseShare::new(
+            session.clone(),
+            self.responses.clone(),
+            share_bytes,
+            self.broker.slow_clients(),
+        );
         let mut connection = Connection::new(session, responses, self.request_budget.share_bytes());
         connection.is_for_operators = is_for_operators;
         if is_for_operators {

@@ -25,6 +25,7 @@ pub(crate) fn own_findings(parts: &Parts) -> Vec<Finding> {
     ));
     let subject = broker_subject(parts.node.meta.broker_id);
     all.extend(parts.refused_clients.findings(&subject, std::time::Instant::now(), mq_node::wall_ms()));
+    all.extend(parts.slow_clients.finding(&subject));
     all.extend(of_replicas(&parts.node, &image));
     all.extend(parts.queues.paused_dead_letter_findings(&image));
     all.extend(crate::queueing::findings::of_led_queues(&parts.node, &image));

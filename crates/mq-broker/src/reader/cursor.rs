@@ -208,6 +208,7 @@ impl Cursor {
         encoder: &mut dyn Encoder,
         bytes_max: usize,
     ) -> Result<(Read, ResponsePermit), Error> {
+        let bytes_max = memory.fit(bytes_max);
         let mut needed_bytes = encoder.estimate_bytes(&self.partition, bytes_max);
         loop {
             let mut permit = match wait {

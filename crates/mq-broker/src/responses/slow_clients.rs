@@ -6,7 +6,9 @@
 
 use super::ResponseShare;
 use crate::weak_list::WeakList;
+use mq_node::health::{Finding, Severity};
 use mq_node::memory::{Budget, Permit};
+use mq_types::FindingCode;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,15 +19,26 @@ const PATIENCE: Duration = Duration::from_secs(1);
 /// A connection is stalled when one of its responses has taken memory for this long.
 pub(super) const STALLED_AFTER: Duration = Duration::from_secs(3);
 
+/// For how long health reports that connections were closed.
+const REPORTED_FOR: Duration = Duration::from_secs(300);
+
+/// The connections that were closed without a pause of [`REPORTED_FOR`].
+#[derive(Debug)]
+struct Closures {
+    count: u64,
+    last_client: String,
+    last_at: Instant,
+}
+
 /// Finds the stalled connections among those that share a budget.
 #[derive(Debug, Default)]
 pub struct SlowClients {
     pub(super) shares: Mutex<WeakList<ResponseShare>>,
     /// Connections that are not known to receive wait for the memory one at a time.
     turnstile: tokio::sync::Mutex<()>,
-    /// When stalled connections were last looked for, and when one was last closed.
+    /// When stalled connections were last looked for.
     searched_at: Mutex<Option<Instant>>,
-    closed_at: Mutex<Option<Instant>>,
+    closures: Mutex<Option<Closures>>,
 }
 
 impl SlowClients {
@@ -34,7 +47,27 @@ impl SlowClients {
     }
 
     pub(super) fn has_closed_within(&self, time: Duration) -> bool {
-        self.closed_at.lock().is_some_and(|at| at.elapsed() < time)
+        self.closures.lock().as_ref().is_some_and(|closures| closures.last_at.elapsed() < time)
+    }
+
+    /// The finding for the connections that were closed recently.
+    pub(crate) fn finding(&self, subject: &str) -> Option<Finding> {
+        let closures = self.closures.lock();
+        let Closures { count, last_client, last_at } = closures.as_ref()?;
+        let message = format!(
+            "it has closed {count} connection(s) that did not read their responses while others needed the memory, most \
+             recently {last_client}; lower their prefetch or fetch size, or raise limits.memory_bytes_max and \
+             limits.responses_bytes_max"
+        );
+        (last_at.elapsed() < REPORTED_FOR)
+            .then(|| Finding::new(Severity::Warning, FindingCode::SlowClientsClosed, subject, message))
+    }
+
+    fn note_closed(&self, share: &ResponseShare, now: Instant) {
+        let mut closures = self.closures.lock();
+        let recent = closures.as_ref().filter(|closures| now - closures.last_at < REPORTED_FOR);
+        let count = recent.map_or(0, |closures| closures.count) + 1;
+        *closures = Some(Closures { count, last_client: share.client.to_string(), last_at: now });
     }
 
     /// Waits for this many bytes, and closes stalled connections meanwhile.
@@ -85,7 +118,7 @@ impl SlowClients {
                 "a connection is closed: it does not receive its responses, and others need the room"
             );
             share.close.cancel();
-            *self.closed_at.lock() = Some(now);
+            self.note_closed(share, now);
         }
     }
 }

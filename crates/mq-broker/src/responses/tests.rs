@@ -1,7 +1,7 @@
 //! Which connections are closed when the memory for responses is used up.
 
 use super::slow_clients::STALLED_AFTER;
-use super::{ResponseShare, SlowClients};
+use super::{AHEAD_PATIENCE, ResponseShare, SMALL_RESPONSE_BYTES, SlowClients};
 use mq_auth::Session;
 use mq_node::memory::{Budget, MemoryPool, Purpose};
 use std::sync::Arc;
@@ -114,16 +114,41 @@ async fn a_client_that_receives_does_not_wait_behind_a_crowd_and_none_is_refused
 }
 
 #[tokio::test(start_paused = true)]
-async fn responses_that_are_sent_ahead_leave_half_of_the_budget() {
+async fn responses_that_are_sent_ahead_never_use_up_the_budget() {
     let budget = Shared::new(800);
-    let busy = Vec::from_iter((0..5).map(|_| connect(&budget)));
     let mut permits = Vec::new();
-    for call in &busy {
-        permits.push(timeout(LONG / 2, call.acquire_ahead(100, || true)).await.ok());
+    for (waited, expected_count) in [(Duration::ZERO, 4), (AHEAD_PATIENCE, 6), (100 * AHEAD_PATIENCE, 6)] {
+        while let Some(call) = Some(connect(&budget)).filter(|call| call.may_send_ahead(100, waited)) {
+            permits.push(call.acquire(100).await);
+        }
+        assert_eq!(permits.len(), expected_count);
     }
-    assert_eq!(permits.iter().flatten().count(), 4);
-    assert!(busy.iter().all(|call| !call.close.is_cancelled()));
-    assert!(timeout(Duration::ZERO, busy[4].acquire_ahead(100, || false)).await.is_ok());
+    assert!(timeout(Duration::ZERO, connect(&budget).acquire(100)).await.is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn responses_get_small_when_half_of_the_budget_is_in_use() {
+    let budget = Shared::new(800);
+    let mut permits = Vec::new();
+    for _ in 0..5 {
+        assert_eq!(connect(&budget).fit(1 << 20), 1 << 20);
+        permits.push(connect(&budget).acquire(100).await);
+    }
+    assert_eq!([1 << 20, 5].map(|bytes| connect(&budget).fit(bytes)), [SMALL_RESPONSE_BYTES, 5]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn health_reports_closed_connections_for_a_while() {
+    let budget = Shared::new(100);
+    let call = connect(&budget);
+    let _permit = call.acquire(100).await;
+    assert_eq!(call.slow_clients.finding("broker 1"), None);
+
+    sleep(STALLED_AFTER).await;
+    budget.close_stalled();
+    assert_eq!(call.slow_clients.finding("broker 1").expect("it was closed").code, "SLOW_CLIENTS_CLOSED");
+    sleep(Duration::from_secs(300)).await;
+    assert_eq!(call.slow_clients.finding("broker 1"), None);
 }
 
 #[tokio::test(start_paused = true)]

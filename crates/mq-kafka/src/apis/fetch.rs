@@ -136,7 +136,7 @@ impl<'call> Fetch<'call> {
             broker,
             reads,
             bytes: 0,
-            bytes_max: bytes_max.min(call.limits().response_bytes_max),
+            bytes_max: call.budget.fit(bytes_max.min(call.limits().response_bytes_max)),
             is_full: false,
         }
     }
