@@ -5,8 +5,12 @@
 
 pub(crate) mod cgroup;
 mod logs;
+mod pauses;
+mod producers;
 mod queues;
 mod readers;
+mod state;
+mod watch;
 
 use cgroup::Cgroup;
 use mq_tests::cluster::{Cluster, Port};
@@ -32,6 +36,24 @@ fn workload(name: &str) -> Workload {
         "fan-out" => |cluster| block_on(queues::fan_out(cluster)),
         "follower" => logs::follower_catching_up,
         "archive" => logs::backup_and_tiered_read,
+        "busy-workers" => |cluster| {
+            block_on(pauses::busy_workers(cluster, 60, 1 << 20));
+            block_on(pauses::busy_workers(cluster, 100, 20 << 10));
+        },
+        "paused" => |cluster| block_on(pauses::paused_consumers(cluster)),
+        "connections" => |cluster| block_on(pauses::idle_connections(cluster)),
+        "producer-ids" => |cluster| block_on(producers::short_lived_producers(cluster)),
+        "aborts" => |cluster| block_on(producers::aborted_transactions(cluster)),
+        "backlogs" => |cluster| block_on(state::backlogs_with_priorities(cluster)),
+        "locks" => |cluster| block_on(state::hoarded_locks(cluster)),
+        "groups" => |cluster| block_on(state::many_groups(cluster)),
+        "keys" => |cluster| block_on(state::many_keys(cluster)),
+        "partitions" => |cluster| block_on(state::many_partitions(cluster)),
+        "all-state" => |cluster| {
+            for name in ["producer-ids", "groups", "partitions"] {
+                workload(name)(cluster);
+            }
+        },
         _ => panic!("there is no workload {name:?}"),
     }
 }
@@ -99,19 +121,30 @@ fn returning_workers_and_large_messages_fit_into_256_mib() {
 #[test]
 #[ignore = "needs root, and takes a quarter of an hour: cargo xtask long --only container"]
 fn all_workloads_fit_into_a_container() {
+    run_all("256,1024", "workers,readers,producers,streams,publishers,fan-out,follower,archive");
+}
+
+/// Each workload grows something until it levels off or is refused. Those that store state then restart the brokers.
+#[test]
+#[ignore = "needs root, and takes ten minutes: cargo xtask long --only container"]
+fn all_state_levels_off_in_a_container() {
+    run_all(
+        "256",
+        "busy-workers,paused,connections,producer-ids,aborts,backlogs,locks,groups,keys,partitions,all-state",
+    );
+}
+
+fn run_all(limits_mib: &str, workloads: &str) {
     let most = getrlimit(Resource::Nofile).maximum;
     setrlimit(Resource::Nofile, Rlimit { current: most, maximum: most })
         .expect("a process may raise its limit");
 
     let mut failures = Vec::new();
-    for limit_mib in selected("MQ_LIMITS_MIB", "256,1024") {
+    for limit_mib in selected("MQ_LIMITS_MIB", limits_mib) {
         let limit_mib: u64 = limit_mib.parse().expect("a whole number");
         for brokers_count in selected("MQ_CLUSTER_SIZES", "1,3") {
             let brokers_count: usize = brokers_count.parse().expect("a whole number");
-            let names = selected(
-                "MQ_WORKLOADS",
-                "workers,readers,producers,streams,publishers,fan-out,follower,archive",
-            );
+            let names = selected("MQ_WORKLOADS", workloads);
             for name in names.iter().filter(|name| brokers_count > 1 || *name != "follower") {
                 let create = |_| Some(Cgroup::create(limit_mib << 20).expect("root can create a cgroup"));
                 let cgroups = Vec::from_iter((0..brokers_count).map(create));
