@@ -9,7 +9,7 @@
 
 use super::attacker::Attacker;
 use super::broker::{Broker, LIMITS, LOG_RECORDS, MIB};
-use super::{amqp, groups, http, kafka, manual, queues, read_nothing, rocketmq, write_slowly, zeromq};
+use super::{amqp, bound, groups, http, kafka, queues, read_nothing, rocketmq, write_slowly, zeromq};
 use crate::chaos::kafka_client;
 use crate::container::cgroup::Cgroup;
 use mq_tests::print_always;
@@ -50,7 +50,7 @@ const CONTAINER_CAPS: Caps = Caps {
     stage_time_max: Duration::from_secs(900),
 };
 const FURTHER_LIMITS: [(&str, u64); 7] = [
-    ("groups.state_bytes_max", manual::COORDINATOR_BYTES / 4),
+    ("groups.state_bytes_max", bound::COORDINATOR_BYTES / 4),
     ("limits.calls_max", SMALL_CAPS.calls_max),
     ("limits.followed_partitions_max", SMALL_CAPS.followed_partitions_max),
     ("groups.members_max", SMALL_CAPS.members_max),
@@ -220,12 +220,12 @@ async fn start_in_container(cgroup: &Cgroup, variables: &[(&str, &str)]) -> (Bro
     (broker, CONTAINER_BYTES)
 }
 
-/// Starts a broker with small limits, and returns it with the bound that the manual states for them.
+/// Starts a broker with small limits, and returns it with the bound for them.
 async fn start_with_small_caps(scale: u32, idle_count: u64, variables: &[(&str, &str)]) -> (Broker, u64) {
     let connections = ("limits.connections_max", SMALL_CAPS.connections_max + idle_count);
     let limits = [&LIMITS[..], &FURTHER_LIMITS, &[connections]].concat();
-    let coordinators_bytes = u64::from(groups::filled_count(scale)) * manual::COORDINATOR_BYTES;
-    let bound_bytes = manual::bound_bytes(&limits) + coordinators_bytes;
+    let coordinators_bytes = u64::from(groups::filled_count(scale)) * bound::COORDINATOR_BYTES;
+    let bound_bytes = bound::bound_bytes(&limits) + coordinators_bytes;
 
     // The allocator would reserve a GiB at a time, which the cap counts as used.
     let variables = [variables, &[("MIMALLOC_ARENA_RESERVE", "64MiB")]].concat();

@@ -35,7 +35,7 @@ pub(crate) const LOG_RECORDS: u8 = 16;
 /// lose their connections in any case, and a response would prove nothing.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(25);
 
-/// The part of the bound in docs/operate/sizing.md that gRPC's producers and readers can use.
+/// The part of the bound in `super::bound` that gRPC's producers and readers can use.
 fn bound_bytes() -> u64 {
     let threads = std::thread::available_parallelism().map_or(1, usize::from) as u64;
     128 * MIB

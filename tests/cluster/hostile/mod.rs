@@ -1,16 +1,16 @@
-//! Attacks from outside. Whatever a client sends or refuses to receive, the broker's memory stays below the bound that
-//! docs/operate/sizing.md states, and a well-behaved client is served.
+//! Attacks from outside. Whatever a client sends or refuses to receive, the broker's memory stays below the sum of its
+//! caps (`bound`), and a well-behaved client is served.
 //!
 //! The tests in this file are for gRPC's transport, produce and fetch. `all_ports` adds the other ports, groups and queues.
 
 mod all_ports;
 pub(crate) mod amqp;
 pub(crate) mod attacker;
+mod bound;
 mod broker;
 mod groups;
 mod http;
 pub(crate) mod kafka;
-mod manual;
 mod payloads;
 mod queues;
 pub(crate) mod rocketmq;
