@@ -144,6 +144,8 @@ tests:
   - name: findings outlast a change of the controller, and notes and short findings are ignored
     interval: 30s
     input_series:
+      - {series: 'up{job="mq", instance="a"}', values: 1x40}
+      - {series: 'up{job="mq", instance="b"}', values: 1x40}
       - series: 'mq_health_findings{job="mq", instance="a", code="DISK_HUNG", severity="error"}'
         values: 1x5 stale
       - series: 'mq_health_findings{job="mq", instance="b", code="DISK_HUNG", severity="error"}'
@@ -170,6 +172,8 @@ tests:
   - name: health checks stop
     interval: 1m
     input_series:
+      - {series: 'up{job="mq", instance="a"}', values: 1x30}
+      - {series: 'up{job="mq", instance="b"}', values: 1x30}
       - series: 'mq_health_check_timestamp_seconds{job="mq", instance="a"}'
         values: 60+60x15 960x15
       - series: 'mq_health_check_timestamp_seconds{job="mq", instance="b"}'
@@ -297,3 +301,156 @@ tests:
       - expr: *since
         eval_time: 32m
         exp_samples: []
+
+  - name: two clusters with the same names, of which only the primary has faults
+    interval: 1m
+    input_series:
+      - {series: 'up{job="mq", instance="p"}', values: 1x32}
+      - {series: 'mq_build_info{job="mq", instance="p"}', values: 1x32}
+      - {series: 'mq_cluster_info{job="mq", instance="p", cluster_id="primary"}', values: 1x32}
+      - {series: 'up{job="mq", instance="s"}', values: 1x32}
+      - {series: 'mq_build_info{job="mq", instance="s"}', values: 1x32}
+      - {series: 'mq_cluster_info{job="mq", instance="s", cluster_id="standby"}', values: 1x32}
+      - {series: 'mq_health_findings{job="mq", instance="p", code="DISK_HUNG", severity="error"}', values: 1x32}
+      - {series: 'mq_health_findings{job="mq", instance="p", code="CLOCK_SKEW", severity="warning"}', values: 1x32}
+      - {series: 'mq_health_check_timestamp_seconds{job="mq", instance="p"}', values: 60x32}
+      - {series: 'mq_health_check_timestamp_seconds{job="mq", instance="s"}', values: 60+60x32}
+      - {series: 'mq_controller_led{job="mq", instance="p"}', values: 0x32}
+      - {series: 'mq_controller_led{job="mq", instance="s"}', values: 1x32}
+      - {series: 'mq_partitions_under_replicated{job="mq", instance="p"}', values: 1x32}
+      - {series: 'mq_partitions_under_replicated{job="mq", instance="s"}', values: 0x32}
+      - {series: 'mq_leader_changes_total{job="mq", instance="p"}', values: 0+1x32}
+      - {series: 'mq_leader_changes_total{job="mq", instance="s"}', values: 5x32}
+      - {series: 'mq_disk_full{job="mq", instance="p", shard="0"}', values: 1x32}
+      - {series: 'mq_disk_full{job="mq", instance="s", shard="0"}', values: 0x32}
+      - {series: 'mq_partition_last_stable{job="mq", instance="p", partition="0", topic="t"}', values: 7x32}
+      - {series: 'mq_partition_last_stable{job="mq", instance="s", partition="0", topic="t"}', values: 100+1x32}
+      - {series: 'mq_partition_high_watermark{job="mq", instance="p", partition="0", topic="t"}', values: 8x32}
+      - {series: 'mq_partition_high_watermark{job="mq", instance="s", partition="0", topic="t"}', values: 100+1x32}
+      - {series: 'mq_group_lag_seconds{job="mq", instance="p", group="g", topic="t"}', values: 901x32}
+      - {series: 'mq_group_lag_seconds{job="mq", instance="s", group="g", topic="t"}', values: 0x32}
+      - {series: 'mq_group_partitions_out_of_range{job="mq", instance="p", group="g", topic="t"}', values: 1x32}
+      - {series: 'mq_group_partitions_out_of_range{job="mq", instance="s", group="g", topic="t"}', values: 0x32}
+      - {series: 'mq_queue_oldest_age_seconds{job="mq", instance="p", group="g", topic="t"}', values: 901x32}
+      - {series: 'mq_queue_oldest_age_seconds{job="mq", instance="s", group="g", topic="t"}', values: 0x32}
+      - {series: 'mq_queue_dead_records{job="mq", instance="p", group="g", topic="t"}', values: 1x32}
+      - {series: 'mq_queue_dead_records{job="mq", instance="s", group="g", topic="t"}', values: 0x32}
+      - {series: 'mq_queue_discarded_records_total{job="mq", instance="p", cause="cycle", group="g", topic="t"}', values: 0+1x32}
+      - {series: 'mq_queue_discarded_records_total{job="mq", instance="s", cause="cycle", group="g", topic="t"}', values: 3x32}
+      - {series: 'mq_backup_overdue{job="mq", instance="p"}', values: 1x32}
+      - {series: 'mq_backup_overdue{job="mq", instance="s"}', values: 0x32}
+      - {series: 'mq_standby_lagging{job="mq", instance="p"}', values: 1x32}
+      - {series: 'mq_standby_lagging{job="mq", instance="s"}', values: 0x32}
+      - {series: 'mq_archive_damaged{job="mq", instance="p"}', values: 1x32}
+      - {series: 'mq_archive_damaged{job="mq", instance="s"}', values: 0x32}
+      - {series: 'mq_backup_incomplete{job="mq", instance="p"}', values: 1x32}
+      - {series: 'mq_backup_incomplete{job="mq", instance="s"}', values: 0x32}
+      - {series: 'mq_archive_contested{job="mq", instance="p"}', values: 1x32}
+      - {series: 'mq_archive_contested{job="mq", instance="s"}', values: 0x32}
+    promql_expr_test:
+      - expr: &clusters 33 - sum by (alertname, cluster_id, instance) (count_over_time(ALERTS{alertstate="firing"}[1d]))
+        eval_time: 32m
+        exp_samples:
+          - {labels: '{alertname="MqDiskFull", instance="p"}', value: 0}
+          - {labels: '{alertname="MqHealthError", cluster_id="primary"}', value: 5}
+          - {labels: '{alertname="MqHealthWarning", cluster_id="primary"}', value: 15}
+          - {labels: '{alertname="MqHealthUnknown", cluster_id="primary"}', value: 5}
+          - {labels: '{alertname="MqNoController", cluster_id="primary"}', value: 1}
+          - {labels: '{alertname="MqPartitionsUnderReplicated", cluster_id="primary"}', value: 5}
+          - {labels: '{alertname="MqLeadersKeepChanging", cluster_id="primary"}', value: 31}
+          - {labels: '{alertname="MqTransactionHoldsReadersBack", cluster_id="primary"}', value: 5}
+          - {labels: '{alertname="MqGroupLags", cluster_id="primary"}', value: 10}
+          - {labels: '{alertname="MqGroupOutOfRange", cluster_id="primary"}', value: 2}
+          - {labels: '{alertname="MqQueueWaits", cluster_id="primary"}', value: 10}
+          - {labels: '{alertname="MqQueueHasDeadLetters", cluster_id="primary"}', value: 10}
+          - {labels: '{alertname="MqQueueLosesRecords", cluster_id="primary"}', value: 1}
+          - {labels: '{alertname="MqBackupOverdue", cluster_id="primary"}', value: 5}
+          - {labels: '{alertname="MqStandbyLagging", cluster_id="primary"}', value: 5}
+          - {labels: '{alertname="MqArchiveDamaged", cluster_id="primary"}', value: 0}
+          - {labels: '{alertname="MqBackupIncomplete", cluster_id="primary"}', value: 15}
+          - {labels: '{alertname="MqArchiveContested", cluster_id="primary"}', value: 5}
+
+  - name: brief faults of two clusters do not add up to a lasting one
+    interval: 1m
+    input_series:
+      - {series: 'up{job="mq", instance="p"}', values: 1x32}
+      - {series: 'mq_build_info{job="mq", instance="p"}', values: 1x32}
+      - {series: 'mq_cluster_info{job="mq", instance="p", cluster_id="primary"}', values: 1x32}
+      - {series: 'up{job="mq", instance="s"}', values: 1x32}
+      - {series: 'mq_build_info{job="mq", instance="s"}', values: 1x32}
+      - {series: 'mq_cluster_info{job="mq", instance="s", cluster_id="standby"}', values: 1x32}
+      - {series: 'mq_controller_led{job="mq", instance="p"}', values: 1x32}
+      - {series: 'mq_controller_led{job="mq", instance="s"}', values: 1x32}
+      - {series: 'mq_partitions_under_replicated{job="mq", instance="p"}', values: 1x3 0x28}
+      - {series: 'mq_partitions_under_replicated{job="mq", instance="s"}', values: 0x3 1x3 0x24}
+      - {series: 'mq_leader_changes_total{job="mq", instance="p"}', values: 0+1x16 16x15}
+      - {series: 'mq_leader_changes_total{job="mq", instance="s"}', values: 0x16 1+1x15}
+    promql_expr_test:
+      - expr: *clusters
+        eval_time: 32m
+        exp_samples: []
+
+  - name: whole clusters go down, disappear from service discovery, or get a new id, beside a healthy one
+    interval: 1m
+    input_series:
+      - {series: 'up{job="mq", instance="s"}', values: 1x70}
+      - {series: 'mq_build_info{job="mq", instance="s"}', values: 1x70}
+      - {series: 'mq_cluster_info{job="mq", instance="s", cluster_id="standby"}', values: 1x70}
+      - {series: 'mq_controller_led{job="mq", instance="s"}', values: 1x70}
+      - {series: 'up{job="mq", instance="d"}', values: 1x2 0x67}
+      - {series: 'mq_build_info{job="mq", instance="d"}', values: 1x2 stale}
+      - {series: 'mq_cluster_info{job="mq", instance="d", cluster_id="down"}', values: 1x2 stale}
+      - {series: 'mq_controller_led{job="mq", instance="d"}', values: 1x2 stale}
+      - {series: 'up{job="mq", instance="g"}', values: 1x2 stale}
+      - {series: 'mq_build_info{job="mq", instance="g"}', values: 1x2 stale}
+      - {series: 'mq_cluster_info{job="mq", instance="g", cluster_id="gone"}', values: 1x2 stale}
+      - {series: 'mq_controller_led{job="mq", instance="g"}', values: 1x2 stale}
+      - {series: 'up{job="mq", instance="r"}', values: 1x70}
+      - {series: 'mq_build_info{job="mq", instance="r"}', values: 1x70}
+      - {series: 'mq_cluster_info{job="mq", instance="r", cluster_id="lost"}', values: 1x2 stale}
+      - {series: 'mq_cluster_info{job="mq", instance="r", cluster_id="recovered"}', values: _x3 1x67}
+      - {series: 'mq_controller_led{job="mq", instance="r"}', values: 1x70}
+    promql_expr_test:
+      - expr: &leaderless count by (cluster_id) (ALERTS{alertstate="firing", alertname="MqNoController"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{cluster_id="down"}', value: 1}
+          - {labels: '{cluster_id="gone"}', value: 1}
+      - expr: *leaderless
+        eval_time: 70m
+        exp_samples:
+          - {labels: '{cluster_id="down"}', value: 1}
+
+  - name: during a rolling upgrade, the brokers that export no cluster id still count
+    interval: 1m
+    input_series:
+      - {series: 'up{job="mq", instance="new"}', values: 1x12}
+      - {series: 'mq_build_info{job="mq", instance="new"}', values: 1x12}
+      - {series: 'mq_cluster_info{job="mq", instance="new", cluster_id="primary"}', values: 1x12}
+      - {series: 'up{job="mq", instance="old"}', values: 1x12}
+      - {series: 'mq_build_info{job="mq", instance="old"}', values: 1x12}
+      - {series: 'mq_controller_led{job="mq", instance="new"}', values: 0x12}
+      - {series: 'mq_controller_led{job="mq", instance="old"}', values: 1x10 0 0}
+      - {series: 'mq_health_check_timestamp_seconds{job="mq", instance="new"}', values: 0x12}
+      - {series: 'mq_health_check_timestamp_seconds{job="mq", instance="old"}', values: 60+60x12}
+    promql_expr_test:
+      - expr: &any count by (alertname, cluster_id) (max_over_time(ALERTS{alertstate="firing"}[1d]))
+        eval_time: 10m
+        exp_samples: []
+      - expr: *any
+        eval_time: 12m
+        exp_samples:
+          - {labels: '{alertname="MqNoController"}', value: 1}
+
+  - name: a single cluster without a controller causes one alert
+    interval: 1m
+    input_series:
+      - {series: 'up{job="mq", instance="a"}', values: 1x3}
+      - {series: 'mq_build_info{job="mq", instance="a"}', values: 1x3}
+      - {series: 'mq_cluster_info{job="mq", instance="a", cluster_id="primary"}', values: 1x3}
+      - {series: 'mq_controller_led{job="mq", instance="a"}', values: 0x3}
+    promql_expr_test:
+      - expr: *any
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{alertname="MqNoController", cluster_id="primary"}', value: 1}

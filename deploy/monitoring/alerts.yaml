@@ -1,8 +1,26 @@
 # Alert rules for Prometheus. The brokers must be scraped as the job mq.
+# The job may contain several clusters. A rule that aggregates over brokers must therefore join its series with
+# mq:broker_cluster and keep the labels job and cluster_id, or a healthy cluster would hide the faults of another.
 # Test them with: promtool test rules alerts.test.yaml
 groups:
   - name: mq
     rules:
+      # The cluster id that each broker last reported. It is retained while the broker is down, and for an hour after its
+      # target has disappeared, so that a cluster that fails completely is still known.
+      - record: mq:broker_last_cluster
+        expr: >-
+          topk by (job, instance) (1, group by (job, instance, cluster_id) (
+            mq_cluster_info
+            or on (job, instance) (mq:broker_last_cluster and on (job, instance) (up == 0 or last_over_time(mq_cluster_info[1h])))
+          ))
+
+      # One series for each broker. While a job has a broker that is too old to export mq_cluster_info, none of its series has
+      # a cluster_id. Otherwise a rolling upgrade would split a cluster in two, and one part would lack a controller.
+      - record: mq:broker_cluster
+        expr: >-
+          (mq:broker_last_cluster unless on (job) (mq_build_info unless on (job, instance) mq_cluster_info))
+          or on (job, instance) group by (job, instance) (up{job="mq"} or mq_build_info)
+
       - alert: MqBrokerDown
         expr: up{job="mq"} == 0
         for: 2m
@@ -20,7 +38,11 @@ groups:
 
       # The range bridges the gap while another broker takes over the health check.
       - alert: MqHealthError
-        expr: max by (job, code) (max_over_time(mq_health_findings{severity="error"}[1m])) > 0
+        expr: >-
+          max by (job, cluster_id, code) (
+            max_over_time(mq_health_findings{severity="error"}[1m])
+            * on (job, instance) group_left (cluster_id) mq:broker_cluster
+          ) > 0
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -28,7 +50,11 @@ groups:
           description: Run mqctl cluster health for details and recovery steps.
 
       - alert: MqHealthWarning
-        expr: max by (job, code) (max_over_time(mq_health_findings{severity="warning"}[1m])) > 0
+        expr: >-
+          max by (job, cluster_id, code) (
+            max_over_time(mq_health_findings{severity="warning"}[1m])
+            * on (job, instance) group_left (cluster_id) mq:broker_cluster
+          ) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -36,15 +62,23 @@ groups:
           description: Run mqctl cluster health for details and recovery steps.
 
       - alert: MqHealthUnknown
-        expr: sum by (job) (changes(mq_health_check_timestamp_seconds[5m])) == 0
+        expr: >-
+          sum by (job, cluster_id) (
+            changes(mq_health_check_timestamp_seconds[5m])
+            * on (job, instance) group_left (cluster_id) mq:broker_cluster
+          ) == 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "No broker is completing health checks, so the health alerts are out of date."
           description: Check that all brokers are scraped and upgraded, and run mqctl cluster health.
 
+      # The last line applies while no cluster id is known.
       - alert: MqNoController
-        expr: absent(mq_controller_led{job="mq"} == 1)
+        expr: >-
+          group by (job, cluster_id) (mq:broker_cluster{job="mq", cluster_id!=""})
+          unless on (job, cluster_id) (mq:broker_cluster and on (job, instance) mq_controller_led == 1)
+          or on () absent(mq_controller_led{job="mq"} == 1)
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -60,7 +94,9 @@ groups:
           description: Run mqctl cluster health to list the partitions, and mqctl explain partition for recovery steps.
 
       - alert: MqPartitionsUnderReplicated
-        expr: sum by (job) (mq_partitions_under_replicated) > 0
+        expr: >-
+          sum by (job, cluster_id)
+          (mq_partitions_under_replicated * on (job, instance) group_left (cluster_id) mq:broker_cluster) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -84,7 +120,9 @@ groups:
           description: The receiving broker's network or disk is too slow for the load.
 
       - alert: MqLeadersKeepChanging
-        expr: sum by (job) (rate(mq_leader_changes_total[5m])) > 0
+        expr: >-
+          sum by (job, cluster_id)
+          (rate(mq_leader_changes_total[5m]) * on (job, instance) group_left (cluster_id) mq:broker_cluster) > 0
         for: 30m
         labels: {severity: warning}
         annotations:
@@ -189,15 +227,21 @@ groups:
 
       - alert: MqTransactionHoldsReadersBack
         expr: >-
-          max by (topic, partition) (mq_partition_last_stable offset 5m) == max by (topic, partition) (mq_partition_last_stable)
-          < max by (topic, partition) (mq_partition_high_watermark offset 5m)
+          max by (job, cluster_id, topic, partition)
+          (mq_partition_last_stable offset 5m * on (job, instance) group_left (cluster_id) mq:broker_cluster)
+          == max by (job, cluster_id, topic, partition)
+          (mq_partition_last_stable * on (job, instance) group_left (cluster_id) mq:broker_cluster)
+          < max by (job, cluster_id, topic, partition)
+          (mq_partition_high_watermark offset 5m * on (job, instance) group_left (cluster_id) mq:broker_cluster)
         labels: {severity: warning}
         annotations:
           summary: "An open transaction has blocked consumers of {{ $labels.topic }}/{{ $labels.partition }} for 5 minutes."
           description: Run mqctl cluster health to identify the transaction. If its producer is no longer running, use mqctl transaction abort.
 
       - alert: MqGroupLags
-        expr: max by (group, topic) (mq_group_lag_seconds) > 900
+        expr: >-
+          max by (job, cluster_id, group, topic)
+          (mq_group_lag_seconds * on (job, instance) group_left (cluster_id) mq:broker_cluster) > 900
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -205,7 +249,9 @@ groups:
           description: Run mqctl explain group to find the cause. Delete the group if it is no longer needed.
 
       - alert: MqGroupOutOfRange
-        expr: max by (group, topic) (mq_group_partitions_out_of_range) > 0
+        expr: >-
+          max by (job, cluster_id, group, topic)
+          (mq_group_partitions_out_of_range * on (job, instance) group_left (cluster_id) mq:broker_cluster) > 0
         for: 2m
         labels: {severity: critical}
         annotations:
@@ -213,7 +259,9 @@ groups:
           description: The affected partitions are not consumed until their offsets are reset. Run mqctl explain group for instructions.
 
       - alert: MqQueueWaits
-        expr: max by (group, topic) (mq_queue_oldest_age_seconds) > 900
+        expr: >-
+          max by (job, cluster_id, group, topic)
+          (mq_queue_oldest_age_seconds * on (job, instance) group_left (cluster_id) mq:broker_cluster) > 900
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -221,7 +269,9 @@ groups:
           description: Run mqctl explain queue to see which consumer holds the record, or why it is not being delivered.
 
       - alert: MqQueueHasDeadLetters
-        expr: sum by (group, topic) (mq_queue_dead_records) > 0
+        expr: >-
+          sum by (job, cluster_id, group, topic)
+          (mq_queue_dead_records * on (job, instance) group_left (cluster_id) mq:broker_cluster) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -230,8 +280,10 @@ groups:
 
       - alert: MqQueueLosesRecords
         expr: >-
-          sum by (group, topic, cause)
-          (increase(mq_queue_discarded_records_total{cause=~"no_route|cycle|target_refused"}[15m])) > 0
+          sum by (job, cluster_id, group, topic, cause) (
+            increase(mq_queue_discarded_records_total{cause=~"no_route|cycle|target_refused"}[15m])
+            * on (job, instance) group_left (cluster_id) mq:broker_cluster
+          ) > 0
         labels: {severity: warning}
         annotations:
           summary: "Queue {{ $labels.group }} on {{ $labels.topic }} is discarding dead letters: {{ $labels.cause }}."
@@ -249,7 +301,9 @@ groups:
           description: Alerts cover only the worst queues, partitions or groups. Raise the setting to cover all of them.
 
       - alert: MqBackupOverdue
-        expr: max(mq_backup_overdue) == 1
+        expr: >-
+          max by (job, cluster_id)
+          (mq_backup_overdue * on (job, instance) group_left (cluster_id) mq:broker_cluster) == 1
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -257,7 +311,9 @@ groups:
           description: Run mqctl backup status to find the cause.
 
       - alert: MqStandbyLagging
-        expr: max(mq_standby_lagging) == 1
+        expr: >-
+          max by (job, cluster_id)
+          (mq_standby_lagging * on (job, instance) group_left (cluster_id) mq:broker_cluster) == 1
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -281,14 +337,18 @@ groups:
           description: The object store may not be keeping up with the producers. Run mqctl backup status to check it for problems.
 
       - alert: MqArchiveDamaged
-        expr: max(mq_archive_damaged) == 1
+        expr: >-
+          max by (job, cluster_id)
+          (mq_archive_damaged * on (job, instance) group_left (cluster_id) mq:broker_cluster) == 1
         labels: {severity: critical}
         annotations:
           summary: "The object store has missing or corrupt objects."
           description: Run mqctl cluster health for recovery steps, and mqctl backup verify --deep to list all affected objects.
 
       - alert: MqBackupIncomplete
-        expr: max(mq_backup_incomplete) == 1
+        expr: >-
+          max by (job, cluster_id)
+          (mq_backup_incomplete * on (job, instance) group_left (cluster_id) mq:broker_cluster) == 1
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -296,7 +356,9 @@ groups:
           description: Run mqctl cluster health to list the missing partitions. The last complete backup is retained in the meantime.
 
       - alert: MqArchiveContested
-        expr: max(mq_archive_contested) == 1
+        expr: >-
+          max by (job, cluster_id)
+          (mq_archive_contested * on (job, instance) group_left (cluster_id) mq:broker_cluster) == 1
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -53,6 +53,15 @@ impl Collector for BrokerMetrics {
         let build = std::iter::once(([("version", self.version.as_str())], 1_u64));
         gauges(&mut encoder, "build_info", "Always 1; the label has the broker's version.", build)?;
 
+        let image = self.images.current();
+        let cluster = std::iter::once(([("cluster_id", image.cluster_id.as_str())], 1_u64));
+        gauges(
+            &mut encoder,
+            "cluster_info",
+            "Always 1; the label has the id of the broker's cluster.",
+            cluster,
+        )?;
+
         let connections =
             self.connections.counts().map(|(protocol, count)| ([("protocol", protocol)], count));
         let help = "Open client connections. Those of HTTP and of the local socket count as grpc.";

@@ -167,6 +167,8 @@ async fn the_process_its_disk_and_its_connections_are_measured() {
     let broker = start_with(&|options| options.version = "1.2.3".to_owned()).await;
     let value = |name: &str| metric(&broker, name);
     assert_eq!(value(r#"mq_build_info{version="1.2.3"}"#), 1.0);
+    let cluster_id = client(&broker).image().cluster_id.clone();
+    assert_eq!(value(&format!(r#"mq_cluster_info{{cluster_id="{cluster_id}"}}"#)), 1.0);
     assert!(value("mq_disk_size_bytes") > value("mq_disk_available_bytes"));
     assert!(value("process_cpu_seconds_total") > 0.0);
 
