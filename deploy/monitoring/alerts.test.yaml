@@ -217,6 +217,7 @@ tests:
       - {series: 'mq_queue_discarded_records_total{job="mq", instance="a", cause="cycle", group="g", topic="t"}', values: 0+1x32}
       - {series: 'mq_queue_discarded_records_total{job="mq", instance="a", cause="target_refused", group="g", topic="t"}', values: 0+1x32}
       - {series: 'mq_queue_discarded_records_total{job="mq", instance="a", cause="trimmed", group="g", topic="t"}', values: 0+1x32}
+      - {series: 'mq_memory_alarm{job="mq", instance="a"}', values: 1x32}
       - {series: 'mq_backup_overdue{job="mq", instance="a"}', values: 1x32}
       - {series: 'mq_standby_lagging{job="mq", instance="a"}', values: 1x32}
       - {series: 'mq_store_failing{job="mq", instance="a"}', values: 1x32}
@@ -249,6 +250,7 @@ tests:
           - {labels: '{alertname="MqQueueLosesRecords", cause="no_route"}', value: 1}
           - {labels: '{alertname="MqQueueLosesRecords", cause="cycle"}', value: 1}
           - {labels: '{alertname="MqQueueLosesRecords", cause="target_refused"}', value: 1}
+          - {labels: '{alertname="MqMemoryAlarm"}', value: 1}
           - {labels: '{alertname="MqBackupOverdue"}', value: 5}
           - {labels: '{alertname="MqStandbyLagging"}', value: 5}
           - {labels: '{alertname="MqStoreFailing"}', value: 5}
@@ -288,6 +290,7 @@ tests:
       - {series: 'mq_queue_discarded_records_total{job="mq", instance="a", cause="cycle", group="g", topic="t"}', values: 3x32}
       - {series: 'mq_queue_discarded_records_total{job="mq", instance="a", cause="target_refused", group="g", topic="t"}', values: 3x32}
       - {series: 'mq_queue_discarded_records_total{job="mq", instance="a", cause="trimmed", group="g", topic="t"}', values: 0+1x32}
+      - {series: 'mq_memory_alarm{job="mq", instance="a"}', values: 1 0x31}
       - {series: 'mq_backup_overdue{job="mq", instance="a"}', values: 1x4 0x27}
       - {series: 'mq_standby_lagging{job="mq", instance="a"}', values: 1x4 0x27}
       - {series: 'mq_store_failing{job="mq", instance="a"}', values: 1x4 0x27}

@@ -191,6 +191,14 @@ groups:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory limit."
           description: Give the broker more memory, or move partitions and clients to other brokers.
 
+      - alert: MqMemoryAlarm
+        expr: mq_memory_alarm == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} is blocking producers because its memory is near its limit."
+          description: Run mqctl cluster health for details. Give the broker more memory, or move partitions and clients to other brokers.
+
       - alert: MqMemoryFillingUp
         expr: >-
           process_resident_memory_anon_bytes / mq_memory_limit_bytes > 0.75
