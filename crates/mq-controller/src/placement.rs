@@ -23,7 +23,8 @@ use layout::Layout;
 use loads::Loads;
 use mq_model::api;
 use mq_model::image::{Image, Topic};
-use mq_types::BrokerId;
+use mq_types::mix::mix;
+use mq_types::{BrokerId, QuorumId};
 use spread::Spread;
 
 /// Too few brokers can take the replicas of new partitions at the moment.
@@ -90,10 +91,15 @@ fn choose_brokers(
     if available < needed {
         return Err(TooFewBrokers { needed, available, obstacles: loads.obstacles() });
     }
-    let place = |rotation| {
+    let has_choice = available > replication_factor as usize;
+    let place = |quorum| {
+        // With one rotation for all replicas, each leader would always have the same followers, and only these could
+        // inherit its partitions. That matters once there are more partitions than brokers.
+        let is_varied = has_choice && quorum >= QuorumId::FIRST_PARTITION.0 + available as u64;
+        let rotation = |at: usize| if at > 0 && is_varied { scramble(quorum, at) } else { quorum };
         let mut chosen = Vec::new();
         while chosen.len() < replication_factor as usize
-            && let Some(broker) = loads.choose(&chosen, &[], rotation)
+            && let Some(broker) = loads.choose(&chosen, &[], rotation(chosen.len()))
         {
             chosen.push(broker);
         }
@@ -102,6 +108,11 @@ fn choose_brokers(
         chosen
     };
     Ok((image.next_quorum..).take(partition_count as usize).map(place).collect())
+}
+
+/// A number that has no pattern over consecutive quorums and positions.
+fn scramble(quorum: u64, position: usize) -> u64 {
+    mix(mix(quorum) ^ position as u64)
 }
 
 /// When a client should try again while too few brokers can take replicas, in ms.

@@ -60,6 +60,29 @@ fn topics_with_one_partition_have_different_preferred_leaders() {
 }
 
 #[test]
+fn the_followers_of_each_leader_are_spread_over_all_brokers_of_other_racks() {
+    for racks in [&[""; 5][..], &[""; 6], &["a", "b", "c", "a", "b", "c"]] {
+        for (topics_count, partition_count) in [(1, 240), (240, 1)] {
+            let mut image = in_racks(racks);
+            let topics = (1..=topics_count).map(|id| create(&mut image, id, partition_count, 3));
+            let placement = Vec::from_iter(topics.flatten());
+
+            for leader in 1..=racks.len() as u32 {
+                let led = Vec::from_iter(placement.iter().filter(|brokers| brokers[0] == leader).cloned());
+                let mut followed = counts(&led, false);
+                followed.remove(&leader);
+                let rack = racks[leader as usize - 1];
+                let others_count = racks.iter().filter(|other| **other != rack).count();
+                let eligible_count = if rack.is_empty() { racks.len() - 1 } else { others_count };
+                assert_eq!(followed.len(), eligible_count, "broker {leader} in {racks:?}: {followed:?}");
+                assert!(followed.values().all(|count| *count < led.len()), "{followed:?}");
+                assert!(led.len().abs_diff(240 / racks.len()) <= 1, "broker {leader} leads {}", led.len());
+            }
+        }
+    }
+}
+
+#[test]
 fn a_new_broker_gets_replicas_first() {
     let mut image = in_racks(&["", ""]);
     create(&mut image, 1, 4, 1);

@@ -107,12 +107,12 @@ impl Core {
         }
     }
 
-    /// Tells Raft that this broker is probably down. If it has led, the other voters campaign in the order of the metadata.
+    /// Tells Raft that this broker is probably down. If it has led, the other voters campaign in the order of their ranks.
     pub(super) fn member_down(&mut self, broker: BrokerId) {
         let Some(member) = &mut self.member else { return };
         let (down, mut up): (Vec<_>, Vec<_>) =
             member.voters().into_iter().partition(|id| id.broker() == broker);
-        up.sort_by_key(|id| self.desired.rank(*id));
+        up.sort_by_key(|id| self.desired.rank(self.quorum, *id));
         let rank = up.iter().take_while(|id| **id != self.replica).count();
         for peer in down {
             member.peer_down(peer, rank);

@@ -5,6 +5,10 @@ use mq_types::persist::Membership;
 use mq_types::{QuorumId, ReplicaId, Term};
 use std::collections::BTreeSet;
 
+/// The fractional part of the golden ratio, in units of 2^-64. Its multiples are evenly spread even if only every nth is
+/// taken, as a broker leads every nth quorum. A remainder of the quorum's ID would be the same for all of these.
+const GOLDEN_RATIO: u64 = 0x9e37_79b9_7f4a_7c15;
+
 /// The assignment of a quorum, and which of its replicas should vote.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct DesiredMembers {
@@ -49,9 +53,21 @@ impl DesiredMembers {
         self.assignment.replicas.first().map(|info| info.replica)
     }
 
-    /// How many replicas come before this one in the metadata.
-    pub(super) fn rank(&self, replica: ReplicaId) -> usize {
-        self.assignment.replicas.iter().take_while(|info| info.replica != replica).count()
+    /// How many replicas should take over leadership before this one. The preferred leader is the first.
+    ///
+    /// The partitions of one leader often list their other replicas in the same order, so the second would inherit them
+    /// all. That order is therefore rotated by an amount that varies with the quorum, and that all members agree on.
+    pub(super) fn rank(&self, quorum: QuorumId, replica: ReplicaId) -> usize {
+        let replicas = &self.assignment.replicas;
+        let position = replicas.iter().take_while(|info| info.replica != replica).count();
+        if position == 0 || position == replicas.len() {
+            return position;
+        }
+
+        let others_count = replicas.len() - 1;
+        let fraction = quorum.0.wrapping_mul(GOLDEN_RATIO);
+        let rotation = ((u128::from(fraction) * others_count as u128) >> u64::BITS) as usize;
+        1 + (position - 1 + rotation) % others_count
     }
 
     /// Whether the leader has to report replicas as removed or replaceable, sooner or later.

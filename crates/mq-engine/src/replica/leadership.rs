@@ -29,6 +29,9 @@ const REQUEST_TIMEOUT_MS: u64 = 3_000;
 const REQUEST_RETRY_MS: u32 = 500;
 /// For how many ticks a deposed leader waits to learn what became of the entries that it has proposed.
 const DEPOSED_TICKS_MAX: usize = 30;
+/// A successor that is at most so many entries behind another is as good. Under load, one broker's acknowledgements are a
+/// sync ahead in all partitions at any moment, and that broker would inherit them all.
+const KEEPING_UP_ENTRIES: u64 = 16;
 
 /// What a replica remembers about passing on its leadership.
 #[derive(Default)]
@@ -159,6 +162,7 @@ impl Succession {
 
     /// The voters that could take over from this leader at once, the best first. The one that lacks the fewest entries
     /// holds up writes for the shortest time, and is the least likely to need a corrupt entry of a damaged leader.
+    /// Among those that keep up, the rank decides.
     fn successors(&self, core: &Core) -> Vec<Peer> {
         let Some(member) = &core.member else { return Vec::new() };
         let members = member.membership();
@@ -176,12 +180,12 @@ impl Succession {
             peer.is_active() && stays && knows_that_it_votes && has_caught_up
         });
         let failed = self.tried_in(member.term()).map(|last| last.to);
+        let ignored_count = if core.health == ReplicaHealth::Damaged { 0 } else { KEEPING_UP_ENTRIES };
+        let newest = peers.iter().map(|peer| peer.matched.0).max().unwrap_or_default();
         peers.sort_by_key(|peer| {
-            (
-                failed == Some(peer.replica),
-                Reverse((peer.priority, peer.matched)),
-                core.desired.rank(peer.replica),
-            )
+            let lag = (newest - peer.matched.0).saturating_sub(ignored_count);
+            let rank = core.desired.rank(core.quorum, peer.replica);
+            (failed == Some(peer.replica), Reverse(peer.priority), lag, rank)
         });
         peers
     }

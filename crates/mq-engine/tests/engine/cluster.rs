@@ -5,6 +5,7 @@ mod full_disks;
 mod replicas;
 mod requests;
 mod sleep;
+mod successors;
 mod transfers;
 mod views;
 

@@ -51,7 +51,7 @@ impl Cluster {
         [0, 1, 2].map(|at| self.brokers[at].shards[1].engine.sleeping_count())
     }
 
-    fn kill(&mut self, at: usize) {
+    pub(super) fn kill(&mut self, at: usize) {
         self.isolated.insert(at);
         for other in (0..3).filter(|other| *other != at) {
             self.tell(other, Input::PeerDown { broker: BrokerId(at as u32 + 1) });
@@ -81,7 +81,7 @@ fn asleep() -> Cluster {
 }
 
 /// So many sleeping partitions besides that of `QUORUM`.
-fn many_asleep(count: u32) -> Cluster {
+pub(super) fn many_asleep(count: u32) -> Cluster {
     let mut cluster = Cluster::start();
     cluster.image.level = Level::FOURTH;
     let partitions = &mut only_topic(&mut cluster.image).partitions;
@@ -292,15 +292,20 @@ fn a_broker_that_returns_is_in_sync_everywhere_before_it_leads_again() {
     cluster.pass(10_000);
     cluster.kill(0);
     cluster.pass(10_000);
-    assert!(cluster.brokers[1].views.values().all(|view| view.serving));
+    let views = cluster.brokers[1..].iter().flat_map(|broker| broker.views.values());
+    assert_eq!(views.filter(|view| view.serving).count(), 41);
 
     cluster.restart(0);
     let count = |cluster: &Cluster, is_counted: fn(&mq_engine::PartitionView) -> bool| {
         cluster.brokers[0].views.values().filter(|view| is_counted(view)).count()
     };
-    cluster.pass(4_000);
-    assert_eq!(count(&cluster, |view| view.serving), 0);
-    cluster.pass(1_000);
+    for _ in 0..50 {
+        if count(&cluster, |view| view.caught_up) == 41 {
+            break;
+        }
+        cluster.pass(100);
+        assert_eq!(count(&cluster, |view| view.serving), 0);
+    }
     assert_eq!(count(&cluster, |view| view.caught_up), 41);
     cluster.pass(10_000);
     assert_eq!((count(&cluster, |view| view.serving), cluster.sleeping_counts()), (41, [41; 3]));
