@@ -58,7 +58,7 @@ pub use mq_node::{
     Acceptor, Bounds, CompactionOptions, ConfiguredFiles, DataDirError, FatalError, FatalHook, Fetched,
     FetchedRecords, FoundOffset, Limits, Metrics, OffsetSpec, Options, PeerStatus, RecoverError,
     ResolvedPartition, ScrubOptions, StartError, StopError, StoreAccess, StoreLocation, StoreOptions,
-    SurvivingBroker, TopicPartition, WhenFull, wall_ms,
+    SurvivingBroker, TopicPartition, WhenFull, jittered, wall_ms,
 };
 pub use mq_peer::wire::response::{
     AmqpChannel, AmqpConsumer, AmqpState, Flow, QueueTotals, Resources, TopicTotals,

@@ -22,6 +22,7 @@ use crate::api::Error;
 use crate::responses::{ResponsePermit, ResponseShare};
 use crate::{BrokerSession, OffsetSpec, TopicPartition};
 use mq_auth::Meter;
+use mq_node::jittered;
 use mq_types::TopicId;
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
@@ -243,7 +244,7 @@ impl Reader {
     /// Waits until the next pass may have a result.
     pub async fn wait(&self) {
         if self.must_retry {
-            return sleep(RETRY_PAUSE).await;
+            return sleep(jittered(RETRY_PAUSE)).await;
         }
         let cursors =
             Vec::from_iter(self.partitions.values().filter(|it| !it.has_ended()).flat_map(|it| &it.cursor));

@@ -19,7 +19,7 @@ use crate::{BrokerSession, OffsetSpec, ResolvedPartition, TopicPartition};
 use mq_auth::Meter;
 use mq_model::access::Operation::Read;
 use mq_model::image::Topic;
-use mq_node::RETRY_SOON_MS;
+use mq_node::{RETRY_SOON_MS, jittered};
 use mq_search_filter::Filter;
 use mq_types::batch::Record;
 use mq_types::{Index, Offset, TopicId};
@@ -329,7 +329,7 @@ impl Search {
             let is_hidden = self.stall.hides(&stepped, Instant::now());
             match stepped {
                 Ok(()) if self.client.quota_pause(Meter::BytesOut).is_zero() => {}
-                Err(_) if is_hidden => sleep(RETRY_PAUSE).await,
+                Err(_) if is_hidden => sleep(jittered(RETRY_PAUSE)).await,
                 Err(error) if matches.is_empty() => return Err(error),
                 // The next turn waits for the quota, or meets the error again.
                 _ => break,

@@ -57,7 +57,7 @@ pub use reads::follower::near_follower;
 pub use reads::records::{RecordReader, detached};
 pub use reads::timestamp_index;
 pub use reads::unsent_records::{FetchedRecords, UnsentRecords, record_bytes};
-pub use refusals::{NO_LEADER, RETRY_PAUSE, RETRY_SOON_MS};
+pub use refusals::{NO_LEADER, RETRY_PAUSE, RETRY_SOON_MS, jittered};
 pub use replicas::Replicas;
 pub use replicas::append::{Append, deadline_after};
 pub use replicas::group_requests::{group_request_bytes, is_large_join};

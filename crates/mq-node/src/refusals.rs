@@ -2,6 +2,7 @@
 
 use crate::partition::WhenFull;
 use mq_model::api::Error;
+use mq_types::backoff::with_jitter;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Semaphore, TryAcquireError};
@@ -14,6 +15,13 @@ pub const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// The refusal while no leader is known, or it cannot be reached.
 pub const NO_LEADER: Error = Error::NoLeader { retry_after_ms: RETRY_SOON_MS };
+
+/// A random part of the pause before a retry. Every retry that many callers can make at once waits for this instead of
+/// the whole pause; see [`with_jitter`].
+#[must_use]
+pub fn jittered(pause: Duration) -> Duration {
+    with_jitter(pause, rand::random())
+}
 
 /// Takes permits, or fails with OVERLOADED and this `problem`.
 pub(crate) async fn acquire(

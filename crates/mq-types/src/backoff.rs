@@ -1,7 +1,10 @@
 //! Exponential backoff: the pauses between repeated attempts.
 //!
 //! A [`Backoff`] is only the rule. Callers keep the last pause or the number of failures, and wait on their own clock, so
-//! the deterministic state machines can use the same rule as the shell. For the same reason there is no jitter.
+//! the deterministic state machines can use the same rule as the shell. For the same reason, the caller supplies the
+//! random number for [`with_jitter`].
+
+use std::time::Duration;
 
 /// A pause that doubles with each attempt, up to a limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,9 +27,25 @@ impl Backoff {
     }
 }
 
+/// Between half of `pause` and all of it, as a uniformly distributed `random` decides.
+///
+/// Callers that one event has failed would otherwise retry at the same moments. The pause never gets longer, so deadlines
+/// and failover times that are computed from it still hold.
+pub fn with_jitter(pause: Duration, random: u16) -> Duration {
+    pause - pause / 2 / u32::from(u16::MAX) * u32::from(random)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn jitter_covers_the_upper_half_of_a_pause() {
+        let jittered = [0, u16::MAX / 2, u16::MAX].map(|random| with_jitter(Duration::from_secs(1), random));
+        assert_eq!(jittered.map(|pause| pause.as_millis()), [1_000, 750, 500]);
+        assert_eq!(with_jitter(Duration::ZERO, u16::MAX), Duration::ZERO);
+        assert!(with_jitter(Duration::MAX, u16::MAX) >= Duration::MAX / 2);
+    }
 
     #[test]
     fn pauses_double_up_to_the_limit_and_never_overflow() {

@@ -14,7 +14,7 @@ use mq_model::controller;
 use mq_model::groups::{self, GroupPage};
 use mq_node::forward::{Caller, calls};
 use mq_node::memory::{Budget, Permit, Purpose};
-use mq_node::{NO_LEADER, Node, group_request_bytes, is_large_join};
+use mq_node::{NO_LEADER, Node, group_request_bytes, is_large_join, jittered};
 use mq_types::name::check_group_name;
 use mq_types::{ErrorReason, QuorumId};
 use std::sync::Arc;
@@ -164,7 +164,7 @@ impl Coordinators {
             else {
                 break;
             };
-            let retry_at = Instant::now() + Duration::from_millis(error.retry_after_ms().into());
+            let retry_at = Instant::now() + jittered(Duration::from_millis(error.retry_after_ms().into()));
             match error.reason() {
                 ErrorReason::Overloaded if retry_at < deadline => sleep_until(retry_at).await,
                 // The client's own request has certainly not been carried out.

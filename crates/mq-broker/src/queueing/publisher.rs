@@ -12,7 +12,7 @@ use mq_model::config::TopicConfig;
 use mq_model::image::{Image, Topic};
 use mq_node::forward::Caller;
 use mq_node::memory::{MemoryLimit, shares};
-use mq_node::{ResolvedPartition, TopicPartition, WhenFull};
+use mq_node::{ResolvedPartition, TopicPartition, WhenFull, jittered};
 use mq_queues::client::copies::with_new_record;
 use mq_queues::client::publisher::{Batches, FailureContext, Oversize, PartialFailure, Step};
 use mq_types::batch::{Batch, NewRecord, Record};
@@ -315,7 +315,7 @@ impl Sender {
                     Step::Pause(ms) | Step::WaitForRoom(ms) => {
                         let blocked = usize::from(matches!(step, Step::WaitForRoom(_)));
                         publisher.blocked_count.fetch_add(blocked, Ordering::Relaxed);
-                        sleep(Duration::from_millis(ms)).await;
+                        sleep(jittered(Duration::from_millis(ms))).await;
                         publisher.blocked_count.fetch_sub(blocked, Ordering::Relaxed);
                         Ok(append.attempt())
                     }

@@ -7,7 +7,7 @@ use crate::api::Error;
 use crate::responses::{ResponsePermit, ResponseShare};
 use futures::stream::{FuturesUnordered, StreamExt};
 use mq_auth::Meter;
-use mq_node::RETRY_PAUSE;
+use mq_node::{RETRY_PAUSE, jittered};
 use mq_types::ErrorReason;
 use std::sync::Arc;
 use std::time::Duration;
@@ -83,7 +83,7 @@ pub async fn try_wait_for_any(
 /// The same as [`try_wait_for_any`], but an error is left to the next read, after a pause.
 pub async fn wait_for_any(broker: &BrokerSession, cursors: Vec<&Cursor>, wait: Duration) {
     if Box::pin(try_wait_for_any(broker, cursors, wait)).await.is_err() {
-        sleep(wait.min(RETRY_PAUSE)).await;
+        sleep(wait.min(jittered(RETRY_PAUSE))).await;
     }
 }
 
@@ -110,7 +110,7 @@ pub async fn long_poll(
                 Box::pin(cursor.read_with_permit(broker, memory, MemoryWait::InTime, encoder, bytes_max))
                     .await;
             if stall.hides(&read, Instant::now()) && !is_due {
-                sleep(RETRY_PAUSE).await;
+                sleep(jittered(RETRY_PAUSE)).await;
                 continue;
             }
             let (read, permit) = read?;

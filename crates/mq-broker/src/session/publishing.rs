@@ -10,7 +10,7 @@ use mq_model::controller::Request;
 use mq_model::image::Topic;
 use mq_model::queues::{Operation, RECALLS, Recall};
 use mq_node::forward::calls;
-use mq_node::{ResolvedPartition, record_bytes};
+use mq_node::{ResolvedPartition, jittered, record_bytes};
 use mq_queues::RecordInfo;
 use mq_types::batch::Record;
 use mq_types::{ErrorReason, Offset};
@@ -127,7 +127,7 @@ impl PublishCalls<'_> {
             // Only one batch is on its way, since a later one could be stored after this one has failed.
             let receipts = match self.queue(to, records).await {
                 Err(error) if may_pass(error.reason()) && self.client.node().check_running().is_ok() => {
-                    tokio::time::sleep(RETRY_PAUSE).await;
+                    tokio::time::sleep(jittered(RETRY_PAUSE)).await;
                     continue;
                 }
                 queued => queued?,
@@ -135,7 +135,7 @@ impl PublishCalls<'_> {
             let outcome = receipts[receipts.len() - 1].outcome().await;
             records = &records[receipts.partition_point(Receipt::is_stored)..];
             match self.client.count_if_error(outcome) {
-                Err(error) if may_pass(error.reason()) => tokio::time::sleep(RETRY_PAUSE).await,
+                Err(error) if may_pass(error.reason()) => tokio::time::sleep(jittered(RETRY_PAUSE)).await,
                 outcome => outcome?,
             }
         }

@@ -7,6 +7,7 @@ use crate::queueing::{Credit, Locked, QueuePartition};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use mq_model::queues::{PULL_WAIT_MS_MAX, Prefetch, Pull};
+use mq_node::jittered;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -63,11 +64,11 @@ impl QueueCalls<'_> {
                 Ok(pulled) if pulled.has_more => return Ok(Some(of)),
                 // A leader with too many pulls answers the oldest early. Asking again at once would push out the next.
                 Ok(_) if asking.is_empty() => {
-                    sleep(FAILURE_PAUSE.min(deadline - Instant::now()) / 4).await;
+                    sleep(jittered(FAILURE_PAUSE).min(deadline - Instant::now()) / 4).await;
                 }
                 Ok(_) => {}
                 Err(error) if error.reason().is_transient() && self.client.node().check_running().is_ok() => {
-                    sleep(FAILURE_PAUSE).await;
+                    sleep(jittered(FAILURE_PAUSE)).await;
                 }
                 Err(error) => return Err(error),
             }

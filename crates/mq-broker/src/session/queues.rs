@@ -21,6 +21,7 @@ use mq_model::queues::{
     Summary, Token, Tokens, Verdict,
 };
 use mq_node::forward::Caller;
+use mq_node::jittered;
 use mq_types::Offset;
 use mq_types::batch::Record;
 use std::collections::BTreeMap;
@@ -303,7 +304,7 @@ impl QueueCalls<'_> {
         }
         self.client.charge(Meter::BytesOut, locked.size_bytes());
         if has_failed && records.is_empty() {
-            sleep(FAILURE_PAUSE).await;
+            sleep(jittered(FAILURE_PAUSE)).await;
         }
         (records, unread)
     }

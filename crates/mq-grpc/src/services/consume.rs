@@ -25,6 +25,7 @@ use crate::call::Call;
 use crate::status::{Answer, Failure, counted, rejected, stopping};
 use futures::future::{BoxFuture, OptionFuture};
 use mq_broker::api::{Error, invalid};
+use mq_broker::jittered;
 use mq_broker::reader::OnError;
 use mq_port::ResponsePermit;
 use mq_proto::v1;
@@ -347,7 +348,7 @@ impl Stream {
         let started = started.map_err(counted)?;
         if started.is_incomplete {
             self.partitions.retry_starts();
-            self.start_at = Instant::now() + START_RETRY_PAUSE;
+            self.start_at = Instant::now() + jittered(START_RETRY_PAUSE);
         }
         let (added, resets) = self.partitions.begin_reading(started.offsets);
         if self.phase == Phase::Joining || !added.is_empty() {

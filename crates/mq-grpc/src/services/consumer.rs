@@ -14,7 +14,7 @@ use futures::stream::{self, StreamExt};
 use mq_broker::api::{Error, invalid};
 use mq_broker::auth::Meter;
 use mq_broker::reader::{Cursor, CutCheck, Encoder, PartitionRequest, RETRY_PAUSE, Read, wait_for_any};
-use mq_broker::{BrokerSession, OffsetSpec, ReadCharge, TopicPartition};
+use mq_broker::{BrokerSession, OffsetSpec, ReadCharge, TopicPartition, jittered};
 use mq_port::grpc::time_left;
 use mq_port::{FollowedPartitions, ResponsePermit};
 use mq_proto::v1;
@@ -156,7 +156,7 @@ async fn long_poll(
         }
         call.broker.refund(pass.charge);
         drop(permit); // a call that waits for records does not keep memory from others
-        let wait = if pass.lacks_leader { left.min(RETRY_PAUSE) } else { left };
+        let wait = if pass.lacks_leader { left.min(jittered(RETRY_PAUSE)) } else { left };
         tokio::select! {
             () = wait_for_any(&call.broker, pass.waiting.iter().collect(), wait) => {}
             () = call.shared.stopping.cancelled() => {}

@@ -17,7 +17,7 @@ use mq_broker::api::Isolation;
 use mq_broker::auth::Meter;
 use mq_broker::image::BrokerInfo;
 use mq_broker::reader::{self, CutCheck, try_wait_for_any};
-use mq_broker::{Bounds, BrokerSession, Fetched, ReadCharge};
+use mq_broker::{Bounds, BrokerSession, Fetched, ReadCharge, jittered};
 use mq_kafka_wire::fetch::{FetchableTopicResponse, PartitionData, Request, Response};
 use mq_kafka_wire::{ErrorCode, Records};
 use mq_port::ResponsePermit;
@@ -157,7 +157,7 @@ impl<'call> Fetch<'call> {
             let has_failed = self.reads.is_empty() || self.reads.iter().any(Result::is_err);
             let is_redirected = self.reads.iter().flatten().any(|read| read.near_follower.is_some());
             if (has_failed || is_redirected) && self.bytes == 0 {
-                sleep_until(deadline.min(Instant::now() + ERROR_PAUSE)).await;
+                sleep_until(deadline.min(Instant::now() + jittered(ERROR_PAUSE))).await;
             }
             if self.bytes >= bytes_min
                 || self.is_full

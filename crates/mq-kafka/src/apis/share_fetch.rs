@@ -8,7 +8,7 @@ use super::share_session::{FIRST_EPOCH, LAST_EPOCH, PartitionKey, ShareSession, 
 use crate::call::{Call, throttle_time_ms};
 use crate::refusal::{Refusal, Result, status_of};
 use mq_broker::queues::Delivery;
-use mq_broker::{Credit, Locked, QueuePartition, ResolvedQueue};
+use mq_broker::{Credit, Locked, QueuePartition, ResolvedQueue, jittered};
 use mq_kafka_wire::share_acknowledge::{self as acknowledge, ShareAcknowledgeTopicResponse};
 use mq_kafka_wire::share_fetch::{
     AcquiredRecords, PartitionData, Request, Response, ShareFetchableTopicResponse,
@@ -42,7 +42,7 @@ struct Fetch<'call> {
 pub(super) async fn fetch(call: &Call, request: Request) -> Result<Response> {
     let fetched = try_fetch(call, request).await;
     if fetched.is_err() {
-        sleep(ERROR_PAUSE).await;
+        sleep(jittered(ERROR_PAUSE)).await;
     }
     fetched
 }

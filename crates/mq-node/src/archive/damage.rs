@@ -3,6 +3,7 @@
 use super::stores::Stores;
 use crate::forward::{Caller, Router, calls};
 use crate::local::Local;
+use crate::refusals::jittered;
 use mq_archive::{Inspected, Verified};
 use mq_auth::Session;
 use mq_engine::Input;
@@ -103,7 +104,7 @@ pub(crate) async fn inspect(local: Arc<Local>, order: Box<Inspection>) {
         if !problem.is_damage() {
             local.stores.failures.note(&problem.to_string());
         }
-        tokio::time::sleep(FAILURE_PAUSE).await;
+        tokio::time::sleep(jittered(FAILURE_PAUSE)).await;
     }
     local.replicas.inboxes.of(quorum).push([Input::Inspected { quorum, present: inspected.present }]);
 }

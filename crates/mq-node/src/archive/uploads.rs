@@ -2,6 +2,7 @@
 
 use crate::local::Local;
 use crate::memory::Permit;
+use crate::refusals::jittered;
 use mq_archive::{ArchiveError, PackOrder};
 use mq_engine::Input;
 use mq_log::ReadError;
@@ -33,7 +34,7 @@ pub(crate) async fn upload(local: Arc<Local>, order: Box<Upload>) {
         Err(problem) => {
             stores.failed_uploads.inc();
             stores.failures.note(problem);
-            tokio::time::sleep(FAILURE_PAUSE).await;
+            tokio::time::sleep(jittered(FAILURE_PAUSE)).await;
         }
     }
     local.replicas.inboxes.of(*quorum).push([Input::Uploaded { quorum: *quorum, name: *name, outcome }]);

@@ -6,7 +6,7 @@ use super::calls::{FindLeader, GetBounds};
 use super::{Call, Caller, Forwarding, Leader};
 use crate::local::Local;
 use crate::partition::{Bounds, ResolvedPartition};
-use crate::refusals::NO_LEADER;
+use crate::refusals::{NO_LEADER, jittered};
 use crate::routing;
 use futures::StreamExt;
 use futures::future::BoxFuture;
@@ -121,7 +121,7 @@ impl Router {
                 if Instant::now() + 2 * pause >= deadline {
                     return Err(NO_LEADER);
                 }
-                let _ = timeout_at(Instant::now() + pause, changed).await;
+                let _ = timeout_at(Instant::now() + jittered(pause), changed).await;
             }
         }
     }

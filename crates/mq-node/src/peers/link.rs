@@ -8,6 +8,7 @@ use super::sender::Sender;
 use crate::clock::wall_ms;
 use crate::forward;
 use crate::memory::MemoryLimit;
+use crate::refusals::jittered;
 use mq_peer::wire::{self, Purpose};
 use mq_peer::{Contact, HANDSHAKE_BYTES_MAX, Hello, Lane, Packet};
 use mq_types::{Backoff, BrokerId, DirectoryId};
@@ -152,7 +153,7 @@ impl Link {
             peers.report_unreachable(broker, quorums);
             pause_ms = REDIAL_BACKOFF.next_ms(pause_ms);
             sleep(Duration::from_millis(REDIAL_BACKOFF.first_ms)).await;
-            let rest = Duration::from_millis(pause_ms - REDIAL_BACKOFF.first_ms);
+            let rest = jittered(Duration::from_millis(pause_ms - REDIAL_BACKOFF.first_ms));
             let _ = timeout(rest, self.redial.notified()).await;
         }
     }

@@ -7,7 +7,7 @@
 use crate::forward::{Call, Caller, Leader, Router, calls};
 use crate::partition::{Bounds, Fetched, FoundOffset, OffsetSpec, ResolvedPartition};
 use crate::reads::copy_reads::{CopySearch, check_within};
-use crate::refusals::RETRY_PAUSE;
+use crate::refusals::{RETRY_PAUSE, jittered};
 use crate::routing;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt};
@@ -151,7 +151,7 @@ impl Router {
             if !is_behind || Instant::now() >= deadline {
                 return answer;
             }
-            sleep(RETRY_PAUSE).await;
+            sleep(jittered(RETRY_PAUSE)).await;
         }
     }
 }

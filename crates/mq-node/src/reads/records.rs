@@ -5,7 +5,7 @@ use crate::node::Node;
 use crate::partition::ResolvedPartition;
 use crate::reads::record_cache::Span;
 use crate::reads::scans::read_bytes;
-use crate::refusals::{RETRY_PAUSE, RETRY_SOON_MS};
+use crate::refusals::{RETRY_PAUSE, RETRY_SOON_MS, jittered};
 use mq_model::api::{Error, Isolation};
 use mq_types::Offset;
 use mq_types::batch::Record;
@@ -61,7 +61,7 @@ impl RecordReader<'_> {
                 }
                 outcome => return outcome,
             }
-            tokio::time::sleep(RETRY_PAUSE).await;
+            tokio::time::sleep(jittered(RETRY_PAUSE)).await;
         }
     }
 

@@ -5,6 +5,7 @@
 
 use super::frame::Frame;
 use super::reply::{Answer, Code, Outgoing, Refusal};
+use mq_broker::jittered;
 use mq_broker::memory::{Budget, MemoryPool, Purpose};
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
@@ -44,7 +45,7 @@ impl Repeats {
 
         let attempts = async {
             loop {
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(jittered(PAUSE)).await;
                 match attempt().await {
                     Err(Refusal { code: Code::NotAvailable, .. }) => {}
                     outcome => return outcome,

@@ -21,7 +21,7 @@ use std::{
 };
 
 use mq_kafka_wire::{ErrorCode, Request, describe_configs, metadata};
-use mq_types::Backoff;
+use mq_types::backoff::{Backoff, with_jitter};
 use tokio::time::Instant;
 
 pub use self::chunk::Chunk;
@@ -181,7 +181,7 @@ impl Kafka {
                 return Err(KafkaError::Retriable(format!("{problem} (tried for {} s)", PATIENCE.as_secs())));
             }
             pause_ms = RETRY_BACKOFF.next_ms(pause_ms);
-            tokio::time::sleep(Duration::from_millis(pause_ms)).await;
+            tokio::time::sleep(with_jitter(Duration::from_millis(pause_ms), rand::random())).await;
             // Without new metadata the next attempt uses the old, and reports its own error.
             let _ = self.refresh().await;
         }

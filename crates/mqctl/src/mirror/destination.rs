@@ -8,7 +8,7 @@ use mq_client::{
     Client, ClientError,
     v1::{self, offset_spec::Spec},
 };
-use mq_types::Backoff;
+use mq_types::backoff::{Backoff, with_jitter};
 
 use crate::{coalescer::Coalescer, kafka::Chunk};
 
@@ -168,5 +168,6 @@ impl Destination {
 
 /// Waits before a request is repeated. The first attempt has the number 1.
 pub(super) async fn pause_after(attempt: u32) {
-    tokio::time::sleep(Duration::from_millis(RETRY_BACKOFF.nth_ms(attempt - 1))).await;
+    let pause = Duration::from_millis(RETRY_BACKOFF.nth_ms(attempt - 1));
+    tokio::time::sleep(with_jitter(pause, rand::random())).await;
 }

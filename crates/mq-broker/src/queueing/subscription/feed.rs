@@ -5,7 +5,7 @@ use crate::api::Error;
 use crate::queueing::{Credit, Locked, QueuePartition, ResolvedQueue};
 use mq_model::config::QueueConfig;
 use mq_model::queues::{Ack, LEASE_MS, Operation, PREFETCH_CHANGES, PrefetchChange, Pull, Pulled, Verdict};
-use mq_node::{NO_LEADER, RETRY_PAUSE};
+use mq_node::{NO_LEADER, RETRY_PAUSE, jittered};
 use mq_queues::client::consumer::{AckResult, FeedId};
 use mq_queues::client::credit::PULL_BYTES_MAX;
 use std::pin::pin;
@@ -71,7 +71,7 @@ impl Feed {
             };
             match pulled {
                 Ok(()) => {}
-                Err(error) if may_retry(shared, &error) => sleep(RETRY_PAUSE).await,
+                Err(error) if may_retry(shared, &error) => sleep(jittered(RETRY_PAUSE)).await,
                 Err(error) => return error,
             }
             if self.of.partition == 0 {
@@ -137,7 +137,7 @@ impl Feed {
             if !may_retry(shared, &error) {
                 return Err(error);
             }
-            sleep(RETRY_PAUSE).await;
+            sleep(jittered(RETRY_PAUSE)).await;
         }
         Ok(())
     }
@@ -308,7 +308,7 @@ impl Feed {
                 .change(|state| state.consumer.acks_answered(self.id, lost, may_repeat, shared.now_ms()))
             {
                 Some(results) => results.for_each(|(sender, result)| drop(sender.send(result))),
-                None => sleep(RETRY_PAUSE).await,
+                None => sleep(jittered(RETRY_PAUSE)).await,
             }
         }
     }

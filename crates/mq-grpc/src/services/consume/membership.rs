@@ -9,7 +9,7 @@ use mq_broker::groups::{
     Assignment, Heartbeat, HeartbeatReply, Profile, Reply, Request, Subscription, TopicPartition,
 };
 use mq_broker::reader::RETRY_PAUSE;
-use mq_broker::{BrokerSession, membership as rules};
+use mq_broker::{BrokerSession, jittered, membership as rules};
 use mq_proto::v1;
 use mq_types::ErrorReason;
 use std::time::Duration;
@@ -46,7 +46,7 @@ impl Member {
                 ErrorReason::Overloaded if begun.elapsed() < STALL_MAX => {}
                 _ => return Err(unknown.unwrap_or(error)),
             }
-            sleep(RETRY_PAUSE).await;
+            sleep(jittered(RETRY_PAUSE)).await;
         }
     }
 

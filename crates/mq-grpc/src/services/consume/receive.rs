@@ -26,6 +26,7 @@ use crate::status::{Answer, Failure, item_error, item_status, unreadable};
 use futures::StreamExt;
 use futures::future::OptionFuture;
 use mq_broker::api::{Error, invalid};
+use mq_broker::jittered;
 use mq_port::ResponsePermit;
 use mq_proto::v1;
 use mq_proto::v1::consume_request::Action;
@@ -181,7 +182,7 @@ impl Stream {
 
             self.window = Window::new(self.atomic.is_some(), self.batches);
             self.read_limit.send_replace(self.window.read_limit());
-            sleep(REJOIN_PAUSE).await;
+            sleep(jittered(REJOIN_PAUSE)).await;
         }
     }
 
