@@ -59,6 +59,7 @@ pub struct Engine {
     has_fault: bool,
     is_handing_over: bool,
     tick_count: u64,
+    runs_count: u64,
     last_tick_ms: u64,
     /// The newest replica of quorum 0 that this broker has had in this run. A late reply to a join may name it or an
     /// older one, and is ignored.
@@ -106,6 +107,7 @@ impl Engine {
             has_fault: false,
             is_handing_over: false,
             tick_count: 0,
+            runs_count: 0,
             last_tick_ms: 0,
             newest_controller_replica,
             predecessor: None,
@@ -161,6 +163,11 @@ impl Engine {
     /// The estimated memory of the state of all replicas, as of the last tick.
     pub fn state_bytes(&self) -> StateBytes {
         self.state_counts.total()
+    }
+
+    /// How often a replica has run, in all turns together. Tests measure the work of a turn by it.
+    pub fn runs_count(&self) -> u64 {
+        self.runs_count
     }
 
     /// Whether no request waits for a reply and all writes are durable.
@@ -220,6 +227,7 @@ impl Engine {
         self.touched.remove(&quorum);
         let priority = self.priority();
         let Some(replica) = self.replicas.whole_mut(quorum) else { return };
+        self.runs_count += 1;
         self.schedule.ticked.insert(quorum);
         replica.heal(turn);
         replica.propose(turn);

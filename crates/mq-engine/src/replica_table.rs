@@ -1,11 +1,11 @@
 //! The replicas of one shard. Those that sleep are packed, unless they are few.
 
 use crate::Options;
-use crate::partition::{PackedPartition, ProducerTable};
+use crate::partition::{PackedPartition, ProducerTable, TopicState};
 use crate::pulses::Pulses;
 use crate::replica::{PackedReplica, Replica};
 use crate::wake_queue::WakeRank;
-use mq_model::image::Image;
+use mq_model::image::{Image, PartitionInfo, Topic};
 use mq_queues::QueueState;
 use mq_types::{BrokerId, QuorumId, ReplicaId};
 use std::borrow::Cow;
@@ -82,6 +82,22 @@ impl ReplicaTable {
             Some(replica) => replica.status().serving,
             None => self.packed(quorum).is_some_and(PackedReplica::leads),
         }
+    }
+
+    /// Gives a replica the new version of its topic, if that changes nothing for it. False: it has to run with the new
+    /// version, or the partition's assigned replica is not here.
+    pub(crate) fn renew_metadata(
+        &mut self,
+        topic: &Arc<Topic>,
+        partition: &PartitionInfo,
+        state: &Arc<TopicState>,
+    ) -> bool {
+        let assigned = partition.assignment.on(self.options.broker).map(|info| info.replica);
+        if let Some(replica) = self.whole.get_mut(&partition.quorum) {
+            return Some(replica.id()) == assigned && replica.renew_metadata(&partition.assignment, state);
+        }
+        let packed = self.packed.get_mut(&partition.quorum).filter(|packed| Some(packed.replica) == assigned);
+        packed.is_some_and(|packed| packed.renew_metadata(topic, partition, state))
     }
 
     pub(crate) fn wake_rank(&self, quorum: QuorumId, pulses: &Pulses, is_fit: bool) -> Option<WakeRank> {

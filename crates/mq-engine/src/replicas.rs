@@ -165,17 +165,23 @@ impl Engine {
         }
     }
 
-    fn topic_changed(&mut self, topic: &Topic, turn: &mut Turn) {
+    fn topic_changed(&mut self, topic: &Arc<Topic>, turn: &mut Turn) {
         let state = Arc::new(self.topic_state(topic));
         for partition in &topic.partitions {
             if !self.is_of_this_shard(partition.quorum) {
                 continue;
             }
+            // Each replica of a new partition is accepted by a change of its topic, which must not run all the others.
+            let state = state_of_partition(&state, topic, partition);
+            if self.replicas.renew_metadata(topic, partition, &state) {
+                continue;
+            }
+
             let was_packed = self.is_packed(partition.quorum);
             if let Some(own) = partition.assignment.on(self.options.broker) {
                 self.ensure_replica(partition, own, turn);
             }
-            self.partition_changed(partition, state_of_partition(&state, topic, partition), turn);
+            self.partition_changed(partition, state, turn);
             if was_packed {
                 self.run_and_rest(partition.quorum, turn);
             }

@@ -108,6 +108,12 @@ impl Partition {
         self.topic = Some(topic);
     }
 
+    /// Takes a new version of the topic if that gives the partition nothing to do, and returns whether it has. Queues
+    /// also act on the revision, which tells them that a queue missing from the topic was deleted.
+    pub(crate) fn renew_topic(&mut self, topic: &Arc<TopicState>) -> bool {
+        self.queues.pack().is_some() && topic.replace_equivalent(&mut self.topic)
+    }
+
     /// The topic, unless it is unknown or in the trash.
     pub(crate) fn live_topic(&self) -> Option<&TopicState> {
         self.topic.as_deref().filter(|topic| !topic.in_trash)

@@ -92,6 +92,14 @@ impl PackedPartition {
                 .is_none()
     }
 
+    /// See [`Partition::renew_topic`].
+    pub(crate) fn renew_topic(&mut self, topic: &Arc<TopicState>) -> bool {
+        match self {
+            PackedPartition::Whole(partition) => partition.renew_topic(topic),
+            PackedPartition::Plain(plain) => topic.replace_equivalent(&mut plain.topic),
+        }
+    }
+
     /// When the queues need a tick.
     pub(crate) fn alarm(&self) -> Alarm {
         match self {

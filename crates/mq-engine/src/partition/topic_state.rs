@@ -33,3 +33,42 @@ pub(crate) struct TopicState {
     /// Until when nothing is deleted by age, in ms since the Unix epoch.
     pub(crate) keeps_all_until_ms: Option<i64>,
 }
+
+impl TopicState {
+    /// Takes the place of `known` if both have no queues and differ only in their revisions. Returns whether it has.
+    pub(super) fn replace_equivalent(self: &Arc<TopicState>, known: &mut Option<Arc<TopicState>>) -> bool {
+        let Some(known) = known.as_mut().filter(|known| known.is_equivalent(self)) else { return false };
+        *known = Arc::clone(self);
+        true
+    }
+
+    fn is_equivalent(&self, other: &TopicState) -> bool {
+        // All fields are named, so that the compiler reports a new one that is missing here.
+        let TopicState {
+            name,
+            in_trash,
+            config,
+            queues,
+            revision: _,
+            segment_bytes,
+            is_closed,
+            is_maintained,
+            is_archived,
+            stored_below,
+            restored_end,
+            keeps_all_until_ms,
+        } = other;
+        self.queues.is_empty()
+            && queues.is_empty()
+            && self.name == *name
+            && self.in_trash == *in_trash
+            && self.config == *config
+            && self.segment_bytes == *segment_bytes
+            && self.is_closed == *is_closed
+            && self.is_maintained == *is_maintained
+            && self.is_archived == *is_archived
+            && self.stored_below == *stored_below
+            && self.restored_end == *restored_end
+            && self.keeps_all_until_ms == *keeps_all_until_ms
+    }
+}

@@ -12,13 +12,13 @@ use super::sleep::{Sleep, WakeFacts};
 use super::work::ViewPast;
 use super::{DesiredMembers, Replica};
 use crate::machine::Machine;
-use crate::partition::PackedPartition;
+use crate::partition::{PackedPartition, TopicState};
 use crate::pulses::Pulses;
 use crate::segments::Segments;
 use crate::wake_queue::WakeRank;
 use crate::writes::QuietWrites;
 use crate::{MemberView, Options};
-use mq_model::image::{Image, Topic};
+use mq_model::image::{Assignment, Image, PartitionInfo, Topic};
 use mq_raft::PackedMember;
 use mq_types::{Index, QuorumId, ReplicaId, Term};
 use std::sync::Arc;
@@ -83,6 +83,12 @@ impl Replica {
         })
     }
 
+    /// See [`crate::replica_table::ReplicaTable::renew_metadata`].
+    pub(crate) fn renew_metadata(&mut self, assignment: &Assignment, state: &Arc<TopicState>) -> bool {
+        self.core.desired.assignment == *assignment
+            && self.core.machine.partition_mut().is_some_and(|partition| partition.renew_topic(state))
+    }
+
     pub(crate) fn pack(mut self, packing: Packing) -> PackedReplica {
         self.core.segments.release_memory();
         let Packing { member, writes, topic, view_past } = packing;
@@ -128,6 +134,22 @@ impl PackedReplica {
         replica.published = Some(replica.view(&replica.status(), self.view_past));
         replica.needs_publish = false;
         replica
+    }
+
+    /// See [`crate::replica_table::ReplicaTable::renew_metadata`].
+    pub(crate) fn renew_metadata(
+        &mut self,
+        topic: &Arc<Topic>,
+        partition: &PartitionInfo,
+        state: &Arc<TopicState>,
+    ) -> bool {
+        let known = self.topic.as_ref().and_then(|known| known.partitions.get(partition.id.0 as usize));
+        let is_renewed = known == Some(partition) && self.partition.renew_topic(state);
+        if is_renewed {
+            // Otherwise the packed replicas would keep many versions of a large topic in memory.
+            self.topic = Some(Arc::clone(topic));
+        }
+        is_renewed
     }
 
     /// Whether a pass of retention, with its uploads and compactions, would find nothing to do for this replica.

@@ -2,9 +2,10 @@
 
 use crate::shell::{Broker, base_offset};
 use mq_controller::Command;
+use mq_engine::PeerMessage;
 use mq_model::api::Acks;
 use mq_model::image::{BrokerInfo, Image};
-use mq_types::{BrokerId, Offset, TopicId};
+use mq_types::{BrokerId, Offset, QuorumId, TopicId};
 use proptest::prelude::*;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,6 +27,28 @@ fn replicas_start_by_turns_unless_a_request_comes_and_retention_reaches_the_last
     broker.pass(10_000);
     assert_eq!(broker.views[&quorums[1_199]].log_start, Offset(1));
     assert_eq!(broker.shards[0].engine.sleeping_count(), 1_200);
+}
+
+#[test]
+fn adding_a_partition_runs_none_of_the_others() {
+    for idle_ms in [0, 5_000] {
+        let mut broker = Broker::founded(1);
+        let quorums = broker.create_topic("a", 600, &[]);
+        broker.pass(idle_ms);
+        let topic_id = broker.image.names["a"];
+        let placement = vec![vec![BrokerId(1)]];
+        let runs_before = broker.shards[0].engine.runs_count();
+
+        broker.receive(PeerMessage::Command(Command::AddPartitions {
+            topic_id,
+            first_partition: 600,
+            placement,
+        }));
+        broker.settle();
+        let runs_count = broker.shards[0].engine.runs_count() - runs_before;
+        assert!(broker.views[&QuorumId(quorums[599].0 + 1)].serving);
+        assert!(runs_count < 50, "{runs_count} runs");
+    }
 }
 
 fn command(kind: u8, number: u16) -> Command {
