@@ -3,8 +3,19 @@
 use mq_engine::WriteNumber;
 use mq_types::QuorumId;
 use mq_types::persist::ReplicaWrite;
-use std::collections::VecDeque;
-use std::collections::btree_map::{BTreeMap, Entry};
+use std::collections::{BTreeMap, VecDeque};
+
+/// The replicas that one round creates or deletes. Each takes up to a millisecond of the shard's thread for its directory
+/// and files, and all other partitions of the shard wait for the round.
+const ROUND_DIRECTORIES_MAX: usize = 32;
+/// The same while more other writes wait than one round takes. New replicas go on to write votes and entries, and must
+/// not add these faster than rounds remove them.
+const CROWDED_ROUND_DIRECTORIES_MAX: usize = 4;
+
+/// Whether a write creates or deletes the directory of a replica.
+fn changes_directory(write: &ReplicaWrite) -> bool {
+    write.create.is_some() || write.delete
+}
 
 /// A write and its number within its replica.
 #[derive(Debug)]
@@ -62,6 +73,11 @@ impl WriteQueue {
         self.ready.iter().map(|queued| &*queued.write)
     }
 
+    /// Those of them that neither create nor delete a replica.
+    pub(crate) fn ready_in_place(&self) -> impl Iterator<Item = &ReplicaWrite> {
+        self.ready().filter(|write| !changes_directory(write))
+    }
+
     /// Whether any write waits for room.
     pub(crate) fn is_held(&self) -> bool {
         !self.held.is_empty()
@@ -73,28 +89,38 @@ impl WriteQueue {
     }
 
     /// Takes the writes of the next round: one for each quorum, with as many later writes merged into it as possible.
-    /// Quorums beyond `quorums_max` come first in the round after it.
+    /// Quorums beyond `quorums_max` come first in the round after it. Creations and deletions have a limit of their own,
+    /// and the writes of other quorums pass those that have to wait.
     pub(crate) fn next_round(&mut self, quorums_max: usize) -> Vec<QueuedWrite> {
+        let is_crowded = self.ready_in_place().nth(quorums_max).is_some();
+        let mut directories_left =
+            if is_crowded { CROWDED_ROUND_DIRECTORIES_MAX } else { ROUND_DIRECTORIES_MAX };
+        let mut quorums_left = quorums_max;
+
         let mut round: Vec<QueuedWrite> = Vec::new();
-        // The place in the round of each quorum's write; `None` once a later write could not be merged into it.
+        // The place in the round of each quorum's write; `None` once one of its writes has to wait for a later round.
         let mut in_round: BTreeMap<QuorumId, Option<usize>> = BTreeMap::new();
         for next in std::mem::take(&mut self.ready) {
-            match in_round.entry(next.write.quorum) {
-                Entry::Vacant(_) if round.len() == quorums_max => self.ready.push_back(next),
-                Entry::Vacant(place) => {
-                    place.insert(Some(round.len()));
+            let (quorum, is_change) = (next.write.quorum, changes_directory(&next.write));
+            let waiting = match in_round.get(&quorum) {
+                _ if is_change && directories_left == 0 => Some(next),
+                Some(None) => Some(next),
+                Some(Some(at)) => round[*at].merge(next),
+                None if !is_change && quorums_left == 0 => Some(next),
+                None => {
+                    quorums_left -= usize::from(!is_change);
+                    in_round.insert(quorum, Some(round.len()));
                     round.push(next);
+                    None
                 }
-                Entry::Occupied(mut place) => {
-                    let unmerged = match *place.get() {
-                        Some(at) => round[at].merge(next),
-                        None => Some(next),
-                    };
-                    if let Some(unmerged) = unmerged {
-                        place.insert(None);
-                        self.ready.push_back(unmerged);
-                    }
+            };
+
+            match waiting {
+                Some(waiting) => {
+                    in_round.insert(quorum, None);
+                    self.ready.push_back(waiting);
                 }
+                None => directories_left -= usize::from(is_change),
             }
         }
         round

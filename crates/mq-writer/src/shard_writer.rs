@@ -130,7 +130,8 @@ impl<D: Disk> ShardWriter<D> {
             self.queue.retry();
             self.retried_at_ms = now_ms;
         }
-        let needs_few_syncs = self.store.can_sync_all() || self.store.fits_journal(self.queue.ready());
+        let needs_few_syncs =
+            self.store.can_sync_all() || self.store.fits_journal(self.queue.ready_in_place());
         self.queue.next_round(if needs_few_syncs { usize::MAX } else { ROUND_QUORUMS_MAX })
     }
 

@@ -2,7 +2,7 @@
 
 use super::{QueuedWrite, WriteQueue};
 use mq_engine::WriteNumber;
-use mq_types::persist::{ReplicaWrite, Vote};
+use mq_types::persist::{Membership, NewReplica, ReplicaWrite, TrimPoint, Vote};
 use mq_types::{Body, BrokerId, Entry, Index, Offset, QuorumId, ReplicaId, Term};
 
 fn write(quorum: u64, number: u64) -> QueuedWrite {
@@ -118,4 +118,56 @@ fn quorums_that_do_not_fit_into_a_round_come_first_in_the_next() {
     assert_eq!(Vec::from_iter(queue.next_round(1).iter().map(|queued| queued.merged)), [2]);
     queue.push(entry(1, 3, 4));
     assert_eq!(next(&mut queue), [(2, 2), (1, 3)]);
+}
+
+fn create(quorum: u64, number: u64) -> QueuedWrite {
+    let mut queued = write(quorum, number);
+    let membership = Membership::default();
+    queued.write.create =
+        Some(NewReplica { start: TrimPoint::INITIAL, membership, accepted: false, snapshot: None });
+    queued
+}
+
+fn delete(quorum: u64, number: u64) -> QueuedWrite {
+    let mut queued = write(quorum, number);
+    queued.write.delete = true;
+    queued
+}
+
+fn directories_count(round: &[QueuedWrite]) -> usize {
+    round.iter().filter(|queued| queued.write.create.is_some() || queued.write.delete).count()
+}
+
+#[test]
+fn an_append_passes_thousands_of_creations_or_deletions_and_shares_its_round_with_few() {
+    for change in [create, delete] {
+        for quorums_max in [64, usize::MAX] {
+            let mut queue = queue((0..1_024).map(|at| change(100 + at, 1)));
+            for number in 1..=32 {
+                queue.push(entry(1, number, number));
+                let round = queue.next_round(quorums_max);
+                assert_eq!((directories_count(&round), round.len()), (32, 33));
+                assert_eq!(round[0].write.quorum, QuorumId(100 + 32 * (number - 1)));
+            }
+            assert_eq!(next(&mut queue), []);
+        }
+    }
+}
+
+#[test]
+fn creations_slow_down_and_continue_while_other_writes_wait() {
+    let creations = (0..100).map(|at| create(1_000 + at, 1));
+    let mut queue = queue(creations.chain((0..200).map(|quorum| entry(quorum, 1, 2))));
+    for counts in [(4, 68), (4, 68), (4, 68), (32, 40)] {
+        let round = queue.next_round(64);
+        assert_eq!((directories_count(&round), round.len()), counts);
+    }
+}
+
+#[test]
+fn the_writes_of_a_quorum_keep_their_order_around_a_creation_or_deletion_that_waits() {
+    let earlier = (0..32).map(|at| create(100 + at, 1));
+    let mut queue = queue(earlier.chain([create(1, 1), write(1, 2), entry(2, 1, 2), delete(2, 2)]));
+    assert_eq!(next(&mut queue)[32..], [(2, 1)]);
+    assert_eq!(next(&mut queue), [(1, 2), (2, 2)]);
 }
