@@ -16,6 +16,7 @@ use crate::{
     brokers::Brokers,
     connection::Connection,
     error::{Attempt, ClientError},
+    jitter::jittered,
     options::Options,
     producer::Ledger,
 };
@@ -64,7 +65,7 @@ pub(crate) struct Retries {
 impl Retries {
     /// Waits for the next attempt. False if that would come after the deadline.
     pub(crate) async fn wait(&mut self, at_least: Duration) -> bool {
-        let next_at = Instant::now() + Duration::from_millis(self.pause_ms).max(at_least);
+        let next_at = Instant::now() + jittered(Duration::from_millis(self.pause_ms).max(at_least));
         if next_at >= self.deadline {
             return false;
         }

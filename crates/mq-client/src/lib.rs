@@ -104,6 +104,7 @@ mod environment;
 mod error;
 mod exchanges;
 mod groups;
+mod jitter;
 mod keyed;
 mod metadata;
 mod operations;

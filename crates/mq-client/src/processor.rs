@@ -9,8 +9,8 @@ use mq_proto::v1::{
 use tokio::time::{sleep, timeout};
 
 use crate::{
-    call::Call, client::Client, connection::Connection, error::ClientError, keyed::KeyedOptions,
-    producer::ProducerRecord, reader::RETRY_PAUSE,
+    call::Call, client::Client, connection::Connection, error::ClientError, jitter::jittered,
+    keyed::KeyedOptions, producer::ProducerRecord, reader::RETRY_PAUSE,
 };
 
 /// How long a fenced member waits for the end of its call, which gives the reason.
@@ -101,7 +101,7 @@ impl Processor {
                     if !may_retry || error.is_eviction() {
                         return Err(error);
                     }
-                    sleep(RETRY_PAUSE).await;
+                    sleep(jittered(RETRY_PAUSE)).await;
                 }
             }
         }

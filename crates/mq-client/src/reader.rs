@@ -26,6 +26,7 @@ use crate::{
     client::Client,
     connection::Connection,
     error::{ClientError, Failure},
+    jitter::jittered,
     metadata::{TopicMetadata, TopicWatch},
 };
 
@@ -364,7 +365,7 @@ impl Reader {
             if error.is_about_leader() {
                 self.leave_broker(&error);
             }
-            self.paused.insert((Instant::now() + error.retry_after().max(RETRY_PAUSE), key));
+            self.paused.insert((Instant::now() + jittered(error.retry_after().max(RETRY_PAUSE)), key));
             return None;
         }
         if state.next_offset.is_none_or(|next_offset| fetched.next_offset > next_offset) {

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import copy
 import math
+import random
 import time
 from contextlib import suppress
 from typing import Any
@@ -37,6 +38,14 @@ _CHANNEL_OPTIONS = [
     # A connection carries a limited number of streams, so clients do not share one.
     ("grpc.use_local_subchannel_pool", 1),
 ]
+
+
+def jittered(pause: float) -> float:
+    """The pause, lengthened by up to a quarter, so that clients which have failed together do not retry together.
+
+    The system's generator is used because programs seed that of the module, often with the same number in all processes.
+    """
+    return pause * (1 + random.SystemRandom().random() / 4)
 
 
 class Brokers:
@@ -176,7 +185,7 @@ class Attempts:
         if error.reason == "DEADLINE_EXCEEDED":
             self._next_limit = float("inf")
 
-        pause = min(max(self._pause, error.retry_after), _PAUSE_MAX)
+        pause = jittered(min(max(self._pause, error.retry_after), _PAUSE_MAX))
         if not error.may_pass or self._brokers.is_closed or time.monotonic() + pause >= self._deadline:
             # Programs catch the exceptions of their own token functions.
             is_from_program = error.reason == TOKEN_FAILED and not self._is_in_doubt

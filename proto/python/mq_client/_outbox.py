@@ -20,7 +20,7 @@ from weakref import WeakSet
 from . import _calls
 from ._arguments import deadline_after, milliseconds, positive
 from ._background import Background, Steps, is_background_thread, running_of
-from ._brokers import FIRST_ATTEMPT, Brokers
+from ._brokers import FIRST_ATTEMPT, Brokers, jittered
 from ._deliveries import FailedSends, Outcome, Sent
 from ._errors import Error, log
 from ._lanes import Entry, Lane, PartitionLane, TopicLane
@@ -182,7 +182,7 @@ class Outbox(Background):
     def _attempt(self, lane: Lane, call: _calls.Call[_calls.T]) -> _calls.T:
         """Makes one attempt. The lane's next turn makes another, so a partition that is unavailable keeps no thread."""
         if lane.pause:
-            time.sleep(lane.pause)
+            time.sleep(jittered(lane.pause))
         broker = self._brokers.current
         limit = min(FIRST_ATTEMPT * 2**lane.timeouts_count, self._delivery_timeout / min(len(self._brokers.addresses), 2))
         try:

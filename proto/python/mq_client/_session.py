@@ -14,7 +14,7 @@ from typing import Any, Generic, TypeVar
 import grpc  # type: ignore[import-untyped,unused-ignore]
 
 from ._background import Background, Steps, running_of
-from ._brokers import Brokers
+from ._brokers import Brokers, jittered
 from ._errors import Error, log
 
 T = TypeVar("T")
@@ -278,7 +278,7 @@ class Session(Background, Generic[Item]):
         self._half_close()
         self._requests = None
         self._is_half_closed = False
-        self._connect_at = time.monotonic() + self._reconnect_pause
+        self._connect_at = time.monotonic() + jittered(self._reconnect_pause)
         pause_max = min(_RECONNECT_PAUSE_MAX, _RECONNECT_ROUND_MAX / len(self._brokers.addresses))
         self._reconnect_pause = min(self._reconnect_pause * 2, pause_max)
 

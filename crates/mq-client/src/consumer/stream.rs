@@ -17,6 +17,7 @@ use crate::{
     client::Client,
     connection::Connection,
     error::ClientError,
+    jitter::jittered,
     reader::RETRY_PAUSE,
 };
 
@@ -166,7 +167,7 @@ impl Stream {
         } else {
             error.retry_after().clamp(RETRY_PAUSE, RETRY_PAUSE_MAX)
         };
-        self.retry_at = Instant::now() + pause;
+        self.retry_at = Instant::now() + jittered(pause);
         let may_retry = match error.reason() {
             ErrorReason::UnknownMember | ErrorReason::ResponsesNotRead | ErrorReason::InstanceInUse => true,
             // Only this consumer uses its member id, so a call that it has given up has joined late, as level 1 allows.

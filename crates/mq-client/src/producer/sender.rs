@@ -25,7 +25,9 @@ use super::{
     sequences::Sequences,
     stream::{IN_FLIGHT_REQUESTS_MAX, Stream},
 };
-use crate::{brokers::PROBE_DELAY, client::Client, error::ClientError, metadata::TopicWatch};
+use crate::{
+    brokers::PROBE_DELAY, client::Client, error::ClientError, jitter::jittered, metadata::TopicWatch,
+};
 
 /// The least pause before a refused batch is sent again: about the time that a handover of leadership takes.
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(5);
@@ -288,7 +290,7 @@ impl Sender {
         let now = Instant::now();
         self.outages.note_failure(batch.partition, now);
         let failing_for = now - *batch.failed_at.get_or_insert(now);
-        batch.not_before = Some(now + retry_pause(&error, failing_for));
+        batch.not_before = Some(now + jittered(retry_pause(&error, failing_for)));
         batch.last = Some(error);
         self.shared.accumulator().put_back(batch);
     }

@@ -18,6 +18,7 @@ use crate::{
     client::Client,
     connection::Connection,
     error::ClientError,
+    jitter::jittered,
     reader::RETRY_PAUSE,
 };
 
@@ -175,7 +176,7 @@ impl Stream {
         self.client.brokers.note_failure(broker, &error);
         // A broker that stops asks for a long pause, which another broker does not need.
         let pause = if error.is_about_leader() { RETRY_PAUSE } else { error.retry_after().max(RETRY_PAUSE) };
-        self.retry_at = Instant::now() + pause;
+        self.retry_at = Instant::now() + jittered(pause);
         let may_retry = error.may_pass() || error.reason() == ErrorReason::ResponsesNotRead;
         if may_retry
             && self.starting_since.map_or(Duration::ZERO, |since| since.elapsed())

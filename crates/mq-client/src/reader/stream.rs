@@ -11,7 +11,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
 use super::{PartitionState, RETRY_PAUSE, Reader};
-use crate::{brokers::PROBE_DELAY, connection::Connection, error::ClientError};
+use crate::{brokers::PROBE_DELAY, connection::Connection, error::ClientError, jitter::jittered};
 
 /// The most actions (credit, seeks) that wait to be sent. If a broker does not receive them, the reader opens a new
 /// stream.
@@ -46,7 +46,7 @@ impl Reader {
             if for_good || Instant::now() >= deadline {
                 return Err(error);
             }
-            tokio::time::sleep(error.retry_after().max(RETRY_PAUSE)).await;
+            tokio::time::sleep(jittered(error.retry_after().max(RETRY_PAUSE))).await;
         }
     }
 
