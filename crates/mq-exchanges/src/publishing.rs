@@ -274,7 +274,7 @@ impl VirtualHost {
         self.exchanges.broker.publisher().is_blocked()
     }
 
-    /// What these messages wait for, as RabbitMQ names it.
+    /// The resource that blocked messages wait for, as RabbitMQ names it.
     pub fn scarce_resource(&self) -> &'static str {
         self.exchanges.broker.publisher().scarce_resource()
     }

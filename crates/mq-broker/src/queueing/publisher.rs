@@ -177,7 +177,7 @@ impl Publisher {
         self.blocked_count.load(Ordering::Relaxed) > 0
     }
 
-    /// What blocked records wait for: "memory" or "disk".
+    /// The resource that blocked records wait for: "memory" or "disk".
     pub fn scarce_resource(&self) -> &'static str {
         if self.lacks_memory.load(Ordering::Relaxed) { "memory" } else { "disk" }
     }
@@ -301,6 +301,7 @@ impl Sender {
             let (memory_bytes, began) = (queued.memory_bytes(), Instant::now());
             let (mut append, result) = queued.into_append(self.topic, 0);
             let (mut step, mut base_offset) = (append.attempt(), None);
+            let mut is_blocked = false;
             let outcome = loop {
                 let next_step = match step {
                     Step::GetProducerId => queues
@@ -313,10 +314,7 @@ impl Sender {
                         append.stored()
                     }),
                     Step::Pause(ms) | Step::WaitForRoom(ms) => {
-                        let blocked = usize::from(matches!(step, Step::WaitForRoom(_)));
-                        publisher.blocked_count.fetch_add(blocked, Ordering::Relaxed);
                         sleep(jittered(Duration::from_millis(ms))).await;
-                        publisher.blocked_count.fetch_sub(blocked, Ordering::Relaxed);
                         Ok(append.attempt())
                     }
                     Step::Answer(outcome) => break outcome,
@@ -330,11 +328,15 @@ impl Sender {
                     let lacks_memory = error.is_memory_full();
                     let step = append.failed(error, context);
                     if matches!(step, Step::WaitForRoom(_)) {
+                        // The batch stays blocked during its retries, or clients would be told otherwise at each one.
                         publisher.lacks_memory.store(lacks_memory, Ordering::Relaxed);
+                        publisher.blocked_count.fetch_add(usize::from(!is_blocked), Ordering::Relaxed);
+                        is_blocked = true;
                     }
                     step
                 });
             };
+            publisher.blocked_count.fetch_sub(usize::from(is_blocked), Ordering::Relaxed);
             let overflow = outcome.as_ref().err().filter(|it| it.error.reason() == ErrorReason::QueueFull);
             let first_refused = overflow.map(|it| it.stored_count);
             let answer = move |are_dead_letters| {
