@@ -10,14 +10,10 @@ use mq_amqp_wire::Method;
 use mq_tests::cluster::{Cluster, Port};
 use std::time::Duration;
 use tokio::sync::watch;
+use tokio::time::sleep;
 
 /// Longer than a broker waits before it closes a connection whose memory others need.
 const PAUSE: Duration = Duration::from_secs(6);
-
-async fn pause() {
-    #[expect(clippy::disallowed_methods, reason = "the clients are busy for this time")]
-    tokio::time::sleep(PAUSE).await;
-}
 
 /// Workers that do not read while they work, like those of pika, with a prefetch that is larger than the broker's memory.
 pub(super) async fn busy_workers(cluster: &Cluster, count: usize, job_bytes: usize) {
@@ -42,14 +38,14 @@ pub(super) async fn busy_workers(cluster: &Cluster, count: usize, job_bytes: usi
             let job = worker.delivery().await;
             assert!(!job.is_redelivered && job.body == body, "a worker was disconnected");
             if own_count == 0 {
-                pause().await;
+                sleep(PAUSE).await;
             }
             worker.send(&ack(job.tag, false));
             done_count.send_modify(|count| *count += 1);
         }
     };
     let check = async {
-        pause().await;
+        sleep(PAUSE).await;
         check_within_limit(cluster, &format!("{count} busy workers with jobs of {job_bytes} bytes"));
         _ = done_count.subscribe().wait_for(|count| *count >= jobs_count).await;
     };
@@ -73,7 +69,7 @@ pub(super) async fn paused_consumers(cluster: &Cluster) {
         consumer.send(12, &request).await;
         consumers.push(consumer);
     }
-    pause().await;
+    sleep(PAUSE).await;
     check_within_limit(cluster, &format!("{CONSUMERS_COUNT} paused consumers"));
 
     let answered = join_all(consumers.iter_mut().map(kafka_client::Client::frame)).await;

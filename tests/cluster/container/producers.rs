@@ -23,7 +23,6 @@ struct Sender {
 }
 
 async fn pause() {
-    #[expect(clippy::disallowed_methods, reason = "a Kafka client polls a coordinator that is not ready")]
     tokio::time::sleep(Duration::from_millis(20)).await;
 }
 

@@ -31,7 +31,6 @@ async fn answer<T>(mut call: impl AsyncFnMut() -> Result<tonic::Response<T>, Sta
             Err(refused) if refused.message().contains("limits.memory_bytes_max") => return None,
             Err(refused) => assert_eq!(refused.code(), Code::Unavailable, "{refused}"),
         }
-        #[expect(clippy::disallowed_methods, reason = "a client polls a partition that has no leader")]
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
