@@ -186,6 +186,7 @@ fn codes_and_keys_are_those_that_the_proto_promises() {
     for error in every_error() {
         let mut keys = promised(error.reason().name()).1;
         keys.extend(matches!(error, Error::RebalanceTimeout { .. }).then(|| "setting".to_owned()));
+        keys.extend(matches!(error, Error::MemoryFull { .. }).then(|| "memory".to_owned()));
         keys.sort();
         assert_eq!(error.metadata().into_keys().collect::<Vec<_>>(), keys, "{error:?}");
     }
