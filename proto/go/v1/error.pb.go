@@ -31,7 +31,7 @@ const (
 	ErrorReason_ERROR_REASON_FORBIDDEN          ErrorReason = 3 // [PERMISSION_DENIED: permission]
 	ErrorReason_ERROR_REASON_UNIMPLEMENTED      ErrorReason = 4 // [UNIMPLEMENTED]
 	ErrorReason_ERROR_REASON_INTERNAL           ErrorReason = 5 // [INTERNAL]
-	ErrorReason_ERROR_REASON_OVERLOADED         ErrorReason = 6 // [RESOURCE_EXHAUSTED]
+	ErrorReason_ERROR_REASON_OVERLOADED         ErrorReason = 6 // [RESOURCE_EXHAUSTED] with the key "memory" if a broker is short of memory
 	ErrorReason_ERROR_REASON_QUOTA_EXCEEDED     ErrorReason = 7 // [RESOURCE_EXHAUSTED: quota]
 	ErrorReason_ERROR_REASON_RESPONSES_NOT_READ ErrorReason = 8 // [RESOURCE_EXHAUSTED] the client sends requests but does not receive responses
 	// Deprecated: Marked as deprecated in mq/v1/error.proto.
