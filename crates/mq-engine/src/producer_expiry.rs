@@ -68,11 +68,13 @@ impl ProducerExpiry {
 
     /// Lets a leader propose to forget its idle producers.
     pub(crate) fn check(&mut self, replica: &mut Replica, turn: &Turn) {
-        let (status, now_ms) = (replica.status(), turn.running.monotonic_ms);
-        let Some(partition) = replica.machine_mut().partition_mut().filter(|_| status.serving) else {
+        let status = replica.status();
+        if !status.serving {
             return;
-        };
+        }
+        let Some(partition) = replica.machine_mut().partition_mut() else { return };
 
+        let now_ms = turn.running.monotonic_ms;
         let next_check_ms = now_ms + CHECK_INTERVAL_MS;
         let present = Mark { offset: partition.producers.table().end_offset(), at_ms: now_ms, next_check_ms };
         let mark = self.marks.entry(status.quorum).or_insert(present);

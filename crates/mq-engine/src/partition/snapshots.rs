@@ -63,7 +63,7 @@ impl Partition {
         let mut controls = found.producer_replay.controls.iter().map(|bytes| Body::Control(bytes.clone()));
         for meta in &found.producer_replay.entries {
             let body = (meta.kind == EntryKind::Control).then(|| controls.next()).flatten();
-            let producer = meta.producer.filter(|_| !mq_types::planted!("producers_not_replayed"));
+            let producer = if mq_types::planted!("producers_not_replayed") { None } else { meta.producer };
             self.apply_to_state(&EntryMeta { producer, ..*meta }, body.as_ref());
         }
         // The last committed entries may be missing too.
