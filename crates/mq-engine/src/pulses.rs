@@ -11,6 +11,9 @@ use std::collections::BTreeMap;
 
 /// Brokers of earlier levels know no pulses, and would take a sleeping leader for a dead one.
 pub(crate) const SLEEP: Feature = Feature { name: "sleeping partitions", level: Level::FOURTH };
+/// Brokers of earlier levels campaign in the order of the assignment. Two voters with the same rank would split the votes.
+const ROTATED_RANKS: Feature =
+    Feature { name: "spreading the leaders of a failed broker", level: Level::FIFTEENTH };
 /// The least time between two pulses of a shard, in ms. Pulses leave at ticks, so every third tick has one.
 const INTERVAL_MS: u64 = 250;
 /// A shard is silent when it has sent no pulse for an election timeout and so many ticks more. Time is counted in ticks,
@@ -34,6 +37,8 @@ pub(crate) struct Pulses {
     /// What followed from `heard` at the last [`Pulses::judge`].
     live: BTreeMap<BrokerId, LiveBroker>,
     next_ms: u64,
+    /// Whether all brokers rotate the order in which they replace a failed leader.
+    pub(crate) rotates_ranks: bool,
 }
 
 impl Pulses {
@@ -61,6 +66,7 @@ impl Pulses {
 
     /// Advances time by one tick, and sends this shard's pulse if that is due.
     pub(crate) fn tick(&mut self, is_fit: bool, turn: &mut Turn) {
+        self.rotates_ranks = turn.image.has(ROTATED_RANKS);
         let silent_ticks_min = turn.options.election_ticks() + EXTRA_SILENT_TICKS;
         self.heard.retain(|_, shards| {
             shards.values_mut().for_each(|(_, ticks)| *ticks += 1);

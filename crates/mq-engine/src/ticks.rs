@@ -218,7 +218,7 @@ impl Engine {
     /// Replicas that are awake act at once, and the others when they are woken.
     pub(crate) fn peer_down(&mut self, broker: BrokerId, now: Now) {
         for replica in self.replicas.all_whole_mut() {
-            replica.peer_down(broker);
+            replica.peer_down(broker, &self.schedule.pulses);
             if replica.alarm().is_due(now) {
                 self.touched.insert(replica.quorum());
             }

@@ -53,13 +53,17 @@ impl DesiredMembers {
         self.assignment.replicas.first().map(|info| info.replica)
     }
 
+    /// How many replicas the assignment lists before this one.
+    pub(super) fn position(&self, replica: ReplicaId) -> usize {
+        self.assignment.replicas.iter().take_while(|info| info.replica != replica).count()
+    }
+
     /// How many replicas should take over leadership before this one. The preferred leader is the first.
     ///
     /// The partitions of one leader often list their other replicas in the same order, so the second would inherit them
     /// all. That order is therefore rotated by an amount that varies with the quorum, and that all members agree on.
     pub(super) fn rank(&self, quorum: QuorumId, replica: ReplicaId) -> usize {
-        let replicas = &self.assignment.replicas;
-        let position = replicas.iter().take_while(|info| info.replica != replica).count();
+        let (replicas, position) = (&self.assignment.replicas, self.position(replica));
         if position == 0 || position == replicas.len() {
             return position;
         }

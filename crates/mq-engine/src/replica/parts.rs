@@ -147,7 +147,9 @@ impl Replica {
                 self.start();
                 self.core.campaign_if_preferred();
             }
-            Some(Woken::Resume(gone)) => gone.into_iter().for_each(|broker| self.core.member_down(broker)),
+            Some(Woken::Resume(gone)) => {
+                gone.into_iter().for_each(|broker| self.core.member_down(broker, pulses))
+            }
             None => {}
         }
     }
@@ -382,14 +384,14 @@ impl Replica {
 /// Leadership and members.
 impl Replica {
     /// This broker is probably down.
-    pub(crate) fn peer_down(&mut self, broker: BrokerId) {
+    pub(crate) fn peer_down(&mut self, broker: BrokerId, pulses: &Pulses) {
         self.core
             .machine
             .partition_mut()
             .into_iter()
             .for_each(|partition| partition.queues.peer_down(broker));
         if self.is_awake() {
-            self.core.member_down(broker);
+            self.core.member_down(broker, pulses);
         }
     }
 

@@ -5,13 +5,16 @@ use super::Cluster;
 use super::sleep::many_asleep;
 use mq_engine::Input;
 use mq_model::api::Acks;
-use mq_types::Term;
+use mq_types::{Level, Term};
 
 const PARTITIONS_COUNT: u32 = 40;
 
 /// Without `is_active`, all partitions sleep.
 fn cluster(is_active: bool) -> Cluster {
     let mut cluster = many_asleep(PARTITIONS_COUNT - 1);
+    cluster.image.level = Level::FIFTEENTH;
+    cluster.publish_image();
+    cluster.pass(200);
     if is_active {
         write_to_each(&mut cluster);
         cluster.settle();
@@ -45,6 +48,14 @@ fn the_partitions_of_a_killed_leader_are_spread_without_a_tick() {
         cluster.settle();
         assert_spread(&cluster);
     }
+}
+
+#[test]
+fn below_level_15_followers_campaign_in_the_order_that_older_brokers_expect() {
+    let mut cluster = many_asleep(PARTITIONS_COUNT - 1);
+    cluster.kill(0);
+    cluster.settle();
+    assert_eq!(inherited_counts(&cluster), [PARTITIONS_COUNT as usize, 0]);
 }
 
 #[test]
