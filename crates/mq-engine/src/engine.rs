@@ -147,6 +147,7 @@ impl Engine {
             // The controller has published a new image in this turn.
             self.adopt_image(&Arc::clone(&turn.image), &mut turn);
         }
+        self.delete_some_replicas(&mut turn);
         for quorum in std::mem::take(&mut self.touched) {
             self.run(quorum, &mut turn);
         }

@@ -100,10 +100,12 @@ pub struct SleepLimits {
     pub whole_count_max: usize,
     /// How many replicas are started or woken at one tick.
     pub wakes_at_once_max: usize,
+    /// How many sleeping replicas one turn deletes.
+    pub deletions_at_once_max: usize,
 }
 
 impl Default for SleepLimits {
     fn default() -> SleepLimits {
-        SleepLimits { whole_count_max: 1_024, wakes_at_once_max: 512 }
+        SleepLimits { whole_count_max: 1_024, wakes_at_once_max: 512, deletions_at_once_max: 32 }
     }
 }

@@ -100,6 +100,16 @@ impl ReplicaTable {
         packed.is_some_and(|packed| packed.renew_metadata(topic, partition, state))
     }
 
+    /// Tells a replica that its topic is gone, without unpacking it.
+    pub(crate) fn clear_topic(&mut self, quorum: QuorumId) {
+        if let Some(packed) = self.packed.get_mut(&quorum) {
+            packed.partition.clear_topic();
+        } else if let Some(partition) = self.whole_mut(quorum).and_then(|it| it.machine_mut().partition_mut())
+        {
+            partition.clear_topic();
+        }
+    }
+
     pub(crate) fn wake_rank(&self, quorum: QuorumId, pulses: &Pulses, is_fit: bool) -> Option<WakeRank> {
         match self.whole(quorum) {
             Some(replica) => replica.wake_rank(pulses, is_fit),

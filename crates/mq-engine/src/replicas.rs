@@ -107,7 +107,11 @@ impl Engine {
         // is deleted.
         for (quorum, replicas) in &image.replicas_to_delete {
             if !was_known || old.replicas_to_delete.get(quorum) != Some(replicas) {
-                self.delete_if_ordered(*quorum, turn);
+                if self.is_asleep(*quorum) {
+                    self.schedule.to_delete.insert(*quorum);
+                } else {
+                    self.delete_if_ordered(*quorum, turn);
+                }
                 self.report_deleted_replicas(*quorum, turn);
             }
         }
@@ -120,12 +124,22 @@ impl Engine {
     }
 
     fn topic_purged(&mut self, topic: &Topic) {
-        for partition in &topic.partitions {
-            if let Some(here) =
-                self.touch(partition.quorum).and_then(|replica| replica.machine_mut().partition_mut())
-            {
-                here.clear_topic();
+        for &PartitionInfo { quorum, .. } in &topic.partitions {
+            self.replicas.clear_topic(quorum);
+            if self.is_asleep(quorum) {
+                self.schedule.to_delete.insert(quorum);
+            } else {
+                self.touch(quorum);
             }
+        }
+    }
+
+    /// Deletes the next few sleeping replicas. Unpacking thousands in one turn would stall all other partitions of the shard.
+    pub(crate) fn delete_some_replicas(&mut self, turn: &mut Turn) {
+        for _ in 0..self.options.sleep.deletions_at_once_max {
+            let Some(quorum) = self.schedule.to_delete.pop_first() else { return };
+            self.touch(quorum);
+            self.delete_if_ordered(quorum, turn);
         }
     }
 

@@ -30,6 +30,8 @@ pub(crate) struct Schedule {
     pub(crate) pulses: Pulses,
     alarms: Alarms,
     to_wake: WakeQueue,
+    /// The sleeping replicas that wait for their turn to be deleted.
+    pub(crate) to_delete: BTreeSet<QuorumId>,
     /// Whether this broker was fit to lead when the disturbed replicas were last searched for.
     was_fit: bool,
     pub(crate) next_retention_ms: u64,
@@ -44,6 +46,7 @@ impl Schedule {
             pulses: Pulses::default(),
             alarms: Alarms::default(),
             to_wake: WakeQueue::new(limits),
+            to_delete: BTreeSet::new(),
             was_fit: false,
             next_retention_ms: 0,
             retention_from: None,
@@ -80,7 +83,8 @@ impl Engine {
         let whole = self.replicas.all_whole().filter(|replica| !self.gets_tick(replica.quorum()));
         let whole = whole.map(|replica| (replica.quorum(), replica.alarm()));
         let packed = self.replicas.all_packed().map(|(quorum, partition)| (quorum, partition.alarm()));
-        whole.chain(packed).find(|(_, alarm)| alarm.is_due(now)).map(|(quorum, _)| quorum)
+        let mut due = whole.chain(packed).filter(|(_, alarm)| alarm.is_due(now)).map(|(quorum, _)| quorum);
+        due.find(|quorum| !self.schedule.to_delete.contains(quorum))
     }
 
     fn gets_tick(&self, quorum: QuorumId) -> bool {

@@ -74,6 +74,7 @@ pub(crate) fn draw_limits(seed: u64) -> SleepLimits {
     SleepLimits {
         whole_count_max: *random.pick(&[0, 0, 0, default.whole_count_max]),
         wakes_at_once_max: *random.pick(&[1, 2, default.wakes_at_once_max, default.wakes_at_once_max]),
+        deletions_at_once_max: *random.pick(&[1, default.deletions_at_once_max]),
     }
 }
 

@@ -100,6 +100,14 @@ impl PackedPartition {
         }
     }
 
+    /// See [`Partition::clear_topic`].
+    pub(crate) fn clear_topic(&mut self) {
+        match self {
+            PackedPartition::Whole(partition) => partition.clear_topic(),
+            PackedPartition::Plain(plain) => plain.topic = None,
+        }
+    }
+
     /// When the queues need a tick.
     pub(crate) fn alarm(&self) -> Alarm {
         match self {

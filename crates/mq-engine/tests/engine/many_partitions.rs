@@ -51,6 +51,25 @@ fn adding_a_partition_runs_none_of_the_others() {
     }
 }
 
+#[test]
+fn a_turn_deletes_only_a_few_sleeping_replicas() {
+    let mut broker = Broker::founded(1);
+    let quorums = broker.create_topic("a", 600, &[]);
+    broker.pass(5_000);
+    let topic_id = broker.image.names["a"];
+
+    broker.receive(PeerMessage::Command(Command::PurgeTopic { topic_id, in_trash_since_ms: None }));
+    for _ in 0..100 {
+        let before = broker.shards[0].engine.runs_count();
+        broker.turn();
+        broker.sync();
+        let runs_count = broker.shards[0].engine.runs_count() - before;
+        assert!(runs_count < 100, "{runs_count} runs");
+    }
+    assert!(quorums.iter().all(|quorum| !broker.views.contains_key(quorum)));
+    assert!(broker.image.replicas_to_delete.is_empty());
+}
+
 fn command(kind: u8, number: u16) -> Command {
     let topic_id = TopicId((u128::from(number) + 1_000).to_le_bytes());
     let placement = vec![vec![BrokerId(1)]];
