@@ -211,10 +211,9 @@ impl ControllerDriver {
         if matches!(command, Command::Cluster(ClusterCommand::ChangeArchive(_))) {
             return Ok(());
         }
-        let is_affected = |broker: &BrokerId| {
-            placement.iter().any(|brokers| brokers.contains(broker))
-                || added_queue_partitions(self.controller.image(), command) > 0
-        };
+        let adds_queues = added_queue_partitions(self.controller.image(), command) > 0;
+        let is_affected =
+            |broker: &BrokerId| adds_queues || placement.iter().any(|brokers| brokers.contains(broker));
         match turn.pressures.brokers_with(Pressure::full(StateKind::Partitions)).find(is_affected) {
             Some(broker) => Err(Error::MemoryFull { broker, full: Some(StateKind::Partitions) }),
             None => Ok(()),

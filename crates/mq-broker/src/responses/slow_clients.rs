@@ -53,14 +53,14 @@ impl SlowClients {
     /// The finding for the connections that were closed recently.
     pub(crate) fn finding(&self, subject: &str) -> Option<Finding> {
         let closures = self.closures.lock();
-        let Closures { count, last_client, last_at } = closures.as_ref()?;
+        let Closures { count, last_client, .. } =
+            closures.as_ref().filter(|closures| closures.last_at.elapsed() < REPORTED_FOR)?;
         let message = format!(
             "it has closed {count} connection(s) that did not read their responses while others needed the memory, most \
              recently {last_client}; lower their prefetch or fetch size, or raise limits.memory_bytes_max and \
              limits.responses_bytes_max"
         );
-        (last_at.elapsed() < REPORTED_FOR)
-            .then(|| Finding::new(Severity::Warning, FindingCode::SlowClientsClosed, subject, message))
+        Some(Finding::new(Severity::Warning, FindingCode::SlowClientsClosed, subject, message))
     }
 
     fn note_closed(&self, share: &ResponseShare, now: Instant) {

@@ -127,6 +127,11 @@ impl Producers {
     pub(super) fn adopt(&mut self, other: Producers) {
         self.table = other.table;
         self.missed_before = None;
+        self.outdate_snapshot();
+    }
+
+    /// Notes that the newest snapshot no longer describes the table, so that a new one is taken at the next opportunity.
+    fn outdate_snapshot(&mut self) {
         self.snapshot_end = Offset(0);
         self.backlog_entries = usize::MAX;
     }
@@ -152,8 +157,8 @@ impl Producers {
         }
         self.backlog_entries = self.backlog_entries.saturating_add(1);
         if !self.table.apply(meta) {
-            (self.missed_before, self.snapshot_end) = (Some(meta.base_offset), Offset(0));
-            self.backlog_entries = usize::MAX;
+            self.missed_before = Some(meta.base_offset);
+            self.outdate_snapshot();
         }
     }
 

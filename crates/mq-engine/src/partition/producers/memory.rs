@@ -68,7 +68,6 @@ impl Producers {
     /// there is a new one, and should not have to load the forgotten producers.
     pub(crate) fn forget_below(&mut self, offset: Offset) {
         self.table.forget_below(offset);
-        self.snapshot_end = Offset(0);
-        self.backlog_entries = usize::MAX;
+        self.outdate_snapshot();
     }
 }
