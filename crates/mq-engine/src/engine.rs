@@ -166,6 +166,13 @@ impl Engine {
         self.state_counts.total()
     }
 
+    /// The brokers whose memory alarm is raised. The shell holds back batches with [`api::Acks::None`] for their partitions.
+    pub fn alarmed_brokers(&self) -> Vec<BrokerId> {
+        let mut brokers = Vec::from_iter(self.pressures.brokers_with(Pressure::ALARM));
+        brokers.sort_unstable();
+        brokers
+    }
+
     /// How often a replica has run, in all turns together. Tests measure the work of a turn by it.
     pub fn runs_count(&self) -> u64 {
         self.runs_count

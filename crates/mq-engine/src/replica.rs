@@ -270,6 +270,7 @@ impl Replica {
             is_rebuilding: self.refill.is_rebuilding(),
             is_sole_voter: self.core.is_sole_voter,
             is_installing: self.core.member.as_ref().is_some_and(Member::is_installing),
+            segments_count: self.core.segments.list().len(),
         }
     }
 
@@ -551,7 +552,8 @@ impl Replica {
     /// The estimated memory of this replica and its state.
     pub(crate) fn state_bytes(&self) -> StateBytes {
         let mut bytes = self.core.machine.state_bytes();
-        bytes[StateKind::Partitions] += IDLE_REPLICA_BYTES + self.core.segments.list().len() * SEGMENT_BYTES;
+        bytes[StateKind::Partitions] += IDLE_REPLICA_BYTES;
+        bytes[StateKind::Segments] += self.core.segments.list().len().saturating_sub(1) * SEGMENT_BYTES;
         bytes
     }
 

@@ -14,12 +14,12 @@ pub const SHARED_PRESSURE: Feature = Feature { name: "relief from memory pressur
 
 /// While all state together is full, a kind may still grow to the total limit divided by this. Otherwise one kind could
 /// keep all others from working.
-pub const FLOOR_DIVISOR: usize = 16;
+pub const FLOOR_DIVISOR: usize = 18;
 
 /// A kind of state that clients can make grow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StateKind {
-    /// Replicas and their queues, with their lists of segments and objects. When full, none is created.
+    /// Replicas and their queues. When full, none is created.
     Partitions,
     /// The sequence numbers and last markers of producers. When full, a partition refuses producers that it does not know.
     Producers,
@@ -31,17 +31,20 @@ pub enum StateKind {
     Deliveries,
     /// Groups, offsets, transactional ids and idempotency keys. When full, coordinators refuse requests that add to them.
     Groups,
+    /// The lists of sealed segments and of objects. When full, a partition with long lists refuses records.
+    Segments,
 }
 
 impl StateKind {
     /// All kinds. The position of a kind is its bit in [`Pressure::bits`], which brokers send to each other.
-    pub const ALL: [StateKind; 6] = [
+    pub const ALL: [StateKind; 7] = [
         StateKind::Partitions,
         StateKind::Producers,
         StateKind::Aborts,
         StateKind::Backlogs,
         StateKind::Deliveries,
         StateKind::Groups,
+        StateKind::Segments,
     ];
 
     /// The value of the label `kind` in the metrics.
@@ -53,6 +56,7 @@ impl StateKind {
             StateKind::Backlogs => "backlogs",
             StateKind::Deliveries => "deliveries",
             StateKind::Groups => "groups",
+            StateKind::Segments => "segments",
         }
     }
 
@@ -65,10 +69,11 @@ impl StateKind {
             StateKind::Backlogs => "queue backlogs",
             StateKind::Deliveries => "unacknowledged queue records",
             StateKind::Groups => "groups and idempotency keys",
+            StateKind::Segments => "segments and archived objects",
         }
     }
 
-    /// What an operator can do to make room, apart from raising the memory limit.
+    /// The ways in which an operator can make room, apart from raising the memory limit.
     pub fn advice(self) -> &'static str {
         match self {
             StateKind::Partitions => "delete unused topics, queues and groups",
@@ -77,6 +82,7 @@ impl StateKind {
             StateKind::Backlogs => "consume the backlogs, and redrive or purge dead letters",
             StateKind::Deliveries => "lower the prefetch of consumers",
             StateKind::Groups => "delete unused groups, or send more records with each idempotency key",
+            StateKind::Segments => "delete old records, shorten retention, or use larger segments",
         }
     }
 }
@@ -164,7 +170,7 @@ impl StateLimits {
     }
 }
 
-/// What a broker asks of the leaders of its replicas.
+/// The restrictions that a broker asks of the leaders of its replicas.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Pressure(u32);
 
@@ -207,6 +213,11 @@ impl Pressure {
         self.has(Pressure::full(kind))
     }
 
+    /// Whether anything is refused under this pressure that was not refused `before`.
+    pub const fn refuses_more_than(self, before: Pressure) -> bool {
+        self.0 & !before.with(Pressure::MANY_PRODUCERS).0 != 0
+    }
+
     fn with_full(self, kind: StateKind) -> Pressure {
         self.with(Pressure::full(kind))
     }
@@ -235,7 +246,7 @@ mod tests {
         let bytes = StateBytes::from_fn(|kind| if kind == Partitions { usize::MAX } else { 600 });
         let mut all = StateBytes::default();
         used.iter().for_each(|(kind, bytes)| all[*kind] = *bytes);
-        StateLimits { bytes, total_bytes: 1_600 }.pressure(all)
+        StateLimits { bytes, total_bytes: 1_800 }.pressure(all)
     }
 
     fn full(used: &[(StateKind, usize)]) -> Vec<StateKind> {
@@ -250,8 +261,8 @@ mod tests {
 
     #[test]
     fn at_the_total_limit_only_small_kinds_grow() {
-        assert_eq!(full(&[(Partitions, 1_000), (Groups, 500), (Aborts, 99)]), []);
-        assert_eq!(full(&[(Partitions, 1_001), (Groups, 500), (Aborts, 99)]), [Partitions, Groups]);
+        assert_eq!(full(&[(Partitions, 1_200), (Groups, 500), (Aborts, 99)]), []);
+        assert_eq!(full(&[(Partitions, 1_201), (Groups, 500), (Aborts, 99)]), [Partitions, Groups]);
     }
 
     #[test]
@@ -263,6 +274,6 @@ mod tests {
     fn idle_producers_are_forgotten_before_new_ones_are_refused() {
         assert_eq!(pressure(&[(Producers, 299)]), Pressure::NONE);
         assert_eq!(pressure(&[(Producers, 300)]), Pressure::MANY_PRODUCERS);
-        assert!(pressure(&[(Partitions, 1_500), (Producers, 100)]).has(Pressure::MANY_PRODUCERS));
+        assert!(pressure(&[(Partitions, 1_700), (Producers, 100)]).has(Pressure::MANY_PRODUCERS));
     }
 }

@@ -14,9 +14,10 @@ use crate::refusals::NO_LEADER;
 use crate::replicas::append::{Append, until_deadline};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use mq_model::api::{Error, Produced};
+use mq_model::api::{Acks, Error, Produced};
 use mq_model::config::TopicConfig;
 use std::sync::Arc;
+use tokio::time::Instant;
 
 impl Node {
     /// Hands a batch to its partition's leader. Returns the future of its outcome.
@@ -26,13 +27,34 @@ impl Node {
     pub async fn append(
         self: &Arc<Self>,
         caller: &Caller,
-        append: Append,
+        mut append: Append,
     ) -> Result<BoxFuture<'static, Result<Produced, Error>>, Error> {
+        if append.acks == Acks::None && self.memory.has_alarm_anywhere() {
+            Box::pin(self.hold_during_alarm(&mut append)).await?;
+        }
         match append.when_full {
             WhenFull::Wait => self.append_in_order(caller, append).await,
             WhenFull::Refuse if joined::can_be_joined(caller, &append) => self.append_joined(caller, append),
             WhenFull::Refuse => self.append_with_retries(caller, append).await,
         }
+    }
+
+    /// Holds a batch that gets no acknowledgement while a broker of its partition has raised its memory alarm. The leader
+    /// accepts such a batch under any pressure, since a Kafka producer would not hear of a refusal. For the same reason,
+    /// the wait does not count towards the batch's timeout.
+    async fn hold_during_alarm(&self, append: &mut Append) -> Result<(), Error> {
+        let quorum = append.partition.quorum;
+        let has_replica =
+            |broker| self.images.current().assignment(quorum).is_some_and(|it| it.on(broker).is_some());
+        let Some(broker) = self.memory.alarmed_broker(has_replica) else { return Ok(()) };
+        if append.when_full == WhenFull::Refuse {
+            return Err(Error::MemoryFull { broker, full: None });
+        }
+
+        let began = Instant::now();
+        self.stopping.run_until_cancelled(self.memory.until_no_alarm(has_replica)).await;
+        append.deadline += began.elapsed();
+        self.check_running()
     }
 
     /// Runs something that appends many batches, so that each shard gets its part of them at once.

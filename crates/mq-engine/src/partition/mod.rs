@@ -274,7 +274,7 @@ impl StateMachine for Partition {
     fn state_bytes(&self) -> StateBytes {
         let mut bytes = self.queues.state_bytes();
         bytes += self.producers.state_bytes();
-        bytes[StateKind::Partitions] += self.archive.list.finals.len() * OBJECT_BYTES;
+        bytes[StateKind::Segments] += self.archive.list.finals.len() * OBJECT_BYTES;
         bytes
     }
 

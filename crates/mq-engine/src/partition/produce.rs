@@ -14,6 +14,7 @@ use mq_model::api::{
     self, Acks, Durability, Error, NO_LEADER_RETRY_MS, Produced, Reply, RequestId, SizeLimit,
 };
 use mq_model::config::TopicConfig;
+use mq_model::pressure::StateKind;
 use mq_model::{Feature, archive};
 use mq_types::persist::ReplicaHealth;
 use mq_types::{Batch, Body, Index, Level};
@@ -30,6 +31,10 @@ const GAPS: Feature = Feature { name: "a batch with gaps between its offsets", l
 
 /// How soon a client should retry after too many bytes were in flight, in ms: about the length of one write.
 const OVERLOADED_RETRY_MS: u32 = 20;
+
+/// A partition with fewer segments and objects accepts records even if a broker has no memory for more of them. Retention
+/// keeps about nine segments, so this spares the topics that did not cause the shortage.
+const RESERVED_SEGMENTS_COUNT: usize = 32;
 
 /// Batches that were proposed and are not committed yet: their indexes and sizes.
 #[derive(Debug, Default)]
@@ -206,7 +211,13 @@ impl Partition {
         if turn.admission.disk_full || !builder.has_majority_with_room() {
             return Err(Error::DiskFull);
         }
-        turn.check_no_alarm(status.quorum)?;
+        // The shell holds back batches whose producers might not hear of a refusal.
+        if produce.acks != Acks::None {
+            turn.check_no_alarm(status.quorum)?;
+            if status.segments_count + self.archive.list.finals.len() >= RESERVED_SEGMENTS_COUNT {
+                turn.check_may_grow(status.quorum, StateKind::Segments)?;
+            }
+        }
         self.producers.check_memory(&produce.batch, status.quorum, turn)?;
         self.queues.check_room(batch.record_count(), builder.next_offset(), turn.running.monotonic_ms)?;
         check_in_flight(in_flight_bytes, size_bytes, turn)?;

@@ -34,6 +34,8 @@ pub(crate) struct ReplicaStatus {
     pub(crate) is_sole_voter: bool,
     /// Whether an install snapshot is replacing the log. Nothing of the old log may be stored or trimmed any more.
     pub(crate) is_installing: bool,
+    /// The number of segments in the log.
+    pub(crate) segments_count: usize,
 }
 
 impl ReplicaStatus {

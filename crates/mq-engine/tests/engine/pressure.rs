@@ -2,7 +2,7 @@
 
 use crate::brokers::{Cluster, new_topic};
 use crate::producers::{QUORUM, allocate, delete_all, record, send, with_first_record};
-use crate::shell::batch;
+use crate::shell::{Broker, batch};
 use mq_engine::Input;
 use mq_model::api::{Acks, Error, Outcome, Produce, Request};
 use mq_model::groups::{Marker, Producer};
@@ -81,6 +81,18 @@ fn the_alarm_of_any_replica_blocks_new_records_but_not_retries_or_deletions() {
 }
 
 #[test]
+fn an_alarm_is_reported_to_every_shell_and_refuses_no_batch_that_gets_no_acknowledgement() {
+    let mut cluster = with_first_record(3, 3);
+    let follower = (cluster.leader(QUORUM) + 1) % 3;
+    press(&mut cluster, follower, Pressure::ALARM);
+    for broker in &cluster.brokers {
+        assert_eq!(broker.shards[0].engine.alarmed_brokers(), [BrokerId(follower as u32 + 1)]);
+    }
+    let produce = Produce { quorum: QUORUM, batch: batch(1), acks: Acks::None, expected_next_offset: None };
+    call(&mut cluster, Request::Produce(produce)).expect("the shell has let it pass");
+}
+
+#[test]
 fn a_broker_without_a_replica_or_a_silent_one_blocks_nobody() {
     let mut cluster = with_first_record(3, 1);
     let other = (cluster.leader(QUORUM) + 1) % 3;
@@ -93,6 +105,32 @@ fn a_broker_without_a_replica_or_a_silent_one_blocks_nobody() {
     cluster.cut.insert(follower);
     cluster.pass(3_000);
     assert_eq!(send(&mut cluster, 7, 1), Ok((1, false)));
+}
+
+#[test]
+fn full_segment_lists_refuse_only_the_records_of_long_logs() {
+    let mut broker = Broker::founded(1);
+    let [long, short] =
+        ["long", "short"].map(|name| broker.create_topic(name, 1, &[("segment.bytes", "65536")])[0]);
+    let produce = |broker: &mut Broker, quorum| {
+        broker.call(Request::Produce(Produce {
+            quorum,
+            batch: batch(700),
+            acks: Acks::Majority,
+            expected_next_offset: None,
+        }))
+    };
+    for _ in 0..40 {
+        produce(&mut broker, long).expect("there is no pressure");
+    }
+    broker.pass(200);
+    assert!(broker.shards[0].engine.state_bytes()[StateKind::Segments] >= 39 * 512);
+
+    broker.shards[0].inputs.push(Input::Memory(Pressure::full(StateKind::Segments)));
+    assert_eq!(produce(&mut broker, long).err(), Some(refusal(0, Some(StateKind::Segments))));
+    produce(&mut broker, short).expect("its log is short");
+    broker.shards[0].inputs.push(Input::Memory(Pressure::NONE));
+    produce(&mut broker, long).expect("the pressure has ended");
 }
 
 #[test]

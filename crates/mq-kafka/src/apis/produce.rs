@@ -85,11 +85,13 @@ pub(crate) async fn submit(
     if request.acks == 0 {
         // Nobody would hear of a refusal.
         call.broker.wait_for_quota(Meter::BytesIn).await;
-        let memory = call.client.server.pool.broker.memory();
-        if let Some(received) = received.filter(|_| memory.reading().is_alarmed()) {
-            received.keep_share_only(); // acknowledgements on other connections need the budget for requests
+
+        // The batches may wait for the end of the alarm, and other connections need the budget for their acknowledgements.
+        if call.client.server.pool.broker.memory().has_alarm_anywhere()
+            && let Some(received) = received
+        {
+            received.keep_share_only();
         }
-        memory.until_no_alarm().await;
     }
     let mut options = append_options(&call, &request, buffer);
     if request.acks != 0

@@ -3,6 +3,7 @@
 mod access;
 mod acls;
 mod administration;
+mod alarm;
 mod client;
 mod cluster;
 mod configs;

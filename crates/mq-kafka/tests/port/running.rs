@@ -2,8 +2,8 @@
 
 use crate::client::Client;
 use futures::future::join_all;
-use mq_broker::TopicPartition;
 use mq_broker::controller::Request;
+use mq_broker::{Options, TopicPartition};
 use mq_kafka_wire::Uuid;
 use mq_port::{ENVELOPE_BYTES, Limits};
 use mq_testkit::{Running, listen};
@@ -19,12 +19,21 @@ pub(crate) async fn start() -> Running {
 
 /// A broker for each of these numbers of listeners. Broker 1 is in the rack `rack-1`, and so on.
 pub(crate) async fn start_cluster(listener_counts: &[usize]) -> Vec<Running> {
+    start_cluster_with(listener_counts, &|_| {}).await
+}
+
+/// The same, after `adjust` has changed the options of each broker.
+pub(crate) async fn start_cluster_with(
+    listener_counts: &[usize],
+    adjust: &dyn Fn(&mut Options),
+) -> Vec<Running> {
     let ports = join_all(listener_counts.iter().map(|count| join_all((0..*count).map(|_| listen())))).await;
     let mut brokers = mq_testkit::start_cluster(ports.len(), &|options| {
         let own = &ports[options.broker_id.0 as usize - 1];
         options.kafka_endpoints = own.iter().map(|(_, address)| address.to_string()).collect();
         options.rack = format!("rack-{}", options.broker_id);
         options.limits = mq_testkit::patient(options.limits);
+        adjust(options);
     })
     .await;
     for (running, ports) in brokers.iter_mut().zip(ports) {

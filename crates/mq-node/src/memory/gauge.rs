@@ -8,7 +8,7 @@ use super::{Footprint, MemoryLimit, MemoryPool};
 use crate::shards::inbox::Inboxes;
 use mq_engine::Input;
 use mq_model::pressure::{Pressure, StateBytes};
-use mq_types::ShardId;
+use mq_types::{BrokerId, ShardId};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,7 +34,7 @@ pub struct Reading {
     pub state: StateBytes,
     /// `None`: the memory is not measured.
     pub footprint: Option<Footprint>,
-    /// What follows from both.
+    /// The pressure that follows from both.
     pub pressure: Pressure,
     /// When the alarm was last raised, in ms since the Unix epoch.
     pub alarm_raised_at_ms: Option<i64>,
@@ -45,11 +45,17 @@ pub struct Reading {
 pub(crate) struct Gauge {
     shards: Mutex<BTreeMap<ShardId, StateBytes>>,
     reading: watch::Sender<Reading>,
+    /// The brokers whose alarm is raised, including this one, as the engine of shard 0 knows them.
+    alarmed_brokers: watch::Sender<Vec<BrokerId>>,
 }
 
 impl Gauge {
     pub(crate) fn set_state(&self, shard: ShardId, state: StateBytes) {
         self.shards.lock().insert(shard, state);
+    }
+
+    pub(crate) fn set_alarmed_brokers(&self, brokers: Vec<BrokerId>) {
+        self.alarmed_brokers.send_replace(brokers);
     }
 
     fn state(&self) -> StateBytes {
@@ -69,6 +75,11 @@ impl Reading {
     pub fn measured_bytes(&self) -> Option<usize> {
         self.footprint.map(|footprint| (footprint.heap_bytes + footprint.socket_bytes) as usize)
     }
+
+    /// Whether the measured memory is at or above the alarm's threshold.
+    fn is_high(&self, limit: MemoryLimit) -> bool {
+        self.measured_bytes().is_some_and(|bytes| bytes >= limit.alarm_bytes())
+    }
 }
 
 impl MemoryPool {
@@ -77,11 +88,20 @@ impl MemoryPool {
         *self.gauge.reading.borrow()
     }
 
-    /// Waits while the alarm is raised.
-    pub async fn until_no_alarm(&self) {
-        if self.reading().is_alarmed() {
-            _ = self.gauge.reading.subscribe().wait_for(|reading| !reading.is_alarmed()).await;
-        }
+    /// Whether any broker of the cluster has raised its alarm.
+    pub fn has_alarm_anywhere(&self) -> bool {
+        !self.gauge.alarmed_brokers.borrow().is_empty()
+    }
+
+    /// One of these brokers whose alarm is raised.
+    pub(crate) fn alarmed_broker(&self, is_wanted: impl Fn(BrokerId) -> bool) -> Option<BrokerId> {
+        self.gauge.alarmed_brokers.borrow().iter().copied().find(|broker| is_wanted(*broker))
+    }
+
+    /// Waits while the alarm of any of these brokers is raised.
+    pub(crate) async fn until_no_alarm(&self, is_wanted: impl Fn(BrokerId) -> bool) {
+        let mut alarmed = self.gauge.alarmed_brokers.subscribe();
+        _ = alarmed.wait_for(|brokers| !brokers.iter().copied().any(&is_wanted)).await;
     }
 }
 
@@ -93,8 +113,8 @@ struct Alarm {
 }
 
 impl Alarm {
-    fn is_raised(&mut self, limit: MemoryLimit, measured_bytes: Option<usize>, now: Instant) -> bool {
-        if measured_bytes.is_some_and(|bytes| bytes >= limit.alarm_bytes()) {
+    fn is_raised(&mut self, is_high: bool, now: Instant) -> bool {
+        if is_high {
             self.high_at = Some(now);
         }
         self.high_at.is_some_and(|at| now - at < CALM_TIME_MIN)
@@ -112,13 +132,13 @@ pub(crate) async fn run(memory: MemoryPool, probe: Option<MemoryProbe>, inboxes:
         reading.footprint = probe.as_ref().and_then(|measure| measure());
 
         // Pages that the allocator keeps for reuse must not block anybody.
-        if reading.measured_bytes().is_some_and(|bytes| bytes >= limit.alarm_bytes()) {
+        if reading.is_high(limit) {
             mq_platform::platform().release_free_memory();
             reading.footprint = probe.as_ref().and_then(|measure| measure());
         }
 
         reading.pressure = limit.state_limits().pressure(reading.state);
-        if alarm.is_raised(limit, reading.measured_bytes(), Instant::now()) {
+        if alarm.is_raised(reading.is_high(limit), Instant::now()) {
             reading.pressure = reading.pressure.with(Pressure::ALARM);
         }
         let is_new_alarm = reading.is_alarmed() && !before.is_alarmed();
@@ -131,9 +151,8 @@ pub(crate) async fn run(memory: MemoryPool, probe: Option<MemoryProbe>, inboxes:
         }
         memory.gauge.reading.send_replace(reading);
 
-        let has_new_limit =
-            reading.pressure.bits() & !before.pressure.bits() & !Pressure::MANY_PRODUCERS.bits() != 0;
-        if has_new_limit && logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
+        let may_log = logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL);
+        if may_log && reading.pressure.refuses_more_than(before.pressure) {
             logged_at = Some(Instant::now());
             for message in crate::health::memory::problems(&memory) {
                 tracing::warn!("this broker {message}");
@@ -153,8 +172,11 @@ mod tests {
     #[test]
     fn the_alarm_ends_by_itself_just_below_its_threshold() {
         let (limit, begun, mut alarm) = (MemoryLimit::new(256 * MIB), Instant::now(), Alarm::default());
-        let mut at =
-            |ms, mib: usize| alarm.is_raised(limit, Some(mib * MIB), begun + Duration::from_millis(ms));
+        let mut at = |ms, mib: u64| {
+            let footprint = Some(Footprint { heap_bytes: mib << 20, socket_bytes: 0 });
+            let is_high = Reading { footprint, ..Reading::default() }.is_high(limit);
+            alarm.is_raised(is_high, begun + Duration::from_millis(ms))
+        };
         assert_eq!([at(0, 203), at(100, 204), at(200, 203), at(1_099, 203)], [false, true, true, true]);
         assert!(!at(1_100, 203));
     }

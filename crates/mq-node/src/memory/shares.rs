@@ -38,12 +38,12 @@ pub const ALARM_PARTS: usize = PARTS_COUNT - HEADROOM_PARTS;
 
 // Stored state.
 
-/// What state may take from the pool. The other half of the pool is in reserves, with which all traffic makes progress.
+/// The parts that state may take from the pool. The other half of the pool is in reserves, with which all traffic makes progress.
 pub const STATE_FROM_POOL_PARTS: usize = POOL_PARTS / 2;
 /// All stored state together.
 pub const ALL_STATE_PARTS: usize = STATE_PARTS + STATE_FROM_POOL_PARTS;
 
-/// The limit of one kind of state; `None`: only its own keys and the total limit it.
+/// The limit of one kind of state; `None`: only config keys and the total limit it.
 pub const fn state_parts(kind: StateKind) -> Option<usize> {
     match kind {
         // `PARTITION` and `QUEUE_PARTITION` are defaults, which an operator may raise.
@@ -58,6 +58,8 @@ pub const fn state_parts(kind: StateKind) -> Option<usize> {
         StateKind::Deliveries => Some(40),
         // Groups and keys take about three times what they count for in `GROUP_STATE` and `IDEMPOTENCY_KEYS`.
         StateKind::Groups => Some(80),
+        // Refusing records is drastic, so these lists may take all that the other kinds leave.
+        StateKind::Segments => None,
     }
 }
 
@@ -141,7 +143,7 @@ const _: () = {
     assert!(PARTS_COUNT * 6 * KIB / PARTITION + PARTS_COUNT * 8 * KIB / QUEUE_PARTITION <= ALL_STATE_PARTS);
     assert!(PARTS_COUNT * 8 * KIB / CONNECTION <= CONNECTION_PARTS);
 
-    // No kind of state can take all, and the kinds that grow to their floors beyond the total do not raise the alarm.
+    // No kind with a limit can take all, and the kinds that grow to their floors beyond the total do not raise the alarm.
     let mut at = 0;
     while at < StateKind::ALL.len() {
         if let Some(parts) = state_parts(StateKind::ALL[at]) {

@@ -139,7 +139,7 @@ impl Shard {
     /// One turn of the engine, and further ones for the results of its scans and for a stop.
     fn turn(&mut self, contents: InboxContents) {
         self.replicas.metrics.observe_turn(self.shard, contents.requests.len() + contents.inputs.len());
-        let state_before = self.engine.state_bytes();
+        let (state_before, alarmed_before) = (self.engine.state_bytes(), self.engine.alarmed_brokers());
         let mut inputs = contents.inputs;
         for input in &inputs {
             if let Input::Image(image) = input {
@@ -158,6 +158,9 @@ impl Shard {
         self.replicas.metrics.set_sleeping(self.shard, self.engine.sleeping_count());
         if self.engine.state_bytes() != state_before {
             self.replicas.memory.gauge.set_state(self.shard, self.engine.state_bytes());
+        }
+        if self.shard == ShardId(0) && self.engine.alarmed_brokers() != alarmed_before {
+            self.replicas.memory.gauge.set_alarmed_brokers(self.engine.alarmed_brokers());
         }
         if contents.stop.is_none() {
             return;
