@@ -5,10 +5,12 @@
 
 pub(crate) mod cgroup;
 mod logs;
+mod metadata;
 mod pauses;
 mod producers;
 mod queues;
 mod readers;
+mod segments;
 mod state;
 mod watch;
 
@@ -49,6 +51,10 @@ fn workload(name: &str) -> Workload {
         "groups" => |cluster| block_on(state::many_groups(cluster)),
         "keys" => |cluster| block_on(state::many_keys(cluster)),
         "partitions" => |cluster| block_on(state::many_partitions(cluster)),
+        "recalls" => |cluster| block_on(state::many_recalls(cluster)),
+        "segments" => |cluster| block_on(segments::many_segments(cluster)),
+        "objects" => |cluster| block_on(segments::many_objects(cluster)),
+        "metadata" => |cluster| block_on(metadata::all_metadata(cluster)),
         "all-state" => |cluster| {
             for name in ["producer-ids", "groups", "partitions"] {
                 workload(name)(cluster);
@@ -130,7 +136,8 @@ fn all_workloads_fit_into_a_container() {
 fn all_state_levels_off_in_a_container() {
     run_all(
         "256",
-        "busy-workers,paused,connections,producer-ids,aborts,backlogs,locks,groups,keys,partitions,all-state",
+        "busy-workers,paused,connections,producer-ids,aborts,backlogs,locks,groups,keys,partitions,\
+         recalls,segments,objects,metadata,all-state",
     );
 }
 

@@ -10,20 +10,22 @@ use mq_proto::v1::producer_service_client::ProducerServiceClient;
 use mq_proto::v1::queue_service_client::QueueServiceClient;
 use mq_tests::cluster::Cluster;
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-const GROUP: &str = "workers";
-const PARTITIONS_COUNT: i32 = 16;
+pub(super) const GROUP: &str = "workers";
+pub(super) const PARTITIONS_COUNT: i32 = 16;
 const BATCH_RECORDS: u64 = 2_000;
 
-async fn channel(cluster: &Cluster) -> Channel {
+pub(super) async fn channel(cluster: &Cluster) -> Channel {
     cluster.process(0).channel().await
 }
 
 /// Repeats a call until it has an answer that does not come from a leader change. `None`: it is refused for lack of room.
-async fn answer<T>(mut call: impl AsyncFnMut() -> Result<tonic::Response<T>, Status>) -> Option<T> {
+pub(super) async fn answer<T>(
+    mut call: impl AsyncFnMut() -> Result<tonic::Response<T>, Status>,
+) -> Option<T> {
     loop {
         match call().await {
             Ok(response) => return Some(response.into_inner()),
@@ -35,7 +37,12 @@ async fn answer<T>(mut call: impl AsyncFnMut() -> Result<tonic::Response<T>, Sta
     }
 }
 
-async fn configure_queue(channel: &Channel, topic: &str, group: &str, configs: &[(&str, &str)]) -> bool {
+pub(super) async fn configure_queue(
+    channel: &Channel,
+    topic: &str,
+    group: &str,
+    configs: &[(&str, &str)],
+) -> bool {
     let set = configs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
     let request = v1::ConfigureQueueRequest {
         topic: topic.to_owned(),
@@ -49,7 +56,12 @@ async fn configure_queue(channel: &Channel, topic: &str, group: &str, configs: &
 }
 
 /// Fills a new queue with numbered records, of which no two neighbours have the same priority. Returns how many are stored.
-async fn fill_queue(cluster: &Cluster, topic: &str, configs: &[(&str, &str)], wanted_count: u64) -> u64 {
+pub(super) async fn fill_queue(
+    cluster: &Cluster,
+    topic: &str,
+    configs: &[(&str, &str)],
+    wanted_count: u64,
+) -> u64 {
     mqctl(cluster, &format!("topic create {topic} -p {PARTITIONS_COUNT}"));
     let channel = channel(cluster).await;
     assert!(configure_queue(&channel, topic, GROUP, configs).await);
@@ -81,14 +93,20 @@ async fn pull(channel: &Channel, topic: &str) -> Vec<v1::Delivery> {
     let (group, topics) = (GROUP.to_owned(), vec![topic.to_owned()]);
     let request =
         v1::PullRequest { group, topics, max_records: 4_096, max_wait_ms: Some(2_000), ..Default::default() };
-    let pulled = answer(async || QueueServiceClient::new(channel.clone()).pull(request.clone()).await).await;
+    let mut client = QueueServiceClient::new(channel.clone()).max_decoding_message_size(usize::MAX);
+    let pulled = answer(async || client.pull(request.clone()).await).await;
     pulled.unwrap_or_default().locked.into_iter().flat_map(|locked| locked.deliveries).collect()
 }
 
 /// Accepts records until each has arrived.
-async fn drain(cluster: &Cluster, topic: &str, stored_count: u64) {
+pub(super) async fn drain(cluster: &Cluster, topic: &str, stored_count: u64) {
+    drain_exactly(cluster, topic, (0..stored_count).collect()).await;
+}
+
+/// Accepts records until those with these numbers have arrived, and checks that no other has.
+pub(super) async fn drain_exactly(cluster: &Cluster, topic: &str, stored: BTreeSet<u64>) {
     let (channel, mut received) = (channel(cluster).await, BTreeSet::new());
-    while (received.len() as u64) < stored_count {
+    while received.len() < stored.len() {
         let deliveries = pull(&channel, topic).await;
         let number =
             |record: &v1::Record| String::from_utf8_lossy(record.value()).parse::<u64>().expect("a number");
@@ -102,7 +120,7 @@ async fn drain(cluster: &Cluster, topic: &str, stored_count: u64) {
                 .await;
         }
     }
-    assert_eq!(received.last(), Some(&(stored_count - 1)));
+    assert_eq!(received.difference(&stored).next(), None);
 }
 
 /// Each partition stays far below its own limit, but if all records were sorted, their runs would take half of the memory.
@@ -127,6 +145,51 @@ pub(super) async fn hoarded_locks(cluster: &mut Cluster) {
 
     restart_when_full(cluster, "deliveries", &format!("{locked_count} locks"));
     drain(cluster, "hoarded", stored_count).await;
+}
+
+/// Every second record is delayed and then recalled, until recalls are refused. A queue then delivers the other records.
+pub(super) async fn many_recalls(cluster: &mut Cluster) {
+    const RECALL_BYTES: u64 = 48;
+    mqctl(cluster, &format!("topic create reminders -p {PARTITIONS_COUNT}"));
+    let before = channel(cluster).await;
+    let due_ms =
+        (SystemTime::now() + Duration::from_secs(86_400)).duration_since(UNIX_EPOCH).unwrap().as_millis();
+    let delay = v1::Header { key: "mq-deliver-at".to_owned(), value: Some(due_ms.to_string().into()) };
+    let delayed = v1::Record { headers: vec![delay], ..Default::default() };
+
+    // If all of these recalls were stored, they would take a fifth of the memory.
+    let rounds_count = limit_bytes(cluster) / 5 / RECALL_BYTES / BATCH_RECORDS / PARTITIONS_COUNT as u64;
+    let mut stored_count = 0;
+    for partition in (0..rounds_count).flat_map(|_| 0..PARTITIONS_COUNT) {
+        let numbers = stored_count..stored_count + BATCH_RECORDS;
+        let ready = |number: u64| v1::Record { value: Some(number.to_string().into()), ..Default::default() };
+        let request = v1::ProduceRequest {
+            topic: "reminders".to_owned(),
+            partition: Some(partition),
+            records: numbers.flat_map(|number| [delayed.clone(), ready(number)]).collect(),
+            ..Default::default()
+        };
+        let mut client = ProducerServiceClient::new(before.clone());
+        answer(async || client.produce(request.clone()).await).await.expect("the topic has no queue yet");
+        stored_count += BATCH_RECORDS;
+    }
+
+    let recall = async |channel: &Channel, number: u64| {
+        let (pair, partition) = (number / PARTITIONS_COUNT as u64, number as i32 % PARTITIONS_COUNT);
+        let topic_partition =
+            Some(v1::TopicPartition { topic: "reminders".to_owned(), partition, ..Default::default() });
+        let request = v1::RecallRequest { topic_partition, offset: 2 * pair as i64 };
+        answer(async || ProducerServiceClient::new(channel.clone()).recall(request.clone()).await).await
+    };
+    let calls = stream::iter(0..stored_count).map(|number| recall(&before, number)).buffered(200);
+    let recalled_count = calls.take_while(|answer| std::future::ready(answer.is_some())).count().await as u64;
+    assert!((stored_count / 2..stored_count).contains(&recalled_count), "{recalled_count} of {stored_count}");
+
+    restart_when_full(cluster, "backlogs", &format!("{recalled_count} recalls"));
+    let after = channel(cluster).await;
+    recall(&after, recalled_count - 1).await.expect("a recall that is stored needs no room");
+    assert!(configure_queue(&after, "reminders", GROUP, &[]).await);
+    drain(cluster, "reminders", stored_count).await;
 }
 
 /// Groups commit offsets with large metadata, until every coordinator refuses.
