@@ -19,7 +19,7 @@ const RULES_PER_CALL: usize = 500;
 
 fn as_administrator<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
-    request.metadata_mut().insert("authorization", ADMINISTRATOR.parse().unwrap());
+    request.metadata_mut().insert("authorization", ADMINISTRATOR.parse().expect("a header"));
     request
 }
 
@@ -43,7 +43,7 @@ async fn until_refused<T>(concurrency: usize, call: impl AsyncFn(usize) -> Resul
 }
 
 fn routing_key(connection: usize, number: usize) -> String {
-    format!("{connection}.{number}.orders.created")
+    format!("{connection}.{number}.europe-west.online-shop.orders.payment-confirmed")
 }
 
 /// Binds a queue until the topology is full. Returns how many bindings each connection has made.
@@ -85,7 +85,7 @@ async fn check_routing(cluster: &Cluster, bindings_counts: &[usize]) {
 pub(super) async fn all_metadata(cluster: &mut Cluster) {
     cluster.kill_all();
     let password_file = cluster.scratch_path("admin.password");
-    std::fs::write(&password_file, "a-long-password").unwrap();
+    std::fs::write(&password_file, "a-long-password").expect("the password is written");
     cluster.set("MQ__SECURITY__ADMIN_PASSWORD_FILE", &password_file.to_string_lossy());
     cluster.start_all();
     let stored_count = fill_queue(cluster, "first", &[], 8_000).await;

@@ -150,18 +150,22 @@ pub(super) async fn hoarded_locks(cluster: &mut Cluster) {
 /// Every second record is delayed and then recalled, until recalls are refused. A queue then delivers the other records.
 pub(super) async fn many_recalls(cluster: &mut Cluster) {
     const RECALL_BYTES: u64 = 48;
+    /// Each recall reads the batch of its record, so large batches would make the workload slow.
+    const BATCH_PAIRS: u64 = 100;
     mqctl(cluster, &format!("topic create reminders -p {PARTITIONS_COUNT}"));
     let before = channel(cluster).await;
-    let due_ms =
-        (SystemTime::now() + Duration::from_secs(86_400)).duration_since(UNIX_EPOCH).unwrap().as_millis();
+    let due_ms = (SystemTime::now() + Duration::from_secs(86_400))
+        .duration_since(UNIX_EPOCH)
+        .expect("a time after 1970")
+        .as_millis();
     let delay = v1::Header { key: "mq-deliver-at".to_owned(), value: Some(due_ms.to_string().into()) };
     let delayed = v1::Record { headers: vec![delay], ..Default::default() };
 
     // If all of these recalls were stored, they would take a fifth of the memory.
-    let rounds_count = limit_bytes(cluster) / 5 / RECALL_BYTES / BATCH_RECORDS / PARTITIONS_COUNT as u64;
+    let rounds_count = limit_bytes(cluster) / 5 / RECALL_BYTES / BATCH_PAIRS / PARTITIONS_COUNT as u64;
     let mut stored_count = 0;
     for partition in (0..rounds_count).flat_map(|_| 0..PARTITIONS_COUNT) {
-        let numbers = stored_count..stored_count + BATCH_RECORDS;
+        let numbers = stored_count..stored_count + BATCH_PAIRS;
         let ready = |number: u64| v1::Record { value: Some(number.to_string().into()), ..Default::default() };
         let request = v1::ProduceRequest {
             topic: "reminders".to_owned(),
@@ -171,7 +175,7 @@ pub(super) async fn many_recalls(cluster: &mut Cluster) {
         };
         let mut client = ProducerServiceClient::new(before.clone());
         answer(async || client.produce(request.clone()).await).await.expect("the topic has no queue yet");
-        stored_count += BATCH_RECORDS;
+        stored_count += BATCH_PAIRS;
     }
 
     let recall = async |channel: &Channel, number: u64| {

@@ -148,7 +148,7 @@ impl Replica {
                 self.core.campaign_if_preferred();
             }
             Some(Woken::Resume(gone)) => {
-                gone.into_iter().for_each(|broker| self.core.member_down(broker, pulses))
+                gone.into_iter().for_each(|broker| self.core.member_down(broker, pulses));
             }
             None => {}
         }
