@@ -2,10 +2,15 @@
 //!
 //! If a name alone were locked, anybody could lock a service out by guessing at its name. A whole address waits only
 //! after failures with many names, or one client with a wrong password would lock out everybody behind the same bridge.
+//!
+//! After a password change, some clients keep trying the old password, and must not lock out those that have the new one.
+//! A wrong password that is repeated therefore counts once. SCRAM does not reveal the password, so there the failures of
+//! such a user are *paced* instead: they delay the next attempts, but cause no refusal.
 
 use crate::address::network_of;
 use mq_types::Backoff;
 use std::collections::HashMap;
+use std::hash::{BuildHasher, RandomState};
 use std::net::IpAddr;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -23,6 +28,13 @@ const ADDRESS_FREE_FAILURES: u32 = 100;
 const ADDRESS_FORGIVEN_EVERY: Duration = Duration::from_secs(10);
 /// How many addresses are remembered. Then those with the fewest failures are forgotten.
 const ADDRESSES_MAX: usize = 50_000;
+
+/// How many different wrong passwords of a pair are recognised when they are repeated.
+const WRONG_PASSWORDS_MAX: usize = 8;
+/// The time that each paced failure takes. Kafka delays a failure by as much, but only on its own connection.
+const PACE: Duration = Duration::from_millis(100);
+/// A paced attempt is refused instead of waiting longer. Kafka's clients give a login ten seconds.
+const PACED_WAIT_MAX: Duration = Duration::from_secs(8);
 
 /// An address, and the salt of a name. A new password has a new salt, and so ends the wait.
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -44,10 +56,21 @@ pub(crate) enum Failure {
     AddressMustWait(Duration),
 }
 
+/// The recent failures of one pair.
+struct Failures {
+    count: u32,
+    last_at: Instant,
+    /// Keyed hashes of the latest wrong passwords.
+    fingerprints: Vec<u64>,
+}
+
 #[derive(Default)]
 pub(crate) struct Lockout {
-    /// The failures of each pair, and the time of the last one.
-    failures: HashMap<Pair, (u32, Instant)>,
+    failures: HashMap<Pair, Failures>,
+    /// Has the key of the fingerprints.
+    hasher: RandomState,
+    /// When the next paced attempt of each pair may be answered.
+    paced_until: HashMap<Pair, Instant>,
     /// When all failures of each address will be forgiven.
     forgiven_at: HashMap<IpAddr, Instant>,
 }
@@ -61,7 +84,7 @@ impl Lockout {
                 return Err(Failure::AddressMustWait(*forgiven_at - free_until));
             }
         }
-        let Some((count @ FREE_FAILURES.., last_at)) = self.failures.get(pair).copied() else {
+        let Some(Failures { count: count @ FREE_FAILURES.., last_at, .. }) = self.failures.get(pair) else {
             return Ok(());
         };
         let wait = Duration::from_millis(LOCKOUT_BACKOFF.nth_ms(count - FREE_FAILURES));
@@ -71,23 +94,54 @@ impl Lockout {
 
     /// Notes the result of an attempt. A success forgets nothing: a service that logs in often would otherwise give
     /// a guesser at its address five new attempts each time.
-    pub(crate) fn note(&mut self, pair: Pair, is_right: bool) -> Result<(), Failure> {
+    ///
+    /// `password` is what the client has tried, if the mechanism reveals that.
+    pub(crate) fn note(
+        &mut self,
+        pair: Pair,
+        is_right: bool,
+        password: Option<&[u8]>,
+    ) -> Result<(), Failure> {
         if is_right {
             return Ok(());
         }
+        let is_recent = |failures: &Failures| failures.last_at.elapsed() < FORGOTTEN_AFTER;
         if self.failures.len() >= PAIRS_MAX {
-            let mut all =
-                Vec::from_iter(self.failures.drain().filter(|(_, (_, at))| at.elapsed() < FORGOTTEN_AFTER));
-            all.sort_unstable_by_key(|(_, failures)| std::cmp::Reverse(*failures));
+            let mut all = Vec::from_iter(self.failures.drain().filter(|(_, failures)| is_recent(failures)));
+            all.sort_unstable_by_key(|(_, failures)| std::cmp::Reverse((failures.count, failures.last_at)));
             self.failures.extend(all.into_iter().take(PAIRS_MAX / 2));
         }
-        let earlier = self.failures.get(&pair).filter(|(_, at)| at.elapsed() < FORGOTTEN_AFTER);
-        let count = earlier.map_or(0, |(count, _)| *count).saturating_add(1);
-        if count <= FREE_FAILURES {
-            self.note_for_address(pair.0);
+
+        let none = || Failures { count: 0, last_at: Instant::now(), fingerprints: Vec::new() };
+        let mut failures = self.failures.remove(&pair).filter(is_recent).unwrap_or_else(none);
+        let fingerprint = password.map(|password| self.hasher.hash_one(password));
+        if fingerprint.is_none_or(|fingerprint| !failures.fingerprints.contains(&fingerprint)) {
+            (failures.count, failures.last_at) = (failures.count.saturating_add(1), Instant::now());
+            failures.fingerprints.splice(0..0, fingerprint);
+            failures.fingerprints.truncate(WRONG_PASSWORDS_MAX);
+            if failures.count <= FREE_FAILURES {
+                self.note_for_address(pair.0);
+            }
         }
-        self.failures.insert(pair, (count, Instant::now()));
+        self.failures.insert(pair, failures);
         Err(Failure::Wrong)
+    }
+
+    /// Notes the result of a paced attempt, and returns when the client may learn it. That time does not depend on the
+    /// result, so a guesser gains nothing by disconnecting early.
+    pub(crate) fn pace(&mut self, pair: Pair, is_right: bool) -> Result<Instant, Failure> {
+        let now = Instant::now();
+        let turn = self.paced_until.get(&pair).map_or(now, |until| now.max(*until));
+        if turn > now + PACED_WAIT_MAX {
+            return Err(Failure::MustWait(turn - now - PACED_WAIT_MAX));
+        }
+        if !is_right {
+            if self.paced_until.len() >= PAIRS_MAX {
+                self.paced_until.retain(|_, until| *until > now);
+            }
+            self.paced_until.insert(pair, turn + PACE);
+        }
+        Ok(turn)
     }
 
     fn note_for_address(&mut self, address: IpAddr) {

@@ -284,7 +284,8 @@ impl Authority {
                 // The keys beside an imported hash are tried too, so the time does not tell which users have one.
                 let matches_keys = verified.lock().matches(&password, &keys);
                 let rehashed = imported.and_then(|stored| imported_hash::rehashed(&stored, &password));
-                lockout.lock().note(pair, matches_keys || rehashed.is_some()).map(|()| rehashed)
+                let is_right = matches_keys || rehashed.is_some();
+                lockout.lock().note(pair, is_right, Some(&password.0)).map(|()| rehashed)
             };
             self.hasher.run_for(client.ip(), in_turn).await
         };

@@ -5,7 +5,7 @@
 //! before 2.6.1 puts its own nonce in front of the combined one a second time.
 
 use crate::authority::Authority;
-use crate::lockout::Pair;
+use crate::lockout::{Failure, Pair};
 use crate::login::{Credentials, Rejected, Shown, stored_keys};
 use crate::password::Hash;
 use crate::policy::Policy;
@@ -17,6 +17,8 @@ use subtle::ConstantTimeEq;
 
 /// The longest message. Tokens are the largest.
 const MESSAGE_BYTES_MAX: usize = 63 << 10;
+/// For how long after a password change clients with the old password are expected, in ms.
+const ROTATION_MS: i64 = 30 * 24 * 3_600_000;
 const MALFORMED: &str = "the SASL message is malformed";
 
 /// What protects a connection.
@@ -133,15 +135,13 @@ impl Scram {
     }
 
     /// Handles the client's second message. Returns the same as [`Step::Done`].
-    pub fn finish(self, authority: &Authority, message: &[u8]) -> (Session, String) {
-        let policy = authority.policy.load();
+    pub async fn finish(self, authority: &Authority, message: &[u8]) -> (Session, String) {
+        let policy = authority.policy.load_full();
         // The password may have been changed since the challenge.
         let is_current = stored_keys(&policy, &self.user, self.hash) == self.keys;
         let signature = self.verify(message).filter(|_| is_current);
         let salt = stored_keys(&policy, &self.user, Hash::Sha256).salt;
-        let (pair, mut lockout) = (Pair::new(self.client.ip(), &salt), authority.lockout.lock());
-        let checked = lockout.check(&pair).and_then(|()| lockout.note(pair, signature.is_some()));
-        drop(lockout);
+        let checked = self.slow_down_guesses(authority, &policy, signature.is_some()).await;
         let last =
             signature.filter(|_| checked.is_ok()).map(|signature| format!("v={}", BASE64.encode(signature)));
         let login = match checked {
@@ -149,6 +149,26 @@ impl Scram {
             Err(failure) => Err(Rejected::password(&policy, &self.user, failure)),
         };
         (authority.session_after(&policy, &self.client, login), last.unwrap_or_default())
+    }
+
+    async fn slow_down_guesses(
+        &self,
+        authority: &Authority,
+        policy: &Policy,
+        is_right: bool,
+    ) -> Result<(), Failure> {
+        let pair = Pair::new(self.client.ip(), &stored_keys(policy, &self.user, Hash::Sha256).salt);
+        let changed_at_ms = policy.access.users.get(&self.user).map_or(0, |user| user.password_changed_at_ms);
+        let turn = {
+            let mut lockout = authority.lockout.lock();
+            lockout.check(&pair)?;
+            if crate::now_ms() - changed_at_ms >= ROTATION_MS {
+                return lockout.note(pair, is_right, None);
+            }
+            lockout.pace(pair, is_right)?
+        };
+        tokio::time::sleep_until(turn).await;
+        if is_right { Ok(()) } else { Err(Failure::Wrong) }
     }
 
     /// The server's signature, if the client's proof is right.

@@ -27,7 +27,7 @@ use cluster::{
     advance_removals, allocate_producer_ids, begin_removal, configure_broker, create_cluster, drain_broker,
     join_broker, raise_level, register_broker, swap_voter, undrain_broker,
 };
-use mq_model::access::Change;
+use mq_model::access::{Change, ROTATION};
 use mq_model::amqp::RABBITMQ_ACCESS;
 use mq_model::controller::Reply;
 use mq_model::image::Image;
@@ -161,6 +161,9 @@ fn change_cluster(image: &mut Image, command: &ClusterCommand, at_ms: i64) -> Re
             let mut access = image.access.changed(change).map_err(Rejection::Access)?;
             if image.has(RABBITMQ_ACCESS) {
                 access.keep_restrictions_of(&image.access);
+            }
+            if image.has(ROTATION) {
+                access.note_password_change(&image.access, change, at_ms);
             }
             image.access = access.into();
             if let Change::DeleteUser(name) = change {

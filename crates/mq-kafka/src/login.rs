@@ -169,7 +169,7 @@ impl Login {
                     }
                 }
             }
-            Phase::Challenged(scram) => scram.finish(authority, message),
+            Phase::Challenged(scram) => scram.finish(authority, message).await,
             Phase::Idle | Phase::Failed(_) => return Err("SaslHandshake must come first".to_owned()),
         };
         // Even where rules are not enforced: SCRAM cannot be completed without the right password.

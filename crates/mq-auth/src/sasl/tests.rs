@@ -5,8 +5,8 @@ use crate::password::Password;
 use mq_model::access::{Access, PasswordKeys, User};
 use std::sync::Arc;
 
-#[test]
-fn the_exchange_of_rfc_7677_gives_its_messages() {
+#[tokio::test]
+async fn the_exchange_of_rfc_7677_gives_its_messages() {
     let salt = BASE64.decode("W22ZaJ0SNY7soEsUEjb6gQ==").unwrap();
     let sha256 = Hash::Sha256.derive(&Password(b"pencil".to_vec()), &salt, 4_096);
     let user = User { password: Some(PasswordKeys { sha256, ..Default::default() }), ..User::default() };
@@ -22,6 +22,6 @@ fn the_exchange_of_rfc_7677_gives_its_messages() {
     assert_eq!(challenge, format!("{nonce},s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096"));
 
     let second = format!("c=biws,{nonce},p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=");
-    let (session, last) = scram.finish(&authority, second.as_bytes());
+    let (session, last) = scram.finish(&authority, second.as_bytes()).await;
     assert_eq!((session.user(), last.as_str()), ("user", "v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4="));
 }

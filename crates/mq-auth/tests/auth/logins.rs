@@ -24,10 +24,10 @@ async fn a_name_that_exists_and_one_that_does_not_are_answered_alike_attempt_by_
     let fixture = Fixture::new().await;
     for user in ["alice", "nobody"] {
         let mut guessed_at = Instant::now();
-        for _ in 0..5 {
+        for number in 0..5 {
             guessed_at = Instant::now();
             assert_eq!(
-                fixture.log_in_from("10.0.0.1", user, "guess").await.login_error(),
+                fixture.log_in_from("10.0.0.1", user, &format!("guess {number}")).await.login_error(),
                 Some(WRONG),
                 "{user}"
             );
@@ -44,7 +44,7 @@ async fn only_the_pair_of_address_and_name_waits_and_twice_as_long_each_time() {
     let mut guessed_at = Instant::now();
     for last in 1..=5 {
         guessed_at = Instant::now();
-        fixture.log_in_from(&format!("fd00::{last}"), "alice", "guess").await;
+        fixture.log_in_from(&format!("fd00::{last}"), "alice", &format!("guess {last}")).await;
     }
     let neighbour = fixture.log_in_from("fd00::6", "alice", PASSWORD).await;
     assert!(neighbour.user() == "anonymous" || is_a_second_ago(guessed_at), "it is the same /64");
@@ -87,9 +87,10 @@ async fn an_address_that_fails_with_many_names_waits_with_all() {
 async fn guesses_at_the_same_moment_are_no_more_than_one_after_the_other() {
     let fixture = Arc::new(Fixture::new().await);
     let mut guesses = tokio::task::JoinSet::new();
-    for _ in 0..100 {
+    for number in 0..100 {
         let fixture = Arc::clone(&fixture);
-        guesses.spawn(async move { fixture.log_in_from("10.0.0.1", "alice", "guess").await });
+        guesses
+            .spawn(async move { fixture.log_in_from("10.0.0.1", "alice", &format!("guess {number}")).await });
     }
     let checked =
         guesses.join_all().await.iter().filter(|session| session.login_error() == Some(WRONG)).count();
@@ -141,8 +142,8 @@ async fn a_connection_remembers_each_login_by_itself() {
         assert_eq!(user(Some(basic("admin", PASSWORD))).await, "admin", "a repeated mistake counts once");
         assert_eq!(user(None).await, "alice");
     }
-    for _ in 0..5 {
-        fixture.log_in_from("10.0.0.1", "admin", "guess").await;
+    for number in 0..5 {
+        fixture.log_in_from("10.0.0.1", "admin", &format!("guess {number}")).await;
     }
     assert_eq!(
         user(Some(basic("admin", PASSWORD))).await,
@@ -226,4 +227,14 @@ fn the_first_rule_that_matches_a_whole_name_gives_the_user() {
     for invalid in ["CN=(.*)", "RULE:(/x/", "RULE:a)|(b/x/", "RULE:a/b", "DEFAULT DEFAULT"] {
         assert!(invalid.parse::<CertificateRules>().is_err(), "{invalid}");
     }
+}
+
+#[tokio::test]
+async fn clients_that_repeat_old_passwords_lock_nobody_out() {
+    let fixture = Fixture::new().await;
+    for old in ["january", "february"].into_iter().cycle().take(200) {
+        let session = fixture.log_in_from("10.0.0.1", "alice", old).await;
+        assert_eq!(session.login_error(), Some("wrong user or password"));
+    }
+    assert_eq!(fixture.log_in("alice").await.user(), "alice");
 }

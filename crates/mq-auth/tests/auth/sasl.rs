@@ -2,10 +2,12 @@
 
 use crate::fixture::{Fixture, PASSWORD, client, is_a_second_ago};
 use base64::prelude::{BASE64_STANDARD as BASE64, Engine};
+use futures::future::{join, join_all};
 use mq_auth::Session;
 use mq_auth::sasl::{self, Scram, Step, Transport};
 use ring::{digest, hmac, pbkdf2};
-use std::time::Instant;
+use std::sync::Arc;
+use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 const SHA_256: &str = "SCRAM-SHA-256";
 const SHA_512: &str = "SCRAM-SHA-512";
@@ -69,7 +71,7 @@ async fn both_hashes_log_in_and_prove_the_broker_also_for_an_old_librdkafka() {
     {
         let (challenge, scram) = challenge(&fixture, mechanism, "a=2Cb=3Dc").await;
         let (last, expected) = answer(mechanism, ("a=2Cb=3Dc", PASSWORD), &challenge, before_nonce);
-        let (session, message) = scram.finish(&fixture.authority, last.as_bytes());
+        let (session, message) = scram.finish(&fixture.authority, last.as_bytes()).await;
         assert_eq!((session.user(), message), ("a,b=c", expected));
         assert_eq!(fixture.refusal(&session), None);
     }
@@ -92,12 +94,49 @@ async fn a_wrong_replayed_or_altered_proof_gets_nothing_and_counts_as_a_guess() 
             _ => answer(SHA_512, ("alice", PASSWORD), &challenge, "c=biws,r="),
         };
         let earlier_guess_at = std::mem::replace(&mut guessed_at, Instant::now());
-        let (session, message) = scram.finish(&fixture.authority, last.as_bytes());
+        let (session, message) = scram.finish(&fixture.authority, last.as_bytes()).await;
         if attempt == 5 && is_a_second_ago(earlier_guess_at) {
             break;
         }
         assert_eq!((session.user(), message.as_str()), ("anonymous", ""), "attempt {attempt}");
         assert_eq!(session.login_error().unwrap().starts_with("too many"), attempt == 5);
+    }
+}
+
+async fn log_in_with(fixture: &Fixture, password: &str) -> Session {
+    let (challenge, scram) = challenge(fixture, SHA_256, "alice").await;
+    let (last, _) = answer(SHA_256, ("alice", password), &challenge, "c=biws,r=");
+    scram.finish(&fixture.authority, last.as_bytes()).await.0
+}
+
+/// Gives alice a new password, so many days ago.
+async fn rotated(days_count: i64) -> Fixture {
+    let mut fixture = Fixture::new().await;
+    fixture.set_password("alice", "a new password").await;
+    let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as i64;
+    let alice = Arc::make_mut(&mut fixture.access).users.get_mut("alice").unwrap();
+    alice.password_changed_at_ms = now_ms - days_count * 86_400_000;
+    fixture.authority.set_access(&fixture.access);
+    fixture
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_a_password_change_stale_clients_delay_the_others_but_lock_nobody_out() {
+    let (fixture, begun) = (rotated(29).await, tokio::time::Instant::now());
+    let stale = join_all((0..50).map(|_| log_in_with(&fixture, PASSWORD)));
+    let (stale, current) = join(stale, log_in_with(&fixture, "a new password")).await;
+    assert!(stale.iter().all(|session| session.login_error() == Some("wrong user or password")));
+    assert_eq!((current.user(), begun.elapsed().as_secs()), ("alice", 5));
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_a_password_change_a_flood_of_guesses_is_still_refused() {
+    for (days_count, checked_count) in [(29, 81), (31, 5)] {
+        let fixture = rotated(days_count).await;
+        let guesses = join_all((0..100).map(|_| log_in_with(&fixture, "a guess"))).await;
+        let checked =
+            guesses.iter().filter(|session| !session.login_error().unwrap().starts_with("too many"));
+        assert_eq!(checked.count(), checked_count, "after {days_count} days");
     }
 }
 
@@ -107,7 +146,7 @@ async fn a_password_that_was_changed_after_the_challenge_does_not_count() {
     let (challenge, scram) = challenge(&fixture, SHA_512, "alice").await;
     fixture.set_password("alice", "a new password").await;
     let (last, _) = answer(SHA_512, ("alice", PASSWORD), &challenge, "c=biws,r=");
-    assert_eq!(scram.finish(&fixture.authority, last.as_bytes()).0.user(), "anonymous");
+    assert_eq!(scram.finish(&fixture.authority, last.as_bytes()).await.0.user(), "anonymous");
 }
 
 #[tokio::test]

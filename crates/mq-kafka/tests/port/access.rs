@@ -2,7 +2,7 @@
 
 use crate::client::{Client, batch};
 use crate::groups::{GROUP, join_request, sync};
-use crate::logins::{READ, WRITE, allow_on, set_password, start_secured};
+use crate::logins::{READ, WRITE, allow_on, set_keys, start_secured};
 use crate::running::{KafkaPort, start};
 use mq_kafka_wire::create_acls::AclCreation;
 use mq_kafka_wire::create_topics::CreatableTopic;
@@ -150,6 +150,6 @@ async fn a_login_that_ends_during_a_join_ends_the_connection_and_is_no_failed_au
         )
     })
     .await;
-    set_password(&mut admin, 2, vec![1; 64]).await;
+    set_keys(&mut admin, "ada", 1, b"pepper", vec![1; 32]).await;
     assert_eq!(ada.frame().await, None);
 }

@@ -11,6 +11,7 @@ pub use crate::store::access::{
 pub use imported::ADMINISTRATOR_TAG;
 pub use kafka::KAFKA_ACLS;
 pub use key::ACCESS_KEYS;
+pub use rotation::ROTATION;
 pub use rule::{Subject, built_in_rules};
 pub use rule_list::RuleList;
 pub use validate::{KAFKA_OPERATIONS, check_role_name, check_user_name};
@@ -24,6 +25,7 @@ mod change;
 mod imported;
 mod kafka;
 mod key;
+mod rotation;
 mod rule;
 mod rule_list;
 mod topic_permission;
