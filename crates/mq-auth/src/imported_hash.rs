@@ -60,6 +60,7 @@ impl ImportedHash {
             sha512: Hash::Sha512.unusable_keys(),
             imported_hash: self.0.clone(),
             imported_checksum: crc32fast::hash(&self.0),
+            is_per_mechanism: false,
         }
     }
 }
@@ -73,6 +74,7 @@ pub(crate) fn rehashed(stored: &PasswordKeys, password: &Password) -> Option<Pas
         sha512: derive(Hash::Sha512),
         imported_hash: Vec::new(),
         imported_checksum: stored.imported_checksum,
+        is_per_mechanism: false,
     })
 }
 

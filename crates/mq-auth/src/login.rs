@@ -294,7 +294,7 @@ impl Authority {
             self.rehashes.lock().insert(user.clone(), keys);
             self.has_rehashes.notify_one();
         }
-        Ok(Login { user, proof: Proof::Password { salt } })
+        Ok(Login { user, proof: Proof::Password { hash: Hash::Sha256, salt } })
     }
 
     /// The user must exist, so that deleting it revokes its certificates.

@@ -131,7 +131,7 @@ impl Hash {
 
     /// The keys for this hash function, unless they are [`Hash::unusable_keys`].
     pub fn usable_keys(self, password: &PasswordKeys) -> Option<&ScramKeys> {
-        Some(self.keys(password)).filter(|keys| keys.stored_key.iter().any(|byte| *byte != 0))
+        Some(self.keys(password)).filter(|keys| keys.are_usable())
     }
 
     /// Keys that match no password, for a user whose client has hashed the password with the other function only.

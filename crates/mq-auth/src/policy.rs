@@ -4,6 +4,7 @@
 use crate::amqp_action::Audience;
 use crate::amqp_name::may_match_host;
 use crate::host_rights::HostRights;
+use crate::password::Hash;
 use crate::permission::{Need, Permission};
 use crate::session::{Login, Proof, Session, Token};
 use foldhash::{HashMap, HashSet};
@@ -14,6 +15,8 @@ use mq_model::access::{
 };
 use std::net::IpAddr;
 use std::sync::Arc;
+
+const PASSWORD_CHANGED: &str = "its password was changed";
 
 /// One state of the users and rules.
 pub(crate) struct Policy {
@@ -36,9 +39,18 @@ pub(crate) struct CompiledUser {
     /// The user's own rules, and those of its roles.
     rule_sets: Vec<Arc<RuleSet>>,
     is_administrator: bool,
-    salt: Option<Vec<u8>>,
+    /// The salts of the password's keys, for SHA-256 and SHA-512.
+    salts: Option<[Vec<u8>; 2]>,
     quota: Option<Quota>,
     host_rights: HostRights,
+}
+
+impl CompiledUser {
+    fn has_salt(&self, hash: Hash, salt: &[u8]) -> bool {
+        self.salts
+            .as_ref()
+            .is_some_and(|[sha256, sha512]| salt == if hash == Hash::Sha256 { sha256 } else { sha512 })
+    }
 }
 
 /// The rules of one subject.
@@ -98,7 +110,10 @@ impl Policy {
             let compiled = CompiledUser {
                 rule_sets: own.remove(name.as_str()).into_iter().chain(of_roles).collect(),
                 is_administrator: user.has_role(ADMIN_ROLE),
-                salt: user.password.as_ref().map(|keys| keys.sha256.salt.clone()),
+                salts: user
+                    .password
+                    .as_ref()
+                    .map(|keys| [keys.sha256.salt.clone(), keys.sha512.salt.clone()]),
                 quota: user.quota,
                 host_rights: HostRights::of(name, user),
             };
@@ -149,10 +164,11 @@ impl Policy {
                 Ok(Rights { token: Some(Arc::clone(token)), ..rights })
             }
             (Proof::Recorded { is_deleted: true, .. }, _) | (_, None) => Err("its user was deleted"),
-            (Proof::Password { salt } | Proof::Ticket { salt, .. }, Some(user))
-                if user.salt.as_ref() != Some(salt) =>
-            {
-                Err("its password was changed")
+            (Proof::Password { hash, salt }, Some(user)) if !user.has_salt(*hash, salt) => {
+                Err(PASSWORD_CHANGED)
+            }
+            (Proof::Ticket { salt, .. }, Some(user)) if !user.has_salt(Hash::Sha256, salt) => {
+                Err(PASSWORD_CHANGED)
             }
             (Proof::Key(key), _) if self.keys.get(&key.id).is_none_or(|(_, stored)| stored != key) => {
                 Err("its access key was deleted")

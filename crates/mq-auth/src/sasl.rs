@@ -140,12 +140,14 @@ impl Scram {
         // The password may have been changed since the challenge.
         let is_current = stored_keys(&policy, &self.user, self.hash) == self.keys;
         let signature = self.verify(message).filter(|_| is_current);
-        let salt = stored_keys(&policy, &self.user, Hash::Sha256).salt;
         let checked = self.slow_down_guesses(authority, &policy, signature.is_some()).await;
         let last =
             signature.filter(|_| checked.is_ok()).map(|signature| format!("v={}", BASE64.encode(signature)));
         let login = match checked {
-            Ok(()) => Ok(Login { user: self.user, proof: Proof::Password { salt } }),
+            Ok(()) => Ok(Login {
+                user: self.user,
+                proof: Proof::Password { hash: self.hash, salt: self.keys.salt },
+            }),
             Err(failure) => Err(Rejected::password(&policy, &self.user, failure)),
         };
         (authority.session_after(&policy, &self.client, login), last.unwrap_or_default())

@@ -43,8 +43,8 @@ pub(crate) struct Login {
 /// What a login rests on. The session ends when that is gone.
 #[derive(Debug)]
 pub(crate) enum Proof {
-    /// The password with this salt.
-    Password { salt: Vec<u8> },
+    /// The password whose keys for this hash function have this salt.
+    Password { hash: crate::Hash, salt: Vec<u8> },
     /// A ticket for the password with this salt.
     Ticket { salt: Vec<u8>, expires_at_ms: i64 },
     /// A signature by this access key.

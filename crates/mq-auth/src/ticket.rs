@@ -37,7 +37,7 @@ impl Ticket {
         if let Some(why) = session.login_error() {
             return Err(Error::Unauthenticated { why: why.to_owned() });
         }
-        let Some(Login { user, proof: Proof::Password { salt } }) = session.login() else {
+        let Some(Login { user, proof: Proof::Password { salt, .. } }) = session.login() else {
             return Err(invalid(
                 "authorization",
                 "a ticket requires authentication with a user and a password",

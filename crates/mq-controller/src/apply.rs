@@ -163,7 +163,7 @@ fn change_cluster(image: &mut Image, command: &ClusterCommand, at_ms: i64) -> Re
                 access.keep_restrictions_of(&image.access);
             }
             if image.has(ROTATION) {
-                access.note_password_change(&image.access, change, at_ms);
+                change.note_password_change(&image.access, &mut access, at_ms);
             }
             image.access = access.into();
             if let Change::DeleteUser(name) = change {

@@ -95,6 +95,7 @@ async fn alter_user(call: &Call, request: v1::AlterUserRequest) -> Answer<v1::Al
         remove_password: request.remove_password,
         grant: request.grant_roles,
         revoke: request.revoke_roles,
+        keeps_other_mechanism: false,
     };
     apply(call, Change::AlterUser(alter.into()), request.validate_only).await
 }

@@ -1,13 +1,13 @@
 //! Kafka's SCRAM credentials as the passwords of the cluster's users: DescribeUserScramCredentials and
 //! AlterUserScramCredentials.
 //!
-//! A user has one password, where Kafka has one for each mechanism. So a request that sets credentials replaces all that
-//! the user had, or a password that was changed for one mechanism would still work with the other.
+//! As in Kafka, each mechanism has its own password, so clients can move to a new password together with the other mechanism.
+//! A password that was set through another API, or below level 15, serves both mechanisms and is replaced as a whole.
 
 use super::acls::access_to_list;
 use crate::call::Call;
 use crate::refusal::{Refusal, Result, status_of};
-use mq_broker::access::{AlterUser, Change, CreateUser, Operation, PasswordKeys};
+use mq_broker::access::{AlterUser, Change, CreateUser, Operation, PasswordKeys, ROTATION};
 use mq_broker::auth::Hash;
 use mq_broker::kafka_acl::from_kafka;
 use mq_kafka_wire::ErrorCode;
@@ -15,6 +15,7 @@ use mq_kafka_wire::alter_user_scram_credentials::{self as alter, AlterUserScramC
 use mq_kafka_wire::describe_user_scram_credentials::{
     self as describe, CredentialInfo, DescribeUserScramCredentialsResult,
 };
+use mq_types::ErrorReason;
 use std::collections::{BTreeMap, BTreeSet};
 
 const MECHANISMS: [(i8, Hash); 2] = [(1, Hash::Sha256), (2, Hash::Sha512)];
@@ -65,15 +66,15 @@ pub(super) async fn alter_credentials(call: &Call, request: alter::Request) -> a
     }
     let mut results = Vec::new();
     for (user, changes) in by_user {
-        let (error_code, error_message) = status_of(&alter_user(call, user.clone(), changes).await);
+        let (error_code, error_message) = status_of(&alter_user(call, &user, changes).await);
         results.push(AlterUserScramCredentialsResult { user, error_code, error_message });
     }
     alter::Response { results, ..Default::default() }
 }
 
 /// Creates the user if need be.
-async fn alter_user(call: &Call, name: String, changes: alter::Request) -> Result<()> {
-    let user = call.broker.access().all()?.users.get(&name).filter(|user| !user.is_placeholder()).cloned();
+async fn alter_user(call: &Call, name: &str, changes: alter::Request) -> Result<()> {
+    let user = call.broker.access().all()?.users.get(name).filter(|user| !user.is_placeholder()).cloned();
     let mut keys = match changes.upsertions.is_empty() {
         true => user.as_ref().and_then(|user| user.password.clone()).ok_or_else(no_credentials)?,
         false => PasswordKeys {
@@ -82,6 +83,9 @@ async fn alter_user(call: &Call, name: String, changes: alter::Request) -> Resul
             ..PasswordKeys::default()
         },
     };
+    keys.is_per_mechanism = call.broker.require_feature(ROTATION).is_ok();
+    // The controller merges the keys, so that of two concurrent requests for different mechanisms, neither is lost.
+    let keeps_other_mechanism = keys.is_per_mechanism && changes.deletions.is_empty();
     for deletion in changes.deletions {
         let hash = hash_of(deletion.mechanism)?;
         *hash.keys_mut(&mut keys) = hash.unusable_keys();
@@ -97,12 +101,15 @@ async fn alter_user(call: &Call, name: String, changes: alter::Request) -> Resul
         *hash.keys_mut(&mut keys) = new;
     }
     let password = Some(keys).filter(|keys| !credentials(Some(keys)).is_empty());
-    let change = match user {
-        None => Change::CreateUser(Box::new(CreateUser { name, password, ..Default::default() })),
-        Some(_) => {
-            let remove_password = password.is_none();
-            Change::AlterUser(Box::new(AlterUser { name, password, remove_password, ..Default::default() }))
+    if user.is_none() {
+        let create = CreateUser { name: name.to_owned(), password: password.clone(), ..Default::default() };
+        match call.broker.access().change(Change::CreateUser(Box::new(create)), false).await {
+            Err(error) if error.reason() == ErrorReason::UserExists => {}
+            created => return Ok(created?),
         }
-    };
-    Ok(call.broker.access().change(change, false).await?)
+    }
+
+    let (name, remove_password) = (name.to_owned(), password.is_none());
+    let alter = AlterUser { name, password, remove_password, keeps_other_mechanism, ..Default::default() };
+    Ok(call.broker.access().change(Change::AlterUser(Box::new(alter)), false).await?)
 }

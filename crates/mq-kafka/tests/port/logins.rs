@@ -44,9 +44,18 @@ pub(crate) async fn start_secured() -> (Running, Client, Client) {
     (running, admin, ada)
 }
 
-pub(crate) async fn set_password(admin: &mut Client, mechanism: i8, salted_password: Vec<u8>) {
-    let (name, salt, salted_password) =
-        ("ada".to_owned(), Bytes::from_static(b"salt"), salted_password.into());
+async fn set_password(admin: &mut Client, mechanism: i8, salted_password: Vec<u8>) {
+    set_keys(admin, "ada", mechanism, b"salt", salted_password).await;
+}
+
+pub(crate) async fn set_keys(
+    admin: &mut Client,
+    name: &str,
+    mechanism: i8,
+    salt: &'static [u8],
+    salted_password: Vec<u8>,
+) {
+    let (name, salt, salted_password) = (name.to_owned(), Bytes::from_static(salt), salted_password.into());
     let upsertions =
         vec![ScramCredentialUpsertion { name, mechanism, iterations: 8_192, salt, salted_password }];
     let response = admin.call(&credentials::Request { upsertions, deletions: Vec::new() }).await;
@@ -195,11 +204,42 @@ async fn a_user_may_do_what_acls_allow_and_is_told_what_is_forbidden() {
 }
 
 #[tokio::test]
-async fn a_new_password_for_one_mechanism_ends_the_old_one_for_all() {
+async fn each_mechanism_has_its_own_password_and_its_own_sessions() {
     let (running, mut admin, mut ada) = start_secured().await;
+    let delete = |mechanism| credentials::Request {
+        deletions: vec![credentials::ScramCredentialDeletion { name: "ada".to_owned(), mechanism }],
+        upsertions: Vec::new(),
+    };
+    let mut check_unaffected = async || {
+        ada.call(&metadata::Request::default()).await;
+        assert!(log_in(&running, 1, "ada", PASSWORD).await.is_some());
+    };
     set_password(&mut admin, 2, vec![1; 64]).await;
+    check_unaffected().await;
+    assert_eq!(admin.call(&delete(2)).await.results[0].error_code, ErrorCode::NONE);
+    check_unaffected().await;
+
+    set_password(&mut admin, 2, vec![1; 64]).await;
+    assert_eq!(admin.call(&delete(1)).await.results[0].error_code, ErrorCode::NONE);
     let (answer, again) = tokio::join!(ada.frame(), log_in(&running, 1, "ada", PASSWORD));
     assert!(answer.is_none() && again.is_none());
+}
+
+#[tokio::test]
+async fn a_password_that_serves_both_mechanisms_is_replaced_as_a_whole() {
+    let (running, mut admin, _) = start_secured().await;
+    set_keys(&mut admin, "admin", 2, b"salt", vec![1; 64]).await;
+    assert!(log_in(&running, 1, "admin", PASSWORD).await.is_none());
+}
+
+#[tokio::test]
+async fn clients_with_the_old_password_do_not_lock_out_those_with_the_new_one() {
+    let (running, mut admin, _) = start_secured().await;
+    set_keys(&mut admin, "ada", 1, b"pepper", salted("a new password", b"pepper", 8_192)).await;
+    for _ in 0..8 {
+        assert!(log_in(&running, 1, "ada", PASSWORD).await.is_none());
+    }
+    assert!(log_in(&running, 1, "ada", "a new password").await.is_some());
 }
 
 #[tokio::test]

@@ -111,7 +111,11 @@ impl Access {
             .try_for_each(|role| self.check_subject(Subject::Role(role)))?;
         let user = self.user_mut(&alter.name)?;
         if alter.password.is_some() || alter.remove_password {
-            user.password.clone_from(&alter.password);
+            let stored = std::mem::replace(&mut user.password, alter.password.clone());
+            if let (Some(new), Some(stored), true) = (&mut user.password, stored, alter.keeps_other_mechanism)
+            {
+                new.keep_other_mechanism(&stored);
+            }
         }
         add_sorted(&mut user.roles, &alter.grant);
         user.roles.retain(|role| !alter.revoke.contains(role));

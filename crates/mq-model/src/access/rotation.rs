@@ -1,6 +1,6 @@
 //! The parts of the model that let operators replace a credential while clients are running.
 
-use super::{Access, Change};
+use super::{Access, Change, PasswordKeys, ScramKeys};
 use crate::Feature;
 use mq_types::Level;
 
@@ -8,17 +8,50 @@ use mq_types::Level;
 pub const ROTATION: Feature =
     Feature { name: "rotating credentials without an outage", level: Level::FIFTEENTH };
 
-impl Access {
-    /// Stores the time if `change` has replaced a password of `before`. Requires [`ROTATION`].
-    pub fn note_password_change(&mut self, before: &Access, change: &Change, at_ms: i64) {
-        let name = match change {
+impl Change {
+    /// Stores the time in `after` if this change has replaced a password of `before`. Requires [`ROTATION`].
+    pub fn note_password_change(&self, before: &Access, after: &mut Access, at_ms: i64) {
+        let name = match self {
             Change::AlterUser(alter) if alter.password.is_some() => &alter.name,
             Change::PutUser(put) if put.password.is_some() => &put.name,
             _ => return,
         };
         let had_password = before.users.get(name).is_some_and(|user| user.password.is_some());
-        if had_password && let Some(user) = self.users.get_mut(name) {
+        if had_password && let Some(user) = after.users.get_mut(name) {
             user.password_changed_at_ms = at_ms;
+        }
+    }
+
+    /// Whether the change waits for [`ROTATION`].
+    pub(super) fn needs_rotation(&self) -> bool {
+        let is_per_mechanism =
+            |keys: &Option<PasswordKeys>| keys.as_ref().is_some_and(|it| it.is_per_mechanism);
+        match self {
+            Change::CreateUser(create) => is_per_mechanism(&create.password),
+            Change::AlterUser(alter) => alter.keeps_other_mechanism || is_per_mechanism(&alter.password),
+            _ => false,
+        }
+    }
+}
+
+impl ScramKeys {
+    /// Whether any password matches the keys. A mechanism without a password has keys that only look like real ones.
+    pub fn are_usable(&self) -> bool {
+        self.stored_key.iter().any(|byte| *byte != 0)
+    }
+}
+
+impl PasswordKeys {
+    /// Takes the keys of `stored` for the mechanisms that have no usable ones here, unless both of those were derived from
+    /// one password. Such a password is replaced as a whole, or it would still work with the other mechanism.
+    pub(super) fn keep_other_mechanism(&mut self, stored: &PasswordKeys) {
+        if !stored.is_per_mechanism && stored.sha256.are_usable() == stored.sha512.are_usable() {
+            return;
+        }
+        for (keys, stored) in [(&mut self.sha256, &stored.sha256), (&mut self.sha512, &stored.sha512)] {
+            if !keys.are_usable() {
+                keys.clone_from(stored);
+            }
         }
     }
 }

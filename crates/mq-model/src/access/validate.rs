@@ -3,7 +3,7 @@
 use super::rule::{EVERYBODY, ROLE_PREFIX};
 use super::virtual_host::HOST_RULES;
 use super::{
-    Access, Change, Mode, Operation, PutUser, Resource, ResourceType, Rule, Rules, SetPermission,
+    Access, Change, Mode, Operation, PutUser, ROTATION, Resource, ResourceType, Rule, Rules, SetPermission,
     SetTopicPermission,
 };
 use crate::Feature;
@@ -161,6 +161,7 @@ impl Change {
             Change::AddRules(Rules { rules }) if rules.iter().any(Rule::is_of_second_level) => {
                 image.require(KAFKA_OPERATIONS)
             }
+            _ if self.needs_rotation() => image.require(ROTATION),
             _ => Ok(()),
         }
     }
