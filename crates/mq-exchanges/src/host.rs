@@ -33,6 +33,8 @@ use std::time::Instant;
 
 /// How often a declaration is tried while others create and delete the same queue or topic.
 const DECLARE_ATTEMPTS_MAX_COUNT: usize = 4;
+/// Declaring a queue that exists must work without the controller. The next declaration tries the succession again.
+const SUCCESSION_WAIT_MAX: std::time::Duration = std::time::Duration::from_secs(2);
 
 /// A virtual host, for one connection. That connection's exclusive queues end with it.
 pub struct VirtualHost {
@@ -216,6 +218,14 @@ impl VirtualHost {
                 Some(found) if self.is_orphan(&found) => self.remove(&found.queue).await?,
                 Some(found) => {
                     self.check_same(&name, &found.declared, &declared)?;
+                    if self.via != Via::Import && found.queue.acting_user().is_some() {
+                        let queues = self.session.queues();
+                        _ = tokio::time::timeout(
+                            SUCCESSION_WAIT_MAX,
+                            Box::pin(queues.succeed_acting_user(&found.queue)),
+                        )
+                        .await;
+                    }
                     match self.counts(&found.queue).await {
                         Err(error) if error.reason().is_gone() => self.catch_up().await?,
                         counts => return Ok((name, counts?)),

@@ -127,6 +127,49 @@ async fn the_dead_letters_of_a_deleted_user_wait_until_they_are_taken_over() {
     assert_eq!(next(&mut admin, "dead").await.body, "job");
 }
 
+/// Creates a user who may do these operations with all topics, and declares the queue "payroll" as that user.
+async fn deploy(running: &Running, name: &str, operations: &[Operation]) {
+    let password = Some(running.local().access().password_keys("correct horse".to_owned()).await.unwrap());
+    change(
+        running,
+        Change::CreateUser(CreateUser { name: name.to_owned(), password, ..Default::default() }.into()),
+    )
+    .await;
+    for operation in operations {
+        let mut rules = rule(false, *operation, ResourceType::Topic, "");
+        rules.rules[0].subject = name.to_owned();
+        change(running, Change::AddRules(rules)).await;
+    }
+    connect(running, name).await.ok(&declare("payroll", false, &to("dead", &EXPIRES))).await;
+}
+
+#[tokio::test]
+async fn a_user_who_declares_the_queue_again_replaces_a_deleted_one() {
+    let (running, mut admin) = start().await;
+    let delete = async |name: &str| change(&running, Change::DeleteUser(name.to_owned())).await;
+    let acting_name =
+        || running.local().queues().find("payroll", "amqp").unwrap().acting_user().unwrap().name.clone();
+    for name in ["january", "february", "trial"] {
+        deploy(&running, name, &[Operation::All]).await;
+    }
+    deploy(&running, "reader", &[Operation::Create, Operation::Read]).await;
+    assert_eq!(acting_name(), "january");
+
+    delete("trial").await;
+    delete("january").await;
+    assert_eq!(acting_name(), "february");
+    admin.publish("payroll", "first");
+    assert_eq!(next(&mut admin, "dead").await.body, "first");
+
+    // The reader could not have chosen the destination.
+    delete("february").await;
+    admin.publish("payroll", "second");
+    admin.flush().await;
+    assert!(paused(&running).await.contains("user \"february\", who was deleted"));
+    deploy(&running, "march", &[Operation::All]).await;
+    assert_eq!(next(&mut admin, "dead").await.body, "second");
+}
+
 #[tokio::test]
 async fn nobody_takes_over_what_it_could_not_move() {
     let (running, _admin) = start().await;

@@ -17,6 +17,9 @@ pub(super) fn queue_change(image: &Image, change: &QueueChange) -> String {
             if configure.only_if_new {
                 return format!("create {named} with configs {}", configs(&configure.set));
             }
+            if configure.adds_successor {
+                return format!("become a successor of the acting user of {named}");
+            }
             let exists = topic.is_some_and(|topic| topic.queues.contains_key(name));
             let verb = match (exists, configure.takes_over) {
                 (true, true) => "take over",

@@ -13,6 +13,7 @@ use futures::FutureExt;
 use mq_auth::{Meter, Need, Permission};
 use mq_model::access::Operation as Right;
 use mq_model::access::Operation::{Alter, AlterConfigs, Delete, Describe, Read, Write};
+use mq_model::access::ROTATION;
 use mq_model::config::QueueConfig;
 use mq_model::controller::{Configure, QueueAction};
 use mq_model::image::{DeclaredQueue, GroupConfigs, topic_of_companion};
@@ -380,5 +381,35 @@ impl QueueCalls<'_> {
         }
         let configure = Configure { set, unset, takes_over: true, ..Configure::default() };
         self.alter_queue(&queue.topic.name, &queue.group, configure).await
+    }
+
+    /// Makes this client, which has declared an AMQP queue again, a successor of the queue's acting user. Does nothing if
+    /// it is one already, or could not move the dead letters itself.
+    ///
+    /// # Errors
+    /// The controller has no leader.
+    pub async fn succeed_acting_user(self, queue: &ResolvedQueue) -> Result<(), Error> {
+        let Some(acting) = queue.acting_user() else { return Ok(()) };
+        let (image, own) = (self.client.node().images.current(), self.client.acting_user());
+        let mut known = std::iter::once(acting).chain(&queue.topic.queues[&queue.group].successors);
+        let is_new = !own.name.is_empty() && !known.any(|user| user.name == own.name && !user.is_deleted);
+        if !is_new || !image.has(ROTATION) || QueueConfig::dead_letter_topic(queue.configs()).is_some() {
+            return Ok(());
+        }
+
+        let session = self.client.session();
+        let check = |permission: Permission<'_>| {
+            self.client.authority().grants(session, permission).then_some(()).ok_or(())
+        };
+        if queue.check_dead_letter_rights(self.client.node(), &image, session, check).is_err() {
+            return Ok(());
+        }
+        let configure = Configure {
+            topic_id: queue.topic.id.0.to_vec().into(),
+            acting_user: Some(own.into()),
+            adds_successor: true,
+            ..Configure::default()
+        };
+        self.change_queues(&queue.group, QueueAction::Configure(configure)).await
     }
 }

@@ -3,7 +3,7 @@
 //! A declaration changes nothing that exists, and a removal nothing that is missing. So each may be repeated, and the
 //! broker that has asked looks at the new image to see whether it has got what its client wanted.
 
-use super::acting_user::{follow_acting_user, user_to_store};
+use super::acting_user::{add_successor, follow_acting_user, user_to_store};
 use super::amqp_topics::{adopt_topic, change_host, keep_topic, release_topic};
 use super::policies::{follow_policies, set_policy};
 use super::topics::{create_topic, live_topic_mut, purge_topic};
@@ -88,6 +88,7 @@ fn declare_queue(
         amqp_host: Some(change.host.clone()),
         amqp_name: change.name.clone(),
         acting_user: declare.acting_user.as_ref().and_then(|user| user_to_store(user, &image.access)),
+        successors: Vec::new(),
         raised_ttl_ms: None,
         charged_to: String::new(),
     };
@@ -112,6 +113,12 @@ fn configure_queue(image: &mut Image, group: &str, id: u64, configure: &Configur
     new.configs.extend(configs);
     new.start_offsets.clone_from(&configure.start_offsets);
     image.topics.change_queues(topic_id, |queues| {
+        if configure.adds_successor {
+            if let Some((queue, user)) = queues.get_mut(group).zip(configure.acting_user.as_ref()) {
+                add_successor(queue, user, &access);
+            }
+            return;
+        }
         let queue = queues.entry(group.to_owned()).or_insert(new);
         if !only_if_new {
             follow_acting_user(queue, configure, &access);

@@ -7,6 +7,7 @@ use crate::options::Options;
 use crate::placement::{LeaderView, place_replicas};
 use crate::shares::GROUPS_MAX_COUNT;
 use mq_model::Feature;
+use mq_model::access::ROTATION;
 use mq_model::amqp::ISOLATED_NAMES;
 use mq_model::api::{Error, invalid};
 use mq_model::config::{GroupConfig, QueueConfig};
@@ -150,6 +151,7 @@ fn place_topic(
 /// Leaves out the user while an older broker may have to apply the change.
 fn plan_acting_user(action: &mut QueueAction, image: &Image) -> Result<(), Error> {
     match action {
+        QueueAction::Configure(Configure { adds_successor: true, .. }) => image.require(ROTATION)?,
         _ if image.has(ACTING_USERS) => {}
         QueueAction::Configure(Configure { takes_over: true, .. }) => image.require(ACTING_USERS)?,
         QueueAction::Configure(configure) => configure.acting_user = None,
