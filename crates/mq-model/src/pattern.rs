@@ -1,8 +1,9 @@
 //! Regular expressions that clients send. Those of filters must match whole names; RabbitMQ's may match a part.
 
 mod partial;
+mod pcre;
 
-pub use partial::{InvalidPattern, PartialPattern};
+pub use partial::{InvalidPattern, PCRE_PATTERNS, PartialPattern};
 
 use regex::bytes::{Regex, RegexBuilder};
 use std::sync::LazyLock;

@@ -16,6 +16,7 @@ use mq_model::image::{
     Companion, DeclaredQueue, GroupConfigs, Image, QUEUES_PER_TOPIC_MAX_COUNT, SHARED_TOPICS, Topic,
     UNRESOLVED_GROUP,
 };
+use mq_model::pattern::{PCRE_PATTERNS, PartialPattern};
 use mq_model::wire::brokers_to_wire;
 use mq_types::name::{NAME_BYTES_MAX, check_group_name, check_topic_name};
 use mq_types::{Level, TopicId};
@@ -82,6 +83,9 @@ pub(super) fn plan_queue_change(
         }
         Some(QueueAction::SetPolicy(policy)) => {
             hosts::check_policy(&change.name, policy)?;
+            if PartialPattern::needs_translation(&policy.pattern) {
+                image.require(PCRE_PATTERNS)?;
+            }
             let is_new = host.is_none_or(|host| !host.policies.contains_key(&change.name));
             hosts::check_room(&image.topology, 0, usize::from(is_new))?;
         }

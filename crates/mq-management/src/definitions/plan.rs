@@ -8,6 +8,7 @@ use super::report::Report;
 use super::steps::{Action, Step};
 use crate::fields::Fields;
 use mq_broker::BrokerSession;
+use mq_broker::amqp::stored;
 use mq_broker::api::Error;
 use mq_exchanges::refusal::Refusal;
 use std::collections::BTreeSet;
@@ -19,6 +20,9 @@ const OTHER_SECTIONS: [&str; 7] =
 /// The global parameters that only name the cluster which has written the file.
 const CLUSTER_NAMES: [&str; 4] =
     ["cluster_name", "cluster_tags", "internal_cluster_id", "imported_definition_hash_value"];
+
+/// The version of RabbitMQ from which `basic.nack` does not count towards a delivery limit, as in mq.
+const NACK_IS_FREE_FROM: (u32, u32) = (4, 3);
 
 /// Why an item is refused.
 pub(super) struct Problem(pub(super) String);
@@ -144,6 +148,8 @@ fn check_file(
     plan.check_section(file, "parameters", &mut parameter);
     plan.check_section(file, "global_parameters", &mut global_parameter);
 
+    remark_on_delivery_limits(plan, file);
+
     for error in [users.check_room().err(), topology.check_room().err()].into_iter().flatten() {
         plan.report.problem(&"the file", &error);
     }
@@ -167,6 +173,31 @@ fn check_sections(plan: &mut Plan, file: &File<'_>, has_single_host: bool) {
         } else if known().all(|known| known != section) {
             plan.report.loss(&place, &"mq does not support this kind of definition");
         }
+    }
+}
+
+/// Warns programs that rely on a delivery limit to end a loop of `basic.nack`. Quorum queues have a limit by default.
+fn remark_on_delivery_limits(plan: &mut Plan, file: &File<'_>) {
+    let member = |name| file.member(name)?.json().ok();
+    let is_from_mq = member("product_name").is_some_and(|name| name == "mq");
+    let version = member("rabbitmq_version").or_else(|| member("rabbit_version")).filter(|_| !is_from_mq);
+    let numbers = version.iter().filter_map(|it| it.as_str()).flat_map(|text| text.split('.').take(2));
+    let numbers = Vec::from_iter(numbers.map_while(|number| number.parse::<u32>().ok()));
+    let is_quorum = |kind: Option<&str>| kind == Some("quorum");
+    let has_limit = |step: &&Step| match &step.action {
+        Action::Host(settings) => is_quorum(Some(&settings.default_queue_type)),
+        Action::Queue(_, queue) => is_quorum(queue.arguments.get("x-queue-type").and_then(|it| it.as_str())),
+        Action::Policy(_, policy) => stored(&policy.definition).get("delivery-limit").is_some(),
+        _ => false,
+    };
+    if let ([major, minor], Some(first)) = (&numbers[..], plan.steps.iter().find(has_limit))
+        && (*major, *minor) < NACK_IS_FREE_FROM
+    {
+        let remark = format_args!(
+            "in RabbitMQ {major}.{minor}, basic.nack with requeue counts towards the delivery limit of a quorum queue; in mq \
+             it does not, so use basic.reject for messages that must reach the limit"
+        );
+        plan.report.note(&first.place, &remark);
     }
 }
 

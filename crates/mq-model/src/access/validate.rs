@@ -9,6 +9,7 @@ use super::{
 use crate::Feature;
 use crate::api::Error;
 use crate::image::Image;
+use crate::pattern::{PCRE_PATTERNS, PartialPattern};
 use mq_types::Level;
 use mq_types::name::{NAME_BYTES_MAX, check_group_name, check_topic_name};
 
@@ -161,8 +162,22 @@ impl Change {
             Change::AddRules(Rules { rules }) if rules.iter().any(Rule::is_of_second_level) => {
                 image.require(KAFKA_OPERATIONS)
             }
+            _ if self.patterns().iter().any(|it| PartialPattern::needs_translation(it)) => {
+                image.require(PCRE_PATTERNS)
+            }
             _ if self.needs_rotation() => image.require(ROTATION),
             _ => Ok(()),
+        }
+    }
+
+    /// The regular expressions that the change would store.
+    fn patterns(&self) -> Vec<String> {
+        match self {
+            Change::SetPermission(set) => {
+                set.permission.iter().flat_map(|it| [&it.configure, &it.write, &it.read]).cloned().collect()
+            }
+            Change::SetTopicPermission(set) if !set.remove => set.permission.patterns_for(&set.user).into(),
+            _ => Vec::new(),
         }
     }
 }

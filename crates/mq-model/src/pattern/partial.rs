@@ -2,8 +2,14 @@
 //!
 //! RabbitMQ matches bytes with PCRE. Our library takes linear time, and so has no look-around. One form is too common to
 //! refuse, `^(?!amq\.)`: a negative look-ahead at the start is compiled as a second expression that must not match.
+//! A pattern that the library refuses is translated, and tried again.
 
+use crate::Feature;
+use mq_types::Level;
 use regex::bytes::{Regex, RegexBuilder};
+
+/// Patterns that need a translation. On an older broker they would match nothing.
+pub const PCRE_PATTERNS: Feature = Feature { name: "a pattern in this form", level: Level::FIFTEENTH };
 
 /// The longest pattern, in bytes.
 const TEXT_BYTES_MAX: usize = 4 << 10;
@@ -59,7 +65,21 @@ impl PartialPattern {
         self.required.is_match(name) && !self.forbidden.as_ref().is_some_and(|it| it.is_match(name))
     }
 
+    /// Whether a valid pattern waits for [`PCRE_PATTERNS`].
+    pub fn needs_translation(text: &str) -> bool {
+        PartialPattern::compile_as_written(text, STORED_BYTES_MAX).is_err()
+    }
+
+    /// A text that compiles as it is written keeps that meaning, so no stored permission changes.
     fn compile(text: &str, bytes_max: usize) -> Result<PartialPattern, InvalidPattern> {
+        PartialPattern::compile_as_written(text, bytes_max).or_else(|error| {
+            let translated = super::pcre::translate(text);
+            let translated = anywhere_to_start(&translated).unwrap_or(translated);
+            PartialPattern::compile_as_written(&translated, bytes_max).map_err(|_| error)
+        })
+    }
+
+    fn compile_as_written(text: &str, bytes_max: usize) -> Result<PartialPattern, InvalidPattern> {
         if super::may_fold_unicode(text) {
             return Err(InvalidPattern::Syntax("the flags i and u cannot be used together".to_owned()));
         }
@@ -87,6 +107,14 @@ fn syntax_error(error: &regex::Error) -> InvalidPattern {
     let reason = text.lines().last().unwrap_or_default().trim_start_matches("error: ");
     let hint = if reason.starts_with("look-around") { ", except for ^(?!…) at the start" } else { "" };
     InvalidPattern::Syntax(format!("{reason}{hint}"))
+}
+
+/// Rewrites `^((?!X).)*$`, the usual way to exclude names that contain X, with a single look-ahead at the start.
+fn anywhere_to_start(text: &str) -> Option<String> {
+    let inside = text.strip_prefix("^((?!").or_else(|| text.strip_prefix("^(?:(?!"))?;
+    let (end, _) = outside_groups(inside).find(|(_, byte)| *byte == b')')?;
+    let rest = inside[end..].strip_prefix(").)").filter(|rest| ["*$", "+$"].contains(rest))?;
+    Some(format!("^(?!.*(?:{})).{rest}", &inside[..end]))
 }
 
 /// What the negative look-aheads after a leading `^` contain, and what follows them.
@@ -144,6 +172,16 @@ mod tests {
             (r"^(?!a)(?!b)(c|ab|d)", &["c", "dx"], &["ab", "b", "xc"]),
             (r"^(?![)|]\))x?", &["", ")"], &["))", "|)"]),
             ("^bücher$", &["bücher"], &["bucher"]),
+            (r"^[\w-.]+$", &["a-b.c_1"], &["a/b", "a,b", ""]),
+            (r"^[\d-/]$", &["1", "-", "/"], &[".", "a"]),
+            (r"^[^.-\w]$", &["/"], &["-", ".", "a"]),
+            (r"^[a-c[\w-.]&&$", &["[&&", "-&&"], &["[", "&&&"]),
+            (r"^[[:digit:]-x\s-.]$", &["1", "-", "x", " ", "."], &["a", ":"]),
+            (r"^[]\w-ü]+$", &["]ü-"], &["é"]),
+            (r"^{eu}\.a{2}\<$", &["{eu}.aa<"], &["eu.aa<", "{eu}.a{2}<"]),
+            (r"^\Qa.*\E+(?#stars)\Z", &["a.*", "a.**"], &["ab", "a.*b"]),
+            (r"^(?!amq\.)[\w-.]+$", &["a-b"], &["amq.x", "a b"]),
+            (r"^((?!tmp|\.x).)*$", &["", "jobs"], &["a.tmp.b", "a.x", "a\nb"]),
         ] {
             let compiled = PartialPattern::new(pattern).unwrap();
             assert!(matched.iter().all(|name| compiled.matches(name)), "{pattern}");
@@ -154,7 +192,19 @@ mod tests {
     #[test]
     fn what_would_match_otherwise_than_in_pcre_is_refused_in_one_line() {
         let large = "a{1000}{1000}";
-        for pattern in ["(", r"^(?!a)b|c", r"(?!a)b", r"^((?!a).)*$", r"^(?!a)?b", r"(a)\1", "^(?!a", large] {
+        for pattern in [
+            "(",
+            r"^(?!a)b|c",
+            r"(?!a)b",
+            r"^((?!a).)*b$",
+            "[b-a]",
+            "[a",
+            "a{,3}",
+            r"^(?!a)?b",
+            r"(a)\1",
+            "^(?!a",
+            large,
+        ] {
             let refusal = PartialPattern::new(pattern).unwrap_err().to_string();
             assert_eq!(refusal.lines().count(), 1, "{pattern}: {refusal}");
         }
