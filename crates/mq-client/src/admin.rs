@@ -219,6 +219,19 @@ impl Client {
         Err(self.unexpected(endless))
     }
 
+    /// Checks a state file, and makes some of its changes. Repeat the call until no step remains.
+    pub async fn apply_state(
+        &self,
+        request: v1::ApplyStateRequest,
+    ) -> Result<v1::ApplyStateResponse, ClientError> {
+        self.query(request, rpc!(admin.apply_state)).await
+    }
+
+    /// Returns the cluster's state as a state file, without passwords.
+    pub async fn export_state(&self) -> Result<String, ClientError> {
+        Ok(self.query(v1::ExportStateRequest::default(), rpc!(admin.export_state)).await?.file)
+    }
+
     pub(crate) fn unexpected(&self, what: &'static str) -> ClientError {
         ClientError::UnexpectedAnswer { endpoint: self.endpoint(), what }
     }

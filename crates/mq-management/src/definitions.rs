@@ -1,10 +1,10 @@
-//! Imports and exports RabbitMQ's files of definitions.
+//! Imports and exports RabbitMQ's files of definitions, and mq's own state files.
 //!
 //! An import is checked whole, and then carried out step by step. A step changes nothing that is as the file says, so an
 //! import that was cut short can be repeated.
 //!
 //! Reading order: `file` (its items and their places), `report`, `plan` with `plan_topology` and `plan_users` (the check),
-//! `namesakes`, `steps`, `export`.
+//! `namesakes`, `steps`, `export`. `state` turns a state file into the same report and steps.
 
 mod export;
 mod file;
@@ -13,18 +13,22 @@ mod plan;
 mod plan_topology;
 mod plan_users;
 mod report;
+mod state;
 mod steps;
 
 pub use report::Report;
+pub use state::export_state;
 
 use bytes::Bytes;
+use file::Place;
 use futures::future::BoxFuture;
 use mq_broker::BrokerSession;
+use mq_broker::access::{ADMIN_ROLE, Access, Change, Mode};
 use mq_broker::amqp::MANAGEMENT;
 use mq_broker::api::Error;
 use mq_exchanges::{Exchanges, VirtualHost};
 use std::time::{Duration, Instant};
-use steps::Step;
+use steps::{Action, Step};
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 
@@ -72,7 +76,25 @@ impl Import {
         })
     }
 
-    /// How many steps the import has. The same file gives the same steps, also when some are done.
+    /// Makes the import enforce logins as soon as an administrator has a password. An interrupted import may have got so far.
+    pub fn enforce_logins(&mut self, access: &Access) {
+        let has_password =
+            access.users.values().any(|user| user.has_role(ADMIN_ROLE) && user.password.is_some());
+        let gives_password = self.steps.iter().any(|step| step.action.makes_administrator_with_password());
+        if access.mode() != Mode::Enforce && (has_password || gives_password) {
+            let at = self
+                .steps
+                .iter()
+                .rposition(|step| step.action.makes_administrator())
+                .map_or(0, |last| last + 1);
+            let action = Action::Access(Change::SetMode(Mode::Enforce.into()));
+            self.steps.insert(at, Step { place: Place::of_file("mode"), host: String::new(), action });
+            self.report.notes.retain(|note| !note.ends_with(plan_users::NOT_ENFORCED));
+        }
+    }
+
+    /// How many steps the import has. The same definitions give the same steps, also when some are done. A state file gives
+    /// only the steps that are left.
     pub fn steps_count(&self) -> usize {
         self.steps.len()
     }

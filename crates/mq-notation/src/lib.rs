@@ -1,6 +1,9 @@
-//! Text that `mqctl` and the broker's APIs must write alike: records, offsets, times, and the findings about a queue.
+//! Text that `mqctl` and the broker's APIs must write alike: records, offsets, times, units, the findings about a queue,
+//! and state files.
 
 pub mod json_record;
 pub mod offset_range;
 pub mod queue_findings;
+pub mod state_file;
 pub mod time;
+pub mod units;

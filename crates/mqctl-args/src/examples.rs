@@ -402,3 +402,20 @@ Examples:
   mqctl explain group billing
   mqctl explain group billing -o wide
   mqctl explain group billing -o json";
+
+pub(crate) const APPLY: &str = "\
+Examples:
+  mqctl apply cluster.toml --dry-run
+  mqctl apply cluster.toml
+  mqctl apply cluster.toml --yes -o json
+
+Nothing changes unless the whole file is valid. Objects that are not in the file are kept. A change that can delete \
+records, such as a shorter retention, needs confirmation.";
+
+pub(crate) const EXPORT: &str = "\
+Examples:
+  mqctl export
+  mqctl export cluster.toml
+  mqctl --local mq-data export cluster.toml
+
+Passwords are not exported. For AMQP exchanges and queues, use mqctl definitions export.";

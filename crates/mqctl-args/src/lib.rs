@@ -5,6 +5,8 @@
 
 #![allow(missing_docs, reason = "a flattened field has the doc of its type")]
 
+pub use mq_notation::units;
+
 pub mod access;
 pub mod backup;
 pub mod bench;
@@ -27,10 +29,10 @@ pub mod queue;
 pub mod rule;
 pub mod search;
 pub mod standby;
+pub mod state;
 pub mod stats;
 pub mod suggest;
 pub mod transaction;
-pub mod units;
 pub mod vhost;
 
 use std::path::PathBuf;
@@ -83,6 +85,12 @@ pub enum Command {
     /// Apply arguments to AMQP queues and exchanges whose names match a pattern
     #[command(subcommand, after_help = examples::vhost::POLICY)]
     Policy(vhost::Policy),
+    /// Make topics, queues, users, ACLs and quotas match a state file
+    #[command(after_help = examples::APPLY)]
+    Apply(state::Apply),
+    /// Write the cluster's topics, queues, users, ACLs and quotas as a state file
+    #[command(after_help = examples::EXPORT)]
+    Export(state::Export),
     /// Import RabbitMQ definitions from a file or a running RabbitMQ; export mq's definitions
     #[command(subcommand, after_help = examples::vhost::DEFINITIONS)]
     Definitions(definitions::Definitions),

@@ -285,3 +285,15 @@ impl From<v1::PartitionStatus> for Partition {
         partition
     }
 }
+
+/// `apply`.
+#[derive(Debug, Serialize)]
+pub struct Applied {
+    /// False after a dry run, and if the file has problems.
+    pub applied: bool,
+    pub changes: Vec<String>,
+    /// The changes that can delete records.
+    pub deletions: Vec<String>,
+    pub problems: Vec<String>,
+    pub notes: Vec<String>,
+}

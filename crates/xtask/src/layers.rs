@@ -50,7 +50,7 @@ const TABLE: &[(u8, &str, Imports)] = &[
     (10, "mq-rocketmq", Only(&["mq-amqp-wire", "mq-broker", "mq-port", "mq-proto", "mq-types"])),
     (10, "mq-zmtp", Only(&["mq-broker", "mq-port", "mq-types"])),
     (10, "mq-testkit", Only(&["mq-broker", "mq-exchanges", "mq-port", "mq-types", "mq-wait"])),
-    (9, "mq-management", Only(&["mq-amqp-wire", "mq-broker", "mq-exchanges", "mq-types"])),
+    (9, "mq-management", Only(&["mq-amqp-wire", "mq-broker", "mq-exchanges", "mq-notation", "mq-types"])),
     (8, "mq-port", Only(&["mq-broker"])),
     (8, "mq-exchanges", Only(&["mq-amqp-wire", "mq-auth", "mq-broker", "mq-types"])),
     (7, "mq-broker", Lower),

@@ -1485,6 +1485,231 @@ func (x *AlterConfigsResponse) GetConfigs() []*Config {
 	return nil
 }
 
+type ApplyStateRequest struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	File           []byte                 `protobuf:"bytes,1,opt,name=file,proto3" json:"file,omitempty"`                                                                                     // TOML in UTF-8 or UTF-16
+	Passwords      map[string]string      `protobuf:"bytes,2,rep,name=passwords,proto3" json:"passwords,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // by user, for each with password_file or password_env; the broker reads neither
+	AllowDeletions bool                   `protobuf:"varint,3,opt,name=allow_deletions,json=allowDeletions,proto3" json:"allow_deletions,omitempty"`                                          // also make the changes that can delete records
+	ValidateOnly   bool                   `protobuf:"varint,4,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *ApplyStateRequest) Reset() {
+	*x = ApplyStateRequest{}
+	mi := &file_mq_v1_admin_service_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ApplyStateRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ApplyStateRequest) ProtoMessage() {}
+
+func (x *ApplyStateRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_mq_v1_admin_service_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ApplyStateRequest.ProtoReflect.Descriptor instead.
+func (*ApplyStateRequest) Descriptor() ([]byte, []int) {
+	return file_mq_v1_admin_service_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *ApplyStateRequest) GetFile() []byte {
+	if x != nil {
+		return x.File
+	}
+	return nil
+}
+
+func (x *ApplyStateRequest) GetPasswords() map[string]string {
+	if x != nil {
+		return x.Passwords
+	}
+	return nil
+}
+
+func (x *ApplyStateRequest) GetAllowDeletions() bool {
+	if x != nil {
+		return x.AllowDeletions
+	}
+	return false
+}
+
+func (x *ApplyStateRequest) GetValidateOnly() bool {
+	if x != nil {
+		return x.ValidateOnly
+	}
+	return false
+}
+
+// Nothing is changed if there are problems, or deletions that the request has not allowed.
+type ApplyStateResponse struct {
+	state              protoimpl.MessageState `protogen:"open.v1"`
+	Problems           []string               `protobuf:"bytes,1,rep,name=problems,proto3" json:"problems,omitempty"`   // what is wrong with the file or contradicts the cluster, each with its line
+	Deletions          []string               `protobuf:"bytes,2,rep,name=deletions,proto3" json:"deletions,omitempty"` // the changes that can delete records, each with its line
+	Changes            []string               `protobuf:"bytes,3,rep,name=changes,proto3" json:"changes,omitempty"`     // all differences between the file and the cluster, before this call
+	Notes              []string               `protobuf:"bytes,4,rep,name=notes,proto3" json:"notes,omitempty"`
+	RemainingStepCount int32                  `protobuf:"varint,5,opt,name=remaining_step_count,json=remainingStepCount,proto3" json:"remaining_step_count,omitempty"` // after this call
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
+}
+
+func (x *ApplyStateResponse) Reset() {
+	*x = ApplyStateResponse{}
+	mi := &file_mq_v1_admin_service_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ApplyStateResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ApplyStateResponse) ProtoMessage() {}
+
+func (x *ApplyStateResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_mq_v1_admin_service_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ApplyStateResponse.ProtoReflect.Descriptor instead.
+func (*ApplyStateResponse) Descriptor() ([]byte, []int) {
+	return file_mq_v1_admin_service_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *ApplyStateResponse) GetProblems() []string {
+	if x != nil {
+		return x.Problems
+	}
+	return nil
+}
+
+func (x *ApplyStateResponse) GetDeletions() []string {
+	if x != nil {
+		return x.Deletions
+	}
+	return nil
+}
+
+func (x *ApplyStateResponse) GetChanges() []string {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+func (x *ApplyStateResponse) GetNotes() []string {
+	if x != nil {
+		return x.Notes
+	}
+	return nil
+}
+
+func (x *ApplyStateResponse) GetRemainingStepCount() int32 {
+	if x != nil {
+		return x.RemainingStepCount
+	}
+	return 0
+}
+
+type ExportStateRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExportStateRequest) Reset() {
+	*x = ExportStateRequest{}
+	mi := &file_mq_v1_admin_service_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExportStateRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExportStateRequest) ProtoMessage() {}
+
+func (x *ExportStateRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_mq_v1_admin_service_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExportStateRequest.ProtoReflect.Descriptor instead.
+func (*ExportStateRequest) Descriptor() ([]byte, []int) {
+	return file_mq_v1_admin_service_proto_rawDescGZIP(), []int{25}
+}
+
+type ExportStateResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	File          string                 `protobuf:"bytes,1,opt,name=file,proto3" json:"file,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExportStateResponse) Reset() {
+	*x = ExportStateResponse{}
+	mi := &file_mq_v1_admin_service_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExportStateResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExportStateResponse) ProtoMessage() {}
+
+func (x *ExportStateResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_mq_v1_admin_service_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExportStateResponse.ProtoReflect.Descriptor instead.
+func (*ExportStateResponse) Descriptor() ([]byte, []int) {
+	return file_mq_v1_admin_service_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *ExportStateResponse) GetFile() string {
+	if x != nil {
+		return x.File
+	}
+	return ""
+}
+
 var File_mq_v1_admin_service_proto protoreflect.FileDescriptor
 
 const file_mq_v1_admin_service_proto_rawDesc = "" +
@@ -1595,7 +1820,24 @@ const file_mq_v1_admin_service_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"?\n" +
 	"\x14AlterConfigsResponse\x12'\n" +
-	"\aconfigs\x18\x01 \x03(\v2\r.mq.v1.ConfigR\aconfigs*\xaa\x01\n" +
+	"\aconfigs\x18\x01 \x03(\v2\r.mq.v1.ConfigR\aconfigs\"\xfa\x01\n" +
+	"\x11ApplyStateRequest\x12\x12\n" +
+	"\x04file\x18\x01 \x01(\fR\x04file\x12E\n" +
+	"\tpasswords\x18\x02 \x03(\v2'.mq.v1.ApplyStateRequest.PasswordsEntryR\tpasswords\x12'\n" +
+	"\x0fallow_deletions\x18\x03 \x01(\bR\x0eallowDeletions\x12#\n" +
+	"\rvalidate_only\x18\x04 \x01(\bR\fvalidateOnly\x1a<\n" +
+	"\x0ePasswordsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb0\x01\n" +
+	"\x12ApplyStateResponse\x12\x1a\n" +
+	"\bproblems\x18\x01 \x03(\tR\bproblems\x12\x1c\n" +
+	"\tdeletions\x18\x02 \x03(\tR\tdeletions\x12\x18\n" +
+	"\achanges\x18\x03 \x03(\tR\achanges\x12\x14\n" +
+	"\x05notes\x18\x04 \x03(\tR\x05notes\x120\n" +
+	"\x14remaining_step_count\x18\x05 \x01(\x05R\x12remainingStepCount\"\x14\n" +
+	"\x12ExportStateRequest\")\n" +
+	"\x13ExportStateResponse\x12\x12\n" +
+	"\x04file\x18\x01 \x01(\tR\x04file*\xaa\x01\n" +
 	"\vConfigScope\x12\x1c\n" +
 	"\x18CONFIG_SCOPE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14CONFIG_SCOPE_CLUSTER\x10\x01\x12\x17\n" +
@@ -1608,7 +1850,7 @@ const file_mq_v1_admin_service_proto_rawDesc = "" +
 	"\x15CONFIG_SOURCE_DEFAULT\x10\x01\x12\x18\n" +
 	"\x14CONFIG_SOURCE_STATIC\x10\x02\x12\x19\n" +
 	"\x15CONFIG_SOURCE_CLUSTER\x10\x03\x12\x16\n" +
-	"\x12CONFIG_SOURCE_SELF\x10\x042\xa5\x05\n" +
+	"\x12CONFIG_SOURCE_SELF\x10\x042\xae\x06\n" +
 	"\fAdminService\x12D\n" +
 	"\vCreateTopic\x12\x19.mq.v1.CreateTopicRequest\x1a\x1a.mq.v1.CreateTopicResponse\x12J\n" +
 	"\rDescribeTopic\x12\x1b.mq.v1.DescribeTopicRequest\x1a\x1c.mq.v1.DescribeTopicResponse\x12A\n" +
@@ -1619,7 +1861,10 @@ const file_mq_v1_admin_service_proto_rawDesc = "" +
 	"\fRestoreTopic\x12\x1a.mq.v1.RestoreTopicRequest\x1a\x1b.mq.v1.RestoreTopicResponse\x12J\n" +
 	"\rDeleteRecords\x12\x1b.mq.v1.DeleteRecordsRequest\x1a\x1c.mq.v1.DeleteRecordsResponse\x12P\n" +
 	"\x0fDescribeConfigs\x12\x1d.mq.v1.DescribeConfigsRequest\x1a\x1e.mq.v1.DescribeConfigsResponse\x12G\n" +
-	"\fAlterConfigs\x12\x1a.mq.v1.AlterConfigsRequest\x1a\x1b.mq.v1.AlterConfigsResponseB\x0eP\x01Z\n" +
+	"\fAlterConfigs\x12\x1a.mq.v1.AlterConfigsRequest\x1a\x1b.mq.v1.AlterConfigsResponse\x12A\n" +
+	"\n" +
+	"ApplyState\x12\x18.mq.v1.ApplyStateRequest\x1a\x19.mq.v1.ApplyStateResponse\x12D\n" +
+	"\vExportState\x12\x19.mq.v1.ExportStateRequest\x1a\x1a.mq.v1.ExportStateResponseB\x0eP\x01Z\n" +
 	"mq/v1;mqv1b\x06proto3"
 
 var (
@@ -1635,7 +1880,7 @@ func file_mq_v1_admin_service_proto_rawDescGZIP() []byte {
 }
 
 var file_mq_v1_admin_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_mq_v1_admin_service_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_mq_v1_admin_service_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_mq_v1_admin_service_proto_goTypes = []any{
 	(ConfigScope)(0),                // 0: mq.v1.ConfigScope
 	(ConfigSource)(0),               // 1: mq.v1.ConfigSource
@@ -1662,58 +1907,68 @@ var file_mq_v1_admin_service_proto_goTypes = []any{
 	(*DescribeConfigsResponse)(nil), // 22: mq.v1.DescribeConfigsResponse
 	(*AlterConfigsRequest)(nil),     // 23: mq.v1.AlterConfigsRequest
 	(*AlterConfigsResponse)(nil),    // 24: mq.v1.AlterConfigsResponse
-	nil,                             // 25: mq.v1.Topic.ConfigsEntry
-	nil,                             // 26: mq.v1.CreateTopicRequest.ConfigsEntry
-	nil,                             // 27: mq.v1.AlterConfigsRequest.SetEntry
-	(*timestamppb.Timestamp)(nil),   // 28: google.protobuf.Timestamp
-	(*PartitionOffsetSpec)(nil),     // 29: mq.v1.PartitionOffsetSpec
-	(*TopicPartition)(nil),          // 30: mq.v1.TopicPartition
-	(*ItemError)(nil),               // 31: mq.v1.ItemError
+	(*ApplyStateRequest)(nil),       // 25: mq.v1.ApplyStateRequest
+	(*ApplyStateResponse)(nil),      // 26: mq.v1.ApplyStateResponse
+	(*ExportStateRequest)(nil),      // 27: mq.v1.ExportStateRequest
+	(*ExportStateResponse)(nil),     // 28: mq.v1.ExportStateResponse
+	nil,                             // 29: mq.v1.Topic.ConfigsEntry
+	nil,                             // 30: mq.v1.CreateTopicRequest.ConfigsEntry
+	nil,                             // 31: mq.v1.AlterConfigsRequest.SetEntry
+	nil,                             // 32: mq.v1.ApplyStateRequest.PasswordsEntry
+	(*timestamppb.Timestamp)(nil),   // 33: google.protobuf.Timestamp
+	(*PartitionOffsetSpec)(nil),     // 34: mq.v1.PartitionOffsetSpec
+	(*TopicPartition)(nil),          // 35: mq.v1.TopicPartition
+	(*ItemError)(nil),               // 36: mq.v1.ItemError
 }
 var file_mq_v1_admin_service_proto_depIdxs = []int32{
-	25, // 0: mq.v1.Topic.configs:type_name -> mq.v1.Topic.ConfigsEntry
+	29, // 0: mq.v1.Topic.configs:type_name -> mq.v1.Topic.ConfigsEntry
 	3,  // 1: mq.v1.Topic.partitions:type_name -> mq.v1.Partition
-	28, // 2: mq.v1.Topic.deleted_at:type_name -> google.protobuf.Timestamp
+	33, // 2: mq.v1.Topic.deleted_at:type_name -> google.protobuf.Timestamp
 	4,  // 3: mq.v1.Partition.replicas:type_name -> mq.v1.Replica
-	26, // 4: mq.v1.CreateTopicRequest.configs:type_name -> mq.v1.CreateTopicRequest.ConfigsEntry
+	30, // 4: mq.v1.CreateTopicRequest.configs:type_name -> mq.v1.CreateTopicRequest.ConfigsEntry
 	2,  // 5: mq.v1.CreateTopicResponse.topic:type_name -> mq.v1.Topic
 	2,  // 6: mq.v1.DescribeTopicResponse.topic:type_name -> mq.v1.Topic
 	2,  // 7: mq.v1.ListTopicsResponse.topics:type_name -> mq.v1.Topic
 	2,  // 8: mq.v1.AddPartitionsResponse.topic:type_name -> mq.v1.Topic
 	2,  // 9: mq.v1.RestoreTopicResponse.topic:type_name -> mq.v1.Topic
-	29, // 10: mq.v1.DeleteRecordsRequest.partitions:type_name -> mq.v1.PartitionOffsetSpec
+	34, // 10: mq.v1.DeleteRecordsRequest.partitions:type_name -> mq.v1.PartitionOffsetSpec
 	19, // 11: mq.v1.DeleteRecordsResponse.partitions:type_name -> mq.v1.DeletedRecords
-	30, // 12: mq.v1.DeletedRecords.topic_partition:type_name -> mq.v1.TopicPartition
-	31, // 13: mq.v1.DeletedRecords.error:type_name -> mq.v1.ItemError
+	35, // 12: mq.v1.DeletedRecords.topic_partition:type_name -> mq.v1.TopicPartition
+	36, // 13: mq.v1.DeletedRecords.error:type_name -> mq.v1.ItemError
 	1,  // 14: mq.v1.Config.source:type_name -> mq.v1.ConfigSource
 	0,  // 15: mq.v1.DescribeConfigsRequest.scope:type_name -> mq.v1.ConfigScope
 	20, // 16: mq.v1.DescribeConfigsResponse.configs:type_name -> mq.v1.Config
 	0,  // 17: mq.v1.AlterConfigsRequest.scope:type_name -> mq.v1.ConfigScope
-	27, // 18: mq.v1.AlterConfigsRequest.set:type_name -> mq.v1.AlterConfigsRequest.SetEntry
+	31, // 18: mq.v1.AlterConfigsRequest.set:type_name -> mq.v1.AlterConfigsRequest.SetEntry
 	20, // 19: mq.v1.AlterConfigsResponse.configs:type_name -> mq.v1.Config
-	5,  // 20: mq.v1.AdminService.CreateTopic:input_type -> mq.v1.CreateTopicRequest
-	7,  // 21: mq.v1.AdminService.DescribeTopic:input_type -> mq.v1.DescribeTopicRequest
-	9,  // 22: mq.v1.AdminService.ListTopics:input_type -> mq.v1.ListTopicsRequest
-	11, // 23: mq.v1.AdminService.AddPartitions:input_type -> mq.v1.AddPartitionsRequest
-	13, // 24: mq.v1.AdminService.DeleteTopic:input_type -> mq.v1.DeleteTopicRequest
-	15, // 25: mq.v1.AdminService.RestoreTopic:input_type -> mq.v1.RestoreTopicRequest
-	17, // 26: mq.v1.AdminService.DeleteRecords:input_type -> mq.v1.DeleteRecordsRequest
-	21, // 27: mq.v1.AdminService.DescribeConfigs:input_type -> mq.v1.DescribeConfigsRequest
-	23, // 28: mq.v1.AdminService.AlterConfigs:input_type -> mq.v1.AlterConfigsRequest
-	6,  // 29: mq.v1.AdminService.CreateTopic:output_type -> mq.v1.CreateTopicResponse
-	8,  // 30: mq.v1.AdminService.DescribeTopic:output_type -> mq.v1.DescribeTopicResponse
-	10, // 31: mq.v1.AdminService.ListTopics:output_type -> mq.v1.ListTopicsResponse
-	12, // 32: mq.v1.AdminService.AddPartitions:output_type -> mq.v1.AddPartitionsResponse
-	14, // 33: mq.v1.AdminService.DeleteTopic:output_type -> mq.v1.DeleteTopicResponse
-	16, // 34: mq.v1.AdminService.RestoreTopic:output_type -> mq.v1.RestoreTopicResponse
-	18, // 35: mq.v1.AdminService.DeleteRecords:output_type -> mq.v1.DeleteRecordsResponse
-	22, // 36: mq.v1.AdminService.DescribeConfigs:output_type -> mq.v1.DescribeConfigsResponse
-	24, // 37: mq.v1.AdminService.AlterConfigs:output_type -> mq.v1.AlterConfigsResponse
-	29, // [29:38] is the sub-list for method output_type
-	20, // [20:29] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	32, // 20: mq.v1.ApplyStateRequest.passwords:type_name -> mq.v1.ApplyStateRequest.PasswordsEntry
+	5,  // 21: mq.v1.AdminService.CreateTopic:input_type -> mq.v1.CreateTopicRequest
+	7,  // 22: mq.v1.AdminService.DescribeTopic:input_type -> mq.v1.DescribeTopicRequest
+	9,  // 23: mq.v1.AdminService.ListTopics:input_type -> mq.v1.ListTopicsRequest
+	11, // 24: mq.v1.AdminService.AddPartitions:input_type -> mq.v1.AddPartitionsRequest
+	13, // 25: mq.v1.AdminService.DeleteTopic:input_type -> mq.v1.DeleteTopicRequest
+	15, // 26: mq.v1.AdminService.RestoreTopic:input_type -> mq.v1.RestoreTopicRequest
+	17, // 27: mq.v1.AdminService.DeleteRecords:input_type -> mq.v1.DeleteRecordsRequest
+	21, // 28: mq.v1.AdminService.DescribeConfigs:input_type -> mq.v1.DescribeConfigsRequest
+	23, // 29: mq.v1.AdminService.AlterConfigs:input_type -> mq.v1.AlterConfigsRequest
+	25, // 30: mq.v1.AdminService.ApplyState:input_type -> mq.v1.ApplyStateRequest
+	27, // 31: mq.v1.AdminService.ExportState:input_type -> mq.v1.ExportStateRequest
+	6,  // 32: mq.v1.AdminService.CreateTopic:output_type -> mq.v1.CreateTopicResponse
+	8,  // 33: mq.v1.AdminService.DescribeTopic:output_type -> mq.v1.DescribeTopicResponse
+	10, // 34: mq.v1.AdminService.ListTopics:output_type -> mq.v1.ListTopicsResponse
+	12, // 35: mq.v1.AdminService.AddPartitions:output_type -> mq.v1.AddPartitionsResponse
+	14, // 36: mq.v1.AdminService.DeleteTopic:output_type -> mq.v1.DeleteTopicResponse
+	16, // 37: mq.v1.AdminService.RestoreTopic:output_type -> mq.v1.RestoreTopicResponse
+	18, // 38: mq.v1.AdminService.DeleteRecords:output_type -> mq.v1.DeleteRecordsResponse
+	22, // 39: mq.v1.AdminService.DescribeConfigs:output_type -> mq.v1.DescribeConfigsResponse
+	24, // 40: mq.v1.AdminService.AlterConfigs:output_type -> mq.v1.AlterConfigsResponse
+	26, // 41: mq.v1.AdminService.ApplyState:output_type -> mq.v1.ApplyStateResponse
+	28, // 42: mq.v1.AdminService.ExportState:output_type -> mq.v1.ExportStateResponse
+	32, // [32:43] is the sub-list for method output_type
+	21, // [21:32] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_mq_v1_admin_service_proto_init() }
@@ -1729,7 +1984,7 @@ func file_mq_v1_admin_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mq_v1_admin_service_proto_rawDesc), len(file_mq_v1_admin_service_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   26,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

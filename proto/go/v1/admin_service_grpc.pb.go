@@ -28,6 +28,8 @@ const (
 	AdminService_DeleteRecords_FullMethodName   = "/mq.v1.AdminService/DeleteRecords"
 	AdminService_DescribeConfigs_FullMethodName = "/mq.v1.AdminService/DescribeConfigs"
 	AdminService_AlterConfigs_FullMethodName    = "/mq.v1.AdminService/AlterConfigs"
+	AdminService_ApplyState_FullMethodName      = "/mq.v1.AdminService/ApplyState"
+	AdminService_ExportState_FullMethodName     = "/mq.v1.AdminService/ExportState"
 )
 
 // AdminServiceClient is the client API for AdminService service.
@@ -71,6 +73,15 @@ type AdminServiceClient interface {
 	// For: operators.
 	// Needs: alter-configs topic.
 	AlterConfigs(ctx context.Context, in *AlterConfigsRequest, opts ...grpc.CallOption) (*AlterConfigsResponse, error)
+	// Checks a state file as a whole, and then makes the cluster match it for some seconds. Repeat the call until
+	// remaining_step_count is 0. No topic, queue, role, user or rule is ever deleted.
+	// For: operators.
+	// Needs: an administrator.
+	ApplyState(ctx context.Context, in *ApplyStateRequest, opts ...grpc.CallOption) (*ApplyStateResponse, error)
+	// Returns the topics, queues, roles, users, rules and quotas as a state file, without passwords.
+	// For: operators.
+	// Needs: an administrator.
+	ExportState(ctx context.Context, in *ExportStateRequest, opts ...grpc.CallOption) (*ExportStateResponse, error)
 }
 
 type adminServiceClient struct {
@@ -171,6 +182,26 @@ func (c *adminServiceClient) AlterConfigs(ctx context.Context, in *AlterConfigsR
 	return out, nil
 }
 
+func (c *adminServiceClient) ApplyState(ctx context.Context, in *ApplyStateRequest, opts ...grpc.CallOption) (*ApplyStateResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ApplyStateResponse)
+	err := c.cc.Invoke(ctx, AdminService_ApplyState_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) ExportState(ctx context.Context, in *ExportStateRequest, opts ...grpc.CallOption) (*ExportStateResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ExportStateResponse)
+	err := c.cc.Invoke(ctx, AdminService_ExportState_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // AdminServiceServer is the server API for AdminService service.
 // All implementations must embed UnimplementedAdminServiceServer
 // for forward compatibility.
@@ -212,6 +243,15 @@ type AdminServiceServer interface {
 	// For: operators.
 	// Needs: alter-configs topic.
 	AlterConfigs(context.Context, *AlterConfigsRequest) (*AlterConfigsResponse, error)
+	// Checks a state file as a whole, and then makes the cluster match it for some seconds. Repeat the call until
+	// remaining_step_count is 0. No topic, queue, role, user or rule is ever deleted.
+	// For: operators.
+	// Needs: an administrator.
+	ApplyState(context.Context, *ApplyStateRequest) (*ApplyStateResponse, error)
+	// Returns the topics, queues, roles, users, rules and quotas as a state file, without passwords.
+	// For: operators.
+	// Needs: an administrator.
+	ExportState(context.Context, *ExportStateRequest) (*ExportStateResponse, error)
 	mustEmbedUnimplementedAdminServiceServer()
 }
 
@@ -248,6 +288,12 @@ func (UnimplementedAdminServiceServer) DescribeConfigs(context.Context, *Describ
 }
 func (UnimplementedAdminServiceServer) AlterConfigs(context.Context, *AlterConfigsRequest) (*AlterConfigsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method AlterConfigs not implemented")
+}
+func (UnimplementedAdminServiceServer) ApplyState(context.Context, *ApplyStateRequest) (*ApplyStateResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ApplyState not implemented")
+}
+func (UnimplementedAdminServiceServer) ExportState(context.Context, *ExportStateRequest) (*ExportStateResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ExportState not implemented")
 }
 func (UnimplementedAdminServiceServer) mustEmbedUnimplementedAdminServiceServer() {}
 func (UnimplementedAdminServiceServer) testEmbeddedByValue()                      {}
@@ -432,6 +478,42 @@ func _AdminService_AlterConfigs_Handler(srv interface{}, ctx context.Context, de
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AdminService_ApplyState_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ApplyStateRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).ApplyState(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_ApplyState_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).ApplyState(ctx, req.(*ApplyStateRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_ExportState_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ExportStateRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).ExportState(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_ExportState_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).ExportState(ctx, req.(*ExportStateRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // AdminService_ServiceDesc is the grpc.ServiceDesc for AdminService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -474,6 +556,14 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "AlterConfigs",
 			Handler:    _AdminService_AlterConfigs_Handler,
+		},
+		{
+			MethodName: "ApplyState",
+			Handler:    _AdminService_ApplyState_Handler,
+		},
+		{
+			MethodName: "ExportState",
+			Handler:    _AdminService_ExportState_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

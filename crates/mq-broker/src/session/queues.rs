@@ -13,7 +13,7 @@ use futures::FutureExt;
 use mq_auth::{Meter, Need, Permission};
 use mq_model::access::Operation as Right;
 use mq_model::access::Operation::{Alter, AlterConfigs, Delete, Describe, Read, Write};
-use mq_model::access::ROTATION;
+use mq_model::access::{ADMIN_ROLE, ROTATION};
 use mq_model::config::QueueConfig;
 use mq_model::controller::{Configure, QueueAction};
 use mq_model::image::{DeclaredQueue, GroupConfigs, topic_of_companion};
@@ -81,6 +81,20 @@ impl QueueCalls<'_> {
         self.alter_queue(topic, group, Configure { set, unset, ..Configure::default() }).await
     }
 
+    /// The same as [`QueueCalls::configure`], for a queue from a state file. Like an imported queue, it does not depend on the
+    /// administrator who applies the file, so that account can be deleted.
+    pub async fn configure_from_file(
+        self,
+        topic: &str,
+        group: &str,
+        set: BTreeMap<String, String>,
+        unset: Vec<String>,
+    ) -> Result<ResolvedQueue, Error> {
+        let roles = self.client.authority().roles(self.client.session());
+        let acting_user = roles.iter().any(|role| role == ADMIN_ROLE).then(Box::default);
+        self.alter_queue(topic, group, Configure { set, unset, acting_user, ..Configure::default() }).await
+    }
+
     async fn alter_queue(
         self,
         topic: &str,
@@ -99,7 +113,7 @@ impl QueueCalls<'_> {
         {
             self.client.require_topic(Delete, topic)?;
         }
-        let acting_user = Some(self.client.acting_user().into());
+        let acting_user = configure.acting_user.clone().or_else(|| Some(self.client.acting_user().into()));
         self.apply_configs(topic, group, Configure { acting_user, ..configure }).await
     }
 

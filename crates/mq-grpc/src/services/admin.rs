@@ -1,6 +1,7 @@
 //! AdminService: topics and their configs.
 
 use super::convert::{failed_partition, partition_spec, topic_id};
+use super::definitions::{apply_state, export_state};
 use super::describe::{surveyed_topic, topic_without_partitions};
 use super::group::messages::not_negative;
 use crate::call::Call;
@@ -35,6 +36,8 @@ service! {
     delete_records(v1::DeleteRecordsRequest) -> v1::DeleteRecordsResponse;
     describe_configs(v1::DescribeConfigsRequest) -> v1::DescribeConfigsResponse;
     alter_configs(v1::AlterConfigsRequest) -> v1::AlterConfigsResponse;
+    apply_state(v1::ApplyStateRequest) -> v1::ApplyStateResponse;
+    export_state(v1::ExportStateRequest) -> v1::ExportStateResponse;
 }
 
 async fn create_topic(call: &Call, request: v1::CreateTopicRequest) -> Answer<v1::CreateTopicResponse> {

@@ -1,18 +1,17 @@
 //! ExchangeService: AMQP's model. This file shows exchanges, their bindings, and the route of a message.
 
 mod declarations;
-mod definitions;
 mod hosts;
 mod page;
 
 use self::declarations::{
     declare_exchange, declare_queue, delete_exchange, publish, set_binding, undeclare_queue,
 };
-use self::definitions::{export_definitions, import_definitions};
 use self::hosts::{
     delete_policy, delete_virtual_host, list_policies, list_virtual_hosts, set_policy, set_virtual_host,
 };
 use self::page::Page;
+use super::definitions::{export_definitions, import_definitions};
 use crate::call::Call;
 use crate::status::{Answer, counted};
 use mq_broker::access::DEFAULT_HOST;

@@ -53,6 +53,7 @@ pub(crate) mod consumer;
 pub(crate) mod convert;
 mod cursor;
 mod decisions;
+mod definitions;
 pub(crate) mod describe;
 mod disks;
 pub(crate) mod exchange;

@@ -136,6 +136,11 @@ impl Place {
     pub(super) fn of_file(section: &'static str) -> Place {
         Place { line: 1, section, index: None, name: None }
     }
+
+    /// The place of an item of a state file.
+    pub(super) fn named(line: usize, section: &'static str, name: &str) -> Place {
+        Place { line, section, index: None, name: Some(name.chars().take(SHOWN_CHARS_MAX).collect()) }
+    }
 }
 
 impl fmt::Display for Place {

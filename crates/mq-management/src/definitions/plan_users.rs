@@ -18,6 +18,8 @@ use std::sync::Arc;
 /// The user that every RabbitMQ begins with, and its password. RabbitMQ lets it in only from its own machine.
 const GUEST: &str = "guest";
 const KNOWN_TAGS: [&str; 5] = [ADMINISTRATOR_TAG, "impersonator", "management", "monitoring", "policymaker"];
+pub(super) const NOT_ENFORCED: &str =
+    "authentication and permissions take effect only after `mqctl auth enforce`";
 const NEEDS_ADMINISTRATOR: &str = "only an administrator can create users; log in as one, or import with `mqctl --local DATA_DIR` on a broker's machine";
 
 /// The users of a file, beside those of the cluster.
@@ -141,10 +143,7 @@ impl<'a> UsersPlan<'a> {
             plan.report.problem(&"users", &problem);
         }
         if self.session.authority().mode() != Mode::Enforce {
-            plan.report.note(
-                &"users",
-                &"authentication and permissions take effect only after `mqctl auth enforce`",
-            );
+            plan.report.note(&"users", &NOT_ENFORCED);
         }
     }
 

@@ -13,10 +13,13 @@ const REMARKS_MAX_COUNT: usize = 2_000;
 pub struct Report {
     /// What is wrong with the file, or contradicts the cluster.
     pub problems: Vec<String>,
-    /// What mq cannot honour. The import can go on without it, but programs would notice.
+    /// What the operator must accept first: the definitions that mq cannot honour, or the changes of a state file that can
+    /// delete records.
     pub losses: Vec<String>,
     /// What the operator should know besides.
     pub notes: Vec<String>,
+    /// The differences between a state file and the cluster.
+    pub changes: Vec<String>,
     /// How many items of each section are imported, or exist already.
     pub counts: BTreeMap<&'static str, usize>,
     unlisted_losses_count: usize,

@@ -1,12 +1,13 @@
 //! Carries out the steps of an import. Those of one section run side by side, so that they share the controller's syncs.
 
 use super::file::Place;
+use super::state::StateAction;
 use crate::topic_permissions::set_topic_permission;
 use crate::users::{NewPassword, put_user, set_permission};
 use futures::future::try_join_all;
 use mq_amqp_wire::Table;
 use mq_broker::BrokerSession;
-use mq_broker::access::{ADMINISTRATOR_TAG, HostPermission, TopicPermission};
+use mq_broker::access::{ADMIN_ROLE, ADMINISTRATOR_TAG, Change, HostPermission, TopicPermission};
 use mq_broker::api::{Error, invalid};
 use mq_broker::image::{Exchange, HostSettings, Policy};
 use mq_exchanges::refusal::Refusal;
@@ -35,6 +36,8 @@ pub(super) enum Action {
     Exchange(String, Exchange),
     Queue(String, QueueDeclaration),
     Binding(NewBinding),
+    Access(Change),
+    State(StateAction),
 }
 
 pub(super) struct NewBinding {
@@ -47,7 +50,24 @@ pub(super) struct NewBinding {
 
 impl Action {
     pub(super) fn makes_administrator(&self) -> bool {
-        matches!(self, Action::User(_, tags, _) if tags.iter().any(|tag| tag == ADMINISTRATOR_TAG))
+        match self {
+            Action::User(_, tags, _) => tags.iter().any(|tag| tag == ADMINISTRATOR_TAG),
+            Action::State(StateAction::User(user)) => {
+                user.roles.iter().flatten().any(|role| role == ADMIN_ROLE)
+            }
+            _ => false,
+        }
+    }
+
+    pub(super) fn makes_administrator_with_password(&self) -> bool {
+        let has_password = match self {
+            Action::User(_, _, password) => {
+                matches!(password, NewPassword::Plain(_) | NewPassword::Hashed(_))
+            }
+            Action::State(StateAction::User(user)) => user.password.is_some(),
+            _ => false,
+        };
+        has_password && self.makes_administrator()
     }
 }
 
@@ -60,9 +80,12 @@ pub(super) async fn apply(
 ) -> Result<usize, Error> {
     let exchanges = Exchanges::of(session)?;
     while let Some(first) = steps.get(next) {
-        let phase = |step: &Step| (step.place.section, step.action.makes_administrator());
+        let kind = |step: &Step| {
+            let phase = if let Action::State(action) = &step.action { Some(action.phase()) } else { None };
+            (step.place.section, step.action.makes_administrator(), phase)
+        };
         let count =
-            steps[next..].iter().take(BATCH_MAX_COUNT).take_while(|step| phase(step) == phase(first)).count();
+            steps[next..].iter().take(BATCH_MAX_COUNT).take_while(|step| kind(step) == kind(first)).count();
         let batch =
             steps[next..next + count].iter().map(|step| {
                 let host = VirtualHost::open(&exchanges, session, &step.host).via(Via::Import);
@@ -103,6 +126,8 @@ async fn apply_one(session: &BrokerSession, host: &VirtualHost, action: &Action)
             };
             host.set_binding(source, to, key, arguments, true).await?;
         }
+        Action::Access(change) => session.access().change(change.clone(), false).await?,
+        Action::State(action) => action.apply(session).await?,
     }
     Ok(())
 }
@@ -112,9 +137,11 @@ fn failure(step: &Step, refusal: Refusal) -> Error {
     match refusal.cause {
         Some(cause) if cause.reason() != ErrorReason::InvalidRequest => *cause,
         _ => {
-            let problem =
-                format_args!("{}: {}; the items before it are imported", step.place, refusal.reason());
-            invalid("definitions", problem)
+            let (field, done) = match step.action {
+                Action::State(_) => ("file", "earlier changes are applied"),
+                _ => ("definitions", "the items before it are imported"),
+            };
+            invalid(field, format_args!("{}: {}; {done}", step.place, refusal.reason()))
         }
     }
 }

@@ -43,6 +43,10 @@ impl Access {
             Change::SetPermission(set) => next.set_permission(set)?,
             Change::SetTopicPermission(set) => next.set_topic_permission(set)?,
             Change::RehashPassword(rehash) => next.rehash_password(rehash),
+            Change::NoteAppliedFile(digest) => {
+                next.note_applied_file(*digest);
+                return Ok(next); // the file may have no users
+            }
         }
         next.remove_unused_placeholders();
 
@@ -212,6 +216,7 @@ impl fmt::Display for Change {
             Change::RehashPassword(rehash) => {
                 write!(f, "replace the imported hash of user {} with SCRAM keys", rehash.user)
             }
+            Change::NoteAppliedFile(digest) => write!(f, "note that the state file {digest:016x} is applied"),
             Change::DeleteUser(name) => write!(f, "delete user {name}"),
             Change::CreateKey(create) => {
                 write!(f, "create access key {} for user {}", create.key.id, create.user)

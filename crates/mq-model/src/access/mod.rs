@@ -17,7 +17,9 @@ pub use rule_list::RuleList;
 pub use validate::{KAFKA_OPERATIONS, check_role_name, check_user_name};
 pub use virtual_host::DEFAULT_HOST;
 
+use crate::Feature;
 use crate::store::access::Access as AccessWire;
+use mq_types::Level;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -36,6 +38,12 @@ mod virtual_host;
 pub const ADMIN_ROLE: &str = "admin";
 /// The roles that every cluster has.
 pub const BUILT_IN_ROLES: [&str; 4] = [ADMIN_ROLE, "operator", "reader", "writer"];
+
+/// [`Access::applied_files`].
+pub const APPLIED_FILES: Feature =
+    Feature { name: "applying a state file at startup", level: Level::FIFTEENTH };
+/// How many applied files are remembered.
+const APPLIED_FILES_MAX_COUNT: usize = 1_000;
 
 /// All users, roles, rules and quotas of a cluster.
 ///
@@ -57,11 +65,14 @@ pub struct Access {
     pub decoy_seed: Vec<u8>,
     /// The virtual hosts that have lost their last RabbitMQ permission at some time. Only deleting a host removes it.
     pub revoked_hosts: BTreeSet<String>,
+    /// The digests of the state files that brokers have applied at their start, the oldest first. They are restored with the
+    /// users, so that an old file brings back no user or rule that was removed since.
+    pub applied_files: Vec<u64>,
 }
 
 impl From<Access> for AccessWire {
     fn from(
-        Access { mode, users, roles, rules, default_quota, decoy_seed, revoked_hosts }: Access,
+        Access { mode, users, roles, rules, default_quota, decoy_seed, revoked_hosts, applied_files }: Access,
     ) -> AccessWire {
         AccessWire {
             mode,
@@ -71,13 +82,14 @@ impl From<Access> for AccessWire {
             default_quota,
             decoy_seed,
             revoked_hosts: Vec::from_iter(revoked_hosts),
+            applied_files,
         }
     }
 }
 
 impl From<AccessWire> for Access {
     fn from(
-        AccessWire { mode, users, roles, rules, default_quota, decoy_seed, revoked_hosts }: AccessWire,
+        AccessWire { mode, users, roles, rules, default_quota, decoy_seed, revoked_hosts, applied_files }: AccessWire,
     ) -> Access {
         Access {
             mode,
@@ -87,6 +99,7 @@ impl From<AccessWire> for Access {
             default_quota,
             decoy_seed,
             revoked_hosts: BTreeSet::from_iter(revoked_hosts),
+            applied_files,
         }
     }
 }
@@ -138,7 +151,15 @@ impl Access {
         self.rules.iter().for_each(|rule| both.rules.insert(rule.clone()));
         both.default_quota = self.default_quota.or(saved.default_quota);
         both.revoked_hosts.extend(self.revoked_hosts.iter().cloned());
+        self.applied_files.iter().for_each(|digest| both.note_applied_file(*digest));
         both
+    }
+
+    fn note_applied_file(&mut self, digest: u64) {
+        if !self.applied_files.contains(&digest) {
+            self.applied_files.push(digest);
+            self.applied_files.drain(..self.applied_files.len().saturating_sub(APPLIED_FILES_MAX_COUNT));
+        }
     }
 
     /// Whether rules are enforced.

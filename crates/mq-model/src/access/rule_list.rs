@@ -38,7 +38,8 @@ impl RuleList {
         self.by_subject.get(rule.subject.as_str()).is_some_and(|rules| !positions(rules, rule).is_empty())
     }
 
-    pub(super) fn insert(&mut self, rule: Rule) {
+    /// Adds `rule`, unless the list has it. The caller has validated it.
+    pub fn insert(&mut self, rule: Rule) {
         let rules = self.by_subject.entry(rule.subject.as_str().into()).or_default();
         if let Err(at) = rules.binary_search(&rule) {
             Arc::make_mut(rules).insert(at, rule);

@@ -101,7 +101,7 @@ impl Access {
             Change::SetPermission(set) => self.validate_permission(set),
             Change::SetTopicPermission(set) => self.validate_topic_permission(set),
             Change::SetPrincipalQuota(_) => self.validate_principals(change),
-            Change::RehashPassword(_) => Ok(()),
+            Change::RehashPassword(_) | Change::NoteAppliedFile(_) => Ok(()),
             Change::DeleteKey(_) | Change::DeleteUser(_) | Change::DeleteRole(_) | Change::SetQuota(_) => {
                 Ok(())
             }

@@ -238,6 +238,9 @@ impl Request {
             Request::ChangeAccess { change: access::Change::SetTopicPermission(_), .. } => {
                 Some(crate::amqp::RABBITMQ_ACCESS)
             }
+            Request::ChangeAccess { change: access::Change::NoteAppliedFile(_), .. } => {
+                Some(access::APPLIED_FILES)
+            }
             Request::ChangeQueues(change) if change.is_management() => Some(MANAGEMENT),
             _ => None,
         }

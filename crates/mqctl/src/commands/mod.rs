@@ -46,6 +46,7 @@ mod queue_explain;
 mod quota;
 mod search;
 mod standby;
+mod state;
 mod stats;
 mod store;
 mod topic;
@@ -98,6 +99,8 @@ pub async fn run(cli: Cli, output: Output) -> anyhow::Result<Exit> {
         Command::Exchange(command) => exchange(&open().await?, command).await?,
         Command::Vhost(command) => vhost::run(&open().await?, command).await?,
         Command::Policy(command) => policy::run(&open().await?, command).await?,
+        Command::Apply(args) => return state::apply(&open().await?, &args).await,
+        Command::Export(args) => state::export(&open().await?, args).await?,
         Command::Definitions(command) => return definitions::run(&open().await?, command).await,
         Command::Connection(command) => return connection::run(&open().await?, command).await,
         Command::Debug(Debugging::Bundle { file, timeout, .. }) => {

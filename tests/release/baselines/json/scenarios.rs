@@ -198,7 +198,10 @@ fn virtual_hosts(runs: &mut Runs) {
     let definitions =
         r#"{"queues": [{"vhost": "shop", "name": "q"}], "global_parameters": [{"name": "cluster_name"}]}"#;
     std::fs::write(&file, definitions).expect("the scratch directory is writable");
+    let state_file = dir.path().join("state.toml");
+    std::fs::write(&state_file, "[[topics]]\nname = 'declared'").expect("the scratch directory is writable");
     runs.ok(&[
+        &format!("apply {} --dry-run", state_file.display()),
         "vhost create shop --tag eu",
         "vhost list",
         &format!("definitions import {}", file.display()),

@@ -1,4 +1,4 @@
-//! The calls that import and export RabbitMQ's definitions.
+//! The calls that import and export RabbitMQ's definitions, and mq's state files.
 
 use crate::call::Call;
 use crate::services::group::budget::within_budget;
@@ -52,4 +52,37 @@ pub(super) async fn export_definitions(
         })
     })
     .await
+}
+
+pub(super) async fn apply_state(
+    call: &Call,
+    request: v1::ApplyStateRequest,
+) -> Answer<v1::ApplyStateResponse> {
+    let _admitted = call.shared.waiting.admit(&request, 0)?;
+    let import =
+        Import::check_state(&call.broker, request.file, request.passwords.into_iter().collect()).await?;
+    let are_deletions_allowed = import.report.losses.is_empty() || request.allow_deletions;
+    let may_apply = import.report.problems.is_empty() && are_deletions_allowed && !request.validate_only;
+    let done_count = if may_apply { import.apply_for_a_while(&call.broker, 0).await? } else { 0 };
+
+    let mut response = v1::ApplyStateResponse::default();
+    response.remaining_step_count = (import.steps_count() - done_count) as i32;
+    response.problems = import.report.problems;
+    response.deletions = import.report.losses;
+    response.changes = import.report.changes;
+    response.notes = import.report.notes;
+    Ok(response)
+}
+
+pub(super) async fn export_state(
+    call: &Call,
+    request: v1::ExportStateRequest,
+) -> Answer<v1::ExportStateResponse> {
+    let _admitted = call.shared.waiting.admit(&request, 0)?;
+    let export = || async {
+        let mut response = v1::ExportStateResponse::default();
+        response.file = definitions::export_state(&call.broker).await?;
+        Ok(response)
+    };
+    within_budget(call, EXPORT_BYTES, export).await
 }

@@ -1,7 +1,7 @@
 //! Durations and sizes with a unit, where a broker takes a number of milliseconds or bytes.
 
+use crate::time::{parse_duration, parse_ms};
 use bytesize::ByteSize;
-use mq_notation::time::parse_ms;
 
 /// A time in 2001. A number that means an earlier one is a delay, or a date without its dashes.
 const EARLIEST_DUE_MS: i64 = 1_000_000_000_000;
@@ -9,12 +9,12 @@ const EARLIEST_DUE_MS: i64 = 1_000_000_000_000;
 /// Parses a duration such as `7d` or `1h 30m`. A fraction of a millisecond is refused: rounded to 0, a retention would
 /// delete everything.
 pub fn duration_ms(text: &str) -> Option<i64> {
-    let duration = mq_notation::time::parse_duration(text).ok()?;
+    let duration = parse_duration(text).ok()?;
     i64::try_from(duration.as_millis()).ok().filter(|_| duration.subsec_nanos().is_multiple_of(1_000_000))
 }
 
 /// Parses a size such as `1GB` (10⁹ bytes) or `1GiB` (2³⁰ bytes).
-fn size_bytes(text: &str) -> Option<i64> {
+pub fn size_bytes(text: &str) -> Option<i64> {
     i64::try_from(text.parse::<ByteSize>().ok()?.0).ok()
 }
 

@@ -1,0 +1,131 @@
+//! Compares a state file with the cluster, and turns the differences into steps.
+//!
+//! Reading order: `actions` (the steps and their order), `plan_topics` with `deletions`, `plan_access` with `resource`, `export`.
+
+mod actions;
+mod deletions;
+mod export;
+mod plan_access;
+mod plan_topics;
+mod resource;
+
+pub(super) use actions::StateAction;
+pub use export::export_state;
+
+use super::file::Place;
+use super::report::Report;
+use super::steps::{Action, Step};
+use super::{Import, catch_up_as_administrator, on_own_thread};
+use bytes::Bytes;
+use futures::future::{BoxFuture, join_all};
+use mq_broker::BrokerSession;
+use mq_broker::api::Error;
+use mq_notation::state_file::{Spanned, StateFile};
+use mq_types::ErrorReason;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
+use std::time::Instant;
+
+/// How many requests the controller is asked to check at the same time.
+const CHECKS_AT_ONCE_MAX: usize = 500;
+
+/// The report on a state file and its steps, as far as the file has been checked.
+struct StatePlan<'a> {
+    file: &'a StateFile,
+    report: Report,
+    actions: Vec<(Place, StateAction)>,
+    /// The section and the name of each item.
+    named: BTreeSet<(&'static str, String)>,
+}
+
+impl StatePlan<'_> {
+    /// The place of an item, which is named at `line`. `None`: an earlier item has the same name.
+    fn begin<T>(&mut self, section: &'static str, name: &str, line: &Spanned<T>) -> Option<Place> {
+        let place = self.place(section, name, line);
+        if self.named.insert((section, name.to_owned())) {
+            return Some(place);
+        }
+        self.report.problem(&place, &"an earlier item has this name too; remove one of them");
+        None
+    }
+
+    fn place<T>(&self, section: &'static str, name: &str, line: &Spanned<T>) -> Place {
+        Place::named(self.file.line_of(line), section, name)
+    }
+
+    fn has(&self, section: &'static str, name: &str) -> bool {
+        self.named.contains(&(section, name.to_owned()))
+    }
+
+    /// Reports the error of a check as a problem.
+    fn check<T>(&mut self, place: &Place, checked: Result<T, impl Display>) -> Option<T> {
+        checked.inspect_err(|error| self.report.problem(place, error)).ok()
+    }
+
+    fn add(&mut self, place: &Place, action: StateAction, changes: impl IntoIterator<Item = String>) {
+        self.report.changes.extend(changes);
+        self.actions.push((place.clone(), action));
+    }
+}
+
+impl Import {
+    /// Checks a state file. `passwords` has those that the file refers to, by user.
+    ///
+    /// # Errors
+    /// The client is no administrator, or the controller does not answer. What is wrong with the file is in the report.
+    pub fn check_state(
+        session: &BrokerSession,
+        file: Bytes,
+        passwords: BTreeMap<String, String>,
+    ) -> BoxFuture<'_, Result<Import, Error>> {
+        Box::pin(async move {
+            catch_up_as_administrator(session).await?;
+            let begun = Instant::now();
+            let (actions, mut report) =
+                on_own_thread(session, move |session| Ok(plan(session, &file, &passwords))).await?;
+            for some in actions.chunks(CHECKS_AT_ONCE_MAX) {
+                let outcomes = join_all(some.iter().map(|(_, action)| action.check(session))).await;
+                for ((place, _), outcome) in some.iter().zip(outcomes) {
+                    match outcome {
+                        Err(error) if error.reason().retriable() => return Err(error),
+                        Err(error) if error.reason() != ErrorReason::TopicExists => {
+                            report.problem(place, &error);
+                        }
+                        _ => {}
+                    }
+                }
+            }
+            report.close();
+
+            let step = |(place, action)| Step { place, host: String::new(), action: Action::State(action) };
+            Ok(Import { report, steps: actions.into_iter().map(step).collect(), check_took: begun.elapsed() })
+        })
+    }
+}
+
+fn plan(
+    session: &BrokerSession,
+    bytes: &[u8],
+    passwords: &BTreeMap<String, String>,
+) -> (Vec<(Place, StateAction)>, Report) {
+    let mut report = Report::default();
+    if session.image().catalog.standby().is_some() {
+        report.problem(
+            &"the cluster",
+            &"it is a standby, which copies its state from the primary; apply the file there",
+        );
+    }
+    let file = StateFile::parse(bytes).unwrap_or_else(|problem| {
+        report.problems.push(problem);
+        StateFile::default()
+    });
+    if !report.problems.is_empty() {
+        return (Vec::new(), report);
+    }
+
+    let mut plan = StatePlan { file: &file, report, actions: Vec::new(), named: BTreeSet::new() };
+    plan_access::plan(&mut plan, session, passwords);
+    plan_topics::plan(&mut plan, session);
+    plan.actions.sort_by_key(|(_, action)| action.phase());
+    (plan.actions, plan.report)
+}
