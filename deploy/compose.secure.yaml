@@ -22,7 +22,7 @@ x-broker: &broker
     MQ__LOG__SYNCFS: "false" # the volumes are on one file system
     MQ__TLS__DIR: /certs
     MQ__SECURITY__ALLOW_INSECURE_LISTENERS: "false"
-    MQ__SECURITY__ADMIN_PASSWORD_FILE: /run/secrets/admin_password
+    MQ__SECURITY__INITIAL_PASSWORD_FILE: /run/secrets/admin_password
     # For tokens, set these in your shell. Files go into each broker's directory, which is /certs here.
     MQ__OIDC__ISSUER:
     MQ__OIDC__AUDIENCE:

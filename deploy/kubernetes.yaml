@@ -103,7 +103,7 @@ spec:
               valueFrom:
                 fieldRef: {fieldPath: metadata.namespace}
             - {name: MQ__SECURITY__ALLOW_INSECURE_LISTENERS, value: "false"}
-            - {name: MQ__SECURITY__ADMIN_PASSWORD_FILE, value: /secrets/admin.password}
+            - {name: MQ__SECURITY__INITIAL_PASSWORD_FILE, value: /secrets/admin.password}
             - {name: MQ__SECURITY__PUBLIC_HEALTH_CHECKS, value: "true"} # the kubelet has no login
           args:
             - --broker-id=$(ID)

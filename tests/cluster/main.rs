@@ -24,3 +24,4 @@ mod paused;
 mod read_conformance;
 mod replay;
 mod security;
+mod setup;

@@ -115,6 +115,18 @@ impl Authority {
         self.mode_under(&self.policy.load())
     }
 
+    /// The warning for a broker on which users have passwords, but a client with a wrong one has access all the same.
+    pub fn unchecked_passwords(&self) -> Option<String> {
+        let policy = self.policy.load();
+        let mode = self.mode_under(&policy);
+        (mode != Mode::Enforce && policy.access.users.values().any(|user| user.password.is_some())).then(|| {
+            format!(
+                "users have passwords, but the authorization mode is {mode}, so a client with a wrong password or none can \
+                 read, write and delete all data; run `mqctl auth enforce`"
+            )
+        })
+    }
+
     /// See [`Options::virtual_hosts`].
     pub fn virtual_hosts(&self) -> &[String] {
         &self.options.virtual_hosts

@@ -76,18 +76,18 @@ impl Password {
         })
     }
 
-    /// The password in a text file of one line. Spaces at its ends count, and no editor shows them, so the log tells.
+    /// The text of a password file with one line. Spaces at its ends count, and no editor shows them, so the log tells.
     ///
     /// # Errors
-    /// The file cannot be read, or has no valid password.
-    pub fn read(path: &Path) -> io::Result<Password> {
+    /// The file cannot be read, or has several lines.
+    pub fn read_text(path: &Path) -> io::Result<String> {
         let mut bytes = Vec::new();
         File::open(path)?.take(FILE_BYTES_MAX).read_to_end(&mut bytes)?;
         let line = mq_types::text::decode_line(&bytes)?;
         if line.trim() != line {
             tracing::warn!("the password in {} begins or ends with a space, which counts", path.display());
         }
-        Password::new(line).map_err(io::Error::other)
+        Ok(line)
     }
 
     /// The keys to store, with new salts. Takes milliseconds.
@@ -253,7 +253,7 @@ mod tests {
         let (file, text) = (tempfile::NamedTempFile::new().expect("a file"), "\u{feff}correct horse\r\n\r\n");
         for bytes in [Vec::from(text), text.encode_utf16().flat_map(u16::to_le_bytes).collect()] {
             std::fs::write(&file, bytes).expect("it is written");
-            assert_eq!(Password::read(file.path()).expect("one line").0, b"correct horse");
+            assert_eq!(Password::read_text(file.path()).expect("one line"), "correct horse");
         }
     }
 }

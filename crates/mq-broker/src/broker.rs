@@ -72,6 +72,7 @@ pub(crate) struct Parts {
     pub(crate) refused_clients: crate::clients::refused_clients::RefusedClients,
     pub(crate) recent_cuts: crate::diagnosis::recent_cuts::RecentCuts,
     pub(crate) resume_points: crate::search::ResumePoints,
+    pub(crate) startup_finding: std::sync::OnceLock<Finding>,
 }
 
 impl Broker {
@@ -194,6 +195,12 @@ impl Broker {
     /// its key. The errors that a session counts are noted already.
     pub fn note_refusal(&self, session: &Session, kind: &'static str, why: &str) {
         self.parts.refused_clients.note(session, kind, why, std::time::Instant::now());
+    }
+
+    /// Makes health report a problem of this broker's start for as long as the broker runs.
+    pub fn report_startup_problem(&self, code: mq_types::FindingCode, message: String) {
+        let subject = mq_node::health::broker_subject(self.parts.node.meta.broker_id);
+        _ = self.parts.startup_finding.set(Finding::new(crate::Severity::Warning, code, subject, message));
     }
 
     /// Adds a limit of a front end to the health check. `warning` gets the subject, and returns one while the limit is near.

@@ -15,7 +15,6 @@ mod coordination;
 mod diagnosis;
 mod each_broker;
 mod figures;
-mod first_administrator;
 mod health_watch;
 pub mod kafka_acl;
 mod keyed;

@@ -9,7 +9,6 @@ use crate::coordination::transactions::Transactions;
 use crate::diagnosis::survey::Surveyor;
 use crate::figures::history::History;
 use crate::figures::metrics::{BrokerMetrics, Measured};
-use crate::first_administrator::create_first_administrator;
 use crate::health_watch::watch_health;
 use crate::keyed::claims::Claims;
 use crate::queueing::{Maintenance, Queues};
@@ -112,17 +111,13 @@ async fn start(
         watched_limits: Default::default(),
         refused_clients: Default::default(),
         resume_points: Default::default(),
+        startup_finding: Default::default(),
         recent_cuts: crate::diagnosis::recent_cuts::RecentCuts::new(&starting.node.images.current()),
     });
     start_tasks(&options, &parts);
     let broker = Broker { end: Arc::new(EndOnDrop(node())), parts };
-    let joined = async {
-        starting.join(&options, Arc::<Parts>::downgrade(&broker.parts)).await?;
-        let Some(file) = &options.admin_password_file else { return Ok(()) };
-        create_first_administrator(&broker, file).await
-    };
     tokio::select! {
-        waited = joined => waited?,
+        waited = starting.join(&options, Arc::<Parts>::downgrade(&broker.parts)) => waited?,
         why = broker.expelled() => return Err(StartError::Refused(why)),
     }
     starting.finish(&options).await;

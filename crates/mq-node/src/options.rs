@@ -80,8 +80,6 @@ pub struct Options {
     pub auth: mq_auth::Options,
     /// The certificates of all ports. Default: none, so no TLS.
     pub tls: Option<Arc<mq_tls::Tls>>,
-    /// The file with the password of the user `admin`, who is created if the cluster has no users.
-    pub admin_password_file: Option<PathBuf>,
     /// Measures the memory for the alarm. Default: none, because the process may contain more than this broker.
     pub memory_probe: Option<MemoryProbe>,
     /// Called when the disk has failed. Default: log the error and abort the process.
@@ -179,7 +177,6 @@ impl Options {
             limits: Limits::default(),
             auth: mq_auth::Options::default(),
             tls: None,
-            admin_password_file: None,
             memory_probe: None,
             fatal: Arc::new(abort),
         }
@@ -310,14 +307,6 @@ pub enum StartError {
     /// The file with the keys of tokens cannot be used.
     #[error("could not read the keys of tokens (oidc.keys): {0}; expected a JWK set, {{\"keys\": [...]}}")]
     TokenKeys(String),
-    /// The cluster has no users, and the first one cannot be created.
-    #[error("could not create the first administrator with the password in {}: {problem}", .path.display())]
-    FirstAdministrator {
-        /// The file with the password.
-        path: PathBuf,
-        /// The reason.
-        problem: String,
-    },
     /// The system refused to start a thread.
     #[error("could not start the thread {name}: {error}; raise the limit on threads")]
     Thread {

@@ -185,6 +185,9 @@ codes! {
     /// No leader responds for one of the group's partitions, so its lag is unknown. `mqctl explain partition` shows the
     /// cause.
     PartitionUnavailable = "PARTITION_UNAVAILABLE";
+    /// Users have passwords, but the broker does not enforce authorization, so a client with a wrong password has full
+    /// access. Run `mqctl auth enforce` when all clients log in.
+    PasswordsNotChecked = "PASSWORDS_NOT_CHECKED";
     /// One broker cannot connect to another. Check the network, and the address that the other broker advertises.
     PeerUnreachable = "PEER_UNREACHABLE";
     /// This cluster was promoted, and its former primary may still accept writes. Run `mqctl standby promote --fence`, or
@@ -233,6 +236,9 @@ codes! {
     /// The standby's lag exceeds two of the primary's backup intervals plus one minute. Run `mqctl standby status` here, and
     /// `mqctl backup status` on the primary.
     StandbyLagging = "STANDBY_LAGGING";
+    /// The broker could not apply `cluster.state_file` at startup, and serves without its changes. The message gives the
+    /// reason. Correct the file or apply it with `mqctl apply`; the finding clears when the broker restarts.
+    StateFileNotApplied = "STATE_FILE_NOT_APPLIED";
     /// A kind of stored state has reached its share of the broker's memory, so it grows no further. Requests that would add
     /// to it get a retriable error, or queues slow down. The message names the state and how to reduce it.
     StateFull = "STATE_FULL";

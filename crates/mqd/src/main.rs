@@ -17,6 +17,7 @@ mod reference;
 mod running_broker;
 mod security;
 mod serve;
+mod setup;
 mod signals;
 mod slow_start;
 mod telemetry;

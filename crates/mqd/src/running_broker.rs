@@ -16,7 +16,7 @@ use mq_http::Listener;
 use mq_port::Pool;
 use mq_types::BrokerId;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::net::{TcpListener, UnixListener};
 use tokio_util::sync::CancellationToken;
@@ -60,7 +60,7 @@ impl RunningBroker {
         // fails.
         let (grpc_listener, grpc_address) = bind("grpc.listen", config.grpc.listen).await?;
         let (http_listeners, http_addresses) = bind_each("http.listen", &config.http.listen).await?;
-        let exchanges = Arc::default();
+        let exchanges: Arc<OnceLock<_>> = Arc::default();
         let mut bound = bind_all(config, Arc::clone(&exchanges)).await?;
         let named = bound.iter().map(|it| (it.name, &it.addresses)).chain([("HTTP", &http_addresses)]);
         let ports = shown_ports(named);
@@ -80,11 +80,18 @@ impl RunningBroker {
 
         let begun = Instant::now();
         let options = broker_options(config, grpc_address, &bound, peer_address, files, security);
-        let start = Broker::start_reporting(options, peer_listener, admin.progress.clone());
-        let (broker, Opened { socket, held }) =
-            slow_start::answer_during(start, &grpc_listener, &admin, &config.broker.data_dir).await;
-        let broker = broker?;
-        let exchanges = Arc::clone(exchanges.get_or_init(|| mq_exchanges::Exchanges::start(&broker)));
+        let start = async {
+            let broker = Broker::start_reporting(options, peer_listener, admin.progress.clone()).await?;
+            let exchanges = Arc::clone(exchanges.get_or_init(|| mq_exchanges::Exchanges::start(&broker)));
+            tokio::select! {
+                done = crate::setup::run(&broker, config) => done?,
+                why = broker.expelled() => return Err(anyhow!(why)),
+            }
+            Ok((broker, exchanges))
+        };
+        let (started, Opened { socket, held }) =
+            slow_start::answer_during(Box::pin(start), &grpc_listener, &admin, &config.broker.data_dir).await;
+        let (broker, exchanges) = started?;
         let start_duration = begun.elapsed();
         admin.started(broker.clone());
         let (socket_file, socket) = socket.or_else(|| bind_socket(config)).unzip();
@@ -239,7 +246,6 @@ fn broker_options(
         store: store_options(config),
         auth,
         tls,
-        admin_password_file: path(&config.security.admin_password_file),
         ..defaults
     }
 }

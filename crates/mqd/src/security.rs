@@ -31,10 +31,8 @@ impl Security {
             Tls::open(tls::Options { dir, peer_dir, broker_id, allow_plaintext, plaintext_listeners })
                 .map(|tls| Arc::new(tls.with_advertised_hosts(advertised_hosts(config))))
         });
-        let is_exposed =
-            config.listeners().iter().any(|(key, at)| *key != "peer.listen" && !at.ip().is_loopback());
         let auth = auth::Options {
-            always_enforces: is_exposed && !config.security.allow_insecure_listeners,
+            always_enforces: config.always_enforces(),
             certificate_rules: config.tls.user_rules.parse().context("tls.user_rules")?,
             oidc: oidc(config)?,
             virtual_hosts: config.amqp.vhosts.clone(),

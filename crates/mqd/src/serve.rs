@@ -51,6 +51,8 @@ fn configured_files(config: &Config, flags: &Serve) -> Result<ConfiguredFiles, D
     for (key, text) in [
         ("audit.file", config.audit.file.as_str()),
         ("security.admin_password_file", &config.security.admin_password_file),
+        ("security.initial_password_file", &config.security.initial_password_file),
+        ("cluster.state_file", &config.cluster.state_file),
         ("oidc.keys", keys_file),
         ("oidc.ca_file", &config.oidc.ca_file),
         ("store.credentials_file", &config.store.credentials_file),
@@ -82,6 +84,7 @@ async fn serve(loaded: &LoadedConfig, configured: &ConfiguredFiles) -> anyhow::R
     let LoadedConfig { config, warnings, .. } = loaded;
     // Listen for signals first, so that a stop during recovery is not lost.
     let mut signals = Signals::listen().context("could not install signal handlers")?;
+    crate::setup::mark_new_directory(config)?;
     configured.claim_data_dir(BrokerId(config.broker.id))?;
     let audit = path(&config.audit.file).map(|path| {
         configured.create_directory_of(&path)?;

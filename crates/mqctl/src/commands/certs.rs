@@ -3,7 +3,7 @@
 //! ```text
 //! ca.crt, ca.key                  the cluster's CA; made once
 //! cluster.name                    is in the certificate of every broker; made once
-//! admin.password                  for security.admin_password_file; made once
+//! admin.password                  for security.initial_password_file; made once
 //! HOST/tls.crt, tls.key, ca.crt   for each broker; USER/ likewise for each client
 //! ```
 
@@ -78,7 +78,7 @@ pub(super) fn run(globals: &Globals, args: &GenerateCerts) -> anyhow::Result<()>
     if !brokers.is_empty() && !password.exists() {
         write_new(&password, &format!("{}\n", random_password()), mode)?;
         lines.push(format!(
-            "{}: for security.admin_password_file, which creates the user admin if there are no users yet",
+            "{}: for security.initial_password_file, which creates the user admin if there are no users yet",
             password.display()
         ));
     } else if args.for_containers && password.exists() {

@@ -1,6 +1,6 @@
 //! The rules that involve several keys. They are checked once every single value is valid.
 
-use super::{LoadedConfig, MEMORY_BYTES_MIN, Source};
+use super::{Config, LoadedConfig, MEMORY_BYTES_MIN, Source};
 use mq_broker::auth::sasl::MECHANISMS;
 
 impl LoadedConfig {
@@ -49,6 +49,23 @@ impl LoadedConfig {
         }
     }
 
+    fn check_initial_user(&self, problems: &mut Vec<String>) {
+        let security = &self.config.security;
+        let at = self.source("security.initial_user");
+        if !security.initial_password.is_empty() && !security.initial_password_file.is_empty() {
+            let at = self.source("security.initial_password");
+            problems.push(format!("{at}: security.initial_password_file is set too; set one of the two"));
+        } else if !self.config.has_initial_password()
+            && security.initial_user != Config::default().security.initial_user
+        {
+            problems.push(format!(
+                "{at}: security.initial_user needs security.initial_password or security.initial_password_file"
+            ));
+        } else if let Err(error) = mq_broker::access::check_user_name(&security.initial_user) {
+            problems.push(format!("{at}: security.initial_user: {error}"));
+        }
+    }
+
     fn check_memory(&self, problems: &mut Vec<String>) {
         let limit_bytes = self.config.limits.memory_bytes_max;
         if (1..MEMORY_BYTES_MIN).contains(&limit_bytes) {
@@ -69,6 +86,7 @@ impl LoadedConfig {
         self.check_plaintext_listeners(problems);
         self.check_mechanisms(problems);
         self.check_memory(problems);
+        self.check_initial_user(problems);
         let listeners = config.listeners();
         for (number, &(key, address)) in listeners.iter().enumerate() {
             if !address.ip().is_loopback() && !may_be_exposed && key != "zeromq.listen" {

@@ -1,18 +1,14 @@
 //! Finds values of the file that undo an image's defaults by mistake. A copy of the example file does so: it sets every
 //! key, to values that suit a broker outside a container.
 
+use super::markers::has_broker;
 use super::message::shown;
 use super::{Config, LoadedConfig, Source};
-use std::path::Path;
-
-/// The file that the data directory of every format has.
-const META_FILE: &str = "broker.meta";
 
 impl LoadedConfig {
     /// `of_image` has the values that hold without file, environment and flags.
     pub(super) fn compare_with_image(&mut self, of_image: &Config, problems: &mut Vec<String>) {
         let in_file = |key| Some(self.source(key)).filter(|source| matches!(source, Source::File { .. }));
-        let has_broker = |directory: &Path| directory.join(META_FILE).exists();
         if let Some(at) = in_file("broker.data_dir")
             && of_image.broker.data_dir != Config::default().broker.data_dir
             && has_broker(&of_image.broker.data_dir)

@@ -8,11 +8,13 @@
 
 mod check;
 pub(crate) mod declare;
+mod drop_in;
 pub(crate) mod environment;
 mod file;
 mod image;
 mod key;
 mod log_level;
+pub(crate) mod markers;
 mod message;
 mod print;
 pub(crate) mod renamed;
@@ -34,6 +36,9 @@ use table::KEYS;
 
 /// The smallest memory limit that a broker works with.
 pub(crate) const MEMORY_BYTES_MIN: u64 = 128 << 20;
+
+/// The key whose value is never printed.
+const SECRET_KEY: &str = "security.initial_password";
 
 /// After this many problems the rest of the settings is not checked: the file is probably no configuration.
 const PROBLEMS_MAX_COUNT: usize = 100;
@@ -74,7 +79,8 @@ pub(crate) fn load(
     let mut problems = Vec::new();
     let mut settings = file.map_or_else(Vec::new, |path| file::read(path, &mut problems));
     let mut warnings = Vec::new();
-    settings.extend(environment::read(environment, &mut problems, &mut warnings));
+    let environment = Vec::from_iter(environment);
+    settings.extend(environment::read(environment.iter().cloned(), &mut problems, &mut warnings));
     for &(flag, key, value) in flags {
         let raw = value.map(|value| RawValue::Untyped(value.to_owned()));
         settings.extend(raw.map(|raw| Setting { key: key.to_owned(), raw, source: Source::Flag(flag) }));
@@ -98,6 +104,9 @@ pub(crate) fn load(
     // A configured throttle may protect something that producers' latency does not show, such as a metered link.
     if loaded.is_set("peer.catch_up_bytes_per_second") && !loaded.is_set("peer.catch_up_adaptive") {
         loaded.config.peer.catch_up_adaptive = false;
+    }
+    if problems.is_empty() && loaded.config.broker.drop_in {
+        loaded.drop_in(&environment, &mut problems);
     }
     if problems.is_empty() {
         loaded.check(&mut problems);
@@ -127,7 +136,8 @@ impl LoadedConfig {
         if !key.field.set(&mut self.config, &raw) {
             let written = renamed.map_or(key.name, |renamed| renamed.old);
             let expected = key.field.expects();
-            return Err(format!("{source}: {written} is {}; expected {expected}", shown(&raw.to_string())));
+            let value = if key.name == SECRET_KEY { "not valid".to_owned() } else { shown(&raw.to_string()) };
+            return Err(format!("{source}: {written} is {value}; expected {expected}"));
         }
         self.sources.insert(key.name, source);
         Ok(())

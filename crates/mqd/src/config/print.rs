@@ -1,7 +1,7 @@
 //! Prints the effective configuration as TOML that mqd can load again: every key with its meaning, value and source.
 
-use super::LoadedConfig;
 use super::table::KEYS;
+use super::{LoadedConfig, SECRET_KEY};
 use std::fmt::Write;
 
 const HEADING: &str = "\
@@ -27,7 +27,11 @@ pub(crate) fn print(loaded: &LoadedConfig) -> String {
         }
         let value = key.field.to_toml(&mut config);
         let source = loaded.source(key.name);
-        writeln!(text, "{name} = {value} # {source}").expect("a String takes everything");
+        let line = match key.name == SECRET_KEY && !config.security.initial_password.is_empty() {
+            true => format!("# {name} is set by {source}, and is not shown"),
+            false => format!("{name} = {value} # {source}"),
+        };
+        writeln!(text, "{line}").expect("a String takes everything");
     }
     assert_eq!(config, loaded.config, "printing changes nothing");
     text

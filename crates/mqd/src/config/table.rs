@@ -77,3 +77,17 @@ impl Config {
 pub(super) fn is_section(name: &str) -> bool {
     KEYS.iter().any(|key| key.split().0 == name)
 }
+
+impl Config {
+    /// Whether the configuration gives a first administrator whose login a new cluster enforces.
+    pub(crate) fn has_initial_password(&self) -> bool {
+        !self.security.initial_password.is_empty() || !self.security.initial_password_file.is_empty()
+    }
+
+    /// Whether the broker enforces ACLs in every mode, because other machines can reach it.
+    pub(crate) fn always_enforces(&self) -> bool {
+        let is_exposed =
+            self.listeners().iter().any(|(key, at)| *key != "peer.listen" && !at.ip().is_loopback());
+        is_exposed && !self.security.allow_insecure_listeners
+    }
+}

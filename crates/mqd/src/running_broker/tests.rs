@@ -91,7 +91,6 @@ const PASSED_ON: &[(&str, &str)] = &[
     ("store.collect_interval", "1s"),
     ("telemetry.partitions_max", "7"),
     ("telemetry.queues_max", "7"),
-    ("security.admin_password_file", "admin.password"),
     ("security.public_health_checks", "true"),
     ("oidc.issuer", "https://other.example"),
     ("oidc.audience", "other"),
@@ -106,7 +105,7 @@ const PASSED_ON: &[(&str, &str)] = &[
     ("oidc.console_origins", "https://token.example"),
 ];
 /// Keys that `mqd` uses itself. They are tested with the process and the configuration.
-const USED_BY_MQD: [&str; 19] = [
+const USED_BY_MQD: [&str; 25] = [
     "broker.stop_timeout",
     "grpc.listen",
     "http.listen",
@@ -120,6 +119,12 @@ const USED_BY_MQD: [&str; 19] = [
     "telemetry.level",
     "telemetry.format",
     "security.allow_insecure_listeners",
+    "security.initial_user",
+    "security.initial_password",
+    "security.initial_password_file",
+    "security.admin_password_file",
+    "cluster.state_file",
+    "broker.drop_in",
     "tls.dir",
     "tls.peer_dir",
     "tls.allow_plaintext",
@@ -165,7 +170,6 @@ async fn handed_over(config: &Config) -> String {
         limits,
         auth,
         tls: _,
-        admin_password_file,
         memory_probe: _,
         fatal: _,
     } = broker_options(config, address, &[], address, files, Security::open(config).expect("it is legal"));
@@ -184,7 +188,7 @@ async fn handed_over(config: &Config) -> String {
     let catch_up = (catch_up_bytes_per_second, catch_up_adaptive);
     let sizes = (catch_up, segment_size_bytes_max, preallocate_step_bytes, cached_bytes_max);
     let times = (retention_interval_ms, clock_pause_ms, election_timeout_ms);
-    let access = (auth, admin_password_file);
+    let access = auth;
     let mut without_ports = config.clone();
     without_ports.kafka.listen.clear();
     without_ports.rocketmq_remoting.listen.clear();

@@ -5,6 +5,7 @@
 mod config_run;
 mod configuration;
 mod demo;
+mod drop_in;
 mod image;
 mod launch;
 mod memory;

@@ -16,4 +16,8 @@ section! {
     shards: Number(0..=64) = 0;
     /// The time limit for a graceful shutdown, which completes in-flight requests and then closes the logs.
     stop_timeout: Duration(seconds(1)..=seconds(600)) = seconds(25);
+    /// Whether the broker can replace a Kafka or RabbitMQ container: it serves their usual ports, and reads
+    /// their most common environment variables. The image sets this. It has no effect on a data directory
+    /// that was first started without it.
+    drop_in: Bool = false;
 }

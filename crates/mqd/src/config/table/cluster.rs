@@ -1,4 +1,4 @@
-//! The keys under `[cluster]`: the placement of replicas.
+//! The keys under `[cluster]`: the placement of replicas, and the declared state.
 
 use crate::config::declare::{BROKER, section};
 
@@ -7,4 +7,7 @@ section! {
     /// Whether replicas are moved to a new broker automatically. If false, it receives replicas of new
     /// topics, and its share of the existing ones when you run `mqctl cluster rebalance`.
     rebalance_on_join: Bool = BROKER.controller.rebalance_on_join;
+    /// A state file (TOML) or RabbitMQ definitions (JSON) to apply before the broker becomes ready. The
+    /// cluster applies each version of the file once. Empty: none.
+    state_file: Text = String::new();
 }

@@ -9,8 +9,15 @@ section! {
     /// enforced and TLS is required, and Kafka clients may send passwords and tokens without TLS. Enable it
     /// only on a trusted network.
     allow_insecure_listeners: Bool = false;
-    /// A file with the password of the first administrator, "admin". It is read only while the cluster has
-    /// no users. Empty: create the first one with mqctl --local DATA_DIR user create.
+    /// The name of the first administrator, who gets the initial password.
+    initial_user: Text = "admin".to_owned();
+    /// The password of the first administrator. A cluster that is founded with it enforces logins from its
+    /// first connection, with or without TLS. It has no effect once the cluster has users. Empty: none.
+    initial_password: Text = String::new();
+    /// A file with the initial password, instead of security.initial_password.
+    initial_password_file: Text = String::new();
+    /// Like security.initial_password_file for the user "admin", but the cluster does not enforce logins
+    /// because of it. Prefer security.initial_password_file.
     admin_password_file: Text = String::new();
     /// Whether /livez, /readyz, /primary and the gRPC health check respond without authentication, for load balancers
     /// and Kubernetes. They then report only whether the broker is ready.

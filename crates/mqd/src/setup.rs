@@ -1,0 +1,50 @@
+//! Sets a cluster up from the configuration before this broker serves clients: its first user, and its state file.
+//!
+//! Every broker of a cluster may do this at the same time, and any may be killed midway. So each step can be repeated.
+
+mod first_user;
+mod state_file;
+
+use crate::config::Config;
+use crate::config::markers::Marker;
+use anyhow::Context;
+use mq_broker::api::Error;
+use mq_broker::{Broker, Session};
+use mq_types::{ErrorReason, QuorumId};
+use std::time::Duration;
+
+/// The pause before the controller is asked again.
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+
+/// Notes in a new data directory how it is first started. Must come before anything else is stored there.
+pub(crate) fn mark_new_directory(config: &Config) -> anyhow::Result<()> {
+    let has_setup = config.has_initial_password() || !config.cluster.state_file.is_empty();
+    let data_dir = &config.broker.data_dir;
+    let markers = [(Marker::DropIn, config.broker.drop_in), (Marker::FirstStart, has_setup)];
+    let mut wanted = markers.into_iter().filter(|(_, is_wanted)| *is_wanted);
+    let marked = wanted.try_for_each(|(marker, _)| marker.set_if_new(data_dir));
+    marked.with_context(|| format!("could not write to {} (broker.data_dir)", data_dir.display()))
+}
+
+/// # Errors
+/// The first user cannot be created, or the state file of a new cluster cannot be applied.
+pub(crate) async fn run(broker: &Broker, config: &Config) -> anyhow::Result<()> {
+    let session = broker.with_session(Session::local("configuration"));
+
+    // A new broker may also join a cluster that is in use, whose clients must not be cut off by surprise.
+    let image = session.image();
+    let is_unused = image.next_quorum <= QuorumId::FIRST_PARTITION.0 && image.coordinators_topic.is_none();
+    let is_founding = is_unused && Marker::FirstStart.holds(&config.broker.data_dir);
+
+    first_user::create(&session, config, is_founding).await?;
+    state_file::apply(broker, &session, config, is_founding).await?;
+    Marker::FirstStart.remove(&config.broker.data_dir).context("could not complete the first start")?;
+    if let Some(warning) = broker.authority().unchecked_passwords() {
+        tracing::warn!("{warning}");
+    }
+    Ok(())
+}
+
+fn may_pass(error: &Error) -> bool {
+    error.reason().retriable() || error.reason() == ErrorReason::OutcomeUnknown
+}
