@@ -1,4 +1,5 @@
-//! Runs both Compose files of `deploy/` as the manual says, and uses their brokers from the host.
+//! Runs both Compose files of `deploy/` as the manual says, and uses their brokers from the host. Then runs the image in
+//! the services of `tests/compose`, which were written for Kafka and RabbitMQ.
 //!
 //! The files are copied, and the project and its network get another name, so the volumes and certificates of a
 //! developer's own cluster are never touched. The published ports must be free.
@@ -52,8 +53,21 @@ pub(crate) fn run(metadata: &Metadata, profile: &str) -> Result<bool> {
             Cluster { dir: &dir, compose, file }.run().with_context(|| format!("{compose} -f {file}"))?;
             println!("{compose} -f {file}: the records have survived a killed broker and new containers");
         }
+        replace_services(metadata, &dir, compose).with_context(|| format!("{compose} with tests/compose"))?;
     }
     Ok(true)
+}
+
+fn replace_services(metadata: &Metadata, dir: &Path, compose: &str) -> Result<()> {
+    let tests = metadata.workspace_root.join("tests/compose");
+    execute(
+        command_line(&format!("docker build -q -f deploy/Dockerfile -t {PROJECT} target/static"))
+            .current_dir(dir),
+    )?;
+    execute(command_line("python3 -m venv python").current_dir(dir))?;
+    let python = || Command::new(dir.join("python/bin/python"));
+    execute(python().args(["-m", "pip", "install", "--quiet", "-r"]).arg(tests.join("requirements.txt")))?;
+    execute(python().arg(tests.join("drop_in.py")).arg(PROJECT).args(compose.split(' ')))
 }
 
 fn installed_composes() -> Vec<&'static str> {
