@@ -45,6 +45,7 @@ pages! {
     cluster: "docs/operate/cluster.md" needs NOTHING,
     security: "docs/operate/security.md" needs NOTHING,
     access: "docs/operate/access.md" needs A_BROKER,
+    state_files: "docs/operate/state-files.md" needs A_BROKER,
     deploy: "docs/operate/deploy.md" needs NOTHING,
     upgrade: "docs/operate/upgrade.md" needs A_BROKER,
     monitoring: "docs/operate/monitoring.md" needs A_BROKER,
