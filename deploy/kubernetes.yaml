@@ -1,33 +1,7 @@
 # Three brokers on three nodes, for Kubernetes 1.28 or newer. Set the image and the size of the volumes first, and
-# create the secrets as docs/operate/deploy.md says. All ports have TLS, and rules are enforced from the first moment.
-
-# The address for clients: any broker that is ready.
-apiVersion: v1
-kind: Service
-metadata:
-  name: mq
-spec:
-  selector: {app.kubernetes.io/name: mq}
-  ports:
-    - {name: grpc, port: 9650}
-    - {name: kafka, port: 9092}
-    - {name: amqp, port: 5671}
----
-# A name for each broker.
-apiVersion: v1
-kind: Service
-metadata:
-  name: mq-brokers
-spec:
-  clusterIP: None
-  publishNotReadyAddresses: true # brokers must find each other to become ready
-  selector: {app.kubernetes.io/name: mq}
-  ports:
-    - {name: grpc, port: 9650}
-    - {name: peer, port: 9651}
-    - {name: admin, port: 9652}
-    - {name: kafka, port: 9092}
-    - {name: amqp, port: 5671}
+# create the secrets as docs/operate/kubernetes.md says. All ports have TLS, and rules are enforced from the first moment.
+#
+# `cargo xtask chart` renders this file from the Helm chart, which needs no secrets to be made by hand.
 ---
 # Only brokers and pods with the label mq-client=true may connect. Give that label to Prometheus too.
 apiVersion: networking.k8s.io/v1
@@ -56,6 +30,35 @@ spec:
   maxUnavailable: 1
   selector:
     matchLabels: {app.kubernetes.io/name: mq}
+---
+# The address for clients: any broker that is ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: mq
+spec:
+  selector: {app.kubernetes.io/name: mq}
+  ports:
+    - {name: grpc, port: 9650}
+    - {name: kafka, port: 9092}
+    - {name: amqp, port: 5671}
+---
+# A name for each broker.
+apiVersion: v1
+kind: Service
+metadata:
+  name: mq-brokers
+  labels: {app.kubernetes.io/name: mq}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true # brokers must find each other to become ready
+  selector: {app.kubernetes.io/name: mq}
+  ports:
+    - {name: grpc, port: 9650}
+    - {name: peer, port: 9651}
+    - {name: admin, port: 9652}
+    - {name: kafka, port: 9092}
+    - {name: amqp, port: 5671}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -141,9 +144,8 @@ spec:
           livenessProbe:
             httpGet: {path: /livez, port: admin, scheme: HTTPS}
             timeoutSeconds: 10
-          resources:
-            requests: {cpu: "1", memory: 4Gi}
-            limits: {memory: 4Gi} # the broker sizes itself for this limit; see docs/operate/sizing.md
+          # The broker sizes itself for the memory limit; see docs/operate/sizing.md.
+          resources: {"limits":{"memory":"4Gi"},"requests":{"cpu":"1","memory":"4Gi"}}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -152,12 +154,12 @@ spec:
             - {name: data, mountPath: /data}
             - {name: secrets, mountPath: /secrets, readOnly: true}
       volumes:
-        # All pods of a set mount the same secrets. With a subPath for each, renewed certificates would not arrive.
         - name: secrets
           projected:
             defaultMode: 0440
             sources:
               - secret: {name: mq-admin}
+              # All pods of a set mount the same secrets. With a subPath for each, renewed certificates would not arrive.
               - secret:
                   name: mq-1
                   items: [{key: ca.crt, path: 1/ca.crt}, {key: tls.crt, path: 1/tls.crt}, {key: tls.key, path: 1/tls.key}]

@@ -5,6 +5,7 @@
 mod cargo;
 pub mod changes;
 pub mod chaos;
+pub mod chart;
 mod compose;
 pub mod console;
 mod demo;

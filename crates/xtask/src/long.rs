@@ -11,7 +11,7 @@ use clap::{Args, ValueEnum};
 
 use crate::{
     cargo::{cargo_command, command, execute, succeeds},
-    chaos, compose, console, dist,
+    chaos, chart, compose, console, dist,
     outcome::{self, Outcome, SKIP_MARKER},
     search::{self, Search},
     soak::{self, Soak},
@@ -92,6 +92,8 @@ enum Step {
     Packages,
     /// Both Compose files, where Docker runs.
     Compose,
+    /// The Helm chart against a real API server, with its pods in Docker.
+    Kubernetes,
     /// The simulator must find every planted bug.
     Hunt,
     /// New seeds of every scenario, for a quarter of the time.
@@ -142,6 +144,7 @@ impl Step {
         match self {
             Step::Browser => console::missing_for_test(),
             Step::Compose => compose::missing(),
+            Step::Kubernetes => chart::missing_for_test(),
             _ => None,
         }
     }
@@ -201,6 +204,7 @@ impl Long {
             Step::Targets => test_install(metadata, "targets", metadata.workspace_root.as_std_path()),
             Step::Packages => test_packages(metadata, &self.profile),
             Step::Compose => compose::run(metadata, &self.profile),
+            Step::Kubernetes => chart::test(metadata, &self.profile),
             // Each planted bug must be found within these seeds; without a bug, those that found one must find nothing.
             Step::Hunt => Search::Simulator(&["--mutants", "--seeds", "0..1000"]).run(metadata),
             Step::Soak => {

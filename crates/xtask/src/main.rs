@@ -10,7 +10,7 @@ use anyhow::{Context, Result};
 use cargo_metadata::MetadataCommand;
 use clap::{Parser, builder::PossibleValuesParser};
 use xtask::{
-    chaos, console, dist, fuzz, gate, layers, long, mutate, search, soak, steps,
+    chaos, chart, console, dist, fuzz, gate, layers, long, mutate, search, soak, steps,
     test_runner::{self, listing::Suite},
     tidy,
 };
@@ -57,6 +57,8 @@ enum Command {
     Step { name: String },
     /// Build the bundle of the console, after a change of its sources or of a .proto file. Needs Node.
     Console,
+    /// Render deploy/kubernetes.yaml from the Helm chart. Needs Helm.
+    Chart,
     /// Make a tarball and a Debian package with the static programs, in target/packages.
     Dist {
         /// The cargo profile; `release` builds in half the time, and gives slower programs.
@@ -92,6 +94,7 @@ fn main() -> Result<ExitCode> {
             true
         }
         Command::Console => console::build(&metadata)?,
+        Command::Chart => chart::write_manifest(&metadata).map(|()| true)?,
         Command::Fuzz { minutes, target } => fuzz::run(&metadata, minutes, target.as_deref())?,
         Command::Long(long) => long::run(&metadata, &long)?,
         Command::Soak(soak) => soak::run(&metadata, &soak)?,

@@ -6,8 +6,8 @@ use anyhow::Result;
 use cargo_metadata::Metadata;
 
 use crate::{
-    cargo::{build_programs, cargo_command, cargo_program, has_cargo_command, succeeds},
-    console, demo, lint, mutants,
+    cargo::{build_programs, cargo_command, cargo_program, command, has_cargo_command, succeeds},
+    chart, console, demo, lint, mutants,
     outcome::SKIP_MARKER,
     search::Search,
     test_runner::{self, listing::Suite},
@@ -42,6 +42,10 @@ pub enum Work {
     Lint,
     /// The console's linter, types and bundle.
     Console,
+    /// Helm's linter, and the manifest that is rendered from the chart.
+    Chart,
+    /// actionlint, on GitHub's workflows.
+    Workflows,
     /// The short tests of the console in a browser.
     Browser,
     /// The README's first command.
@@ -104,6 +108,8 @@ const SOURCE: &[Step] = &[
     TIDY,
     step("lint", Work::Lint),
     Step { name: "console", work: Work::Console, needs: Needs::Programs(console::missing_for_check) },
+    Step { name: "chart", work: Work::Chart, needs: Needs::Programs(chart::missing_for_check) },
+    step("workflows", Work::Workflows),
     Step {
         name: "deny",
         work: Work::Cargo(&["deny", "check", "--hide-inclusion-graph", "bans", "licenses", "sources"]),
@@ -212,6 +218,8 @@ impl Step {
             Work::Doc => document(metadata),
             Work::Lint => lint::run(metadata),
             Work::Console => console::check(metadata),
+            Work::Chart => chart::check(metadata),
+            Work::Workflows => succeeds(&mut command(metadata, "actionlint")),
             Work::Browser => console::test(metadata, "short"),
             Work::Demo => demo::run(metadata),
             Work::Tests(suite) => test_runner::run(metadata, &[suite], &[]),
@@ -291,6 +299,8 @@ impl fmt::Display for Step {
                 write!(f, "cargo test --workspace --test {program} -- {}", arguments.join(" "))
             }
             Work::Search(search) => search.fmt(f),
+            Work::Chart => write!(f, "helm lint, and the manifest that the chart renders"),
+            Work::Workflows => write!(f, "actionlint"),
             Work::Cargo(arguments) => write!(f, "cargo {}", arguments.join(" ")),
         }
     }

@@ -37,6 +37,7 @@ fn the_files_for_operators_name_the_version() {
         ("CHANGELOG.md", format!("\n## 0.{LEVEL}\n")),
         ("docs/operate/upgrade.md", format!("\n| 0.{LEVEL} | {LEVEL} |")),
         ("deploy/kubernetes.yaml", format!("/mq:{VERSION}\n")),
+        ("deploy/chart/Chart.yaml", format!("\nversion: {VERSION}\nappVersion: {VERSION}\n")),
     ] {
         assert!(read(&in_repository(file)).contains(&expected), "{file} lacks {expected:?}");
     }

@@ -1,0 +1,23 @@
+{{- /* Refuses the upgrades that would take data away from the cluster or cut its brokers off. It renders no object. */}}
+{{- $name := .Release.Name }}
+{{- $namespace := .Release.Namespace }}
+{{- with $present := lookup "apps/v1" "StatefulSet" $namespace $name }}
+
+{{- range $id := untilStep (add1 $.Values.replicas | int) (add1 $present.spec.replicas | int) 1 }}
+{{- $claim := lookup "v1" "PersistentVolumeClaim" $namespace (printf "data-%s-%d" $name $id) }}
+{{- if and $claim (not $claim.metadata.deletionTimestamp) }}
+{{- $mqctl := printf "kubectl -n %s exec %s-1 -- mqctl --local /data" $namespace $name }}
+{{- fail (list
+  (printf "broker %d still has its data. Move the data to the other brokers, release its volume, and then upgrade again:" $id)
+  (printf "%s cluster drain %d" $mqctl $id)
+  (printf "%s cluster remove %d --yes" $mqctl $id)
+  (printf "kubectl -n %s delete pvc %s --wait=false" $namespace $claim.metadata.name)
+  | join "\n  ") }}
+{{- end }}
+{{- end }}
+
+{{- $wasGenerated := hasKey $present.spec.template.spec "initContainers" }}
+{{- if and (eq $.Values.tls.source "generated") (not $wasGenerated) }}
+{{- fail "the running brokers would not trust a generated CA; set tls.source to secrets or cert-manager, whichever they use" }}
+{{- end }}
+{{- end }}

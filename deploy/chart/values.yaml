@@ -1,0 +1,81 @@
+# The image, such as NAME:0.15.0. It is the only required value.
+image: ""
+imagePullSecrets: []
+
+# The number of brokers. To reduce it, follow the steps that `helm upgrade` prints.
+replicas: 3
+
+# A broker sizes itself for its memory limit.
+resources:
+  requests: {cpu: "1", memory: 4Gi}
+  limits: {memory: 4Gi}
+
+# The volume of each broker. Kubernetes does not let an upgrade change these values.
+storage:
+  size: 100Gi
+  # Empty: the default storage class.
+  className: ""
+
+placement:
+  # "required" puts each broker on its own node. "preferred" also runs on a single node, for development.
+  separateNodes: required
+  # Whether each broker's rack is the zone of its node, so that replicas are spread over the zones. Kubernetes must copy the
+  # label topology.kubernetes.io/zone to pods, which it does by default from 1.35.
+  zonesAsRacks: false
+  nodeSelector: {}
+  tolerations: []
+
+tls:
+  # generated:    the chart creates a CA once, and each pod issues its own certificate when it starts.
+  # cert-manager: the chart requests a certificate for each broker from `issuerRef`.
+  # secrets:      the secrets RELEASE-1, RELEASE-2 and so on exist, each with ca.crt, tls.crt and tls.key.
+  source: generated
+  # For example {name: mq-ca, kind: Issuer}. It must be a private CA: it has to provide ca.crt, and to allow URI names.
+  issuerRef: {}
+  # Further host names for the certificates.
+  extraHosts: []
+clusterDomain: cluster.local
+
+# A secret whose key admin.password has the initial password of the user "admin". Empty: the chart creates RELEASE-admin.
+adminSecret: ""
+
+# Kafka access from outside the Kubernetes cluster, on port 9094, with TLS and a login.
+externalKafka:
+  # Broker N advertises RELEASE-N.DOMAIN. Point that name to the load balancer RELEASE-N-external. Empty: no access.
+  domain: ""
+  annotations: {}
+  # The networks of the clients. Empty: all.
+  sourceRanges: []
+
+state:
+  # The contents of a state file or of RabbitMQ definitions; use --set-file. A change restarts the brokers one by one.
+  file: ""
+  # A secret whose keys the file can name as password_file = "/passwords/KEY".
+  passwordSecret: ""
+
+backups:
+  # The object store, such as s3://BUCKET/PREFIX?region=NAME. Empty: none.
+  url: ""
+  # A secret whose keys are the store's variables, such as AWS_ACCESS_KEY_ID.
+  credentialsSecret: ""
+  # A config map whose key ca.crt has the CAs for an HTTPS store, since the image contains none.
+  caConfigMap: ""
+  # The schedule. A job sets it when it changes. If `every` is empty, the schedule is left as it is.
+  every: 5m
+  keep: 7d
+
+# Objects for the Prometheus operator.
+prometheus:
+  serviceMonitor: false
+  # A secret with the keys username and password, of a user who may describe the cluster.
+  loginSecret: ""
+  rules: false
+  # The labels by which your Prometheus selects monitors and rules.
+  labels: {}
+
+# Whether only brokers and pods with the label mq-client=true may connect.
+networkPolicy: true
+
+# Further broker configuration, such as {limits.connections_max: 20000}.
+config: {}
+podAnnotations: {}

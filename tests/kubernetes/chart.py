@@ -1,0 +1,207 @@
+"""Installs and upgrades the Helm chart against a real API server, and runs its pods in Docker.
+
+Usage: chart.py IMAGE DIRECTORY. It needs root, Docker, helm, kubectl, kube-apiserver, kube-controller-manager and etcd.
+The logs stay in DIRECTORY.
+"""
+
+import base64
+import json
+import os
+import shutil
+import socket
+import ssl
+import subprocess
+import sys
+import threading
+from pathlib import Path
+
+from control_plane import ControlPlane, wait_for
+from kubelet import SHARED, Kubelet, docker
+
+ROOT = Path(__file__).resolve().parents[2]
+NAMESPACE = "shop"
+#: The last release whose deploy/kubernetes.yaml was written by hand.
+RELEASE_WITHOUT_CHART = "e63fa5b8"
+STATE = """
+[[topics]]
+name = "declared"
+[[users]]
+name = "billing"
+password_file = "/passwords/billing"
+roles = ["reader"]
+"""
+
+
+class Installation:
+    def __init__(self, api, kubelet, image):
+        self.api, self.kubelet, self.image = api, kubelet, image
+
+    def run(self, *command, namespace=NAMESPACE, check=True, text=None):
+        home = str(self.api.directory)
+        environment = {"PATH": os.environ["PATH"], "HOME": home, "KUBECONFIG": str(self.api.config)}
+        line = [command[0], "-n", namespace, *command[1:]]
+        ran = subprocess.run(line, check=False, env=environment, input=text, capture_output=True, text=True, timeout=120)
+        assert ran.returncode == 0 or not check, f"{command}: {ran.stderr}"
+        return ran
+
+    def upgrade(self, values, *flags, **options):
+        command = ["helm", "upgrade", "--install", "mq", str(ROOT / "deploy/chart"), "--values=-", *flags]
+        return self.run(*command, text=json.dumps({"image": self.image, **values}), **options)
+
+    def objects(self, kind, namespace=NAMESPACE):
+        return {item["metadata"]["name"]: item for item in self.api.get(f"/api/v1/namespaces/{namespace}/{kind}")["items"]}
+
+    def secrets(self):
+        return {name: secret["data"] for name, secret in self.objects("secrets").items() if name.startswith("mq-")}
+
+    def pod_ids(self):
+        return {pod["metadata"]["uid"] for name, pod in self.objects("pods").items() if "backups" not in name}
+
+    def wait_for(self, what, condition):
+        wait_for(what, lambda: self.kubelet.failures or condition())
+        assert not self.kubelet.failures, "\n".join(self.kubelet.failures)
+
+    def wait_for_brokers(self, count):
+        def is_rolled_out():
+            brokers = self.api.get(f"/apis/apps/v1/namespaces/{NAMESPACE}/statefulsets/mq")
+            status = brokers["status"]
+            counts = [status.get(key) for key in ["replicas", "readyReplicas", "updatedReplicas"]]
+            return status.get("observedGeneration") == brokers["metadata"]["generation"] and counts == [count] * 3
+
+        self.wait_for(f"{count} brokers", is_rolled_out)
+
+    def local(self, line):
+        return docker("exec", self.kubelet.container("mq-1"), "mqctl", "--local=/data", *line.split()).stdout
+
+    def client(self, line, user="admin", password=None, check=True):
+        """Runs mqctl in another container, with the CA and the password that the chart's notes lead to."""
+        secrets, ca = self.secrets(), self.api.directory / "ca.crt"
+        if not ca.exists():
+            ca.write_bytes(base64.b64decode(secrets["mq-ca"]["ca.crt"]))
+        password = password or base64.b64decode(secrets["mq-admin"]["admin.password"]).decode()
+        options = [f"--network={self.kubelet.network}", f"--volume={ca}:/ca.crt:ro", f"--env=MQ_PASSWORD={password}", "--entrypoint=mqctl"]
+        login = [f"--brokers=mq.{NAMESPACE}.svc:9650", "--ca=/ca.crt", f"--user={user}"]
+        return docker("run", "--rm", "--no-healthcheck", *options, self.image, *login, *line.split(), check=check)
+
+
+def install_with_only_the_image(mq):
+    mq.upgrade({})
+    mq.wait_for_brokers(3)
+    mq.client("topic create orders -p 6")
+    assert "UNAUTHENTICATED" in mq.client("topic list", password="a wrong password", check=False).stderr
+    assert mq.local("cluster health") == "healthy\n"
+
+    secrets, pod_ids = mq.secrets(), mq.pod_ids()
+    mq.upgrade({})
+    mq.wait_for_brokers(3)
+    assert (mq.secrets(), mq.pod_ids()) == (secrets, pod_ids)
+
+
+def restart_with_all_options(mq):
+    mq.run("kubectl", "create", "secret", "generic", "passwords", "--from-literal=billing=a long password")
+    values = {
+        "state": {"file": STATE, "passwordSecret": "passwords"},
+        "placement": {"zonesAsRacks": True},
+        "externalKafka": {"domain": "mq.example"},
+        "backups": {"url": SHARED, "every": "1h"},
+        "config": {"limits.request_bytes_max": 32 << 20, "log.syncfs": False},
+    }
+    secrets, pod_ids = mq.secrets(), mq.pod_ids()
+    results, done = [], threading.Event()
+
+    def produce():
+        while not done.wait(1):
+            results.append(mq.client(f"produce orders record-{len(results)}", check=False))
+
+    producer = threading.Thread(target=produce)
+    producer.start()
+    try:
+        mq.upgrade(values)
+        mq.wait_for_brokers(3)
+    finally:
+        done.set()
+        producer.join()
+    assert results and [ran.stderr for ran in results if ran.returncode] == []
+    assert mq.secrets() == secrets and not mq.pod_ids() & pod_ids
+
+    assert "declared" in mq.client("topic list", "billing", "a long password").stdout
+    racks = [broker["rack"] for broker in json.loads(mq.local("cluster info -o json"))["brokers"]]
+    assert racks == ["zone-1", "zone-2", "zone-0"], racks
+    jobs = f"/apis/batch/v1/namespaces/{NAMESPACE}/jobs"
+    mq.wait_for("the job for backups", lambda: [job["status"].get("succeeded") for job in mq.api.get(jobs)["items"]] == [1])
+    assert "every 1h" in mq.local("backup status")
+    with socket.create_connection((mq.kubelet.address(mq.kubelet.container("mq-2")), 9094), timeout=60) as plain:
+        context = ssl.create_default_context(cafile=mq.api.directory / "ca.crt")
+        context.wrap_socket(plain, server_hostname="mq-2.mq.example").close()
+    return values, [f"record-{number}" for number in range(len(results))]
+
+
+def scale_up_and_down(mq, values):
+    pod_ids = mq.pod_ids()
+    mq.upgrade(values | {"replicas": 4})
+    mq.wait_for_brokers(4)
+    assert pod_ids < mq.pod_ids()
+    mq.local("partition move orders/0 --to 4,2,3")
+
+    refusal = mq.upgrade(values, check=False)
+    assert refusal.returncode != 0 and "broker 4 still has its data" in refusal.stderr
+    steps = [line.split(maxsplit=3)[3] for line in refusal.stderr.splitlines() if line.startswith("  kubectl")]
+    assert len(steps) == 3, refusal.stderr
+    for step in steps:
+        if step.startswith("exec"):
+            mq.local(step.partition("/data ")[2])
+        else:
+            mq.run("kubectl", *step.split())
+    mq.upgrade(values)
+    mq.wait_for_brokers(3)
+
+
+def adopt_the_older_manifest(mq):
+    """No kubelet serves this namespace, so only the objects are compared."""
+    namespace = "older"
+    mq.api.create_namespace(namespace)
+    manifest = subprocess.check_output(["git", "show", f"{RELEASE_WITHOUT_CHART}:deploy/kubernetes.yaml"], cwd=ROOT, text=True)
+    mq.run("kubectl", "apply", "-f", "-", text=manifest, namespace=namespace)
+    wait_for("the older pods", lambda: len(mq.objects("pods", namespace)) == 3)
+
+    def identities():
+        kinds = "statefulsets,services,persistentvolumeclaims,networkpolicies,poddisruptionbudgets"
+        return mq.run("kubectl", "get", kinds, "-o=custom-columns=:.metadata.name,:.metadata.uid", namespace=namespace).stdout
+
+    before = identities()
+    mq.run("kubectl", "apply", "-f", str(ROOT / "deploy/kubernetes.yaml"), namespace=namespace)
+    flags = ["--take-ownership", "--force-conflicts"]
+    assert "would not trust" in mq.upgrade({}, *flags, namespace=namespace, check=False).stderr
+    mq.upgrade({"tls": {"source": "secrets"}, "adminSecret": "mq-admin"}, *flags, namespace=namespace)
+    assert identities() == before and "data-mq-3" in before
+
+
+def main():
+    image, directory = sys.argv[1], Path(sys.argv[2]).resolve()
+    shutil.rmtree(directory, ignore_errors=True)
+    directory.mkdir(parents=True)
+    api = ControlPlane(directory)
+    kubelet = Kubelet(api, NAMESPACE, directory)
+    mq = Installation(api, kubelet, image)
+    try:
+        api.start()
+        api.create_namespace(NAMESPACE)
+        adopt_the_older_manifest(mq)
+        print("an installation from the older manifest keeps its objects and volumes", flush=True)
+        kubelet.start()
+        try:
+            install_with_only_the_image(mq)
+            print("three brokers have TLS and a password, and an upgrade changes no secret", flush=True)
+            values, records = restart_with_all_options(mq)
+            print(f"a rolling restart has applied the options, and refused none of {len(records)} writes", flush=True)
+            scale_up_and_down(mq, values)
+            assert sorted(mq.client("consume orders -o start:end").stdout.split()) == sorted(records)
+            print("a fourth broker was added, and removed only after its data had moved", flush=True)
+        finally:
+            kubelet.stop()
+    finally:
+        api.stop()
+
+
+if __name__ == "__main__":
+    main()
