@@ -132,7 +132,7 @@ fn all_workloads_fit_into_a_container() {
 
 /// Each workload grows something until it levels off or is refused. Those that store state then restart the brokers.
 #[test]
-#[ignore = "needs root, and takes twenty minutes: cargo xtask long --only container"]
+#[ignore = "needs root, and takes half an hour: cargo xtask long --only container"]
 fn all_state_levels_off_in_a_container() {
     run_all(
         "256",

@@ -148,10 +148,15 @@ pub(super) async fn hoarded_locks(cluster: &mut Cluster) {
 }
 
 /// Every second record is delayed and then recalled, until recalls are refused. A queue then delivers the other records.
+///
+/// Each recall is a call of its own, and filling the limit of backlogs with them alone would take too long. So a backlog with
+/// priorities takes most of that limit first.
 pub(super) async fn many_recalls(cluster: &mut Cluster) {
     const RECALL_BYTES: u64 = 48;
     /// Each recall reads the batch of its record, so large batches would make the workload slow.
     const BATCH_PAIRS: u64 = 100;
+    let ranked_count =
+        fill_queue(cluster, "ranked", &[("priority.max", "9")], limit_bytes(cluster) / 8 / 128).await;
     mqctl(cluster, &format!("topic create reminders -p {PARTITIONS_COUNT}"));
     let before = channel(cluster).await;
     let due_ms = (SystemTime::now() + Duration::from_secs(86_400))
@@ -161,8 +166,8 @@ pub(super) async fn many_recalls(cluster: &mut Cluster) {
     let delay = v1::Header { key: "mq-deliver-at".to_owned(), value: Some(due_ms.to_string().into()) };
     let delayed = v1::Record { headers: vec![delay], ..Default::default() };
 
-    // If all of these recalls were stored, they would take a fifth of the memory.
-    let rounds_count = limit_bytes(cluster) / 5 / RECALL_BYTES / BATCH_PAIRS / PARTITIONS_COUNT as u64;
+    // If all of these recalls were stored, they would take a twentieth of the memory.
+    let rounds_count = limit_bytes(cluster) / 20 / RECALL_BYTES / BATCH_PAIRS / PARTITIONS_COUNT as u64;
     let mut stored_count = 0;
     for partition in (0..rounds_count).flat_map(|_| 0..PARTITIONS_COUNT) {
         let numbers = stored_count..stored_count + BATCH_PAIRS;
@@ -187,13 +192,14 @@ pub(super) async fn many_recalls(cluster: &mut Cluster) {
     };
     let calls = stream::iter(0..stored_count).map(|number| recall(&before, number)).buffered(200);
     let recalled_count = calls.take_while(|answer| std::future::ready(answer.is_some())).count().await as u64;
-    assert!((stored_count / 2..stored_count).contains(&recalled_count), "{recalled_count} of {stored_count}");
+    assert!((stored_count / 4..stored_count).contains(&recalled_count), "{recalled_count} of {stored_count}");
 
     restart_when_full(cluster, "backlogs", &format!("{recalled_count} recalls"));
     let after = channel(cluster).await;
     recall(&after, recalled_count - 1).await.expect("a recall that is stored needs no room");
     assert!(configure_queue(&after, "reminders", GROUP, &[]).await);
     drain(cluster, "reminders", stored_count).await;
+    drain(cluster, "ranked", ranked_count).await;
 }
 
 /// Groups commit offsets with large metadata, until every coordinator refuses.
