@@ -64,6 +64,12 @@ struct Failures {
     fingerprints: Vec<u64>,
 }
 
+impl Failures {
+    fn is_recent(&self) -> bool {
+        self.last_at.elapsed() < FORGOTTEN_AFTER
+    }
+}
+
 #[derive(Default)]
 pub(crate) struct Lockout {
     failures: HashMap<Pair, Failures>,
@@ -92,6 +98,17 @@ impl Lockout {
         if left.is_zero() { Ok(()) } else { Err(Failure::MustWait(left)) }
     }
 
+    /// Like [`Lockout::check`], but also fails for a password that the pair has recently found wrong. Such a repeat causes no
+    /// wait, so hashing it again would let stale clients keep the hashing thread from those with the right password.
+    pub(crate) fn check_password(&self, pair: &Pair, password: &[u8]) -> Result<(), Failure> {
+        self.check(pair)?;
+        let recent = self.failures.get(pair).filter(|failures| failures.is_recent());
+        if recent.is_some_and(|failures| failures.fingerprints.contains(&self.hasher.hash_one(password))) {
+            return Err(Failure::Wrong);
+        }
+        Ok(())
+    }
+
     /// Notes the result of an attempt. A success forgets nothing: a service that logs in often would otherwise give
     /// a guesser at its address five new attempts each time.
     ///
@@ -105,18 +122,18 @@ impl Lockout {
         if is_right {
             return Ok(());
         }
-        let is_recent = |failures: &Failures| failures.last_at.elapsed() < FORGOTTEN_AFTER;
         if self.failures.len() >= PAIRS_MAX {
-            let mut all = Vec::from_iter(self.failures.drain().filter(|(_, failures)| is_recent(failures)));
+            let mut all = Vec::from_iter(self.failures.drain().filter(|(_, failures)| failures.is_recent()));
             all.sort_unstable_by_key(|(_, failures)| std::cmp::Reverse((failures.count, failures.last_at)));
             self.failures.extend(all.into_iter().take(PAIRS_MAX / 2));
         }
 
         let none = || Failures { count: 0, last_at: Instant::now(), fingerprints: Vec::new() };
-        let mut failures = self.failures.remove(&pair).filter(is_recent).unwrap_or_else(none);
+        let mut failures = self.failures.remove(&pair).filter(Failures::is_recent).unwrap_or_else(none);
         let fingerprint = password.map(|password| self.hasher.hash_one(password));
         if fingerprint.is_none_or(|fingerprint| !failures.fingerprints.contains(&fingerprint)) {
-            (failures.count, failures.last_at) = (failures.count.saturating_add(1), Instant::now());
+            failures.count = failures.count.saturating_add(1);
+            failures.last_at = Instant::now();
             failures.fingerprints.splice(0..0, fingerprint);
             failures.fingerprints.truncate(WRONG_PASSWORDS_MAX);
             if failures.count <= FREE_FAILURES {
@@ -153,5 +170,22 @@ impl Lockout {
         let now = Instant::now();
         let forgiven_at = self.forgiven_at.entry(address).or_insert(now);
         *forgiven_at = now.max(*forgiven_at) + ADDRESS_FORGIVEN_EVERY;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_repeated_wrong_password_is_refused_before_it_is_hashed() {
+        let mut lockout = Lockout::default();
+        let pair = |salt: &[u8]| Pair::new([127, 0, 0, 1].into(), salt);
+        assert_eq!(lockout.note(pair(b"salt"), false, Some(b"old")), Err(Failure::Wrong));
+
+        assert_eq!(lockout.check_password(&pair(b"salt"), b"old"), Err(Failure::Wrong));
+        assert_eq!(lockout.check_password(&pair(b"salt"), b"new"), Ok(()));
+        // The password may have been changed back.
+        assert_eq!(lockout.check_password(&pair(b"another salt"), b"old"), Ok(()));
     }
 }

@@ -277,10 +277,10 @@ impl Authority {
         let stored = policy.access.users.get(&user).and_then(|user| user.password.as_ref());
         let imported = stored.filter(|stored| !stored.imported_hash.is_empty()).cloned();
         let checked = async {
-            lockout.lock().check(&pair)?;
+            lockout.lock().check_password(&pair, &password.0)?;
             // Checked again in turn, or a thousand guesses at once would all pass before the first has failed.
             let in_turn = move || {
-                lockout.lock().check(&pair)?;
+                lockout.lock().check_password(&pair, &password.0)?;
                 // The keys beside an imported hash are tried too, so the time does not tell which users have one.
                 let matches_keys = verified.lock().matches(&password, &keys);
                 let rehashed = imported.and_then(|stored| imported_hash::rehashed(&stored, &password));

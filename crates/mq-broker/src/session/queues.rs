@@ -404,7 +404,8 @@ impl QueueCalls<'_> {
     /// The controller has no leader.
     pub async fn succeed_acting_user(self, queue: &ResolvedQueue) -> Result<(), Error> {
         let Some(acting) = queue.acting_user() else { return Ok(()) };
-        let (image, own) = (self.client.node().images.current(), self.client.acting_user());
+        let image = self.client.node().images.current();
+        let own = self.client.acting_user();
         let mut known = std::iter::once(acting).chain(&queue.topic.queues[&queue.group].successors);
         let is_new = !own.name.is_empty() && !known.any(|user| user.name == own.name && !user.is_deleted);
         if !is_new || !image.has(ROTATION) || QueueConfig::dead_letter_topic(queue.configs()).is_some() {

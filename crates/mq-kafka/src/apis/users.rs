@@ -109,7 +109,8 @@ async fn alter_user(call: &Call, name: &str, changes: alter::Request) -> Result<
         }
     }
 
-    let (name, remove_password) = (name.to_owned(), password.is_none());
+    let name = name.to_owned();
+    let remove_password = password.is_none();
     let alter = AlterUser { name, password, remove_password, keeps_other_mechanism, ..Default::default() };
     Ok(call.broker.access().change(Change::AlterUser(Box::new(alter)), false).await?)
 }
