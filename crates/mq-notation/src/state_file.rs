@@ -8,10 +8,12 @@ use serde::Deserialize;
 use serde::de::{self, Deserializer, MapAccess, Visitor};
 use std::collections::BTreeMap;
 use std::fmt;
-use std::io::Read;
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 pub use toml::Spanned;
 
+/// The largest state file. It has room for as many topics as a cluster can have.
+const FILE_BYTES_MAX: u64 = 64 << 20;
 /// More than this is not read of a password file.
 const PASSWORD_FILE_BYTES_MAX: u64 = 8 << 10;
 
@@ -262,6 +264,19 @@ impl StateFile {
         }
         if problems.is_empty() { Ok(passwords) } else { Err(problems) }
     }
+}
+
+/// Reads a whole state file.
+///
+/// # Errors
+/// The source fails, or is longer than a state file may be.
+pub fn read(source: impl Read) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    source.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > FILE_BYTES_MAX {
+        return Err(io::Error::other(format!("it has more than {} MiB", FILE_BYTES_MAX >> 20)));
+    }
+    Ok(bytes)
 }
 
 /// Whether a text is a JSON object. No TOML file begins with a brace.

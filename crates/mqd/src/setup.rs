@@ -13,7 +13,8 @@ use mq_broker::{Broker, Session};
 use mq_types::{ErrorReason, QuorumId};
 use std::time::Duration;
 
-/// The pause before the controller is asked again.
+/// The longest pause before the controller is asked again. An attempt can plan a whole file, so it is longer than that of
+/// a request.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// Notes in a new data directory how it is first started. Must come before anything else is stored there.
@@ -47,4 +48,9 @@ pub(crate) async fn run(broker: &Broker, config: &Config) -> anyhow::Result<()> 
 
 fn may_pass(error: &Error) -> bool {
     error.reason().retriable() || error.reason() == ErrorReason::OutcomeUnknown
+}
+
+/// Waits before the next attempt. The jitter parts brokers whose changes have crossed.
+async fn pause() {
+    tokio::time::sleep(mq_broker::jittered(RETRY_PAUSE)).await;
 }

@@ -1,10 +1,10 @@
 //! `mqctl apply` and `mqctl export`: make the cluster match a state file, and write such a file.
 
-use std::io::{Read, Write};
+use std::io::{self, Write};
 
 use anyhow::{Context, ensure};
 use mq_client::v1::{ApplyStateRequest, ApplyStateResponse};
-use mq_notation::state_file::StateFile;
+use mq_notation::state_file::{self, StateFile};
 use mq_types::printable::printable;
 
 use crate::{
@@ -14,9 +14,6 @@ use crate::{
     output::{Spinner, counted, print_message},
     session::Session,
 };
-
-/// The largest state file. It has room for as many topics as a cluster can have.
-const FILE_BYTES_MAX: u64 = 64 << 20;
 
 pub(super) async fn apply(session: &Session, args: &Apply) -> anyhow::Result<Exit> {
     let file = read(args).with_context(|| format!("could not read {}", args.file.display()))?;
@@ -59,16 +56,11 @@ pub(super) async fn apply(session: &Session, args: &Apply) -> anyhow::Result<Exi
     Ok(if is_valid { Exit::Ok } else { Exit::Error })
 }
 
-fn read(args: &Apply) -> anyhow::Result<Vec<u8>> {
-    let source: Box<dyn Read> = if args.file.as_os_str() == "-" {
-        Box::new(std::io::stdin())
-    } else {
-        Box::new(std::fs::File::open(&args.file)?)
-    };
-    let mut bytes = Vec::new();
-    source.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
-    ensure!(bytes.len() as u64 <= FILE_BYTES_MAX, "it has more than {} MiB; split it", FILE_BYTES_MAX >> 20);
-    Ok(bytes)
+fn read(args: &Apply) -> io::Result<Vec<u8>> {
+    if args.file.as_os_str() == "-" {
+        return state_file::read(io::stdin());
+    }
+    state_file::read(std::fs::File::open(&args.file)?)
 }
 
 fn list_findings(session: &Session, checked: &ApplyStateResponse) -> anyhow::Result<()> {
@@ -77,7 +69,7 @@ fn list_findings(session: &Session, checked: &ApplyStateResponse) -> anyhow::Res
     }
     checked.problems.iter().for_each(|line| print_message(&format!("problem: {line}")));
     if checked.problems.is_empty() {
-        let mut stdout = std::io::stdout().lock();
+        let mut stdout = io::stdout().lock();
         checked.changes.iter().try_for_each(|line| writeln!(stdout, "{}", printable(line)))?;
         checked.notes.iter().for_each(|line| session.say(&format!("note: {line}")));
         checked.deletions.iter().for_each(|line| print_message(&format!("warning: {line}")));
@@ -116,7 +108,7 @@ async fn make_changes(
 
 pub(super) async fn export(session: &Session, args: Export) -> anyhow::Result<()> {
     let text = session.call(session.client.export_state()).await?;
-    let Some(path) = args.file else { return Ok(std::io::stdout().write_all(text.as_bytes())?) };
+    let Some(path) = args.file else { return Ok(io::stdout().write_all(text.as_bytes())?) };
     std::fs::write(&path, &text).with_context(|| format!("could not write {}", path.display()))?;
     session.say(&format!("wrote {} to {}", counted(text.len() as u64, "byte"), path.display()));
     Ok(())

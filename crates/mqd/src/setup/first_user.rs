@@ -1,6 +1,6 @@
 //! Creates the first administrator of a cluster from the configuration.
 
-use super::{RETRY_PAUSE, may_pass};
+use super::{may_pass, pause};
 use crate::config::Config;
 use anyhow::Context;
 use mq_broker::BrokerSession;
@@ -29,7 +29,7 @@ pub(super) async fn create(
             ..CreateUser::default()
         };
         match session.access().change(Change::CreateUser(create.into()), false).await {
-            Err(error) if may_pass(&error) => tokio::time::sleep(RETRY_PAUSE).await,
+            Err(error) if may_pass(&error) => pause().await,
             created => created.context("could not create the first administrator")?,
         }
     }

@@ -3,7 +3,7 @@
 //! The cluster remembers each version of the file that it has applied, and never applies one again. So a broker that
 //! restarts with an old file undoes no later change, and brings back nothing that was deleted.
 
-use super::{RETRY_PAUSE, may_pass};
+use super::{may_pass, pause};
 use crate::config::Config;
 use anyhow::{Context, anyhow, ensure};
 use mq_broker::access::{APPLIED_FILES, Change};
@@ -11,14 +11,11 @@ use mq_broker::api::Error;
 use mq_broker::auth::Hash;
 use mq_broker::{Broker, BrokerSession};
 use mq_management::definitions::{Import, ImportOptions, Report};
-use mq_notation::state_file::{StateFile, is_json};
+use mq_notation::state_file::{self, StateFile, is_json};
 use mq_types::FindingCode;
-use std::io::Read;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// The largest file. It has room for as many topics as a cluster can have.
-const FILE_BYTES_MAX: u64 = 64 << 20;
 /// For how long a cluster that is in use waits for its controller, before the broker serves without the file.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// How often a refused change is tried again. It may only have crossed the same change from another broker.
@@ -60,21 +57,21 @@ pub(super) async fn apply(
 }
 
 async fn apply_once(session: &BrokerSession, path: &Path, is_founding: bool) -> anyhow::Result<()> {
-    let mut bytes = Vec::new();
-    std::fs::File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
-    ensure!(bytes.len() as u64 <= FILE_BYTES_MAX, "it has more than {} MiB", FILE_BYTES_MAX >> 20);
+    let bytes = state_file::read(std::fs::File::open(path)?)?;
     let text = mq_types::text::decode(&bytes)?;
     session.require_feature(APPLIED_FILES)?;
 
-    let (digest, begun, mut conflicts_count) = (digest(&text), Instant::now(), 0);
+    let digest = digest(&text);
+    let begun = Instant::now();
+    let mut conflicts_count = 0;
     while !session.image().access.applied_files.contains(&digest) {
-        let Err(error) = attempt(session, path, &text, is_founding).await else { break };
+        let Err(error) = attempt(session, path, &text, digest, is_founding).await else { break };
         match error.downcast_ref::<Error>() {
             Some(error) if may_pass(error) && (is_founding || begun.elapsed() < PATIENCE) => {}
             Some(_) if conflicts_count < CONFLICTS_MAX_COUNT => conflicts_count += 1,
             _ => return Err(error),
         }
-        tokio::time::sleep(RETRY_PAUSE).await;
+        pause().await;
     }
     Ok(())
 }
@@ -86,10 +83,16 @@ fn digest(text: &str) -> u64 {
     u64::from_be_bytes(*hash.first_chunk().expect("a hash has 32 bytes"))
 }
 
-async fn attempt(session: &BrokerSession, path: &Path, text: &str, is_founding: bool) -> anyhow::Result<()> {
+async fn attempt(
+    session: &BrokerSession,
+    path: &Path,
+    text: &str,
+    digest: u64,
+    is_founding: bool,
+) -> anyhow::Result<()> {
     let mut import = check(session, path, text).await?;
     // The check has brought this broker's metadata up to date.
-    if session.image().access.applied_files.contains(&digest(text)) {
+    if session.image().access.applied_files.contains(&digest) {
         return Ok(());
     }
     let Report { problems, losses, .. } = &import.report;
@@ -106,7 +109,7 @@ async fn attempt(session: &BrokerSession, path: &Path, text: &str, is_founding: 
         next = import.apply_for_a_while(session, next).await?;
         tracing::info!("{}: {next} of {} steps are done", path.display(), import.steps_count());
     }
-    Ok(session.access().change(Change::NoteAppliedFile(digest(text)), false).await?)
+    Ok(session.access().change(Change::NoteAppliedFile(digest), false).await?)
 }
 
 async fn check(session: &BrokerSession, path: &Path, text: &str) -> anyhow::Result<Import> {
