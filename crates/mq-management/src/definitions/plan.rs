@@ -179,8 +179,10 @@ fn check_sections(plan: &mut Plan, file: &File<'_>, has_single_host: bool) {
 /// Warns programs that rely on a delivery limit to end a loop of `basic.nack`. Quorum queues have a limit by default.
 fn remark_on_delivery_limits(plan: &mut Plan, file: &File<'_>) {
     let member = |name| file.member(name)?.json().ok();
-    let is_from_mq = member("product_name").is_some_and(|name| name == "mq");
-    let version = member("rabbitmq_version").or_else(|| member("rabbit_version")).filter(|_| !is_from_mq);
+    if member("product_name").is_some_and(|name| name == "mq") {
+        return;
+    }
+    let version = member("rabbitmq_version").or_else(|| member("rabbit_version"));
     let numbers = version.iter().filter_map(|it| it.as_str()).flat_map(|text| text.split('.').take(2));
     let numbers = Vec::from_iter(numbers.map_while(|number| number.parse::<u32>().ok()));
     let is_quorum = |kind: Option<&str>| kind == Some("quorum");

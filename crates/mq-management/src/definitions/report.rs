@@ -13,10 +13,10 @@ const REMARKS_MAX_COUNT: usize = 2_000;
 pub struct Report {
     /// What is wrong with the file, or contradicts the cluster.
     pub problems: Vec<String>,
-    /// What the operator must accept first: the definitions that mq cannot honour, or the changes of a state file that can
+    /// Losses that the operator must accept first: definitions that mq cannot honour, or changes of a state file that can
     /// delete records.
     pub losses: Vec<String>,
-    /// What the operator should know besides.
+    /// Remarks that need no action.
     pub notes: Vec<String>,
     /// The differences between a state file and the cluster.
     pub changes: Vec<String>,

@@ -8,7 +8,7 @@ use mq_broker::controller::Request;
 use mq_types::ErrorReason;
 use std::collections::BTreeMap;
 
-/// One step.
+/// A single change that a state file requires.
 pub(in crate::definitions) enum StateAction {
     Role(String),
     User(UserChange),
@@ -115,7 +115,8 @@ impl StateAction {
 impl UserChange {
     /// A password that the user has already stays as it is stored, so that its connections stay open.
     async fn apply(&self, session: &BrokerSession) -> Result<(), Error> {
-        let (access, name) = (session.access().all()?, self.name.clone());
+        let access = session.access().all()?;
+        let name = self.name.clone();
         let user = access.users.get(&name).filter(|user| !user.is_placeholder());
         let stored = user.and_then(|user| user.password.clone());
         let password = match self.password.clone() {
