@@ -11,8 +11,10 @@ async fn the_exchange_of_rfc_7677_gives_its_messages() {
     let sha256 = Hash::Sha256.derive(&Password(b"pencil".to_vec()), &salt, 4_096);
     let user = User { password: Some(PasswordKeys { sha256, ..Default::default() }), ..User::default() };
     let authority = Authority::new(Default::default()).unwrap();
-    authority
-        .set_access(&Arc::new(Access { users: [("user".to_owned(), user)].into(), ..Access::default() }));
+    authority.set_access(&Arc::new(Access {
+        users: [("user".to_owned(), user)].into_iter().collect(),
+        ..Access::default()
+    }));
     let client = Session::anonymous(([127, 0, 0, 1], 9).into(), "test");
 
     let (first, own_nonce) = ("n,,n=user,r=rOprNGfwEbeRWgbNEkqO", "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0");

@@ -301,3 +301,28 @@ fn from_level_14_the_restrictions_of_a_permission_outlast_it_and_survive_a_snaps
         }
     }
 }
+
+/// A change runs on the thread of a shard. If it copied all users, creating many would take quadratic time there.
+#[test]
+fn a_change_among_many_users_copies_only_a_few_and_keeps_their_restrictions() {
+    let permit = |user: &str, permission| {
+        let set = SetPermission { user: user.to_owned(), host: format!("of-{user}"), permission };
+        Change::SetPermission(set.into())
+    };
+    let users = Vec::from_iter((0..500).map(|number| format!("user-{number}")));
+    let setup =
+        users.iter().flat_map(|user| [create(user, &[]), permit(user, Some(HostPermission::default()))]);
+    let before = after(&Vec::from_iter([create("a", &["admin"])].into_iter().chain(setup)));
+
+    for user in &users {
+        for change in [permit(user, None), Change::DeleteUser(user.clone())] {
+            let mut next = before.changed(&change).unwrap();
+            next.keep_restrictions_of(&before);
+            let copied = next.users.iter().filter(|(name, user)| !std::ptr::eq(*user, &before.users[*name]));
+            assert!(copied.count() < 100, "{change}");
+            assert_eq!(Vec::from_iter(next.revoked_hosts), [format!("of-{user}")]);
+            let marked = next.users.iter().filter(|(_, user)| user.is_from_rabbitmq).map(|(name, _)| name);
+            assert!(marked.eq(next.users.contains_key(user).then_some(user)), "{change}");
+        }
+    }
+}

@@ -68,9 +68,18 @@ impl Access {
 
     fn remove_unused_placeholders(&mut self) {
         let rules = self.rules.by_subject();
-        self.users.retain(|name, user| {
-            !user.is_placeholder() || user.quota.is_some() || rules.contains_key(name.as_str())
-        });
+        let is_unused = |name: &str, user: &User| {
+            user.is_placeholder() && user.quota.is_none() && !rules.contains_key(name)
+        };
+        for name in self.names_of_users(is_unused) {
+            self.users.remove(&name);
+        }
+    }
+
+    /// Selects users before they are changed, so that the others stay shared with the previous state.
+    pub(super) fn names_of_users(&self, is_selected: impl Fn(&str, &User) -> bool) -> Vec<String> {
+        let selected = self.users.iter().filter(|(name, user)| is_selected(name, user));
+        selected.map(|(name, _)| name.clone()).collect()
     }
 
     fn delete_user(&mut self, name: &str) -> Result<(), Error> {

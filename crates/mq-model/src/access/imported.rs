@@ -6,6 +6,7 @@ use super::{
 };
 use crate::api::{Error, invalid};
 use crate::pattern::PartialPattern;
+use imbl::ordmap::DiffItem;
 use std::collections::BTreeSet;
 
 /// The tag that stands for the role `admin`.
@@ -71,21 +72,37 @@ impl Access {
     /// A permission also restricts: its user needs one for every virtual host, and Kafka ACLs do not reach the queues of its
     /// host. Both restrictions must outlast the permission, or a revocation would widen access.
     pub fn keep_restrictions_of(&mut self, before: &Access) {
-        let remaining = self.permitted_hosts();
-        let revoked = Vec::from_iter(before.permitted_hosts().difference(&remaining).copied().cloned());
-        self.revoked_hosts.extend(revoked);
+        let mut revoked = Vec::from_iter(before.revoked_hosts.difference(&self.revoked_hosts).cloned());
+        let mut unrestricted = Vec::new();
+        for difference in before.users.diff(&self.users) {
+            match difference {
+                DiffItem::Add(..) => {}
+                DiffItem::Remove(_, old) => revoked.extend(old.permissions.keys().cloned()),
+                DiffItem::Update { old: (name, old), new: (_, new) } => {
+                    let lost = old.permissions.keys().filter(|host| !new.permissions.contains_key(*host));
+                    revoked.extend(lost.cloned());
+                    // The role `admin` opens every host anyway.
+                    if old.is_rabbitmq_user() && !new.is_rabbitmq_user() && !new.has_role(ADMIN_ROLE) {
+                        unrestricted.push(name.clone());
+                    }
+                }
+            }
+        }
 
-        for (name, user) in &mut self.users {
-            let is_restricted = user.is_rabbitmq_user();
-            let was_restricted = before.users.get(name).is_some_and(User::is_rabbitmq_user);
-            // The role `admin` opens every host anyway.
-            user.is_from_rabbitmq |= was_restricted && !is_restricted && !user.has_role(ADMIN_ROLE);
+        for name in unrestricted {
+            self.users[&name].is_from_rabbitmq = true;
+        }
+        if !revoked.is_empty() {
+            let remaining = self.permitted_hosts();
+            revoked.retain(|host| !remaining.contains(host));
+            self.revoked_hosts.extend(revoked);
         }
     }
 
     /// Removes all permissions for a virtual host.
     pub fn forget_host(&mut self, host: &str) {
-        for user in self.users.values_mut() {
+        for name in self.names_of_users(|_, user| user.refers_to_host(host)) {
+            let user = &mut self.users[&name];
             user.permissions.remove(host);
             user.topic_permissions.retain(|it| it.host != host);
         }

@@ -57,8 +57,9 @@ impl Access {
 
     /// A missing key is an error, or a typing mistake would leave the real one in force unnoticed.
     pub(super) fn delete_key(&mut self, id: &str) -> Result<(), Error> {
-        let owner = self.users.values_mut().find(|user| user.keys.iter().any(|key| key.id == id));
-        owner.ok_or_else(|| invalid("id", "there is no key with this id"))?.keys.retain(|key| key.id != id);
+        let owner = self.keys().find(|(_, key)| key.id == id).map(|(owner, _)| owner.clone());
+        let owner = owner.ok_or_else(|| invalid("id", "there is no key with this id"))?;
+        self.user_mut(&owner)?.keys.retain(|key| key.id != id);
         Ok(())
     }
 }

@@ -19,8 +19,9 @@ pub use virtual_host::DEFAULT_HOST;
 
 use crate::Feature;
 use crate::store::access::Access as AccessWire;
+use imbl::OrdMap;
 use mq_types::Level;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt;
 
 mod change;
@@ -52,8 +53,8 @@ const APPLIED_FILES_MAX_COUNT: usize = 1_000;
 pub struct Access {
     /// Whether rules are enforced: a [`Mode`].
     pub mode: i32,
-    /// The users by name.
-    pub users: BTreeMap<String, User>,
+    /// The users by name. Each change makes a new state on the thread of a shard, so copies share the unchanged users.
+    pub users: OrdMap<String, User>,
     /// The roles that are not built in, sorted.
     pub roles: Vec<String>,
     /// The rules that are not built in.
@@ -76,7 +77,7 @@ impl From<Access> for AccessWire {
     ) -> AccessWire {
         AccessWire {
             mode,
-            users,
+            users: users.into_iter().collect(),
             roles,
             rules: rules.iter().cloned().collect(),
             default_quota,
@@ -93,7 +94,7 @@ impl From<AccessWire> for Access {
     ) -> Access {
         Access {
             mode,
-            users,
+            users: users.into_iter().collect(),
             roles,
             rules: rules.into_iter().collect(),
             default_quota,

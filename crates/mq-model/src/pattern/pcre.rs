@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-/// One member of a character class, in our library's syntax.
+/// A member of a character class, in our library's syntax.
 enum Member {
     /// A single byte, which may begin or end a range.
     Byte(String),
