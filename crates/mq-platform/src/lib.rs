@@ -130,6 +130,10 @@ pub trait Platform: Sync {
         None
     }
 
+    /// Keeps reads through this descriptor from updating the file's access time, if the process may ask for that. An update
+    /// keeps the inode in the kernel's memory until it is written, and a cgroup counts that memory.
+    fn disable_access_times(&self, file: &File) {}
+
     /// Reads only what is in the page cache, up to the first missing page. Returns the number of bytes read.
     fn read_cached(&self, file: &File, position: u64, bytes: &mut [u8]) -> usize {
         0

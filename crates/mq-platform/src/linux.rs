@@ -4,7 +4,7 @@ mod memory;
 mod process;
 
 use crate::{FileSystem, Footprint, Memory, Platform, ProcessUsage, count_entries, raw};
-use rustix::fs::{Advice, AtFlags, FallocateFlags, IFlags, SeekFrom, StatxFlags};
+use rustix::fs::{Advice, AtFlags, FallocateFlags, IFlags, OFlags, SeekFrom, StatxFlags};
 use rustix::io::{Errno, ReadWriteFlags};
 use rustix::process::{getpid, getpriority_process, setpriority_process};
 use std::fs::{self, File};
@@ -87,6 +87,12 @@ impl Platform for Linux {
         let alignments = [stat.stx_dio_mem_align, stat.stx_dio_offset_align, stat.stx_blksize];
         let fits = |alignment: u32| alignment > 0 && block_bytes.is_multiple_of(alignment.into());
         alignments.into_iter().all(fits).then_some(libc::O_DIRECT)
+    }
+
+    /// Only the owner of a file may set the flag. As an argument of `open`, it would make that fail for others.
+    fn disable_access_times(&self, file: &File) {
+        let flags = rustix::fs::fcntl_getfl(file);
+        _ = flags.and_then(|flags| rustix::fs::fcntl_setfl(file, flags | OFlags::NOATIME));
     }
 
     fn read_cached(&self, file: &File, position: u64, bytes: &mut [u8]) -> usize {

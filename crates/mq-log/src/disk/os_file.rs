@@ -116,6 +116,8 @@ impl PooledFile {
             options.custom_flags(open_flags);
         }
         let file = self.descriptors.open(|| options.open(&self.path))?;
+        // Recovery reads the header of every segment, faster than the kernel would write and free their inodes.
+        platform().disable_access_times(&file);
         if self.mode == Mode::Scan {
             // Pages read ahead would look as if they had been in the page cache before.
             platform().disable_read_ahead(&file)?;

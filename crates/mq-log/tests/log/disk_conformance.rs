@@ -419,6 +419,17 @@ fn the_real_disk_allocates_blocks_and_takes_none_for_more_than_it_has() {
 }
 
 #[test]
+fn a_read_of_the_real_disk_leaves_the_access_time() {
+    let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("it can be made");
+    let file = std::fs::File::create(directory.path().join("file")).expect("it is new");
+    file.set_len(1).expect("there is room");
+    file.set_times(std::fs::FileTimes::new().set_accessed(std::time::UNIX_EPOCH)).expect("it is our own");
+
+    assert_eq!(read(&OsDisk::new(directory.path()), "file"), [0]);
+    assert!(file.metadata().expect("it exists").atime() == 0 || mq_platform::is_fallback());
+}
+
+#[test]
 fn the_real_disk_reports_a_sync_that_is_impossible() {
     let device = OsDisk::read_only("/dev").open(path("null")).expect("Linux has it");
     assert_eq!(device.sync_data().expect_err("it stores nothing").kind(), ErrorKind::InvalidInput);
