@@ -22,10 +22,11 @@
 use crate::disk::{Disk, DiskFile};
 use crate::format::frame::{read_u32, read_u64};
 use crate::format::paths;
-use crate::format::state_record::{StateBlock, StateFileSet};
+use crate::format::state_record::{ReplicaState, StateBlock, StateFileSet};
 use crate::recovery::torn_write;
 use crate::write::allocate::is_full;
-use mq_types::ShardId;
+use mq_types::{QuorumId, ReplicaId, ShardId};
+use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
 use std::path::PathBuf;
 
@@ -224,13 +225,28 @@ fn checksum(shard: ShardId, generation: u64, header: &[u8], payload: &[u8]) -> u
 /// The contents of a state file, read from its two copies. Either may be corrupt in places.
 #[derive(Debug, Default)]
 pub(crate) struct StateContent {
+    /// The valid blocks, without their records.
     pub(crate) blocks: Vec<StateBlock>,
+    /// The newest record of each replica. The older ones make up most of a file, and would take several times its size.
+    pub(crate) records: BTreeMap<(QuorumId, ReplicaId), ReplicaState>,
     /// The end of the last valid block.
     pub(crate) end: u64,
     /// Where a copy lacks a block that could be read, and no crash explains that: the number of the copy, and the position.
     pub(crate) bad_copies: Vec<(usize, u64)>,
     /// The bytes after `end`, where neither copy has a valid block; 0 if they are all zeros.
     pub(crate) torn_bytes: u64,
+}
+
+impl StateContent {
+    fn add(&mut self, mut block: StateBlock) {
+        for record in std::mem::take(&mut block.records) {
+            let key = (record.quorum, record.replica);
+            if self.records.get(&key).is_none_or(|known| known.version < record.version) {
+                self.records.insert(key, record);
+            }
+        }
+        self.blocks.push(block);
+    }
 }
 
 /// Why a state file cannot be read.
@@ -272,7 +288,7 @@ pub(crate) fn read(
             }
         }
         let Some((block, len)) = good.or_else(|| splice(shard, generation, copies, at)) else { break };
-        content.blocks.push(block);
+        content.add(block);
         let is_unwritten = |(number, position): &mut (usize, u64)| {
             copies[*number]
                 .get(at..at + len)

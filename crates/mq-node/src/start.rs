@@ -181,7 +181,11 @@ fn open_storage(options: &Options) -> Result<OpenedStorage, StartError> {
     let disk = OsDisk::with_open_files_max(data_dir.path(), options.limits.log_files_open_max)
         .allow_syncfs(options.syncfs)
         .with_sync_threads(options.limits.memory.fit(SYNC_THREADS_MAX_COUNT, shares::SYNC_THREAD));
+    let defaults = mq_log::Options::new(options.shards, rand::random());
+    let state_file_bytes =
+        options.limits.memory.fit(defaults.state_log_size_bytes_max as usize, shares::STATE_FILE);
     let log = mq_log::Options {
+        state_log_size_bytes_max: state_file_bytes as u64,
         shard_rule: ShardRule::at(roster.cluster_level.unwrap_or_default()),
         segment_size_bytes_max: options.segment_size_bytes_max,
         preallocate_step_bytes: options.preallocate_step_bytes,
@@ -191,7 +195,7 @@ fn open_storage(options: &Options) -> Result<OpenedStorage, StartError> {
         tail_bytes_max: options.tail_bytes_max / u64::from(options.shards),
         direct_write_bytes_min: Some(options.direct_write_bytes_min).filter(|bytes| *bytes > 0),
         fetches_lost_tails: true,
-        ..mq_log::Options::new(options.shards, rand::random())
+        ..defaults
     };
     // Opened before the logs: opening them takes a little space, and the ballast may be all that is left.
     let space = Space::open(&disk, &options.limits)

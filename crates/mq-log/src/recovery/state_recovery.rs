@@ -113,9 +113,7 @@ impl Candidate {
     }
 
     fn has_records(&self) -> bool {
-        self.content
-            .as_ref()
-            .is_ok_and(|content| content.blocks.iter().any(|block| !block.records.is_empty()))
+        self.content.as_ref().is_ok_and(|content| !content.records.is_empty())
     }
 
     /// The set that the first block names, even if later blocks cannot be read.
@@ -377,6 +375,9 @@ fn collect(candidates: &[Candidate], set: &[usize], found: &mut FoundState) -> R
         for block in &content.blocks {
             add_block(candidate.shard, block, found);
         }
+        for record in content.records.values() {
+            add_record(candidate.shard, record, found);
+        }
     }
     check_one_each(found)
 }
@@ -404,16 +405,20 @@ fn add_block(shard: ShardId, block: &StateBlock, found: &mut FoundState) {
         None => {}
     }
     for record in &block.records {
-        let key = (record.quorum, record.replica);
-        if found.replicas.get(&key).is_none_or(|known| known.version < record.version) {
-            found.replicas.insert(key, record.clone());
-            found.replica_shards.insert(key, shard);
-        }
+        add_record(shard, record, found);
     }
     for synced_index in &block.synced_indexes {
         let key = (synced_index.quorum, synced_index.replica, synced_index.segment);
         let known = found.synced_indexes.entry(key).or_default();
         known.synced = known.synced.max(Some(synced_index.index));
         known.commit = known.commit.max(synced_index.commit);
+    }
+}
+
+fn add_record(shard: ShardId, record: &ReplicaState, found: &mut FoundState) {
+    let key = (record.quorum, record.replica);
+    if found.replicas.get(&key).is_none_or(|known| known.version < record.version) {
+        found.replicas.insert(key, record.clone());
+        found.replica_shards.insert(key, shard);
     }
 }

@@ -96,6 +96,8 @@ pub const READ_AHEAD: usize = 32;
 
 /// `log.journal_bytes`. Batches that are only in the journal are also in memory.
 pub const JOURNAL: usize = 32;
+/// The size from which a shard's state file is rewritten. Recovery holds both copies of one file in memory.
+pub const STATE_FILE: usize = 64;
 /// `compaction.key_map_bytes`. A smaller map needs more passes.
 pub const KEY_MAP: usize = 32;
 /// `store.object_bytes`. An object is built in memory.
@@ -157,6 +159,7 @@ const _: () = {
 
     let buffers = [
         JOURNAL,
+        STATE_FILE / 2,
         KEY_MAP,
         OBJECT,
         TIERED_READS,
