@@ -89,7 +89,10 @@ use sleep::Sleep;
 /// The memory of an idle replica in the engine, the log and the metadata.
 const IDLE_REPLICA_BYTES: usize = 6 << 10;
 /// The memory of a sealed segment in the engine and the log.
-const SEGMENT_BYTES: usize = 512;
+///
+/// Four fifths of it are the kernel's inode. Recovery opens every segment, and a cgroup can run out of memory before the
+/// kernel has freed those inodes again.
+const SEGMENT_BYTES: usize = 2_560;
 
 /// One replica of one quorum.
 pub(crate) struct Replica {

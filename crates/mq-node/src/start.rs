@@ -178,7 +178,8 @@ fn identity(options: &Options, opened: &OpenedStorage) -> Identity {
 fn open_storage(options: &Options) -> Result<OpenedStorage, StartError> {
     let data_dir = DataDir::open(&options.data_dir, &Meta::fresh(options.broker_id))?;
     let roster = data_dir.read_roster()?;
-    let disk = OsDisk::with_open_files_max(data_dir.path(), options.limits.log_files_open_max)
+    let files_max = options.limits.memory.fit(options.limits.log_files_open_max, shares::OPEN_LOG_FILE);
+    let disk = OsDisk::with_open_files_max(data_dir.path(), files_max)
         .allow_syncfs(options.syncfs)
         .with_sync_threads(options.limits.memory.fit(SYNC_THREADS_MAX_COUNT, shares::SYNC_THREAD));
     let defaults = mq_log::Options::new(options.shards, rand::random());

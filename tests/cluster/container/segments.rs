@@ -1,6 +1,6 @@
 //! Topics whose lists of segments or objects grow until their records are refused.
 //!
-//! Only the total of all state limits these lists, and filling that alone would take 13 GiB for each broker. So other state
+//! Only the total of all state limits these lists, and filling that alone would take gigabytes of disk for each broker. So other state
 //! is added first.
 
 use super::logs::mqctl;
@@ -78,7 +78,7 @@ async fn fill_and_drain(cluster: &mut Cluster, what: &str, listed_bytes: u64) {
 pub(super) async fn many_segments(cluster: &mut Cluster) {
     create(cluster, &format!("-c segment.bytes={PIECE_BYTES}")).await;
     state::many_partitions(cluster).await;
-    fill_and_drain(cluster, "segments", 512).await;
+    fill_and_drain(cluster, "segments", 2_560).await;
 }
 
 pub(super) async fn many_objects(cluster: &mut Cluster) {

@@ -124,7 +124,7 @@ fn full_segment_lists_refuse_only_the_records_of_long_logs() {
         produce(&mut broker, long).expect("there is no pressure");
     }
     broker.pass(200);
-    assert!(broker.shards[0].engine.state_bytes()[StateKind::Segments] >= 39 * 512);
+    assert!(broker.shards[0].engine.state_bytes()[StateKind::Segments] >= 39 * 2_560);
 
     broker.shards[0].inputs.push(Input::Memory(Pressure::full(StateKind::Segments)));
     assert_eq!(produce(&mut broker, long).err(), Some(refusal(0, Some(StateKind::Segments))));

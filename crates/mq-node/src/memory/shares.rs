@@ -125,6 +125,11 @@ pub const LOG_READ: usize = 64 * MIB;
 /// The threads that sync files. Each has a stack and a heap.
 pub const SYNC_THREAD: usize = 16 * MIB;
 
+// The kernel's memory, in the headroom.
+
+/// The open files of logs. Each keeps about 3 KiB of the kernel's memory from being reclaimed.
+pub const OPEN_LOG_FILE: usize = 32 * KIB;
+
 // Connections.
 
 /// `limits.connections_max`. An idle connection takes about 8 KiB, and more with TLS.
@@ -144,6 +149,7 @@ const _: () = {
     // As many idle partitions, queues and connections as the defaults allow fit.
     assert!(PARTS_COUNT * 6 * KIB / PARTITION + PARTS_COUNT * 8 * KIB / QUEUE_PARTITION <= ALL_STATE_PARTS);
     assert!(PARTS_COUNT * 8 * KIB / CONNECTION <= CONNECTION_PARTS);
+    assert!(PARTS_COUNT * 3 * KIB / OPEN_LOG_FILE <= HEADROOM_PARTS / 2);
 
     // No kind with a limit can take all, and the kinds that grow to their floors beyond the total do not raise the alarm.
     let mut at = 0;
