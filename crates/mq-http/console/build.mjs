@@ -40,12 +40,12 @@ function notice(directory) {
   return `== ${name} ${version}: ${license}\n\n${text.replaceAll("\r", "").trim()}\n`;
 }
 
-const packages = new Set(
-  Object.keys(metafile.inputs).flatMap((path) => path.match(/^node_modules\/(?:@[^/]+\/)?[^/]+/) ?? []),
-);
+// The inputs would not show a library that another one has bundled, as dagre has graphlib.
+const locked = JSON.parse(readFileSync("package-lock.json", "utf8")).packages;
+const packages = Object.keys(locked).filter((directory) => directory && !locked[directory].dev);
 const files = new Map(outputFiles.map((file) => [basename(file.path), file.text]));
 const gzippedBytes = [...files.values()].reduce((sum, text) => sum + gzipSync(text).length, 0);
-files.set("licenses.txt", [...packages].sort().map(notice).join("\n"));
+files.set("licenses.txt", packages.sort().map(notice).join("\n"));
 
 console.log(`the bundle has ${gzippedBytes} bytes gzipped, of at most ${GZIPPED_BYTES_MAX}`);
 if (gzippedBytes > GZIPPED_BYTES_MAX) process.exitCode = 1;
