@@ -36,6 +36,9 @@ pub enum Cluster {
     CanStop {
         #[command(flatten)]
         broker: BrokerChoice,
+        /// Wait this long before the first check, so that a load balancer can stop sending new connections to the broker
+        #[arg(long, value_name = "DURATION", value_parser = mq_notation::time::parse_duration)]
+        delay: Option<Duration>,
         /// Keep retrying for this long until the broker can be stopped
         #[arg(long, value_name = "DURATION", value_parser = mq_notation::time::parse_duration)]
         wait: Option<Duration>,

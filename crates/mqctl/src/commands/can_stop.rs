@@ -17,8 +17,10 @@ const CHECK_PAUSE: Duration = Duration::from_secs(1);
 pub(super) async fn run(
     session: &Session,
     broker: BrokerChoice,
+    delay: Option<Duration>,
     wait: Option<Duration>,
 ) -> anyhow::Result<Exit> {
+    tokio::time::sleep(delay.unwrap_or_default()).await;
     let (began, broker_id) = (Instant::now(), chosen_id(session, broker).await?);
     let mut last_said = String::new();
     loop {

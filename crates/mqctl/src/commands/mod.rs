@@ -204,7 +204,9 @@ async fn cluster(session: &Session, command: Cluster) -> anyhow::Result<Exit> {
         Cluster::Brokers(_) => cluster::brokers(session).await?,
         Cluster::Disks(args) => disks::run(session, args).await?,
         Cluster::Health { watch, .. } => return cluster::health(session, watch).await,
-        Cluster::CanStop { broker, wait, .. } => return can_stop::run(session, broker, wait).await,
+        Cluster::CanStop { broker, delay, wait, .. } => {
+            return can_stop::run(session, broker, delay, wait).await;
+        }
         Cluster::Drain(args) => cluster_change::drain(session, args).await?,
         Cluster::Undrain(args) => cluster_change::undrain(session, args).await?,
         Cluster::Remove(args) => cluster_change::remove(session, args).await?,

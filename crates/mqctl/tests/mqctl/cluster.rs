@@ -329,4 +329,8 @@ async fn can_stop_answers_by_its_exit_code_and_waits_for_a_yes() {
     assert!(said.contains("waiting for 3 quorums; t/1: why"), "{said}");
 
     assert_eq!(outcome(&mqctl.run("-q cluster can-stop 1 --wait 10ms").await), (10, no, ""));
+
+    let began = std::time::Instant::now();
+    assert_eq!(outcome(&mqctl.run("-q cluster can-stop 1 --delay 500ms").await), (10, no, ""));
+    assert!(began.elapsed().as_millis() >= 500);
 }
