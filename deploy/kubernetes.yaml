@@ -126,10 +126,10 @@ spec:
             - {name: amqp, containerPort: 5671}
           lifecycle:
             # Delays a stop while a quorum needs this broker. A hook cannot refuse it, so after the wait the pod stops anyway.
-            # On SIGTERM, mqd hands over its leadership.
+            # During the delay, the nodes take the pod out of its services. On SIGTERM, mqd hands over its leadership.
             preStop:
               exec:
-                command: [mqctl, --local=/data, cluster, can-stop, --self, --wait=2m]
+                command: [mqctl, --local=/data, cluster, can-stop, --self, --delay=5s, --wait=2m]
           # Ends a drain of leadership from before the stop. A probe is repeated until it succeeds. A postStart hook would
           # run once, before the broker answers, and its failure would kill the container.
           startupProbe:

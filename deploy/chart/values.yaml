@@ -24,6 +24,7 @@ placement:
   zonesAsRacks: false
   nodeSelector: {}
   tolerations: []
+  priorityClassName: ""
 
 tls:
   # generated:    the chart creates a CA once, and each pod issues its own certificate when it starts.
@@ -79,3 +80,4 @@ networkPolicy: true
 # Further broker configuration, such as {limits.connections_max: 20000}.
 config: {}
 podAnnotations: {}
+podLabels: {}

@@ -14,7 +14,11 @@ spec:
     matchLabels: {{ include "mq.selector" . }}
   template:
     metadata:
+      {{- with .Values.podLabels }}
+      labels: {{ merge (include "mq.selector" $ | fromYaml) . | toJson }}
+      {{- else }}
       labels: {{ include "mq.selector" . }}
+      {{- end }}
       {{- $annotations := deepCopy .Values.podAnnotations }}
       {{- with .Values.state.file }}{{ $_ := set $annotations "checksum/state-file" (sha256sum .) }}{{ end }}
       {{- with $annotations }}
@@ -28,6 +32,9 @@ spec:
       {{- end }}
       {{- with .Values.placement.tolerations }}
       tolerations: {{ toJson . }}
+      {{- end }}
+      {{- with .Values.placement.priorityClassName }}
+      priorityClassName: {{ quote . }}
       {{- end }}
       affinity:
         podAntiAffinity:
@@ -132,10 +139,10 @@ spec:
             {{- end }}
           lifecycle:
             # Delays a stop while a quorum needs this broker. A hook cannot refuse it, so after the wait the pod stops anyway.
-            # On SIGTERM, mqd hands over its leadership.
+            # During the delay, the nodes take the pod out of its services. On SIGTERM, mqd hands over its leadership.
             preStop:
               exec:
-                command: [mqctl, --local=/data, cluster, can-stop, --self, --wait=2m]
+                command: [mqctl, --local=/data, cluster, can-stop, --self, --delay=5s, --wait=2m]
           # Ends a drain of leadership from before the stop. A probe is repeated until it succeeds. A postStart hook would
           # run once, before the broker answers, and its failure would kill the container.
           startupProbe:
