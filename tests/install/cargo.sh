@@ -24,16 +24,7 @@ CARGO_PROFILE_DEV_DEBUG=false cargo build --quiet --manifest-path outside/Cargo.
 features=$(cargo tree --manifest-path outside/Cargo.toml --edges features --invert tokio)
 [[ $features != *test-util* ]] || fail "mq-client enables tokio's test-util"
 
-# After a failure below, the time limit ends the broker.
-timeout 120 mqd --data-dir data --grpc-listen 127.0.0.1:0 --peer-listen 127.0.0.1:0 --admin-listen 127.0.0.1:0 >log 2>&1 &
-broker=$!
-for _ in $(seq 100); do
-    if mqctl --local data topic create hello 2>/dev/null; then break; fi
-    sleep 0.2
-done
-address=$(mqctl --local data cluster info | grep -oE '127\.0\.0\.1:[0-9]+' | sed -n 1p)
-outside/target/debug/outside "$address"
-[ "$(mqctl --brokers "$address" consume hello -o start:end)" = "from Rust" ] || fail "the record was not stored"
-kill "$broker"
-wait "$broker"
+start_broker
+outside/target/debug/outside "$MQ_BROKERS"
+[ "$(mqctl consume hello -o start:end)" = "from Rust" ] || fail "the record was not stored"
 echo "installed from $url, and an outside program has used mq-client"

@@ -12,7 +12,7 @@ if [ "${2-}" != inside ]; then
     else
         echo "the package's scripts: skipped: they need root, and namespaces"
         dpkg-deb --extract "$package" root
-        demo root/usr/bin/mqd
+        demo ${MQ_EMULATOR:+"$MQ_EMULATOR"} root/usr/bin/mqd
     fi
     exit
 fi
@@ -26,22 +26,21 @@ rm -rf /var/lib/mq /etc/mq /etc/dpkg/dpkg.cfg.d/* # the overlay hides them; smal
 ip link set lo up
 export PATH=/usr/sbin:/usr/bin:/sbin:/bin
 unset TMPDIR
-as_mq=(setpriv --reuid mq --regid mq --clear-groups)
+as_mq=(setpriv --reuid mq --regid mq --clear-groups ${MQ_EMULATOR:+"$MQ_EMULATOR"})
+mqctl=(${MQ_EMULATOR:+"$MQ_EMULATOR"} /usr/bin/mqctl)
 
+dpkg --add-architecture "$(dpkg-deb --field "$package" Architecture)"
 dpkg --install "$package"
 [ "$(stat -c %U:%a /var/lib/mq)" = mq:750 ] || fail "/var/lib/mq does not belong to the user mq"
 [ -s /usr/share/man/man1/mqd.1.gz ] || fail "there is no man page"
-demo "${as_mq[@]}" mqd
+demo "${as_mq[@]}" /usr/bin/mqd
 
 # The unit's own command, with the configuration as it is shipped.
 read -ra serve < <(sed -n 's/^ExecStart=//p' /usr/lib/systemd/system/mqd.service)
-timeout 120 "${as_mq[@]}" "${serve[@]}" 2>log &
+timeout 120 "${as_mq[@]}" "$(command -v "${serve[0]}")" "${serve[@]:1}" 2>log &
 broker=$!
-for _ in $(seq 100); do
-    if mqctl healthcheck -q 2>/dev/null; then break; fi
-    sleep 0.2
-done
-mqctl topic create kept || fail "the unit's command does not serve: $(tail -3 log)"
+retry "${mqctl[@]}" healthcheck
+"${mqctl[@]}" topic create kept || fail "the unit's command does not serve: $(tail -3 log)"
 
 echo '# edited' >>/etc/mq/mqd.toml
 dpkg --install "$package"

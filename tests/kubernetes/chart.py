@@ -1,10 +1,11 @@
-"""Installs and upgrades the Helm chart against a real API server, and runs its pods in Docker.
+"""Installs and upgrades the Helm chart on a real Kubernetes cluster, in namespaces that the test makes.
 
-Usage: chart.py IMAGE DIRECTORY. It needs root, Docker, helm, kubectl, kube-apiserver, kube-controller-manager and etcd.
-The logs stay in DIRECTORY.
+Usage: chart.py IMAGE CHART DIRECTORY. It needs root, and the programs that crates/xtask/src/chart.rs lists. The logs stay in
+DIRECTORY.
 """
 
 import base64
+import contextlib
 import json
 import os
 import shutil
@@ -15,11 +16,12 @@ import sys
 import threading
 from pathlib import Path
 
+import nodes
 from control_plane import ControlPlane, wait_for
-from kubelet import SHARED, Kubelet, docker
 
 ROOT = Path(__file__).resolve().parents[2]
 NAMESPACE = "shop"
+NODES_COUNT = 4
 #: The last release whose deploy/kubernetes.yaml was written by hand.
 RELEASE_WITHOUT_CHART = "e63fa5b8"
 STATE = """
@@ -33,8 +35,8 @@ roles = ["reader"]
 
 
 class Installation:
-    def __init__(self, api, kubelet, image):
-        self.api, self.kubelet, self.image = api, kubelet, image
+    def __init__(self, api, image, chart):
+        self.api, self.image, self.chart = api, image, chart
 
     def run(self, *command, namespace=NAMESPACE, check=True, text=None):
         home = str(self.api.directory)
@@ -45,7 +47,7 @@ class Installation:
         return ran
 
     def upgrade(self, values, *flags, **options):
-        command = ["helm", "upgrade", "--install", "mq", str(ROOT / "deploy/chart"), "--values=-", *flags]
+        command = ["helm", "upgrade", "--install", "mq", self.chart, "--values=-", *flags]
         return self.run(*command, text=json.dumps({"image": self.image, **values}), **options)
 
     def objects(self, kind, namespace=NAMESPACE):
@@ -55,11 +57,7 @@ class Installation:
         return {name: secret["data"] for name, secret in self.objects("secrets").items() if name.startswith("mq-")}
 
     def pod_ids(self):
-        return {pod["metadata"]["uid"] for name, pod in self.objects("pods").items() if "backups" not in name}
-
-    def wait_for(self, what, condition):
-        wait_for(what, lambda: self.kubelet.failures or condition())
-        assert not self.kubelet.failures, "\n".join(self.kubelet.failures)
+        return {pod["metadata"]["uid"] for name, pod in self.objects("pods").items() if name.removeprefix("mq-").isdigit()}
 
     def wait_for_brokers(self, count):
         def is_rolled_out():
@@ -68,25 +66,38 @@ class Installation:
             counts = [status.get(key) for key in ["replicas", "readyReplicas", "updatedReplicas"]]
             return status.get("observedGeneration") == brokers["metadata"]["generation"] and counts == [count] * 3
 
-        self.wait_for(f"{count} brokers", is_rolled_out)
+        wait_for(f"{count} brokers", is_rolled_out)
 
     def local(self, line):
-        return docker("exec", self.kubelet.container("mq-1"), "mqctl", "--local=/data", *line.split()).stdout
+        return self.run("kubectl", "exec", "mq-1", "--", "mqctl", "--local=/data", *line.split()).stdout
+
+    def start_client(self):
+        """Starts a pod with the label and the copy of the CA that the manual asks for."""
+        ca = self.api.directory / "ca.crt"
+        ca.write_bytes(base64.b64decode(self.secrets()["mq-ca"]["ca.crt"]))
+        self.run("kubectl", "create", "configmap", "ca", f"--from-file={ca}")
+        brokers = self.objects("pods")["mq-1"]["spec"]
+        container = {"name": "client", "image": nodes.IDLE_IMAGE, "volumeMounts": [{"name": "ca", "mountPath": "/ca"}]}
+        spec = {
+            "containers": [container | {"securityContext": brokers["containers"][0]["securityContext"]}],
+            "securityContext": brokers["securityContext"],
+            "automountServiceAccountToken": False,
+            "volumes": [{"name": "ca", "configMap": {"name": "ca"}}],
+        }
+        metadata = {"name": "client", "labels": {"mq-client": "true"}}
+        self.api.call("POST", f"/api/v1/namespaces/{NAMESPACE}/pods", {"metadata": metadata, "spec": spec})
+        self.run("kubectl", "wait", "pod/client", "--for=condition=Ready", "--timeout=100s")
 
     def client(self, line, user="admin", password=None, check=True):
-        """Runs mqctl in another container, with the CA and the password that the chart's notes lead to."""
-        secrets, ca = self.secrets(), self.api.directory / "ca.crt"
-        if not ca.exists():
-            ca.write_bytes(base64.b64decode(secrets["mq-ca"]["ca.crt"]))
-        password = password or base64.b64decode(secrets["mq-admin"]["admin.password"]).decode()
-        options = [f"--network={self.kubelet.network}", f"--volume={ca}:/ca.crt:ro", f"--env=MQ_PASSWORD={password}", "--entrypoint=mqctl"]
-        login = [f"--brokers=mq.{NAMESPACE}.svc:9650", "--ca=/ca.crt", f"--user={user}"]
-        return docker("run", "--rm", "--no-healthcheck", *options, self.image, *login, *line.split(), check=check)
+        password = password or base64.b64decode(self.secrets()["mq-admin"]["admin.password"]).decode()
+        login = [f"--brokers=mq.{NAMESPACE}.svc:9650", "--ca=/ca/ca.crt", f"--user={user}", "--password-file=/proc/self/fd/0"]
+        return self.run("kubectl", "exec", "-i", "client", "--", "mqctl", *login, *line.split(), text=password, check=check)
 
 
 def install_with_only_the_image(mq):
     mq.upgrade({})
     mq.wait_for_brokers(3)
+    mq.start_client()
     mq.client("topic create orders -p 6")
     assert "UNAUTHENTICATED" in mq.client("topic list", password="a wrong password", check=False).stderr
     assert mq.local("cluster health") == "healthy\n"
@@ -97,20 +108,31 @@ def install_with_only_the_image(mq):
     assert (mq.secrets(), mq.pod_ids()) == (secrets, pod_ids)
 
 
+def start_store(mq):
+    """Returns the chart's values for a bucket of a new MinIO server."""
+    (mq.api.directory / "store/backups").mkdir(parents=True)
+    settings = "MINIO_ROOT_USER=tester MINIO_ROOT_PASSWORD=a-long-secret MINIO_UPDATE=off MINIO_BROWSER=off"
+    mq.api.spawn(f"env {settings} HOME={mq.api.directory} minio server store --address={nodes.ADDRESS}:9000", "minio")
+    credentials = ["--from-literal=AWS_ACCESS_KEY_ID=tester", "--from-literal=AWS_SECRET_ACCESS_KEY=a-long-secret"]
+    mq.run("kubectl", "create", "secret", "generic", "store", *credentials)
+    return {"url": f"s3://backups/mq?endpoint=http://{nodes.ADDRESS}:9000", "credentialsSecret": "store", "every": "1h"}
+
+
 def restart_with_all_options(mq):
     mq.run("kubectl", "create", "secret", "generic", "passwords", "--from-literal=billing=a long password")
     values = {
         "state": {"file": STATE, "passwordSecret": "passwords"},
         "placement": {"zonesAsRacks": True},
         "externalKafka": {"domain": "mq.example"},
-        "backups": {"url": SHARED, "every": "1h"},
+        "backups": start_store(mq),
+        "podLabels": {"team": "platform"},
         "config": {"limits.request_bytes_max": 32 << 20, "log.syncfs": False},
     }
     secrets, pod_ids = mq.secrets(), mq.pod_ids()
     results, done = [], threading.Event()
 
     def produce():
-        while not done.wait(1):
+        while not done.wait(0.05):
             results.append(mq.client(f"produce orders record-{len(results)}", check=False))
 
     producer = threading.Thread(target=produce)
@@ -121,16 +143,17 @@ def restart_with_all_options(mq):
     finally:
         done.set()
         producer.join()
-    assert results and [ran.stderr for ran in results if ran.returncode] == []
+    errors = [ran.stderr for ran in results if ran.returncode]
+    assert results and not errors, errors
     assert mq.secrets() == secrets and not mq.pod_ids() & pod_ids
 
     assert "declared" in mq.client("topic list", "billing", "a long password").stdout
     racks = [broker["rack"] for broker in json.loads(mq.local("cluster info -o json"))["brokers"]]
     assert racks == ["zone-1", "zone-2", "zone-0"], racks
     jobs = f"/apis/batch/v1/namespaces/{NAMESPACE}/jobs"
-    mq.wait_for("the job for backups", lambda: [job["status"].get("succeeded") for job in mq.api.get(jobs)["items"]] == [1])
+    wait_for("the job for backups", lambda: [job["status"].get("succeeded") for job in mq.api.get(jobs)["items"]] == [1])
     assert "every 1h" in mq.local("backup status")
-    with socket.create_connection((mq.kubelet.address(mq.kubelet.container("mq-2")), 9094), timeout=60) as plain:
+    with socket.create_connection((mq.objects("pods")["mq-2"]["status"]["podIP"], 9094), timeout=60) as plain:
         context = ssl.create_default_context(cafile=mq.api.directory / "ca.crt")
         context.wrap_socket(plain, server_hostname="mq-2.mq.example").close()
     return values, [f"record-{number}" for number in range(len(results))]
@@ -157,7 +180,7 @@ def scale_up_and_down(mq, values):
 
 
 def adopt_the_older_manifest(mq):
-    """No kubelet serves this namespace, so only the objects are compared."""
+    """The claims of this namespace get no volumes, so its pods never start, and only the objects are compared."""
     namespace = "older"
     mq.api.create_namespace(namespace)
     manifest = subprocess.check_output(["git", "show", f"{RELEASE_WITHOUT_CHART}:deploy/kubernetes.yaml"], cwd=ROOT, text=True)
@@ -176,31 +199,49 @@ def adopt_the_older_manifest(mq):
     assert identities() == before and "data-mq-3" in before
 
 
+def check(image, chart, directory):
+    nodes.prepare_network()
+    api = ControlPlane(directory)
+    api.start()
+    api.create_namespace(NAMESPACE)
+    mq = Installation(api, image, chart)
+    adopt_the_older_manifest(mq)
+    print("an installation from the older manifest keeps its objects and volumes", flush=True)
+
+    nodes.start(api, image, NODES_COUNT)
+    for number in range(1, NODES_COUNT + 1):
+        nodes.add_volume(api, number, NAMESPACE, f"data-mq-{number}")
+    try:
+        install_with_only_the_image(mq)
+        print("three brokers have TLS and a password, and an upgrade changes no secret", flush=True)
+        values, records = restart_with_all_options(mq)
+        print(f"a rolling restart has applied the options, and refused none of {len(records)} writes", flush=True)
+        scale_up_and_down(mq, values)
+        assert sorted(mq.client("consume orders -o start:end").stdout.split()) == sorted(records)
+        print("a fourth broker was added, and removed only after its data had moved", flush=True)
+    finally:
+        (directory / "events.log").write_text(mq.run("kubectl", "get", "events,pods", check=False).stdout)
+
+
 def main():
-    image, directory = sys.argv[1], Path(sys.argv[2]).resolve()
+    image, chart, directory = sys.argv[1], sys.argv[2], Path(sys.argv[3]).resolve()
+    if os.getpid() == 1:
+        return check(image, chart, directory)
+
     shutil.rmtree(directory, ignore_errors=True)
     directory.mkdir(parents=True)
-    api = ControlPlane(directory)
-    kubelet = Kubelet(api, NAMESPACE, directory)
-    mq = Installation(api, kubelet, image)
-    try:
-        api.start()
-        api.create_namespace(NAMESPACE)
-        adopt_the_older_manifest(mq)
-        print("an installation from the older manifest keeps its objects and volumes", flush=True)
-        kubelet.start()
-        try:
-            install_with_only_the_image(mq)
-            print("three brokers have TLS and a password, and an upgrade changes no secret", flush=True)
-            values, records = restart_with_all_options(mq)
-            print(f"a rolling restart has applied the options, and refused none of {len(records)} writes", flush=True)
-            scale_up_and_down(mq, values)
-            assert sorted(mq.client("consume orders -o start:end").stdout.split()) == sorted(records)
-            print("a fourth broker was added, and removed only after its data had moved", flush=True)
-        finally:
-            kubelet.stop()
-    finally:
-        api.stop()
+    # Whatever the cluster starts, mounts or routes ends with these namespaces. Only the cgroups of its containers remain.
+    namespaces = ["unshare", "--net", "--mount", "--pid", "--mount-proc", "--kill-child"]
+    earlier = container_cgroups()
+    ran = subprocess.run([*namespaces, sys.executable, "-B", *sys.argv], check=False)
+    for cgroup in container_cgroups() - earlier:
+        with contextlib.suppress(OSError):
+            cgroup.rmdir()
+    sys.exit(ran.returncode)
+
+
+def container_cgroups():
+    return {path for pattern in ["k8s.io/*/", "*/k8s.io/*/"] for path in Path("/sys/fs/cgroup").glob(pattern)}
 
 
 if __name__ == "__main__":

@@ -1,4 +1,7 @@
-"""A real Kubernetes API server on loopback, with etcd and the controllers of StatefulSets and jobs. It has no nodes."""
+"""A real Kubernetes API server on loopback, with etcd, the controllers and the scheduler.
+
+Its processes end with the caller's namespace of processes.
+"""
 
 import json
 import secrets
@@ -10,11 +13,10 @@ import urllib.error
 import urllib.request
 
 WAIT_MAX_S = 300
-#: The API server and the brokers have certificates of their own CAs, and a kubelet does not verify those of probes either.
+#: The API server has a certificate of its own CA.
 HTTPS = urllib.request.build_opener(
     urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=ssl._create_unverified_context())
 )
-CONTROLLERS = "statefulset,job,garbagecollector,serviceaccount,pvc-protection"
 
 
 def wait_for(what, condition):
@@ -39,7 +41,6 @@ def free_port():
 class ControlPlane:
     def __init__(self, directory):
         self.directory = directory
-        self.processes = []
         self.port = free_port()
         self.token = secrets.token_hex(16)
         self.config = directory / "kubeconfig"
@@ -57,7 +58,7 @@ class ControlPlane:
             f"kube-apiserver --etcd-servers={client} --bind-address=127.0.0.1 --advertise-address=127.0.0.1 --secure-port={self.port} "
             "--endpoint-reconciler-type=none --cert-dir=api --token-auth-file=tokens --authorization-mode=RBAC "
             "--service-account-issuer=test --service-account-key-file=accounts.key --service-account-signing-key-file=accounts.key "
-            "--service-cluster-ip-range=10.0.0.0/24 --feature-gates=PodTopologyLabelsAdmission=true"
+            "--kubelet-preferred-address-types=InternalIP --service-cluster-ip-range=10.0.0.0/24 --feature-gates=PodTopologyLabelsAdmission=true"
         )
         wait_for("the API server", lambda: is_ok(self.request("GET", "/readyz")))
 
@@ -72,21 +73,16 @@ class ControlPlane:
         }
         self.config.touch(0o600)
         self.config.write_text(json.dumps(config))
-        self.spawn(f"kube-controller-manager --kubeconfig=kubeconfig --secure-port=0 --leader-elect=false --controllers={CONTROLLERS}")
+        for program in ["kube-controller-manager", "kube-scheduler"]:
+            self.spawn(f"{program} --kubeconfig=kubeconfig --secure-port=0 --leader-elect=false")
 
-    def stop(self):
-        for process in reversed(self.processes):
-            process.kill()
-            process.wait()
-
-    def spawn(self, line):
+    def spawn(self, line, name=None):
         command = line.split()
-        with (self.directory / f"{command[0]}.log").open("w") as log:
-            self.processes.append(subprocess.Popen(command, cwd=self.directory, stdout=log, stderr=log))
+        with (self.directory / f"{name or command[0]}.log").open("w") as log:
+            subprocess.Popen(command, cwd=self.directory, stdout=log, stderr=log)
 
     def request(self, method, path, body=None):
-        kind = "merge-patch+json" if method == "PATCH" else "json"
-        headers = {"authorization": f"Bearer {self.token}", "content-type": f"application/{kind}"}
+        headers = {"authorization": f"Bearer {self.token}", "content-type": "application/json"}
         data = None if body is None else json.dumps(body).encode()
         return urllib.request.Request(f"https://127.0.0.1:{self.port}{path}", data, headers, method=method)
 

@@ -3,7 +3,7 @@
 use std::{
     env, fs,
     io::{BufRead, BufReader},
-    path::{self, PathBuf},
+    path::{self, Path, PathBuf},
     process::{Command, Stdio},
 };
 
@@ -11,7 +11,7 @@ use anyhow::{Context, Result, ensure};
 use cargo_metadata::Metadata;
 
 use crate::{
-    cargo::{build_programs, cargo_command, command, execute, output_of},
+    cargo::{build_programs, cargo_command, command, execute, output_of, succeeds},
     variant::Variant,
 };
 
@@ -69,6 +69,19 @@ pub fn upgrade(metadata: &Metadata) -> Result<bool> {
     let mut test = upgrade_tests(metadata)?;
     passed &= run(test.args(["upgrade", "--skip", RELEASED_TESTS]).env("MQ_NEXT_BIN_DIR", next))?;
     Ok(passed)
+}
+
+/// Runs the programs in `dir`, which are this version for another architecture. They open the fixtures, and then replace
+/// native brokers under load, one at a time and in both directions. Returns whether the tests passed.
+pub(crate) fn other_architecture(metadata: &Metadata, dir: &Path) -> Result<bool> {
+    let mut mixed = test_command(metadata)?;
+    mixed
+        .args(["--", "--ignored", "--test-threads=1", "upgrades::the_released_build"])
+        .env(RELEASED_DIR_VARIABLE, dir);
+    let mut fixtures = cargo_command(metadata);
+    fixtures.args(["test", "--workspace", "--test", "release", "--", "fixtures::", "format_1::"]);
+    let fixtures_open = succeeds(fixtures.env("MQ_BIN_DIR", dir))?;
+    Ok(run(&mut mixed)? && fixtures_open)
 }
 
 /// The command for the tests that need another build. The caller adds a filter.

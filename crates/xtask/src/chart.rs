@@ -1,17 +1,40 @@
 //! The Helm chart in `deploy/chart`, from which `deploy/kubernetes.yaml` is rendered.
 
-use std::{fs, process::Command};
+use std::{
+    env, fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use cargo_metadata::Metadata;
 
-use crate::cargo::{command, execute, output_of, succeeds};
+use crate::{
+    cargo::{command, execute, output_of, succeeds},
+    static_build::{self, Architecture},
+};
 
 const MANIFEST: &str = "deploy/kubernetes.yaml";
 const MANIFEST_VALUES: &str = "deploy/kubernetes.values.yaml";
 /// Values that make the chart render each of its objects.
 const ALL_VALUES: &str = "tests/kubernetes/all.values.yaml";
-const IMAGE: &str = "mq-chart-test";
+/// With the tag `latest`, a kubelet would try to pull the image.
+const IMAGE: &str = "mq-chart-test:1";
+/// The programs of the test's cluster. Debian has the first three and `containernetworking-plugins`; conda-forge has the others.
+const CLUSTER_PROGRAMS: [&str; 12] = [
+    "catatonit",
+    "containerd",
+    "iptables",
+    "coredns",
+    "etcd",
+    "kube-apiserver",
+    "kube-controller-manager",
+    "kube-proxy",
+    "kube-scheduler",
+    "kubectl",
+    "kubelet",
+    "minio",
+];
 
 const HEADING: &str = "\
 # Three brokers on three nodes, for Kubernetes 1.28 or newer. Set the image and the size of the volumes first, and
@@ -27,15 +50,14 @@ pub(crate) fn missing_for_check() -> Option<&'static str> {
 
 /// Why the chart cannot be installed on this machine.
 pub(crate) fn missing_for_test() -> Option<&'static str> {
-    let lacks = |program: &str, argument: &str| output_of(Command::new(program).arg(argument)).is_err();
-    if lacks("docker", "info") {
+    if output_of(Command::new("docker").arg("info")).is_err() {
         return Some("Docker is not running");
     }
-    let lacks_server = ["etcd", "kube-apiserver", "kube-controller-manager"]
-        .iter()
-        .any(|program| lacks(program, "--version"));
-    if lacks_server || lacks("kubectl", "--help") {
-        return Some("etcd, kubectl or Kubernetes' servers are not installed");
+    let path = env::var_os("PATH").unwrap_or_default();
+    let is_installed =
+        |program: &&str| env::split_paths(&path).any(|directory| directory.join(program).exists());
+    if !CLUSTER_PROGRAMS.iter().all(is_installed) || !Path::new("/usr/lib/cni/ptp").exists() {
+        return Some("Kubernetes' programs are not installed; see docs/internals/testing.md");
     }
     missing_for_check()
 }
@@ -49,11 +71,13 @@ pub fn write_manifest(metadata: &Metadata) -> Result<()> {
         .with_context(|| format!("cannot write {MANIFEST}"))
 }
 
-/// Lints the chart, and returns whether the committed manifest is the one that it renders.
+/// Lints and packages the chart, and returns whether the committed manifest is the one that it renders.
 pub(crate) fn check(metadata: &Metadata) -> Result<bool> {
     for values in ["--set=image=mq", &format!("--values={ALL_VALUES}")] {
         execute(command(metadata, "helm").args(["lint", "--strict", "deploy/chart", values]))?;
     }
+
+    package(metadata, tempfile::tempdir()?.path())?;
 
     let is_current = fs::read_to_string(metadata.workspace_root.join(MANIFEST))? == render(metadata)?;
     if !is_current {
@@ -62,16 +86,25 @@ pub(crate) fn check(metadata: &Metadata) -> Result<bool> {
     Ok(is_current)
 }
 
-/// Builds the image with this profile, installs the chart, and runs its pods.
+/// Writes the chart's archive into a directory, and returns its path.
+pub(crate) fn package(metadata: &Metadata, directory: &Path) -> Result<PathBuf> {
+    output_of(command(metadata, "helm").args(["package", "deploy/chart", "--destination"]).arg(directory))?;
+    let archive = directory.join(format!("mq-{}.tgz", env!("CARGO_PKG_VERSION")));
+    ensure!(archive.exists(), "deploy/chart/Chart.yaml and Cargo.toml have different versions");
+    Ok(archive)
+}
+
+/// Builds the image with this profile, installs the chart's archive, and runs its pods.
 pub(crate) fn test(metadata: &Metadata, profile: &str) -> Result<bool> {
-    let target = &metadata.target_directory;
-    let mut build = command(metadata, metadata.workspace_root.join("deploy/build.sh"));
-    execute(build.arg(profile).env("CARGO_TARGET_DIR", target))?;
+    let programs = static_build::build(metadata, profile, Architecture::NATIVE)?;
     let mut docker = command(metadata, "docker");
-    execute(docker.args(["build", "-q", "-f", "deploy/Dockerfile", "-t", IMAGE]).arg(target.join("static")))?;
+    execute(docker.args(["build", "-q", "-f", "deploy/Dockerfile", "-t", IMAGE]).arg(programs))?;
+    let outside = tempfile::tempdir()?;
+    let archive = package(metadata, outside.path())?;
 
     let mut python = command(metadata, "python3");
-    succeeds(python.args(["-B", "tests/kubernetes/chart.py", IMAGE]).arg(target.join("tmp/kubernetes")))
+    python.args(["-B", "tests/kubernetes/chart.py", IMAGE]).arg(archive);
+    succeeds(python.arg(metadata.target_directory.join("tmp/kubernetes")))
 }
 
 fn render(metadata: &Metadata) -> Result<String> {

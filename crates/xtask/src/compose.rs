@@ -17,7 +17,10 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use cargo_metadata::Metadata;
 
-use crate::cargo::{command, execute, output_of};
+use crate::{
+    cargo::{execute, output_of},
+    static_build::{self, Architecture},
+};
 
 const OPEN_FILE: &str = "deploy/compose.yaml";
 const SECURE_FILE: &str = "deploy/compose.secure.yaml";
@@ -44,8 +47,7 @@ pub(crate) fn missing() -> Option<&'static str> {
 
 /// Builds the static programs with this profile, and runs both files with each Compose that is installed.
 pub(crate) fn run(metadata: &Metadata, profile: &str) -> Result<bool> {
-    let mut build = command(metadata, metadata.workspace_root.join("deploy/build.sh"));
-    execute(build.arg(profile).env("CARGO_TARGET_DIR", &metadata.target_directory))?;
+    static_build::build(metadata, profile, Architecture::NATIVE)?;
     let dir = copy_files(metadata)?;
 
     for compose in installed_composes() {

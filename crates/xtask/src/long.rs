@@ -3,15 +3,15 @@
 //! the simulator hunts the planted bugs, and the rest of the time is simulated. Otherwise there is only the simulation.
 //! Each run simulates seeds that no earlier run has.
 
-use std::{os::unix::process::CommandExt, path::Path, process::Command, time::Instant};
+use std::{os::unix::process::CommandExt, process::Command, time::Instant};
 
 use anyhow::{Context, Result};
 use cargo_metadata::Metadata;
 use clap::{Args, ValueEnum};
 
 use crate::{
-    cargo::{cargo_command, command, execute, succeeds},
-    chaos, chart, compose, console, dist,
+    cargo::{cargo_command, execute, succeeds},
+    chaos, chart, compose, console, installs,
     outcome::{self, Outcome, SKIP_MARKER},
     search::{self, Search},
     soak::{self, Soak},
@@ -86,13 +86,13 @@ enum Step {
     Originals,
     /// `cargo install` from a git URL, and a program outside the workspace.
     Install,
-    /// Both programs type-check for macOS and Linux on 64-bit Arm.
+    /// Both programs type-check for macOS.
     Targets,
-    /// The tarball and the Debian package.
+    /// All files of a release, with the programs of the other architecture in an emulator.
     Packages,
     /// Both Compose files, where Docker runs.
     Compose,
-    /// The Helm chart against a real API server, with its pods in Docker.
+    /// The Helm chart on a real Kubernetes cluster.
     Kubernetes,
     /// The simulator must find every planted bug.
     Hunt,
@@ -200,9 +200,9 @@ impl Long {
             Step::Originals => {
                 steps::run_clients(metadata, "originals", &["compare", "deliveries", "frameworks"])
             }
-            Step::Install => test_install(metadata, "cargo", metadata.workspace_root.as_std_path()),
-            Step::Targets => test_install(metadata, "targets", metadata.workspace_root.as_std_path()),
-            Step::Packages => test_packages(metadata, &self.profile),
+            Step::Install => installs::test_repository(metadata, "cargo"),
+            Step::Targets => installs::test_repository(metadata, "targets"),
+            Step::Packages => installs::test_release(metadata, &self.profile),
             Step::Compose => compose::run(metadata, &self.profile),
             Step::Kubernetes => chart::test(metadata, &self.profile),
             // Each planted bug must be found within these seeds; without a bug, those that found one must find nothing.
@@ -226,19 +226,4 @@ impl Long {
 fn simulate(simulator: &mut Command, minutes: f64) -> Result<bool> {
     simulator.args(["--minutes", &format!("{:.1}", minutes.max(SIMULATION_MINUTES_MIN))]);
     succeeds(simulator.args((minutes >= MARKERS_MINUTES_MIN).then_some("--markers")))
-}
-
-fn test_packages(metadata: &Metadata, profile: &str) -> Result<bool> {
-    let packages = dist::run(metadata, profile)?;
-    let tarball_passed = test_install(metadata, "tarball", &packages.tarball)?;
-    let debian_passed =
-        packages.debian.map_or(Ok(true), |package| test_install(metadata, "debian", &package))?;
-    Ok(tarball_passed && debian_passed)
-}
-
-/// Runs a script of `tests/install` on what is to be installed.
-fn test_install(metadata: &Metadata, script: &str, source: &Path) -> Result<bool> {
-    succeeds(
-        command(metadata, metadata.workspace_root.join(format!("tests/install/{script}.sh"))).arg(source),
-    )
 }

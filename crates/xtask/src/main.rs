@@ -59,12 +59,8 @@ enum Command {
     Console,
     /// Render deploy/kubernetes.yaml from the Helm chart. Needs Helm.
     Chart,
-    /// Make a tarball and a Debian package with the static programs, in target/packages.
-    Dist {
-        /// The cargo profile; `release` builds in half the time, and gives slower programs.
-        #[arg(long, default_value = "dist")]
-        profile: String,
-    },
+    /// Make all files of a release, in target/packages.
+    Dist(dist::Dist),
     /// Fuzz the decoders: of requests, of files on disk, of configuration.
     Fuzz {
         /// How long to run; all targets run at the same time.
@@ -101,8 +97,8 @@ fn main() -> Result<ExitCode> {
         Command::BuildSearches => return Err(search::build(&metadata).exec()).context("cannot start cargo"),
         Command::Upgrade => chaos::upgrade(&metadata)?,
         Command::Mutate(mutate) => mutate::run(&metadata, &mutate)?,
-        Command::Dist { profile } => {
-            dist::run(&metadata, &profile)?.files().iter().for_each(|file| println!("{}", file.display()));
+        Command::Dist(dist) => {
+            dist::run(&metadata, &dist)?.files()?.iter().for_each(|file| println!("{}", file.display()));
             true
         }
         Command::Test { only: Some(name), .. } | Command::Ci { only: Some(name), .. } => {
