@@ -6,7 +6,7 @@
 
 Each address is a single broker on loopback that enforces ACLs, with the administrator `admin` and the password
 `differential`. All its ACLs are deleted. The exit code is 1 if mq allows more than Kafka, or allows less without a row
-in docs/operate/permissions.md.
+in docs/reference/permissions.md.
 """
 
 import argparse
@@ -76,7 +76,7 @@ def listed(page: str, pattern: str) -> set[str]:
 
 def compare(mq: Scene, originals: Iterable[tuple[int, Results]]) -> bool:
     """Prints each difference that is not documented, and a summary. Returns true if there is none."""
-    documented = listed("operate/permissions.md", r"^\| `([a-z-]+)` \|")
+    documented = listed("reference/permissions.md", r"^\| `([a-z-]+)` \|")
     never_allowed = listed("reference/kafka-apis.md", r"^\| \d+ \| (\w+) \|") - BEFORE_LOGIN
     counts = collections.Counter[str]()
     for seed, original in originals:

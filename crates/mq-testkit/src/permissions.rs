@@ -5,7 +5,7 @@ use mq_broker::access::{Change, Operation, Origin, Resource, ResourceType, Rule,
 use std::collections::BTreeSet;
 
 /// The manual's page, from the root of the repository.
-pub const PAGE: &str = "docs/operate/permissions.md";
+pub const PAGE: &str = "docs/reference/permissions.md";
 /// The user whose rules the trials set.
 pub const USER: &str = "ada";
 

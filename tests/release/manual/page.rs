@@ -39,7 +39,7 @@ impl Page {
         Page::parse(path, &source.unwrap_or_else(|error| panic!("{path}: {error}")))
     }
 
-    /// All pages but those of `docs/reference`, which are generated.
+    /// All pages that are not generated.
     pub(super) fn all() -> Vec<Page> {
         let mut paths = Vec::from(OTHER_PAGES.map(str::to_owned));
         let mut directories = vec!["docs".to_owned()];
@@ -47,14 +47,15 @@ impl Page {
             for entry in fs::read_dir(repository().join(&directory)).expect("the manual can be listed") {
                 let entry = entry.expect("the manual can be listed");
                 let path = format!("{directory}/{}", entry.file_name().display());
-                if entry.path().is_dir() && path != "docs/reference" {
+                if entry.path().is_dir() {
                     directories.push(path);
                 } else if entry.path().extension().is_some_and(|extension| extension == "md") {
                     paths.push(path);
                 }
             }
         }
-        paths.iter().map(|path| Page::read(path)).collect()
+        let pages = paths.iter().map(|path| Page::read(path));
+        pages.filter(|page| !page.text.contains("\nThis page is generated from ")).collect()
     }
 
     pub(super) fn parse(path: &str, source: &str) -> Page {
