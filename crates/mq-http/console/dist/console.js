@@ -8029,10 +8029,13 @@ function setToken(text) {
   else localStorage.setItem(TOKEN_KEY, text);
   token.value = text;
 }
+function addIdentity(headers) {
+  if (token.peek() && !headers.has("authorization")) headers.set("authorization", `Bearer ${token.peek()}`);
+  headers.set("mq-client-id", "mq-console");
+  return headers;
+}
 var identify = (next) => (request) => {
-  if (token.peek() && !request.header.has("authorization"))
-    request.header.set("authorization", `Bearer ${token.peek()}`);
-  request.header.set("mq-client-id", "mq-console");
+  addIdentity(request.header);
   return next(request);
 };
 var transport = createGrpcWebTransport({ baseUrl: ".", interceptors: [identify], defaultTimeoutMs: CALL_TIMEOUT_MS });
@@ -8050,6 +8053,16 @@ var api = {
   stats: createClient(StatsService, transport),
   transaction: createClient(TransactionService, transport)
 };
+async function getManagement(path, { signal: signal2 }) {
+  const timeout = AbortSignal.timeout(CALL_TIMEOUT_MS);
+  const response = await fetch(`api/${path}`, {
+    headers: addIdentity(new Headers()),
+    signal: signal2 ? AbortSignal.any([signal2, timeout]) : timeout
+  });
+  if (response.ok) return response.json();
+  const isRefused = response.status === 401 || response.status === 403;
+  throw new ConnectError(`HTTP status ${response.status}`, isRefused ? Code.PermissionDenied : Code.Unavailable);
+}
 function failureOf(error) {
   if (!(error instanceof ConnectError))
     return { message: error instanceof Error ? error.message : String(error), isUnanswered: false };
@@ -9658,19 +9671,44 @@ function Table({
   total,
   sorting,
   pageRows = PAGE_ROWS,
-  rowKey
+  rowKey,
+  selection
 }) {
   const [wanted, setSkip] = s2(0);
   const skip = wanted < rows.length ? wanted : 0;
   if (rows.length === 0 && empty) return empty;
+  const shown = rows.slice(skip, skip + pageRows);
   return /* @__PURE__ */ a4($, { children: [
     /* @__PURE__ */ a4("div", { class: "scrolls", tabIndex: 0, children: /* @__PURE__ */ a4("table", { children: [
-      /* @__PURE__ */ a4("thead", { children: /* @__PURE__ */ a4("tr", { children: columns2.map((column) => /* @__PURE__ */ a4(Heading, { column, sorting }, column.title)) }) }),
-      /* @__PURE__ */ a4("tbody", { children: rows.slice(skip, skip + pageRows).map((row) => /* @__PURE__ */ a4("tr", { children: columns2.map(({ title, style, cell }) => /* @__PURE__ */ a4("td", { class: title ? style : "buttons", children: cell(row) }, title)) }, rowKey?.(row))) }),
+      /* @__PURE__ */ a4("thead", { children: /* @__PURE__ */ a4("tr", { children: [
+        selection && /* @__PURE__ */ a4("th", { class: "check", children: /* @__PURE__ */ a4(Checkbox, { label: "Select all on this page", rows: shown, selection }) }),
+        columns2.map((column) => /* @__PURE__ */ a4(Heading, { column, sorting }, column.title))
+      ] }) }),
+      /* @__PURE__ */ a4("tbody", { children: shown.map((row) => /* @__PURE__ */ a4("tr", { children: [
+        selection && /* @__PURE__ */ a4("td", { class: "check", children: /* @__PURE__ */ a4(Checkbox, { label: `Select ${selection.nameOf(row)}`, rows: [row], selection }) }),
+        columns2.map(({ title, style, cell }) => /* @__PURE__ */ a4("td", { class: title ? style : "buttons", children: cell(row) }, title))
+      ] }, rowKey?.(row))) }),
       total && /* @__PURE__ */ a4("tfoot", { children: /* @__PURE__ */ a4("tr", { children: columns2.map(({ title, style, cell, sortBy }) => /* @__PURE__ */ a4("td", { class: style, children: sortBy === "name" ? "All" : sortBy && cell(total) }, title)) }) })
     ] }) }),
     /* @__PURE__ */ a4(CountedPager, { skip, pageRows, totalCount: rows.length, onSkip: setSkip })
   ] });
+}
+function Checkbox({
+  label,
+  rows,
+  selection
+}) {
+  const selectedCount = rows.filter(selection.has).length;
+  return /* @__PURE__ */ a4("label", { children: /* @__PURE__ */ a4(
+    "input",
+    {
+      type: "checkbox",
+      "aria-label": label,
+      checked: selectedCount === rows.length,
+      indeterminate: selectedCount > 0 && selectedCount < rows.length,
+      onChange: (event) => selection.set(rows, event.currentTarget.checked)
+    }
+  ) });
 }
 function Heading({
   column: { title, style, sortBy },
@@ -10221,6 +10259,27 @@ function Access({ session: { user, roles, mode, enforced } }) {
   );
 }
 
+// src/pages/broker_memory.tsx
+function useBrokerMemory() {
+  const { data, failure } = usePoll(
+    (options) => getManagement("nodes?columns=name,mem_used,mem_limit,mem_alarm", options),
+    []
+  );
+  return (brokerId) => failure ? void 0 : data?.find((node2) => node2.name === `mq@${brokerId}`);
+}
+function Memory({ node: node2 }) {
+  if (node2?.mem_used === void 0) return /* @__PURE__ */ a4($, { children: "unknown" });
+  const { mem_used: usedBytes, mem_limit: limitBytes, mem_alarm: hasAlarm } = node2;
+  return /* @__PURE__ */ a4($, { children: [
+    limitBytes ? /* @__PURE__ */ a4("progress", { class: "minor", "aria-label": "Memory used", max: limitBytes, value: usedBytes }) : null,
+    bytes(usedBytes),
+    " of ",
+    bytes(limitBytes || void 0),
+    " ",
+    hasAlarm && /* @__PURE__ */ a4(Badge, { tone: "bad", children: "alarm" })
+  ] });
+}
+
 // src/pages/partitions.tsx
 function partitionName({ topicPartition }) {
   return `${topicPartition?.topic}/${topicPartition?.partition}`;
@@ -10351,7 +10410,14 @@ function rebalance() {
 }
 function Disk({ disk }) {
   return /* @__PURE__ */ a4($, { children: [
-    /* @__PURE__ */ a4("progress", { "aria-label": "Used", max: Number(disk.totalBytes), value: Number(disk.totalBytes - disk.freeBytes) }),
+    /* @__PURE__ */ a4(
+      "progress",
+      {
+        "aria-label": "Disk space used",
+        max: Number(disk.totalBytes),
+        value: Number(disk.totalBytes - disk.freeBytes)
+      }
+    ),
     bytes(disk.freeBytes),
     " free ",
     disk.full && /* @__PURE__ */ a4(Badge, { tone: "bad", children: "full" })
@@ -10360,6 +10426,7 @@ function Disk({ disk }) {
 function Brokers() {
   const polled = usePoll((options) => api.cluster.describeCluster({}, options), []);
   const disks = usePoll((options) => api.cluster.describeDisks({ largestCount: 1 }, options), []).data?.disks;
+  const memoryOf = useBrokerMemory();
   return /* @__PURE__ */ a4(
     Page,
     {
@@ -10384,6 +10451,7 @@ function Brokers() {
               },
               {
                 title: "State",
+                style: "folds",
                 cell: (it2) => /* @__PURE__ */ a4($, { children: [
                   it2.state === 1 /* UP */ ? /* @__PURE__ */ a4(Badge, { tone: "good", children: "up" }) : /* @__PURE__ */ a4("a", { href: "#/", children: /* @__PURE__ */ a4(Badge, { tone: "bad", children: "down" }) }),
                   it2.brokerId === controllerLeaderId && /* @__PURE__ */ a4(Badge, { children: "controller" }),
@@ -10399,7 +10467,8 @@ function Brokers() {
                 cell: (it2) => `${it2.grpcEndpoint}${it2.rack && ` \xB7 ${it2.rack}`}`
               },
               { title: "Version", style: "minor muted", cell: (it2) => it2.version },
-              { title: "Replicas", style: "number", cell: (it2) => count(it2.replicaCount) },
+              { title: "Replicas", style: "number minor", cell: (it2) => count(it2.replicaCount) },
+              { title: "Memory", style: "folds", cell: (it2) => /* @__PURE__ */ a4(Memory, { node: memoryOf(it2.brokerId) }) },
               { title: "Logs", style: "number minor", cell: (it2) => bytes(it2.disk?.logBytes) },
               { title: "Disk", style: "minor", cell: (it2) => it2.disk ? /* @__PURE__ */ a4(Disk, { disk: it2.disk }) : "unknown" },
               {
@@ -14882,6 +14951,39 @@ uPlot.sync = _sync;
   paths.spline = monotoneCubic;
 }
 
+// src/ui/axis.ts
+var INTERVALS_MAX = 4;
+function powersOfThousand(first, ...others) {
+  return [{ size: 1, suffix: first }, ...others.map((suffix, index) => ({ size: 1e3 ** (index + 1), suffix }))];
+}
+var COUNT_UNITS = powersOfThousand("", "K", "M", "B", "T");
+var BYTE_UNITS = powersOfThousand(" B", " kB", " MB", " GB", " TB", " PB");
+var SECOND_UNITS = [
+  { size: 1e-3, suffix: " ms" },
+  { size: 1, suffix: " s" },
+  { size: 60, suffix: " min" },
+  { size: 3600, suffix: " h" },
+  { size: 86400, suffix: " days" }
+];
+function perSecond([first, ...others]) {
+  const rate = ({ size, suffix }) => ({ size, suffix: `${suffix}/s` });
+  return [rate(first), ...others.map(rate)];
+}
+function unitOf(units, top2) {
+  return units.findLast(({ size }) => size <= top2) ?? units[0];
+}
+function axisTicks(units, top2) {
+  const { size } = unitOf(units, top2);
+  const stepMin = top2 / size / INTERVALS_MAX;
+  const magnitude = 10 ** Math.floor(Math.log10(stepMin));
+  const step = size * magnitude * ([1, 2, 5].find((factor) => factor * magnitude >= stepMin) ?? 10);
+  return Array.from({ length: Math.floor(top2 / step) + 1 }, (_6, index) => index * step);
+}
+function axisLabels(units, top2, ticks2) {
+  const { size, suffix } = unitOf(units, top2);
+  return ticks2.map((tick) => `${Number((tick / size).toPrecision(6))}${suffix}`);
+}
+
 // src/ui/theme.ts
 var THEME_KEY = "mq.theme";
 var system = matchMedia("(prefers-color-scheme: dark)");
@@ -14907,18 +15009,24 @@ var seconds = (value) => duration(value * 1e3);
 var KINDS = {
   Throughput: {
     format: byteRate,
+    units: perSecond(BYTE_UNITS),
     lines: [
       [2 /* BYTES_IN */, "in"],
       [3 /* BYTES_OUT */, "out"]
     ]
   },
-  "Records written": { format: (value) => `${compact(value)}/s`, lines: [[1 /* RECORDS_IN */, ""]] },
-  "Commit latency": { format: seconds, lines: [[4 /* COMMIT_SECONDS */, "p99"]] },
-  "Free disk space": { format: bytes, lines: [[5 /* DISK_FREE_BYTES */, "least"]] },
-  Lag: { format: seconds, lines: [[6 /* LAG_SECONDS */, "highest"]] },
-  "Records behind": { format: compact, lines: [[7 /* LAG_RECORDS */, ""]] },
+  "Records written": {
+    format: (value) => `${compact(value)}/s`,
+    units: perSecond(COUNT_UNITS),
+    lines: [[1 /* RECORDS_IN */, ""]]
+  },
+  "Commit latency": { format: seconds, units: SECOND_UNITS, lines: [[4 /* COMMIT_SECONDS */, "p99"]] },
+  "Free disk space": { format: bytes, units: BYTE_UNITS, lines: [[5 /* DISK_FREE_BYTES */, "least"]] },
+  Lag: { format: seconds, units: SECOND_UNITS, lines: [[6 /* LAG_SECONDS */, "highest"]] },
+  "Records behind": { format: compact, units: COUNT_UNITS, lines: [[7 /* LAG_RECORDS */, ""]] },
   "Queued records": {
     format: compact,
+    units: COUNT_UNITS,
     lines: [
       [8 /* READY_RECORDS */, "ready"],
       [9 /* DEAD_RECORDS */, "dead"]
@@ -14967,7 +15075,7 @@ function Plots({ titles, topic, group }) {
     ] });
   } });
 }
-function plotOptions(element, { format, lines }, onCursor) {
+function plotOptions(element, { units, lines }, onCursor) {
   const style = getComputedStyle(element);
   const colour = (name) => style.getPropertyValue(`--${name}`);
   const axis = { stroke: colour("muted"), font: `11px ${style.fontFamily}`, ticks: { show: false } };
@@ -14990,9 +15098,9 @@ function plotOptions(element, { format, lines }, onCursor) {
       {
         ...axis,
         size: 62,
-        space: 22,
         grid: { stroke: colour("line"), width: 1 },
-        values: (_6, ticks2) => ticks2.map(format)
+        splits: (_6, _axis, _least, top2) => axisTicks(units, top2),
+        values: ({ scales }, ticks2) => axisLabels(units, scales.y?.max ?? 0, ticks2)
       }
     ],
     series: [
@@ -15612,6 +15720,43 @@ function Overview() {
   ] });
 }
 
+// src/records/peek.ts
+var PEEKS_MAX = 16;
+var RECORD_STATES = {
+  ready: 1 /* READY */,
+  locked: 2 /* LOCKED */,
+  parked: 3 /* PARKED */,
+  dead: 4 /* DEAD */
+};
+function sumOf(partitions, state) {
+  return partitions.some((it2) => it2.error) ? void 0 : partitions.reduce((sum, it2) => sum + it2[`${state}Count`], 0n);
+}
+function placeOf({ partition, offset: offset2 }) {
+  return `${partition}/${offset2}`;
+}
+async function peek(queue, state, { partition, offset: offset2 }, maxRecords, options) {
+  const { records, nextOffset } = await api.queue.peek(
+    { ...queue, partition, fromOffset: offset2, state: RECORD_STATES[state], maxRecords },
+    options
+  );
+  return { rows: records.map((record) => ({ ...record, partition })), nextOffset };
+}
+async function peekPage(queue, partitions, state, token2, options) {
+  const [first = 0n, firstOffset = 0n] = token2.split("/").map(BigInt);
+  const rows = [];
+  let callCount = 0;
+  for (const { partition } of partitions.filter((it2) => it2.partition >= first && it2[`${state}Count`] > 0n)) {
+    for (let offset2 = partition === Number(first) ? firstOffset : 0n; offset2 >= 0n; callCount++) {
+      if (rows.length >= PAGE_ROWS || callCount >= PEEKS_MAX)
+        return { rows, nextPageToken: placeOf({ partition, offset: offset2 }) };
+      const page = await peek(queue, state, { partition, offset: offset2 }, PAGE_ROWS - rows.length, options);
+      rows.push(...page.rows);
+      offset2 = page.nextOffset;
+    }
+  }
+  return { rows, nextPageToken: "" };
+}
+
 // src/ui/configs.tsx
 var DELETING_KEYS = /^(retention\.|cleanup\.policy|ttl\.ms|length\.max|dead\.letters|overflow|auto\.delete|idle\.max)/;
 function inUnits({ key, value }) {
@@ -15706,6 +15851,74 @@ function Resolutions({ companion, handle, subject }) {
     },
     label
   )) });
+}
+
+// src/pages/queue_rates.tsx
+var SETTLING_MS = 11e3;
+var TOLERANCE_FACTOR = 2;
+var LISTED_QUEUES_MAX = 1e3;
+async function observe({ topic, group }, options) {
+  const [{ queues }, { partitions }] = await Promise.all([
+    api.stats.listQueueTraffic(
+      { topic, page: { nameContains: `${topic}/${group}`, pageSize: LISTED_QUEUES_MAX } },
+      options
+    ),
+    api.queue.describeQueue({ topic, group }, options)
+  ]);
+  const { topics } = await api.cluster.describeCluster({ topics: [topic], omitReplicas: true }, options);
+  return {
+    atMs: performance.now(),
+    leaders: topics[0]?.partitions.map((it2) => `${it2.leaderId}/${it2.leaderEpoch}`).join() ?? "",
+    deliveredCounts: partitions.map((it2) => it2.deliveredCount),
+    traffic: queues.find((it2) => it2.stats?.group === group)
+  };
+}
+function hasRestarted(before, now) {
+  const hasFallen = now.deliveredCounts.some((value, index) => value < (before.deliveredCounts[index] ?? 0n));
+  return hasFallen || before.leaders !== now.leaders;
+}
+function credibleRate(first, now) {
+  const elapsedMs = now.atMs - first.atMs;
+  if (elapsedMs >= SETTLING_MS || now.deliveredCounts.length === 1) return Number.POSITIVE_INFINITY;
+  if (elapsedMs === 0) return 0;
+  const total = ({ deliveredCounts }) => deliveredCounts.reduce((sum, it2) => sum + it2, 0n);
+  return Math.ceil(TOLERANCE_FACTOR * Number(total(now) - total(first)) * 1e3 / elapsedMs);
+}
+function Rate({ value, max: max2 = Number.POSITIVE_INFINITY }) {
+  if (value === void 0) return /* @__PURE__ */ a4($, { children: "unknown" });
+  return value > max2 ? /* @__PURE__ */ a4("span", { class: "muted", children: "measuring\u2026" }) : /* @__PURE__ */ a4($, { children: [
+    count(value),
+    "/s"
+  ] });
+}
+function QueueRates({ queue }) {
+  const stable = _2(void 0);
+  const { data, failure } = usePoll(async (options) => {
+    const last = await observe(queue, options);
+    const first = stable.current && !hasRestarted(stable.current.last, last) ? stable.current.first : last;
+    stable.current = { first, last };
+    return { traffic: last.traffic, rateMax: credibleRate(first, last) };
+  }, []);
+  const traffic = failure ? void 0 : data?.traffic;
+  const isLoaded = (data ?? failure) !== void 0 || void 0;
+  const ageMs = traffic?.stats?.oldestAgeMs;
+  return /* @__PURE__ */ a4($, { children: [
+    failure && /* @__PURE__ */ a4(Notice, { tone: "warn", children: [
+      "The rates could not be loaded: ",
+      failure.message
+    ] }),
+    /* @__PURE__ */ a4(
+      Tiles,
+      {
+        tiles: {
+          Published: isLoaded && /* @__PURE__ */ a4(Rate, { value: traffic?.recordsInPerSecond }),
+          Delivered: isLoaded && /* @__PURE__ */ a4(Rate, { value: traffic?.deliveredPerSecond, max: data?.rateMax }),
+          Acknowledged: isLoaded && /* @__PURE__ */ a4(Rate, { value: traffic?.acceptedPerSecond, max: data?.rateMax }),
+          "Oldest record": isLoaded && (ageMs === 0n ? "none" : /* @__PURE__ */ a4(Lag, { ms: ageMs }))
+        }
+      }
+    )
+  ] });
 }
 
 // src/records/amqp.ts
@@ -16008,29 +16221,228 @@ function RecordDetail({
   ] });
 }
 
-// src/pages/queue_records.tsx
-var PEEKS_MAX = 16;
+// src/records/dead_search.ts
+var PEEK_RECORDS = 1e3;
+var MATCHES_MAX = 1e5;
+var decoder2 = new TextDecoder();
+function contains({ record, deathCause, deathReason }, needle) {
+  const headers = unpackHeaders(record?.headers ?? []);
+  const contents = [record?.value, record?.key, ...headers.map((it2) => it2.value)].map((it2) => decoder2.decode(it2));
+  const texts = [...contents, ...headers.map((it2) => it2.key), deathReason, word(DeathCause[deathCause])];
+  const isIn = (text) => text.toLowerCase().includes(needle);
+  return texts.some((text) => isIn(text) || text.includes("\\") && isIn(unescaped(text)));
+}
+function abridged(row) {
+  const { record } = row;
+  const value = record?.value?.slice(0, SNIPPET_BYTES + 1);
+  return { ...row, record: record && { ...record, key: void 0, headers: [], value } };
+}
+var DeadLetterSearch = class {
+  constructor(queue, text) {
+    this.queue = queue;
+    this.text = text;
+  }
+  queue;
+  text;
+  searching = y3({
+    status: "running",
+    matches: [],
+    scannedCount: 0,
+    unreadableCount: 0,
+    removedCount: 0,
+    gaps: []
+  });
+  abort = new AbortController();
+  /** Where the search continues in each unfinished partition. Undefined until the partitions are known. */
+  pending;
+  /** Begins the search, or resumes it. Partitions that have failed are tried again. */
+  start() {
+    this.close();
+    this.abort = new AbortController();
+    const { signal: signal2 } = this.abort;
+    this.pending?.push(...this.searching.peek().gaps);
+    this.update({ status: "running", failure: void 0, gaps: [] });
+    this.scan(signal2).catch((error) => {
+      if (!signal2.aborted) this.update({ status: "stopped", failure: failureOf(error) });
+    });
+  }
+  /** Cancels the call in progress, and leaves the status as it is. */
+  close() {
+    this.abort.abort();
+  }
+  stop() {
+    this.close();
+    this.update({ status: "stopped" });
+  }
+  /** Removes matches that are no longer dead letters. */
+  remove(places) {
+    const removed = new Set(places.map(placeOf));
+    const before = this.searching.peek();
+    const matches = before.matches.filter((it2) => !removed.has(placeOf(it2)));
+    this.update({ matches, removedCount: before.removedCount + before.matches.length - matches.length });
+  }
+  update(changed) {
+    this.searching.value = { ...this.searching.peek(), ...changed };
+  }
+  async plan(signal2) {
+    const { partitions } = await api.queue.describeQueue(this.queue, { signal: signal2 });
+    signal2.throwIfAborted();
+    const gaps2 = partitions.flatMap(
+      ({ partition, error }) => error ? [{ partition, offset: 0n, message: error.message }] : []
+    );
+    const totalCount = partitions.reduce((sum, it2) => sum + Number(it2.deadCount), 0);
+    this.update({ gaps: gaps2, totalCount: gaps2.length > 0 ? void 0 : totalCount });
+    return partitions.filter((it2) => it2.deadCount > 0n).map(({ partition }) => ({ partition, offset: 0n }));
+  }
+  async scan(signal2) {
+    this.pending ??= await this.plan(signal2);
+    for (let from = this.pending[0]; from; from = this.pending[0]) {
+      if (this.searching.peek().matches.length >= MATCHES_MAX) return this.update({ status: "stopped" });
+      try {
+        const { rows, nextOffset } = await peek(this.queue, "dead", from, PEEK_RECORDS, { signal: signal2 });
+        signal2.throwIfAborted();
+        this.compare(rows);
+        if (nextOffset < 0n) this.pending.shift();
+        else from.offset = nextOffset;
+      } catch (error) {
+        signal2.throwIfAborted();
+        this.pending.shift();
+        this.update({ gaps: [...this.searching.peek().gaps, { ...from, message: failureOf(error).message }] });
+      }
+    }
+    this.update({ status: this.searching.peek().gaps.length > 0 ? "stopped" : "done" });
+  }
+  compare(rows) {
+    const needle = this.text.toLowerCase();
+    const found = new Set(rows.filter((row) => contains(row, needle)));
+    const unreadable = rows.filter((row) => !row.record && !found.has(row));
+    const before = this.searching.peek();
+    this.update({
+      matches: before.matches.concat(Array.from(found, abridged)),
+      scannedCount: before.scannedCount + rows.length,
+      unreadableCount: before.unreadableCount + unreadable.length
+    });
+  }
+};
+
+// src/pages/queue_changes.ts
+function release(queue, row) {
+  propose({
+    title: row ? `Release the lock of ${placeOf(row)}` : "Release all locks",
+    action: "Release",
+    text: "A released record is redelivered without counting an attempt. Its worker is not interrupted, so it may be processed twice.",
+    confirmName: row ? void 0 : queue.topic,
+    lacksDryRun: true,
+    command: () => mqctl("queue release", queue.topic, queue.group, flag("-p", row?.partition), flag("--offset", row?.offset)),
+    run: () => api.queue.releaseLocks({ ...queue, partition: row?.partition, offsets: row && [row.offset] }),
+    done: ({ recordCount }) => `Released ${counted(recordCount, "lock")}.`
+  });
+}
+function drop(queue, row, after) {
+  propose({
+    title: `Drop ${placeOf(row)}`,
+    action: "Drop",
+    text: "This queue will no longer deliver the record.",
+    confirmName: queue.topic,
+    lacksDryRun: true,
+    command: () => mqctl("queue cancel", queue.topic, queue.group, flag("-p", row.partition), flag("--offset", row.offset)),
+    run: () => api.queue.cancel({ ...queue, partition: row.partition, offsets: [row.offset] }),
+    done: ({ recordCount }) => `Dropped ${counted(recordCount, "record")}.`,
+    after
+  });
+}
+function purge(queue, state, after) {
+  const dead = state === "dead";
+  propose({
+    title: dead ? "Purge all dead letters" : "Purge all ready and parked records",
+    action: "Purge",
+    text: `This queue will no longer deliver these records.${dead ? " Any search or selection is ignored." : ""}`,
+    confirmName: queue.topic,
+    lacksDryRun: true,
+    command: () => mqctl("queue purge", queue.topic, queue.group, flag("--dead", dead)),
+    run: () => api.queue.purge({ ...queue, dead }),
+    done: ({ recordCount }) => `Purged ${counted(recordCount, "record")}.`,
+    after
+  });
+}
+
+// src/pages/redrive.ts
+var BATCH_OFFSETS_MAX = 5e3;
+var EFFECT = "A redriven record is requeued, and its attempt count is reset.";
+function batchesOf(places) {
+  const batches = [];
+  for (const { partition, offset: offset2 } of places.toSorted((one, other) => one.partition - other.partition)) {
+    const last = batches.at(-1);
+    if (last?.partition === partition && last.offsets.length < BATCH_OFFSETS_MAX) last.offsets.push(offset2);
+    else batches.push({ partition, offsets: [offset2] });
+  }
+  return batches;
+}
+function redrive(queue, { title, caveat = "", places, onRedriven }) {
+  const remaining = batchesOf(places);
+  let redrivenCount = 0;
+  const run = async () => {
+    for (let batch = remaining[0]; batch; batch = remaining[0]) {
+      const { partition, offsets } = batch;
+      const { recordCount } = await api.queue.redrive({ ...queue, partition, offsets }).catch((error) => {
+        const { message, isUnanswered } = failureOf(error);
+        const progress = `Redrove ${count(redrivenCount)} of ${counted(places.length, "record")}`;
+        const doubt = isUnanswered ? " The last request may have been applied." : "";
+        throw new Error(`${progress}, and then partition ${partition} failed: ${message}${doubt}`);
+      });
+      remaining.shift();
+      redrivenCount += Number(recordCount);
+      onRedriven(offsets.map((offset2) => ({ partition, offset: offset2 })));
+    }
+  };
+  const commandOf = ({ partition, offsets }) => mqctl("queue redrive", queue.topic, queue.group, flag("-p", partition), flag("--offset", offsets.join()));
+  propose({
+    title,
+    action: "Redrive",
+    lacksDryRun: true,
+    text: `${EFFECT} ${caveat}`,
+    command: () => remaining.map(commandOf).join(" &&\n"),
+    run,
+    done: () => {
+      const skippedCount = places.length - redrivenCount;
+      const skipped = ` Skipped ${counted(skippedCount, "record")} that had already been redriven or removed.`;
+      return `Redrove ${counted(redrivenCount, "record")}.${skippedCount > 0 ? skipped : ""}`;
+    }
+  });
+}
+function redriveAll(queue, deadCount, after) {
+  const amount = deadCount === void 0 ? "" : `The queue has ${counted(deadCount, "dead letter")}. `;
+  propose({
+    title: "Redrive all dead letters",
+    action: "Redrive",
+    lacksDryRun: true,
+    text: `${amount}All dead letters are redriven, regardless of any search or selection, as are recently discarded records that are still in the log. ${EFFECT}`,
+    command: () => mqctl("queue redrive", queue.topic, queue.group),
+    run: () => api.queue.redrive(queue),
+    done: ({ recordCount }) => `Redrove ${counted(recordCount, "record")}.`,
+    after
+  });
+}
+
+// src/pages/queue_table.tsx
+var RELOAD_MS = 36e5;
 var STATES = {
   ready: {
-    value: 1 /* READY */,
     label: "Ready",
     meaning: "Records that wait for a worker appear here.",
     columns: [{ title: "Timestamp", style: "mono minor muted", cell: (it2) => time(it2.record?.timestamp) }]
   },
   locked: {
-    value: 2 /* LOCKED */,
     label: "Locked",
     meaning: "Records that a worker holds appear here.",
     columns: [{ title: "Held by", style: "minor", cell: (it2) => it2.holder || "a single pull" }]
   },
   parked: {
-    value: 3 /* PARKED */,
     label: "Parked",
     meaning: "Records that are delayed, or wait for their next attempt, appear here.",
     columns: [{ title: "Due", style: "mono minor", cell: (it2) => time(it2.dueAt) }]
   },
   dead: {
-    value: 4 /* DEAD */,
     label: "Dead",
     meaning: "Records that were rejected, have expired or have failed too often appear here.",
     columns: [
@@ -16047,83 +16459,227 @@ var STATES = {
     ]
   }
 };
-function sumOf(partitions, state) {
-  return partitions.some((it2) => it2.error) ? void 0 : partitions.reduce((sum, it2) => sum + it2[`${state}Count`], 0n);
-}
-function placeOf({ partition, offset: offset2 }) {
-  return `${partition}/${offset2}`;
-}
 function isDelayed({ dueAt, failedAttempts, halfHandle, record }) {
   return !!dueAt && !failedAttempts && !halfHandle && !!record?.headers.some(({ key }) => key === "mq-deliver-at");
 }
-async function peek(queue, partitions, state, token2, options) {
-  const [first = 0n, firstOffset = 0n] = token2.split("/").map(BigInt);
-  const rows = [];
-  let callCount = 0;
-  for (const { partition } of partitions.filter((it2) => it2.partition >= first && it2[`${state}Count`] > 0n)) {
-    for (let offset2 = partition === Number(first) ? firstOffset : 0n; offset2 >= 0n; callCount++) {
-      if (rows.length >= PAGE_ROWS || callCount >= PEEKS_MAX)
-        return { rows, nextPageToken: placeOf({ partition, offset: offset2 }) };
-      const page = await api.queue.peek(
-        { ...queue, partition, fromOffset: offset2, state: STATES[state].value, maxRecords: PAGE_ROWS - rows.length },
-        options
-      );
-      rows.push(...page.records.map((record) => ({ ...record, partition })));
-      offset2 = page.nextOffset;
-    }
-  }
-  return { rows, nextPageToken: "" };
+function Detail({ row: { record, error, diedAt, deathCause, deathReason } }) {
+  if (!record) return /* @__PURE__ */ a4(Notice, { tone: "bad", children: [
+    "This record cannot be read: ",
+    error?.message
+  ] });
+  return /* @__PURE__ */ a4(RecordDetail, { record, children: diedAt && /* @__PURE__ */ a4(Notice, { tone: "warn", children: [
+    word(DeathCause[deathCause]),
+    " ",
+    ago(diedAt),
+    deathReason && `: ${deathReason}`
+  ] }) });
 }
-function redrive(queue, row) {
-  propose({
-    title: row ? `Redrive ${placeOf(row)}` : "Redrive all dead letters",
-    action: "Redrive",
-    lacksDryRun: true,
-    text: "A redriven record is requeued, and its attempt count is reset.",
-    command: () => mqctl("queue redrive", queue.topic, queue.group, flag("-p", row?.partition), flag("--offset", row?.offset)),
-    run: () => api.queue.redrive({ ...queue, partition: row?.partition, offsets: row && [row.offset] }),
-    done: ({ recordCount }) => `Redrove ${counted(recordCount, "record")}.`
-  });
+function MatchDetail({ queue, place }) {
+  const polled = usePoll((options) => peek(queue, "dead", place, 1, options), [], RELOAD_MS);
+  return /* @__PURE__ */ a4(Loaded, { polled, children: ({ rows: [row] }) => row?.offset === place.offset ? /* @__PURE__ */ a4(Detail, { row }) : /* @__PURE__ */ a4(Empty, { title: "This record is no longer a dead letter" }) });
 }
-function release(queue, row) {
-  propose({
-    title: row ? `Release the lock of ${placeOf(row)}` : "Release all locks",
-    action: "Release",
-    text: "A released record is redelivered without counting an attempt. Its worker is not interrupted, so it may be processed twice.",
-    confirmName: row ? void 0 : queue.topic,
-    lacksDryRun: true,
-    command: () => mqctl("queue release", queue.topic, queue.group, flag("-p", row?.partition), flag("--offset", row?.offset)),
-    run: () => api.queue.releaseLocks({ ...queue, partition: row?.partition, offsets: row && [row.offset] }),
-    done: ({ recordCount }) => `Released ${counted(recordCount, "lock")}.`
-  });
+function RowActions({ queue, state, onRemoved = () => {
+}, row }) {
+  const subject = placeOf(row);
+  const redriveRow = () => redrive(queue, { title: `Redrive ${subject}`, places: [row], onRedriven: onRemoved });
+  return /* @__PURE__ */ a4($, { children: [
+    state === "dead" && /* @__PURE__ */ a4(Action, { label: "Redrive", subject, onClick: redriveRow }),
+    state === "locked" && /* @__PURE__ */ a4(Action, { label: "Release", subject, onClick: () => release(queue, row) }),
+    isDelayed(row) && /* @__PURE__ */ a4(Action, { label: "Recall", subject, onClick: () => recall(queue.topic, row.partition, row.offset) }),
+    row.halfHandle ? /* @__PURE__ */ a4(Resolutions, { companion: queue.topic, handle: row.halfHandle, subject }) : /* @__PURE__ */ a4(Action, { label: "Drop", subject, onClick: () => drop(queue, row, () => onRemoved([row])) })
+  ] });
 }
-function drop(queue, row) {
-  propose({
-    title: `Drop ${placeOf(row)}`,
-    action: "Drop",
-    text: "This queue will no longer deliver the record.",
-    confirmName: queue.topic,
-    lacksDryRun: true,
-    command: () => mqctl("queue cancel", queue.topic, queue.group, flag("-p", row.partition), flag("--offset", row.offset)),
-    run: () => api.queue.cancel({ ...queue, partition: row.partition, offsets: [row.offset] }),
-    done: ({ recordCount }) => `Dropped ${counted(recordCount, "record")}.`
-  });
-}
-function purge(queue, dead) {
-  propose({
-    title: dead ? "Purge all dead letters" : "Purge all ready and parked records",
-    action: "Purge",
-    text: "This queue will no longer deliver them.",
-    confirmName: queue.topic,
-    lacksDryRun: true,
-    command: () => mqctl("queue purge", queue.topic, queue.group, flag("--dead", dead)),
-    run: () => api.queue.purge({ ...queue, dead }),
-    done: ({ recordCount }) => `Purged ${counted(recordCount, "record")}.`
-  });
-}
-function QueueRecords({ queue, partitions }) {
-  const [firstState] = s2(partitions.some((it2) => it2.deadCount > 0n) ? "dead" : "ready");
+function QueueTable(props) {
+  const { queue, partitions, state, found, selection } = props;
   const [opened, setOpened] = s2();
+  const columns2 = [
+    {
+      title: "Part./offset",
+      style: "mono",
+      cell: (it2) => /* @__PURE__ */ a4("button", { type: "button", class: "opens", onClick: () => setOpened(it2), children: placeOf(it2) })
+    },
+    { title: "Value", style: "mono fill", cell: (it2) => it2.error?.message ?? /* @__PURE__ */ a4(Snippet, { content: it2.record?.value }) },
+    ...STATES[state].columns,
+    { title: "Failures", style: "number minor", cell: (it2) => it2.failedAttempts },
+    { title: "", cell: (it2) => /* @__PURE__ */ a4(RowActions, { ...props, row: it2 }) }
+  ];
+  const unavailable = partitions.filter((it2) => it2.error).length;
+  return /* @__PURE__ */ a4($, { children: [
+    !found && unavailable > 0 && /* @__PURE__ */ a4(Notice, { tone: "warn", children: [
+      "This list omits ",
+      counted(unavailable, "unavailable partition"),
+      "."
+    ] }),
+    found ? /* @__PURE__ */ a4(Table, { ...found, columns: columns2, rowKey: placeOf, selection }) : /* @__PURE__ */ a4(
+      PagedTable,
+      {
+        columns: columns2,
+        rowKey: placeOf,
+        selection,
+        load: ({ pageToken }, options) => peekPage(queue, partitions, state, pageToken, options),
+        empty: /* @__PURE__ */ a4(Empty, { title: `No ${state} records`, children: STATES[state].meaning })
+      },
+      `${state} ${sumOf(partitions, state) !== 0n}`
+    ),
+    opened && /* @__PURE__ */ a4(
+      Dialog,
+      {
+        title: `Partition ${opened.partition}, offset ${opened.offset}`,
+        isDrawer: true,
+        onClose: () => setOpened(void 0),
+        children: found ? /* @__PURE__ */ a4(MatchDetail, { queue, place: opened }) : /* @__PURE__ */ a4(Detail, { row: opened })
+      }
+    )
+  ] });
+}
+
+// src/pages/dead_letters.tsx
+var NAMED_PARTITIONS_MAX = 10;
+function caveatsOf(searching, deadCount) {
+  const { status, matches, gaps: gaps2, scannedCount, removedCount, unreadableCount } = searching;
+  const caveats = [];
+  if (gaps2[0]) {
+    const named = gaps2.slice(0, NAMED_PARTITIONS_MAX).map((it2) => it2.partition);
+    const list = `${named.join(", ")}${gaps2.length > named.length ? ", \u2026" : ""}`;
+    caveats.push(`${counted(gaps2.length, "partition")} (${list}) could not be searched completely: ${gaps2[0].message}`);
+  }
+  if (unreadableCount > 0)
+    caveats.push(`The content of ${counted(unreadableCount, "dead letter")} could not be read, and was not searched.`);
+  if (status === "stopped" && matches.length >= MATCHES_MAX)
+    caveats.push(`A search stops at ${count(MATCHES_MAX)} matches. Redrive them and resume, or narrow the search.`);
+  const missedCount = Number(deadCount ?? 0n) - (scannedCount - removedCount);
+  if (status === "done" && missedCount > 0)
+    caveats.push(`The queue has ${counted(missedCount, "dead letter")} that this search did not cover. Search again.`);
+  return caveats;
+}
+function progressOf({ status, scannedCount, totalCount }) {
+  const total = totalCount === void 0 ? "" : ` of ${count(Math.max(totalCount, scannedCount))}`;
+  const state = { running: "Searching", stopped: "Search incomplete", done: "Search complete" }[status];
+  return `${state}: scanned ${count(scannedCount)}${total} dead letters`;
+}
+function Progress({ search, caveats }) {
+  const searching = search.searching.value;
+  const { status, matches, scannedCount, totalCount } = searching;
+  return /* @__PURE__ */ a4($, { children: [
+    /* @__PURE__ */ a4("div", { class: "bar slim", children: [
+      /* @__PURE__ */ a4("span", { class: "muted", children: [
+        status !== "done" && totalCount ? /* @__PURE__ */ a4("progress", { "aria-label": "Scanned", max: totalCount, value: scannedCount }) : null,
+        progressOf(searching),
+        " \xB7 ",
+        count(matches.length),
+        " matching"
+      ] }),
+      status !== "done" && /* @__PURE__ */ a4("div", { class: "actions", children: /* @__PURE__ */ a4("button", { type: "button", onClick: () => status === "running" ? search.stop() : search.start(), children: status === "running" ? "Stop" : "Resume" }) })
+    ] }),
+    caveats.map((caveat) => /* @__PURE__ */ a4(Notice, { tone: "warn", children: caveat }, caveat))
+  ] });
+}
+function NoMatches({ search }) {
+  const { status, failure, removedCount } = search.searching.value;
+  if (failure) return /* @__PURE__ */ a4(Failed, { failure, onRetry: () => search.start() });
+  if (status === "running") return /* @__PURE__ */ a4(Loading, {});
+  if (status === "stopped") return /* @__PURE__ */ a4(Empty, { title: "No matches so far", children: "Press Resume to continue the search." });
+  if (removedCount > 0) return /* @__PURE__ */ a4(Empty, { title: "No matches remain", children: "All matches have been redriven or dropped." });
+  return /* @__PURE__ */ a4(Empty, { title: "No dead letters match", children: "The search looks for the exact text, ignoring case, in the key, value, headers and reason." });
+}
+function redriveMatches(queue, search, caveats, onRedriven) {
+  const searching = search.searching.peek();
+  const scope = `Only the dead letters found to contain \u201C${search.text}\u201D are redriven.`;
+  redrive(queue, {
+    title: `Redrive ${counted(searching.matches.length, "matching dead letter")}`,
+    caveat: [scope, `${progressOf(searching)}.`, ...caveats].join(" "),
+    places: searching.matches,
+    onRedriven
+  });
+}
+function useSearch(queue, generation2) {
+  const text = param("search");
+  const search = A2(() => text ? new DeadLetterSearch(queue, text) : void 0, [text, generation2]);
+  y2(() => {
+    if (isVisible.value && search?.searching.peek().status === "running") search.start();
+    return () => search?.close();
+  }, [search, isVisible.value]);
+  return search;
+}
+function DeadLetters({ queue, partitions }) {
+  const [generation2, setGeneration] = s2(0);
+  const restart = () => setGeneration((before) => before + 1);
+  const search = useSearch(queue, generation2);
+  const selected = A2(() => y3(/* @__PURE__ */ new Map()), [search, generation2]);
+  const select = (places, isSelected) => {
+    const next = new Map(selected.peek());
+    for (const { partition, offset: offset2 } of places) {
+      if (isSelected) next.set(placeOf({ partition, offset: offset2 }), { partition, offset: offset2 });
+      else next.delete(placeOf({ partition, offset: offset2 }));
+    }
+    selected.value = next;
+  };
+  const selection = { nameOf: placeOf, has: (row) => selected.value.has(placeOf(row)), set: select };
+  const remove2 = (places) => {
+    search?.remove(places);
+    select(places, false);
+  };
+  const redriveSelected = () => redrive(queue, {
+    title: `Redrive ${counted(selected.peek().size, "selected dead letter")}`,
+    places: [...selected.peek().values()],
+    onRedriven: remove2
+  });
+  const submit = onSubmit((field) => {
+    setParams({ search: field("search").trim() });
+    restart();
+  });
+  const deadCount = sumOf(partitions, "dead");
+  const searching = search?.searching.value;
+  const caveats = searching ? caveatsOf(searching, deadCount) : [];
+  return /* @__PURE__ */ a4($, { children: [
+    /* @__PURE__ */ a4("form", { class: "bar", onSubmit: submit, children: [
+      /* @__PURE__ */ a4(
+        ParamInput,
+        {
+          name: "search",
+          label: "Search dead letters",
+          class: "grows",
+          placeholder: "Key, value, header or reason"
+        }
+      ),
+      /* @__PURE__ */ a4("button", { type: "submit", children: "Search" }),
+      /* @__PURE__ */ a4("div", { class: "actions", children: [
+        selected.value.size > 0 && /* @__PURE__ */ a4(Action, { label: `Redrive ${count(selected.value.size)} selected`, onClick: redriveSelected }),
+        search && searching && searching.matches.length > 0 && /* @__PURE__ */ a4(
+          Action,
+          {
+            label: `Redrive ${count(searching.matches.length)} matching`,
+            isPrimary: true,
+            onClick: () => redriveMatches(queue, search, caveats, remove2)
+          }
+        ),
+        deadCount !== 0n && /* @__PURE__ */ a4($, { children: [
+          /* @__PURE__ */ a4(Action, { label: "Redrive all", isPrimary: !search, onClick: () => redriveAll(queue, deadCount, restart) }),
+          /* @__PURE__ */ a4(Action, { label: "Purge all", onClick: () => purge(queue, "dead", restart) })
+        ] })
+      ] })
+    ] }),
+    search && /* @__PURE__ */ a4(Progress, { search, caveats }),
+    /* @__PURE__ */ a4(
+      QueueTable,
+      {
+        queue,
+        partitions,
+        state: "dead",
+        found: search && searching && { rows: searching.matches, empty: /* @__PURE__ */ a4(NoMatches, { search }) },
+        selection,
+        onRemoved: remove2
+      },
+      generation2
+    )
+  ] });
+}
+
+// src/pages/queue_records.tsx
+function QueueRecords({ queue, partitions }) {
+  const [firstState] = s2(
+    param("search") || partitions.some((it2) => it2.deadCount > 0n) ? "dead" : "ready"
+  );
   const state = Object.hasOwn(STATES, param("state")) ? param("state") : firstState;
   const [isDead, hasAny] = [state === "dead", sumOf(partitions, state) !== 0n];
   const isLocked = state === "locked";
@@ -16139,64 +16695,11 @@ function QueueRecords({ queue, partitions }) {
         }
       ),
       /* @__PURE__ */ a4("div", { class: "actions", children: [
-        hasAny && !isLocked && /* @__PURE__ */ a4(Action, { label: "Purge", onClick: () => purge(queue, isDead) }),
-        hasAny && isLocked && /* @__PURE__ */ a4(Action, { label: "Release all", onClick: () => release(queue) }),
-        hasAny && isDead && /* @__PURE__ */ a4(Action, { label: "Redrive all", isPrimary: true, onClick: () => redrive(queue) })
+        hasAny && !isLocked && !isDead && /* @__PURE__ */ a4(Action, { label: "Purge", onClick: () => purge(queue, state) }),
+        hasAny && isLocked && /* @__PURE__ */ a4(Action, { label: "Release all", onClick: () => release(queue) })
       ] })
     ] }),
-    /* @__PURE__ */ a4(
-      PagedTable,
-      {
-        rowKey: placeOf,
-        load: ({ pageToken }, options) => peek(queue, partitions, state, pageToken, options),
-        empty: /* @__PURE__ */ a4(Empty, { title: `No ${state} records`, children: STATES[state].meaning }),
-        columns: [
-          {
-            title: "Part./offset",
-            style: "mono",
-            cell: (it2) => /* @__PURE__ */ a4("button", { type: "button", class: "opens", onClick: () => setOpened(it2), children: placeOf(it2) })
-          },
-          {
-            title: "Value",
-            style: "mono fill",
-            cell: (it2) => it2.error?.message ?? /* @__PURE__ */ a4(Snippet, { content: it2.record?.value })
-          },
-          ...STATES[state].columns,
-          { title: "Failures", style: "number minor", cell: (it2) => it2.failedAttempts },
-          {
-            title: "",
-            cell: (it2) => /* @__PURE__ */ a4($, { children: [
-              isDead && /* @__PURE__ */ a4(Action, { label: "Redrive", subject: placeOf(it2), onClick: () => redrive(queue, it2) }),
-              isLocked && /* @__PURE__ */ a4(Action, { label: "Release", subject: placeOf(it2), onClick: () => release(queue, it2) }),
-              isDelayed(it2) && /* @__PURE__ */ a4(
-                Action,
-                {
-                  label: "Recall",
-                  subject: placeOf(it2),
-                  onClick: () => recall(queue.topic, it2.partition, it2.offset)
-                }
-              ),
-              it2.halfHandle ? /* @__PURE__ */ a4(Resolutions, { companion: queue.topic, handle: it2.halfHandle, subject: placeOf(it2) }) : /* @__PURE__ */ a4(Action, { label: "Drop", subject: placeOf(it2), onClick: () => drop(queue, it2) })
-            ] })
-          }
-        ]
-      },
-      `${state} ${hasAny}`
-    ),
-    opened?.record && /* @__PURE__ */ a4(
-      Dialog,
-      {
-        title: `Partition ${opened.partition}, offset ${opened.offset}`,
-        isDrawer: true,
-        onClose: () => setOpened(void 0),
-        children: /* @__PURE__ */ a4(RecordDetail, { record: opened.record, children: opened.diedAt && /* @__PURE__ */ a4(Notice, { tone: "warn", children: [
-          word(DeathCause[opened.deathCause]),
-          " ",
-          ago(opened.diedAt),
-          opened.deathReason && `: ${opened.deathReason}`
-        ] }) })
-      }
-    )
+    isDead ? /* @__PURE__ */ a4(DeadLetters, { queue, partitions }) : /* @__PURE__ */ a4(QueueTable, { queue, partitions, state })
   ] });
 }
 
@@ -16331,6 +16834,7 @@ function Queue({ topic, group }) {
               }
             }
           ),
+          /* @__PURE__ */ a4(QueueRates, { queue }),
           /* @__PURE__ */ a4(Plots, { titles: ["Queued records"], ...queue }),
           /* @__PURE__ */ a4(
             Tabs,
@@ -19257,7 +19761,7 @@ function Chip({ text, onRemove }) {
     /* @__PURE__ */ a4(Icon, { name: "Close" })
   ] });
 }
-function Progress({ reading, selection: { isLive, filter, at: at2 } }) {
+function Progress2({ reading, selection: { isLive, filter, at: at2 } }) {
   const { first, last, matches, status, scannedRecords, scannedBytes } = reading;
   const skipped = last !== void 0 && last.skippedOffsets > 0n && counted(last.skippedOffsets, "record");
   if (isLive)
@@ -19307,7 +19811,7 @@ function Matches({ reader, selection }) {
   const { topic, at: at2, range, isLive } = selection;
   return /* @__PURE__ */ a4($, { children: [
     /* @__PURE__ */ a4("div", { class: "bar slim", children: [
-      /* @__PURE__ */ a4(Progress, { reading, selection }),
+      /* @__PURE__ */ a4(Progress2, { reading, selection }),
       range && /* @__PURE__ */ a4(
         Chip,
         {

@@ -1,6 +1,6 @@
 // The clients of the broker's services, and the token that they send.
 
-import { Code, ConnectError, createClient, type Interceptor } from "@connectrpc/connect";
+import { type CallOptions, Code, ConnectError, createClient, type Interceptor } from "@connectrpc/connect";
 import { createGrpcWebTransport } from "@connectrpc/connect-web";
 import { signal } from "@preact/signals";
 import { AccessService } from "./gen/mq/v1/access_service_pb";
@@ -32,10 +32,14 @@ export function setToken(text: string | null): void {
   token.value = text;
 }
 
+function addIdentity(headers: Headers): Headers {
+  if (token.peek() && !headers.has("authorization")) headers.set("authorization", `Bearer ${token.peek()}`);
+  headers.set("mq-client-id", "mq-console");
+  return headers;
+}
+
 const identify: Interceptor = (next) => (request) => {
-  if (token.peek() && !request.header.has("authorization"))
-    request.header.set("authorization", `Bearer ${token.peek()}`);
-  request.header.set("mq-client-id", "mq-console");
+  addIdentity(request.header);
   return next(request);
 };
 
@@ -56,6 +60,19 @@ export const api = {
   stats: createClient(StatsService, transport),
   transaction: createClient(TransactionService, transport),
 };
+
+/** Reads from the RabbitMQ management API. A refusal has the same code as in gRPC, so that polling stops. */
+export async function getManagement<Body>(path: string, { signal }: CallOptions): Promise<Body> {
+  const timeout = AbortSignal.timeout(CALL_TIMEOUT_MS);
+  const response = await fetch(`api/${path}`, {
+    headers: addIdentity(new Headers()),
+    signal: signal ? AbortSignal.any([signal, timeout]) : timeout,
+  });
+  if (response.ok) return response.json();
+
+  const isRefused = response.status === 401 || response.status === 403;
+  throw new ConnectError(`HTTP status ${response.status}`, isRefused ? Code.PermissionDenied : Code.Unavailable);
+}
 
 /** Why something has failed. */
 export interface Failure {

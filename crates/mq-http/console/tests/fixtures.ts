@@ -3,7 +3,9 @@
 import { spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { createServer, type RequestListener } from "node:http";
-import { test as base, expect, type Page } from "@playwright/test";
+import { type DescMessage, type MessageShape, toBinary } from "@bufbuild/protobuf";
+import { encodeEnvelope } from "@connectrpc/connect/protocol";
+import { test as base, expect, type Locator, type Page, type Route } from "@playwright/test";
 import axe from "axe-core";
 import { Cluster, PASSWORD, PROGRAMS } from "./cluster";
 
@@ -37,6 +39,22 @@ export async function serve(listener: RequestListener) {
   const server = createServer(listener).listen(0, "127.0.0.1").unref();
   await once(server, "listening");
   return `http://127.0.0.1:${server.address().port}`;
+}
+
+/** Answers a gRPC-Web call in place of the broker. */
+export function fulfill<Schema extends DescMessage>(
+  route: Route,
+  schema: Schema,
+  message: MessageShape<Schema>,
+): Promise<void> {
+  const trailer = encodeEnvelope(0x80, Buffer.from("grpc-status: 0\r\n"));
+  const body = Buffer.concat([encodeEnvelope(0, toBinary(schema, message)), trailer]);
+  return route.fulfill({ contentType: "application/grpc-web+proto", body });
+}
+
+/** The value of the tile with this label. */
+export function tile(page: Page, label: string): Locator {
+  return page.locator(`.tiles dt:text-is("${label}") + dd`);
 }
 
 export function press(page: Page, name: string) {

@@ -1,4 +1,4 @@
-// The brokers with their disks and replicas; drain and rebalance.
+// The brokers with their memory, disks and replicas; drain and rebalance.
 
 import type { VNode } from "preact";
 import { api } from "../api";
@@ -11,6 +11,7 @@ import { Action, propose } from "../ui/change";
 import { Badge, Card, Page } from "../ui/layout";
 import { Empty, Loaded } from "../ui/states";
 import { Table } from "../ui/table";
+import { Memory, useBrokerMemory } from "./broker_memory";
 import { Moves, Partitions } from "./partitions";
 
 const LEADERS = "leadership, before a restart";
@@ -53,7 +54,11 @@ function rebalance(): void {
 function Disk({ disk }: { disk: BrokerDisk }): VNode {
   return (
     <>
-      <progress aria-label="Used" max={Number(disk.totalBytes)} value={Number(disk.totalBytes - disk.freeBytes)} />
+      <progress
+        aria-label="Disk space used"
+        max={Number(disk.totalBytes)}
+        value={Number(disk.totalBytes - disk.freeBytes)}
+      />
       {bytes(disk.freeBytes)} free {disk.full && <Badge tone="bad">full</Badge>}
     </>
   );
@@ -62,6 +67,7 @@ function Disk({ disk }: { disk: BrokerDisk }): VNode {
 export function Brokers(): VNode {
   const polled = usePoll((options) => api.cluster.describeCluster({}, options), []);
   const disks = usePoll((options) => api.cluster.describeDisks({ largestCount: 1 }, options), []).data?.disks;
+  const memoryOf = useBrokerMemory();
   return (
     <Page
       title="Brokers"
@@ -87,6 +93,7 @@ export function Brokers(): VNode {
                 },
                 {
                   title: "State",
+                  style: "folds",
                   cell: (it) => (
                     <>
                       {it.state === BrokerState.UP ? (
@@ -107,7 +114,8 @@ export function Brokers(): VNode {
                   cell: (it) => `${it.grpcEndpoint}${it.rack && ` · ${it.rack}`}`,
                 },
                 { title: "Version", style: "minor muted", cell: (it) => it.version },
-                { title: "Replicas", style: "number", cell: (it) => count(it.replicaCount) },
+                { title: "Replicas", style: "number minor", cell: (it) => count(it.replicaCount) },
+                { title: "Memory", style: "folds", cell: (it) => <Memory node={memoryOf(it.brokerId)} /> },
                 { title: "Logs", style: "number minor", cell: (it) => bytes(it.disk?.logBytes) },
                 { title: "Disk", style: "minor", cell: (it) => (it.disk ? <Disk disk={it.disk} /> : "unknown") },
                 {

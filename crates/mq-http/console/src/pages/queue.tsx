@@ -6,6 +6,7 @@ import { flag, mqctl } from "../command";
 import { count } from "../format";
 import type { DeadLetterRoute, QueuePartition } from "../gen/mq/v1/queue_service_pb";
 import { usePoll } from "../poll";
+import { type QueueName, sumOf } from "../records/peek";
 import { go, href } from "../router";
 import { Action, propose } from "../ui/change";
 import { Configs } from "../ui/configs";
@@ -15,7 +16,8 @@ import { Plots, SpanChoice } from "../ui/plots";
 import { Empty, Loaded } from "../ui/states";
 import { Table } from "../ui/table";
 import { ownTopic } from "./decisions";
-import { type QueueName, QueueRecords, sumOf } from "./queue_records";
+import { QueueRates } from "./queue_rates";
+import { QueueRecords } from "./queue_records";
 import { DeadCount } from "./queues";
 
 function deleteQueue({ topic, group }: QueueName): void {
@@ -109,6 +111,7 @@ export function Queue({ topic, group }: QueueName): VNode {
                 Dead: <DeadCount value={sumOf(partitions, "dead")} />,
               }}
             />
+            <QueueRates queue={queue} />
             <Plots titles={["Queued records"]} {...queue} />
             <Tabs
               tabs={{

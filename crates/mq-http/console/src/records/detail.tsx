@@ -13,7 +13,7 @@ import { BinaryValue } from "./binary_value";
 import { asText, isReadable, save, toHex } from "./bytes";
 import { isBracket, isJson, type JsonLine, jsonLines, unescaped } from "./json";
 
-const SNIPPET_BYTES = 240;
+export const SNIPPET_BYTES = 240;
 const SHOWN_BYTES_MAX = 256 << 10;
 /** A longer document is shown as it is written. */
 const JSON_LINES_MAX = 2_000;

@@ -9,6 +9,7 @@ import { byteRate, bytes, compact, duration, localTime } from "../format";
 import { Metric } from "../gen/mq/v1/stats_service_pb";
 import { usePoll } from "../poll";
 import { numberParam } from "../router";
+import { axisLabels, axisTicks, BYTE_UNITS, COUNT_UNITS, perSecond, SECOND_UNITS, type Units } from "./axis";
 import { ParamButtons } from "./controls";
 import { Loaded, Unanswered } from "./states";
 import { theme } from "./theme";
@@ -19,7 +20,10 @@ const SAMPLE_MS = 5_000;
 const STEPS_MIN = 12;
 
 interface Kind {
+  /** For the legend. */
   format: (value: number) => string;
+  /** For the axis. */
+  units: Units;
   /** The metrics, each with its label. */
   lines: [Metric, string][];
 }
@@ -28,18 +32,24 @@ const seconds = (value: number): string => duration(value * 1000);
 const KINDS = {
   Throughput: {
     format: byteRate,
+    units: perSecond(BYTE_UNITS),
     lines: [
       [Metric.BYTES_IN, "in"],
       [Metric.BYTES_OUT, "out"],
     ],
   },
-  "Records written": { format: (value) => `${compact(value)}/s`, lines: [[Metric.RECORDS_IN, ""]] },
-  "Commit latency": { format: seconds, lines: [[Metric.COMMIT_SECONDS, "p99"]] },
-  "Free disk space": { format: bytes, lines: [[Metric.DISK_FREE_BYTES, "least"]] },
-  Lag: { format: seconds, lines: [[Metric.LAG_SECONDS, "highest"]] },
-  "Records behind": { format: compact, lines: [[Metric.LAG_RECORDS, ""]] },
+  "Records written": {
+    format: (value) => `${compact(value)}/s`,
+    units: perSecond(COUNT_UNITS),
+    lines: [[Metric.RECORDS_IN, ""]],
+  },
+  "Commit latency": { format: seconds, units: SECOND_UNITS, lines: [[Metric.COMMIT_SECONDS, "p99"]] },
+  "Free disk space": { format: bytes, units: BYTE_UNITS, lines: [[Metric.DISK_FREE_BYTES, "least"]] },
+  Lag: { format: seconds, units: SECOND_UNITS, lines: [[Metric.LAG_SECONDS, "highest"]] },
+  "Records behind": { format: compact, units: COUNT_UNITS, lines: [[Metric.LAG_RECORDS, ""]] },
   "Queued records": {
     format: compact,
+    units: COUNT_UNITS,
     lines: [
       [Metric.READY_RECORDS, "ready"],
       [Metric.DEAD_RECORDS, "dead"],
@@ -103,7 +113,7 @@ export function Plots({ titles, topic, group }: { titles: Title[]; topic?: strin
 
 function plotOptions(
   element: HTMLElement,
-  { format, lines }: Kind,
+  { units, lines }: Kind,
   onCursor: (step: number | null) => void,
 ): uPlot.Options {
   const style = getComputedStyle(element);
@@ -129,9 +139,9 @@ function plotOptions(
       {
         ...axis,
         size: 62,
-        space: 22,
         grid: { stroke: colour("line"), width: 1 },
-        values: (_, ticks) => ticks.map(format),
+        splits: (_, _axis, _least, top) => axisTicks(units, top),
+        values: ({ scales }, ticks) => axisLabels(units, scales.y?.max ?? 0, ticks),
       },
     ],
     series: [

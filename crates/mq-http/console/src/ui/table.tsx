@@ -28,6 +28,14 @@ interface Sorting {
   descending: boolean;
 }
 
+/** Gives each row a checkbox. The owner keeps the selection, so that it outlasts a change of the page. */
+export interface RowSelection<Row> {
+  /** Tells the checkboxes apart for screen readers. */
+  nameOf: (row: Row) => string;
+  has: (row: Row) => boolean;
+  set: (rows: Row[], isSelected: boolean) => void;
+}
+
 interface TableProps<Row> {
   columns: Column<Row>[];
   rows: Row[];
@@ -36,6 +44,7 @@ interface TableProps<Row> {
   sorting?: Sorting;
   pageRows?: number;
   rowKey?: (row: Row) => string;
+  selection?: RowSelection<Row>;
 }
 
 export function Table<Row>({
@@ -46,10 +55,12 @@ export function Table<Row>({
   sorting,
   pageRows = PAGE_ROWS,
   rowKey,
+  selection,
 }: TableProps<Row>): VNode {
   const [wanted, setSkip] = useState(0);
   const skip = wanted < rows.length ? wanted : 0;
   if (rows.length === 0 && empty) return empty;
+  const shown = rows.slice(skip, skip + pageRows);
   return (
     <>
       {/* biome-ignore lint/a11y/noNoninteractiveTabindex: what scrolls must be reached by keyboard */}
@@ -57,14 +68,24 @@ export function Table<Row>({
         <table>
           <thead>
             <tr>
+              {selection && (
+                <th class="check">
+                  <Checkbox label="Select all on this page" rows={shown} selection={selection} />
+                </th>
+              )}
               {columns.map((column) => (
                 <Heading key={column.title} column={column} sorting={sorting} />
               ))}
             </tr>
           </thead>
           <tbody>
-            {rows.slice(skip, skip + pageRows).map((row) => (
+            {shown.map((row) => (
               <tr key={rowKey?.(row)}>
+                {selection && (
+                  <td class="check">
+                    <Checkbox label={`Select ${selection.nameOf(row)}`} rows={[row]} selection={selection} />
+                  </td>
+                )}
                 {columns.map(({ title, style, cell }) => (
                   <td key={title} class={title ? style : "buttons"}>
                     {cell(row)}
@@ -88,6 +109,29 @@ export function Table<Row>({
       </div>
       <CountedPager skip={skip} pageRows={pageRows} totalCount={rows.length} onSkip={setSkip} />
     </>
+  );
+}
+
+function Checkbox<Row>({
+  label,
+  rows,
+  selection,
+}: {
+  label: string;
+  rows: Row[];
+  selection: RowSelection<Row>;
+}): VNode {
+  const selectedCount = rows.filter(selection.has).length;
+  return (
+    <label>
+      <input
+        type="checkbox"
+        aria-label={label}
+        checked={selectedCount === rows.length}
+        indeterminate={selectedCount > 0 && selectedCount < rows.length}
+        onChange={(event) => selection.set(rows, event.currentTarget.checked)}
+      />
+    </label>
   );
 }
 
@@ -156,7 +200,7 @@ interface Listed<Row> {
   unanswered?: UnansweredBroker[];
 }
 
-interface PagedProps<Row> extends Pick<TableProps<Row>, "columns" | "empty" | "rowKey"> {
+interface PagedProps<Row> extends Pick<TableProps<Row>, "columns" | "empty" | "rowKey" | "selection"> {
   load: (
     page: { pageToken: string; pageSize: number },
     options: CallOptions,
